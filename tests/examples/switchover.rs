@@ -36,14 +36,17 @@ const GAP_MAX: Duration = Duration::from_secs(10);
 /// How long the client keeps logging in before and after each switchover.
 const AROUND: Duration = Duration::from_millis(500);
 
-fn door(cluster: &Cluster, operator: usize, node: u64) -> &Endpoint {
-    let doors = cluster.operators(operator);
-    doors.iter().find(|door| door.node == node).unwrap()
+fn endpoint(cluster: &Cluster, operator: usize, node: u64) -> &Endpoint {
+    let endpoints = cluster.operators(operator);
+    endpoints
+        .iter()
+        .find(|endpoint| endpoint.node == node)
+        .unwrap()
 }
 
 async fn login_at(cluster: &Cluster, centre: &str) -> bool {
-    let doors = cluster.front_at(centre);
-    let by = cluster.log_in_at(&doors, &CHAN, CHAN.card_option(), CARD, By::Card);
+    let endpoints = cluster.front_at(centre);
+    let by = cluster.log_in_at(&endpoints, &CHAN, CHAN.card_option(), CARD, By::Card);
     by.await.is_ok()
 }
 
@@ -64,9 +67,9 @@ async fn longest_gap(cluster: &Cluster, stop: &AtomicBool) -> Duration {
     longest.max(last.elapsed())
 }
 
-async fn relied_on(cluster: &Cluster) {
+async fn wait_for_sync_replication(cluster: &Cluster) {
     until("the other centre is relied on", async || {
-        let channel = door(cluster, 1, 2).channel.clone();
+        let channel = endpoint(cluster, 1, 2).channel.clone();
         let status = ClusterServiceClient::new(channel)
             .get_status(request(GetStatusRequest {}))
             .await
@@ -88,7 +91,7 @@ async fn switch(cluster: &Cluster, to: &str) -> Duration {
             centre: to.to_owned(),
             reason: "a measurement".to_owned(),
         };
-        CentreServiceClient::new(door(cluster, 1, 1).channel.clone())
+        CentreServiceClient::new(endpoint(cluster, 1, 1).channel.clone())
             .switchover(request(message))
             .await
             .unwrap();
@@ -100,7 +103,7 @@ async fn switch(cluster: &Cluster, to: &str) -> Duration {
 
 async fn promote(cluster: &Cluster) -> Duration {
     let began = Instant::now();
-    let channel = door(cluster, 1, 4).channel.clone();
+    let channel = endpoint(cluster, 1, 4).channel.clone();
     let mut node = CentreServiceClient::new(channel);
     let found = node
         .assess_promotion(request(AssessPromotionRequest {}))
@@ -115,16 +118,16 @@ async fn promote(cluster: &Cluster) -> Duration {
     };
     let act = Act::Promotion(Box::new(terms::read(&wanted).unwrap()));
     for operator in [1, 2] {
-        let channel = door(cluster, operator, 4).channel.clone();
+        let channel = endpoint(cluster, operator, 4).channel.clone();
         let status = ClusterServiceClient::new(channel.clone())
             .get_status(request(GetStatusRequest {}))
             .await
             .unwrap();
-        let seen =
+        let position =
             tidemark::operator::approval::LinePosition::from_status(&status.into_inner()).unwrap();
         let message = PromoteRequest {
             terms: Some(wanted.clone()),
-            approval: Some(cluster.pen(operator).sign(&act, &seen).unwrap()),
+            approval: Some(cluster.signer(operator).sign(&act, &position).unwrap()),
         };
         CentreServiceClient::new(channel)
             .promote(request(message))
@@ -142,7 +145,7 @@ async fn main() {
     cluster.serves_at("2023-06-10 18:00").await;
     let mut gaps = Vec::new();
     for run in 0..RUNS {
-        relied_on(&cluster).await;
+        wait_for_sync_replication(&cluster).await;
         let to = if run % 2 == 0 { WEST } else { EAST };
         let gap = switch(&cluster, to).await;
         println!("switchover {:2} to {to}: {gap:?}", run + 1);

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use consensus::storage::audit::Trail;
 use consensus::storage::{identity, layout};
 use credential::SeededEntropy;
-use credential::evidence::export::{self, Chain};
+use credential::evidence::export::{self, ExportVerifier};
 use credential::keys::checkpoint::{self, CheckpointBody, Claim};
 use credential::keys::key_file;
 use credential::keys::keyring::Keyring;
@@ -134,7 +134,7 @@ fn checksummed_name(root: &Path, folder: &str) -> Result<String, Error> {
     if folder == layout::READS {
         let node = match root.extension() {
             Some(former) => former.to_string_lossy().into_owned(),
-            None => identity::of(&root.join(".."))?
+            None => identity::owner(&root.join(".."))?
                 .ok_or("the data folder has no identity")?
                 .to_string(),
         };
@@ -164,7 +164,7 @@ fn with_earlier_epochs(span: &Span, all: &[Span]) -> Result<Vec<Span>, Error> {
 
 /// Passes the rows to the verifier as an export would, and returns their hashes.
 fn verify(spans: &[Span]) -> Result<Vec<domain::Digest>, Error> {
-    let mut chain = Chain::default();
+    let mut chain = ExportVerifier::default();
     chain.take(export::BEGINNING_WITH_EPOCHS)?;
     let mut hashes = Vec::new();
     for (at, span) in spans.iter().enumerate() {
@@ -198,7 +198,7 @@ fn end_of_epoch(ended: &Span, next: &Span) -> Result<Vec<u8>, Error> {
         at: UnixMs(0),
         claim: Claim::End,
     };
-    let keys = Keyring::parse(&key_file::found(UnixMs(0), &SeededEntropy::new(0)));
+    let keys = Keyring::parse(&key_file::generate(UnixMs(0), &SeededEntropy::new(0)));
     let signed = keys.ok().and_then(|keys| keys.sign_checkpoint(body));
     Ok(export::checkpoint(
         &signed.ok_or("cannot sign a checkpoint")?,

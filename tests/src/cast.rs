@@ -210,7 +210,7 @@ pub fn rows(params: Params) -> (Vec<ParticipantRow>, Vec<AccountRow>) {
 
 /// The test users' second factors: software cards and authenticator apps.
 #[derive(Default)]
-pub struct Pockets {
+pub struct Authenticators {
     cards: BTreeMap<&'static str, SoftwareCard>,
     apps: BTreeMap<(&'static str, &'static str), App>,
     seeds: Vec<String>,
@@ -220,10 +220,10 @@ pub struct Pockets {
 struct App {
     seed: Seed,
     /// The TOTP step of the last code that was generated.
-    shown: Option<u64>,
+    last_step: Option<u64>,
 }
 
-impl Pockets {
+impl Authenticators {
     /// Issues a software card to each account with a card number, valid for a year around `now`.
     #[must_use]
     pub fn with_cards(profile: &Profile, now: UnixMs) -> Self {
@@ -256,11 +256,16 @@ impl Pockets {
     }
 
     /// Stores the secret key of a newly enrolled app.
-    pub fn keep(&mut self, person: &Person, app: &'static str, base32: &str) {
+    pub fn enrol_app(&mut self, person: &Person, app: &'static str, base32: &str) {
         let seed = Seed::parse(base32).unwrap();
         self.seeds.push(base32.to_owned());
-        self.apps
-            .insert((person.id, app), App { seed, shown: None });
+        self.apps.insert(
+            (person.id, app),
+            App {
+                seed,
+                last_step: None,
+            },
+        );
     }
 
     /// The keys of all apps, in base32.
@@ -284,14 +289,14 @@ impl Pockets {
     #[must_use]
     pub fn next_step(&self, person: &Person, app: &'static str) -> u64 {
         self.apps[&(person.id, app)]
-            .shown
-            .map_or(0, |shown| shown + 1)
+            .last_step
+            .map_or(0, |last_step| last_step + 1)
     }
 
     /// Generates the app's code for a TOTP step, and marks the step as used.
     pub fn code(&mut self, person: &Person, app: &'static str, step: u64) -> String {
         let app = self.apps.get_mut(&(person.id, app)).unwrap();
-        app.shown = Some(step);
+        app.last_step = Some(step);
         let parameters = credential::otp::totp::Parameters::default();
         let code = credential::otp::totp::code(&app.seed, parameters, step).unwrap();
         self.codes.push(code.text().to_owned());

@@ -14,7 +14,7 @@ use domain::schedule::calendar::{Calendar, Day, Timetable};
 use domain::{CentreName, NodeId, UnixMs};
 use proto::approval::v1::Approval;
 use proto::auth::v1::auth_service_server;
-use server::mail::post::Pace;
+use server::mail::post::RetryPace;
 use server::node::{Environment, Node};
 use tidemark::bootstrap::{self, Plan, PlannedNode};
 use tidemark::drill::{Clock, Connections, SETTLING_REASONS, at, seen};
@@ -30,7 +30,7 @@ use tonic_health::pb::health_client::HealthClient;
 
 use crate::audit::AuditedFolder;
 use crate::calls::reason_of;
-use crate::cast::{self, Pockets};
+use crate::cast::{self, Authenticators};
 
 /// The initial primary centre.
 pub const EAST: &str = "east";
@@ -45,12 +45,12 @@ pub const TIMETABLE: &str = include_str!("../../deploy/demo/timetable.toml");
 const HOLIDAYS: &str = include_str!("../../deploy/demo/holidays.txt");
 
 /// The deadline for anything that nodes do in the background.
-pub const PATIENCE: Duration = Duration::from_secs(20);
-const LOOK: Duration = Duration::from_millis(20);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The retry delays for failed mail.
-const MAIL_PACE: Pace = Pace {
+const MAIL_PACE: RetryPace = RetryPace {
     first: Duration::from_millis(50),
-    most: Duration::from_millis(500),
+    max: Duration::from_millis(500),
 };
 /// The first port, below the operating system's ephemeral range.
 const PORT_BASE: u16 = 10_000;
@@ -66,7 +66,7 @@ pub struct Cluster {
     clock: Clock,
     centre: Mutex<CentreName>,
     pub(crate) mailbox: tokio::sync::Mutex<Mailbox>,
-    pub(crate) pockets: Mutex<Pockets>,
+    pub(crate) authenticators: Mutex<Authenticators>,
     /// Declared last, so that its audit trails are verified after the nodes are dropped.
     pub folder: AuditedFolder,
 }
@@ -154,7 +154,7 @@ pub fn cheap() -> Params {
 async fn node(folder: &Path, id: u64, params: Params) -> Node {
     let path = folder.join(format!("nodes/{id}/node.toml"));
     let config = server::Config::read(&path).unwrap();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
         let environment = Environment {
             params,
@@ -165,7 +165,7 @@ async fn node(folder: &Path, id: u64, params: Params) -> Node {
             Ok(node) => return node,
             // The stopped node's remaining tasks may hold the folder's lock for a moment.
             Err(server::Error::Node(_)) if Instant::now() < deadline => {
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
             Err(error) => panic!("node {id} does not start: {error:?}"),
         }
@@ -197,18 +197,18 @@ impl Cluster {
         let folder = tempfile::tempdir().unwrap();
         let profile = found(folder.path(), timetable);
         let nodes = start_all(folder.path(), params).await;
-        let pockets = Pockets::with_cards(&profile, local("2023-06-10 17:55"));
-        let cluster = Self::of(nodes, (folder, profile), pockets, params);
+        let authenticators = Authenticators::with_cards(&profile, local("2023-06-10 17:55"));
+        let cluster = Self::from_parts(nodes, (folder, profile), authenticators, params);
         cluster.clock.now().await.unwrap();
         let (participants, accounts) = cast::rows(params);
         cluster.imports(participants, accounts).await;
         cluster
     }
 
-    fn of(
+    fn from_parts(
         nodes: Vec<Node>,
         (folder, profile): (tempfile::TempDir, Profile),
-        pockets: Pockets,
+        authenticators: Authenticators,
         params: Params,
     ) -> Self {
         let connections = Connections::from_profile(&profile).unwrap();
@@ -217,7 +217,7 @@ impl Cluster {
             clock: Clock::new(connections.operator(None).unwrap().to_vec()),
             centre: Mutex::new(CentreName::parse(EAST).unwrap()),
             mailbox: tokio::sync::Mutex::new(Mailbox::open(&profile)),
-            pockets: Mutex::new(pockets),
+            authenticators: Mutex::new(authenticators),
             connections,
             params,
             folder: folder.into(),
@@ -226,10 +226,13 @@ impl Cluster {
     }
 
     /// Starts the cluster in a prepared folder, such as a restored one, with cheap hashing.
-    pub(crate) async fn in_folder(folder: tempfile::TempDir, pockets: Pockets) -> Self {
+    pub(crate) async fn in_folder(
+        folder: tempfile::TempDir,
+        authenticators: Authenticators,
+    ) -> Self {
         let profile = Profile::read(&folder.path().join("profile.toml")).unwrap();
         let nodes = start_all(folder.path(), cheap()).await;
-        let cluster = Self::of(nodes, (folder, profile), pockets, cheap());
+        let cluster = Self::from_parts(nodes, (folder, profile), authenticators, cheap());
         until("the restored cluster is founded", async || {
             let states = cluster.nodes.iter().flatten();
             let mut states = states.map(|node| node.lines().main().state());
@@ -244,7 +247,7 @@ impl Cluster {
     ///
     /// # Panics
     /// If the folder's cluster does not respond.
-    pub async fn elsewhere(folder: &Path) -> Self {
+    pub async fn external(folder: &Path) -> Self {
         let cluster = Self::attach(folder).await;
         let (participants, accounts) = cast::rows(Params::STANDARD);
         cluster.imports(participants, accounts).await;
@@ -257,9 +260,9 @@ impl Cluster {
     /// If the folder's cluster does not respond.
     pub async fn attach(folder: &Path) -> Self {
         let profile = Profile::read(&folder.join("profile.toml")).unwrap();
-        let pockets = Pockets::with_cards(&profile, local("2023-06-10 17:55"));
+        let authenticators = Authenticators::with_cards(&profile, local("2023-06-10 17:55"));
         let own = (tempfile::tempdir().unwrap(), profile);
-        let cluster = Self::of(Vec::new(), own, pockets, cheap());
+        let cluster = Self::from_parts(Vec::new(), own, authenticators, cheap());
         cluster.clock.now().await.unwrap();
         cluster
     }
@@ -287,8 +290,8 @@ impl Cluster {
     ///
     /// # Panics
     /// If the mutex is poisoned.
-    pub fn pockets(&self) -> std::sync::MutexGuard<'_, Pockets> {
-        self.pockets.lock().unwrap()
+    pub fn authenticators(&self) -> std::sync::MutexGuard<'_, Authenticators> {
+        self.authenticators.lock().unwrap()
     }
 
     /// The path of the client profile.
@@ -326,22 +329,22 @@ impl Cluster {
             let _running = node.as_ref()?;
             Some(id)
         });
-        let elsewhere = self.profile.nodes().iter().map(|node| node.id);
-        here.chain(elsewhere.filter(|_| self.nodes.is_empty()))
+        let external = self.profile.nodes().iter().map(|node| node.id);
+        here.chain(external.filter(|_| self.nodes.is_empty()))
     }
 
     /// Stops a node, and keeps its data folder.
     pub async fn stop(&mut self, id: u64) {
         let index = usize::try_from(id - 1).unwrap();
         self.nodes[index].take().unwrap().stop().await;
-        self.look_again().await;
+        self.reconnect_clock().await;
     }
 
     /// Stops these nodes together. If stopped one by one, the last would lead for a few seconds.
     pub async fn stop_together(&mut self, ids: &[u64]) {
         let take = |id: &u64| self.nodes[usize::try_from(id - 1).unwrap()].take().unwrap();
         Node::stop_cluster(ids.iter().map(take).collect()).await;
-        self.look_again().await;
+        self.reconnect_clock().await;
     }
 
     /// Starts a stopped node from its data folder.
@@ -349,7 +352,7 @@ impl Cluster {
         let started = node(self.folder.path(), id, self.params).await;
         let index = usize::try_from(id - 1).unwrap();
         self.nodes[index] = Some(started);
-        self.look_again().await;
+        self.reconnect_clock().await;
     }
 
     /// Stops every node and then starts these, so that old and new nodes never communicate.
@@ -366,16 +369,16 @@ impl Cluster {
     }
 
     /// Points the clock client at the running nodes, and waits until their time has caught up.
-    async fn look_again(&mut self) {
+    async fn reconnect_clock(&mut self) {
         let known = self.clock.now().await.unwrap();
         self.follow_clock_from(known).await;
     }
 
     async fn follow_clock_from(&mut self, known: UnixMs) {
         let running: Vec<u64> = self.running().collect();
-        let doors = self.operators(1).iter();
-        let doors = doors.filter(|door| running.contains(&door.node));
-        let clock = Clock::new(doors.cloned().collect());
+        let endpoints = self.operators(1).iter();
+        let endpoints = endpoints.filter(|endpoint| running.contains(&endpoint.node));
+        let clock = Clock::new(endpoints.cloned().collect());
         until("the clock is known again", async || {
             let now = clock.now().await.ok()?;
             (now >= known).then_some(())
@@ -429,7 +432,7 @@ impl Cluster {
     /// # Panics
     /// If there is no such operator.
     #[must_use]
-    pub fn pen(&self, operator: usize) -> &Signer {
+    pub fn signer(&self, operator: usize) -> &Signer {
         self.connections.pen(operator).unwrap()
     }
 
@@ -501,32 +504,34 @@ impl Cluster {
     /// Moves the clock, and returns once every running node of the centre serves.
     pub async fn serves_at(&self, time: &str) {
         self.at(time).await;
-        self.look(true).await;
+        self.wait_for_health(true).await;
     }
 
     /// Moves the clock, and returns once no running node of the centre serves.
     pub async fn shut_at(&self, time: &str) {
         self.at(time).await;
-        self.look(false).await;
+        self.wait_for_health(false).await;
     }
 
     /// Polls the health check, as a load balancer does. The landing page would not do: it shows the
     /// same session at every node, even at one that is not serving yet.
-    async fn look(&self, serves: bool) {
+    async fn wait_for_health(&self, serves: bool) {
         let running: Vec<u64> = self.running().collect();
-        let doors = self.front().into_iter();
-        let doors: Vec<Endpoint> = doors.filter(|door| running.contains(&door.node)).collect();
+        let endpoints = self.front().into_iter();
+        let endpoints: Vec<Endpoint> = endpoints
+            .filter(|endpoint| running.contains(&endpoint.node))
+            .collect();
         let what = if serves { "it serves" } else { "it is shut" };
         until(what, async || {
-            for door in &doors {
-                let asked = HealthCheckRequest {
+            for endpoint in &endpoints {
+                let message = HealthCheckRequest {
                     service: auth_service_server::SERVICE_NAME.to_owned(),
                 };
-                let answer = HealthClient::new(door.channel.clone())
-                    .check(request(asked))
+                let response = HealthClient::new(endpoint.channel.clone())
+                    .check(request(message))
                     .await
                     .ok()?;
-                let found = answer.into_inner().status() == ServingStatus::Serving;
+                let found = response.into_inner().status() == ServingStatus::Serving;
                 if found != serves {
                     return None;
                 }
@@ -541,22 +546,22 @@ impl Cluster {
 ///
 /// # Panics
 /// At the deadline, with `what` in the message.
-pub async fn until<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
-    until_said(what, async || look().await.ok_or_else(String::new)).await
+pub async fn until<T>(what: &str, mut poll: impl AsyncFnMut() -> Option<T>) -> T {
+    until_ok(what, async || poll().await.ok_or_else(String::new)).await
 }
 
 /// Like `until`, but a timeout also reports the closure's last error.
 ///
 /// # Panics
 /// At the deadline, with `what` in the message.
-pub async fn until_said<T>(what: &str, mut look: impl AsyncFnMut() -> Result<T, String>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+pub async fn until_ok<T>(what: &str, mut poll: impl AsyncFnMut() -> Result<T, String>) -> T {
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
-        match look().await {
+        match poll().await {
             Ok(found) => return found,
-            Err(said) => assert!(Instant::now() < deadline, "waited in vain: {what}\n{said}"),
+            Err(error) => assert!(Instant::now() < deadline, "waited in vain: {what}\n{error}"),
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -568,11 +573,11 @@ pub async fn settled<T, F>(mut act: impl FnMut() -> F) -> Result<T, Status>
 where
     F: Future<Output = Result<T, Status>>,
 {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
         match act().await {
             Err(status) if settles(&status) && Instant::now() < deadline => {
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
             done => return done,
         }

@@ -25,7 +25,7 @@ pub struct Resolver(Arc<Mutex<IpAddr>>);
 impl Resolver {
     /// Resolves the name to this address.
     #[must_use]
-    pub fn of(address: IpAddr) -> Self {
+    pub fn new(address: IpAddr) -> Self {
         Self(Arc::new(Mutex::new(address)))
     }
 
@@ -89,7 +89,7 @@ impl Client {
 
 /// Wraps a channel for `Cluster`'s login helpers. The centre is only a label.
 #[must_use]
-pub fn door(channel: Channel, centre: &str) -> [Endpoint; 1] {
+pub fn as_endpoints(channel: Channel, centre: &str) -> [Endpoint; 1] {
     [Endpoint {
         node: 0,
         centre: centre.to_owned(),

@@ -53,8 +53,8 @@ impl Decoder for RawCodec {
 ///
 /// # Panics
 /// If the connection is closed.
-pub async fn send(door: &Endpoint, path: &str, bytes: Vec<u8>) -> Result<(), Status> {
-    send_request(door, path, Request::new(bytes)).await
+pub async fn send(endpoint: &Endpoint, path: &str, bytes: Vec<u8>) -> Result<(), Status> {
+    send_request(endpoint, path, Request::new(bytes)).await
 }
 
 /// Like `send`, but reads the whole response.
@@ -69,8 +69,8 @@ pub async fn send_whole(channel: &Channel, path: &str, bytes: Vec<u8>) -> Result
     grpc.ready().await.unwrap();
     let path: PathAndQuery = path.parse().unwrap();
     let request = Request::new(bytes);
-    let answer = grpc.server_streaming(request, path, RawCodec).await?;
-    let mut parts = answer.into_inner();
+    let response = grpc.server_streaming(request, path, RawCodec).await?;
+    let mut parts = response.into_inner();
     while parts.message().await?.is_some() {}
     Ok(())
 }
@@ -83,11 +83,11 @@ pub async fn send_whole(channel: &Channel, path: &str, bytes: Vec<u8>) -> Result
 /// # Panics
 /// If the connection is closed.
 pub async fn send_request(
-    door: &Endpoint,
+    endpoint: &Endpoint,
     path: &str,
     request: Request<Vec<u8>>,
 ) -> Result<(), Status> {
-    let mut grpc = Grpc::new(door.channel.clone());
+    let mut grpc = Grpc::new(endpoint.channel.clone());
     grpc.ready().await.unwrap();
     let path: PathAndQuery = path.parse().unwrap();
     grpc.server_streaming(request, path, RawCodec)

@@ -20,13 +20,13 @@ use crate::login::By;
 /// Returns the retry delay, if the status is a rate limit.
 fn rate_limited(status: &Status) -> Option<Duration> {
     let is_limited = reason_of(status).as_deref() == Some("RATE_LIMITED");
-    let told = status.get_details_retry_info().filter(|_| is_limited);
-    told.and_then(|told| told.retry_delay)
+    let retry_info = status.get_details_retry_info().filter(|_| is_limited);
+    retry_info.and_then(|retry_info| retry_info.retry_delay)
 }
 
 /// An operation that a client requested.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Asked {
+pub enum ClientOperation {
     /// A login of this user.
     Login(&'static str),
     /// A change of this user's password to the given one.
@@ -35,7 +35,7 @@ pub enum Asked {
     Firm(String),
 }
 
-impl Asked {
+impl ClientOperation {
     /// The kind and the subject of the operation's audit record.
     #[must_use]
     pub fn row(&self) -> (&'static str, &str) {
@@ -49,18 +49,18 @@ impl Asked {
 
 /// The durability that a successful response reported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kept {
+pub enum Durability {
     /// No degradation flag: the secondary has the write too.
     Protected,
     /// The secondary may not have the write.
-    Alone,
+    PrimaryOnly,
 }
 
 /// The outcome of one attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Came {
+pub enum AttemptOutcome {
     /// The operation succeeded.
-    Acknowledged(Kept),
+    Acknowledged(Durability),
     /// The attempt was rejected and had no effect.
     Refused(String),
     /// The operation may or may not have taken effect.
@@ -69,9 +69,9 @@ pub enum Came {
 
 /// One attempt by a client.
 #[derive(Debug, Clone)]
-pub struct Answer {
+pub struct ClientAttempt {
     /// The requested operation.
-    pub asked: Asked,
+    pub operation: ClientOperation,
     /// The node that was called.
     pub node: u64,
     /// The node's centre.
@@ -81,82 +81,82 @@ pub struct Answer {
     /// The time at which the response arrived.
     pub ended: Instant,
     /// The attempt's outcome.
-    pub came: Came,
+    pub outcome: AttemptOutcome,
 }
 
-impl fmt::Display for Answer {
+impl fmt::Display for ClientAttempt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (ago, took) = (self.began.elapsed(), self.ended - self.began);
-        let (node, asked, came) = (self.node, &self.asked, &self.came);
+        let (node, operation, outcome) = (self.node, &self.operation, &self.outcome);
         write!(
             f,
-            "{ago:?} ago, node {node}: {asked:?} {came:?} in {took:?}"
+            "{ago:?} ago, node {node}: {operation:?} {outcome:?} in {took:?}"
         )
     }
 }
 
-impl Answer {
+impl ClientAttempt {
     /// The reported durability, if the operation was acknowledged.
     #[must_use]
-    pub fn kept(&self) -> Option<Kept> {
-        match self.came {
-            Came::Acknowledged(kept) => Some(kept),
-            Came::Refused(_) | Came::Unknown(_) => None,
+    pub fn durability(&self) -> Option<Durability> {
+        match self.outcome {
+            AttemptOutcome::Acknowledged(durability) => Some(durability),
+            AttemptOutcome::Refused(_) | AttemptOutcome::Unknown(_) => None,
         }
     }
 
     /// Whether the call went to a node of this centre.
     #[must_use]
-    pub fn is_of(&self, centre: &str) -> bool {
+    pub fn is_at(&self, centre: &str) -> bool {
         self.centre.as_str() == centre
     }
 
     /// Whether the operation is a login.
     #[must_use]
     pub fn is_login(&self) -> bool {
-        matches!(self.asked, Asked::Login(_))
+        matches!(self.operation, ClientOperation::Login(_))
     }
 
     /// Whether the operation is a password change.
     #[must_use]
     pub fn is_password(&self) -> bool {
-        matches!(self.asked, Asked::Password(..))
+        matches!(self.operation, ClientOperation::Password(..))
     }
 
     /// Whether the operation creates a firm.
     #[must_use]
     pub fn is_firm(&self) -> bool {
-        matches!(self.asked, Asked::Firm(_))
+        matches!(self.operation, ClientOperation::Firm(_))
     }
 }
 
 /// All attempts of all clients, in the order in which they ended.
 #[derive(Debug, Clone)]
-pub struct Record(pub Vec<Answer>);
+pub struct ClientHistory(pub Vec<ClientAttempt>);
 
-impl Record {
+impl ClientHistory {
     /// The acknowledged attempts.
-    pub fn acknowledged(&self) -> impl Iterator<Item = &Answer> {
-        self.0.iter().filter(|one| one.kept().is_some())
+    pub fn acknowledged(&self) -> impl Iterator<Item = &ClientAttempt> {
+        self.0.iter().filter(|one| one.durability().is_some())
     }
 
     /// The minimum number of changes of the serving centre that explains the history, starting at
     /// `first`. Each operation took effect between its request and its response. Operator calls are
     /// ignored, because nodes forward them.
     #[must_use]
-    pub fn turns(&self, first: &str) -> usize {
+    pub fn centre_changes(&self, first: &str) -> usize {
         let of_people = self.acknowledged().filter(|one| !one.is_firm());
-        let mut left: Vec<&Answer> = of_people.collect();
-        let (mut is_first, mut turns) = (true, 0);
+        let mut left: Vec<&ClientAttempt> = of_people.collect();
+        let (mut is_first, mut centre_changes) = (true, 0);
         loop {
             // The current centre may have served until the other centre's earliest response.
-            let others = left.iter().filter(|one| one.is_of(first) != is_first);
+            let others = left.iter().filter(|one| one.is_at(first) != is_first);
             let Some(end) = others.map(|one| one.ended).min() else {
-                return turns;
+                return centre_changes;
             };
-            left.retain(|one| one.is_of(first) != is_first || one.began > end);
+            left.retain(|one| one.is_at(first) != is_first || one.began > end);
             is_first = !is_first;
-            turns += 1;
+            centre_changes += 1;
         }
     }
 
@@ -175,13 +175,13 @@ impl Record {
     #[must_use]
     pub fn lost_firms<'a>(
         &'a self,
-        there: &BTreeSet<String>,
-        which: impl Fn(&Answer) -> bool,
-    ) -> Vec<&'a Answer> {
+        existing: &BTreeSet<String>,
+        which: impl Fn(&ClientAttempt) -> bool,
+    ) -> Vec<&'a ClientAttempt> {
         self.acknowledged()
-            .filter(|one| match &one.asked {
-                Asked::Firm(firm) => !there.contains(firm) && which(one),
-                Asked::Login(_) | Asked::Password(..) => false,
+            .filter(|one| match &one.operation {
+                ClientOperation::Firm(firm) => !existing.contains(firm) && which(one),
+                ClientOperation::Login(_) | ClientOperation::Password(..) => false,
             })
             .collect()
     }
@@ -190,12 +190,12 @@ impl Record {
     #[must_use]
     pub fn unlisted(
         &self,
-        listed: &[Listed],
-        which: impl Fn(&Answer) -> bool,
+        listed: &[AuditSummary],
+        which: impl Fn(&ClientAttempt) -> bool,
     ) -> BTreeMap<(String, String), usize> {
         let mut answered: BTreeMap<(String, String), usize> = BTreeMap::new();
         for one in self.acknowledged().filter(|one| which(one)) {
-            let (kind, about) = one.asked.row();
+            let (kind, about) = one.operation.row();
             let count = answered.entry((kind.to_owned(), about.to_owned()));
             *count.or_default() += 1;
         }
@@ -213,32 +213,32 @@ impl Record {
     ///
     /// # Panics
     /// If a user cannot log in with any of them.
-    pub async fn passwords_hold(
+    pub async fn assert_passwords_survive(
         &self,
         cluster: &Cluster,
-        doors: &[Endpoint],
-        counts: impl Fn(&Answer) -> bool,
+        endpoints: &[Endpoint],
+        counts: impl Fn(&ClientAttempt) -> bool,
     ) {
-        let mut asked: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        let mut candidates: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for one in &self.0 {
-            let Asked::Password(person, password) = &one.asked else {
+            let ClientOperation::Password(person, password) = &one.operation else {
                 continue;
             };
-            let may_hold = asked.entry(*person).or_insert_with(|| vec![CARD]);
-            if one.kept().is_some() && counts(one) {
+            let may_hold = candidates.entry(*person).or_insert_with(|| vec![CARD]);
+            if one.durability().is_some() && counts(one) {
                 may_hold.clear();
             }
             if may_hold.last() != Some(&password.as_str()) {
                 may_hold.push(password);
             }
         }
-        for (id, may_hold) in asked {
+        for (id, may_hold) in candidates {
             let person = cast::ALL.into_iter().find(|one| one.id == id).unwrap();
-            let mut told = Vec::new();
+            let mut errors = Vec::new();
             for password in &may_hold {
                 let option = person.card_option();
                 let log_in =
-                    || settled(|| cluster.log_in_at(doors, person, option, password, By::Card));
+                    || settled(|| cluster.log_in_at(endpoints, person, option, password, By::Card));
                 let mut login = log_in().await;
                 // If the user is rate limited, wait and retry.
                 if let Some(pause) = login.as_ref().err().and_then(rate_limited) {
@@ -247,12 +247,12 @@ impl Record {
                 }
                 match login {
                     Ok(_) => break,
-                    Err(status) => told.push(status),
+                    Err(status) => errors.push(status),
                 }
             }
             assert!(
-                told.len() < may_hold.len(),
-                "I11: {id} has none of {may_hold:?}: {told:?}"
+                errors.len() < may_hold.len(),
+                "I11: {id} has none of {may_hold:?}: {errors:?}"
             );
         }
     }
@@ -260,7 +260,7 @@ impl Record {
 
 /// A summary of an audit record, such as one of a write that only an old primary had.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Listed {
+pub struct AuditSummary {
     /// The record's kind.
     pub kind: String,
     /// The account or firm that the record concerns.
@@ -272,13 +272,13 @@ pub struct Listed {
 /// # Panics
 /// If the file is malformed, or its record count is wrong.
 #[must_use]
-pub fn listed(text: &str) -> Vec<Listed> {
+pub fn listed(text: &str) -> Vec<AuditSummary> {
     let document: serde_json::Value = serde_json::from_str(text).unwrap();
     let records = document["records"].as_array().unwrap();
     assert_eq!(document["record_count"], records.len());
     let done = records.iter().filter(|record| record["verdict"] == "Done");
     let text = |record: &serde_json::Value, name| record[name].as_str().unwrap().to_owned();
-    done.map(|record| Listed {
+    done.map(|record| AuditSummary {
         kind: text(record, "kind"),
         about: match text(record, "account") {
             account if account.is_empty() => text(record, "participant"),
@@ -290,9 +290,9 @@ pub fn listed(text: &str) -> Vec<Listed> {
 
 impl Cluster {
     /// The kind and subject of each record in the main line's audit trail.
-    pub async fn trail(&self) -> Vec<Listed> {
+    pub async fn trail(&self) -> Vec<AuditSummary> {
         let events = self.audit(self.operators(1), "main").await.into_iter();
-        let rows = events.map(|event| Listed {
+        let rows = events.map(|event| AuditSummary {
             kind: event.kind,
             about: match event.account {
                 account if account.is_empty() => event.participant,
@@ -306,7 +306,7 @@ impl Cluster {
     ///
     /// # Panics
     /// If a call fails.
-    pub async fn firms_at(&self, doors: &[Endpoint]) -> BTreeSet<String> {
+    pub async fn firms_at(&self, endpoints: &[Endpoint]) -> BTreeSet<String> {
         let (mut firms, mut page_token) = (BTreeSet::new(), String::new());
         loop {
             let message = ListParticipantsRequest {
@@ -315,7 +315,7 @@ impl Cluster {
                 page_token,
             };
             let page = send(
-                doors,
+                endpoints,
                 &message,
                 rpc!(ParticipantServiceClient::list_participants),
             );
@@ -335,29 +335,32 @@ impl Cluster {
 mod tests {
     use super::*;
 
-    fn turns(answers: &[(&str, u64, u64)]) -> usize {
+    fn centre_changes(attempts: &[(&str, u64, u64)]) -> usize {
         let zero = Instant::now();
         let at = |ms: &u64| zero + Duration::from_millis(*ms);
-        let answers = answers.iter().map(|(centre, began, ended)| Answer {
-            asked: Asked::Login("C00001U1"),
+        let attempts = attempts.iter().map(|(centre, began, ended)| ClientAttempt {
+            operation: ClientOperation::Login("C00001U1"),
             node: 1,
             centre: CentreName::parse(centre).unwrap(),
             began: at(began),
             ended: at(ended),
-            came: Came::Acknowledged(Kept::Protected),
+            outcome: AttemptOutcome::Acknowledged(Durability::Protected),
         });
-        Record(answers.collect()).turns("east")
+        ClientHistory(attempts.collect()).centre_changes("east")
     }
 
     #[test]
     fn interleaved_responses_from_both_centres_count_as_extra_centre_changes_i12() {
-        assert_eq!(turns(&[]), 0);
-        assert_eq!(turns(&[("east", 0, 1), ("east", 2, 3)]), 0);
+        assert_eq!(centre_changes(&[]), 0);
+        assert_eq!(centre_changes(&[("east", 0, 1), ("east", 2, 3)]), 0);
         // East's operation may have taken effect before west's.
-        assert_eq!(turns(&[("east", 0, 9), ("west", 5, 10)]), 1);
-        assert_eq!(turns(&[("west", 0, 1), ("east", 2, 3)]), 2);
+        assert_eq!(centre_changes(&[("east", 0, 9), ("west", 5, 10)]), 1);
+        assert_eq!(centre_changes(&[("west", 0, 1), ("east", 2, 3)]), 2);
         // East's second request was sent after west had responded.
-        assert_eq!(turns(&[("east", 0, 1), ("west", 2, 3), ("east", 4, 5)]), 2);
+        assert_eq!(
+            centre_changes(&[("east", 0, 1), ("west", 2, 3), ("east", 4, 5)]),
+            2
+        );
         let together = [
             ("east", 0, 1),
             ("west", 2, 3),
@@ -365,33 +368,33 @@ mod tests {
             ("west", 6, 7),
             ("east", 8, 9),
         ];
-        assert_eq!(turns(&together), 4);
+        assert_eq!(centre_changes(&together), 4);
     }
 
     #[test]
     fn acknowledged_write_that_is_missing_and_unlisted_is_detected_i11() {
         let now = Instant::now();
-        let entered = |firm: &str, came| Answer {
-            asked: Asked::Firm(firm.to_owned()),
+        let entered = |firm: &str, outcome| ClientAttempt {
+            operation: ClientOperation::Firm(firm.to_owned()),
             node: 1,
             centre: CentreName::parse("east").unwrap(),
             began: now,
             ended: now,
-            came,
+            outcome,
         };
-        let done = Came::Acknowledged(Kept::Alone);
-        let record = Record(vec![
+        let done = AttemptOutcome::Acknowledged(Durability::PrimaryOnly);
+        let record = ClientHistory(vec![
             entered("S00001", done.clone()),
-            entered("S00002", Came::Unknown("nobody knows".to_owned())),
+            entered("S00002", AttemptOutcome::Unknown("nobody knows".to_owned())),
             entered("S00003", done.clone()),
             entered("S00003", done),
         ]);
-        let there = BTreeSet::from(["S00001".to_owned()]);
-        let lost = record.lost_firms(&there, |_| true);
-        let lost: Vec<&Asked> = lost.into_iter().map(|one| &one.asked).collect();
-        let third = Asked::Firm("S00003".to_owned());
+        let existing = BTreeSet::from(["S00001".to_owned()]);
+        let lost = record.lost_firms(&existing, |_| true);
+        let lost: Vec<&ClientOperation> = lost.into_iter().map(|one| &one.operation).collect();
+        let third = ClientOperation::Firm("S00003".to_owned());
         assert_eq!(lost, [&third, &third]);
-        let row = |about: &str| Listed {
+        let row = |about: &str| AuditSummary {
             kind: "ParticipantSet".to_owned(),
             about: about.to_owned(),
         };

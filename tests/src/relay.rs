@@ -14,7 +14,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::cast::{self, Pockets};
+use crate::cast::{self, Authenticators};
 use crate::cluster::{Cluster, TIMETABLE, cheap, found, local};
 
 /// The maximum number of chunks that one direction of a connection buffers.
@@ -94,7 +94,7 @@ pub async fn distant_cluster() -> (Cluster, Relay) {
         let file = std::fs::File::options().append(true).open(config(node.id));
         file.unwrap().write_all(table.as_bytes()).unwrap();
     }
-    let pockets = Pockets::with_cards(&profile, local("2023-06-10 17:55"));
+    let pockets = Authenticators::with_cards(&profile, local("2023-06-10 17:55"));
     let cluster = Box::pin(Cluster::in_folder(folder, pockets)).await;
     cluster.now().await;
     let (participants, accounts) = cast::rows(cheap());

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use data_encoding::{BASE32_NOPAD, BASE64, BASE64URL_NOPAD, HEXLOWER, HEXUPPER};
 
 /// Values shorter than this match only as whole words, and not in text encodings.
-const ALONE_BELOW: usize = 12;
+const WHOLE_WORD_BELOW: usize = 12;
 
 /// The secrets to search for, each with a description.
 #[derive(Default)]
@@ -52,7 +52,7 @@ pub fn forms(value: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
     }
     let mut forms = vec![("as it is", value.to_vec()), ("as numbers", numbers)];
     // An encoded short value would match by chance.
-    if value.len() >= ALONE_BELOW {
+    if value.len() >= WHOLE_WORD_BELOW {
         for (name, text) in [
             ("in hexadecimal", HEXLOWER.encode(value)),
             ("in hexadecimal capitals", HEXUPPER.encode(value)),
@@ -81,7 +81,7 @@ impl Search {
     /// # Panics
     /// If a value is shorter than two bytes.
     #[must_use]
-    pub fn of(secrets: &Secrets) -> Self {
+    pub fn new(secrets: &Secrets) -> Self {
         let mut needles: BTreeMap<[u8; 2], Vec<_>> = BTreeMap::new();
         let mut begins = vec![false; 1 << 16];
         for (what, value) in &secrets.0 {
@@ -111,7 +111,7 @@ impl Search {
             for (what, needle) in &self.needles[&start] {
                 let fits = bytes[at..].starts_with(needle);
                 // A six-digit code could match inside any longer number.
-                let part = needle.len() < ALONE_BELOW
+                let part = needle.len() < WHOLE_WORD_BELOW
                     && (word(at.checked_sub(1)) || word(Some(at + needle.len())));
                 if fits && !part {
                     let around = at.saturating_sub(40)..bytes.len().min(at + needle.len() + 40);

@@ -127,7 +127,7 @@ impl Password {
     }
 
     /// Generates an unguessable password from 256 random bits.
-    pub(crate) fn nobodys(entropy: &dyn Entropy) -> Self {
+    pub(crate) fn random(entropy: &dyn Entropy) -> Self {
         Self {
             normal: Token::random(entropy).text(),
             typed: None,

@@ -349,7 +349,7 @@ pub enum Verdict {
 
 /// The reason why a change on a branch must be repeated on the main line, or waived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Repeat {
+pub enum RepeatReason {
     /// The account was suspended.
     Suspension,
     /// The participant was suspended.
@@ -386,7 +386,7 @@ pub(crate) struct Event {
     pub(crate) portal: Option<Portal>,
     pub(crate) method: Option<Method>,
     pub(crate) by: Option<String>,
-    pub(crate) repeat: Option<Repeat>,
+    pub(crate) repeat: Option<RepeatReason>,
     pub(crate) detail: Option<String>,
     pub(crate) approved: Option<Approved>,
 }
@@ -407,7 +407,7 @@ impl Event {
         }
     }
 
-    pub(crate) fn of(kind: Kind, account: &crate::directory::account::Account) -> Self {
+    pub(crate) fn for_account(kind: Kind, account: &crate::directory::account::Account) -> Self {
         Self {
             account: Some(account.id.clone()),
             participant: Some(account.participant.clone()),
@@ -427,7 +427,7 @@ impl Event {
         self
     }
 
-    pub(crate) fn repeat(mut self, repeat: Option<Repeat>) -> Self {
+    pub(crate) fn repeat(mut self, repeat: Option<RepeatReason>) -> Self {
         self.repeat = repeat;
         self
     }
@@ -440,7 +440,7 @@ impl Event {
     }
 
     /// Like `approved`, but also attaches approvals that have no audit records of their own.
-    pub(crate) fn approved_by(mut self, act: Digest, by: &approval::By) -> Self {
+    pub(crate) fn approved_by(mut self, act: Digest, by: &approval::ApprovalMap) -> Self {
         let by = by.values().cloned().collect();
         self.approved = Some(Approved { act, by });
         self
@@ -494,7 +494,7 @@ pub struct Row {
     /// The login method used.
     pub method: Option<Method>,
     /// Set if the change is on the must-repeat list, with the reason.
-    pub repeat: Option<Repeat>,
+    pub repeat: Option<RepeatReason>,
     /// Further details, as human-readable text.
     pub detail: Option<String>,
     /// The operator's signed approval, if the command had one and succeeded.

@@ -108,7 +108,7 @@ pub(crate) fn start_branch(state: &mut State, session: SessionId, genesis: Diges
 
 /// Ends all short-lived records and raises the TOTP floor. `latest` is the latest time on any line.
 pub(crate) fn end_short_lived(state: &mut State, latest: UnixMs) {
-    state.short.end_all();
+    state.short_lived.end_all();
     state.header.generation = state.header.generation.saturating_add(1);
     raise_totp_floor(state, latest);
 }

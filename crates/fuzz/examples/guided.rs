@@ -9,7 +9,7 @@
 
 use std::sync::LazyLock;
 
-use fuzz::{Dice, TARGETS, Target};
+use fuzz::{FuzzRng, TARGETS, Target};
 use libfuzzer_sys::{fuzz_mutator, fuzz_target, fuzzer_mutate};
 
 static TARGET: LazyLock<&Target> = LazyLock::new(|| {
@@ -27,9 +27,9 @@ fuzz_mutator!(|data: &mut [u8], size: usize, max_size: usize, seed: u32| {
     if seed.is_multiple_of(4) {
         return fuzzer_mutate(data, size, max_size);
     }
-    let dice = Dice::new(u64::from(seed));
-    let mut altered = (TARGET.alter)(&dice, &data[..size]);
-    altered.truncate(max_size);
-    data[..altered.len()].copy_from_slice(&altered);
-    altered.len()
+    let rng = FuzzRng::new(u64::from(seed));
+    let mut mutated = (TARGET.mutate)(&rng, &data[..size]);
+    mutated.truncate(max_size);
+    data[..mutated.len()].copy_from_slice(&mutated);
+    mutated.len()
 });

@@ -4,7 +4,7 @@ use credential::{Entropy, SeededEntropy, SystemEntropy};
 
 /// Returns a random seed from the operating system.
 #[must_use]
-pub fn any_seed() -> u64 {
+pub fn random_seed() -> u64 {
     number(&SystemEntropy::default())
 }
 
@@ -16,9 +16,9 @@ fn number(entropy: &dyn Entropy) -> u64 {
 
 /// Generates numbers and bytes deterministically from a seed.
 #[derive(Debug)]
-pub struct Dice(SeededEntropy);
+pub struct FuzzRng(SeededEntropy);
 
-impl Dice {
+impl FuzzRng {
     /// Creates a generator from a seed.
     #[must_use]
     pub fn new(seed: u64) -> Self {
@@ -46,8 +46,8 @@ impl Dice {
     /// # Panics
     /// If `items` is empty.
     #[must_use]
-    pub fn one<'a, T>(&self, of: &'a [T]) -> &'a T {
-        &of[self.below(of.len())]
+    pub fn choose<'a, T>(&self, items: &'a [T]) -> &'a T {
+        &items[self.below(items.len())]
     }
 
     /// Returns at most `most` random bytes.
@@ -60,7 +60,7 @@ impl Dice {
 
     /// Returns a copy in which bytes are flipped, truncated, duplicated, removed or inserted.
     #[must_use]
-    pub fn altered(&self, bytes: &[u8]) -> Vec<u8> {
+    pub fn mutate(&self, bytes: &[u8]) -> Vec<u8> {
         let mut bytes = bytes.to_vec();
         for _ in 0..=self.below(3) {
             if bytes.is_empty() {
@@ -69,7 +69,7 @@ impl Dice {
             let at = self.below(bytes.len());
             match self.below(6) {
                 0 => bytes[at] ^= 1 << self.below(8),
-                1 => bytes[at] = *self.one(&[0, 0x7f, 0x80, 0xff]),
+                1 => bytes[at] = *self.choose(&[0, 0x7f, 0x80, 0xff]),
                 2 => bytes.truncate(at),
                 3 => drop(bytes.drain(at..(at + self.below(16)).min(bytes.len()))),
                 4 => {

@@ -17,34 +17,34 @@ const ENTRIES_MAX: usize = 300;
 const SNAPSHOT_EVERY: u64 = 16;
 
 pub(crate) fn read(bytes: &[u8]) -> bool {
-    let mut lines: BTreeMap<LineId, Line> = BTreeMap::new();
-    let mut taken = false;
+    let mut lines: BTreeMap<LineId, LineReplicas> = BTreeMap::new();
+    let mut accepted = false;
     let entries = tree::values(bytes).take(ENTRIES_MAX);
     for entry in entries.filter_map(|(entry, _)| encoding::decode::<Envelope>(entry).ok()) {
         let line = if let Some(line) = lines.get_mut(&entry.line) {
             line
         } else {
             let main = lines.get(&LineId::Main).map(|main| line::fork(&main.state));
-            let begins = Line::of(main.unwrap_or_else(State::unfounded));
-            lines.entry(entry.line.clone()).or_insert(begins)
+            let initial = LineReplicas::new(main.unwrap_or_else(State::unfounded));
+            lines.entry(entry.line.clone()).or_insert(initial)
         };
-        taken |= line.apply(&entry);
+        accepted |= line.apply(&entry);
     }
     for line in lines.values() {
-        line.is_whole();
+        line.assert_consistent();
     }
-    taken
+    accepted
 }
 
 /// Two replicas of a line: `state` applies every entry, and `other` restarts from snapshots.
-struct Line {
+struct LineReplicas {
     state: State,
     other: State,
     index: u64,
 }
 
-impl Line {
-    fn of(state: State) -> Self {
+impl LineReplicas {
+    fn new(state: State) -> Self {
         Self {
             other: state.clone(),
             state,
@@ -76,7 +76,7 @@ impl Line {
         });
         assert_eq!(after.audit, end, "the trail ends elsewhere");
         if self.index.is_multiple_of(SNAPSHOT_EVERY) {
-            self.is_whole();
+            self.assert_consistent();
             self.other = restarted(&self.state);
         }
         matches!(
@@ -85,7 +85,7 @@ impl Line {
         )
     }
 
-    fn is_whole(&self) {
+    fn assert_consistent(&self) {
         let digests = self.state.digests();
         let restarted = restarted(&self.state);
         for (other, what) in [(&self.other, "later entries"), (&restarted, "a snapshot")] {
@@ -100,8 +100,8 @@ impl Line {
 /// Returns the rows that are only in the first state, and those only in the second.
 fn differing(one: &State, other: &State) -> (Vec<Row>, Vec<Row>) {
     let (one, other): (Vec<Row>, Vec<Row>) = (one.rows().collect(), other.rows().collect());
-    let only = |of: &[Row], not: &[Row]| {
-        of.iter()
+    let only = |rows: &[Row], not: &[Row]| {
+        rows.iter()
             .filter(|row| !not.contains(row))
             .cloned()
             .collect()

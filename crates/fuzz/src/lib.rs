@@ -19,7 +19,7 @@ use std::fs;
 use std::path::Path;
 
 pub use certificates::{NOW, challenge};
-pub use dice::{Dice, any_seed};
+pub use dice::{FuzzRng, random_seed};
 
 /// A fuzz target.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ pub struct Target {
     /// Processes an input, and returns whether it was accepted. Panics if an invariant is violated.
     pub read: fn(&[u8]) -> bool,
     /// Returns a mutated copy of an input.
-    pub alter: fn(&Dice, &[u8]) -> Vec<u8>,
+    pub mutate: fn(&FuzzRng, &[u8]) -> Vec<u8>,
 }
 
 /// All fuzz targets.
@@ -37,22 +37,22 @@ pub const TARGETS: [Target; 4] = [
     Target {
         name: "histories",
         read: history::read,
-        alter: tree::altered,
+        mutate: tree::mutate,
     },
     Target {
         name: "snapshots",
         read: snapshot::read,
-        alter: tree::altered,
+        mutate: tree::mutate,
     },
     Target {
         name: "timetables",
         read: timetable::read,
-        alter: Dice::altered,
+        mutate: FuzzRng::mutate,
     },
     Target {
         name: "certificates",
         read: certificates::read,
-        alter: Dice::altered,
+        mutate: FuzzRng::mutate,
     },
 ];
 
@@ -85,8 +85,8 @@ mod tests {
             let corpus = target.corpus();
             let bytes: usize = corpus.iter().map(Vec::len).sum();
             assert!(bytes <= CORPUS_BYTES_MAX, "{}: {bytes}", target.name);
-            let taken = corpus.iter().filter(|input| (target.read)(input)).count();
-            assert!(taken > 0, "{} refuses all", target.name);
+            let accepted = corpus.iter().filter(|input| (target.read)(input)).count();
+            assert!(accepted > 0, "{} refuses all", target.name);
         }
     }
 }

@@ -36,8 +36,8 @@ pub(crate) fn read(bytes: &[u8]) -> bool {
         after.chain([opens.minus(1)])
     });
     for at in around.chain([UnixMs(0), UnixMs(u64::MAX)]) {
-        if let Some(held) = calendar.session_at(at, &primary) {
-            assert!(held.holds(at), "{held:?} does not hold at {at}");
+        if let Some(current) = calendar.session_at(at, &primary) {
+            assert!(current.holds(at), "{current:?} does not hold at {at}");
         }
         if let Some(next) = calendar.next_session(at, &primary) {
             assert!(next.opens > at, "{next:?} opens before {at}");

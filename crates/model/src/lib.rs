@@ -23,13 +23,13 @@ pub mod unplanned;
 
 pub use properties::{NOT_VACUOUS, SAFE};
 use session::ON_BRANCH;
-use state::{Centre, Deed, Fence, Kind, Node, Part, State, Voters};
+use state::{BranchEntry, BranchStatus, Centre, EntryKind, Fence, Node, State, Voters};
 
 /// A deliberate protocol bug, which the checker must detect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
     /// A node reports its last log id before it is frozen.
-    ReadBeforeSeal,
+    ReadBeforeFreeze,
     /// The new line continues from the longest log instead of the greatest last log id.
     LongestLog,
     /// The new line starts although too few of the old primary's nodes have stopped.
@@ -45,13 +45,13 @@ pub enum Fault {
     /// A change requested on the branch is applied to the main line.
     LeakFromBranch,
     /// The loss estimate uses the replication mode from a log tail that may be overwritten.
-    ModeOfTheTail,
+    ModeFromTail,
     /// A node's promise to stop is kept only in memory, and is lost in a crash.
     PromiseInMemory,
     /// In `strict` mode, too few frozen nodes count as enough.
-    StrictAlone,
+    TooFewFrozenInStrict,
     /// The loss is assessed from a node with more entries, frozen after the terms were set.
-    JudgedByALateNode,
+    AssessedFromLateNode,
     /// A node that was unfrozen after its log was read still accepts the promotion order.
     StaleReading,
     /// A node drops the branch once it has applied the rollover, before that entry is protected.
@@ -60,7 +60,7 @@ pub enum Fault {
 
 /// The number of times that each kind of event may still happen.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub struct Left {
+pub struct Budget {
     /// Clients' changes on the main line.
     pub changes: u8,
     /// Clients' changes on the branch.
@@ -93,11 +93,11 @@ pub struct Protocol {
     /// The initial replication mode.
     pub mode: Mode,
     /// The initial budget for each kind of event.
-    pub left: Left,
+    pub budget: Budget,
     /// The planted fault, if any.
     pub fault: Option<Fault>,
     /// A fixed sequence of steps that leads to the initial state.
-    pub before: Vec<Action>,
+    pub prefix: Vec<Action>,
 }
 
 /// A step of the protocol. A `usize` argument is a node's number, unless stated otherwise.
@@ -106,35 +106,35 @@ pub enum Action {
     /// A node becomes leader, with the votes of the nodes in the bit mask.
     Elect(usize, u8),
     /// A leader appends an entry to its log.
-    Propose(usize, Kind),
+    Propose(usize, EntryKind),
     /// A leader (first) replicates its log to another node (second).
     Append(usize, usize),
     /// A leader (first) acknowledges the change at a log position (second) to the client.
-    Answer(usize, usize),
+    Acknowledge(usize, usize),
     /// A node crashes and loses its in-memory state.
     Crash(usize),
     /// A planted fault: a node reports its log before it is frozen.
-    ReadBeforeSeal(usize),
+    ReadBeforeFreeze(usize),
     /// A node is frozen: it promises to take no further part in the old main line.
-    Seal(usize),
+    Freeze(usize),
     /// A centre's nodes are unfrozen.
-    ReleaseSeals(Centre),
+    Unfreeze(Centre),
     /// Operators assess the loss from promoting a centre.
     AssessPromotion(Centre),
     /// Operators sign the promotion order.
     Promote,
     /// A node receives the promotion order. It stops for good, or joins the new main line.
-    ShowCertificate(usize),
+    DeliverOrder(usize),
     /// The old primary is fenced by the given method, which may be none.
     Fence(Fence),
     /// A node starts the branch.
     StartBranch(usize),
     /// A node writes a change or the closing entry to the branch.
-    WriteOnBranch(usize, Deed),
+    WriteOnBranch(usize, BranchEntry),
     /// The branch's log is replicated to a node.
     AppendOnBranch(usize),
     /// The branch's next change is acknowledged to the client.
-    AnswerOnBranch,
+    AcknowledgeOnBranch,
     /// A node of the primary copies the branch's audit records.
     CopyAudit(usize),
     /// A node promises never to start the branch.
@@ -155,12 +155,12 @@ impl Model for Protocol {
             log: Vec::new(),
             applied: 0,
             leads: false,
-            sealed: false,
+            frozen: false,
             read_early: None,
-            named: false,
+            is_new_voter: false,
             read: false,
             accepted: false,
-            branch: Part::None,
+            branch: BranchStatus::None,
             copied: false,
         };
         let [east, west] = self.nodes;
@@ -172,44 +172,44 @@ impl Model for Protocol {
         let mut state = State {
             nodes,
             east,
-            answered: Vec::new(),
+            acknowledged: Vec::new(),
             waiting: None,
-            certificate: None,
+            order: None,
             gone: false,
             branch: None,
             decided: None,
-            left: self.left,
+            budget: self.budget,
         };
         state.sort();
-        let mut before = self.before.iter();
-        let begins = before.try_fold(state, |state, step| self.next_state(&state, *step));
+        let mut prefix = self.prefix.iter();
+        let begins = prefix.try_fold(state, |state, step| self.next_state(&state, *step));
         begins.into_iter().collect()
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
         for number in 0..state.nodes.len() {
             if state.runs(number) {
-                self.of_a_node(state, number, actions);
+                self.add_node_actions(state, number, actions);
             }
-            self.of_the_branch(state, number, actions);
-            self.of_a_promise(state, number, actions);
+            self.add_branch_actions(state, number, actions);
+            self.add_promotion_actions(state, number, actions);
         }
-        if state.left.assessments > 0 && state.certificate.is_none() {
+        if state.budget.assessments > 0 && state.order.is_none() {
             actions.extend([Centre::East, Centre::West].map(Action::AssessPromotion));
         }
-        if state.left.releases > 0 {
-            actions.extend([Centre::East, Centre::West].map(Action::ReleaseSeals));
+        if state.budget.releases > 0 {
+            actions.extend([Centre::East, Centre::West].map(Action::Unfreeze));
         }
-        match &state.certificate {
+        match &state.order {
             None => actions.push(Action::Promote),
-            Some(certificate) if certificate.fenced.is_none() => {
+            Some(order) if order.fenced.is_none() => {
                 let fences = [Fence::Acknowledged, Fence::Hook, Fence::None];
                 actions.extend(fences.map(Action::Fence));
             }
             Some(_) => {}
         }
         if state.branch.is_some() {
-            actions.push(Action::AnswerOnBranch);
+            actions.push(Action::AcknowledgeOnBranch);
         }
     }
 
@@ -219,54 +219,54 @@ impl Model for Protocol {
         let done = match action {
             Action::Elect(node, votes) => {
                 if state.nodes[node].epoch == 1 {
-                    state.left.elections -= 1;
+                    state.budget.elections -= 1;
                 }
                 self.elect(state, node, votes);
                 true
             }
             Action::Propose(node, kind) => self.propose(state, node, kind),
             Action::Append(from, to) => self.append(state, from, to),
-            Action::Answer(node, place) => self.answer(state, node, place),
+            Action::Acknowledge(node, position) => self.acknowledge(state, node, position),
             Action::Crash(node) => {
-                state.left.crashes -= 1;
+                state.budget.crashes -= 1;
                 let node = &mut state.nodes[node];
                 let knew = node.leads || node.applied > node.base;
                 node.leads = false;
                 node.applied = node.base;
-                let forgets = self.fault == Some(Fault::PromiseInMemory) && node.stops();
+                let forgets = self.fault == Some(Fault::PromiseInMemory) && node.is_stopped();
                 if forgets {
-                    (node.sealed, node.accepted) = (false, false);
+                    (node.frozen, node.accepted) = (false, false);
                 }
                 knew || forgets
             }
-            Action::ReadBeforeSeal(node) => self.read_before_seal(state, node),
-            Action::Seal(node) => self.seal(state, node),
-            Action::ReleaseSeals(centre) => {
-                state.left.releases -= 1;
-                self.release_seals(state, centre)
+            Action::ReadBeforeFreeze(node) => self.read_before_freeze(state, node),
+            Action::Freeze(node) => self.freeze(state, node),
+            Action::Unfreeze(centre) => {
+                state.budget.releases -= 1;
+                self.unfreeze(state, centre)
             }
             Action::AssessPromotion(centre) => {
-                state.left.assessments -= 1;
+                state.budget.assessments -= 1;
                 self.assess(state, centre)
             }
             Action::Promote => self.promote(state),
-            Action::ShowCertificate(node) => self.show_certificate(state, node),
+            Action::DeliverOrder(node) => self.deliver_order(state, node),
             Action::Fence(fence) => self.fence(state, fence),
             Action::StartBranch(node) => self.start_branch(state, node),
-            Action::WriteOnBranch(node, deed) => {
-                if deed != Deed::Close {
-                    state.left.branch_changes -= 1;
+            Action::WriteOnBranch(node, entry) => {
+                if entry != BranchEntry::Close {
+                    state.budget.branch_changes -= 1;
                 }
-                self.write_on_branch(state, node, deed)
+                self.write_on_branch(state, node, entry)
             }
             Action::AppendOnBranch(to) => self.append_on_branch(state, to),
-            Action::AnswerOnBranch => self.answer_on_branch(state),
+            Action::AcknowledgeOnBranch => self.acknowledge_on_branch(state),
             Action::CopyAudit(node) => self.copy_audit(state, node),
             Action::RefuseBranch(node) => self.refuse_branch(state, node),
             Action::DropBranch(node) => self.drop_branch(state, node),
         };
         if state.decided.is_none() && self.has_begun(state) {
-            state.decided = Some(self.decided(state));
+            state.decided = Some(self.committed_changes(state));
         }
         next.sort();
         (done && next != *from).then_some(next)
@@ -278,56 +278,60 @@ impl Model for Protocol {
 }
 
 impl Protocol {
-    fn of_a_node(&self, state: &State, number: usize, actions: &mut Vec<Action>) {
+    fn add_node_actions(&self, state: &State, number: usize, actions: &mut Vec<Action>) {
         let node = &state.nodes[number];
         if !node.leads {
             // Electing the first leader of a new epoch uses no budget.
-            if node.epoch == 1 && state.left.elections > 0 || node.epoch > 1 && node.term == 0 {
+            if node.epoch == 1 && state.budget.elections > 0 || node.epoch > 1 && node.term == 0 {
                 let votes = self.elections(state, number);
                 actions.extend(votes.into_iter().map(|votes| Action::Elect(number, votes)));
             }
             return;
         }
-        let left = &state.left;
+        let budget = &state.budget;
         let mut kinds = vec![
-            Kind::Close,
-            Kind::SwitchGivenUp,
-            Kind::SwitchDone,
-            Kind::Members(Voters::Joint),
-            Kind::Members(Voters::Of(Centre::East)),
-            Kind::Members(Voters::Of(Centre::West)),
-            Kind::Begin(state.centre(number)),
+            EntryKind::Close,
+            EntryKind::SwitchGivenUp,
+            EntryKind::SwitchDone,
+            EntryKind::Members(Voters::Joint),
+            EntryKind::Members(Voters::Of(Centre::East)),
+            EntryKind::Members(Voters::Of(Centre::West)),
+            EntryKind::Begin(state.centre(number)),
         ];
-        let mut may = |left: u8, more: &[Kind]| kinds.extend(more.iter().filter(|_| left > 0));
-        may(left.changes, &[Kind::Change(left.changes)]);
+        let mut allow =
+            |budget: u8, more: &[EntryKind]| kinds.extend(more.iter().filter(|_| budget > 0));
+        allow(budget.changes, &[EntryKind::Change(budget.changes)]);
         if self.fault == Some(Fault::LeakFromBranch) {
-            may(
-                left.branch_changes,
-                &[Kind::Change(ON_BRANCH + left.branch_changes)],
+            allow(
+                budget.branch_changes,
+                &[EntryKind::Change(ON_BRANCH + budget.branch_changes)],
             );
         }
-        may(left.policies, &[Kind::Async, Kind::Sync, Kind::Strict]);
-        may(left.degrades, &[Kind::Degrade]);
-        may(left.recovers, &[Kind::Recover]);
-        may(left.sessions, &[Kind::Open]);
-        may(left.switches, &[Kind::SwitchStart]);
+        allow(
+            budget.policies,
+            &[EntryKind::Async, EntryKind::Sync, EntryKind::Strict],
+        );
+        allow(budget.degrades, &[EntryKind::Degrade]);
+        allow(budget.recovers, &[EntryKind::Recover]);
+        allow(budget.sessions, &[EntryKind::Open]);
+        allow(budget.switches, &[EntryKind::SwitchStart]);
         if let Some(branch) = &state.branch {
-            kinds.push(Kind::RollOver(branch.changes()));
+            kinds.push(EntryKind::RollOver(branch.changes()));
         }
-        if state.most_refused() {
-            kinds.push(Kind::Abandon);
+        if state.majority_refused() {
+            kinds.push(EntryKind::Abandon);
         }
         let kinds = kinds.into_iter();
         let kinds = kinds.filter(|kind| self.may_propose(state, number, *kind));
         actions.extend(kinds.map(|kind| Action::Propose(number, kind)));
         let others = (0..state.nodes.len()).filter(|to| *to != number && state.runs(*to));
         actions.extend(others.map(|to| Action::Append(number, to)));
-        let places = node.base..node.log.len();
-        actions.extend(places.map(|place| Action::Answer(number, place)));
+        let positions = node.base..node.log.len();
+        actions.extend(positions.map(|position| Action::Acknowledge(number, position)));
     }
 
-    fn of_the_branch(&self, state: &State, number: usize, actions: &mut Vec<Action>) {
-        if state.left.sessions == self.left.sessions {
+    fn add_branch_actions(&self, state: &State, number: usize, actions: &mut Vec<Action>) {
+        if state.budget.sessions == self.budget.sessions {
             return;
         }
         if state.centre(number) == Centre::East {
@@ -340,60 +344,60 @@ impl Protocol {
         }
         actions.push(Action::RefuseBranch(number));
         actions.push(Action::AppendOnBranch(number));
-        actions.push(Action::WriteOnBranch(number, Deed::Close));
-        if state.left.branch_changes > 0 {
-            let change = ON_BRANCH + state.left.branch_changes;
-            actions.push(Action::WriteOnBranch(number, Deed::Change(change)));
+        actions.push(Action::WriteOnBranch(number, BranchEntry::Close));
+        if state.budget.branch_changes > 0 {
+            let change = ON_BRANCH + state.budget.branch_changes;
+            actions.push(Action::WriteOnBranch(number, BranchEntry::Change(change)));
         }
     }
 
-    fn of_a_promise(&self, state: &State, number: usize, actions: &mut Vec<Action>) {
-        let left = &state.left;
-        if left.crashes > 0 {
+    fn add_promotion_actions(&self, state: &State, number: usize, actions: &mut Vec<Action>) {
+        let budget = &state.budget;
+        if budget.crashes > 0 {
             actions.push(Action::Crash(number));
         }
-        match &state.certificate {
-            None if self.may_ask_for_a_seal(state, number) => {
-                actions.push(Action::Seal(number));
-                if self.fault == Some(Fault::ReadBeforeSeal) {
-                    actions.push(Action::ReadBeforeSeal(number));
+        match &state.order {
+            None if self.may_freeze(state, number) => {
+                actions.push(Action::Freeze(number));
+                if self.fault == Some(Fault::ReadBeforeFreeze) {
+                    actions.push(Action::ReadBeforeFreeze(number));
                 }
             }
             None => {}
             Some(_) => {
-                actions.push(Action::ShowCertificate(number));
+                actions.push(Action::DeliverOrder(number));
             }
         }
     }
 
     /// Whether the node may be frozen: the secondary's nodes for an assessment, and the old
     /// primary's once the promotion's terms exist.
-    fn may_ask_for_a_seal(&self, state: &State, number: usize) -> bool {
+    fn may_freeze(&self, state: &State, number: usize) -> bool {
         let centre = state.centre(number);
         if state.waiting.is_some() {
             return true;
         }
-        let said = self.said(&state.nodes[number].log);
-        state.left.assessments > 0 && (said.primary != centre || said.switching)
+        let line_state = self.line_state(&state.nodes[number].log);
+        state.budget.assessments > 0 && (line_state.primary != centre || line_state.switching)
     }
 
-    fn propose(&self, state: &mut State, number: usize, kind: Kind) -> bool {
-        let left = &mut state.left;
+    fn propose(&self, state: &mut State, number: usize, kind: EntryKind) -> bool {
+        let budget = &mut state.budget;
         match kind {
-            Kind::Change(change) if change > ON_BRANCH => left.branch_changes -= 1,
-            Kind::Change(_) => left.changes -= 1,
-            Kind::Async | Kind::Sync | Kind::Strict => left.policies -= 1,
-            Kind::Degrade => left.degrades -= 1,
-            Kind::Recover => left.recovers -= 1,
-            Kind::Open => left.sessions -= 1,
-            Kind::SwitchStart => left.switches -= 1,
-            Kind::Close
-            | Kind::RollOver(_)
-            | Kind::Abandon
-            | Kind::SwitchGivenUp
-            | Kind::SwitchDone
-            | Kind::Members(_)
-            | Kind::Begin(_) => {}
+            EntryKind::Change(change) if change > ON_BRANCH => budget.branch_changes -= 1,
+            EntryKind::Change(_) => budget.changes -= 1,
+            EntryKind::Async | EntryKind::Sync | EntryKind::Strict => budget.policies -= 1,
+            EntryKind::Degrade => budget.degrades -= 1,
+            EntryKind::Recover => budget.recovers -= 1,
+            EntryKind::Open => budget.sessions -= 1,
+            EntryKind::SwitchStart => budget.switches -= 1,
+            EntryKind::Close
+            | EntryKind::RollOver(_)
+            | EntryKind::Abandon
+            | EntryKind::SwitchGivenUp
+            | EntryKind::SwitchDone
+            | EntryKind::Members(_)
+            | EntryKind::Begin(_) => {}
         }
         // Save the commit index first: committed entries stay committed when the voters change.
         let committed = self.committed(state, number);

@@ -7,7 +7,7 @@ use domain::topology::protection::{self, Mode, Protection};
 
 use crate::promotion::changes;
 use crate::session::ON_BRANCH;
-use crate::state::{Answered, Centre, Entry, Kind, Node, State, Voters};
+use crate::state::{AcknowledgedChange, Centre, Entry, EntryKind, Node, State, Voters};
 use crate::{Fault, Protocol};
 
 /// The phase of the session's plan.
@@ -24,13 +24,13 @@ pub(crate) enum Phase {
     /// The session was abandoned.
     Abandoned {
         /// Whether its evidence has been finalised since.
-        sealed: bool,
+        finalised: bool,
     },
 }
 
 /// The main line's state after applying a prefix of its log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Said {
+pub(crate) struct LineState {
     pub(crate) mode: Mode,
     pub(crate) protection: Protection,
     pub(crate) primary: Centre,
@@ -40,9 +40,9 @@ pub(crate) struct Said {
     pub(crate) begun: bool,
 }
 
-impl Said {
+impl LineState {
     /// Whether the main line is paused for a session's branch.
-    pub(crate) fn is_fenced(&self) -> bool {
+    pub(crate) fn is_paused(&self) -> bool {
         match self.phase {
             Phase::Open | Phase::Closed => true,
             Phase::None | Phase::RolledOver | Phase::Abandoned { .. } => false,
@@ -63,44 +63,44 @@ impl Said {
         }
     }
 
-    fn apply(&mut self, kind: Kind, index: u64) {
+    fn apply(&mut self, kind: EntryKind, index: u64) {
         match kind {
-            Kind::Change(_) => {}
-            Kind::Async => self.change_mode(Mode::Async, index),
-            Kind::Sync => self.change_mode(Mode::Sync, index),
-            Kind::Strict => self.change_mode(Mode::Strict, index),
-            Kind::Degrade => {
+            EntryKind::Change(_) => {}
+            EntryKind::Async => self.change_mode(Mode::Async, index),
+            EntryKind::Sync => self.change_mode(Mode::Sync, index),
+            EntryKind::Strict => self.change_mode(Mode::Strict, index),
+            EntryKind::Degrade => {
                 if self.mode != Mode::Strict && self.protection.degraded_since.is_none() {
                     self.protection.degraded_since = Some(UnixMs(1));
                     self.protection.degraded_count += 1;
                 }
             }
-            Kind::Recover => self.protection.degraded_since = None,
-            Kind::Open => self.phase = Phase::Open,
-            Kind::Close => {
+            EntryKind::Recover => self.protection.degraded_since = None,
+            EntryKind::Open => self.phase = Phase::Open,
+            EntryKind::Close => {
                 if self.phase == Phase::Open {
                     self.phase = Phase::Closed;
                 }
             }
-            Kind::RollOver(_) => {
+            EntryKind::RollOver(_) => {
                 self.phase = match self.phase {
-                    Phase::Abandoned { .. } => Phase::Abandoned { sealed: true },
+                    Phase::Abandoned { .. } => Phase::Abandoned { finalised: true },
                     Phase::None | Phase::Open | Phase::Closed | Phase::RolledOver => {
                         Phase::RolledOver
                     }
                 }
             }
-            Kind::Abandon => self.phase = Phase::Abandoned { sealed: false },
-            Kind::SwitchStart => self.switching = true,
-            Kind::SwitchGivenUp => self.switching = false,
-            Kind::SwitchDone => {
+            EntryKind::Abandon => self.phase = Phase::Abandoned { finalised: false },
+            EntryKind::SwitchStart => self.switching = true,
+            EntryKind::SwitchGivenUp => self.switching = false,
+            EntryKind::SwitchDone => {
                 if self.switching {
                     self.switching = false;
                     self.primary = self.primary.other();
                 }
             }
-            Kind::Members(voters) => self.voters = voters,
-            Kind::Begin(centre) => {
+            EntryKind::Members(voters) => self.voters = voters,
+            EntryKind::Begin(centre) => {
                 self.begun = true;
                 self.primary = centre;
                 self.switching = false;
@@ -110,8 +110,8 @@ impl Said {
                     degraded_count: self.protection.degraded_count + 1,
                     ..Protection::default()
                 };
-                if self.is_fenced() {
-                    self.phase = Phase::Abandoned { sealed: false };
+                if self.is_paused() {
+                    self.phase = Phase::Abandoned { finalised: false };
                 }
             }
         }
@@ -120,8 +120,8 @@ impl Said {
 
 impl Protocol {
     /// Returns the state after applying these entries.
-    pub(crate) fn said(&self, log: &[Entry]) -> Said {
-        let mut said = Said {
+    pub(crate) fn line_state(&self, log: &[Entry]) -> LineState {
+        let mut line_state = LineState {
             mode: self.mode,
             protection: Protection::default(),
             primary: Centre::East,
@@ -131,37 +131,37 @@ impl Protocol {
             begun: false,
         };
         for (entry, index) in log.iter().zip(1..) {
-            said.apply(entry.kind, index);
+            line_state.apply(entry.kind, index);
         }
-        said
+        line_state
     }
 
     /// Whether a quorum of the voters in `node`'s configuration satisfies the predicate.
-    pub(crate) fn supported(
+    pub(crate) fn has_quorum(
         &self,
         state: &State,
         node: usize,
         holds: impl Fn(usize) -> bool,
     ) -> bool {
-        let most = |mut numbers: Box<dyn Iterator<Item = usize> + '_>, all: usize| {
+        let is_majority = |mut numbers: Box<dyn Iterator<Item = usize> + '_>, all: usize| {
             let mut have = 0;
             numbers.any(|one| {
                 have += usize::from(holds(one));
                 have > all / 2
             })
         };
-        let of = &state.nodes[node];
-        if of.epoch > 1 {
-            let voters = |one: &usize| state.nodes[*one].named;
-            let all = state.nodes.iter().filter(|one| one.named).count();
-            return most(Box::new((0..state.nodes.len()).filter(voters)), all);
+        let this_node = &state.nodes[node];
+        if this_node.epoch > 1 {
+            let voters = |one: &usize| state.nodes[*one].is_new_voter;
+            let all = state.nodes.iter().filter(|one| one.is_new_voter).count();
+            return is_majority(Box::new((0..state.nodes.len()).filter(voters)), all);
         }
         let centre = |centre| {
             let numbers = state.numbers(centre);
             let all = numbers.len();
-            most(Box::new(numbers), all)
+            is_majority(Box::new(numbers), all)
         };
-        match self.said(&of.log).voters {
+        match self.line_state(&this_node.log).voters {
             Voters::Of(one) => centre(one),
             Voters::Joint => centre(Centre::East) && centre(Centre::West),
         }
@@ -173,19 +173,19 @@ impl Protocol {
         let own = |upto: &usize| node.log[upto - 1].term == node.term;
         let after = node.applied + 1..=node.log.len();
         let reached = after.rev().filter(own).find(|upto| {
-            self.supported(state, leader, |other| state.nodes[other].has(node, *upto))
+            self.has_quorum(state, leader, |other| state.nodes[other].has(node, *upto))
         });
         reached.unwrap_or(node.applied)
     }
 
     /// Returns how many of the leader's entries a quorum of the other centre has stored. Mirrors
     /// `protection::confirmed`.
-    pub(crate) fn persisted(&self, state: &State, leader: usize, said: &Said) -> usize {
+    pub(crate) fn persisted(&self, state: &State, leader: usize, line_state: &LineState) -> usize {
         let node = &state.nodes[leader];
         if node.epoch > 1 {
             return usize::MAX;
         }
-        let others = state.of(said.primary.other());
+        let others = state.nodes_of(line_state.primary.other());
         let needed = protection::quorum(others.len());
         let reached =
             |upto: &usize| others.iter().filter(|other| other.has(node, *upto)).count() >= needed;
@@ -194,18 +194,18 @@ impl Protocol {
 
     /// Whether the leader's committed state lets it serve clients at its centre.
     pub(crate) fn serves(&self, state: &State, leader: usize) -> bool {
-        let said = self.said(&state.nodes[leader].log[..self.committed(state, leader)]);
-        self.serves_by(state, leader, &said)
+        let line_state = self.line_state(&state.nodes[leader].log[..self.committed(state, leader)]);
+        self.serves_by(state, leader, &line_state)
     }
 
-    fn serves_by(&self, state: &State, leader: usize, said: &Said) -> bool {
+    fn serves_by(&self, state: &State, leader: usize, line_state: &LineState) -> bool {
         let node = &state.nodes[leader];
         let here = state.centre(leader);
-        said.primary == here
-            && said.voters == Voters::Of(here)
-            && !said.switching
-            && !said.is_fenced()
-            && said.begun == (node.epoch > 1)
+        line_state.primary == here
+            && line_state.voters == Voters::Of(here)
+            && !line_state.switching
+            && !line_state.is_paused()
+            && line_state.begun == (node.epoch > 1)
     }
 
     /// Returns the minimal sets of votes that would elect this node, as bit masks that include it.
@@ -218,15 +218,15 @@ impl Protocol {
                 && state.nodes[voter].epoch == candidate.epoch
                 && newest(voter_log) <= newest(&candidate.log)
         };
-        let is_voter = match self.said(&candidate.log).voters {
+        let is_voter = match self.line_state(&candidate.log).voters {
             Voters::Of(centre) if candidate.epoch == 1 => centre == state.centre(node),
-            Voters::Of(_) => candidate.named,
+            Voters::Of(_) => candidate.is_new_voter,
             Voters::Joint => true,
         };
         let enough = |votes: u8| {
             is_voter
                 && votes & (1 << node) != 0
-                && self.supported(state, node, |one| votes & (1 << one) != 0)
+                && self.has_quorum(state, node, |one| votes & (1 << one) != 0)
         };
         let mut found = Vec::new();
         for votes in 0..1u8 << state.nodes.len() {
@@ -252,65 +252,79 @@ impl Protocol {
     }
 
     /// Whether the leader may append an entry of this kind.
-    pub(crate) fn may_propose(&self, state: &State, leader: usize, kind: Kind) -> bool {
+    pub(crate) fn may_propose(&self, state: &State, leader: usize, kind: EntryKind) -> bool {
         let node = &state.nodes[leader];
         let committed = self.committed(state, leader);
-        let said = self.said(&node.log[..committed]);
-        let in_log = self.said(&node.log);
+        let line_state = self.line_state(&node.log[..committed]);
+        let in_log = self.line_state(&node.log);
         let (here, whole) = (state.centre(leader), committed == node.log.len());
-        let persisted = self.persisted(state, leader, &said);
-        let begun = said.begun == (node.epoch > 1);
+        let persisted = self.persisted(state, leader, &line_state);
+        let begun = line_state.begun == (node.epoch > 1);
         match kind {
-            Kind::Change(change) if change > ON_BRANCH => state.branch.is_some(),
+            EntryKind::Change(change) if change > ON_BRANCH => state.branch.is_some(),
             // Changes in the second epoch are not modelled: no step could lose them.
-            Kind::Change(_) => node.epoch == 1 && self.serves_by(state, leader, &said),
-            Kind::Async => begun && node.epoch == 1 && in_log.mode != Mode::Async,
-            Kind::Sync => begun && node.epoch == 1 && in_log.mode != Mode::Sync,
-            Kind::Strict => begun && node.epoch == 1 && in_log.mode != Mode::Strict,
-            Kind::Degrade => {
-                let held_up = match said.mode {
+            EntryKind::Change(_) => node.epoch == 1 && self.serves_by(state, leader, &line_state),
+            EntryKind::Async => begun && node.epoch == 1 && in_log.mode != Mode::Async,
+            EntryKind::Sync => begun && node.epoch == 1 && in_log.mode != Mode::Sync,
+            EntryKind::Strict => begun && node.epoch == 1 && in_log.mode != Mode::Strict,
+            EntryKind::Degrade => {
+                let held_up = match line_state.mode {
                     Mode::Sync => true,
-                    Mode::Async => (persisted as u64) < said.protection.sync_until,
+                    Mode::Async => (persisted as u64) < line_state.protection.sync_until,
                     Mode::Strict => false,
                 };
-                begun && held_up && said.protection.may_degrade(said.mode, persisted as u64)
+                begun
+                    && held_up
+                    && line_state
+                        .protection
+                        .may_degrade(line_state.mode, persisted as u64)
             }
             // The secondary had caught up at the last check. One entry may have come since.
-            Kind::Recover => {
+            EntryKind::Recover => {
                 node.epoch == 1
-                    && said.protection.degraded_since.is_some()
+                    && line_state.protection.degraded_since.is_some()
                     && persisted + 1 >= node.log.len()
             }
-            Kind::Open => {
-                self.serves_by(state, leader, &said) && in_log.phase == Phase::None && whole
+            EntryKind::Open => {
+                self.serves_by(state, leader, &line_state) && in_log.phase == Phase::None && whole
             }
-            Kind::Close => said.phase == Phase::Open && in_log.phase == Phase::Open,
-            Kind::RollOver(changes) => {
-                in_log.phase == said.phase && self.may_roll_over(state, leader, &said, changes)
+            EntryKind::Close => line_state.phase == Phase::Open && in_log.phase == Phase::Open,
+            EntryKind::RollOver(changes) => {
+                in_log.phase == line_state.phase
+                    && self.may_roll_over(state, leader, &line_state, changes)
             }
-            Kind::Abandon => said.is_fenced() && in_log.is_fenced() && state.most_refused(),
-            Kind::SwitchStart => {
-                self.serves_by(state, leader, &said)
+            EntryKind::Abandon => {
+                line_state.is_paused() && in_log.is_paused() && state.majority_refused()
+            }
+            EntryKind::SwitchStart => {
+                self.serves_by(state, leader, &line_state)
                     && !in_log.switching
-                    && !in_log.is_fenced()
-                    && said.protection.degraded_since.is_none()
+                    && !in_log.is_paused()
+                    && line_state.protection.degraded_since.is_none()
             }
-            Kind::SwitchGivenUp => {
-                said.switching && in_log.switching && in_log.voters == Voters::Of(said.primary)
+            EntryKind::SwitchGivenUp => {
+                line_state.switching
+                    && in_log.switching
+                    && in_log.voters == Voters::Of(line_state.primary)
             }
-            Kind::Members(Voters::Joint) => {
-                said.switching && in_log.voters == Voters::Of(said.primary)
+            EntryKind::Members(Voters::Joint) => {
+                line_state.switching && in_log.voters == Voters::Of(line_state.primary)
             }
-            Kind::Members(Voters::Of(to)) => {
-                said.voters == Voters::Joint
+            EntryKind::Members(Voters::Of(to)) => {
+                line_state.voters == Voters::Joint
                     && in_log.voters == Voters::Joint
-                    && to == said.primary.other()
+                    && to == line_state.primary.other()
             }
-            Kind::SwitchDone => {
-                let to = said.primary.other();
-                said.switching && in_log.switching && said.voters == Voters::Of(to) && whole
+            EntryKind::SwitchDone => {
+                let to = line_state.primary.other();
+                line_state.switching
+                    && in_log.switching
+                    && line_state.voters == Voters::Of(to)
+                    && whole
             }
-            Kind::Begin(centre) => node.epoch > 1 && node.log.len() == node.base && centre == here,
+            EntryKind::Begin(centre) => {
+                node.epoch > 1 && node.log.len() == node.base && centre == here
+            }
         }
     }
 
@@ -332,33 +346,36 @@ impl Protocol {
     }
 
     /// Acknowledges the change at this log position, if the replication mode allows it.
-    pub(crate) fn answer(&self, state: &mut State, leader: usize, place: usize) -> bool {
+    pub(crate) fn acknowledge(&self, state: &mut State, leader: usize, position: usize) -> bool {
         let node = &state.nodes[leader];
-        let Kind::Change(change) = node.log[place].kind else {
+        let EntryKind::Change(change) = node.log[position].kind else {
             return false;
         };
         let committed = self.committed(state, leader);
-        let said = self.said(&node.log[..committed]);
+        let line_state = self.line_state(&node.log[..committed]);
         // A change that follows the boundary was rejected when it was applied.
-        let is_done = !self.said(&node.log[..place]).is_fenced();
-        let needed = said.protection.needed(said.mode, place as u64 + 1);
-        let persisted = self.persisted(state, leader, &said) as u64;
-        let too_early = self.fault == Some(Fault::LateDegrade) && said.mode == Mode::Sync;
-        if committed <= place || !is_done || (persisted < needed && !too_early) {
+        let is_done = !self.line_state(&node.log[..position]).is_paused();
+        let needed = line_state
+            .protection
+            .needed(line_state.mode, position as u64 + 1);
+        let persisted = self.persisted(state, leader, &line_state) as u64;
+        let too_early = self.fault == Some(Fault::LateDegrade) && line_state.mode == Mode::Sync;
+        if committed <= position || !is_done || (persisted < needed && !too_early) {
             return false;
         }
-        let answered = Answered {
+        let acknowledged = AcknowledgedChange {
             change,
             epoch: node.epoch,
-            beside: node.epoch == 1
-                && (state.decided.as_ref()).is_some_and(|decided| !decided.contains(&change)),
-            strict: said.mode == Mode::Strict,
+            split_brain: node.epoch == 1
+                && (state.decided.as_ref())
+                    .is_some_and(|committed_changes| !committed_changes.contains(&change)),
+            strict: line_state.mode == Mode::Strict,
         };
-        if state.answered.iter().any(|one| one.change == change) {
+        if state.acknowledged.iter().any(|one| one.change == change) {
             return false;
         }
         state.nodes[leader].applied = committed;
-        state.answered.push(answered);
+        state.acknowledged.push(acknowledged);
         true
     }
 
@@ -368,14 +385,14 @@ impl Protocol {
             let node = &state.nodes[one];
             node.epoch > 1
                 && node.log.len() > node.base
-                && self.supported(state, one, |other| {
+                && self.has_quorum(state, one, |other| {
                     state.nodes[other].has(node, node.base + 1)
                 })
         })
     }
 
     /// Returns the changes that the old main line has committed.
-    pub(crate) fn decided(&self, state: &State) -> Vec<u8> {
+    pub(crate) fn committed_changes(&self, state: &State) -> Vec<u8> {
         let old = (0..state.nodes.len()).filter(|one| state.nodes[*one].epoch == 1);
         let committed = old.flat_map(|one| {
             let node = &state.nodes[one];
@@ -383,12 +400,12 @@ impl Protocol {
             let upto = (1..=node.log.len()).rev();
             let upto = upto
                 .into_iter()
-                .find(|upto| self.supported(state, one, holds(*upto)));
+                .find(|upto| self.has_quorum(state, one, holds(*upto)));
             changes(&node.log[..upto.unwrap_or(0).max(node.applied)])
         });
-        let mut decided: Vec<u8> = committed.collect();
-        decided.sort_unstable();
-        decided.dedup();
-        decided
+        let mut committed_changes: Vec<u8> = committed.collect();
+        committed_changes.sort_unstable();
+        committed_changes.dedup();
+        committed_changes
     }
 }

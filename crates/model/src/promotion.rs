@@ -7,7 +7,8 @@ use domain::topology::promotion::{self, LossEvidence as Judged};
 use domain::topology::protection::Mode;
 
 use crate::state::{
-    Centre, Certificate, Entry, Fence, Found, Kind, Loss, Node, State, Stopped, Terms, last,
+    Centre, Entry, EntryKind, Fence, Loss, Node, OldPrimaryReport, PromotionOrder, SigningFacts,
+    State, Terms, last,
 };
 use crate::{Fault, Protocol};
 
@@ -30,23 +31,23 @@ impl Protocol {
             Some(Fault::NoTail) => &log[..node.applied.min(log.len())],
             Some(_) | None => log,
         };
-        let said = self.said(log);
+        let line_state = self.line_state(log);
         // Uncommitted entries may be overwritten, so use the weakest mode that the tail allows.
         let known = node.applied.min(log.len());
         let weakest = (known..=log.len())
-            .map(|upto| self.said(&log[..upto]).mode)
+            .map(|upto| self.line_state(&log[..upto]).mode)
             .min();
         let mode = match self.fault {
-            Some(Fault::ModeOfTheTail) => said.mode,
-            Some(_) | None => weakest.unwrap_or(said.mode),
+            Some(Fault::ModeFromTail) => line_state.mode,
+            Some(_) | None => weakest.unwrap_or(line_state.mode),
         };
         Report {
             log,
             applied: known,
             mode,
-            degraded: said.protection.degraded_since.is_some(),
-            degraded_count: said.protection.degraded_count,
-            switching: said.switching,
+            degraded: line_state.protection.degraded_since.is_some(),
+            degraded_count: line_state.protection.degraded_count,
+            switching: line_state.switching,
         }
     }
 
@@ -58,18 +59,22 @@ impl Protocol {
         })
     }
 
-    fn sealed<'a>(&self, state: &'a State, centre: Centre) -> impl Iterator<Item = Report<'a>> {
-        let sealed = state.of(centre).iter().filter(|node| node.sealed);
-        sealed.map(|node| self.report(node))
+    fn frozen_reports<'a>(
+        &self,
+        state: &'a State,
+        centre: Centre,
+    ) -> impl Iterator<Item = Report<'a>> {
+        let frozen = state.nodes_of(centre).iter().filter(|node| node.frozen);
+        frozen.map(|node| self.report(node))
     }
 
     /// Proposes promotion terms to the operators, based on the nodes that are frozen now.
     pub(crate) fn assess(&self, state: &mut State, centre: Centre) -> bool {
-        let Some(best) = self.best(self.sealed(state, centre)) else {
+        let Some(best) = self.best(self.frozen_reports(state, centre)) else {
             return false;
         };
-        let said = self.said(best.log);
-        if said.primary == centre && !said.switching {
+        let line_state = self.line_state(best.log);
+        if line_state.primary == centre && !line_state.switching {
             return false;
         }
         let genesis = best.log.to_vec();
@@ -77,7 +82,7 @@ impl Protocol {
         for number in 0..state.nodes.len() {
             let is_here = state.centre(number) == centre;
             let node = &mut state.nodes[number];
-            node.named = is_here && node.sealed;
+            node.is_new_voter = is_here && node.frozen;
         }
         true
     }
@@ -88,30 +93,30 @@ impl Protocol {
             return false;
         };
         let centre = terms.centre;
-        let Some(best) = self.best(self.sealed(state, centre)) else {
+        let Some(best) = self.best(self.frozen_reports(state, centre)) else {
             return false;
         };
         let is_late = last(best.log) != last(&terms.genesis);
-        if is_late && self.fault != Some(Fault::JudgedByALateNode) {
+        if is_late && self.fault != Some(Fault::AssessedFromLateNode) {
             return false;
         }
-        let old: Vec<Report<'_>> = self.sealed(state, centre.other()).collect();
-        let most = state.of(centre.other()).len() / 2;
+        let old: Vec<Report<'_>> = self.frozen_reports(state, centre.other()).collect();
+        let half = state.nodes_of(centre.other()).len() / 2;
         let stopped = self
             .best(old.iter().map(Report::clone))
-            .filter(|_| old.len() > most);
-        let stopped = stopped.map(|theirs| Stopped {
-            gave_up: old
+            .filter(|_| old.len() > half);
+        let stopped = stopped.map(|theirs| OldPrimaryReport {
+            was_degraded: old
                 .iter()
                 .any(|one| one.degraded || one.degraded_count != best.degraded_count),
             beyond: (!best.switching && !theirs.switching).then(|| {
                 last(theirs.log)
                     .index
-                    .saturating_sub(common(theirs.log, &best))
+                    .saturating_sub(common_prefix_len(theirs.log, &best))
             }),
         });
-        let found = Found {
-            sealed: self.sealed(state, centre).count(),
+        let found = SigningFacts {
+            frozen: self.frozen_reports(state, centre).count(),
             mode: best.mode.name(),
             degraded: best.degraded,
             stopped,
@@ -119,10 +124,10 @@ impl Protocol {
         let is_read = stopped.is_some();
         for number in state.numbers(centre.other()) {
             let node = &mut state.nodes[number];
-            node.read = is_read && node.sealed;
+            node.read = is_read && node.frozen;
         }
         state.waiting = None;
-        state.certificate = Some(Certificate {
+        state.order = Some(PromotionOrder {
             terms,
             found,
             fenced: None,
@@ -132,114 +137,117 @@ impl Protocol {
 
     /// Fences the old primary by the given method, and computes the reported loss.
     pub(crate) fn fence(&self, state: &mut State, fence: Fence) -> bool {
-        let Some(certificate) = &state.certificate else {
+        let Some(order) = &state.order else {
             return false;
         };
-        let old = state.of(certificate.terms.centre.other());
+        let old = state.nodes_of(order.terms.centre.other());
         let accepted = || old.iter().filter(|node| node.accepted);
-        let gave_up = accepted().any(|node| self.report(node).degraded);
+        let was_degraded = accepted().any(|node| self.report(node).degraded);
         // Use the earlier reports only if a majority of the old primary was read and then accepted.
-        let still = accepted().filter(|node| node.read).count() > old.len() / 2;
-        let mut found = certificate.found;
+        let reports_valid = accepted().filter(|node| node.read).count() > old.len() / 2;
+        let mut found = order.found;
         found.stopped = match fence {
             Fence::Acknowledged => {
                 let skipped = self.fault == Some(Fault::SkippedFence);
                 if accepted().count() <= old.len() / 2 && !skipped {
                     return false;
                 }
-                let stopped = found.stopped.filter(|_| still);
-                stopped.map(|stopped| Stopped {
-                    gave_up: stopped.gave_up || gave_up,
+                let stopped = found.stopped.filter(|_| reports_valid);
+                stopped.map(|stopped| OldPrimaryReport {
+                    was_degraded: stopped.was_degraded || was_degraded,
                     ..stopped
                 })
             }
             Fence::Hook | Fence::None => None,
         };
-        let claim = claim(&found, state.of(certificate.terms.centre).len());
-        let certificate = Certificate {
+        let claim = claim(&found, state.nodes_of(order.terms.centre).len());
+        let order = PromotionOrder {
             fenced: Some((fence, claim)),
-            ..certificate.clone()
+            ..order.clone()
         };
-        state.certificate = Some(certificate);
+        state.order = Some(order);
         state.gone = fence == Fence::Hook;
         true
     }
 
     /// Delivers the promotion order: an old primary's node stops for good, and a new voter joins
     /// the new main line. A crash between accepting and joining is equivalent to a later delivery.
-    pub(crate) fn show_certificate(&self, state: &mut State, number: usize) -> bool {
-        let Some(certificate) = &state.certificate else {
+    pub(crate) fn deliver_order(&self, state: &mut State, number: usize) -> bool {
+        let Some(order) = &state.order else {
             return false;
         };
-        let genesis = &certificate.terms.genesis;
-        let is_old = state.centre(number) != certificate.terms.centre;
-        let is_fenced = certificate.fenced.is_some();
+        let genesis = &order.terms.genesis;
+        let is_old = state.centre(number) != order.terms.centre;
+        let is_fenced = order.fenced.is_some();
         let node = &mut state.nodes[number];
-        let has_gone_on = node.read && !node.sealed && self.fault != Some(Fault::StaleReading);
-        let may = (is_old && !has_gone_on) || (is_fenced && (node.sealed || !node.named));
+        let has_resumed = node.read && !node.frozen && self.fault != Some(Fault::StaleReading);
+        let may = (is_old && !has_resumed) || (is_fenced && (node.frozen || !node.is_new_voter));
         if node.accepted || !may || (is_old && state.gone) {
             return false;
         }
         node.accepted = true;
         node.leads = false;
-        if node.named && is_fenced {
-            self.go_on(node, genesis);
+        if node.is_new_voter && is_fenced {
+            self.join_new_line(node, genesis);
         }
         true
     }
 
-    fn go_on(&self, node: &mut Node, genesis: &[Entry]) {
+    fn join_new_line(&self, node: &mut Node, genesis: &[Entry]) {
         node.epoch = 2;
         node.term = 0;
         node.base = genesis.len();
         node.applied = genesis.len();
         node.log = genesis.to_vec();
-        node.sealed = false;
+        node.frozen = false;
         node.read_early = None;
     }
 
     /// Unfreezes a centre's nodes. Once a promotion order exists, only the old primary's nodes that
     /// have not accepted it can be unfrozen.
-    pub(crate) fn release_seals(&self, state: &mut State, centre: Centre) -> bool {
+    pub(crate) fn unfreeze(&self, state: &mut State, centre: Centre) -> bool {
         let numbers = state.numbers(centre);
-        if let Some(certificate) = &state.certificate {
-            let is_old = certificate.terms.centre != centre;
+        if let Some(order) = &state.order {
+            let is_old = order.terms.centre != centre;
             let nodes = state.nodes[numbers].iter_mut();
-            let mut is_let_go = false;
-            for node in nodes.filter(|node| is_old && node.sealed && !node.accepted) {
-                node.sealed = false;
-                is_let_go = true;
+            let mut any_unfrozen = false;
+            for node in nodes.filter(|node| is_old && node.frozen && !node.accepted) {
+                node.frozen = false;
+                any_unfrozen = true;
             }
-            return is_let_go;
+            return any_unfrozen;
         }
-        let is_sealed = state.nodes[numbers.clone()].iter().any(|node| node.sealed);
-        if !is_sealed {
+        let any_frozen = state.nodes[numbers.clone()].iter().any(|node| node.frozen);
+        if !any_frozen {
             return false;
         }
         state.waiting = None;
         for node in &mut state.nodes[numbers] {
-            (node.sealed, node.read_early) = (false, None);
+            (node.frozen, node.read_early) = (false, None);
         }
-        state.nodes.iter_mut().for_each(|node| node.named = false);
+        state
+            .nodes
+            .iter_mut()
+            .for_each(|node| node.is_new_voter = false);
         true
     }
 
     /// Freezes the node: it takes no further part in the first epoch, and its log stays unchanged.
-    pub(crate) fn seal(&self, state: &mut State, number: usize) -> bool {
-        let may_read = self.fault != Some(Fault::ReadBeforeSeal);
+    pub(crate) fn freeze(&self, state: &mut State, number: usize) -> bool {
+        let may_read = self.fault != Some(Fault::ReadBeforeFreeze);
         let node = &mut state.nodes[number];
-        if node.stops() || node.epoch > 1 || !(may_read || node.read_early.is_some()) {
+        if node.is_stopped() || node.epoch > 1 || !(may_read || node.read_early.is_some()) {
             return false;
         }
-        node.sealed = true;
+        node.frozen = true;
         node.leads = false;
         true
     }
 
     /// Models the fault in which a node reports its last log id before it is frozen.
-    pub(crate) fn read_before_seal(&self, state: &mut State, number: usize) -> bool {
+    pub(crate) fn read_before_freeze(&self, state: &mut State, number: usize) -> bool {
         let node = &mut state.nodes[number];
-        if node.stops() || node.epoch > 1 || node.read_early.is_some() {
+        if node.is_stopped() || node.epoch > 1 || node.read_early.is_some() {
             return false;
         }
         node.read_early = Some(node.log.clone());
@@ -249,11 +257,11 @@ impl Protocol {
     /// Returns the changes that reinstatement lists as lost: those that only the old primary's
     /// fenced nodes have. Returns `None` until a majority of them has accepted the order.
     pub(crate) fn find_tail(&self, state: &State) -> Option<Vec<u8>> {
-        let terms = &state.certificate.as_ref()?.terms;
-        let old = state.of(terms.centre.other());
-        let asked = old.iter().filter(|node| node.accepted);
-        let enough = asked.clone().count() > old.len() / 2;
-        let best = asked
+        let terms = &state.order.as_ref()?.terms;
+        let old = state.nodes_of(terms.centre.other());
+        let accepted = old.iter().filter(|node| node.accepted);
+        let enough = accepted.clone().count() > old.len() / 2;
+        let best = accepted
             .max_by_key(|node| last(&node.log))
             .filter(|_| enough)?;
         let genesis = changes(&terms.genesis);
@@ -269,7 +277,7 @@ impl Report<'_> {
 }
 
 /// Returns the length of the prefix that `theirs` is known to share with the best node's log.
-fn common(theirs: &[Entry], best: &Report<'_>) -> u64 {
+fn common_prefix_len(theirs: &[Entry], best: &Report<'_>) -> u64 {
     let one_leader = last(theirs).term == last(best.log).term;
     match one_leader {
         true => best.log.len() as u64,
@@ -277,20 +285,20 @@ fn common(theirs: &[Entry], best: &Report<'_>) -> u64 {
     }
 }
 
-fn claim(found: &Found, nodes: usize) -> Loss {
+fn claim(found: &SigningFacts, nodes: usize) -> Loss {
     let mode = MODES.into_iter().find(|mode| mode.name() == found.mode);
-    let judged = Judged {
+    let inputs = Judged {
         nodes,
-        sealed: found.sealed,
+        frozen: found.frozen,
         mode: mode.unwrap_or_default(),
         degraded: found.degraded,
-        stopped: found.stopped.map(|stopped| promotion::Stopped {
-            gave_up: stopped.gave_up,
-            beyond: stopped.beyond,
+        stopped: found.stopped.map(|stopped| promotion::FencedPrimaryReport {
+            had_degraded: stopped.was_degraded,
+            extra_entries: stopped.beyond,
         }),
         contested: false,
     };
-    match judged.claim().0 {
+    match inputs.claim().0 {
         promotion::Loss::None => Loss::None,
         promotion::Loss::AtMost(entries) => Loss::AtMost(entries),
         promotion::Loss::Unknown => Loss::Unknown,
@@ -300,7 +308,7 @@ fn claim(found: &Found, nodes: usize) -> Loss {
 /// Returns the ids of the clients' changes in a log.
 pub(crate) fn changes(log: &[Entry]) -> Vec<u8> {
     let changes = log.iter().filter_map(|entry| {
-        if let Kind::Change(change) = entry.kind {
+        if let EntryKind::Change(change) = entry.kind {
             Some(change)
         } else {
             None

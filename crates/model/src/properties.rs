@@ -5,7 +5,7 @@ use stateright::Property;
 use crate::line::Phase;
 use crate::promotion::changes;
 use crate::session::{ON_BRANCH, boundary};
-use crate::state::{Centre, Entry, Fence, Kind, Loss, Part, State};
+use crate::state::{BranchStatus, Centre, Entry, EntryKind, Fence, Loss, State};
 use crate::{Fault, Protocol};
 
 /// The names of the properties that must hold in every state.
@@ -37,7 +37,7 @@ pub(crate) fn all() -> Vec<Property<Protocol>> {
         isolated,
         rolled_over_whole,
         promoted_whole,
-        nothing_lost_unsaid,
+        loss_within_report,
         one_line,
         listed,
         one_centre,
@@ -46,7 +46,7 @@ pub(crate) fn all() -> Vec<Property<Protocol>> {
         promoted_without_loss,
         promoted_with_loss,
         rolled_over,
-        sealed_later,
+        finalised_after_promotion,
         switched,
     ];
     let safe = SAFE.into_iter().zip(safe);
@@ -69,11 +69,11 @@ fn isolated(_: &Protocol, state: &State) -> bool {
 }
 
 /// Returns the number of branch changes in a committed rollover of the newest epoch, if any.
-fn sealed(protocol: &Protocol, state: &State) -> Option<u8> {
+fn committed_rollover(protocol: &Protocol, state: &State) -> Option<u8> {
     let newest = state.nodes.iter().map(|node| node.epoch).max();
     let is_newest = |one: &usize| Some(state.nodes[*one].epoch) == newest;
-    let sealed = |entry: &Entry| {
-        if let Kind::RollOver(changes) = entry.kind {
+    let rollover_changes = |entry: &Entry| {
+        if let EntryKind::RollOver(changes) = entry.kind {
             Some(changes)
         } else {
             None
@@ -81,10 +81,13 @@ fn sealed(protocol: &Protocol, state: &State) -> Option<u8> {
     };
     (0..state.nodes.len()).filter(is_newest).find_map(|one| {
         let node = &state.nodes[one];
-        let place = node.log.iter().position(|entry| sealed(entry).is_some())?;
-        let holds = |other: usize| state.nodes[other].has(node, place + 1);
-        let is_committed = place < node.base || protocol.supported(state, one, holds);
-        sealed(&node.log[place]).filter(|_| is_committed)
+        let position = node
+            .log
+            .iter()
+            .position(|entry| rollover_changes(entry).is_some())?;
+        let holds = |other: usize| state.nodes[other].has(node, position + 1);
+        let is_committed = position < node.base || protocol.has_quorum(state, one, holds);
+        rollover_changes(&node.log[position]).filter(|_| is_committed)
     })
 }
 
@@ -92,15 +95,15 @@ fn rolled_over_whole(protocol: &Protocol, state: &State) -> bool {
     let Some(branch) = &state.branch else {
         return true;
     };
-    if let Some(changes) = sealed(protocol, state) {
+    if let Some(changes) = committed_rollover(protocol, state) {
         return branch.is_closed() && changes == branch.changes();
     }
     // A promotion with too few frozen nodes may lose the branch, but not while reporting no loss.
-    let may_be_lost = match &state.certificate {
-        Some(_) => told(state).map(|(_, loss)| loss) != Some(Loss::None),
+    let may_be_lost = match &state.order {
+        Some(_) => fence_and_loss(state).map(|(_, loss)| loss) != Some(Loss::None),
         None => false,
     };
-    may_be_lost || branch.answered == 0 || state.most_hold(branch.answered)
+    may_be_lost || branch.acknowledged == 0 || state.majority_has(branch.acknowledged)
 }
 
 fn promoted_whole(_: &Protocol, state: &State) -> bool {
@@ -108,31 +111,33 @@ fn promoted_whole(_: &Protocol, state: &State) -> bool {
     if begun.peek().is_none() {
         return true;
     }
-    let Some(certificate) = &state.certificate else {
+    let Some(order) = &state.order else {
         return false;
     };
     // A voter of the new line never takes part in the old line again.
-    let mut named = state.nodes.iter().filter(|node| node.named);
-    named.all(|node| node.epoch > 1 || node.stops())
-        && begun.all(|node| node.log.starts_with(&certificate.terms.genesis))
+    let mut named = state.nodes.iter().filter(|node| node.is_new_voter);
+    named.all(|node| node.epoch > 1 || node.is_stopped())
+        && begun.all(|node| node.log.starts_with(&order.terms.genesis))
 }
 
 /// Counts the changes that the old line acknowledged and the new line lacks.
 fn lost(state: &State) -> u64 {
-    let Some(certificate) = &state.certificate else {
+    let Some(order) = &state.order else {
         return 0;
     };
-    let kept = changes(&certificate.terms.genesis);
-    let answered = state.answered.iter().filter(|one| one.epoch == 1);
-    answered.filter(|one| !kept.contains(&one.change)).count() as u64
+    let kept = changes(&order.terms.genesis);
+    let acknowledged = state.acknowledged.iter().filter(|one| one.epoch == 1);
+    acknowledged
+        .filter(|one| !kept.contains(&one.change))
+        .count() as u64
 }
 
-fn told(state: &State) -> Option<(Fence, Loss)> {
-    state.certificate.as_ref().and_then(|one| one.fenced)
+fn fence_and_loss(state: &State) -> Option<(Fence, Loss)> {
+    state.order.as_ref().and_then(|one| one.fenced)
 }
 
-fn nothing_lost_unsaid(_: &Protocol, state: &State) -> bool {
-    match told(state) {
+fn loss_within_report(_: &Protocol, state: &State) -> bool {
+    match fence_and_loss(state) {
         Some((_, Loss::None)) => lost(state) == 0,
         Some((_, Loss::AtMost(entries))) => lost(state) <= entries,
         Some((_, Loss::Unknown)) | None => true,
@@ -140,39 +145,39 @@ fn nothing_lost_unsaid(_: &Protocol, state: &State) -> bool {
 }
 
 fn one_line(protocol: &Protocol, state: &State) -> bool {
-    let mut beside = state.answered.iter().filter(|one| one.beside);
-    let Some((fence, _)) = told(state) else {
-        return beside.next().is_none();
+    let mut split_brain = state.acknowledged.iter().filter(|one| one.split_brain);
+    let Some((fence, _)) = fence_and_loss(state) else {
+        return split_brain.next().is_none();
     };
     // `strict` prevents a split brain only if the unfrozen nodes are too few to form a quorum.
-    let certificate = state.certificate.as_ref();
-    let nodes = certificate.map_or(0, |one| state.of(one.terms.centre).len());
-    let sealed = certificate.map_or(0, |one| one.found.sealed);
-    let enough = sealed + domain::topology::protection::quorum(nodes) > nodes
-        || protocol.fault == Some(Fault::StrictAlone);
-    beside.all(|one| fence == Fence::None && !(one.strict && enough))
+    let order = state.order.as_ref();
+    let nodes = order.map_or(0, |one| state.nodes_of(one.terms.centre).len());
+    let frozen = order.map_or(0, |one| one.found.frozen);
+    let enough = frozen + domain::topology::protection::quorum(nodes) > nodes
+        || protocol.fault == Some(Fault::TooFewFrozenInStrict);
+    split_brain.all(|one| fence == Fence::None && !(one.strict && enough))
 }
 
 fn listed(protocol: &Protocol, state: &State) -> bool {
-    let (Some(listed), Some(certificate)) = (protocol.find_tail(state), &state.certificate) else {
+    let (Some(listed), Some(order)) = (protocol.find_tail(state), &state.order) else {
         return true;
     };
-    let kept = changes(&certificate.terms.genesis);
-    let answered = state.answered.iter().filter(|one| one.epoch == 1);
-    let mut lost = answered.filter(|one| !kept.contains(&one.change));
+    let kept = changes(&order.terms.genesis);
+    let acknowledged = state.acknowledged.iter().filter(|one| one.epoch == 1);
+    let mut lost = acknowledged.filter(|one| !kept.contains(&one.change));
     lost.all(|one| listed.contains(&one.change))
 }
 
 /// Whether the node is a main-line leader that could acknowledge a change now.
 fn serving(protocol: &Protocol, state: &State, number: usize) -> bool {
     let node = &state.nodes[number];
-    let stands = |other: usize| {
+    let follows = |other: usize| {
         let voter = &state.nodes[other];
         voter.epoch == node.epoch && voter.term == node.term && state.runs(other)
     };
     node.leads
         && state.runs(number)
-        && protocol.supported(state, number, stands)
+        && protocol.has_quorum(state, number, follows)
         && protocol.serves(state, number)
 }
 
@@ -183,17 +188,14 @@ fn one_centre(protocol: &Protocol, state: &State) -> bool {
         .iter()
         .all(|one| state.nodes[*one].epoch != state.nodes[serving[0]].epoch || *one == serving[0]);
     // After a promotion, the abandoned branch may serve briefly, but at the new primary's centre.
-    let branch = state
-        .branch
-        .as_ref()
-        .filter(|_| state.certificate.is_none());
-    let on_branch = branch.is_some_and(|branch| !branch.is_closed() && state.most_hold(0));
+    let branch = state.branch.as_ref().filter(|_| state.order.is_none());
+    let on_branch = branch.is_some_and(|branch| !branch.is_closed() && state.majority_has(0));
     of_one_epoch && (!on_branch || serving.is_empty())
 }
 
 fn promoted_without_loss(protocol: &Protocol, state: &State) -> bool {
-    let kept = state.answered.iter().any(|one| one.epoch == 1);
-    let claimed = told(state).is_some_and(|(_, loss)| loss == Loss::None);
+    let kept = state.acknowledged.iter().any(|one| one.epoch == 1);
+    let claimed = fence_and_loss(state).is_some_and(|(_, loss)| loss == Loss::None);
     kept && claimed && protocol.has_begun(state)
 }
 
@@ -202,27 +204,27 @@ fn promoted_with_loss(protocol: &Protocol, state: &State) -> bool {
 }
 
 fn rolled_over(protocol: &Protocol, state: &State) -> bool {
-    let dropped = |part: Part| part == Part::Dropped;
+    let dropped = |part: BranchStatus| part == BranchStatus::Dropped;
     let all = state
-        .of(Centre::West)
+        .nodes_of(Centre::West)
         .iter()
         .all(|node| dropped(node.branch));
-    let answered = state
+    let acknowledged = state
         .branch
         .as_ref()
-        .is_some_and(|branch| branch.answered > 0);
-    let east = state.of(Centre::East);
-    let phase = |node: &crate::state::Node| protocol.said(&node.log[..node.applied]).phase;
-    all && answered && east.iter().any(|node| phase(node) == Phase::RolledOver)
+        .is_some_and(|branch| branch.acknowledged > 0);
+    let east = state.nodes_of(Centre::East);
+    let phase = |node: &crate::state::Node| protocol.line_state(&node.log[..node.applied]).phase;
+    all && acknowledged && east.iter().any(|node| phase(node) == Phase::RolledOver)
 }
 
-fn sealed_later(protocol: &Protocol, state: &State) -> bool {
+fn finalised_after_promotion(protocol: &Protocol, state: &State) -> bool {
     let mut leaders = (0..state.nodes.len()).filter(|one| state.nodes[*one].leads);
-    let sealed = Phase::Abandoned { sealed: true };
+    let finalised = Phase::Abandoned { finalised: true };
     leaders.any(|one| {
         let node = &state.nodes[one];
         let committed = protocol.committed(state, one);
-        node.epoch > 1 && protocol.said(&node.log[..committed]).phase == sealed
+        node.epoch > 1 && protocol.line_state(&node.log[..committed]).phase == finalised
     })
 }
 
@@ -232,9 +234,9 @@ fn switched(protocol: &Protocol, state: &State) -> bool {
         let node = &state.nodes[one];
         let last = node.log[..node.applied].last().map(|entry| entry.kind);
         node.epoch == 1
-            && protocol.said(&node.log[..node.applied]).primary == Centre::West
-            && matches!(last, Some(Kind::Change(change))
-                if state.answered.iter().any(|one| one.change == change))
+            && protocol.line_state(&node.log[..node.applied]).primary == Centre::West
+            && matches!(last, Some(EntryKind::Change(change))
+                if state.acknowledged.iter().any(|one| one.change == change))
     };
     west.any(leads)
 }

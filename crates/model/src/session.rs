@@ -1,8 +1,8 @@
 //! Models a session at the secondary: open, branch, close, evidence and rollover (replication.md,
 //! "The plan of a session").
 
-use crate::line::{Phase, Said};
-use crate::state::{Branch, Centre, Deed, Entry, Kind, Part, State};
+use crate::line::{LineState, Phase};
+use crate::state::{Branch, BranchEntry, BranchStatus, Centre, Entry, EntryKind, State};
 use crate::{Fault, Protocol};
 
 /// The offset of branch change ids, which distinguishes them from main-line changes.
@@ -11,25 +11,27 @@ pub(crate) const ON_BRANCH: u8 = 100;
 impl State {
     /// Counts the nodes that run the branch and have at least `upto` of its entries.
     fn holding(&self, upto: usize) -> usize {
-        let holds = |part: Part| match part {
-            Part::Runs(have) => usize::from(have) >= upto,
-            Part::None | Part::Refused | Part::Dropped => false,
+        let holds = |part: BranchStatus| match part {
+            BranchStatus::Runs(have) => usize::from(have) >= upto,
+            BranchStatus::None | BranchStatus::Refused | BranchStatus::Dropped => false,
         };
-        self.of(Centre::West)
+        self.nodes_of(Centre::West)
             .iter()
             .filter(|node| holds(node.branch))
             .count()
     }
 
     /// Whether a majority of the branch's nodes has at least `upto` of its entries.
-    pub(crate) fn most_hold(&self, upto: usize) -> bool {
-        self.holding(upto) > self.of(Centre::West).len() / 2
+    pub(crate) fn majority_has(&self, upto: usize) -> bool {
+        self.holding(upto) > self.nodes_of(Centre::West).len() / 2
     }
 
     /// Whether a majority has promised never to start the branch.
-    pub(crate) fn most_refused(&self) -> bool {
-        let nodes = self.of(Centre::West);
-        let refused = nodes.iter().filter(|node| node.branch == Part::Refused);
+    pub(crate) fn majority_refused(&self) -> bool {
+        let nodes = self.nodes_of(Centre::West);
+        let refused = nodes
+            .iter()
+            .filter(|node| node.branch == BranchStatus::Refused);
         refused.count() > nodes.len() / 2
     }
 }
@@ -37,19 +39,19 @@ impl State {
 impl Branch {
     /// Counts the clients' changes on the branch.
     pub(crate) fn changes(&self) -> u8 {
-        let is_change = |deed: &&Deed| **deed != Deed::Close;
+        let is_change = |entry: &&BranchEntry| **entry != BranchEntry::Close;
         u8::try_from(self.log.iter().filter(is_change).count()).unwrap_or(u8::MAX)
     }
 
     /// Whether the branch's log ends with the closing entry.
     pub(crate) fn is_closed(&self) -> bool {
-        self.log.last() == Some(&Deed::Close)
+        self.log.last() == Some(&BranchEntry::Close)
     }
 }
 
 /// Returns the log up to and including the boundary, the entry that opened the session.
 pub(crate) fn boundary(log: &[Entry]) -> Option<&[Entry]> {
-    let at = log.iter().position(|entry| entry.kind == Kind::Open)?;
+    let at = log.iter().position(|entry| entry.kind == EntryKind::Open)?;
     log.get(..=at)
 }
 
@@ -60,28 +62,33 @@ impl Protocol {
         let applied = &node.log[..node.applied];
         let genesis = match self.fault {
             Some(Fault::WrongBoundary) if boundary(&node.log).is_some() => Some(applied),
-            Some(_) | None => boundary(applied).filter(|_| self.said(applied).is_fenced()),
+            Some(_) | None => boundary(applied).filter(|_| self.line_state(applied).is_paused()),
         };
-        let (Some(genesis), Part::None) = (genesis, node.branch) else {
+        let (Some(genesis), BranchStatus::None) = (genesis, node.branch) else {
             return false;
         };
         let genesis = genesis.to_vec();
         let branch = state.branch.get_or_insert_with(|| Branch {
             genesis: genesis.clone(),
             log: Vec::new(),
-            answered: 0,
+            acknowledged: 0,
         });
         // A different genesis would be a different Raft group.
         if branch.genesis != genesis {
             return false;
         }
-        state.nodes[number].branch = Part::Runs(0);
+        state.nodes[number].branch = BranchStatus::Runs(0);
         true
     }
 
     /// Appends an entry to the branch on a node that has its whole log, and so can be its leader.
-    pub(crate) fn write_on_branch(&self, state: &mut State, number: usize, deed: Deed) -> bool {
-        let can = state.most_hold(0);
+    pub(crate) fn write_on_branch(
+        &self,
+        state: &mut State,
+        number: usize,
+        entry: BranchEntry,
+    ) -> bool {
+        let can = state.majority_has(0);
         let Some(branch) = state
             .branch
             .as_mut()
@@ -90,11 +97,11 @@ impl Protocol {
             return false;
         };
         let length = u8::try_from(branch.log.len()).unwrap_or(u8::MAX);
-        if state.nodes[number].branch != Part::Runs(length) {
+        if state.nodes[number].branch != BranchStatus::Runs(length) {
             return false;
         }
-        branch.log.push(deed);
-        state.nodes[number].branch = Part::Runs(length + 1);
+        branch.log.push(entry);
+        state.nodes[number].branch = BranchStatus::Runs(length + 1);
         true
     }
 
@@ -103,19 +110,28 @@ impl Protocol {
         let length = state.branch.as_ref().map_or(0, |branch| branch.log.len());
         let length = u8::try_from(length).unwrap_or(u8::MAX);
         match state.nodes[to].branch {
-            Part::Runs(have) if have < length => state.nodes[to].branch = Part::Runs(length),
-            Part::Runs(_) | Part::None | Part::Refused | Part::Dropped => return false,
+            BranchStatus::Runs(have) if have < length => {
+                state.nodes[to].branch = BranchStatus::Runs(length)
+            }
+            BranchStatus::Runs(_)
+            | BranchStatus::None
+            | BranchStatus::Refused
+            | BranchStatus::Dropped => return false,
         }
         true
     }
 
     /// Acknowledges the branch's next change, once a majority has it.
-    pub(crate) fn answer_on_branch(&self, state: &mut State) -> bool {
-        let next = state.branch.as_ref().map_or(0, |branch| branch.answered) + 1;
-        let has = state.most_hold(next);
+    pub(crate) fn acknowledge_on_branch(&self, state: &mut State) -> bool {
+        let next = state
+            .branch
+            .as_ref()
+            .map_or(0, |branch| branch.acknowledged)
+            + 1;
+        let has = state.majority_has(next);
         match state.branch.as_mut() {
-            Some(branch) if has && branch.log.get(next - 1) != Some(&Deed::Close) => {
-                branch.answered = next;
+            Some(branch) if has && branch.log.get(next - 1) != Some(&BranchEntry::Close) => {
+                branch.acknowledged = next;
                 true
             }
             Some(_) | None => false,
@@ -125,7 +141,7 @@ impl Protocol {
     /// Copies the closed branch's audit records to a node of the primary.
     pub(crate) fn copy_audit(&self, state: &mut State, number: usize) -> bool {
         let closed = state.branch.as_ref().filter(|branch| branch.is_closed());
-        let is_there = closed.is_some_and(|branch| state.most_hold(branch.log.len()));
+        let is_there = closed.is_some_and(|branch| state.majority_has(branch.log.len()));
         let node = &mut state.nodes[number];
         if node.copied || !is_there {
             return false;
@@ -139,58 +155,60 @@ impl Protocol {
         &self,
         state: &State,
         leader: usize,
-        said: &Said,
+        line_state: &LineState,
         changes: u8,
     ) -> bool {
         let Some(branch) = &state.branch else {
             return false;
         };
         if self.fault == Some(Fault::NoEvidence) {
-            return said.is_fenced() && changes == branch.changes();
+            return line_state.is_paused() && changes == branch.changes();
         }
-        let east = state.of(Centre::East);
+        let east = state.nodes_of(Centre::East);
         let copied = east.iter().filter(|node| node.copied).count() > east.len() / 2;
-        let is_due = match said.phase {
+        let is_due = match line_state.phase {
             Phase::Closed => copied,
-            Phase::Abandoned { sealed } => !sealed && state.nodes[leader].epoch > 1,
+            Phase::Abandoned { finalised: sealed } => !sealed && state.nodes[leader].epoch > 1,
             Phase::None | Phase::Open | Phase::RolledOver => false,
         };
-        let is_whole = branch.is_closed() && state.most_hold(branch.log.len());
+        let is_whole = branch.is_closed() && state.majority_has(branch.log.len());
         is_due && is_whole && changes == branch.changes()
     }
 
     /// Makes the node promise never to start the branch.
     pub(crate) fn refuse_branch(&self, state: &mut State, number: usize) -> bool {
         let node = &mut state.nodes[number];
-        if node.branch != Part::None {
+        if node.branch != BranchStatus::None {
             return false;
         }
-        node.branch = Part::Refused;
+        node.branch = BranchStatus::Refused;
         true
     }
 
     /// Whether a main-line read could return the rollover. That needs a leader that still has a
     /// quorum, and the replication that the mode requires.
-    fn sealed_is_protected(&self, state: &State, of: usize) -> bool {
-        let place = |log: &[Entry]| {
-            let sealed = |entry: &Entry| matches!(entry.kind, Kind::RollOver(_));
-            log.iter().position(sealed).map(|at| at + 1)
+    fn rollover_is_protected(&self, state: &State, number: usize) -> bool {
+        let rollover_index = |log: &[Entry]| {
+            let is_rollover = |entry: &Entry| matches!(entry.kind, EntryKind::RollOver(_));
+            log.iter().position(is_rollover).map(|at| at + 1)
         };
         let shows = |leader: usize| {
             let node = &state.nodes[leader];
-            let stands = |other: usize| {
+            let follows = |other: usize| {
                 let voter = &state.nodes[other];
                 voter.epoch == node.epoch && voter.term == node.term && state.runs(other)
             };
             let committed = self.committed(state, leader);
-            let said = self.said(&node.log[..committed]);
-            let needed = said.protection.needed(said.mode, committed as u64);
+            let line_state = self.line_state(&node.log[..committed]);
+            let needed = line_state
+                .protection
+                .needed(line_state.mode, committed as u64);
             node.leads
                 && state.runs(leader)
-                && node.epoch == state.nodes[of].epoch
-                && self.supported(state, leader, stands)
-                && place(&node.log[..committed]).is_some()
-                && self.persisted(state, leader, &said) as u64 >= needed
+                && node.epoch == state.nodes[number].epoch
+                && self.has_quorum(state, leader, follows)
+                && rollover_index(&node.log[..committed]).is_some()
+                && self.persisted(state, leader, &line_state) as u64 >= needed
         };
         (0..state.nodes.len()).any(shows)
     }
@@ -199,15 +217,22 @@ impl Protocol {
     pub(crate) fn drop_branch(&self, state: &mut State, number: usize) -> bool {
         let node = &state.nodes[number];
         let early = self.fault == Some(Fault::DropUnprotected);
-        let is_over = match self.said(&node.log[..node.applied]).phase {
-            Phase::RolledOver | Phase::Abandoned { sealed: true } => true,
-            Phase::None | Phase::Open | Phase::Closed | Phase::Abandoned { sealed: false } => false,
+        let is_over = match self.line_state(&node.log[..node.applied]).phase {
+            Phase::RolledOver | Phase::Abandoned { finalised: true } => true,
+            Phase::None | Phase::Open | Phase::Closed | Phase::Abandoned { finalised: false } => {
+                false
+            }
         };
         match node.branch {
-            Part::Runs(_) if is_over && (early || self.sealed_is_protected(state, number)) => {
-                state.nodes[number].branch = Part::Dropped;
+            BranchStatus::Runs(_)
+                if is_over && (early || self.rollover_is_protected(state, number)) =>
+            {
+                state.nodes[number].branch = BranchStatus::Dropped;
             }
-            Part::Runs(_) | Part::None | Part::Refused | Part::Dropped => return false,
+            BranchStatus::Runs(_)
+            | BranchStatus::None
+            | BranchStatus::Refused
+            | BranchStatus::Dropped => return false,
         }
         true
     }

@@ -2,7 +2,7 @@
 
 use domain::LogId;
 
-use crate::Left;
+use crate::Budget;
 
 /// A centre. East is the primary of the first epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -26,7 +26,7 @@ impl Centre {
 
 /// The content of a main-line entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Kind {
+pub enum EntryKind {
     /// A client's change, with its id.
     Change(u8),
     /// Sets the replication mode to `async`.
@@ -74,12 +74,12 @@ pub struct Entry {
     /// The leader's term.
     pub term: u8,
     /// The entry's content.
-    pub kind: Kind,
+    pub kind: EntryKind,
 }
 
 /// The status of the branch on one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Part {
+pub enum BranchStatus {
     /// The node has not started the branch.
     None,
     /// The node has promised never to start the branch.
@@ -106,35 +106,35 @@ pub struct Node {
     /// Whether the node believes that it is the leader.
     pub leads: bool,
     /// Whether the node has promised to take no further part in the first epoch.
-    pub sealed: bool,
+    pub frozen: bool,
     /// The log that the node reported before it was frozen. Only a planted fault sets it.
     pub read_early: Option<Vec<Entry>>,
     /// Whether the promotion's terms list the node as a voter.
-    pub named: bool,
+    pub is_new_voter: bool,
     /// Whether the node's log was read for the promotion order.
     pub read: bool,
     /// Whether the node has accepted the promotion order.
     pub accepted: bool,
     /// The status of the branch on this node.
-    pub branch: Part,
+    pub branch: BranchStatus,
     /// Whether the node has stored the closed branch's audit records.
     pub copied: bool,
 }
 
 impl Node {
-    /// Whether a promise has stopped the node's main line. Mirrors `Standing::stops`.
+    /// Whether a promise has stopped the node's main line. Mirrors `EpochStanding::stops`.
     #[must_use]
-    pub fn stops(&self) -> bool {
-        self.epoch == 1 && (self.accepted || self.sealed)
+    pub fn is_stopped(&self) -> bool {
+        self.epoch == 1 && (self.accepted || self.frozen)
     }
 
     /// Whether this node has the first `upto` entries of the other node's log.
     #[must_use]
-    pub fn has(&self, of: &Self, upto: usize) -> bool {
-        self.epoch == of.epoch
+    pub fn has(&self, other: &Self, upto: usize) -> bool {
+        self.epoch == other.epoch
             && self.log.len() >= upto
             // Raft's log matching: equal terms at one position imply equal prefixes.
-            && (upto == 0 || self.log[upto - 1].term == of.log[upto - 1].term)
+            && (upto == 0 || self.log[upto - 1].term == other.log[upto - 1].term)
     }
 }
 
@@ -181,40 +181,40 @@ pub enum Loss {
 
 /// The combined report of the old primary's frozen nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Stopped {
+pub struct OldPrimaryReport {
     /// Whether they may have degraded to asynchronous replication.
-    pub gave_up: bool,
+    pub was_degraded: bool,
     /// An upper bound on the entries that they have and the new line lacks, if known.
     pub beyond: Option<u64>,
 }
 
 /// The facts gathered when the promotion order was signed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Found {
+pub struct SigningFacts {
     /// The number of frozen nodes in the promoted centre.
-    pub sealed: usize,
+    pub frozen: usize,
     /// The name of the replication mode, according to the best frozen node.
     pub mode: &'static str,
     /// Whether replication was degraded, according to that node.
     pub degraded: bool,
     /// The old primary's report, if a majority of its nodes was frozen.
-    pub stopped: Option<Stopped>,
+    pub stopped: Option<OldPrimaryReport>,
 }
 
 /// A promotion order: the terms that operators have signed.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Certificate {
+pub struct PromotionOrder {
     /// The signed terms.
     pub terms: Terms,
     /// The facts gathered at signing.
-    pub found: Found,
+    pub found: SigningFacts,
     /// The fencing method and the reported loss, once the fencing step has run.
     pub fenced: Option<(Fence, Loss)>,
 }
 
 /// An entry in the branch's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Deed {
+pub enum BranchEntry {
     /// A client's change, with its id.
     Change(u8),
     /// The closing entry, which is always last.
@@ -227,20 +227,20 @@ pub struct Branch {
     /// The main-line log from which the first node started the branch.
     pub genesis: Vec<Entry>,
     /// The branch's log.
-    pub log: Vec<Deed>,
+    pub log: Vec<BranchEntry>,
     /// The number of entries acknowledged to clients.
-    pub answered: usize,
+    pub acknowledged: usize,
 }
 
 /// A change that was acknowledged to a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Answered {
+pub struct AcknowledgedChange {
     /// The change's id.
     pub change: u8,
     /// The epoch of the line that acknowledged it.
     pub epoch: u8,
     /// Whether the old line committed the change after a later epoch had begun.
-    pub beside: bool,
+    pub split_brain: bool,
     /// Whether the replication mode was `strict` at the time.
     pub strict: bool,
 }
@@ -253,11 +253,11 @@ pub struct State {
     /// The number of nodes in the east.
     pub east: usize,
     /// The acknowledged changes, sorted by id.
-    pub answered: Vec<Answered>,
+    pub acknowledged: Vec<AcknowledgedChange>,
     /// The promotion terms that are waiting for operators to sign.
     pub waiting: Option<Terms>,
     /// The signed promotion order, if any.
-    pub certificate: Option<Certificate>,
+    pub order: Option<PromotionOrder>,
     /// Whether the old primary is shut down, so that its nodes take no more steps.
     pub gone: bool,
     /// The branch, once a node has started it.
@@ -265,7 +265,7 @@ pub struct State {
     /// The changes, acknowledged or not, that the old line had committed when the new one began.
     pub decided: Option<Vec<u8>>,
     /// The remaining budget for each kind of event.
-    pub left: Left,
+    pub budget: Budget,
 }
 
 impl State {
@@ -281,8 +281,8 @@ impl State {
 
     /// Returns the range of node numbers in a centre.
     #[must_use]
-    pub fn numbers(&self, of: Centre) -> std::ops::Range<usize> {
-        match of {
+    pub fn numbers(&self, centre: Centre) -> std::ops::Range<usize> {
+        match centre {
             Centre::East => 0..self.east,
             Centre::West => self.east..self.nodes.len(),
         }
@@ -290,7 +290,7 @@ impl State {
 
     /// Returns a centre's nodes.
     #[must_use]
-    pub fn of(&self, centre: Centre) -> &[Node] {
+    pub fn nodes_of(&self, centre: Centre) -> &[Node] {
         &self.nodes[self.numbers(centre)]
     }
 
@@ -298,11 +298,11 @@ impl State {
     #[must_use]
     pub fn runs(&self, node: usize) -> bool {
         let is_old = self
-            .certificate
+            .order
             .as_ref()
             .is_some_and(|one| one.terms.centre != self.centre(node));
         let is_gone = self.gone && is_old;
-        !is_gone && !self.nodes[node].stops()
+        !is_gone && !self.nodes[node].is_stopped()
     }
 
     /// Sorts each centre's nodes, so that states that differ only in node order are equal.
@@ -310,6 +310,6 @@ impl State {
         let east = self.east;
         self.nodes[..east].sort_unstable();
         self.nodes[east..].sort_unstable();
-        self.answered.sort_unstable();
+        self.acknowledged.sort_unstable();
     }
 }

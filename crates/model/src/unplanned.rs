@@ -176,8 +176,9 @@ impl OpenState {
     fn end_phase(&mut self, index: usize) -> Option<()> {
         let mut attempt = self.attempts.remove(&index)?;
         // Only a late accept adds behaviour: a late prepare acts like a lost request elsewhere.
-        self.network
-            .retain(|(of, _, request)| *of != index || matches!(request, Request::Accept { .. }));
+        self.network.retain(|(sender, _, request)| {
+            *sender != index || matches!(request, Request::Accept { .. })
+        });
         let replies = attempt.replies.into_iter();
         let replies = replies.map(|(node, reply)| (node, reply.unwrap_or(Reply::Failed(()))));
         let step = attempt.proposer.on_replies(replies.collect());

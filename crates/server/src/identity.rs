@@ -165,33 +165,33 @@ pub fn identify(
     let name = || peer.identity.holder.to_string();
     let unknown = || Error::NotRegistered { holder: name() };
     // A retired caller counts as not registered.
-    let known = |holder: &registration::Holder| -> Result<&Registration, Error> {
+    let known = |holder: &registration::CallerId| -> Result<&Registration, Error> {
         state.registered(holder).ok_or_else(unknown)
     };
     let (caller, key) = match (listener, &peer.identity.holder) {
         (Listener::Front, Holder::FrontEnd(id)) => {
-            let record = known(&registration::Holder::FrontEnd(id.clone()))?;
+            let record = known(&registration::CallerId::FrontEnd(id.clone()))?;
             (
                 Caller::FrontEnd(id.clone(), record.portals.clone()),
                 record.key,
             )
         }
         (Listener::Back, Holder::BackEnd(id)) => {
-            let record = known(&registration::Holder::BackEnd(id.clone()))?;
+            let record = known(&registration::CallerId::BackEnd(id.clone()))?;
             (Caller::BackEnd(id.clone()), record.key)
         }
         (Listener::Operator, Holder::Operator(id)) => {
-            let record = known(&registration::Holder::Operator(id.clone()))?;
+            let record = known(&registration::CallerId::Operator(id.clone()))?;
             (Caller::Operator(id.clone()), record.key)
         }
         (Listener::Operator, Holder::Script(id)) => {
-            let record = known(&registration::Holder::Script(id.clone()))?;
+            let record = known(&registration::CallerId::Script(id.clone()))?;
             (Caller::Script(id.clone()), record.key)
         }
         (Listener::Peer, Holder::Node(id)) => {
             // Node keys are not pinned: their CA signs nothing else, and they are renewed without a
             // log entry.
-            if !is_place(*id, founding, state) {
+            if !is_known_slot(*id, founding, state) {
                 return Err(unknown());
             }
             return Ok(Caller::Node(*id));
@@ -218,14 +218,14 @@ pub fn identify(
 
 /// Whether a current or former node has this slot. A joining node with no state yet accepts any
 /// slot, because it does not know the nodes that were added after bootstrap.
-fn is_place(place: NodeId, founding: &Founding, state: &State) -> bool {
+fn is_known_slot(slot: NodeId, founding: &Founding, state: &State) -> bool {
     let Some(centres) = state.centres() else {
         return true;
     };
     let mut retired = centres.retired.keys();
-    founding.centre_of(place).is_some()
-        || centres.at_place(place).is_some()
-        || retired.any(|id| id.place() == place)
+    founding.centre_of(slot).is_some()
+        || centres.node_in_slot(slot).is_some()
+        || retired.any(|id| id.slot() == slot)
 }
 
 #[cfg(test)]
@@ -247,7 +247,7 @@ mod tests {
 
     const CLUSTER: ClusterId = ClusterId([7; 16]);
 
-    fn issue(cluster: ClusterId, holder: Holder) -> credential::pki::authority::Issued {
+    fn issue(cluster: ClusterId, holder: Holder) -> credential::pki::authority::IssuedCertificate {
         let validity = Validity {
             not_before: UnixMs(1_600_000_000_000),
             not_after: UnixMs(1_900_000_000_000),
@@ -265,7 +265,7 @@ mod tests {
         Holder::Operator(OperatorId::parse("kay").unwrap())
     }
 
-    fn founding(front: &credential::pki::authority::Issued) -> Founding {
+    fn founding(front: &credential::pki::authority::IssuedCertificate) -> Founding {
         Founding {
             cluster: CLUSTER,
             title: "test".to_owned(),
@@ -299,8 +299,8 @@ mod tests {
         }
     }
 
-    fn called(
-        shown: &credential::pki::authority::Issued,
+    fn identify_caller(
+        presented: &credential::pki::authority::IssuedCertificate,
         listener: Listener,
         founding: Option<&Founding>,
     ) -> Result<Caller, Error> {
@@ -320,7 +320,7 @@ mod tests {
         }
         identify(
             &CertificateCache::default(),
-            Some(std::slice::from_ref(&shown.certificate)),
+            Some(std::slice::from_ref(&presented.certificate)),
             listener,
             founding,
             &state,
@@ -330,7 +330,7 @@ mod tests {
     #[test]
     fn registered_front_end_is_identified_with_its_portals() {
         let front = issue(CLUSTER, front_end());
-        let caller = called(&front, Listener::Front, Some(&founding(&front))).unwrap();
+        let caller = identify_caller(&front, Listener::Front, Some(&founding(&front))).unwrap();
         let id = FrontEndId::parse("www").unwrap();
         assert_eq!(caller, Caller::FrontEnd(id, vec![Portal::Ccms]));
     }
@@ -339,7 +339,7 @@ mod tests {
     fn front_end_is_refused_at_other_listeners() {
         let front = issue(CLUSTER, front_end());
         for listener in [Listener::Back, Listener::Operator, Listener::Peer] {
-            let refused = called(&front, listener, Some(&founding(&front)));
+            let refused = identify_caller(&front, listener, Some(&founding(&front)));
             assert!(matches!(refused, Err(Error::WrongListener { .. })));
         }
     }
@@ -348,25 +348,25 @@ mod tests {
     fn wrong_key_wrong_cluster_or_unregistered_caller_is_refused() {
         let front = issue(CLUSTER, front_end());
         let founding = founding(&front);
-        let other_key = called(
+        let other_key = identify_caller(
             &issue(CLUSTER, front_end()),
             Listener::Front,
             Some(&founding),
         );
         assert!(matches!(other_key, Err(Error::OtherKey { .. })));
-        let wrong_key = called(
+        let wrong_key = identify_caller(
             &issue(CLUSTER, operator()),
             Listener::Operator,
             Some(&founding),
         );
         assert!(matches!(wrong_key, Err(Error::OtherKey { .. })));
         let elsewhere = issue(ClusterId([8; 16]), front_end());
-        let other = called(&elsewhere, Listener::Front, Some(&founding));
+        let other = identify_caller(&elsewhere, Listener::Front, Some(&founding));
         assert_eq!(other, Err(Error::OtherCluster));
-        let nobody = issue(CLUSTER, Holder::BackEnd(BackEndId::parse("x").unwrap()));
-        let unknown = called(&nobody, Listener::Back, Some(&founding));
+        let unregistered = issue(CLUSTER, Holder::BackEnd(BackEndId::parse("x").unwrap()));
+        let unknown = identify_caller(&unregistered, Listener::Back, Some(&founding));
         assert!(matches!(unknown, Err(Error::NotRegistered { .. })));
-        let early = called(&front, Listener::Front, None);
+        let early = identify_caller(&front, Listener::Front, None);
         assert_eq!(early, Err(Error::NotFounded));
     }
 }

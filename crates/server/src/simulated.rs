@@ -45,7 +45,7 @@ pub fn params() -> Params {
 }
 
 /// The inputs for building a simulated `Edge`.
-pub struct Given {
+pub struct SimulatedEdgeParts {
     /// The node and its lines.
     pub node: Node,
     /// The cluster's secret keys.
@@ -53,7 +53,7 @@ pub struct Given {
     /// Randomness derived from the seed.
     pub entropy: Arc<dyn Entropy>,
     /// Receives the node's mail.
-    pub taken: crate::mail::MailSink,
+    pub mail_sink: crate::mail::MailSink,
     /// Becomes true when the node starts to shut down.
     pub stopping: watch::Receiver<bool>,
 }
@@ -70,22 +70,22 @@ fn table() -> Result<MethodTable, Error> {
 ///
 /// # Errors
 /// When the read log cannot be opened.
-pub fn edge(given: Given) -> Result<Edge, Error> {
+pub fn edge(parts: SimulatedEdgeParts) -> Result<Edge, Error> {
     let params = params();
     let no_cards = Anchors::from_certificates(&[]).map_err(|source| Error::Cards {
         path: PathBuf::new(),
         source,
     })?;
     Ok(Edge::new(EdgeParts {
-        pool: HashingPool::start(1, QUEUE, params, Arc::clone(&given.entropy))?,
-        reads: ReadLog::open(&given.node)?,
-        node: given.node,
-        keyring: given.keyring,
-        entropy: given.entropy,
+        pool: HashingPool::start(1, QUEUE, params, Arc::clone(&parts.entropy))?,
+        reads: ReadLog::open(&parts.node)?,
+        node: parts.node,
+        keyring: parts.keyring,
+        entropy: parts.entropy,
         breached: None,
         authenticator_issuer: crate::config::authenticator::AuthenticatorIssuer::default(),
         params,
-        outbox: Outbox::taken_by(given.taken)?,
+        outbox: Outbox::taken_by(parts.mail_sink)?,
         anchors: Reloadable::new(no_cards),
         anchors_pem: Reloadable::new(String::new()),
         table: table()?,
@@ -93,7 +93,7 @@ pub fn edge(given: Given) -> Result<Edge, Error> {
         deployment: None,
         card_identity: credential::pki::card::CardIdentity::default(),
         card_urls: None,
-        stopping: given.stopping,
+        stopping: parts.stopping,
     }))
 }
 
@@ -109,9 +109,9 @@ pub async fn serve<C>(
 where
     C: AsyncRead + AsyncWrite + Connected<ConnectInfo = SimulatedChain> + Unpin + Send + 'static,
 {
-    let known = edge.clone();
-    let register: StateSource = Arc::new(move || known.node().main().state());
-    let gate = Gate::new(listener, edge.parts().table.clone(), register);
+    let gate_edge = edge.clone();
+    let state_source: StateSource = Arc::new(move || gate_edge.node().main().state());
+    let gate = Gate::new(listener, edge.parts().table.clone(), state_source);
     let routes = rpc::routes(edge, listener)?;
     let mut server = Server::builder().layer(gate);
     server
@@ -133,7 +133,7 @@ pub fn operator_request<B>(
     request.extensions_mut().insert(CallContext {
         caller: Caller::Operator(operator),
         rpc: edge.parts().table.get(&path),
-        looked: Arc::default(),
+        read_consistency: Arc::default(),
     });
     request
 }

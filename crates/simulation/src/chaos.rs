@@ -20,7 +20,7 @@ const AWAY_MS: (u64, u64) = (5_000, 16_000);
 const FLAPS: (u64, u64) = (4, 12);
 const FLAP_MS: (u64, u64) = (50, 900);
 /// The range of the maximum latency on a slow link.
-const FAR_MS: (u64, u64) = (100, 1_500);
+const SLOW_LINK_MS: (u64, u64) = (100, 1_500);
 /// The time allowed for a new election before the operators are alarmed.
 const ELECTED_MS: (u64, u64) = (1_500, 4_000);
 /// The time for which links delay messages: too short for replication to degrade.
@@ -32,14 +32,14 @@ const SLOW_FOR_MS: u64 = 3_000;
 const POWER_CUT_AFTER_MS: (u64, u64) = (150, 400);
 /// The polling interval for newly opened sessions, and the odds of `FaultKind::Forgetting` after
 /// one.
-const OPENED_EVERY_MS: u64 = 50;
-const FORGETS_ONCE_IN: u64 = 3;
+const OPENING_POLL_MS: u64 = 50;
+const PURGE_ONCE_IN: u64 = 3;
 /// The maximum error of a faulty clock.
 const OFFSET_MS_MAX: u64 = 30_000;
 
 /// A kind of fault. The variant names appear in the run's summary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Kind {
+pub(crate) enum FaultKind {
     Crash,
     PowerCut,
     CentreCrash,
@@ -66,36 +66,36 @@ pub(crate) enum Kind {
     PrimaryAway,
 }
 
-const KINDS: &[Kind] = &[
-    Kind::Crash,
-    Kind::Crash,
-    Kind::PowerCut,
-    Kind::PowerCut,
-    Kind::CentreCrash,
-    Kind::CentrePowerCut,
-    Kind::Cut,
-    Kind::OneWayCut,
-    Kind::CentresCut,
-    Kind::CentresOneWayCut,
-    Kind::Isolation,
-    Kind::Flapping,
-    Kind::SlowLink,
-    Kind::Mend,
-    Kind::Mend,
-    Kind::Disk,
-    Kind::Stall,
-    Kind::Clock,
-    Kind::Loss,
-    Kind::Disaster,
-    Kind::Disaster,
+const KINDS: &[FaultKind] = &[
+    FaultKind::Crash,
+    FaultKind::Crash,
+    FaultKind::PowerCut,
+    FaultKind::PowerCut,
+    FaultKind::CentreCrash,
+    FaultKind::CentrePowerCut,
+    FaultKind::Cut,
+    FaultKind::OneWayCut,
+    FaultKind::CentresCut,
+    FaultKind::CentresOneWayCut,
+    FaultKind::Isolation,
+    FaultKind::Flapping,
+    FaultKind::SlowLink,
+    FaultKind::Mend,
+    FaultKind::Mend,
+    FaultKind::Disk,
+    FaultKind::Stall,
+    FaultKind::Clock,
+    FaultKind::Loss,
+    FaultKind::Disaster,
+    FaultKind::Disaster,
 ];
 /// The faults of `Theme::Disasters`.
-const DISASTERS: &[Kind] = &[
-    Kind::Disaster,
-    Kind::Mend,
-    Kind::Disaster,
-    Kind::Mend,
-    Kind::Loss,
+const DISASTERS: &[FaultKind] = &[
+    FaultKind::Disaster,
+    FaultKind::Mend,
+    FaultKind::Disaster,
+    FaultKind::Mend,
+    FaultKind::Loss,
 ];
 
 /// The fault injector and its scheduled events.
@@ -107,7 +107,7 @@ pub(crate) struct Chaos {
     /// The time at which the operators learn of the last disaster.
     alarms_at_ms: Option<u64>,
     /// The time at which slow disks recover.
-    quick_at_ms: Option<u64>,
+    disks_recover_at_ms: Option<u64>,
     opened: Option<SessionId>,
     /// The time of each node's scheduled power cut.
     power_cuts: BTreeMap<u64, u64>,
@@ -127,18 +127,18 @@ pub(crate) fn one_of<T: Clone>(these: &[T]) -> Option<T> {
 }
 
 /// The node slots of each centre, by role.
-struct Places {
+struct CentreSlots {
     primary: Vec<u64>,
     secondary: Vec<u64>,
 }
 
-impl Places {
-    fn of(world: &World) -> Option<Self> {
+impl CentreSlots {
+    fn from_world(world: &World) -> Option<Self> {
         let state = world.shared.latest();
         let centres = state.as_ref().and_then(|state| state.centres())?;
         let places = |centre: &Centre| -> Vec<u64> {
             let nodes = centre.nodes.iter();
-            nodes.map(|node| node.id.place().0).collect()
+            nodes.map(|node| node.id.slot().0).collect()
         };
         Some(Self {
             primary: places(&centres.primary),
@@ -149,10 +149,10 @@ impl Places {
 
 /// Picks a node whose disk can safely be lost, so that its peers still hold every acknowledged
 /// write. Returns `None` until the cluster has fully recovered from the previous loss.
-fn dispensable(world: &World) -> Option<u64> {
+fn expendable_node(world: &World) -> Option<u64> {
     let is_calm = {
-        let desk = world.shared.desk();
-        desk.lost.is_empty() && !desk.promotions.is_under_way()
+        let operators = world.shared.operators();
+        operators.lost.is_empty() && !operators.promotions.is_under_way()
     };
     let nodes = world.shared.nodes();
     let main = nodes.get(&leader(world)?).map(|node| node.main())?;
@@ -160,7 +160,7 @@ fn dispensable(world: &World) -> Option<u64> {
     let centres = state.centres()?;
     let primary = centres.primary.nodes.iter().map(|node| node.id);
     let primary: BTreeSet<NodeId> = primary.collect();
-    let is_whole = is_calm
+    let is_healthy = is_calm
         && nodes.len() == all().count()
         && main.group().membership().voters == primary
         && state.secondary_nodes().count() == WEST.len()
@@ -168,7 +168,7 @@ fn dispensable(world: &World) -> Option<u64> {
         && centres.switch.is_none()
         && state.header().protection.degraded_since.is_none();
     let ids: Vec<u64> = nodes.keys().copied().collect();
-    one_of(&ids).filter(|_| is_whole)
+    one_of(&ids).filter(|_| is_healthy)
 }
 
 impl Chaos {
@@ -188,22 +188,22 @@ impl Chaos {
             }
         }
         if self.alarms_at_ms.take_if(|at| *at <= now).is_some() {
-            world.shared.desk().promotions.alarmed = true;
+            world.shared.operators().promotions.alarmed = true;
         }
         for (_, nodes) in self.links.extract_if(..=now, |_, _| true) {
             match nodes.is_empty() {
-                true => world.mend(),
+                true => world.repair_links(),
                 false => isolate(world, &nodes),
             }
         }
-        if std::mem::take(&mut world.shared.desk().sends_primary_away) {
-            self.happen(world, Kind::PrimaryAway);
+        if std::mem::take(&mut world.shared.operators().sends_primary_away) {
+            self.inject(world, FaultKind::PrimaryAway);
         }
-        if self.quick_at_ms.take_if(|at| *at <= now).is_some() {
-            all().for_each(|id| world.quicken(id));
+        if self.disks_recover_at_ms.take_if(|at| *at <= now).is_some() {
+            all().for_each(|id| world.clear_stall(id));
         }
-        if now.is_multiple_of(OPENED_EVERY_MS) {
-            self.look_for_openings(world);
+        if now.is_multiple_of(OPENING_POLL_MS) {
+            self.poll_openings(world);
         }
         if now < self.next_ms {
             return;
@@ -215,12 +215,12 @@ impl Chaos {
         };
         self.next_ms = now + dice::between(least, most);
         let Some(kind) = one_of(kinds) else { return };
-        self.happen(world, kind);
+        self.inject(world, kind);
     }
 
     /// After some session openings, makes every node purge its log and lose power before the
     /// genesis is written to disk.
-    fn look_for_openings(&mut self, world: &mut World) {
+    fn poll_openings(&mut self, world: &mut World) {
         let Some(state) = world.shared.latest() else {
             return;
         };
@@ -232,8 +232,8 @@ impl Chaos {
             return;
         }
         self.opened = Some(session.clone());
-        if dice::once_in(FORGETS_ONCE_IN) {
-            self.happen(world, Kind::Forgetting);
+        if dice::once_in(PURGE_ONCE_IN) {
+            self.inject(world, FaultKind::Forgetting);
         }
     }
 
@@ -249,7 +249,7 @@ impl Chaos {
         self.power_cuts.extend(nodes.into_iter().map(|id| (id, at)));
     }
 
-    fn happen(&mut self, world: &mut World, kind: Kind) {
+    fn inject(&mut self, world: &mut World, kind: FaultKind) {
         world.shared.count(&format!("fault:{kind:?}"));
         let nodes: Vec<u64> = all().collect();
         let centre = if dice::once_in(3) { WEST } else { EAST };
@@ -257,30 +257,32 @@ impl Chaos {
             return;
         };
         match kind {
-            Kind::Crash | Kind::PowerCut => {
+            FaultKind::Crash | FaultKind::PowerCut => {
                 if let Some(id) = one_of(&world.up()) {
-                    self.crash(world, id, kind == Kind::PowerCut);
+                    self.crash(world, id, kind == FaultKind::PowerCut);
                 }
             }
-            Kind::CentreCrash => {
+            FaultKind::CentreCrash => {
                 for id in centre {
                     self.crash(world, id, false);
                 }
             }
-            Kind::CentrePowerCut => self.cut_power_while_slow(world, &centre),
-            Kind::Cut if one != other => world.part(&[one], &[other], true),
-            Kind::OneWayCut if one != other => world.part(&[one], &[other], false),
-            Kind::Cut | Kind::OneWayCut => {}
-            Kind::CentresCut => world.part(&EAST, &WEST, true),
-            Kind::CentresOneWayCut if dice::once_in(2) => world.part(&EAST, &WEST, false),
-            Kind::CentresOneWayCut => world.part(&WEST, &EAST, false),
-            Kind::Isolation => isolate(world, &[one]),
-            Kind::Flapping if dice::once_in(2) => self.flap(world, &centre),
-            Kind::Flapping => self.flap(world, &[one]),
-            Kind::SlowLink => world.set_distance(dice::between(FAR_MS.0, FAR_MS.1)),
-            Kind::PrimaryAway => self.send_primary_away(world),
-            Kind::Mend => world.mend(),
-            Kind::Disk => {
+            FaultKind::CentrePowerCut => self.cut_power_while_slow(world, &centre),
+            FaultKind::Cut if one != other => world.partition(&[one], &[other], true),
+            FaultKind::OneWayCut if one != other => world.partition(&[one], &[other], false),
+            FaultKind::Cut | FaultKind::OneWayCut => {}
+            FaultKind::CentresCut => world.partition(&EAST, &WEST, true),
+            FaultKind::CentresOneWayCut if dice::once_in(2) => world.partition(&EAST, &WEST, false),
+            FaultKind::CentresOneWayCut => world.partition(&WEST, &EAST, false),
+            FaultKind::Isolation => isolate(world, &[one]),
+            FaultKind::Flapping if dice::once_in(2) => self.flap(world, &centre),
+            FaultKind::Flapping => self.flap(world, &[one]),
+            FaultKind::SlowLink => {
+                world.set_inter_centre_latency(dice::between(SLOW_LINK_MS.0, SLOW_LINK_MS.1))
+            }
+            FaultKind::PrimaryAway => self.send_primary_away(world),
+            FaultKind::Mend => world.repair_links(),
+            FaultKind::Disk => {
                 let fault = if dice::once_in(2) {
                     Fault::Failing
                 } else {
@@ -288,19 +290,21 @@ impl Chaos {
                 };
                 world.set_fault(one, Some(fault));
             }
-            Kind::Stall => world.set_fault(one, Some(Fault::Stalling(dice::between(50, 2_000)))),
-            Kind::Clock => {
+            FaultKind::Stall => {
+                world.set_fault(one, Some(Fault::Stalling(dice::between(50, 2_000))))
+            }
+            FaultKind::Clock => {
                 let offset = i64::try_from(dice::below(2 * OFFSET_MS_MAX)).unwrap_or(0);
                 let most = i64::try_from(OFFSET_MS_MAX).unwrap_or(0);
                 world.set_offset(one, offset - most);
             }
-            Kind::Loss => {
-                if let Some(id) = dispensable(world) {
+            FaultKind::Loss => {
+                if let Some(id) = expendable_node(world) {
                     world.lose(id);
                 }
             }
-            Kind::Disaster => self.disaster(world),
-            Kind::Forgetting => {
+            FaultKind::Disaster => self.disaster(world),
+            FaultKind::Forgetting => {
                 world.shared.note("all logs are purged");
                 world.shared.compacts.notify_waiters();
                 self.cut_power_soon(world, all());
@@ -319,7 +323,7 @@ impl Chaos {
     }
 
     fn send_primary_away(&mut self, world: &mut World) {
-        let Some(Places { primary, .. }) = Places::of(world) else {
+        let Some(CentreSlots { primary, .. }) = CentreSlots::from_world(world) else {
             return;
         };
         let back = world.shared.now_ms() + dice::between(AWAY_MS.0, AWAY_MS.1);
@@ -343,7 +347,7 @@ impl Chaos {
 
     /// Injects a fault that makes the operators believe that the primary is lost.
     fn disaster(&mut self, world: &mut World) {
-        let Some(Places { primary, secondary }) = Places::of(world) else {
+        let Some(CentreSlots { primary, secondary }) = CentreSlots::from_world(world) else {
             return;
         };
         let now = world.shared.now_ms();
@@ -352,7 +356,7 @@ impl Chaos {
             0 | 1 => 0,
             2 => self.slow_down(world, &primary),
             3 => {
-                world.part(&primary, &secondary, true);
+                world.partition(&primary, &secondary, true);
                 0
             }
             4 => {
@@ -370,7 +374,7 @@ impl Chaos {
                     .insert(now + dice::between(least, most), Vec::new());
                 dice::below(least)
             }
-            _ => divide(world, &primary, &secondary),
+            _ => isolate_leader(world, &primary, &secondary),
         };
         self.alarms_at_ms = Some(now + after_ms);
     }
@@ -384,7 +388,7 @@ impl Chaos {
             let fault = Fault::Stalling(dice::between(least, most));
             world.set_fault(*id, Some(fault));
         }
-        self.quick_at_ms = Some(world.shared.now_ms() + SLOW_FOR_MS);
+        self.disks_recover_at_ms = Some(world.shared.now_ms() + SLOW_FOR_MS);
         dice::between(least, SLOW_FOR_MS / 3)
     }
 
@@ -392,7 +396,7 @@ impl Chaos {
     pub(crate) fn heal(&mut self, world: &mut World) {
         self.boots.clear();
         self.power_cuts.clear();
-        self.quick_at_ms = None;
+        self.disks_recover_at_ms = None;
         self.alarms_at_ms = None;
         self.links.clear();
         for id in all() {
@@ -404,13 +408,13 @@ impl Chaos {
         for id in world.down() {
             world.boot(id);
         }
-        world.mend();
+        world.repair_links();
     }
 }
 
 fn isolate(world: &World, nodes: &[u64]) {
     let rest: Vec<u64> = all().filter(|id| !nodes.contains(id)).collect();
-    world.part(nodes, &rest, true);
+    world.partition(nodes, &rest, true);
 }
 
 /// Returns a node that believes it leads the main line, preferring the latest epoch and log.
@@ -424,16 +428,17 @@ fn leader(world: &World) -> Option<u64> {
 
 /// Isolates the leader with one node of the secondary, so that its log grows uncommitted while the
 /// others elect a new leader. Returns the approximate time until that leader serves.
-fn divide(world: &World, primary: &[u64], secondary: &[u64]) -> u64 {
+fn isolate_leader(world: &World, primary: &[u64], secondary: &[u64]) -> u64 {
     let (Some(leader), Some(one)) = (leader(world), one_of(secondary)) else {
         return 0;
     };
-    let others =
-        |of: &[u64], but: u64| -> Vec<u64> { of.iter().copied().filter(|id| *id != but).collect() };
+    let others = |nodes: &[u64], but: u64| -> Vec<u64> {
+        nodes.iter().copied().filter(|id| *id != but).collect()
+    };
     let (rest, far) = (others(primary, leader), others(secondary, one));
-    world.part(&[leader], &rest, true);
-    world.part(&[leader], &far, true);
-    world.part(&[one], &rest, true);
+    world.partition(&[leader], &rest, true);
+    world.partition(&[leader], &far, true);
+    world.partition(&[one], &rest, true);
     world.shared.record().burst_at = Some(leader);
     let (least, most) = ELECTED_MS;
     dice::between(least, most)

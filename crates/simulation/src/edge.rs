@@ -15,7 +15,7 @@ use domain::primitives::id::{BackEndId, ClusterId, FrontEndId};
 use domain::topology::cluster::{BackEnd, FrontEnd};
 use server::edge::Edge;
 use server::identity::Listener;
-use server::simulated::{self, Given, SimulatedChain};
+use server::simulated::{self, SimulatedChain, SimulatedEdgeParts};
 use tokio::sync::watch;
 
 use crate::world::net;
@@ -72,7 +72,7 @@ fn text(error: impl Display) -> String {
 /// # Errors
 /// Never: the file is well formed.
 pub(crate) fn keyring() -> Result<Keyring, String> {
-    let file = key_file::found(UnixMs(EPOCH_MS), &SeededEntropy::new(0));
+    let file = key_file::generate(UnixMs(EPOCH_MS), &SeededEntropy::new(0));
     Keyring::parse(&file).map_err(text)
 }
 
@@ -86,11 +86,11 @@ pub(crate) fn open(
     stopping: watch::Receiver<bool>,
 ) -> Result<Edge, String> {
     let post = Arc::clone(shared);
-    let given = Given {
+    let given = SimulatedEdgeParts {
         node,
         keyring: keyring()?,
         entropy: Arc::new(SeededEntropy::new(dice::draw())),
-        taken: Arc::new(move |mail: &str| post.people().take(mail)),
+        mail_sink: Arc::new(move |mail: &str| post.people().receive_mail(mail)),
         stopping,
     };
     simulated::edge(given).map_err(text)

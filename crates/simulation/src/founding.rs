@@ -12,7 +12,7 @@ use domain::topology::protection::Mode;
 use domain::{CentreName, NodeId, OperatorId, SessionId, UnixMs};
 
 use crate::edge::{self, Callers};
-use crate::operator::Kept;
+use crate::operator::StoredBackup;
 use crate::world::net;
 use crate::world::{EAST, EPOCH_MS, WEST, host};
 
@@ -119,16 +119,16 @@ pub(crate) fn founding(callers: &Callers) -> Option<Founding> {
 }
 
 /// Returns the bootstrap record of a cluster restored from this backup, on the same machines.
-pub(crate) fn restored(kept: &Kept, now: UnixMs) -> Option<Founding> {
+pub(crate) fn restored(stored: &StoredBackup, now: UnixMs) -> Option<Founding> {
     let restored = Restored {
-        backup: kept.backup.clone(),
-        base: backup::base(&kept.state).digests().full,
+        backup: stored.backup.clone(),
+        base: backup::base(&stored.state).digests().full,
         at: now,
         by: OperatorId::parse("op1").ok()?,
         reason: "chance".to_owned(),
     };
     Some(Founding {
-        policy: kept.state.policy().clone(),
+        policy: stored.state.policy().clone(),
         restored: Some(Box::new(restored)),
         ..founding(&edge::RESTORED)?
     })

@@ -49,7 +49,7 @@ impl Clock for HostClock {
 
 /// Runs the node until it exits or its host crashes.
 pub(crate) async fn serve(id: u64, shared: Arc<Shared>) -> turmoil::Result {
-    let why = match whole(id, &shared).await {
+    let why = match run_node(id, &shared).await {
         Ok(why) | Err(why) => why,
     };
     shared.note(&format!("node {id} ends: {why}"));
@@ -57,7 +57,7 @@ pub(crate) async fn serve(id: u64, shared: Arc<Shared>) -> turmoil::Result {
     Ok(())
 }
 
-async fn whole(id: u64, shared: &Arc<Shared>) -> Result<String, String> {
+async fn run_node(id: u64, shared: &Arc<Shared>) -> Result<String, String> {
     let incoming = net::listen(net::PORT, ())
         .await
         .map_err(|error| error.to_string())?;
@@ -81,7 +81,7 @@ async fn whole(id: u64, shared: &Arc<Shared>) -> Result<String, String> {
         mails_notices: false,
         versions: Versions::default(),
         // Approvals have no signatures here.
-        judge: Arc::new(|_, _| Ok(())),
+        order_verifier: Arc::new(|_, _| Ok(())),
     };
     let node = Node::open(config)
         .await
@@ -91,7 +91,7 @@ async fn whole(id: u64, shared: &Arc<Shared>) -> Result<String, String> {
     let edge = edge::open(node.clone(), shared, stopping)?;
     shared.begin(id, node.clone());
     shared.note(&format!("node {id} runs"));
-    for _ in 0..client::EACH {
+    for _ in 0..client::CLIENTS_PER_NODE {
         tokio::spawn(client::on_main(id, node.clone(), Arc::clone(shared)));
     }
     tokio::spawn(client::on_branch(id, node.clone(), Arc::clone(shared)));
@@ -104,25 +104,27 @@ async fn whole(id: u64, shared: &Arc<Shared>) -> Result<String, String> {
     tokio::select! {
         served = served => Err(format!("{served:?}")),
         served = edge::serve(&edge) => Err(format!("its edge: {served:?}")),
-        failed = fails(&node) => Ok(failed),
-        life = node.membership().another_life() => {
-            shared.desk().emptied.insert(node.id(), node.main().reference().epoch);
-            shared.starts_anew(id);
+        failed = main_line_failure(&node) => Ok(failed),
+        life = node.membership().replacement_id() => {
+            shared.operators().emptied.insert(node.id(), node.main().reference().epoch);
+            shared.schedule_restart(id);
             Ok(format!("it is node {life} now"))
         }
     }
 }
 
 /// Waits until the node's main line fails, and returns the error. A deliberate stop does not count.
-async fn fails(node: &Node) -> String {
+async fn main_line_failure(node: &Node) -> String {
     loop {
         let main = node.main();
         let failed = tokio::select! {
             failed = main.failed() => Some(failed),
-            () = node.another_main(&main) => None,
+            () = node.wait_for_new_main(&main) => None,
         };
         match failed {
-            Some(consensus::replication::line::Error::Stopped) => node.another_main(&main).await,
+            Some(consensus::replication::line::Error::Stopped) => {
+                node.wait_for_new_main(&main).await
+            }
             Some(failed) => return failed.to_string(),
             None => {}
         }

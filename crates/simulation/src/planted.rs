@@ -4,11 +4,11 @@
 use domain::apply::planted::Fault;
 
 /// A plantable bug and the failure messages that reveal it.
-pub(crate) struct Planted {
+pub(crate) struct PlantedBug {
     pub(crate) name: &'static str,
     pub(crate) fault: Fault,
     /// The failure message must contain one of these.
-    shows: &'static [&'static str],
+    symptoms: &'static [&'static str],
 }
 
 /// An assertion failed in openraft, recognised by its source path.
@@ -22,11 +22,19 @@ const TRAILS: &str = "does not belong to this trail";
 /// A read returned a stale value, or one that was never committed.
 const ORDER: &str = "is not linearizable";
 
-const fn planted(name: &'static str, fault: Fault, shows: &'static [&'static str]) -> Planted {
-    Planted { name, fault, shows }
+const fn planted(
+    name: &'static str,
+    fault: Fault,
+    symptoms: &'static [&'static str],
+) -> PlantedBug {
+    PlantedBug {
+        name,
+        fault,
+        symptoms,
+    }
 }
 
-pub(crate) static ALL: [Planted; 21] = [
+pub(crate) static ALL: [PlantedBug; 21] = [
     planted(
         "early-acknowledgement",
         Fault::EarlyAcknowledgement,
@@ -86,13 +94,13 @@ pub(crate) static ALL: [Planted; 21] = [
     ),
 ];
 
-impl Planted {
+impl PlantedBug {
     pub(crate) fn named(name: &str) -> Option<&'static Self> {
         ALL.iter().find(|planted| planted.name == name)
     }
 
     /// Whether this failure message is one of the bug's expected symptoms.
     pub(crate) fn explains(&self, why: &str) -> bool {
-        self.shows.iter().any(|shown| why.contains(shown))
+        self.symptoms.iter().any(|shown| why.contains(shown))
     }
 }

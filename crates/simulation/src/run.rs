@@ -11,11 +11,11 @@ use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 
 use crate::chaos::{Chaos, one_of};
-use crate::checks::{self, Seen};
+use crate::checks::{self, Observations};
 use crate::client::registers::KEYS;
-use crate::operator::{ClockIncident, Kept, Mood};
+use crate::operator::{ClockIncident, OperatorMode, StoredBackup};
 use crate::people;
-use crate::planted::{self, Planted};
+use crate::planted::{self, PlantedBug};
 use crate::world::trace::Trace;
 use crate::world::{World, all};
 
@@ -32,23 +32,23 @@ const FIRST_CUT_MS_MAX: u64 = 1_500;
 /// The deadline for initialising the cluster.
 const FOUNDED_MS_MAX: u64 = 60_000;
 /// The deadline for operators to finish their work after the last fault.
-const RESTS_MS_MAX: u64 = 120_000;
+const IDLE_MS_MAX: u64 = 120_000;
 /// The deadline for serving every client after the operators have finished.
 const SERVED_MS_MAX: u64 = 60_000;
 /// The deadline for all nodes to converge after the last request.
 const SETTLED_MS_MAX: u64 = 60_000;
 /// The interval between comparisons of the nodes.
-const LOOK_EVERY_MS: u64 = 20;
+const CHECK_EVERY_MS: u64 = 20;
 /// The interval between linearizability checks.
-const ORDER_EVERY_MS: u64 = 10_000;
+const LINEARIZE_EVERY_MS: u64 = 10_000;
 
-struct Asked {
+struct RunOptions {
     seed: u64,
-    planted: Option<&'static Planted>,
+    planted: Option<&'static PlantedBug>,
     trace: bool,
 }
 
-fn asked() -> Option<Asked> {
+fn options() -> Option<RunOptions> {
     let mut seed = None;
     let mut planted = None;
     let mut trace = false;
@@ -56,11 +56,11 @@ fn asked() -> Option<Asked> {
     while let Some(argument) = arguments.next() {
         match argument.as_str() {
             "--trace" => trace = true,
-            "--plant" => planted = Some(Planted::named(&arguments.next()?)?),
+            "--plant" => planted = Some(PlantedBug::named(&arguments.next()?)?),
             number => seed = Some(number.parse().ok()?),
         }
     }
-    Some(Asked {
+    Some(RunOptions {
         seed: seed?,
         planted,
         trace,
@@ -85,14 +85,14 @@ pub(crate) fn main() -> ExitCode {
         }
         return ExitCode::SUCCESS;
     }
-    let Some(asked) = asked() else {
+    let Some(options) = options() else {
         eprintln!("simulation SEED [--trace] [--plant FAULT], or --faults");
         return ExitCode::from(2);
     };
     if std::env::var_os("RUST_LOG").is_some() && thread::spawn(log).join().is_err() {
         return ExitCode::from(2);
     }
-    let (seed, planted) = (asked.seed, asked.planted);
+    let (seed, planted) = (options.seed, options.planted);
     // Any panic is a bug, and ends the run.
     let usual = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
@@ -108,10 +108,10 @@ pub(crate) fn main() -> ExitCode {
     let _clocks = SimClocksGuard::init();
     domain::apply::planted::plant(planted.map(|planted| planted.fault));
     crate::client::overload::set_limits(seed);
-    let mut run = match World::new(seed, Trace::new(asked.trace)) {
+    let mut run = match World::new(seed, Trace::new(options.trace)) {
         Some(world) => Run {
             world,
-            seen: Seen::default(),
+            observations: Observations::default(),
             chaos: Chaos::default(),
         },
         None => {
@@ -119,31 +119,31 @@ pub(crate) fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    let result = run.whole(seed);
-    let told = run.told();
+    let result = run.execute(seed);
+    let summary_line = run.summary_line();
     match result {
         Ok(()) => {
-            println!("seed {seed}: holds; {told}");
+            println!("seed {seed}: holds; {summary_line}");
             ExitCode::SUCCESS
         }
         Err(why) => {
             report(seed, planted, &why);
-            println!("seed {seed}: violated; {told}");
+            println!("seed {seed}: violated; {summary_line}");
             ExitCode::FAILURE
         }
     }
 }
 
 /// Prints the violation, whether a planted bug explains it, and the command to replay the run.
-fn report(seed: u64, planted: Option<&Planted>, why: &str) {
+fn report(seed: u64, planted: Option<&PlantedBug>, why: &str) {
     println!("seed {seed}: DOES NOT HOLD: {why}");
     let mut plant = String::new();
     if let Some(planted) = planted {
-        let seen = match planted.explains(why) {
+        let verdict = match planted.explains(why) {
             true => "seen",
             false => "not seen by this",
         };
-        println!("{}: {seen}", planted.name);
+        println!("{}: {verdict}", planted.name);
         plant = format!(" --plant {}", planted.name);
     }
     println!("replay: scripts/sim {seed}{plant} --trace");
@@ -151,12 +151,12 @@ fn report(seed: u64, planted: Option<&Planted>, why: &str) {
 
 struct Run {
     world: World,
-    seen: Seen,
+    observations: Observations,
     chaos: Chaos,
 }
 
 impl Run {
-    fn told(&self) -> String {
+    fn summary_line(&self) -> String {
         let shared = &self.world.shared;
         let (hash, lines) = shared.trace().end();
         let (ms, summary) = (shared.now_ms(), shared.summary());
@@ -166,12 +166,12 @@ impl Run {
     fn step(&mut self) -> Result<(), String> {
         self.world.step()?;
         let now = self.world.shared.now_ms();
-        if now.is_multiple_of(LOOK_EVERY_MS) {
-            self.world.bring_back();
-            checks::look(&self.world, &mut self.seen)?;
+        if now.is_multiple_of(CHECK_EVERY_MS) {
+            self.world.restart_replaced_nodes();
+            checks::check_nodes(&self.world, &mut self.observations)?;
         }
-        if now.is_multiple_of(ORDER_EVERY_MS) {
-            let claims = self.seen.begun.claims(&self.world)?;
+        if now.is_multiple_of(LINEARIZE_EVERY_MS) {
+            let claims = self.observations.promotions.claims(&self.world)?;
             checks::linear(&self.world.shared.record().history, &claims)?;
         }
         Ok(())
@@ -191,7 +191,7 @@ impl Run {
                     "liveness: not within {within_ms} ms: {what}: {missing}"
                 ));
             }
-            self.pass(LOOK_EVERY_MS)?;
+            self.pass(CHECK_EVERY_MS)?;
         }
         Ok(())
     }
@@ -204,12 +204,12 @@ impl Run {
         Ok(())
     }
 
-    fn whole(&mut self, seed: u64) -> Result<(), String> {
+    fn execute(&mut self, seed: u64) -> Result<(), String> {
         self.founded()?;
-        self.live(CHAOS_MS)?;
-        let kept = one_of(&self.world.shared.desk().backups);
-        match kept.filter(|_| dice::once_in(RESTORES_ONCE_IN)) {
-            Some(kept) => self.restore(&kept),
+        self.run_with_faults(CHAOS_MS)?;
+        let stored = one_of(&self.world.shared.operators().backups);
+        match stored.filter(|_| dice::once_in(RESTORES_ONCE_IN)) {
+            Some(stored) => self.restore(&stored),
             None if seed % CLOCK_INCIDENT_ONCE_IN == 2 => self.clock_incident(!dice::once_in(3)),
             None => Ok(()),
         }
@@ -229,8 +229,8 @@ impl Run {
                     .is_some()
             })
         };
-        shared.desk().clock_incident = Some(ClockIncident::Unnoticed);
-        self.world.set_mood(Mood::Ending);
+        shared.operators().clock_incident = Some(ClockIncident::Unnoticed);
+        self.world.set_operator_mode(OperatorMode::Ending);
         for id in shared.nodes().into_keys() {
             self.world.set_offset(id, EIGHT_HOURS_MS);
             if from_start {
@@ -239,7 +239,8 @@ impl Run {
             }
         }
         self.until("an entry is written", SERVED_MS_MAX, |world| {
-            let is_written = world.shared.desk().clock_incident == Some(ClockIncident::Written);
+            let is_written =
+                world.shared.operators().clock_incident == Some(ClockIncident::Written);
             is_written.then_some(()).ok_or_else(|| "not yet".to_owned())
         })?;
         self.pass(dice::between(1_000, 5_000))?;
@@ -247,25 +248,25 @@ impl Run {
             return Err(format!("I7: the line's clock is ahead: {}", !from_start));
         }
         all().for_each(|id| self.world.set_offset(id, 0));
-        shared.desk().clock_incident = Some(ClockIncident::Corrected);
+        shared.operators().clock_incident = Some(ClockIncident::Corrected);
         self.until("the clock is repaired", SERVED_MS_MAX, |world| {
             (!is_ahead(world))
                 .then_some(())
                 .ok_or_else(|| "it is ahead".to_owned())
         })?;
-        shared.desk().clock_incident = None;
+        shared.operators().clock_incident = None;
         self.world.set_quiet(false);
         self.recover()?;
-        self.judge()
+        self.final_checks()
     }
 
     /// Destroys the cluster, restores it from a backup, and repeats the run's faults and checks.
-    fn restore(&mut self, kept: &Kept) -> Result<(), String> {
-        let claims = self.seen.begun.claims(&self.world)?;
-        let stayed = |epoch| !checks::may_be_lost(&claims, epoch, kept.backup.epoch);
-        self.world.shared.people().restored(kept, stayed);
-        self.world.restore(kept)?;
-        self.seen = Seen::default();
+    fn restore(&mut self, stored: &StoredBackup) -> Result<(), String> {
+        let claims = self.observations.promotions.claims(&self.world)?;
+        let stayed = |epoch| !checks::may_be_lost(&claims, epoch, stored.backup.epoch);
+        self.world.shared.people().restored(stored, stayed);
+        self.world.restore(stored)?;
+        self.observations = Observations::default();
         self.pass(dice::below(FIRST_CUT_MS_MAX))?;
         for id in all().filter(|_| dice::once_in(2)) {
             self.world.crash(id, true);
@@ -273,7 +274,7 @@ impl Run {
         }
         self.founded()?;
         checks::restored(&self.world)?;
-        self.live(CHAOS_RESTORED_MS)
+        self.run_with_faults(CHAOS_RESTORED_MS)
     }
 
     fn founded(&mut self) -> Result<(), String> {
@@ -289,12 +290,16 @@ impl Run {
     }
 
     /// Injects faults for a while, repairs them, and checks the invariants.
-    fn live(&mut self, (least_ms, most_ms): (u64, u64)) -> Result<(), String> {
-        self.world.set_mood(Mood::Ending);
-        self.until("people are brought in", FOUNDED_MS_MAX, people::are_known)?;
-        people::come(&self.world);
+    fn run_with_faults(&mut self, (least_ms, most_ms): (u64, u64)) -> Result<(), String> {
+        self.world.set_operator_mode(OperatorMode::Ending);
+        self.until(
+            "people are brought in",
+            FOUNDED_MS_MAX,
+            people::accounts_imported,
+        )?;
+        people::skip_to_login_window(&self.world);
         self.world.set_quiet(false);
-        self.world.set_mood(Mood::Busy);
+        self.world.set_operator_mode(OperatorMode::Busy);
         let end = self.world.shared.now_ms() + dice::between(least_ms, most_ms);
         while self.world.shared.now_ms() < end {
             self.chaos.step(&mut self.world);
@@ -302,7 +307,7 @@ impl Run {
         }
         self.chaos.heal(&mut self.world);
         self.recover()?;
-        self.judge()
+        self.final_checks()
     }
 
     /// Liveness: checks that full service returns in time.
@@ -310,14 +315,14 @@ impl Run {
         let shared = Arc::clone(&self.world.shared);
         let took = |what, since_ms| shared.summary().took(what, shared.now_ms() - since_ms);
         let healed = shared.now_ms();
-        self.world.set_mood(Mood::Ending);
+        self.world.set_operator_mode(OperatorMode::Ending);
         self.until(
             "operators have ended what they began",
-            RESTS_MS_MAX,
-            checks::rests,
+            IDLE_MS_MAX,
+            checks::idle,
         )?;
         took("until-operators-have-ended", healed);
-        people::come(&self.world);
+        people::skip_to_login_window(&self.world);
         let rested = shared.now_ms();
         self.until(
             "clients of every primary node are served",
@@ -325,7 +330,7 @@ impl Run {
             |world| checks::serves_since(world, rested),
         )?;
         took("outage-after-heal", healed);
-        let claims = self.seen.begun.claims(&self.world)?;
+        let claims = self.observations.promotions.claims(&self.world)?;
         self.until(
             "people are served at every primary node",
             SERVED_MS_MAX,
@@ -336,8 +341,8 @@ impl Run {
     }
 
     /// Stops all new work and runs the final checks.
-    fn judge(&mut self) -> Result<(), String> {
-        self.world.set_mood(Mood::Away);
+    fn final_checks(&mut self) -> Result<(), String> {
+        self.world.set_operator_mode(OperatorMode::Away);
         self.world.set_quiet(true);
         self.until("all nodes have the same", SETTLED_MS_MAX, checks::settled)?;
         // Let the clients' last requests complete.
@@ -349,12 +354,12 @@ impl Run {
             let is_read = world.shared.record().history.is_read_since(settled);
             is_read.then_some(()).ok_or_else(|| "not yet".to_owned())
         })?;
-        checks::look(&self.world, &mut self.seen)?;
-        let claims = self.seen.begun.claims(&self.world)?;
+        checks::check_nodes(&self.world, &mut self.observations)?;
+        let claims = self.observations.promotions.claims(&self.world)?;
         let lost = checks::marks(&self.world, &claims)?;
         checks::people(&self.world, &claims)?;
         checks::backups(&self.world)?;
-        self.seen.findings(&self.world)?;
+        self.observations.check_boundary_outcomes(&self.world)?;
         let operations = checks::linear(&self.world.shared.record().history, &claims)?;
         self.audits()?;
         let sealed = checks::branches(&self.world)?.len();
@@ -363,7 +368,7 @@ impl Run {
         summary.count("registers:histories", KEYS);
         summary.count("registers:operations", operations);
         summary.count("branches-sealed", sealed);
-        summary.count("states-compared", self.seen.entries());
+        summary.count("states-compared", self.observations.entries());
         Ok(())
     }
 

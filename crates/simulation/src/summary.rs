@@ -23,7 +23,7 @@ impl Summary {
 
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut figures = self.0.iter();
-        figures.try_for_each(|(name, figure)| write!(f, " {name}={figure}"))
+        let mut metrics = self.0.iter();
+        metrics.try_for_each(|(name, value)| write!(f, " {name}={value}"))
     }
 }

@@ -15,11 +15,11 @@ use proto::auth::v1::StepUpAct;
 use proto::auth::v1::verify_step_up_request::Factor;
 use tests::Person;
 
-use super::{FIRM, FrontEnd, PERSON_AT};
+use super::{CLIENT_ADDRESS, FIRM, FrontEnd};
 
 /// Wraps the requested change in its message.
-fn act(of: Act) -> Option<ChangeAct> {
-    Some(ChangeAct { act: Some(of) })
+fn act(change: Act) -> Option<ChangeAct> {
+    Some(ChangeAct { act: Some(change) })
 }
 
 impl FrontEnd<'_> {
@@ -32,11 +32,11 @@ impl FrontEnd<'_> {
     }
 
     /// Creates a change request, and returns its name for the approver.
-    async fn ask(&self, token: &str, asked: CreateChangeRequestRequest) -> String {
+    async fn request_change(&self, token: &str, request: CreateChangeRequestRequest) -> String {
         let message = CreateChangeRequestRequest {
             request_id: self.request_id(),
-            client_address: PERSON_AT.to_owned(),
-            ..asked
+            client_address: CLIENT_ADDRESS.to_owned(),
+            ..request
         };
         let made = self
             .pool
@@ -61,13 +61,13 @@ impl FrontEnd<'_> {
             email: "au@harbour.example".to_owned(),
             card: None,
         };
-        let asked = CreateChangeRequestRequest {
+        let request = CreateChangeRequestRequest {
             account: name.to_owned(),
             act: act(Act::Create(user)),
             reason: "begins on Monday".to_owned(),
             ..CreateChangeRequestRequest::default()
         };
-        self.ask(token, asked).await
+        self.request_change(token, request).await
     }
 
     /// Requests a first or a new e-mail address. A user needs an address to set up 2FA.
@@ -77,7 +77,7 @@ impl FrontEnd<'_> {
         seen: &Account,
         address: &str,
     ) -> String {
-        let asked = CreateChangeRequestRequest {
+        let request = CreateChangeRequestRequest {
             account: seen.name.clone(),
             act: act(Act::SetEmail(address.to_owned())),
             reason: "told at the desk".to_owned(),
@@ -87,41 +87,41 @@ impl FrontEnd<'_> {
             change_reason: ChangeReason::Routine.into(),
             ..CreateChangeRequestRequest::default()
         };
-        self.ask(token, asked).await
+        self.request_change(token, request).await
     }
 
     /// Requests that a suspended account be resumed.
     pub(super) async fn resume(&self, token: &str, person: &Person) -> String {
-        let asked = CreateChangeRequestRequest {
+        let request = CreateChangeRequestRequest {
             account: person.resource(),
             act: act(Act::Resume(Plain {})),
             reason: "is back".to_owned(),
             ..CreateChangeRequestRequest::default()
         };
-        self.ask(token, asked).await
+        self.request_change(token, request).await
     }
 
     /// Requests that failed attempts at the card's password be cleared, which ends a delay or lock.
     pub(super) async fn unlock(&self, token: &str, person: &Person) -> String {
-        let asked = CreateChangeRequestRequest {
+        let request = CreateChangeRequestRequest {
             account: person.resource(),
             act: act(Act::Unlock(Method::Smartcard.into())),
             reason: "has mistyped the password".to_owned(),
             ..CreateChangeRequestRequest::default()
         };
-        self.ask(token, asked).await
+        self.request_change(token, request).await
     }
 
     /// Requests a reset of the user's OTP channel.
-    pub(super) async fn ask_for_a_reset(&self, token: &str, person: &Person) -> String {
-        let asked = CreateChangeRequestRequest {
+    pub(super) async fn request_reset(&self, token: &str, person: &Person) -> String {
+        let request = CreateChangeRequestRequest {
             account: person.resource(),
             act: act(Act::ResetChannel(Plain {})),
             reason: "has lost the telephone".to_owned(),
             change_reason: ChangeReason::LostOrCompromised.into(),
             ..CreateChangeRequestRequest::default()
         };
-        self.ask(token, asked).await
+        self.request_change(token, request).await
     }
 
     /// Lists the open requests and approves one, as a second administrator. Approval applies it.
@@ -147,7 +147,7 @@ impl FrontEnd<'_> {
         let message = ApproveChangeRequestRequest {
             request_id: self.request_id(),
             name: name.to_owned(),
-            client_address: PERSON_AT.to_owned(),
+            client_address: CLIENT_ADDRESS.to_owned(),
             ..ApproveChangeRequestRequest::default()
         };
         let done = self
@@ -167,7 +167,7 @@ impl FrontEnd<'_> {
             request_id: self.request_id(),
             name: name.to_owned(),
             reason: "the telephone was found".to_owned(),
-            client_address: PERSON_AT.to_owned(),
+            client_address: CLIENT_ADDRESS.to_owned(),
             ..RejectChangeRequestRequest::default()
         };
         let done = self
@@ -187,7 +187,7 @@ impl FrontEnd<'_> {
         let message = WithdrawChangeRequestRequest {
             request_id: self.request_id(),
             name: name.to_owned(),
-            client_address: PERSON_AT.to_owned(),
+            client_address: CLIENT_ADDRESS.to_owned(),
             ..WithdrawChangeRequestRequest::default()
         };
         let done = self
@@ -216,7 +216,7 @@ impl FrontEnd<'_> {
         let message = IssueActivationCodeRequest {
             request_id: self.request_id(),
             name,
-            client_address: PERSON_AT.to_owned(),
+            client_address: CLIENT_ADDRESS.to_owned(),
             ..IssueActivationCodeRequest::default()
         };
         // The response holds a secret and is sent only once, so a retry cannot recover it.

@@ -20,14 +20,14 @@ async fn introspect(service: &TokenServiceClient<Channel>, token: &str) -> Intro
         ..IntrospectTokenRequest::default()
     };
     let mut service = service.clone();
-    let answer = service.introspect_token(client::request(message)).await;
-    answer.unwrap().into_inner().introspection.unwrap()
+    let response = service.introspect_token(client::request(message)).await;
+    response.unwrap().into_inner().introspection.unwrap()
 }
 
 /// Validates a token, logs its user out, and receives the revocation from the stream.
-pub(super) async fn checks_and_follows(web: &FrontEnd<'_>) {
-    let doors = tidemark::drill::at(web.cluster.back(), &web.cluster.centre());
-    let service = TokenServiceClient::new(doors.first().unwrap().channel.clone());
+pub(super) async fn validate_and_watch(web: &FrontEnd<'_>) {
+    let endpoints = tidemark::drill::at(web.cluster.back(), &web.cluster.centre());
+    let service = TokenServiceClient::new(endpoints.first().unwrap().channel.clone());
     // Streams have no deadline. After a disconnect, resume from the last position at any node.
     let now = WatchRevocationsRequest::default();
     let mut ended = service.clone().watch_revocations(now).await;
@@ -41,8 +41,8 @@ pub(super) async fn checks_and_follows(web: &FrontEnd<'_>) {
     // A heartbeat without an event arrives each second. After two seconds of silence or an error,
     // do not trust cached results until the stream resumes at another node.
     let event = loop {
-        let told = ended.message().await.unwrap().unwrap();
-        if let Some(event) = told.event {
+        let message = ended.message().await.unwrap().unwrap();
+        if let Some(event) = message.event {
             break event;
         }
     };

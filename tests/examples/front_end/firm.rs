@@ -13,7 +13,7 @@ use proto::admin::v1::{
 use proto::audit::v1::audit_service_client::AuditServiceClient;
 use proto::audit::v1::{AuditFilter, ListAuditEventsRequest};
 
-use super::{FIRM, FrontEnd, PERSON_AT};
+use super::{CLIENT_ADDRESS, FIRM, FrontEnd};
 
 impl FrontEnd<'_> {
     /// Lists the firm's active users, page by page.
@@ -72,7 +72,7 @@ impl FrontEnd<'_> {
             update_mask: Some(FieldMask {
                 paths: vec!["title".to_owned()],
             }),
-            client_address: PERSON_AT.to_owned(),
+            client_address: CLIENT_ADDRESS.to_owned(),
             ..UpdateAccountRequest::default()
         };
         let done = self

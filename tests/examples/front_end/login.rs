@@ -10,7 +10,7 @@ use proto::auth::v1::{
 use tests::Person;
 use tests::cast::{CARD, OTP};
 
-use super::{FrontEnd, PERSON_AT};
+use super::{CLIENT_ADDRESS, FrontEnd};
 
 impl FrontEnd<'_> {
     /// Fetches the landing page's data: login options, the session and the password rules.
@@ -45,7 +45,7 @@ impl FrontEnd<'_> {
             user_id: user_id.to_owned(),
             option: option.to_owned(),
             password: password.to_owned(),
-            client_address: PERSON_AT.to_owned(),
+            client_address: CLIENT_ADDRESS.to_owned(),
         };
         let begun = self
             .pool
@@ -56,7 +56,7 @@ impl FrontEnd<'_> {
             request_id: self.request_id(),
             factor: Some(prove(&begun).await),
             login_id: begun.login_id,
-            client_address: PERSON_AT.to_owned(),
+            client_address: CLIENT_ADDRESS.to_owned(),
         };
         // Never retry after an unknown outcome: the code may be spent.
         self.pool
@@ -80,7 +80,7 @@ impl FrontEnd<'_> {
 
     /// Logs in with a mailed code. The first mail is treated as lost, so the code is resent.
     pub(super) async fn log_in_by_mail(&self, person: &Person) {
-        self.cluster.mailbox_is_read().await;
+        self.cluster.ignore_old_mail().await;
         let token = self.log_in(person.id, person.otp_option(), OTP, async |begun| {
             let _lost = self.cluster.mailed(person, "login-code").await;
             self.resend(&begun.login_id).await;
@@ -92,11 +92,11 @@ impl FrontEnd<'_> {
 
     /// Requests another code for a pending login. This does not reset the failure count.
     async fn resend(&self, login_id: &str) {
-        self.cluster.mailbox_is_read().await;
+        self.cluster.ignore_old_mail().await;
         let message = ResendCodeRequest {
             request_id: self.request_id(),
             login_id: login_id.to_owned(),
-            client_address: PERSON_AT.to_owned(),
+            client_address: CLIENT_ADDRESS.to_owned(),
         };
         let sent = self
             .pool
@@ -110,7 +110,7 @@ impl FrontEnd<'_> {
     pub(super) async fn log_out(&self, token: &str) {
         let message = LogoutRequest {
             request_id: self.request_id(),
-            client_address: PERSON_AT.to_owned(),
+            client_address: CLIENT_ADDRESS.to_owned(),
         };
         self.pool
             .with_token(token)

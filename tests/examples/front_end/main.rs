@@ -23,7 +23,7 @@ use tests::cast::{APP, CHAN, CHEUNG, LEE, MAK, NG, OTP, OTP_S2, SIT, WONG, YIP};
 use tests::cluster::{EAST, WEST};
 
 /// The user's IP address, as seen by the web server. Rate limits apply per address.
-const PERSON_AT: &str = "198.51.100.20";
+const CLIENT_ADDRESS: &str = "198.51.100.20";
 /// The participant that the example's delegated administrators belong to.
 const FIRM: &str = "participants/C00001";
 
@@ -53,7 +53,7 @@ async fn main() {
     web.landing_page().await;
     Box::pin(people(&web)).await;
     Box::pin(administrators(&web)).await;
-    Box::pin(back_end::checks_and_follows(&web)).await;
+    Box::pin(back_end::validate_and_watch(&web)).await;
     cluster.end().await;
 }
 
@@ -77,7 +77,7 @@ async fn people(web: &FrontEnd<'_>) {
     );
     web.own_tokens(&token.access_token).await;
     web.change_password(&token.access_token).await;
-    web.another_channel(&WONG, &token.access_token).await;
+    web.replace_channel(&WONG, &token.access_token).await;
 
     web.initiate_by_mail(&LEE).await;
     web.log_in_by_mail(&LEE).await;
@@ -101,8 +101,8 @@ async fn people(web: &FrontEnd<'_>) {
 async fn administrators(web: &FrontEnd<'_>) {
     let cheung = web.log_in_by_card(&CHEUNG).await;
     let sit = web.log_in_by_card(&SIT).await;
-    Box::pin(give(web, &cheung, &sit)).await;
-    Box::pin(take_away(web, &cheung, &sit)).await;
+    Box::pin(grant_access(web, &cheung, &sit)).await;
+    Box::pin(remove_access(web, &cheung, &sit)).await;
     web.read_the_audit(&cheung).await;
 
     let mak = web.log_in_by_card(&MAK).await;
@@ -111,20 +111,20 @@ async fn administrators(web: &FrontEnd<'_>) {
 }
 
 /// Granting access: one administrator makes a request, and the other approves it.
-async fn give(web: &FrontEnd<'_>, cheung: &str, sit: &str) {
+async fn grant_access(web: &FrontEnd<'_>, cheung: &str, sit: &str) {
     web.list_accounts(cheung).await;
     // A user without an e-mail address cannot set up 2FA.
     let unready = web.readiness(cheung).await;
     let first = unready.first().unwrap();
-    let seen = web.show_account(cheung, &first.name).await;
+    let account = web.show_account(cheung, &first.name).await;
     let address = "ho@harbour.example";
-    let asked = web.register_an_email(cheung, &seen, address).await;
-    web.approve(&SIT, sit, &asked).await;
+    let request = web.register_an_email(cheung, &account, address).await;
+    web.approve(&SIT, sit, &request).await;
     assert!(web.readiness(cheung).await.is_empty());
 
     let name = format!("{FIRM}/users/C00001U9");
-    let asked = web.create_a_user(cheung, &name).await;
-    web.approve(&SIT, sit, &asked).await;
+    let request = web.create_a_user(cheung, &name).await;
+    web.approve(&SIT, sit, &request).await;
     let new = web.show_account(cheung, &name).await;
     web.rename(cheung, &new, "Au Ka Man Carmen").await;
 
@@ -132,27 +132,27 @@ async fn give(web: &FrontEnd<'_>, cheung: &str, sit: &str) {
         Factor::Card(web.cluster.sign(&CHAN, begun.card_challenge.as_ref()))
     });
     mistyped.await.unwrap_err();
-    let asked = web.unlock(cheung, &CHAN).await;
-    web.approve(&SIT, sit, &asked).await;
+    let request = web.unlock(cheung, &CHAN).await;
+    web.approve(&SIT, sit, &request).await;
 
-    let asked = web.ask_for_a_reset(cheung, &WONG).await;
-    web.approve(&SIT, sit, &asked).await;
+    let request = web.request_reset(cheung, &WONG).await;
+    web.approve(&SIT, sit, &request).await;
     web.set_up_after_a_reset(&WONG, OTP_S2).await;
-    let asked = web.ask_for_a_reset(cheung, &LEE).await;
-    web.reject(sit, &asked).await;
-    let asked = web.ask_for_a_reset(cheung, &LEE).await;
-    web.withdraw(cheung, &asked).await;
+    let request = web.request_reset(cheung, &LEE).await;
+    web.reject(sit, &request).await;
+    let request = web.request_reset(cheung, &LEE).await;
+    web.withdraw(cheung, &request).await;
 }
 
 /// Removing access: one administrator acts immediately, and the other reviews it afterwards.
 /// Restoring access needs a change request.
-async fn take_away(web: &FrontEnd<'_>, cheung: &str, sit: &str) {
+async fn remove_access(web: &FrontEnd<'_>, cheung: &str, sit: &str) {
     web.suspend(cheung, &NG).await;
     web.revoke_card(cheung, &LEE).await;
     let _forgotten_at_a_desk = web.log_in_by_card(&CHAN).await;
     web.end_tokens(cheung, &CHAN).await;
     web.disable_method(cheung, &CHAN).await;
     web.review(sit).await;
-    let asked = web.resume(cheung, &NG).await;
-    web.approve(&SIT, sit, &asked).await;
+    let request = web.resume(cheung, &NG).await;
+    web.approve(&SIT, sit, &request).await;
 }

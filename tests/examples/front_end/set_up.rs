@@ -13,7 +13,7 @@ use proto::auth::v1::{
 use tests::Person;
 use tests::cast::{APP, CARD, OTP, OTP_S2};
 
-use super::{FrontEnd, PERSON_AT};
+use super::{CLIENT_ADDRESS, FrontEnd};
 
 impl FrontEnd<'_> {
     /// Initiation with an authenticator app, proved by the mailed code and the card's password.
@@ -25,8 +25,11 @@ impl FrontEnd<'_> {
 
     /// Initiation with e-mail as the channel. The second proof is the card's signature.
     pub(super) async fn initiate_by_mail(&self, person: &Person) {
-        let prove = |asked: &RequestActivationResponse| {
-            Proof::Card(self.cluster.sign(person, asked.card_challenge.as_ref()))
+        let prove = |activation: &RequestActivationResponse| {
+            Proof::Card(
+                self.cluster
+                    .sign(person, activation.card_challenge.as_ref()),
+            )
         };
         self.set_up(person, prove, OtpChannel::Email, OTP).await;
     }
@@ -53,20 +56,20 @@ impl FrontEnd<'_> {
         channel: OtpChannel,
         password: &str,
     ) {
-        self.cluster.mailbox_is_read().await;
+        self.cluster.ignore_old_mail().await;
         let message = RequestActivationRequest {
             request_id: self.request_id(),
             user_id: person.id.to_owned(),
             portal: person.portal().into(),
-            client_address: PERSON_AT.to_owned(),
+            client_address: CLIENT_ADDRESS.to_owned(),
         };
-        let asked = self
+        let activation = self
             .pool
             .send(message, rpc!(AuthServiceClient::request_activation))
             .await;
-        let asked = asked.unwrap();
-        let proof = prove(&asked);
-        println!("set-up: {}", asked.message.unwrap().en);
+        let activation = activation.unwrap();
+        let proof = prove(&activation);
+        println!("set-up: {}", activation.message.unwrap().en);
 
         let message = BeginInitiationRequest {
             request_id: self.request_id(),
@@ -75,7 +78,7 @@ impl FrontEnd<'_> {
             activation_code: self.cluster.mailed(person, "activation-code").await,
             proof: Some(proof),
             channel: channel.into(),
-            client_address: PERSON_AT.to_owned(),
+            client_address: CLIENT_ADDRESS.to_owned(),
         };
         let begun = self
             .pool
@@ -100,7 +103,7 @@ impl FrontEnd<'_> {
             initiation_id: begun.initiation_id,
             code,
             new_password: password.to_owned(),
-            client_address: PERSON_AT.to_owned(),
+            client_address: CLIENT_ADDRESS.to_owned(),
         };
         let done = self
             .pool
@@ -117,7 +120,7 @@ impl FrontEnd<'_> {
             current_password: OTP.to_owned(),
             new_password: OTP_S2.to_owned(),
             reason: ChangeReason::Routine.into(),
-            client_address: PERSON_AT.to_owned(),
+            client_address: CLIENT_ADDRESS.to_owned(),
         };
         let done = self
             .pool
@@ -138,7 +141,7 @@ impl FrontEnd<'_> {
         let message = BeginStepUpRequest {
             request_id: self.request_id(),
             act: act.into(),
-            client_address: PERSON_AT.to_owned(),
+            client_address: CLIENT_ADDRESS.to_owned(),
             resource: resource.to_owned(),
         };
         let begun = self
@@ -151,7 +154,7 @@ impl FrontEnd<'_> {
             request_id: self.request_id(),
             step_up_id: begun.step_up_id.clone(),
             factor: Some(prove(&begun).await),
-            client_address: PERSON_AT.to_owned(),
+            client_address: CLIENT_ADDRESS.to_owned(),
         };
         let proved = self
             .pool
@@ -164,19 +167,19 @@ impl FrontEnd<'_> {
     }
 
     /// Replaces the OTP channel: a step-up with the current one, then a code from the new one.
-    pub(super) async fn another_channel(&self, person: &Person, token: &str) {
+    pub(super) async fn replace_channel(&self, person: &Person, token: &str) {
         let act = (StepUpAct::ReplaceChannel, "");
         let prove = async |_: &_| Factor::Code(self.cluster.app_code(person, APP).await);
         let step_up_id = self.step_up(token, act, prove).await;
 
-        self.cluster.mailbox_is_read().await;
+        self.cluster.ignore_old_mail().await;
         let message = BeginReplaceChannelRequest {
             request_id: self.request_id(),
             step_up_id,
             channel: OtpChannel::Email.into(),
             // During a drill, this reason puts the change on the must-repeat list.
             reason: ChangeReason::LostOrCompromised.into(),
-            client_address: PERSON_AT.to_owned(),
+            client_address: CLIENT_ADDRESS.to_owned(),
             current_password: OTP_S2.to_owned(),
         };
         let begun = self
@@ -191,7 +194,7 @@ impl FrontEnd<'_> {
             request_id: self.request_id(),
             replacement_id: begun.replacement_id,
             code: self.cluster.channel_code(person, APP, enrolment).await,
-            client_address: PERSON_AT.to_owned(),
+            client_address: CLIENT_ADDRESS.to_owned(),
         };
         let done = self
             .pool

@@ -11,7 +11,7 @@ use proto::admin::v1::{
 };
 use tests::Person;
 
-use super::{FIRM, FrontEnd, PERSON_AT};
+use super::{CLIENT_ADDRESS, FIRM, FrontEnd};
 
 impl FrontEnd<'_> {
     /// Suspends an account and ends its tokens, after a dry run with `validate_only`.
@@ -21,7 +21,7 @@ impl FrontEnd<'_> {
                 request_id: self.request_id(),
                 name: person.resource(),
                 reason: "has left the firm".to_owned(),
-                client_address: PERSON_AT.to_owned(),
+                client_address: CLIENT_ADDRESS.to_owned(),
                 validate_only,
             };
             let done = self
@@ -44,7 +44,7 @@ impl FrontEnd<'_> {
             request_id: self.request_id(),
             name: person.resource(),
             reason: "the card was lost".to_owned(),
-            client_address: PERSON_AT.to_owned(),
+            client_address: CLIENT_ADDRESS.to_owned(),
             ..RevokeCardRequest::default()
         };
         let done = self
@@ -73,7 +73,7 @@ impl FrontEnd<'_> {
             request_id: self.request_id(),
             name: person.resource(),
             reason: "a forgotten screen".to_owned(),
-            client_address: PERSON_AT.to_owned(),
+            client_address: CLIENT_ADDRESS.to_owned(),
             ..EndAccountTokensRequest::default()
         };
         let done = self
@@ -92,7 +92,7 @@ impl FrontEnd<'_> {
             name: person.resource(),
             method: Method::Smartcard.into(),
             reason: "cards are collected".to_owned(),
-            client_address: PERSON_AT.to_owned(),
+            client_address: CLIENT_ADDRESS.to_owned(),
             ..DisableMethodRequest::default()
         };
         let done = self
@@ -122,7 +122,7 @@ impl FrontEnd<'_> {
             let message = ReviewActRequest {
                 request_id: self.request_id(),
                 name: act.name.clone(),
-                client_address: PERSON_AT.to_owned(),
+                client_address: CLIENT_ADDRESS.to_owned(),
                 validate_only: false,
             };
             let done = self

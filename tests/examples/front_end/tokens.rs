@@ -4,7 +4,7 @@ use client::rpc;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::{EndOwnTokensRequest, ListOwnTokensRequest};
 
-use super::{FrontEnd, PERSON_AT};
+use super::{CLIENT_ADDRESS, FrontEnd};
 
 impl FrontEnd<'_> {
     /// Lists the user's tokens, and ends all but the current one. A token id cannot be used as a
@@ -24,7 +24,7 @@ impl FrontEnd<'_> {
             let message = EndOwnTokensRequest {
                 request_id: self.request_id(),
                 token_id: other.token_id,
-                client_address: PERSON_AT.to_owned(),
+                client_address: CLIENT_ADDRESS.to_owned(),
             };
             let ended = self
                 .pool

@@ -17,7 +17,7 @@ const VALIDITY: Validity = Validity {
     not_after: UnixMs(NOW.0 + 86_400_000),
 };
 
-pub(crate) fn throw(run: &mut Run) {
+pub(crate) fn fuzz_cards(run: &mut Run) {
     let authority = Authority::create("fuzz CA", VALIDITY).unwrap();
     let anchors = Anchors::from_pem(authority.certificate_pem()).unwrap();
     let number = CardNumber::parse("K1").unwrap();
@@ -32,33 +32,33 @@ pub(crate) fn throw(run: &mut Run) {
     let caller = authority.issue_client(&identity, VALIDITY).unwrap();
     let revoked = [Serial::from_bytes(&[9]).unwrap()];
     let list = authority.revoke(1, &revoked, VALIDITY).unwrap();
-    let told = revocation::read(list.as_bytes(), authority.certificate_pem()).unwrap();
+    let original = revocation::read(list.as_bytes(), authority.certificate_pem()).unwrap();
 
-    while run.goes_on() {
-        let altered = run.dice.altered(&caller.certificate);
+    while run.should_continue() {
+        let altered = run.dice.mutate(&caller.certificate);
         // The TLS library checks the signature. This checks only that parsing does not panic.
         run.count(certificate::peer(&altered).is_ok());
 
         let mut altered = chain.clone();
         let at = run.dice.below(altered.len());
-        altered[at] = run.dice.altered(&altered[at]);
+        altered[at] = run.dice.mutate(&altered[at]);
         let proved = card::verify(&anchors, &altered, &challenge, &signature, NOW);
         if let Ok(proved) = &proved {
             assert_eq!(proved.number, number, "another card was believed");
         }
         run.count(proved.is_ok());
 
-        let altered = run.dice.altered(&signature);
+        let altered = run.dice.mutate(&signature);
         if altered != signature {
             let proved = card::verify(&anchors, &chain, &challenge, &altered, NOW);
             assert!(proved.is_err(), "an altered signature was believed");
             run.count(false);
         }
 
-        let altered = run.dice.altered(list.as_bytes());
+        let altered = run.dice.mutate(list.as_bytes());
         let read = revocation::read(&altered, authority.certificate_pem());
         if let Ok(read) = &read {
-            assert_eq!(*read, told, "an altered list was believed");
+            assert_eq!(*read, original, "an altered list was believed");
         }
         run.count(read.is_ok());
     }

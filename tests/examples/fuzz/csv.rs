@@ -7,16 +7,16 @@ use crate::Run;
 const ACCOUNTS: &str = include_str!("../../../deploy/demo/accounts.csv");
 const PARTICIPANTS: &str = include_str!("../../../deploy/demo/participants.csv");
 
-pub(crate) fn throw(run: &mut Run) {
+pub(crate) fn fuzz_csv(run: &mut Run) {
     let folder = tempfile::tempdir().unwrap();
     let accounts = folder.path().join("accounts.csv");
     let participants = folder.path().join("participants.csv");
     let whole = [(&accounts, ACCOUNTS), (&participants, PARTICIPANTS)];
-    while run.goes_on() {
+    while run.should_continue() {
         for (path, text) in whole {
             let altered = match run.dice.below(4) {
                 0 => text.as_bytes().to_vec(),
-                _ => run.dice.altered(text.as_bytes()),
+                _ => run.dice.mutate(text.as_bytes()),
             };
             std::fs::write(path, altered).unwrap();
         }

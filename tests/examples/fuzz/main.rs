@@ -18,44 +18,44 @@ mod records;
 
 use std::time::{Duration, Instant};
 
-use fuzz::{Dice, TARGETS};
+use fuzz::{FuzzRng, TARGETS};
 
 /// The number of accepted inputs that a run needs, however short it is.
-const TAKEN_MIN: u64 = 20;
+const ACCEPTED_MIN: u64 = 20;
 /// After this many inputs, a run stops waiting for `ACCEPTED_MIN`.
 const TRIED_MAX: u64 = 10_000;
 
 /// One target's run: its deadline, random generator and counters.
 struct Run {
     until: Instant,
-    dice: Dice,
+    dice: FuzzRng,
     /// The number of inputs tried, and the number accepted.
     tried: u64,
-    taken: u64,
+    accepted: u64,
 }
 
 impl Run {
     /// A short run on a busy machine continues past its time until enough inputs were accepted.
-    fn goes_on(&self) -> bool {
-        Instant::now() < self.until || (self.taken < TAKEN_MIN && self.tried < TRIED_MAX)
+    fn should_continue(&self) -> bool {
+        Instant::now() < self.until || (self.accepted < ACCEPTED_MIN && self.tried < TRIED_MAX)
     }
 
-    fn count(&mut self, taken: bool) {
+    fn count(&mut self, accepted: bool) {
         self.tried += 1;
-        self.taken += u64::from(taken);
+        self.accepted += u64::from(accepted);
     }
 }
 
 /// Runs a target on its stored corpus, and then on mutations of the corpus.
-fn altered(target: &str, run: &mut Run) {
+fn fuzz_corpus(target: &str, run: &mut Run) {
     let target = TARGETS.iter().find(|one| one.name == target).unwrap();
-    let kept = target.corpus();
-    for input in &kept {
+    let corpus = target.corpus();
+    for input in &corpus {
         run.count((target.read)(input));
     }
-    while run.goes_on() {
-        let input: &Vec<u8> = run.dice.one(&kept);
-        run.count((target.read)(&(target.alter)(&run.dice, input)));
+    while run.should_continue() {
+        let input: &Vec<u8> = run.dice.choose(&corpus);
+        run.count((target.read)(&(target.mutate)(&run.dice, input)));
     }
 }
 
@@ -64,7 +64,7 @@ async fn main() {
     let mut arguments = std::env::args().skip(1);
     let seconds = arguments.next().map_or(30, |text| text.parse().unwrap());
     let seed = arguments.next().filter(|text| text != "-");
-    let seed: u64 = seed.map_or_else(fuzz::any_seed, |text| text.parse().unwrap());
+    let seed: u64 = seed.map_or_else(fuzz::random_seed, |text| text.parse().unwrap());
     let only = arguments.next();
     let read = TARGETS.each_ref().map(|target| target.name);
     let all = ["messages", "peers", "csv", "cards", "records"];
@@ -79,23 +79,25 @@ async fn main() {
         };
         let mut run = Run {
             until: Instant::now() + Duration::from_secs(seconds),
-            dice: Dice::new(seed),
+            dice: FuzzRng::new(seed),
             tried: 0,
-            taken: 0,
+            accepted: 0,
         };
         match (target, &mut cluster) {
-            ("messages", Some(cluster)) => messages::throw(cluster, &mut run).await,
-            ("peers", Some(cluster)) => peers::throw(cluster, &mut run).await,
-            ("records", Some(cluster)) => records::throw(cluster, &mut run).await,
-            ("csv", _) => csv::throw(&mut run),
-            ("cards", _) => cards::throw(&mut run),
-            _ => altered(target, &mut run),
+            ("messages", Some(cluster)) => messages::fuzz_messages(cluster, &mut run).await,
+            ("peers", Some(cluster)) => peers::fuzz_peers(cluster, &mut run).await,
+            ("records", Some(cluster)) => records::fuzz_records(cluster, &mut run).await,
+            ("csv", _) => csv::fuzz_csv(&mut run),
+            ("cards", _) => cards::fuzz_cards(&mut run),
+            _ => fuzz_corpus(target, &mut run),
         }
-        let Run { tried, taken, .. } = run;
-        println!("{target}: {tried} inputs, {taken} taken, the others refused");
+        let Run {
+            tried, accepted, ..
+        } = run;
+        println!("{target}: {tried} inputs, {accepted} taken, the others refused");
         assert!(tried > 0, "nothing was tried");
         assert!(
-            taken > 0,
+            accepted > 0,
             "nothing was taken: what was thrown was of no use"
         );
         if let Some(cluster) = cluster {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use client::{Endpoint, request, request_as};
-use fuzz::Dice;
+use fuzz::FuzzRng;
 use prost::Message as _;
 use prost_reflect::{
     DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, Value,
@@ -47,7 +47,7 @@ const TEXTS: &[&str] = &[
 /// The maximum nesting depth of generated messages.
 const DEPTH_MAX: usize = 4;
 /// The deadline for every call.
-pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Inputs between fresh logins, which are needed because inputs end tokens and suspend accounts.
 const LOGGED_IN_EVERY: u64 = 250;
 /// The accounts whose tokens are sent.
@@ -57,57 +57,57 @@ pub(crate) const COMPARED_EVERY: u64 = 500;
 /// Not fuzzed: an operator may use it to move the cluster's clock irreversibly.
 const LEFT_OUT: &str = "/tidemark.operator.v1.ClockService/AdvanceClock";
 
-pub(crate) async fn throw(cluster: &Cluster, run: &mut Run) {
+pub(crate) async fn fuzz_messages(cluster: &Cluster, run: &mut Run) {
     cluster.serves_at("2023-06-10 18:00").await;
     let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).unwrap();
     let table = MethodTable::read().unwrap();
     let rpcs: Vec<&Rpc> = table.rpcs().filter(|rpc| rpc.path != LEFT_OUT).collect();
     let mut tokens = Vec::new();
-    let mut taken_with_token = 0_u64;
-    while run.goes_on() {
+    let mut accepted_with_token = 0_u64;
+    while run.should_continue() {
         if run.tried.is_multiple_of(LOGGED_IN_EVERY) {
             tokens = logged_in(cluster, tokens).await;
         }
-        let rpc = *run.dice.one(&rpcs);
+        let rpc = *run.dice.choose(&rpcs);
         let input = input_of(&pool, rpc);
         let mut message = message(cluster, &run.dice, &input, 0).encode_to_vec();
         if run.dice.below(2) == 0 {
-            message = run.dice.altered(&message);
+            message = run.dice.mutate(&message);
         }
         message.truncate(server::config::MESSAGE_BYTES_MAX);
-        let token =
-            (!tokens.is_empty() && run.dice.below(2) == 0).then(|| run.dice.one(&tokens).clone());
-        let door = door(cluster, &run.dice, rpc, token.is_some());
+        let token = (!tokens.is_empty() && run.dice.below(2) == 0)
+            .then(|| run.dice.choose(&tokens).clone());
+        let endpoint = pick_endpoint(cluster, &run.dice, rpc, token.is_some());
         let request = match &token {
             Some(token) => request_as(message, token),
             None => Request::new(message),
         };
-        let sent = send_request(&door, &rpc.path, request);
-        let answer = tokio::time::timeout(ANSWER_TIMEOUT, sent).await;
-        let Ok(answer) = answer else {
+        let sent = send_request(&endpoint, &rpc.path, request);
+        let response = tokio::time::timeout(RESPONSE_TIMEOUT, sent).await;
+        let Ok(response) = response else {
             panic!("{} does not answer", rpc.path);
         };
-        if let Err(status) = &answer {
+        if let Err(status) = &response {
             let reason = reason_of(status);
             assert!(reason.is_some(), "{}: {status:?}", rpc.path);
             assert_ne!(status.code(), Code::Internal, "{}: {status:?}", rpc.path);
         }
-        taken_with_token += u64::from(answer.is_ok() && token.is_some());
-        run.count(answer.is_ok());
+        accepted_with_token += u64::from(response.is_ok() && token.is_some());
+        run.count(response.is_ok());
         if run.tried.is_multiple_of(COMPARED_EVERY) {
-            of_one_mind(cluster).await;
+            assert_nodes_agree(cluster).await;
         }
     }
-    of_one_mind(cluster).await;
-    println!("messages: {taken_with_token} taken with somebody's token");
-    assert!(taken_with_token > 0, "no token was good for anything");
+    assert_nodes_agree(cluster).await;
+    println!("messages: {accepted_with_token} taken with somebody's token");
+    assert!(accepted_with_token > 0, "no token was good for anything");
 }
 
 /// Asserts that all nodes have equal digests. First unfreezes the secondary's nodes, which stop
 /// replicating after a promotion assessment.
-pub(crate) async fn of_one_mind(cluster: &Cluster) {
-    let doors = cluster.operators_at(WEST);
-    let released = call(&doors, |channel| async move {
+pub(crate) async fn assert_nodes_agree(cluster: &Cluster) {
+    let endpoints = cluster.operators_at(WEST);
+    let released = call(&endpoints, |channel| async move {
         CentreServiceClient::new(channel)
             .release_seals(request(ReleaseSealsRequest::default()))
             .await
@@ -136,25 +136,25 @@ fn input_of(pool: &DescriptorPool, rpc: &Rpc) -> MessageDescriptor {
 }
 
 /// Picks an endpoint for the RPC. With a token, admin RPCs go to the front-end listener.
-fn door(cluster: &Cluster, dice: &Dice, rpc: &Rpc, by_person: bool) -> Endpoint {
-    let doors = match rpc.service.as_str() {
+fn pick_endpoint(cluster: &Cluster, dice: &FuzzRng, rpc: &Rpc, by_person: bool) -> Endpoint {
+    let endpoints = match rpc.service.as_str() {
         admin if by_person && admin.starts_with("tidemark.admin.") => cluster.front(),
         "tidemark.auth.v1.AuthService" => cluster.front(),
         "tidemark.token.v1.TokenService" => cluster.back().to_vec(),
         _ => cluster.operators(1).to_vec(),
     };
-    dice.one(&doors).clone()
+    dice.choose(&endpoints).clone()
 }
 
 /// Generates a message of this type with random field values.
 pub(crate) fn message(
     cluster: &Cluster,
-    dice: &Dice,
-    of: &MessageDescriptor,
+    dice: &FuzzRng,
+    descriptor: &MessageDescriptor,
     depth: usize,
 ) -> DynamicMessage {
-    let mut message = DynamicMessage::new(of.clone());
-    for field in of.fields() {
+    let mut message = DynamicMessage::new(descriptor.clone());
+    for field in descriptor.fields() {
         let is_id = field.name() == "request_id";
         if depth > DEPTH_MAX || (!is_id && dice.below(4) == 0) {
             continue;
@@ -169,15 +169,15 @@ pub(crate) fn message(
     message
 }
 
-fn value(cluster: &Cluster, dice: &Dice, field: &FieldDescriptor, depth: usize) -> Value {
+fn value(cluster: &Cluster, dice: &FuzzRng, field: &FieldDescriptor, depth: usize) -> Value {
     if field.is_map() {
         let entry = (
             MapKey::String("key".to_owned()),
             Value::String("v".to_owned()),
         );
-        let text = matches!(field.kind(), Kind::Message(of)
-            if of.map_entry_value_field().kind() == Kind::String
-                && of.map_entry_key_field().kind() == Kind::String);
+        let text = matches!(field.kind(), Kind::Message(descriptor)
+            if descriptor.map_entry_value_field().kind() == Kind::String
+                && descriptor.map_entry_key_field().kind() == Kind::String);
         return Value::Map(text.then_some(entry).into_iter().collect());
     }
     if field.is_list() {
@@ -188,8 +188,8 @@ fn value(cluster: &Cluster, dice: &Dice, field: &FieldDescriptor, depth: usize) 
     single(cluster, dice, &field.kind(), depth)
 }
 
-fn single(cluster: &Cluster, dice: &Dice, kind: &Kind, depth: usize) -> Value {
-    let number = *dice.one(&[
+fn single(cluster: &Cluster, dice: &FuzzRng, kind: &Kind, depth: usize) -> Value {
+    let number = *dice.choose(&[
         0,
         1,
         2,
@@ -216,14 +216,14 @@ fn single(cluster: &Cluster, dice: &Dice, kind: &Kind, depth: usize) -> Value {
         Kind::String => Value::String(text(dice)),
         Kind::Bytes => Value::Bytes(dice.bytes(200).into()),
         Kind::Enum(_) => Value::EnumNumber(i32::try_from(dice.below(7)).unwrap() - 1),
-        Kind::Message(of) => Value::Message(message(cluster, dice, of, depth + 1)),
+        Kind::Message(descriptor) => Value::Message(message(cluster, dice, descriptor, depth + 1)),
     }
 }
 
-fn text(dice: &Dice) -> String {
+fn text(dice: &FuzzRng) -> String {
     match dice.below(8) {
         0 => String::from_utf8_lossy(&dice.bytes(64)).into_owned(),
         1 => "9".repeat(dice.below(3_000)),
-        _ => (*dice.one(TEXTS)).to_owned(),
+        _ => (*dice.choose(TEXTS)).to_owned(),
     }
 }

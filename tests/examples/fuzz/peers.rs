@@ -9,7 +9,7 @@ use std::fs;
 use domain::directory::account;
 use domain::primitives::encoding;
 use domain::{Actor, Command, NodeId};
-use fuzz::Dice;
+use fuzz::FuzzRng;
 use prost::Message as _;
 use prost_reflect::{
     DescriptorPool, DynamicMessage, Kind, MessageDescriptor, ReflectMessage as _, Value,
@@ -21,15 +21,15 @@ use tonic::Code;
 use tonic::transport::Channel;
 
 use crate::Run;
-use crate::messages::{ANSWER_TIMEOUT, COMPARED_EVERY, message, of_one_mind};
+use crate::messages::{COMPARED_EVERY, RESPONSE_TIMEOUT, assert_nodes_agree, message};
 
 const SERVICE: &str = "tidemark.peer.v1.PeerService";
 /// The node whose certificate the fuzzer uses.
 const CALLER: u64 = 1;
 /// The start of the transport's error for bytes that are not a valid message.
-const UNREAD: &str = "failed to decode Protobuf message";
+const DECODE_ERROR: &str = "failed to decode Protobuf message";
 /// The upper limit for a proposal's deadline, within which it waits for a leader.
-const PATIENCE_MS: usize = 500;
+const DEADLINE_MS_MAX: usize = 500;
 
 /// Connects to a node's peer listener, as node `CALLER`.
 fn dial(cluster: &Cluster, node: u64) -> Channel {
@@ -42,13 +42,13 @@ fn dial(cluster: &Cluster, node: u64) -> Channel {
 }
 
 /// The cluster and line ids that a message needs to pass the first checks.
-struct Names {
+struct ValidIds {
     line: Vec<u8>,
     cluster: Vec<u8>,
 }
 
-impl Names {
-    fn of(cluster: &Cluster) -> Self {
+impl ValidIds {
+    fn from_cluster(cluster: &Cluster) -> Self {
         let line = cluster.node(CALLER).lines().main().reference();
         let line = consensus::replication::transport::wire::line_ref(&line);
         Self {
@@ -57,7 +57,7 @@ impl Names {
         }
     }
 
-    fn put(&self, dice: &Dice, message: &mut DynamicMessage) {
+    fn put(&self, dice: &FuzzRng, message: &mut DynamicMessage) {
         let fields: Vec<_> = message.descriptor().fields().collect();
         for field in fields {
             match (field.name(), field.kind()) {
@@ -65,19 +65,19 @@ impl Names {
                     message.set_field(&field, Value::Bytes(self.cluster.clone().into()));
                 }
                 (part @ ("actor" | "command"), Kind::Bytes) => {
-                    let said = said(part);
-                    let said = match dice.below(3) {
-                        0 => dice.altered(&said),
-                        _ => said,
+                    let bytes = proposal_part(part);
+                    let bytes = match dice.below(3) {
+                        0 => dice.mutate(&bytes),
+                        _ => bytes,
                     };
-                    message.set_field(&field, Value::Bytes(said.into()));
+                    message.set_field(&field, Value::Bytes(bytes.into()));
                 }
                 ("deadline_ms", Kind::Uint32) => {
-                    let patience = u32::try_from(dice.below(PATIENCE_MS)).unwrap();
-                    message.set_field(&field, Value::U32(patience));
+                    let deadline_ms = u32::try_from(dice.below(DEADLINE_MS_MAX)).unwrap();
+                    message.set_field(&field, Value::U32(deadline_ms));
                 }
-                (_, Kind::Message(of)) if of.name() == "LineRef" => {
-                    let line = DynamicMessage::decode(of, self.line.as_slice()).unwrap();
+                (_, Kind::Message(descriptor)) if descriptor.name() == "LineRef" => {
+                    let line = DynamicMessage::decode(descriptor, self.line.as_slice()).unwrap();
                     message.set_field(&field, Value::Message(line));
                 }
                 (_, Kind::Message(_)) if message.has_field(&field) && !field.is_list() => {
@@ -92,7 +92,7 @@ impl Names {
 }
 
 /// Encodes the `actor` or the `command` of a harmless proposal.
-fn said(part: &str) -> Vec<u8> {
+fn proposal_part(part: &str) -> Vec<u8> {
     if part == "actor" {
         return encoding::encode(&Actor::Operator("alice".parse().unwrap()));
     }
@@ -104,19 +104,19 @@ fn said(part: &str) -> Vec<u8> {
     }))
 }
 
-fn body(cluster: &Cluster, run: &Run, names: &Names, input: &MessageDescriptor) -> Vec<u8> {
+fn body(cluster: &Cluster, run: &Run, names: &ValidIds, input: &MessageDescriptor) -> Vec<u8> {
     let mut body = message(cluster, &run.dice, input, 0);
     if run.dice.below(8) != 0 {
         names.put(&run.dice, &mut body);
     }
     let body = body.encode_to_vec();
     match run.dice.below(4) {
-        0 => run.dice.altered(&body),
+        0 => run.dice.mutate(&body),
         _ => body,
     }
 }
 
-pub(crate) async fn throw(cluster: &Cluster, run: &mut Run) {
+pub(crate) async fn fuzz_peers(cluster: &Cluster, run: &mut Run) {
     cluster.serves_at("2023-06-10 18:00").await;
     let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).unwrap();
     let rpcs: Vec<_> = pool
@@ -125,39 +125,39 @@ pub(crate) async fn throw(cluster: &Cluster, run: &mut Run) {
         .methods()
         .collect();
     let nodes: Vec<Channel> = (2..=6).map(|node| dial(cluster, node)).collect();
-    let names = Names::of(cluster);
-    while run.goes_on() {
-        let rpc = run.dice.one(&rpcs);
+    let names = ValidIds::from_cluster(cluster);
+    while run.should_continue() {
+        let rpc = run.dice.choose(&rpcs);
         let body = body(cluster, run, &names, &rpc.input());
         let path = format!("/{SERVICE}/{}", rpc.name());
-        let sent = send_whole(run.dice.one(&nodes), &path, body);
-        let Ok(answer) = tokio::time::timeout(ANSWER_TIMEOUT, sent).await else {
+        let sent = send_whole(run.dice.choose(&nodes), &path, body);
+        let Ok(response) = tokio::time::timeout(RESPONSE_TIMEOUT, sent).await else {
             panic!("{path} does not answer");
         };
-        if let Err(status) = &answer {
+        if let Err(status) = &response {
             let is_fault = matches!(status.code(), Code::Internal | Code::Unknown);
-            let is_unread = status.message().starts_with(UNREAD);
+            let is_unread = status.message().starts_with(DECODE_ERROR);
             assert!(!is_fault || is_unread, "{path}: {status:?}");
         }
-        run.count(answer.is_ok());
-        if rpc.name() == "Seal" && answer.is_ok() {
-            released(cluster).await;
+        run.count(response.is_ok());
+        if rpc.name() == "Seal" && response.is_ok() {
+            release_all(cluster).await;
         }
         if run.tried.is_multiple_of(COMPARED_EVERY) {
-            of_one_mind(cluster).await;
+            assert_nodes_agree(cluster).await;
         }
     }
-    released(cluster).await;
-    of_one_mind(cluster).await;
+    release_all(cluster).await;
+    assert_nodes_agree(cluster).await;
 }
 
 /// Unfreezes every node.
-async fn released(cluster: &Cluster) {
+async fn release_all(cluster: &Cluster) {
     for node in 1..=6 {
         let lines = cluster.node(CALLER).lines();
         lines
             .failover_client()
-            .ask_to_release_any(NodeId(node))
+            .request_release_any(NodeId(node))
             .await
             .unwrap();
     }

@@ -5,13 +5,13 @@ use std::fs;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-use consensus::cluster::failover::standing::{self, Freeze, Standing};
+use consensus::cluster::failover::standing::{self, EpochStanding, Freeze};
 use consensus::storage::audit::Trail;
 use consensus::storage::store::Disk;
 use consensus::storage::{export, genesis, image, layout};
-use credential::evidence::backup::Opener;
+use credential::evidence::backup::BackupReader;
 use credential::keys::keyring::Keyring;
-use domain::topology::promotion::SealId;
+use domain::topology::promotion::FreezeId;
 use domain::{LineRef, SessionId};
 use tests::Cluster;
 use tests::cluster::{S2, until};
@@ -23,18 +23,18 @@ const LOG_EVERY: usize = 40;
 
 /// The result of reading a mutated file: `None` if it was rejected, or else whether it read the
 /// same as the original.
-type Same = Option<bool>;
+type ReadResult = Option<bool>;
 
 /// A file to mutate, with its original bytes and its reader.
-struct Kept {
+struct StoredFile {
     what: &'static str,
     /// The path to which mutated versions are written.
     path: PathBuf,
-    whole: Vec<u8>,
-    read: Box<dyn Fn(&Path) -> Same>,
+    original: Vec<u8>,
+    read: Box<dyn Fn(&Path) -> ReadResult>,
 }
 
-pub(crate) async fn throw(cluster: &mut Cluster, run: &mut Run) {
+pub(crate) async fn fuzz_records(cluster: &mut Cluster, run: &mut Run) {
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&tests::cast::WONG).await;
     let backup = cluster.backup("as every night").await.unwrap();
@@ -65,16 +65,16 @@ pub(crate) async fn throw(cluster: &mut Cluster, run: &mut Run) {
         snapshot_file(&folder, fs::read(snapshot).unwrap()),
         segment(&folder, &layout::audit(&data, &reference), &reference),
         promise(&folder),
-        sealed_backup(&folder, backup, &cluster.key_file(1)),
+        encrypted_backup(&folder, backup, &cluster.key_file(1)),
     ];
     for kept in &records {
-        fs::write(&kept.path, &kept.whole).unwrap();
+        fs::write(&kept.path, &kept.original).unwrap();
         assert_eq!((kept.read)(&kept.path), Some(true), "{}", kept.what);
     }
-    let store = Store::of(&data, &folder, reference);
-    while run.goes_on() {
-        let kept = run.dice.one(&records);
-        fs::write(&kept.path, run.dice.altered(&kept.whole)).unwrap();
+    let store = Store::from_data_folder(&data, &folder, reference);
+    while run.should_continue() {
+        let kept = run.dice.choose(&records);
+        fs::write(&kept.path, run.dice.mutate(&kept.original)).unwrap();
         let same = (kept.read)(&kept.path);
         assert_ne!(same, Some(false), "{} gives something else", kept.what);
         run.count(same.is_some());
@@ -98,50 +98,50 @@ fn only_file(folder: &Path, ending: &str) -> Option<PathBuf> {
     found.find(|path| path.extension().is_some_and(|known| known == ending))
 }
 
-fn exported_log(folder: &Path, whole: Vec<u8>) -> Kept {
+fn exported_log(folder: &Path, original: Vec<u8>) -> StoredFile {
     let path = folder.join("export.log");
-    fs::write(&path, &whole).unwrap();
+    fs::write(&path, &original).unwrap();
     let digests = export::replay(&path, None).unwrap().state.digests();
     let read = move |path: &Path| {
         let replayed = export::replay(path, None).ok()?;
         Some(replayed.state.digests() == digests)
     };
-    Kept {
+    StoredFile {
         what: "an exported log",
         path,
-        whole,
+        original,
         read: Box::new(read),
     }
 }
 
-fn genesis_file(folder: &Path, whole: Vec<u8>) -> Kept {
+fn genesis_file(folder: &Path, original: Vec<u8>) -> StoredFile {
     let path = folder.join("altered.genesis");
-    fs::write(&path, &whole).unwrap();
+    fs::write(&path, &original).unwrap();
     let digests = genesis::read(&path).unwrap().state.digests();
     let read = move |path: &Path| Some(genesis::read(path).ok()?.state.digests() == digests);
-    Kept {
+    StoredFile {
         what: "a genesis",
         path,
-        whole,
+        original,
         read: Box::new(read),
     }
 }
 
-fn snapshot_file(folder: &Path, whole: Vec<u8>) -> Kept {
+fn snapshot_file(folder: &Path, original: Vec<u8>) -> StoredFile {
     let path = folder.join("altered.snapshot");
-    fs::write(&path, &whole).unwrap();
+    fs::write(&path, &original).unwrap();
     let digests = image::read(&path).unwrap().state.digests();
     let read = move |path: &Path| Some(image::read(path).ok()?.state.digests() == digests);
-    Kept {
+    StoredFile {
         what: "a snapshot",
         path,
-        whole,
+        original,
         read: Box::new(read),
     }
 }
 
 /// A prefix of the rows is acceptable, because a torn last row is dropped.
-fn segment(folder: &Path, trail: &Path, reference: &LineRef) -> Kept {
+fn segment(folder: &Path, trail: &Path, reference: &LineRef) -> StoredFile {
     let name = layout::line_name(reference);
     let folder = folder.join("trail");
     fs::create_dir(&folder).unwrap();
@@ -150,8 +150,8 @@ fn segment(folder: &Path, trail: &Path, reference: &LineRef) -> Kept {
         .find(|path| path.is_file())
         .unwrap();
     let path = folder.join(file.file_name().unwrap());
-    let whole = fs::read(file).unwrap();
-    fs::write(&path, &whole).unwrap();
+    let original = fs::read(file).unwrap();
+    fs::write(&path, &original).unwrap();
     let rows = move |path: &Path| {
         let trail = Trail::open_in(path.parent().unwrap().to_owned(), name.clone()).ok()?;
         let end = trail.head().sequence;
@@ -159,56 +159,56 @@ fn segment(folder: &Path, trail: &Path, reference: &LineRef) -> Kept {
     };
     let known = rows(&path).unwrap();
     let read = move |path: &Path| Some(known.starts_with(&rows(path)?));
-    Kept {
+    StoredFile {
         what: "a segment of the audit trail",
         path,
-        whole,
+        original,
         read: Box::new(read),
     }
 }
 
-fn promise(folder: &Path) -> Kept {
+fn promise(folder: &Path) -> StoredFile {
     let folder = folder.join("promise");
     fs::create_dir(&folder).unwrap();
-    let promised = Standing {
+    let promised = EpochStanding {
         sealed: Some(Freeze {
             epoch: 7,
-            id: SealId([5; 16]),
+            id: FreezeId([5; 16]),
         }),
-        ..Standing::default()
+        ..EpochStanding::default()
     };
     standing::write(&folder, &promised).unwrap();
     let path = folder.join("standing");
-    let whole = fs::read(&path).unwrap();
+    let original = fs::read(&path).unwrap();
     let read = move |path: &Path| {
         let found = standing::read(path.parent().unwrap()).ok()?;
         Some(found == promised)
     };
-    Kept {
+    StoredFile {
         what: "a promise",
         path,
-        whole,
+        original,
         read: Box::new(read),
     }
 }
 
-fn sealed_backup(folder: &Path, whole: Vec<u8>, keys: &Path) -> Kept {
+fn encrypted_backup(folder: &Path, original: Vec<u8>, keys: &Path) -> StoredFile {
     let path = folder.join("altered.backup");
     let keys = fs::read_to_string(keys).unwrap();
     let keyring = Keyring::parse(&keys).ok().unwrap();
     let content = move |path: &Path| {
-        let mut opener = Opener::open(&keyring, fs::File::open(path).unwrap()).ok()?;
+        let mut opener = BackupReader::open(&keyring, fs::File::open(path).unwrap()).ok()?;
         let mut content = Vec::new();
         opener.read_to_end(&mut content).ok()?;
         Some((opener.backup().clone(), content))
     };
-    fs::write(&path, &whole).unwrap();
+    fs::write(&path, &original).unwrap();
     let known = content(&path).unwrap();
     let read = move |path: &Path| Some(content(path)? == known);
-    Kept {
+    StoredFile {
         what: "a backup",
         path,
-        whole,
+        original,
         read: Box::new(read),
     }
 }
@@ -222,7 +222,7 @@ struct Store {
 }
 
 impl Store {
-    fn of(data: &Path, folder: &Path, reference: LineRef) -> Self {
+    fn from_data_folder(data: &Path, folder: &Path, reference: LineRef) -> Self {
         let top = files(&layout::wal(data));
         let segments = top.iter().flat_map(|line| files(line));
         let own = segments.chain(top.clone()).chain([layout::witness(data)]);
@@ -246,12 +246,12 @@ impl Store {
         if self.copy.exists() {
             fs::remove_dir_all(&self.copy).unwrap();
         }
-        for (number, (path, whole)) in self.files.iter().enumerate() {
+        for (number, (path, original)) in self.files.iter().enumerate() {
             let path = self.copy.join(path);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             let bytes = match &other {
                 Some((changed, bytes)) if *changed == number => bytes,
-                Some(_) | None => whole,
+                Some(_) | None => original,
             };
             fs::write(path, bytes).unwrap();
         }
@@ -265,9 +265,9 @@ impl Store {
         Some(format!("{from} {end} {entries:?}"))
     }
 
-    fn altered(&self, run: &Run) -> Same {
+    fn altered(&self, run: &Run) -> ReadResult {
         let number = run.dice.below(self.files.len());
-        let bytes = run.dice.altered(&self.files[number].1);
+        let bytes = run.dice.mutate(&self.files[number].1);
         self.write(Some((number, bytes)));
         Some(self.read()? == self.entries)
     }

@@ -77,9 +77,9 @@ pub(crate) async fn serve(node: &Path, address: &str) {
 }
 
 /// The workload that calls the echo service.
-pub(crate) struct Ask(pub(crate) Vec<Channel>);
+pub(crate) struct EchoWorkload(pub(crate) Vec<Channel>);
 
-impl Workload for Ask {
+impl Workload for EchoWorkload {
     async fn once(&self, client: usize) -> Result<(), String> {
         let message = IntrospectTokenRequest {
             access_token: "x".repeat(43),
@@ -88,8 +88,8 @@ impl Workload for Ask {
             ..IntrospectTokenRequest::default()
         };
         let mut node = TokenServiceClient::new(self.0[client % self.0.len()].clone());
-        let answer = node.introspect_token(message).await;
-        answer
+        let response = node.introspect_token(message).await;
+        response
             .map(drop)
             .map_err(|status| format!("{:?}", status.code()))
     }

@@ -122,7 +122,7 @@ async fn main() {
             load.offer("etcd", work).await;
         }
         Rival::Echo(load) => {
-            let work = echo::Ask(load.channels());
+            let work = echo::EchoWorkload(load.channels());
             load.offer("echo", work).await;
         }
         Rival::ServeEcho { node, address } => echo::serve(&node, &address).await,

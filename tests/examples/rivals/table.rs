@@ -25,17 +25,17 @@ pub(crate) fn print(title: &str, files: &[PathBuf]) {
     for file in files {
         let name = file.file_stem().unwrap().to_string_lossy();
         for run in read(file)["runs"].as_array().unwrap() {
-            let of = |field: &str| run[field].as_f64().unwrap();
-            let rate = of("answered_a_second");
+            let metric = |field: &str| run[field].as_f64().unwrap();
+            let rate = metric("answered_a_second");
             let base = *first.get_or_insert(rate);
             let failed = run["failed"].as_object().unwrap().values();
             let failed: u64 = failed.filter_map(Value::as_u64).sum();
             println!(
                 "{name:<34} {rate:>10.1} {:>7.2} {:>8.1} ms {:>8.1} ms {:>8.1} ms {:>8}",
                 rate / base,
-                of("median_ms"),
-                of("p99_ms"),
-                of("worst_ms"),
+                metric("median_ms"),
+                metric("p99_ms"),
+                metric("worst_ms"),
                 failed + run["never_began"].as_u64().unwrap(),
             );
         }

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::code::People;
 use crate::login::stranger;
-use crate::{Answers, import, order};
+use crate::{ResponseTimes, import, order};
 
 const UNKNOWN: usize = 0;
 const MAILED: usize = 1;
@@ -23,26 +23,26 @@ const KINDS: [&str; 4] = [
     "locked account",
 ];
 
-async fn ask(cluster: &Cluster, user_id: &str, round: usize) -> Duration {
+async fn time_request(cluster: &Cluster, user_id: &str, round: usize) -> Duration {
     let message = RequestActivationRequest {
         request_id: cluster.id(),
         user_id: user_id.to_owned(),
         portal: Portal::Ccms.into(),
         client_address: stranger(round),
     };
-    let door = cluster.front().into_iter().next().unwrap();
-    let mut client = AuthServiceClient::new(door.channel);
+    let endpoint = cluster.front().into_iter().next().unwrap();
+    let mut client = AuthServiceClient::new(endpoint.channel);
     let began = Instant::now();
     client.request_activation(request(message)).await.unwrap();
     began.elapsed()
 }
 
 /// Measures the response times for each kind of account.
-pub(crate) async fn tried(cluster: &Cluster, tries: usize, people: &People) -> Answers {
+pub(crate) async fn measure(cluster: &Cluster, tries: usize, people: &People) -> ResponseTimes {
     // Use a new account each time, because an account gets only three codes per hour.
     let fresh: Vec<String> = (0..tries).map(|number| format!("AFN{number:04}")).collect();
     import(cluster, &fresh, true).await;
-    let mut answers = Answers::of("RequestActivation", &KINDS);
+    let mut timings = ResponseTimes::new("RequestActivation", &KINDS);
     for (round, fresh) in fresh.iter().enumerate() {
         for kind in order(round, KINDS.len()) {
             let unknown = format!("AUN{round:04}");
@@ -52,8 +52,8 @@ pub(crate) async fn tried(cluster: &Cluster, tries: usize, people: &People) -> A
                 SET_UP => people.known[round % people.known.len()].id,
                 _ => people.locked[round % people.locked.len()].id,
             };
-            answers.note(kind, ask(cluster, user_id, round).await);
+            timings.note(kind, time_request(cluster, user_id, round).await);
         }
     }
-    answers
+    timings
 }

@@ -10,8 +10,8 @@ use tests::cast::{CHAN, HO, LAU, LEE, NG, TAM, WONG};
 use tests::cluster::refused;
 use tests::{Cluster, Person};
 
-use crate::login::{Way, begin, locked, stranger, tries_a_wait, verify};
-use crate::{Answers, TRIES_AN_ACCOUNT, import, order};
+use crate::login::{LoginMethod, begin, locked, stranger, tries_between_waits, verify};
+use crate::{ResponseTimes, TRIES_AN_ACCOUNT, import, order};
 
 /// Locked accounts: one group for attempts with a wrong password, and one for the correct password.
 const LOCKED: [[&Person; 3]; 2] = [[&CHAN, &WONG, &LEE], [&HO, &NG, &LAU]];
@@ -49,14 +49,14 @@ impl Kind {
     }
 
     fn password(self) -> &'static str {
-        Way::Card.password(match self {
+        LoginMethod::Card.password(match self {
             Self::SuspendedRightPassword | Self::LockedRightPassword => true,
             Self::Unknown | Self::WrongPassword | Self::Suspended | Self::Locked => false,
         })
     }
 
     /// Returns the user id and the client address for a round.
-    fn whom(self, round: usize) -> (String, String) {
+    fn target(self, round: usize) -> (String, String) {
         match self {
             Self::Locked => locked(&LOCKED[0], round),
             Self::LockedRightPassword => locked(&LOCKED[1], round),
@@ -104,7 +104,7 @@ async fn suspend(cluster: &Cluster, user_ids: &[String]) {
 }
 
 /// Measures both calls of a login, for each kind of attempt.
-pub(crate) async fn tried(cluster: &Cluster, tries: usize) -> Vec<Answers> {
+pub(crate) async fn measure(cluster: &Cluster, tries: usize) -> Vec<ResponseTimes> {
     for kind in [
         Kind::WrongPassword,
         Kind::Suspended,
@@ -117,17 +117,17 @@ pub(crate) async fn tried(cluster: &Cluster, tries: usize) -> Vec<Answers> {
     }
     cluster.lock(LOCKED.as_flattened(), Method::Smartcard).await;
     let names = KINDS.map(|(_, name)| name);
-    let mut first = Answers::of("BeginLogin, by card", &names);
-    let mut second = Answers::of("VerifyFactor, by card", &names);
+    let mut first = ResponseTimes::new("BeginLogin, by card", &names);
+    let mut second = ResponseTimes::new("VerifyFactor, by card", &names);
     for round in 0..tries {
-        if round.is_multiple_of(tries_a_wait(LOCKED[0].len())) {
-            cluster.waits_are_over().await;
+        if round.is_multiple_of(tries_between_waits(LOCKED[0].len())) {
+            cluster.skip_login_delays().await;
         }
         for at in order(round, KINDS.len()) {
             let (kind, _) = KINDS[at];
-            let (user_id, from) = kind.whom(round);
+            let (user_id, from) = kind.target(round);
             let who = (user_id.as_str(), kind.password());
-            let (begun, took) = begin(cluster, Way::Card, who, &from).await;
+            let (begun, took) = begin(cluster, LoginMethod::Card, who, &from).await;
             first.note(at, took);
             // Always sign with TAM's card, which belongs to none of these accounts.
             let card = Factor::Card(cluster.sign(&TAM, begun.card_challenge.as_ref()));

@@ -6,8 +6,8 @@ use proto::auth::v1::verify_factor_request::Factor;
 use tests::cluster::refused;
 use tests::{Cluster, Person};
 
-use crate::login::{Way, begin, locked, stranger, tries_a_wait, verify};
-use crate::{Answers, TRIES_AN_ACCOUNT, email, import, order};
+use crate::login::{LoginMethod, begin, locked, stranger, tries_between_waits, verify};
+use crate::{ResponseTimes, TRIES_AN_ACCOUNT, email, import, order};
 
 /// Wrong codes per account, a little below the number that disables the channel.
 const CODES_AN_ACCOUNT: usize = 90;
@@ -60,7 +60,7 @@ async fn with_apps(cluster: &Cluster, letter: char, count: usize) -> Vec<&'stati
 }
 
 /// Returns the user id, the client address and the password for a round.
-fn whom(people: &People, kind: usize, round: usize) -> (String, String, &'static str) {
+fn target(people: &People, kind: usize, round: usize) -> (String, String, &'static str) {
     let right = matches!(kind, WRONG_CODE | LOCKED_RIGHT_PASSWORD);
     let (some, others) = people.locked.split_at(LOCKED);
     let from = stranger(round);
@@ -71,26 +71,27 @@ fn whom(people: &People, kind: usize, round: usize) -> (String, String, &'static
         LOCKED_WRONG_PASSWORD => locked(some, round),
         _ => locked(others, round),
     };
-    (user_id, from, Way::Code.password(right))
+    (user_id, from, LoginMethod::Code.password(right))
 }
 
 /// Measures both calls of a login, for each kind of attempt.
-pub(crate) async fn tried(cluster: &Cluster, tries: usize) -> (Vec<Answers>, People) {
+pub(crate) async fn measure(cluster: &Cluster, tries: usize) -> (Vec<ResponseTimes>, People) {
     let people = People {
         known: with_apps(cluster, 'W', tries.div_ceil(TRIES_AN_ACCOUNT)).await,
         guessed: with_apps(cluster, 'C', tries.div_ceil(CODES_AN_ACCOUNT)).await,
         locked: with_apps(cluster, 'L', 2 * LOCKED).await,
     };
     cluster.lock(&people.locked, Method::Otp).await;
-    let mut first = Answers::of("BeginLogin, by one-time code", &KINDS);
-    let mut second = Answers::of("VerifyFactor, by one-time code", &KINDS);
+    let mut first = ResponseTimes::new("BeginLogin, by one-time code", &KINDS);
+    let mut second = ResponseTimes::new("VerifyFactor, by one-time code", &KINDS);
     for round in 0..tries {
-        if round.is_multiple_of(tries_a_wait(LOCKED)) {
-            cluster.waits_are_over().await;
+        if round.is_multiple_of(tries_between_waits(LOCKED)) {
+            cluster.skip_login_delays().await;
         }
         for kind in order(round, KINDS.len()) {
-            let (user_id, from, password) = whom(&people, kind, round);
-            let (begun, took) = begin(cluster, Way::Code, (&user_id, password), &from).await;
+            let (user_id, from, password) = target(&people, kind, round);
+            let (begun, took) =
+                begin(cluster, LoginMethod::Code, (&user_id, password), &from).await;
             first.note(kind, took);
             let code = Factor::Code("000000".to_owned());
             let (ended, took) = verify(cluster, &begun.login_id, code, &from).await;

@@ -15,12 +15,12 @@ use tonic::Status;
 
 /// A login method.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum LoginMethod {
     Card,
     Code,
 }
 
-impl Way {
+impl LoginMethod {
     fn option(self) -> &'static str {
         match self {
             Self::Card => CCMS_CARD,
@@ -45,23 +45,23 @@ pub(crate) fn stranger(round: usize) -> String {
 
 pub(crate) async fn begin(
     cluster: &Cluster,
-    way: Way,
+    method: LoginMethod,
     (user_id, password): (&str, &str),
     client_address: &str,
 ) -> (BeginLoginResponse, Duration) {
     let message = BeginLoginRequest {
         request_id: cluster.id(),
         user_id: user_id.to_owned(),
-        option: way.option().to_owned(),
+        option: method.option().to_owned(),
         password: password.to_owned(),
         client_address: client_address.to_owned(),
     };
-    let door = cluster.front().into_iter().next().unwrap();
-    let mut client = AuthServiceClient::new(door.channel);
+    let endpoint = cluster.front().into_iter().next().unwrap();
+    let mut client = AuthServiceClient::new(endpoint.channel);
     let began = Instant::now();
-    let answer = client.begin_login(request(message)).await.unwrap();
+    let response = client.begin_login(request(message)).await.unwrap();
     let took = began.elapsed();
-    (answer.into_inner(), took)
+    (response.into_inner(), took)
 }
 
 pub(crate) async fn verify(
@@ -76,21 +76,21 @@ pub(crate) async fn verify(
         factor: Some(factor),
         client_address: client_address.to_owned(),
     };
-    let door = cluster.front().into_iter().next().unwrap();
-    let mut client = AuthServiceClient::new(door.channel);
+    let endpoint = cluster.front().into_iter().next().unwrap();
+    let mut client = AuthServiceClient::new(endpoint.channel);
     let began = Instant::now();
-    let answer = client.verify_factor(request(message)).await;
-    (answer.map(drop), began.elapsed())
+    let response = client.verify_factor(request(message)).await;
+    (response.map(drop), began.elapsed())
 }
 
 /// The number of attempts on locked accounts before every failure counter imposes a delay.
-pub(crate) fn tries_a_wait(people: usize) -> usize {
+pub(crate) fn tries_between_waits(people: usize) -> usize {
     people * (KNOWN_MAX + 1)
 }
 
 /// Returns the locked account and the address for a round. Each round uses another failure counter.
 pub(crate) fn locked(people: &[&Person], round: usize) -> (String, String) {
-    let turn = round % tries_a_wait(people.len());
+    let turn = round % tries_between_waits(people.len());
     let person = people[turn / (KNOWN_MAX + 1)];
     (person.id.to_owned(), address(turn % (KNOWN_MAX + 1)))
 }

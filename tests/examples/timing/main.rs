@@ -38,13 +38,13 @@ const TRIES_AN_ACCOUNT: usize = 8;
 const AUC_BOUNDS: [f64; 2] = [0.45, 0.55];
 
 /// The response times of one RPC, by kind of attempt.
-struct Answers {
+struct ResponseTimes {
     rpc: &'static str,
     kinds: Vec<(&'static str, Vec<Duration>)>,
 }
 
-impl Answers {
-    fn of(rpc: &'static str, kinds: &[&'static str]) -> Self {
+impl ResponseTimes {
+    fn new(rpc: &'static str, kinds: &[&'static str]) -> Self {
         Self {
             rpc,
             kinds: kinds.iter().map(|kind| (*kind, Vec::new())).collect(),
@@ -56,7 +56,7 @@ impl Answers {
     }
 
     /// Prints the results, and returns whether every pair's AUC is within `AUC_BOUNDS`.
-    fn told(&self) -> bool {
+    fn report(&self) -> bool {
         println!(
             "answers to {}, {} tries of each kind, interleaved",
             self.rpc,
@@ -156,16 +156,16 @@ async fn main() -> ExitCode {
     // Use business days, whose sessions are long enough for the delays of locked accounts.
     cluster.shut_at("2023-06-10 20:01").await;
     cluster.serves_at("2023-06-12 08:00").await;
-    let mut answers = card::tried(&cluster, tries).await;
+    let mut timings = card::measure(&cluster, tries).await;
     cluster.shut_at("2023-06-12 20:01").await;
     cluster.serves_at("2023-06-13 08:00").await;
     // Move past the session's opening minute, whose TOTP codes are rejected as possible replays.
     cluster.serves_at("2023-06-13 08:05").await;
-    let (by_code, people) = code::tried(&cluster, tries).await;
-    answers.extend(by_code);
-    answers.push(activation::tried(&cluster, tries, &people).await);
+    let (by_code, people) = code::measure(&cluster, tries).await;
+    timings.extend(by_code);
+    timings.push(activation::measure(&cluster, tries, &people).await);
     cluster.end().await;
-    let outside = answers.iter().filter(|answers| !answers.told()).count();
+    let outside = timings.iter().filter(|timings| !timings.report()).count();
     if asserts && outside > 0 {
         return ExitCode::FAILURE;
     }

@@ -91,7 +91,7 @@ impl Cluster {
         // The restore command creates the folder itself.
         std::fs::remove_dir(folder.path()).unwrap();
         assert_eq!(self.restore(backup, folder.path()).await, Exit::Done);
-        let pockets = std::mem::take(&mut *self.pockets());
+        let pockets = std::mem::take(&mut *self.authenticators());
         Self::in_folder(folder, pockets).await
     }
 }

@@ -46,19 +46,19 @@ impl Cluster {
             part_digests: terms.parts.iter().map(|part| part.0.to_vec()).collect(),
             approval: Some(self.signed(operator, &terms.act()).await),
         };
-        let answer = send(
+        let response = send(
             self.operators(operator),
             &message,
             rpc!(ImportServiceClient::approve_import),
         );
-        Ok(answer.await?.approval_count)
+        Ok(response.await?.approval_count)
     }
 
     /// Imports rows as a single part, without approving them first.
     ///
     /// # Errors
     /// If the request is rejected.
-    pub async fn import_as_it_is(
+    pub async fn import_without_approving(
         &self,
         operator: usize,
         participants: Vec<ParticipantRow>,
@@ -88,7 +88,7 @@ impl Cluster {
         for operator in [1, 2] {
             self.approve_import(operator, &terms).await.unwrap();
         }
-        self.import_as_it_is(1, participants, accounts)
+        self.import_without_approving(1, participants, accounts)
             .await
             .unwrap();
     }

@@ -42,7 +42,7 @@ impl Cluster {
     ///
     /// # Panics
     /// If the file cannot be written.
-    pub fn bring_keys(&self, text: &str, nodes: impl IntoIterator<Item = u64>) {
+    pub fn install_key_file(&self, text: &str, nodes: impl IntoIterator<Item = u64>) {
         for node in nodes {
             let path = self.key_file(node);
             let partial = path.with_extension("new");
@@ -54,21 +54,27 @@ impl Cluster {
     /// Operator 1's endpoint at one node.
     #[must_use]
     pub fn operator_at(&self, node: u64) -> Vec<Endpoint> {
-        let doors = self.operators(1).iter();
-        doors.filter(|door| door.node == node).cloned().collect()
+        let endpoints = self.operators(1).iter();
+        endpoints
+            .filter(|endpoint| endpoint.node == node)
+            .cloned()
+            .collect()
     }
 
     /// Calls the key service of one node.
-    async fn of_keys<T, F>(
+    async fn call_key_service<T, F>(
         &self,
         node: u64,
-        ask: impl Fn(KeyServiceClient<Channel>) -> F,
+        rpc_call: impl Fn(KeyServiceClient<Channel>) -> F,
     ) -> Result<T, Status>
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        let doors = self.operator_at(node);
-        call(&doors, |channel| ask(KeyServiceClient::new(channel))).await
+        let endpoints = self.operator_at(node);
+        call(&endpoints, |channel| {
+            rpc_call(KeyServiceClient::new(channel))
+        })
+        .await
     }
 
     /// Lists the keys that one node knows.
@@ -76,7 +82,7 @@ impl Cluster {
     /// # Errors
     /// If the request is rejected.
     pub async fn keys_at(&self, node: u64) -> Result<ListKeysResponse, Status> {
-        self.of_keys(node, |mut keys| async move {
+        self.call_key_service(node, |mut keys| async move {
             keys.list_keys(request(ListKeysRequest {})).await
         })
         .await
@@ -102,11 +108,11 @@ impl Cluster {
             key_id,
             dry_run: false,
         };
-        let answer = self.of_keys(node, |mut keys| {
+        let response = self.call_key_service(node, |mut keys| {
             let message = message.clone();
             async move { keys.announce_key(request(message)).await }
         });
-        answer.await.map(|_| ())
+        response.await.map(|_| ())
     }
 
     /// Retries announcing the key until the node has reloaded its key file.
@@ -131,11 +137,11 @@ impl Cluster {
             dry_run: false,
         };
         let node = self.running().next().unwrap();
-        let answer = self.of_keys(node, |mut keys| {
+        let response = self.call_key_service(node, |mut keys| {
             let message = message.clone();
             async move { keys.use_key(request(message)).await }
         });
-        Ok(answer.await?.key.unwrap())
+        Ok(response.await?.key.unwrap())
     }
 
     /// Waits until every node has proved the key, and then makes it the current one.
@@ -158,14 +164,14 @@ impl Cluster {
     /// Adds a key to every node's file, announces it, and makes it the current one.
     pub async fn rotate(&self, key_id: u32, purpose: Purpose) {
         let text = self.with_new_key(key_id, purpose);
-        self.bring_keys(&text, 1..=6);
+        self.install_key_file(&text, 1..=6);
         let node = self.running().next().unwrap();
         self.announced(node, key_id).await;
         self.put_to_use(key_id).await;
     }
 
     /// Waits until all values are re-encrypted with the current key.
-    pub async fn sealed_anew(&self) {
+    pub async fn wait_for_re_encryption(&self) {
         until("everything is sealed anew", async || {
             let node = self.running().next()?;
             let keys = self.keys_at(node).await.ok()?;
@@ -185,11 +191,11 @@ impl Cluster {
             dry_run: false,
         };
         let node = self.running().next().unwrap();
-        let answer = self.of_keys(node, |mut keys| {
+        let response = self.call_key_service(node, |mut keys| {
             let message = message.clone();
             async move { keys.retire_key(request(message)).await }
         });
-        Ok(answer.await?.key.unwrap())
+        Ok(response.await?.key.unwrap())
     }
 
     /// Connects to the peer listener of node `to`, with the certificate of node `from`.

@@ -31,7 +31,7 @@ use crate::cast::Person;
 use crate::cluster::Cluster;
 
 /// The number of approvals so far, and the number required.
-pub type Said = Result<(u32, u32), Status>;
+pub type ApprovalCounts = Result<(u32, u32), Status>;
 
 const REFERENCE: &str = "SFC 2023/77";
 const REASON: &str = "as the circular says";
@@ -41,7 +41,7 @@ impl Cluster {
     ///
     /// # Errors
     /// If the request is rejected.
-    pub async fn schedule_go_live(&self, operator: usize, date: &str) -> Said {
+    pub async fn schedule_go_live(&self, operator: usize, date: &str) -> ApprovalCounts {
         let change = Change::Schedule {
             date: date.parse().unwrap(),
         };
@@ -56,10 +56,10 @@ impl Cluster {
     /// If the request is rejected.
     pub async fn schedule_go_live_at(
         &self,
-        doors: &[Endpoint],
+        endpoints: &[Endpoint],
         date: &str,
         approval: Option<Approval>,
-    ) -> Said {
+    ) -> ApprovalCounts {
         let message = ScheduleGoLiveRequest {
             approval,
             request_id: self.id(),
@@ -67,20 +67,20 @@ impl Cluster {
             reason: REASON.to_owned(),
             validate_only: false,
         };
-        let answer = send(
-            doors,
+        let response = send(
+            endpoints,
             &message,
             rpc!(ReadinessServiceClient::schedule_go_live),
         )
         .await?;
-        Ok((answer.approval_count, answer.needed_count))
+        Ok((response.approval_count, response.needed_count))
     }
 
     /// Records the regulator's approval of go-live, as one operator.
     ///
     /// # Errors
     /// If the request is rejected.
-    pub async fn approve_go_live(&self, operator: usize, date: &str) -> Said {
+    pub async fn approve_go_live(&self, operator: usize, date: &str) -> ApprovalCounts {
         let change = Change::Approve {
             date: date.parse().unwrap(),
             reference: REFERENCE.to_owned(),
@@ -94,20 +94,20 @@ impl Cluster {
             reason: REASON.to_owned(),
             validate_only: false,
         };
-        let answer = send(
+        let response = send(
             self.operators(operator),
             &message,
             rpc!(ReadinessServiceClient::approve_go_live),
         )
         .await?;
-        Ok((answer.approval_count, answer.needed_count))
+        Ok((response.approval_count, response.needed_count))
     }
 
     /// Approves postponing go-live, as one operator.
     ///
     /// # Errors
     /// If the request is rejected.
-    pub async fn postpone_go_live(&self, operator: usize, date: &str) -> Said {
+    pub async fn postpone_go_live(&self, operator: usize, date: &str) -> ApprovalCounts {
         let change = Change::Postpone {
             date: date.parse().unwrap(),
         };
@@ -119,20 +119,20 @@ impl Cluster {
             reason: REASON.to_owned(),
             validate_only: false,
         };
-        let answer = send(
+        let response = send(
             self.operators(operator),
             &message,
             rpc!(ReadinessServiceClient::postpone_go_live),
         )
         .await?;
-        Ok((answer.approval_count, answer.needed_count))
+        Ok((response.approval_count, response.needed_count))
     }
 
     /// Approves withdrawing go-live, as one operator.
     ///
     /// # Errors
     /// If the request is rejected.
-    pub async fn withdraw_go_live(&self, operator: usize) -> Said {
+    pub async fn withdraw_go_live(&self, operator: usize) -> ApprovalCounts {
         let change = Change::Withdraw;
         let approval = self.signed(operator, &Act::Migration(change)).await;
         let message = WithdrawGoLiveRequest {
@@ -141,13 +141,13 @@ impl Cluster {
             reason: REASON.to_owned(),
             validate_only: false,
         };
-        let answer = send(
+        let response = send(
             self.operators(operator),
             &message,
             rpc!(ReadinessServiceClient::withdraw_go_live),
         )
         .await?;
-        Ok((answer.approval_count, answer.needed_count))
+        Ok((response.approval_count, response.needed_count))
     }
 
     /// Approves enabling or disabling a login method with immediate effect, as one operator.
@@ -160,8 +160,8 @@ impl Cluster {
         name: &str,
         method: Method,
         state: MethodState,
-    ) -> Said {
-        let of = match name {
+    ) -> ApprovalCounts {
+        let subject = match name {
             "service" => Subject::Service,
             name => match name.split('/').collect::<Vec<_>>()[..] {
                 ["participants", firm] => Subject::Participant(firm.parse().unwrap()),
@@ -170,7 +170,7 @@ impl Cluster {
             },
         };
         let change = Change::Switch {
-            of,
+            of: subject,
             method: match method {
                 Method::Otp => domain::auth::factor::Method::Otp,
                 Method::Smartcard | Method::Unspecified => domain::auth::factor::Method::Smartcard,
@@ -191,13 +191,13 @@ impl Cluster {
             reason: REASON.to_owned(),
             validate_only: false,
         };
-        let answer = send(
+        let response = send(
             self.operators(operator),
             &message,
             rpc!(ReadinessServiceClient::set_login_methods),
         )
         .await?;
-        Ok((answer.approval_count, answer.needed_count))
+        Ok((response.approval_count, response.needed_count))
     }
 
     /// Builds a request to send reminders to the accounts under `parent`.
@@ -217,20 +217,25 @@ impl Cluster {
     /// If the request is rejected.
     pub async fn remind(
         &self,
-        doors: &[Endpoint],
+        endpoints: &[Endpoint],
         message: &SendRemindersRequest,
     ) -> Result<SendRemindersResponse, Status> {
-        send(doors, message, rpc!(ReadinessServiceClient::send_reminders)).await
+        send(
+            endpoints,
+            message,
+            rpc!(ReadinessServiceClient::send_reminders),
+        )
+        .await
     }
 
     /// Returns the go-live date and the state of the login methods.
     pub async fn migration(&self) -> GetMigrationResponse {
-        let answer = send(
+        let response = send(
             self.operators(1),
             &GetMigrationRequest {},
             rpc!(ReadinessServiceClient::get_migration),
         );
-        answer.await.unwrap()
+        response.await.unwrap()
     }
 
     /// Enrols a participant for a session.
@@ -271,23 +276,23 @@ impl Cluster {
             session: session.to_owned(),
             ..WithdrawEnrolmentRequest::default()
         };
-        let answer = send(
+        let response = send(
             self.operators(1),
             &message,
             rpc!(ParticipantServiceClient::withdraw_enrolment),
         )
         .await?;
-        Ok(answer.participant.unwrap().enrolled_sessions)
+        Ok(response.participant.unwrap().enrolled_sessions)
     }
 
     async fn landing(&self) -> ListLandingOptionsResponse {
-        let doors = self.front();
-        let answer = call(&doors, |channel| async move {
+        let endpoints = self.front();
+        let response = call(&endpoints, |channel| async move {
             AuthServiceClient::new(channel)
                 .list_landing_options(request(ListLandingOptionsRequest::default()))
                 .await
         });
-        answer.await.unwrap()
+        response.await.unwrap()
     }
 
     /// The ids of the options on the landing pages.
@@ -335,9 +340,9 @@ impl Cluster {
             list: list.as_bytes().to_vec(),
             dry_run: false,
         };
-        let doors = at(self.operators(1), &self.centre());
+        let endpoints = at(self.operators(1), &self.centre());
         send(
-            &doors,
+            &endpoints,
             &message,
             rpc!(RevocationListServiceClient::set_revocation_list_on_branch),
         )
@@ -359,12 +364,12 @@ impl Cluster {
 
     /// The stored revocation list of the only card authority.
     pub async fn revocations(&self) -> Option<RevocationList> {
-        let answer = send(
+        let response = send(
             self.operators(1),
             &GetRevocationListRequest {},
             rpc!(RevocationListServiceClient::get_revocation_list),
         );
-        answer.await.unwrap().revocation_lists.pop()
+        response.await.unwrap().revocation_lists.pop()
     }
 
     /// The 2FA readiness of each participant.
@@ -372,23 +377,23 @@ impl Cluster {
         let message = GetReadinessReportRequest {
             parent: "participants/-".to_owned(),
         };
-        let doors = self.operators_at(self.centre().as_str());
-        let answer = send(
-            &doors,
+        let endpoints = self.operators_at(self.centre().as_str());
+        let response = send(
+            &endpoints,
             &message,
             rpc!(ReadinessServiceClient::get_readiness_report),
         );
-        answer.await.unwrap().participants
+        response.await.unwrap().participants
     }
 
     /// The problems that the cluster status reports.
     pub async fn status_reasons(&self) -> Vec<String> {
-        let answer = send(
+        let response = send(
             self.operators(1),
             &GetStatusRequest {},
             rpc!(ClusterServiceClient::get_status),
         );
-        answer.await.unwrap().reasons
+        response.await.unwrap().reasons
     }
 
     /// Signs a challenge with the user's card. Returns the certificate chain and the signature.
@@ -398,7 +403,7 @@ impl Cluster {
         person: &Person,
         challenge: &Challenge,
     ) -> (Vec<Vec<u8>>, Vec<u8>) {
-        let pockets = self.pockets.lock().unwrap();
+        let pockets = self.authenticators.lock().unwrap();
         let card = pockets.card(person);
         let chain = card.chain().iter().map(|der| der.to_vec()).collect();
         (chain, card.sign(challenge).unwrap())

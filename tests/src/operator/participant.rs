@@ -24,7 +24,7 @@ impl Cluster {
     ///
     /// # Errors
     /// If the request is rejected.
-    pub async fn enter_firm(&self, id: &str) -> Result<(), Status> {
+    pub async fn create_firm(&self, id: &str) -> Result<(), Status> {
         let message = CreateParticipantRequest {
             request_id: self.id(),
             participant: Some(Participant {
@@ -34,12 +34,12 @@ impl Cluster {
             }),
             ..CreateParticipantRequest::default()
         };
-        let entered = send(
+        let created = send(
             self.operators(1),
             &message,
             rpc!(ParticipantServiceClient::create_participant),
         );
-        entered.await.map(drop)
+        created.await.map(drop)
     }
 
     /// Reads a participant.
@@ -50,12 +50,12 @@ impl Cluster {
         let message = GetParticipantRequest {
             name: format!("participants/{id}"),
         };
-        let answer = send(
+        let response = send(
             self.operators(1),
             &message,
             rpc!(ParticipantServiceClient::get_participant),
         );
-        Ok(answer.await?.participant.unwrap())
+        Ok(response.await?.participant.unwrap())
     }
 
     /// Suspends a participant on the serving line, or only validates the request.
@@ -73,9 +73,9 @@ impl Cluster {
             reason: REASON.to_owned(),
             validate_only,
         };
-        let doors = self.operators_at(self.centre().as_str());
+        let endpoints = self.operators_at(self.centre().as_str());
         send(
-            &doors,
+            &endpoints,
             &message,
             rpc!(ParticipantServiceClient::suspend_participant),
         )
@@ -129,13 +129,13 @@ impl Cluster {
             approval: Some(approval),
             validate_only: false,
         };
-        let answer = send(
+        let pending = send(
             self.operators(operator),
             &message,
             rpc!(ParticipantServiceClient::resume_participant),
         );
-        let said = answer.await?;
-        Ok((said.approval_count, said.needed_count))
+        let response = pending.await?;
+        Ok((response.approval_count, response.needed_count))
     }
 
     /// Approves deleting the participant, as one operator.
@@ -157,12 +157,12 @@ impl Cluster {
             approval: Some(approval),
             validate_only: false,
         };
-        let answer = send(
+        let pending = send(
             self.operators(operator),
             &message,
             rpc!(ParticipantServiceClient::delete_participant),
         );
-        let said = answer.await?;
-        Ok((said.approval_count, said.needed_count))
+        let response = pending.await?;
+        Ok((response.approval_count, response.needed_count))
     }
 }

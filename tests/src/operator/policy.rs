@@ -16,12 +16,12 @@ impl Cluster {
     /// # Panics
     /// If the call fails.
     pub async fn policy(&self) -> Policy {
-        let answer = send(
+        let response = send(
             self.operators(1),
             &GetPolicyRequest {},
             rpc!(PolicyServiceClient::get_policy),
         );
-        toml::from_str(&answer.await.unwrap().policy_toml).unwrap()
+        toml::from_str(&response.await.unwrap().policy_toml).unwrap()
     }
 
     /// Approves a policy as one operator, and returns the number of approvals.
@@ -36,19 +36,19 @@ impl Cluster {
             approval: Some(self.signed(operator, &act).await),
             ..SetPolicyRequest::default()
         };
-        let answer = send(
+        let response = send(
             self.operators(operator),
             &message,
             rpc!(PolicyServiceClient::set_policy),
         );
-        Ok(answer.await?.approval_count)
+        Ok(response.await?.approval_count)
     }
 
     /// Sets the policy with the approvals of operators 1 and 2.
     ///
     /// # Panics
     /// If a request is rejected.
-    pub async fn has_policy(&self, policy: &Policy) {
+    pub async fn apply_policy(&self, policy: &Policy) {
         for operator in [1, 2] {
             self.set_policy(operator, policy).await.unwrap();
         }

@@ -26,7 +26,7 @@ use crate::cluster::{Cluster, EAST, S2, WEST, settled, until};
 impl Cluster {
     /// Lists the calendar's sessions around today.
     pub async fn sessions(&self) -> Vec<SessionEntry> {
-        let answer = call(self.operators(1), |channel| async move {
+        let response = call(self.operators(1), |channel| async move {
             SessionServiceClient::new(channel)
                 .list_sessions(request(ListSessionsRequest {
                     page_size: 500,
@@ -35,7 +35,7 @@ impl Cluster {
                 .await
         })
         .await;
-        answer.unwrap().sessions
+        response.unwrap().sessions
     }
 
     /// Approves opening session 2, as one operator.
@@ -50,14 +50,14 @@ impl Cluster {
     ///
     /// # Errors
     /// If the request is rejected.
-    pub async fn approve_act(&self, operator: usize, of: PlanAct) -> Result<u32, Status> {
+    pub async fn approve_act(&self, operator: usize, plan_act: PlanAct) -> Result<u32, Status> {
         let listed = self.sessions().await;
         let plan = listed
             .into_iter()
             .find(|entry| entry.session.as_ref().unwrap().session == S2)
             .unwrap();
         let session = S2.parse().unwrap();
-        let named = match of {
+        let named = match plan_act {
             PlanAct::Abandon => domain::schedule::session::Act::Abandon(session),
             PlanAct::Open | PlanAct::Unspecified => domain::schedule::session::Act::Open(session),
         };
@@ -66,17 +66,17 @@ impl Cluster {
             approval: Some(self.signed(operator, &act).await),
             request_id: self.id(),
             session: S2.to_owned(),
-            act: of.into(),
+            act: plan_act.into(),
             plan_digest: plan.plan_digest,
             validate_only: false,
         };
-        let answer = send(
+        let response = send(
             self.operators(operator),
             &message,
             rpc!(SessionServiceClient::approve_plan),
         )
         .await?;
-        Ok(answer.approval_count)
+        Ok(response.approval_count)
     }
 
     /// Approves opening session 2, as operators 1 and 2.
@@ -98,13 +98,13 @@ impl Cluster {
             session: S2.to_owned(),
             validate_only: false,
         };
-        let answer = send(
+        let response = send(
             self.operators(1),
             &message,
             rpc!(SessionServiceClient::open_session),
         )
         .await?;
-        Ok(answer.boundary.unwrap())
+        Ok(response.boundary.unwrap())
     }
 
     /// Opens session 2, retrying while session 1 closes, and directs user calls to the secondary.
@@ -211,14 +211,14 @@ impl Cluster {
     ///
     /// # Panics
     /// If the request is rejected.
-    pub async fn rolled_over(&self, answer: Answer) -> RollOverResponse {
+    pub async fn rolled_over(&self, reply: Answer) -> RollOverResponse {
         let preview = settled(|| self.preview()).await.unwrap();
         let answers: Vec<MustRepeatAnswer> = preview
             .must_repeat
             .into_iter()
             .map(|item| MustRepeatAnswer {
                 item: item.item,
-                answer: answer.into(),
+                answer: reply.into(),
                 reason: "told by the test".to_owned(),
             })
             .collect();
@@ -229,7 +229,7 @@ impl Cluster {
 
     /// Waits until the branch of session 2 has closed, and returns its evidence.
     pub async fn evidence(&self) -> Evidence {
-        let answer = settled(|| {
+        let response = settled(|| {
             call(self.operators(1), |channel| async move {
                 SessionServiceClient::new(channel)
                     .get_evidence(request(GetEvidenceRequest {
@@ -240,24 +240,24 @@ impl Cluster {
             })
         })
         .await;
-        answer.unwrap().evidence.unwrap()
+        response.unwrap().evidence.unwrap()
     }
 
     /// The main line's digests at one node, at `log_id` or else at the last entry.
-    pub async fn digests(&self, door: &Endpoint, log_id: Option<LogId>) -> (LogId, Digests) {
+    pub async fn digests(&self, endpoint: &Endpoint, log_id: Option<LogId>) -> (LogId, Digests) {
         let message = GetDigestsRequest {
             line: "main".to_owned(),
             log_id,
             wait: true,
         };
-        let answer = send(
-            std::slice::from_ref(door),
+        let response = send(
+            std::slice::from_ref(endpoint),
             &message,
             rpc!(ClusterServiceClient::get_digests),
         )
         .await
         .unwrap();
-        (answer.log_id.unwrap(), answer.digests.unwrap())
+        (response.log_id.unwrap(), response.digests.unwrap())
     }
 
     /// Compares the main line's digests on all running nodes at the same entry, and returns them.
@@ -266,21 +266,26 @@ impl Cluster {
     /// If two nodes differ.
     pub async fn agreed_digests(&self) -> Digests {
         let running: Vec<u64> = self.running().collect();
-        let doors = self.operators(1).iter();
-        let doors: Vec<&Endpoint> = doors.filter(|door| running.contains(&door.node)).collect();
-        let (last, agreed) = self.digests(doors[0], None).await;
-        for door in doors {
-            let (_, found) = self.digests(door, Some(last)).await;
-            assert_eq!(found, agreed, "node {} at {last:?}", door.node);
+        let endpoints = self.operators(1).iter();
+        let endpoints: Vec<&Endpoint> = endpoints
+            .filter(|endpoint| running.contains(&endpoint.node))
+            .collect();
+        let (last, agreed) = self.digests(endpoints[0], None).await;
+        for endpoint in endpoints {
+            let (_, found) = self.digests(endpoint, Some(last)).await;
+            assert_eq!(found, agreed, "node {} at {last:?}", endpoint.node);
         }
         agreed
     }
 
     /// Exports a node's main-line log to a file, and returns the path (I4).
     pub async fn export(&self, node: u64) -> PathBuf {
-        let doors = self.operators(1).iter();
-        let doors: Vec<Endpoint> = doors.filter(|door| door.node == node).cloned().collect();
-        let mut chunks = call(&doors, |channel| async move {
+        let endpoints = self.operators(1).iter();
+        let endpoints: Vec<Endpoint> = endpoints
+            .filter(|endpoint| endpoint.node == node)
+            .cloned()
+            .collect();
+        let mut chunks = call(&endpoints, |channel| async move {
             ClusterServiceClient::new(channel)
                 .export_log(request(ExportLogRequest {
                     line: "main".to_owned(),
@@ -300,7 +305,7 @@ impl Cluster {
 
     /// The completion matrix of all sessions.
     pub async fn matrix(&self) -> Vec<Completion> {
-        let answer = call(self.operators(1), |channel| async move {
+        let response = call(self.operators(1), |channel| async move {
             AuditServiceClient::new(channel)
                 .get_completion_matrix(request(GetCompletionMatrixRequest {
                     sessions: Vec::new(),
@@ -308,11 +313,11 @@ impl Cluster {
                 .await
         })
         .await;
-        answer.unwrap().completions
+        response.unwrap().completions
     }
 
     /// The audit trail of a line: `main`, or a branch's name.
-    pub async fn audit(&self, doors: &[Endpoint], line: &str) -> Vec<AuditEvent> {
+    pub async fn audit(&self, endpoints: &[Endpoint], line: &str) -> Vec<AuditEvent> {
         let mut events = Vec::new();
         let mut page_token = String::new();
         loop {
@@ -322,14 +327,18 @@ impl Cluster {
                 page_token,
                 ..ListAuditEventsRequest::default()
             };
-            let answer = send(doors, &message, rpc!(AuditServiceClient::list_audit_events))
-                .await
-                .unwrap();
-            events.extend(answer.events);
-            if answer.next_page_token.is_empty() {
+            let response = send(
+                endpoints,
+                &message,
+                rpc!(AuditServiceClient::list_audit_events),
+            )
+            .await
+            .unwrap();
+            events.extend(response.events);
+            if response.next_page_token.is_empty() {
                 return events;
             }
-            page_token = answer.next_page_token;
+            page_token = response.next_page_token;
         }
     }
 

@@ -43,7 +43,7 @@ pub enum Admin<'a> {
 impl Admin<'_> {
     /// The endpoints that this caller uses.
     #[must_use]
-    pub fn doors(self, cluster: &Cluster) -> Vec<Endpoint> {
+    pub fn endpoints(self, cluster: &Cluster) -> Vec<Endpoint> {
         match self {
             Self::Token(_) => cluster.front(),
             Self::Operator(number) => at(cluster.operators(number), &cluster.centre()),
@@ -106,9 +106,9 @@ impl Cluster {
             client_address: String::new(),
             ..SuspendAccountRequest::default()
         };
-        let doors = self.operators_at(self.centre().as_str());
+        let endpoints = self.operators_at(self.centre().as_str());
         send(
-            &doors,
+            &endpoints,
             &message,
             rpc!(AccountServiceClient::suspend_account),
         )
@@ -145,7 +145,7 @@ impl Cluster {
     ) -> Result<IssueActivationCodeResponse, Status> {
         let act = StepUpAct::IssueActivationCode;
         self.step_up(by, act, &person.resource()).await?;
-        self.issue_as_it_is(Admin::Token(by), person).await
+        self.issue_without_step_up(Admin::Token(by), person).await
     }
 
     /// Ends all tokens of an account, as a delegated administrator. Returns their number.
@@ -160,7 +160,7 @@ impl Cluster {
             client_address: ADDRESS.to_owned(),
             ..EndAccountTokensRequest::default()
         };
-        let answer = call(&self.front(), |channel| {
+        let response = call(&self.front(), |channel| {
             let message = message.clone();
             async move {
                 AccountServiceClient::new(channel)
@@ -169,7 +169,7 @@ impl Cluster {
             }
         })
         .await?;
-        Ok(answer.ended_count)
+        Ok(response.ended_count)
     }
 
     /// Makes a change request with the reason "lost or compromised", and returns its name.
@@ -201,8 +201,8 @@ impl Cluster {
             change_reason: change_reason.into(),
             ..CreateChangeRequestRequest::default()
         };
-        let doors = by.doors(self);
-        let answer = call(&doors, |channel| {
+        let endpoints = by.endpoints(self);
+        let response = call(&endpoints, |channel| {
             let message = by.request(message.clone());
             async move {
                 ChangeRequestServiceClient::new(channel)
@@ -210,14 +210,14 @@ impl Cluster {
                     .await
             }
         });
-        Ok(answer.await?.name)
+        Ok(response.await?.name)
     }
 
     /// Approves a change request. A delegated administrator first performs a step-up.
     ///
     /// # Errors
     /// If the request is rejected.
-    pub async fn check(
+    pub async fn approve_change(
         &self,
         by: Admin<'_>,
         name: &str,
@@ -226,24 +226,28 @@ impl Cluster {
             let act = StepUpAct::ApproveChangeRequest;
             self.step_up(token, act, name).await?;
         }
-        self.check_as_it_is(by, name).await
+        self.approve_without_step_up(by, name).await
     }
 
     /// Reads a change request, and signs an operator's approval of it.
     ///
     /// # Errors
     /// If the operator cannot read the request.
-    pub async fn signed_check(&self, operator: usize, name: &str) -> Result<Approval, Status> {
+    pub async fn sign_change_approval(
+        &self,
+        operator: usize,
+        name: &str,
+    ) -> Result<Approval, Status> {
         let message = GetChangeRequestRequest {
             name: name.to_owned(),
         };
-        let answer = send(
-            &Admin::Operator(operator).doors(self),
+        let response = send(
+            &Admin::Operator(operator).endpoints(self),
             &message,
             rpc!(ChangeRequestServiceClient::get_change_request),
         )
         .await?;
-        let shown = answer.change_request.unwrap();
+        let shown = response.change_request.unwrap();
         let id = name.rsplit('/').next().unwrap().parse().unwrap();
         let content = shown.content_digest.parse().unwrap();
         let verifier = shown.card_verifier_digest.parse().ok();
@@ -255,10 +259,10 @@ impl Cluster {
     ///
     /// # Panics
     /// If either step is rejected.
-    pub async fn given(&self, by: [&Token; 2], resource: &str, act: Act) {
+    pub async fn apply_change(&self, by: [&Token; 2], resource: &str, act: Act) {
         let [maker, checker] = by.map(Admin::Token);
         let name = self.make(maker, resource, act).await.unwrap();
-        self.check(checker, &name).await.unwrap();
+        self.approve_change(checker, &name).await.unwrap();
     }
 
     /// Rejects a change request.
@@ -277,7 +281,7 @@ impl Cluster {
             client_address: by.address(),
             ..RejectChangeRequestRequest::default()
         };
-        call(&by.doors(self), |channel| {
+        call(&by.endpoints(self), |channel| {
             let message = by.request(message.clone());
             async move {
                 ChangeRequestServiceClient::new(channel)
@@ -303,7 +307,7 @@ impl Cluster {
             client_address: by.address(),
             ..WithdrawChangeRequestRequest::default()
         };
-        call(&by.doors(self), |channel| {
+        call(&by.endpoints(self), |channel| {
             let message = by.request(message.clone());
             async move {
                 ChangeRequestServiceClient::new(channel)
@@ -328,8 +332,8 @@ impl Cluster {
             page_size: 500,
             ..ListChangeRequestsRequest::default()
         };
-        let doors = by.doors(self);
-        let answer = call(&doors, |channel| {
+        let endpoints = by.endpoints(self);
+        let response = call(&endpoints, |channel| {
             let message = by.request(message.clone());
             async move {
                 ChangeRequestServiceClient::new(channel)
@@ -337,7 +341,7 @@ impl Cluster {
                     .await
             }
         });
-        Ok(answer.await?.change_requests)
+        Ok(response.await?.change_requests)
     }
 
     /// Revokes a card, as a delegated administrator.
@@ -387,7 +391,7 @@ impl Cluster {
             client_address: by.address(),
             validate_only,
         };
-        call(&by.doors(self), |channel| {
+        call(&by.endpoints(self), |channel| {
             let message = by.request(message.clone());
             async move {
                 AccountServiceClient::new(channel)
@@ -410,8 +414,8 @@ impl Cluster {
         let message = ListAccountTokensRequest {
             name: resource.to_owned(),
         };
-        let doors = by.doors(self);
-        let answer = call(&doors, |channel| {
+        let endpoints = by.endpoints(self);
+        let response = call(&endpoints, |channel| {
             let message = by.request(message.clone());
             async move {
                 AccountServiceClient::new(channel)
@@ -419,7 +423,7 @@ impl Cluster {
                     .await
             }
         });
-        Ok(answer.await?.tokens)
+        Ok(response.await?.tokens)
     }
 
     /// Ends one token of an account, and returns the number of tokens ended.
@@ -440,8 +444,8 @@ impl Cluster {
             token_id: token_id.to_owned(),
             validate_only: false,
         };
-        let doors = by.doors(self);
-        let answer = call(&doors, |channel| {
+        let endpoints = by.endpoints(self);
+        let response = call(&endpoints, |channel| {
             let message = by.request(message.clone());
             async move {
                 AccountServiceClient::new(channel)
@@ -449,7 +453,7 @@ impl Cluster {
                     .await
             }
         });
-        Ok(answer.await?.ended_count)
+        Ok(response.await?.ended_count)
     }
 
     /// Changes an account's title, as a delegated administrator.
@@ -496,9 +500,14 @@ impl Cluster {
         let message = GetAccountRequest {
             name: person.resource(),
         };
-        let doors = self.operators_at(self.centre().as_str());
-        let answer = send(&doors, &message, rpc!(AccountServiceClient::get_account)).await?;
-        Ok(answer.account.unwrap())
+        let endpoints = self.operators_at(self.centre().as_str());
+        let response = send(
+            &endpoints,
+            &message,
+            rpc!(AccountServiceClient::get_account),
+        )
+        .await?;
+        Ok(response.account.unwrap())
     }
 
     /// The user ids of the accounts that are not ready for 2FA.
@@ -508,15 +517,15 @@ impl Cluster {
             page_size: 500,
             page_token: String::new(),
         };
-        let doors = self.operators_at(self.centre().as_str());
-        let answer = send(
-            &doors,
+        let endpoints = self.operators_at(self.centre().as_str());
+        let response = send(
+            &endpoints,
             &message,
             rpc!(ReadinessServiceClient::list_unready_accounts),
         )
         .await
         .unwrap();
-        let accounts = answer.accounts.into_iter();
+        let accounts = response.accounts.into_iter();
         accounts.map(|row| row.account.unwrap().user_id).collect()
     }
 }

@@ -40,7 +40,7 @@ impl Cluster {
     ///
     /// # Errors
     /// If the request is rejected.
-    pub async fn issue_as_it_is(
+    pub async fn issue_without_step_up(
         &self,
         by: Admin<'_>,
         person: &Person,
@@ -51,7 +51,7 @@ impl Cluster {
             client_address: by.address(),
             ..IssueActivationCodeRequest::default()
         };
-        call(&by.doors(self), |channel| {
+        call(&by.endpoints(self), |channel| {
             let message = by.request(message.clone());
             async move {
                 AccountServiceClient::new(channel)
@@ -66,14 +66,14 @@ impl Cluster {
     ///
     /// # Errors
     /// If the call fails.
-    pub async fn check_as_it_is(
+    pub async fn approve_without_step_up(
         &self,
         by: Admin<'_>,
         name: &str,
     ) -> Result<ApproveChangeRequestResponse, Status> {
         let approval = match by {
             Admin::Token(_) => None,
-            Admin::Operator(number) => Some(self.signed_check(number, name).await?),
+            Admin::Operator(number) => Some(self.sign_change_approval(number, name).await?),
         };
         let message = ApproveChangeRequestRequest {
             request_id: self.id(),
@@ -82,7 +82,7 @@ impl Cluster {
             approval,
             ..ApproveChangeRequestRequest::default()
         };
-        call(&by.doors(self), |channel| {
+        call(&by.endpoints(self), |channel| {
             let message = by.request(message.clone());
             async move {
                 ChangeRequestServiceClient::new(channel)
@@ -97,8 +97,10 @@ impl Cluster {
     ///
     /// # Panics
     /// If either step is rejected.
-    pub async fn given_by_operators(&self, resource: &str, act: Act) {
+    pub async fn apply_change_as_operators(&self, resource: &str, act: Act) {
         let name = self.make(Admin::Operator(1), resource, act).await.unwrap();
-        self.check(Admin::Operator(2), &name).await.unwrap();
+        self.approve_change(Admin::Operator(2), &name)
+            .await
+            .unwrap();
     }
 }

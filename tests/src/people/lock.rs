@@ -14,7 +14,7 @@ pub fn address(number: usize) -> String {
 }
 
 /// Returns the user's login option for the method, the correct password and a wrong one.
-fn way(person: &Person, method: Method) -> (&'static str, &'static str, &'static str) {
+fn credentials(person: &Person, method: Method) -> (&'static str, &'static str, &'static str) {
     match method {
         Method::Smartcard => (person.card_option(), CARD, OTP),
         Method::Otp => (person.otp_option(), OTP, CARD),
@@ -30,7 +30,7 @@ impl Cluster {
     pub async fn lock(&self, people: &[&Person], method: Method) {
         let front = self.front();
         for person in people {
-            let (option, right, _) = way(person, method);
+            let (option, right, _) = credentials(person, method);
             for number in 0..KNOWN_MAX {
                 let from = address(number);
                 let begun = self.begin_from(&front, &from, person, option, right).await;
@@ -50,7 +50,7 @@ impl Cluster {
             for number in 0..=KNOWN_MAX {
                 let now = each.min(left);
                 for person in people {
-                    let (option, _, wrong) = way(person, method);
+                    let (option, _, wrong) = credentials(person, method);
                     for _ in 0..now {
                         let from = address(number);
                         let begun = self.begin_from(&front, &from, person, option, wrong).await;
@@ -59,13 +59,13 @@ impl Cluster {
                 }
                 left -= now;
             }
-            self.waits_are_over().await;
+            self.skip_login_delays().await;
             each = 1;
         }
     }
 
     /// Advances the clock past the longest delay that failures can cause.
-    pub async fn waits_are_over(&self) {
+    pub async fn skip_login_delays(&self) {
         let over = self.now().await.plus(WAIT_MS_MAX + 1_000);
         self.until(over).await;
     }

@@ -36,12 +36,12 @@ impl Cluster {
     /// If the request is rejected.
     pub async fn begin(
         &self,
-        doors: &[Endpoint],
+        endpoints: &[Endpoint],
         person: &Person,
         option: &str,
         password: &str,
     ) -> Result<BeginLoginResponse, Status> {
-        self.begin_from(doors, ADDRESS, person, option, password)
+        self.begin_from(endpoints, ADDRESS, person, option, password)
             .await
     }
 
@@ -51,7 +51,7 @@ impl Cluster {
     /// If the request is rejected.
     pub async fn begin_from(
         &self,
-        doors: &[Endpoint],
+        endpoints: &[Endpoint],
         address: &str,
         person: &Person,
         option: &str,
@@ -64,7 +64,7 @@ impl Cluster {
             password: password.to_owned(),
             client_address: address.to_owned(),
         };
-        send(doors, &message, rpc!(AuthServiceClient::begin_login)).await
+        send(endpoints, &message, rpc!(AuthServiceClient::begin_login)).await
     }
 
     /// Completes a login at one of these endpoints.
@@ -73,12 +73,12 @@ impl Cluster {
     /// If the request is rejected.
     pub async fn verify(
         &self,
-        doors: &[Endpoint],
+        endpoints: &[Endpoint],
         login_id: &str,
         factor: Factor,
     ) -> Result<VerifyFactorResponse, Status> {
         let message = self.verification(login_id, factor);
-        send(doors, &message, rpc!(AuthServiceClient::verify_factor)).await
+        send(endpoints, &message, rpc!(AuthServiceClient::verify_factor)).await
     }
 
     /// Builds the request that completes a login.
@@ -98,25 +98,25 @@ impl Cluster {
     /// If either step is rejected.
     pub async fn log_in_at(
         &self,
-        doors: &[Endpoint],
+        endpoints: &[Endpoint],
         person: &'static Person,
         option: &str,
         password: &str,
         by: By,
     ) -> Result<Token, Status> {
         self.mailbox.lock().await.forget();
-        let begun = self.begin(doors, person, option, password).await?;
+        let begun = self.begin(endpoints, person, option, password).await?;
         let factor = match by {
             By::Card => Factor::Card(self.sign(person, begun.card_challenge.as_ref())),
             By::App(app) => Factor::Code(self.app_code(person, app).await),
             By::Mail => Factor::Code(self.mailed(person, "login-code").await),
             By::Code(code) => Factor::Code(code),
         };
-        let answer = self.verify(doors, &begun.login_id, factor).await?;
+        let response = self.verify(endpoints, &begun.login_id, factor).await?;
         Ok(Token {
             person,
-            text: answer.access_token.clone(),
-            answer,
+            text: response.access_token.clone(),
+            response,
         })
     }
 
@@ -131,8 +131,9 @@ impl Cluster {
         password: &str,
         by: By,
     ) -> Result<Token, Status> {
-        let doors = self.front();
-        self.log_in_at(&doors, person, option, password, by).await
+        let endpoints = self.front();
+        self.log_in_at(&endpoints, person, option, password, by)
+            .await
     }
 
     /// Logs in with the card and its initial password. Retries while nodes catch up with the plan.
@@ -162,7 +163,7 @@ impl Cluster {
     #[must_use]
     pub fn sign(&self, person: &Person, challenge: Option<&CardChallenge>) -> CardProof {
         let challenge = read_challenge(challenge.unwrap()).unwrap();
-        let pockets = self.pockets.lock().unwrap();
+        let pockets = self.authenticators.lock().unwrap();
         let card = pockets.card(person);
         CardProof {
             certificate_chain_der: card.chain().iter().map(|der| der.to_vec()).collect(),
@@ -172,14 +173,14 @@ impl Cluster {
 
     /// Returns an unused code from the user's app, and advances the clock if necessary.
     pub async fn app_code(&self, person: &Person, app: &'static str) -> String {
-        let next = self.pockets.lock().unwrap().next_step(person, app);
+        let next = self.authenticators.lock().unwrap().next_step(person, app);
         self.until(UnixMs(next * 30_000)).await;
         let step = domain::auth::totp::step(self.now().await);
-        self.pockets.lock().unwrap().code(person, app, step)
+        self.authenticators.lock().unwrap().code(person, app, step)
     }
 
     /// Ignores all mail that has arrived so far.
-    pub async fn mailbox_is_read(&self) {
+    pub async fn ignore_old_mail(&self) {
         self.mailbox.lock().await.forget();
     }
 

@@ -98,12 +98,12 @@ impl Cluster {
 
     /// The problems that the cluster status reports.
     pub async fn warnings(&self) -> Vec<String> {
-        let answer = send(
+        let response = send(
             self.operators(1),
             &GetStatusRequest {},
             rpc!(ClusterServiceClient::get_status),
         );
-        answer.await.unwrap().reasons
+        response.await.unwrap().reasons
     }
 
     /// The number of unsent notices in this node's main-line state.

@@ -33,7 +33,7 @@ impl Cluster {
         };
         let mut acts = Vec::new();
         loop {
-            let answer = call(&by.doors(self), |channel| {
+            let response = call(&by.endpoints(self), |channel| {
                 let message = by.request(message.clone());
                 async move {
                     ChangeRequestServiceClient::new(channel)
@@ -42,13 +42,13 @@ impl Cluster {
                 }
             })
             .await?;
-            assert!(answer.act_reviews.len() <= 2, "a page is too full");
-            acts.extend(answer.act_reviews);
-            if answer.next_page_token.is_empty() {
+            assert!(response.act_reviews.len() <= 2, "a page is too full");
+            acts.extend(response.act_reviews);
+            if response.next_page_token.is_empty() {
                 return Ok(acts);
             }
-            assert_ne!(answer.next_page_token, message.page_token);
-            message.page_token = answer.next_page_token;
+            assert_ne!(response.next_page_token, message.page_token);
+            message.page_token = response.next_page_token;
         }
     }
 
@@ -68,7 +68,7 @@ impl Cluster {
             client_address: by.address(),
             validate_only,
         };
-        call(&by.doors(self), |channel| {
+        call(&by.endpoints(self), |channel| {
             let message = by.request(message.clone());
             async move {
                 ChangeRequestServiceClient::new(channel)

@@ -24,7 +24,7 @@ impl Cluster {
     ///
     /// # Errors
     /// If the request is rejected.
-    pub async fn ask_activation(
+    pub async fn request_activation(
         &self,
         person: &Person,
     ) -> Result<RequestActivationResponse, Status> {
@@ -106,7 +106,10 @@ impl Cluster {
         match enrolment {
             Some(enrolment) => {
                 let secret = &enrolment.secret_base32;
-                self.pockets.lock().unwrap().keep(person, app, secret);
+                self.authenticators
+                    .lock()
+                    .unwrap()
+                    .enrol_app(person, app, secret);
                 self.app_code(person, app).await
             }
             None => self.mailed(person, "channel-code").await,
@@ -124,7 +127,7 @@ impl Cluster {
         channel: OtpChannel,
         password: &str,
     ) -> Result<ConfirmInitiationResponse, Status> {
-        self.ask_activation(person).await?;
+        self.request_activation(person).await?;
         let code = self.mailed(person, "activation-code").await;
         let begun = self.begin_initiation(person, &code, proof, channel).await?;
         let code = self

@@ -27,13 +27,13 @@ pub struct Token {
     /// The access token itself.
     pub text: String,
     /// The response that completed the login.
-    pub answer: VerifyFactorResponse,
+    pub response: VerifyFactorResponse,
 }
 
 impl Token {
     /// Builds a back end's introspection request for this token.
     #[must_use]
-    pub fn question(&self, scope: &str, activity: bool) -> IntrospectTokenRequest {
+    pub fn introspection_request(&self, scope: &str, activity: bool) -> IntrospectTokenRequest {
         IntrospectTokenRequest {
             access_token: self.text.clone(),
             portal: self.person.portal().into(),
@@ -46,21 +46,26 @@ impl Token {
     /// The token's first scope.
     #[must_use]
     pub fn scope(&self) -> &str {
-        &self.answer.scopes[0]
+        &self.response.scopes[0]
     }
 }
 
 impl Cluster {
     /// Introspects a token at the serving centre.
     pub async fn introspect(&self, token: &Token, scope: &str) -> Introspection {
-        let doors = tidemark::drill::at(self.back(), &self.centre());
-        let message = token.question(scope, false);
-        let answer = send(&doors, &message, rpc!(TokenServiceClient::introspect_token)).await;
-        answer.unwrap().introspection.unwrap()
+        let endpoints = tidemark::drill::at(self.back(), &self.centre());
+        let message = token.introspection_request(scope, false);
+        let response = send(
+            &endpoints,
+            &message,
+            rpc!(TokenServiceClient::introspect_token),
+        )
+        .await;
+        response.unwrap().introspection.unwrap()
     }
 
     /// Whether the token is valid for a scope.
-    pub async fn good(&self, token: &Token, scope: &str) -> bool {
+    pub async fn is_valid(&self, token: &Token, scope: &str) -> bool {
         self.introspect(token, scope).await.active
     }
 
@@ -68,26 +73,26 @@ impl Cluster {
     ///
     /// # Panics
     /// If a node still accepts the token at the deadline.
-    pub async fn dead(&self, token: &Token) {
+    pub async fn wait_until_invalid(&self, token: &Token) {
         let running: Vec<u64> = self.running().collect();
-        for door in self.back() {
-            if !running.contains(&door.node) {
+        for endpoint in self.back() {
+            if !running.contains(&endpoint.node) {
                 continue;
             }
-            let what = format!("the token is dead at node {}", door.node);
+            let what = format!("the token is dead at node {}", endpoint.node);
             until(&what, async || {
-                let answer = TokenServiceClient::new(door.channel.clone())
-                    .introspect_token(request(token.question(token.scope(), false)))
+                let response = TokenServiceClient::new(endpoint.channel.clone())
+                    .introspect_token(request(token.introspection_request(token.scope(), false)))
                     .await;
-                let dead = match answer {
-                    Ok(answer) => !answer.into_inner().introspection.unwrap().active,
+                let is_invalid = match response {
+                    Ok(response) => !response.into_inner().introspection.unwrap().active,
                     Err(status) => {
                         let reason = reason_of(&status).unwrap_or_default();
                         ["CENTRE_NOT_SERVING", "SESSION_CLOSED", "BRANCH_OPEN"]
                             .contains(&reason.as_str())
                     }
                 };
-                dead.then_some(())
+                is_invalid.then_some(())
             })
             .await;
         }
@@ -97,8 +102,8 @@ impl Cluster {
     ///
     /// # Panics
     /// If a node accepts the token for longer.
-    pub async fn dead_at_once(&self, token: &Token, ended: Instant) {
-        self.dead(token).await;
+    pub async fn assert_invalid_at_once(&self, token: &Token, ended: Instant) {
+        self.wait_until_invalid(token).await;
         assert!(ended.elapsed() < EVERYWHERE_WITHIN, "{:?}", ended.elapsed());
     }
 

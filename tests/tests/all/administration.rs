@@ -35,9 +35,12 @@ async fn granting_access_needs_a_maker_and_a_checker_s34_r9() {
     cluster.suspend(&maker, &NG).await.unwrap();
     let resume = || Act::Resume(PLAIN);
     let name = cluster.make(by, &NG.resource(), resume()).await.unwrap();
-    assert_eq!(refused(cluster.check(by, &name).await), "MAKER_IS_CHECKER");
-    let seen = cluster.check(stranger, &name).await;
-    assert_eq!(refused(seen), "NO_SUCH_CHANGE_REQUEST");
+    assert_eq!(
+        refused(cluster.approve_change(by, &name).await),
+        "MAKER_IS_CHECKER"
+    );
+    let visible = cluster.approve_change(stranger, &name).await;
+    assert_eq!(refused(visible), "NO_SUCH_CHANGE_REQUEST");
     let made = cluster.make(stranger, &NG.resource(), resume()).await;
     assert_eq!(refused(made), "OTHER_PARTICIPANT");
     let made = cluster.make(person, &NG.resource(), resume()).await;
@@ -46,8 +49,8 @@ async fn granting_access_needs_a_maker_and_a_checker_s34_r9() {
         .make(Admin::Operator(1), &NG.resource(), resume())
         .await;
     assert_eq!(refused(made), "LOOKED_AFTER_BY_ADMINS");
-    cluster.check(with, &name).await.unwrap();
-    cluster.check(with, &name).await.unwrap();
+    cluster.approve_change(with, &name).await.unwrap();
+    cluster.approve_change(with, &name).await.unwrap();
     cluster.with_card(&NG).await;
     let decided = cluster.withdraw(by, &name).await;
     assert_eq!(refused(decided), "CHANGE_REQUEST_DECIDED");
@@ -66,11 +69,13 @@ async fn account_is_created_and_deleted_and_its_id_cannot_be_reused_r10() {
     cluster.serves_at("2023-06-10 18:00").await;
     let maker = cluster.with_card(&CHEUNG).await;
     let checker = cluster.with_card(&SIT).await;
-    let two = [&maker, &checker];
+    let admins = [&maker, &checker];
 
     // Set the first e-mail address of an account that has none (R8).
-    let act = Act::SetEmail("ho@harbour.example".to_owned());
-    cluster.given(two, &HO.resource(), act).await;
+    let operation = Act::SetEmail("ho@harbour.example".to_owned());
+    cluster
+        .apply_change(admins, &HO.resource(), operation)
+        .await;
     let account = cluster.account(&HO).await.unwrap();
     assert_eq!(account.stage(), Stage::EmailRegistered);
     assert_eq!(cluster.unready().await, Vec::<String>::new());
@@ -83,7 +88,7 @@ async fn account_is_created_and_deleted_and_its_id_cannot_be_reused_r10() {
         })
     };
     let resource = "participants/C00001/users/C00001U9";
-    cluster.given(two, resource, create()).await;
+    cluster.apply_change(admins, resource, create()).await;
     let by = Admin::Token(&maker);
     let again = cluster.make(by, resource, create()).await;
     assert_eq!(refused(again), "ACCOUNT_EXISTS");
@@ -94,16 +99,20 @@ async fn account_is_created_and_deleted_and_its_id_cannot_be_reused_r10() {
             verifier: verifier(CARD, cheap()),
         })
     };
-    cluster.given_by_operators(resource, register()).await;
+    cluster
+        .apply_change_as_operators(resource, register())
+        .await;
     let operator = Admin::Operator(1);
     let taken = cluster.make(operator, &LEE.resource(), register()).await;
     assert_eq!(refused(taken), "CARD_IN_USE");
-    cluster.given(two, resource, Act::Delete(PLAIN)).await;
+    cluster
+        .apply_change(admins, resource, Act::Delete(PLAIN))
+        .await;
     let again = cluster.make(by, resource, create()).await;
     assert_eq!(refused(again), "ID_USED_BEFORE");
 
     cluster
-        .given(two, &CHAN.resource(), Act::Delete(PLAIN))
+        .apply_change(admins, &CHAN.resource(), Act::Delete(PLAIN))
         .await;
     let login = cluster
         .log_in(&CHAN, CHAN.card_option(), CARD, By::Card)
@@ -121,20 +130,20 @@ async fn password_reset_needs_the_channel_and_channel_reset_needs_the_password_s
     cluster.serves_at("2023-06-10 18:00").await;
     let maker = cluster.with_card(&CHEUNG).await;
     let checker = cluster.with_card(&SIT).await;
-    let two = [&maker, &checker];
+    let admins = [&maker, &checker];
     cluster.sets_up_app(&WONG).await;
 
     // After a password reset, the old password fails, and the app must confirm the new one.
     let token = cluster.with_app(&WONG).await;
     cluster
-        .given(two, &WONG.resource(), Act::ResetPassword(PLAIN))
+        .apply_change(admins, &WONG.resource(), Act::ResetPassword(PLAIN))
         .await;
-    cluster.dead(&token).await;
+    cluster.wait_until_invalid(&token).await;
     let account = cluster.account(&WONG).await.unwrap();
     assert_eq!(account.reset(), Reset::Password);
     let login = cluster.log_in(&WONG, CCMS_OTP, OTP, By::App(APP)).await;
     assert_eq!(refused(login), "CREDENTIALS_REJECTED");
-    cluster.ask_activation(&WONG).await.unwrap();
+    cluster.request_activation(&WONG).await.unwrap();
     let code = cluster.mailed(&WONG, "activation-code").await;
     // The old password is not accepted as proof.
     let reset = Proof::CurrentPassword(OTP.to_owned());
@@ -165,11 +174,11 @@ async fn password_reset_needs_the_channel_and_channel_reset_needs_the_password_s
 
     // After a channel reset, the old app fails, and enrolling a new one needs the current password.
     cluster
-        .given(two, &WONG.resource(), Act::ResetChannel(PLAIN))
+        .apply_change(admins, &WONG.resource(), Act::ResetChannel(PLAIN))
         .await;
     let login = cluster.log_in(&WONG, CCMS_OTP, OTP_S2, By::App(APP)).await;
     assert_eq!(refused(login), "CREDENTIALS_REJECTED");
-    cluster.ask_activation(&WONG).await.unwrap();
+    cluster.request_activation(&WONG).await.unwrap();
     let code = cluster.mailed(&WONG, "activation-code").await;
     for proof in [
         Proof::CardPassword(CARD.to_owned()),
@@ -199,7 +208,7 @@ async fn password_reset_needs_the_channel_and_channel_reset_needs_the_password_s
 
     // After resetting both, the user initiates from the start.
     cluster
-        .given(two, &WONG.resource(), Act::ResetBoth(PLAIN))
+        .apply_change(admins, &WONG.resource(), Act::ResetBoth(PLAIN))
         .await;
     cluster.sets_up_mail(&WONG).await;
     cluster.end().await;
@@ -212,15 +221,17 @@ async fn email_change_delays_codes_and_blocks_resets_by_its_maker_and_checker() 
     let maker = cluster.with_card(&CHEUNG).await;
     let checker = cluster.with_card(&SIT).await;
     cluster.sets_up_mail(&LEE).await;
-    let act = Act::SetEmail("other@harbour.example".to_owned());
+    let operation = Act::SetEmail("other@harbour.example".to_owned());
     cluster
-        .given([&maker, &checker], &LEE.resource(), act)
+        .apply_change([&maker, &checker], &LEE.resource(), operation)
         .await;
     let account = cluster.account(&LEE).await.unwrap();
     assert!(account.email_codes_from_time.is_some());
     for by in [&maker, &checker] {
-        let act = Act::ResetPassword(PLAIN);
-        let made = cluster.make(Admin::Token(by), &LEE.resource(), act).await;
+        let operation = Act::ResetPassword(PLAIN);
+        let made = cluster
+            .make(Admin::Token(by), &LEE.resource(), operation)
+            .await;
         assert_eq!(refused(made), "EMAIL_JUST_CHANGED");
     }
     cluster.end().await;
@@ -265,8 +276,8 @@ async fn update_mask_with_an_immutable_field_is_rejected_and_changes_nothing() {
             update_mask: mask(paths),
             ..UpdateAccountRequest::default()
         };
-        let doors = Admin::Operator(1).doors(&cluster);
-        let updated = call(&doors, |channel| {
+        let endpoints = Admin::Operator(1).endpoints(&cluster);
+        let updated = call(&endpoints, |channel| {
             let message = request(message.clone());
             let mut client = AccountServiceClient::new(channel);
             async move { client.update_account(message).await }
@@ -314,14 +325,20 @@ async fn removal_of_access_is_reviewed_by_a_second_person_r9_r50() {
     cluster.with_card(&WONG).await;
     assert_eq!(cluster.end_tokens_of(&maker, &WONG).await.unwrap(), 1);
     cluster.suspend_serving(&HO).await.unwrap();
-    let acts = cluster.acts_to_review(with, "C00001", waiting).await;
-    let acts = acts.unwrap();
-    let seen: Vec<_> = acts
+    let reviews = cluster.acts_to_review(with, "C00001", waiting).await;
+    let reviews = reviews.unwrap();
+    let visible: Vec<_> = reviews
         .iter()
-        .map(|act| (act.kind.as_str(), act.account.clone(), act.maker.as_str()))
+        .map(|operation| {
+            (
+                operation.kind.as_str(),
+                operation.account.clone(),
+                operation.maker.as_str(),
+            )
+        })
         .collect();
     assert_eq!(
-        seen,
+        visible,
         [
             ("AccountSuspended", NG.resource(), "account/C00001A1"),
             ("CardRevoked", LEE.resource(), "account/C00001A1"),
@@ -329,29 +346,29 @@ async fn removal_of_access_is_reviewed_by_a_second_person_r9_r50() {
             ("AccountSuspended", HO.resource(), "operator/alice"),
         ]
     );
-    assert_eq!(acts[0].reason, "has left the firm");
-    assert_eq!(acts[2].reason, "a forgotten screen");
-    assert_eq!(acts[0].participant, "participants/C00001");
+    assert_eq!(reviews[0].reason, "has left the firm");
+    assert_eq!(reviews[2].reason, "a forgotten screen");
+    assert_eq!(reviews[0].participant, "participants/C00001");
     // An administrator sees only their own participant's reviews. A user sees none (R9, R50).
     for firm in ["C00001", "-"] {
-        let seen = cluster.acts_to_review(stranger, firm, any).await;
-        assert_eq!(refused(seen), "OTHER_PARTICIPANT");
+        let visible = cluster.acts_to_review(stranger, firm, any).await;
+        assert_eq!(refused(visible), "OTHER_PARTICIPANT");
     }
-    let seen = cluster.acts_to_review(person, "C00001", any).await;
-    assert_eq!(refused(seen), "NOT_ALLOWED");
+    let visible = cluster.acts_to_review(person, "C00001", any).await;
+    assert_eq!(refused(visible), "NOT_ALLOWED");
     let own = cluster.acts_to_review(stranger, "C00002", any).await;
     assert!(own.unwrap().is_empty());
 
-    let first = acts[0].name.as_str();
-    let told = cluster.review(by, first, false).await;
-    assert_eq!(refused(told), "MAKER_IS_CHECKER");
-    let told = cluster.review(stranger, first, false).await;
-    assert_eq!(refused(told), "NO_SUCH_ACT_REVIEW");
-    let told = cluster.review(person, first, false).await;
-    assert_eq!(refused(told), "NOT_ALLOWED");
-    let told = cluster.review(with, "actReviews/x", false).await;
-    assert_eq!(refused(told), "MALFORMED_NAME");
-    let own = cluster.review(Admin::Operator(1), &acts[3].name, false);
+    let first = reviews[0].name.as_str();
+    let result = cluster.review(by, first, false).await;
+    assert_eq!(refused(result), "MAKER_IS_CHECKER");
+    let result = cluster.review(stranger, first, false).await;
+    assert_eq!(refused(result), "NO_SUCH_ACT_REVIEW");
+    let result = cluster.review(person, first, false).await;
+    assert_eq!(refused(result), "NOT_ALLOWED");
+    let result = cluster.review(with, "actReviews/x", false).await;
+    assert_eq!(refused(result), "MALFORMED_NAME");
+    let own = cluster.review(Admin::Operator(1), &reviews[3].name, false);
     assert_eq!(refused(own.await), "MAKER_IS_CHECKER");
 
     // A dry run leaves the review pending.
@@ -360,15 +377,21 @@ async fn removal_of_access_is_reviewed_by_a_second_person_r9_r50() {
     let again = cluster.review(with, first, false).await;
     assert_eq!(refused(again), "ALREADY_SO");
     let second = Admin::Operator(2);
-    for act in &acts[1..] {
-        cluster.review(second, &act.name, false).await.unwrap();
+    for operation in &reviews[1..] {
+        cluster
+            .review(second, &operation.name, false)
+            .await
+            .unwrap();
     }
     let left = cluster.acts_to_review(second, "-", waiting).await.unwrap();
     assert!(left.is_empty(), "{left:?}");
     let reviewed = ActReviewState::Reviewed;
     let done = cluster.acts_to_review(by, "C00001", reviewed).await;
     let done = done.unwrap();
-    let by_whom: Vec<_> = done.iter().map(|act| act.reviewer.as_str()).collect();
+    let by_whom: Vec<_> = done
+        .iter()
+        .map(|operation| operation.reviewer.as_str())
+        .collect();
     let [admin, operator] = ["account/C00001A2", "operator/bob"];
     assert_eq!(by_whom, [admin, operator, operator, operator]);
     // A review does not undo the operation.

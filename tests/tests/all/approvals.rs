@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use client::{request, rpc};
 use domain::UnixMs;
 use domain::access::approval::{Act, Statement};
-use domain::access::registration::{Holder, Registering};
+use domain::access::registration::{CallerId, RegistrationTerms};
 use domain::topology::cluster::KeyPin;
 use proto::approval::v1::Approval;
 use proto::auth::v1::ListLandingOptionsRequest;
@@ -38,27 +38,27 @@ use tidemark::render::{Format, Output};
 use tonic::Status;
 
 /// Submits an approval as operator `sender`. Returns the number of approvals so far.
-async fn hand_in(
+async fn submit_approval(
     cluster: &Cluster,
     sender: usize,
-    (act, digest): (PlanAct, &str),
+    (operation, digest): (PlanAct, &str),
     approval: Option<Approval>,
 ) -> Result<u32, Status> {
     let message = ApprovePlanRequest {
         request_id: cluster.id(),
         session: S2.to_owned(),
-        act: act.into(),
+        act: operation.into(),
         plan_digest: digest.to_owned(),
         approval,
         validate_only: false,
     };
-    let answer = send(
+    let response = send(
         cluster.operators(sender),
         &message,
         rpc!(SessionServiceClient::approve_plan),
     )
     .await?;
-    Ok(answer.approval_count)
+    Ok(response.approval_count)
 }
 
 async fn plan_of(cluster: &Cluster, id: &str) -> String {
@@ -69,8 +69,8 @@ async fn plan_of(cluster: &Cluster, id: &str) -> String {
 }
 
 fn opening(id: &str, plan: &str) -> Act {
-    let act = domain::schedule::session::Act::Open(id.parse().unwrap());
-    Act::Session(act, plan.parse().unwrap())
+    let operation = domain::schedule::session::Act::Open(id.parse().unwrap());
+    Act::Session(operation, plan.parse().unwrap())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -78,19 +78,19 @@ async fn s34_approval_counts_only_if_signed_by_its_sender_for_that_operation() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.shut_at("2023-06-10 20:01").await;
     let plan = plan_of(&cluster, S2).await;
-    let act = opening(S2, &plan);
+    let operation = opening(S2, &plan);
     let open = (PlanAct::Open, plan.as_str());
-    let right = cluster.signed(1, &act).await;
+    let right = cluster.signed(1, &operation).await;
     let now: LinePosition = seen(cluster.operators(1)).await.unwrap();
-    let pen = cluster.pen(1);
+    let signer = cluster.signer(1);
 
-    let unsigned = hand_in(&cluster, 1, open, None).await;
+    let unsigned = submit_approval(&cluster, 1, open, None).await;
     assert_eq!(refused(unsigned), "APPROVAL_UNSIGNED");
-    let anothers = hand_in(&cluster, 2, open, Some(right.clone())).await;
-    assert_eq!(refused(anothers), "APPROVAL_OTHER_KEY");
+    let wrong_sender = submit_approval(&cluster, 2, open, Some(right.clone())).await;
+    assert_eq!(refused(wrong_sender), "APPROVAL_OTHER_KEY");
     // An approval cannot be replayed for another operation, session, plan or line position.
-    let giving_up = (PlanAct::Abandon, plan.as_str());
-    let replayed = hand_in(&cluster, 1, giving_up, Some(right.clone())).await;
+    let abandon = (PlanAct::Abandon, plan.as_str());
+    let replayed = submit_approval(&cluster, 1, abandon, Some(right.clone())).await;
     assert_eq!(refused(replayed), "APPROVAL_DIFFERS");
     let other = opening(S1, &plan_of(&cluster, S1).await);
     let tampered = opening(S2, &"0".repeat(64));
@@ -98,46 +98,53 @@ async fn s34_approval_counts_only_if_signed_by_its_sender_for_that_operation() {
         (&other, now),
         (&tampered, now),
         (
-            &act,
+            &operation,
             LinePosition {
                 epoch: now.epoch + 1,
                 ..now
             },
         ),
         (
-            &act,
+            &operation,
             LinePosition {
                 cluster: domain::ClusterId([1; 16]),
                 ..now
             },
         ),
         (
-            &act,
+            &operation,
             LinePosition {
                 index: now.index + 1_000_000,
                 ..now
             },
         ),
     ];
-    for (act, seen) in elsewhere {
-        let approval = pen.sign(act, &seen).unwrap();
-        let wrong = hand_in(&cluster, 1, open, Some(approval)).await;
-        assert_eq!(refused(wrong), "APPROVAL_DIFFERS", "{seen:?}");
+    for (operation, position) in elsewhere {
+        let approval = signer.sign(operation, &position).unwrap();
+        let wrong = submit_approval(&cluster, 1, open, Some(approval)).await;
+        assert_eq!(refused(wrong), "APPROVAL_DIFFERS", "{position:?}");
     }
     for (until, expected) in [
         (now.now.minus(1), "APPROVAL_EXPIRED"),
         (now.now.plus(3_600_000), "APPROVAL_TOO_LONG"),
     ] {
-        let approval = pen.sign_until(&act, &now, until).unwrap();
-        let wrong = hand_in(&cluster, 1, open, Some(approval)).await;
+        let approval = signer.sign_until(&operation, &now, until).unwrap();
+        let wrong = submit_approval(&cluster, 1, open, Some(approval)).await;
         assert_eq!(refused(wrong), expected);
     }
     assert_eq!(refused(cluster.open().await), "NOT_APPROVED");
 
     // Two approvals by one operator count once. A ten-minute approval has expired after eleven.
     for _ in 0..2 {
-        let short = pen.sign_until(&act, &now, now.now.plus(600_000)).unwrap();
-        assert_eq!(hand_in(&cluster, 1, open, Some(short)).await.unwrap(), 1);
+        let short = signer
+            .sign_until(&operation, &now, now.now.plus(600_000))
+            .unwrap();
+        assert_eq!(
+            submit_approval(&cluster, 1, open, Some(short))
+                .await
+                .unwrap(),
+            1
+        );
     }
     assert_eq!(cluster.approve(2).await.unwrap(), 2);
     cluster.until(now.now.plus(660_000)).await;
@@ -172,8 +179,8 @@ async fn s34_approval_counts_only_if_signed_by_its_sender_for_that_operation() {
             signature: statement.signature.clone(),
         };
         assert_eq!(statement.act, "session.open");
-        assert_eq!(approval.statement.arguments, act.digest());
-        credential::evidence::approval::check(&approval).unwrap();
+        assert_eq!(approval.statement.arguments, operation.digest());
+        credential::evidence::approval::verify_signature(&approval).unwrap();
     }
     cluster.end().await;
 }
@@ -201,7 +208,7 @@ pub(super) fn output() -> Output {
 }
 
 /// Issues a caller's certificate in the cluster's folder.
-fn issued(cluster: &Cluster, caller: &str, kind: &str) -> PathBuf {
+fn issue_certificate(cluster: &Cluster, caller: &str, kind: &str) -> PathBuf {
     let flags = certificate::Issue {
         out: None,
         request: None,
@@ -229,8 +236,8 @@ async fn register(
     commands::access::caller::run(&caller::Caller::Register(flags), output()).await
 }
 
-pub(super) async fn registered(cluster: &Cluster, caller: &str, kind: &str) -> PathBuf {
-    let certificate = issued(cluster, caller, kind);
+pub(super) async fn issue_and_register(cluster: &Cluster, caller: &str, kind: &str) -> PathBuf {
+    let certificate = issue_certificate(cluster, caller, kind);
     for name in ["alice", "bob"] {
         register(cluster, &certificate, name).await.unwrap();
     }
@@ -252,13 +259,13 @@ async fn grant(cluster: &Cluster, name: &str, runs: u32) -> Result<(), Failure> 
 }
 
 /// The script's profile. It holds no operator's credentials.
-const OWN: &str = "scripts/saturday.profile.toml";
+const SCRIPT_PROFILE: &str = "scripts/saturday.profile.toml";
 
-async fn opens(cluster: &Cluster) -> Result<(), Failure> {
+async fn script_open(cluster: &Cluster) -> Result<(), Failure> {
     let flags = session::Open {
         unplanned: false,
         session: S2.to_owned(),
-        connection: connection(cluster, OWN, None),
+        connection: connection(cluster, SCRIPT_PROFILE, None),
         change: change(),
         confirm: Confirm {
             confirm: Some(S2.to_owned()),
@@ -267,10 +274,10 @@ async fn opens(cluster: &Cluster) -> Result<(), Failure> {
     commands::sessions::session::run(&session::Session::Open(flags), output()).await
 }
 
-async fn closes(cluster: &Cluster) -> Result<(), Failure> {
+async fn script_close(cluster: &Cluster) -> Result<(), Failure> {
     let flags = session::Close {
         session: S2.to_owned(),
-        connection: connection(cluster, OWN, None),
+        connection: connection(cluster, SCRIPT_PROFILE, None),
         change: change(),
         confirm: Confirm {
             confirm: Some(S2.to_owned()),
@@ -279,13 +286,13 @@ async fn closes(cluster: &Cluster) -> Result<(), Failure> {
     commands::sessions::session::run(&session::Session::Close(flags), output()).await
 }
 
-async fn rolls_over(cluster: &Cluster) -> Result<(), Failure> {
+async fn script_rollover(cluster: &Cluster) -> Result<(), Failure> {
     let flags = session::Rollover {
         session: S2.to_owned(),
         repeat: Vec::new(),
         waive: Vec::new(),
         accept_gap: None,
-        connection: connection(cluster, OWN, None),
+        connection: connection(cluster, SCRIPT_PROFILE, None),
         change: change(),
         confirm: Confirm {
             confirm: Some(S2.to_owned()),
@@ -294,7 +301,7 @@ async fn rolls_over(cluster: &Cluster) -> Result<(), Failure> {
     commands::sessions::session::run(&session::Session::Rollover(flags), output()).await
 }
 
-fn told(done: Result<(), Failure>) -> (Exit, String) {
+fn exit_and_reason(done: Result<(), Failure>) -> (Exit, String) {
     let failure = done.unwrap_err();
     (failure.exit, failure.reason.unwrap_or(failure.what))
 }
@@ -303,15 +310,15 @@ fn told(done: Result<(), Failure>) -> (Exit, String) {
 async fn script_can_run_only_the_operations_that_two_operators_granted() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.shut_at("2023-06-10 20:01").await;
-    let certificate = issued(&cluster, "script/saturday", "scripts");
+    let certificate = issue_certificate(&cluster, "script/saturday", "scripts");
     register(&cluster, &certificate, "alice").await.unwrap();
-    let early = opens(&cluster).await.unwrap_err();
+    let early = script_open(&cluster).await.unwrap_err();
     assert!(early.what.contains("not registered"), "{early}");
     register(&cluster, &certificate, "bob").await.unwrap();
     let refusal = (Exit::Refused, "NOT_GRANTED".to_owned());
-    assert_eq!(told(opens(&cluster).await), refusal);
+    assert_eq!(exit_and_reason(script_open(&cluster).await), refusal);
     grant(&cluster, "alice", 2).await.unwrap();
-    assert_eq!(told(opens(&cluster).await), refusal);
+    assert_eq!(exit_and_reason(script_open(&cluster).await), refusal);
     grant(&cluster, "bob", 2).await.unwrap();
 
     // The script may read, but may not write outside its grant.
@@ -350,7 +357,7 @@ async fn script_can_run_only_the_operations_that_two_operators_granted() {
     let approve = client.approve_plan(request(message)).await;
     assert_eq!(refused(approve), "SCRIPT_MAY_NOT");
 
-    opens(&cluster).await.unwrap();
+    script_open(&cluster).await.unwrap();
     // Wait until the main line confirms the branch, before advancing the clock.
     tests::cluster::until("the branch is confirmed", async || {
         let listed = cluster.sessions().await;
@@ -364,15 +371,15 @@ async fn script_can_run_only_the_operations_that_two_operators_granted() {
     // Closing the branch uses a run of the grant on the main line. Retry, because a new branch
     // rejects requests that are older than its start.
     tests::cluster::until("the script closes the session", async || {
-        closes(&cluster).await.ok()
+        script_close(&cluster).await.ok()
     })
     .await;
     // The third operation exceeds the grant's two runs.
-    let mut spent = told(rolls_over(&cluster).await);
+    let mut spent = exit_and_reason(script_rollover(&cluster).await);
     let deadline = Instant::now() + Duration::from_secs(15);
     while spent.1 != "RUNS_USED" && Instant::now() < deadline {
         tokio::time::sleep(Duration::from_millis(200)).await;
-        spent = told(rolls_over(&cluster).await);
+        spent = exit_and_reason(script_rollover(&cluster).await);
     }
     assert_eq!(spent, (Exit::Refused, "RUNS_USED".to_owned()));
     cluster
@@ -390,19 +397,19 @@ async fn retired_caller_is_rejected_within_a_second_and_its_tokens_are_revoked_s
 
     // Registration fails if the approval is for another key, or the key is already registered.
     let key = KeyPin([7; 32]);
-    let holder = Holder::Script("night".parse().unwrap());
-    let act = Act::Register(Registering {
+    let holder = CallerId::Script("night".parse().unwrap());
+    let operation = Act::Register(RegistrationTerms {
         holder,
         key,
         portals: Vec::new(),
     });
-    let taken = Act::Register(Registering {
-        holder: Holder::Script("night".parse().unwrap()),
+    let taken = Act::Register(RegistrationTerms {
+        holder: CallerId::Script("night".parse().unwrap()),
         key: first_key(&cluster).await,
         portals: Vec::new(),
     });
-    for (act, key, expected) in [
-        (&act, first_key(&cluster).await, "APPROVAL_DIFFERS"),
+    for (operation, key, expected) in [
+        (&operation, first_key(&cluster).await, "APPROVAL_DIFFERS"),
         (&taken, first_key(&cluster).await, "KEY_PINNED"),
     ] {
         let message = RegisterScriptRequest {
@@ -410,7 +417,7 @@ async fn retired_caller_is_rejected_within_a_second_and_its_tokens_are_revoked_s
             script: "night".to_owned(),
             key: key.to_string(),
             reason: "test".to_owned(),
-            approval: Some(cluster.signed(1, act).await),
+            approval: Some(cluster.signed(1, operation).await),
             validate_only: false,
         };
         let done = send(
@@ -432,45 +439,45 @@ async fn retired_caller_is_rejected_within_a_second_and_its_tokens_are_revoked_s
     );
 
     // A newly registered front end can call every node, until it is retired.
-    registered(&cluster, "front-end/web-3", "front-ends").await;
+    issue_and_register(&cluster, "front-end/web-3", "front-ends").await;
     let identity = Identity {
         cert: "front-ends/web-3.pem".into(),
         key: "front-ends/web-3.key".into(),
     };
     let nodes = cluster.profile().nodes();
-    let doors: Vec<_> = nodes
+    let channels: Vec<_> = nodes
         .iter()
         .map(|node| tidemark::operator::dial(cluster.profile(), &identity, &node.front).unwrap())
         .collect();
-    let knows = async |door: &tonic::transport::Channel| {
-        let asked = AuthServiceClient::new(door.clone())
+    let is_registered = async |node_channel: &tonic::transport::Channel| {
+        let result = AuthServiceClient::new(node_channel.clone())
             .list_landing_options(request(ListLandingOptionsRequest::default()))
             .await;
-        match asked {
+        match result {
             Err(status) => reason(&status).as_deref() != Some("CALLER_NOT_REGISTERED"),
             Ok(_) => true,
         }
     };
-    for door in &doors {
+    for node_channel in &channels {
         tests::cluster::until("the node knows the front end", async || {
-            knows(door).await.then_some(())
+            is_registered(node_channel).await.then_some(())
         })
         .await;
     }
     retire(&cluster, "front-end/web-3").await.unwrap();
     let retired = Instant::now();
-    for door in &doors {
-        while knows(door).await {
+    for node_channel in &channels {
+        while is_registered(node_channel).await {
             assert!(retired.elapsed() < Duration::from_secs(1));
         }
     }
     assert!(retired.elapsed() < Duration::from_secs(1));
 
     // Retiring a front end revokes the tokens issued through it.
-    assert!(cluster.good(&token, token.scope()).await);
+    assert!(cluster.is_valid(&token, token.scope()).await);
     let ended = retire(&cluster, "front-end/web-1").await.unwrap();
     assert!(ended >= 2, "{ended} tokens");
-    assert!(!cluster.good(&token, token.scope()).await);
+    assert!(!cluster.is_valid(&token, token.scope()).await);
     cluster.end().await;
 }
 
@@ -493,11 +500,11 @@ async fn retire(cluster: &Cluster, caller: &str) -> Result<u32, Status> {
         reason: "test".to_owned(),
         validate_only: false,
     };
-    let answer = send(
+    let response = send(
         cluster.operators(1),
         &message,
         rpc!(RegistrationServiceClient::retire_caller),
     )
     .await?;
-    Ok(answer.ended_token_count)
+    Ok(response.ended_token_count)
 }

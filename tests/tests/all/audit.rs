@@ -18,10 +18,10 @@ use tests::{Cluster, Token};
 use tonic::{Request, Status, Streaming};
 
 /// The time limit for a watch to deliver an event.
-const PATIENCE: Duration = Duration::from_secs(20);
+const WATCH_TIMEOUT: Duration = Duration::from_secs(20);
 
 async fn list(
-    door: &Endpoint,
+    endpoint: &Endpoint,
     token: Option<&Token>,
     line: &str,
     filter: AuditFilter,
@@ -36,7 +36,7 @@ async fn list(
         Some(token) => request_as(message, &token.text),
         None => request(message),
     };
-    let mut client = AuditServiceClient::new(door.channel.clone());
+    let mut client = AuditServiceClient::new(endpoint.channel.clone());
     client
         .list_audit_events(request)
         .await
@@ -52,8 +52,8 @@ async fn each_filter_returns_exactly_the_matching_records() {
     let cheung = cluster.with_card(&CHEUNG).await;
     cluster.end_tokens_of(&cheung, &NG).await.unwrap();
     cluster.with_card(&LAU).await;
-    let door = &cluster.operators(1)[0];
-    let all = list(door, None, "main", AuditFilter::default()).await;
+    let endpoint = &cluster.operators(1)[0];
+    let all = list(endpoint, None, "main", AuditFilter::default()).await;
     let all = all.unwrap().events;
     let seconds = |event: &AuditEvent| event.time.as_ref().unwrap().seconds;
     let half = seconds(all.iter().rfind(|event| event.account == LAU.id).unwrap()) - 60;
@@ -63,8 +63,8 @@ async fn each_filter_returns_exactly_the_matching_records() {
         detail["session"] == S1
     };
     let none = AuditFilter::default;
-    type Fits<'a> = Box<dyn Fn(&AuditEvent) -> bool + 'a>;
-    let filters: [(AuditFilter, Fits<'_>); 6] = [
+    type EventPredicate<'a> = Box<dyn Fn(&AuditEvent) -> bool + 'a>;
+    let filters: [(AuditFilter, EventPredicate<'_>); 6] = [
         (
             AuditFilter {
                 account: NG.id.into(),
@@ -118,7 +118,7 @@ async fn each_filter_returns_exactly_the_matching_records() {
             !expected.is_empty() && expected.len() < all.len(),
             "{filter:?}"
         );
-        let found = list(door, None, "main", filter.clone())
+        let found = list(endpoint, None, "main", filter.clone())
             .await
             .unwrap()
             .events;
@@ -145,43 +145,43 @@ async fn each_filter_returns_exactly_the_matching_records() {
             ..none()
         },
     ] {
-        let asked = list(door, None, "main", bad.clone()).await;
-        assert!(refused(asked).starts_with("MALFORMED_"), "{bad:?}");
+        let result = list(endpoint, None, "main", bad.clone()).await;
+        assert!(refused(result).starts_with("MALFORMED_"), "{bad:?}");
     }
     cluster.end().await;
 }
 
-async fn watch(door: &Endpoint, position: &str) -> Streaming<WatchAuditEventsResponse> {
+async fn watch(endpoint: &Endpoint, position: &str) -> Streaming<WatchAuditEventsResponse> {
     let message = WatchAuditEventsRequest {
         line: String::new(),
         position: position.to_owned(),
         from_start: false,
         filter: None,
     };
-    let mut client = AuditServiceClient::new(door.channel.clone());
-    let answer = client.watch_audit_events(Request::new(message)).await;
-    answer.unwrap().into_inner()
+    let mut client = AuditServiceClient::new(endpoint.channel.clone());
+    let response = client.watch_audit_events(Request::new(message)).await;
+    response.unwrap().into_inner()
 }
 
 /// Returns the watch's next response that satisfies the predicate.
-async fn told(
+async fn next_matching(
     watch: &mut Streaming<WatchAuditEventsResponse>,
     what: &str,
-    is: impl Fn(&str, &What) -> bool,
+    is_wanted: impl Fn(&str, &What) -> bool,
 ) -> WatchAuditEventsResponse {
-    let look = async {
+    let search = async {
         loop {
-            let answer = watch
+            let response = watch
                 .message()
                 .await
                 .unwrap()
                 .expect("a watch does not end");
-            if is(&answer.line, answer.what.as_ref().unwrap()) {
-                return answer;
+            if is_wanted(&response.line, response.what.as_ref().unwrap()) {
+                return response;
             }
         }
     };
-    let found = tokio::time::timeout(PATIENCE, look).await;
+    let found = tokio::time::timeout(WATCH_TIMEOUT, search).await;
     found.unwrap_or_else(|_| panic!("not told: {what}"))
 }
 
@@ -226,14 +226,14 @@ async fn administrator_reads_only_own_participant_and_each_read_is_recorded_once
     assert_eq!(refused(exported), "NOT_ALLOWED");
 
     // The serving node records both successful lists in its read log, with the reader's id.
-    let here = |door: &&Endpoint| door.node == front.node;
-    let door = cluster.operators(1).iter().find(here).unwrap();
-    let noted = list(door, None, "reads", none()).await.unwrap().events;
-    let by: Vec<_> = noted
+    let here = |endpoint: &&Endpoint| endpoint.node == front.node;
+    let endpoint = cluster.operators(1).iter().find(here).unwrap();
+    let recorded = list(endpoint, None, "reads", none()).await.unwrap().events;
+    let by: Vec<_> = recorded
         .iter()
         .filter(|event| event.kind == "Read" && event.by == "C00001A1")
         .collect();
-    assert_eq!(by.len(), 2, "{noted:?}");
+    assert_eq!(by.len(), 2, "{recorded:?}");
     assert!(by[0].detail_json.contains("ListAuditEvents line=main"));
     assert_eq!(by[0].participant, "C00001");
     cluster.end().await;
@@ -243,11 +243,11 @@ async fn administrator_reads_only_own_participant_and_each_read_is_recorded_once
 async fn watch_resumes_from_its_position_and_reports_branch_start_and_end() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    let door = cluster.operators_at("west").into_iter().next().unwrap();
-    let mut watching = watch(&door, "").await;
+    let endpoint = cluster.operators_at("west").into_iter().next().unwrap();
+    let mut watching = watch(&endpoint, "").await;
     let token = cluster.with_card(&CHEUNG).await;
     cluster.suspend(&token, &NG).await.unwrap();
-    let seen = told(
+    let suspension = next_matching(
         &mut watching,
         "a suspension",
         event_of("main", "AccountSuspended"),
@@ -256,23 +256,23 @@ async fn watch_resumes_from_its_position_and_reports_branch_start_and_end() {
     drop(watching);
 
     cluster.session_2().await;
-    let mut watching = watch(&door, &seen.position).await;
-    told(
+    let mut watching = watch(&endpoint, &suspension.position).await;
+    next_matching(
         &mut watching,
         "the boundary",
         event_of("main", "SessionOpened"),
     )
     .await;
     let began = |line: &str, what: &What| line == S2 && matches!(what, What::LineBegan(_));
-    told(&mut watching, "the branch", began).await;
-    told(
+    next_matching(&mut watching, "the branch", began).await;
+    next_matching(
         &mut watching,
         "its first event",
         event_of(S2, "BranchStarted"),
     )
     .await;
     cluster.with_card(&CHEUNG).await;
-    told(
+    next_matching(
         &mut watching,
         "a login on it",
         event_of(S2, "LoginVerified"),
@@ -281,36 +281,36 @@ async fn watch_resumes_from_its_position_and_reports_branch_start_and_end() {
     cluster.at("2023-06-10 23:00").await;
     cluster.closed().await;
     cluster.rolled_over(Answer::Waive).await;
-    told(
+    next_matching(
         &mut watching,
         "the rollover",
         event_of("main", "RolledOver"),
     )
     .await;
     let ended = |line: &str, what: &What| line == S2 && matches!(what, What::LineEnded(_));
-    told(&mut watching, "the branch's end", ended).await;
+    next_matching(&mut watching, "the branch's end", ended).await;
     drop(watching);
-    let noted = list(&door, None, "reads", AuditFilter::default())
+    let recorded = list(&endpoint, None, "reads", AuditFilter::default())
         .await
         .unwrap();
-    let begun = noted
+    let begun = recorded
         .events
         .iter()
         .filter(|event| event.kind == "WatchBegun");
     assert_eq!(begun.count(), 2);
     // The node detects a dropped watch after a short delay.
     let ended = until("the ends of both watches are noted", async || {
-        let noted = list(&door, None, "reads", AuditFilter::default()).await;
-        let mut noted = noted.unwrap().events;
-        noted.retain(|event| event.kind == "WatchEnded");
-        (noted.len() == 2).then_some(noted)
+        let recorded = list(&endpoint, None, "reads", AuditFilter::default()).await;
+        let mut recorded = recorded.unwrap().events;
+        recorded.retain(|event| event.kind == "WatchEnded");
+        (recorded.len() == 2).then_some(recorded)
     })
     .await;
     for event in ended {
         let detail: serde_json::Value = serde_json::from_str(&event.detail_json).unwrap();
         let detail = detail["detail"].as_str().unwrap();
-        let told = detail.strip_prefix("WatchAuditEvents told ").unwrap();
-        assert!(told.parse::<u64>().unwrap() > 0, "{detail}");
+        let event_count = detail.strip_prefix("WatchAuditEvents told ").unwrap();
+        assert!(event_count.parse::<u64>().unwrap() > 0, "{detail}");
     }
     cluster.end().await;
 }
@@ -318,36 +318,37 @@ async fn watch_resumes_from_its_position_and_reports_branch_start_and_end() {
 #[tokio::test(flavor = "multi_thread")]
 async fn checkpoint_verifies_with_the_cluster_public_key() {
     let cluster = Box::pin(Cluster::start()).await;
-    let mut seen = Vec::new();
-    for door in cluster.operators(1) {
+    let mut keys = Vec::new();
+    for endpoint in cluster.operators(1) {
         let message = GetCheckpointRequest {
             line: "main".to_owned(),
         };
-        let answer = until("the node knows the cluster", async || {
-            let mut client = AuditServiceClient::new(door.channel.clone());
+        let response = until("the node knows the cluster", async || {
+            let mut client = AuditServiceClient::new(endpoint.channel.clone());
             client.get_checkpoint(request(message.clone())).await.ok()
         });
-        let answer = answer.await.into_inner();
-        let signed: Checkpoint = domain::primitives::encoding::decode(&answer.checkpoint).unwrap();
-        let key: PublicKey = answer.public_key.parse().unwrap();
+        let response = response.await.into_inner();
+        let signed: Checkpoint =
+            domain::primitives::encoding::decode(&response.checkpoint).unwrap();
+        let key: PublicKey = response.public_key.parse().unwrap();
         assert!(signed.signed_by(&key));
         assert_eq!(signed.seen.claim, Claim::End);
-        assert_eq!(signed.seen.head.sequence, answer.event_count);
-        assert_eq!(signed.seen.head.hash.to_string(), answer.hash);
-        seen.push(key);
+        assert_eq!(signed.seen.head.sequence, response.event_count);
+        assert_eq!(signed.seen.head.hash.to_string(), response.hash);
+        keys.push(key);
     }
     // Every node signs with the key that was created at initialisation.
-    assert!(seen.windows(2).all(|two| two[0] == two[1]));
+    assert!(keys.windows(2).all(|two| two[0] == two[1]));
     cluster.end().await;
 }
 
 /// Exports a line's audit trail, and returns the first error, if any.
-async fn damage(door: &Endpoint, line: &str) -> Option<Status> {
+async fn export_error(endpoint: &Endpoint, line: &str) -> Option<Status> {
     let message = ExportAuditRequest {
         line: line.to_owned(),
         all_epochs: true,
     };
-    let mut client = AuditServiceClient::new(door.channel.clone());
+    let mut client = AuditServiceClient::new(endpoint.channel.clone());
     let mut parts = match client.export_audit(request(message)).await {
         Ok(parts) => parts.into_inner(),
         Err(status) => return Some(status),
@@ -364,10 +365,10 @@ async fn damage(door: &Endpoint, line: &str) -> Option<Status> {
 #[tokio::test(flavor = "multi_thread")]
 async fn export_error_for_a_damaged_checkpoint_names_its_folder() {
     let cluster = Box::pin(Cluster::start()).await;
-    let door = &cluster.operators(1)[0];
+    let endpoint = &cluster.operators(1)[0];
     let trails = cluster
         .folder()
-        .join(format!("nodes/{}/data/audit", door.node));
+        .join(format!("nodes/{}/data/audit", endpoint.node));
     let signatures = until("the node has signed its trail", async || {
         let trails = std::fs::read_dir(&trails).ok()?.filter_map(Result::ok);
         let mut trails =
@@ -376,12 +377,12 @@ async fn export_error_for_a_damaged_checkpoint_names_its_folder() {
         signatures.exists().then_some(signatures)
     })
     .await;
-    assert!(damage(door, "main").await.is_none());
+    assert!(export_error(endpoint, "main").await.is_none());
     let mut bytes = std::fs::read(&signatures).unwrap();
     *bytes.last_mut().unwrap() ^= 1;
     std::fs::write(&signatures, bytes).unwrap();
-    let told = damage(door, "main").await.unwrap();
+    let error = export_error(endpoint, "main").await.unwrap();
     let folder = signatures.parent().unwrap().to_string_lossy();
-    assert!(told.message().contains(&*folder), "{told:?}");
+    assert!(error.message().contains(&*folder), "{error:?}");
     cluster.end().await;
 }

@@ -17,10 +17,10 @@ use tests::{By, Cluster};
 use tidemark::exit::Exit;
 
 /// Decrypts a backup with the cluster's key file. Returns its metadata and state.
-fn opened(cluster: &Cluster, file: &[u8]) -> (Backup, State) {
+fn decrypt_backup(cluster: &Cluster, file: &[u8]) -> (Backup, State) {
     let keys = fs::read_to_string(cluster.key_file(1)).unwrap();
     let keys = Keyring::parse(&keys).ok().unwrap();
-    let opener = credential::evidence::backup::Opener::open(&keys, file)
+    let opener = credential::evidence::backup::BackupReader::open(&keys, file)
         .ok()
         .unwrap();
     let backup = opener.backup().clone();
@@ -55,7 +55,7 @@ async fn backup_taken_under_load_restores_into_a_working_cluster() {
         }
     );
     let file = files.pop().unwrap();
-    let (backup, state) = opened(&old, &file);
+    let (backup, state) = decrypt_backup(&old, &file);
     // The backup's digests match every node's at the same log entry.
     for node in 1..=6 {
         let line = old.node(node).lines().main();
@@ -63,8 +63,10 @@ async fn backup_taken_under_load_restores_into_a_working_cluster() {
     }
     assert_eq!(state.header().applied, backup.log);
     let kinds = old.audited_kinds().await;
-    let noted = kinds.iter().find(|(kind, _)| plain(kind) == "backuptaken");
-    assert_eq!(noted.map(|(_, count)| *count), Some(3), "{kinds:?}");
+    let recorded = kinds
+        .iter()
+        .find(|(kind, _)| normalise_kind(kind) == "backuptaken");
+    assert_eq!(recorded.map(|(_, count)| *count), Some(3), "{kinds:?}");
     let without_reason = old.backup("").await;
     assert_eq!(refused(without_reason), "BAD_VALUES");
 
@@ -76,15 +78,15 @@ async fn backup_taken_under_load_restores_into_a_working_cluster() {
 
     // Tokens and pending logins are invalid in the new cluster. The token still works in the old.
     new.serves_at("2023-06-10 18:30").await;
-    assert!(old.good(&token, token.scope()).await);
-    new.dead(&token).await;
+    assert!(old.is_valid(&token, token.scope()).await);
+    new.wait_until_invalid(&token).await;
     let factor = Factor::Code(code.clone());
     let late = new.verify(&new.front(), &begun.login_id, factor).await;
     assert_eq!(refused(late), "CREDENTIALS_REJECTED");
 
     // Existing credentials work in the new cluster.
     let again = new.with_app(&WONG).await;
-    assert!(new.good(&again, again.scope()).await);
+    assert!(new.is_valid(&again, again.scope()).await);
     new.with_card(&CHAN).await;
     let by_mail = settled(|| new.log_in(&LEE, LEE.otp_option(), OTP, By::Mail)).await;
     by_mail.unwrap();
@@ -96,13 +98,16 @@ async fn backup_taken_under_load_restores_into_a_working_cluster() {
     let events = new.audit(&new.operators_at("east"), "main").await;
     let first = &events[0];
     assert_eq!(first.sequence, backup.audit.sequence);
-    assert_eq!(plain(&first.kind), "restored");
-    let said = format!("{first:?}");
-    assert!(said.contains("operator/bob"), "{said}");
-    assert!(said.contains(&backup.id.to_string()), "{said}");
+    assert_eq!(normalise_kind(&first.kind), "restored");
+    let record_text = format!("{first:?}");
+    assert!(record_text.contains("operator/bob"), "{record_text}");
     assert!(
-        said.contains(&old.profile().cluster().to_string()),
-        "{said}"
+        record_text.contains(&backup.id.to_string()),
+        "{record_text}"
+    );
+    assert!(
+        record_text.contains(&old.profile().cluster().to_string()),
+        "{record_text}"
     );
 
     // Replaying the log needs the restored image, and then gives the same digests.
@@ -118,19 +123,19 @@ async fn backup_taken_under_load_restores_into_a_working_cluster() {
         Some(replayed.state.digests())
     );
 
-    nobody_of_the_old_cluster_gets_in(&old, &new).await;
+    assert_old_certificates_rejected(&old, &new).await;
     new.end().await;
     old.end().await;
 }
 
 /// Normalises an event kind to lower-case letters only.
-fn plain(kind: &str) -> String {
+fn normalise_kind(kind: &str) -> String {
     let letters = kind.chars().filter(char::is_ascii_alphabetic);
     letters.map(|letter| letter.to_ascii_lowercase()).collect()
 }
 
 /// Asserts that the old cluster's nodes and operators are rejected, even if they trust the new CA.
-async fn nobody_of_the_old_cluster_gets_in(old: &Cluster, new: &Cluster) {
+async fn assert_old_certificates_rejected(old: &Cluster, new: &Cluster) {
     let founding = new.node(1).lines().founding().clone();
     let address = founding.primary.nodes[0].address.clone();
     let text = |cluster: &Cluster, path: &str| fs::read_to_string(cluster.folder().join(path));
@@ -139,28 +144,32 @@ async fn nobody_of_the_old_cluster_gets_in(old: &Cluster, new: &Cluster) {
         let tls = client::Tls::from_pem(&anchor, &certificate, &key, "www.ccass.com");
         tls.channel(to).unwrap()
     };
-    let asked = |cluster: &Cluster| GetNodeStatusRequest {
+    let status_request = |cluster: &Cluster| GetNodeStatusRequest {
         cluster: cluster.profile().cluster().0.to_vec().into(),
     };
-    let member = |of: &Cluster| {
-        let certificate = text(of, "nodes/1/node.pem").unwrap();
-        dial(certificate, text(of, "nodes/1/node.key").unwrap(), &address)
+    let member = |owner: &Cluster| {
+        let certificate = text(owner, "nodes/1/node.pem").unwrap();
+        dial(
+            certificate,
+            text(owner, "nodes/1/node.key").unwrap(),
+            &address,
+        )
     };
     let mut theirs = PeerServiceClient::new(member(old));
-    let believed = theirs.get_node_status(asked(new)).await;
-    assert!(believed.is_err(), "an old node's certificate is believed");
+    let result = theirs.get_node_status(status_request(new)).await;
+    assert!(result.is_err(), "an old node's certificate is believed");
     // A new node's request with the old cluster's id is rejected.
     let mut ours = PeerServiceClient::new(member(new));
-    let wrong = ours.get_node_status(asked(old)).await.unwrap_err();
+    let wrong = ours.get_node_status(status_request(old)).await.unwrap_err();
     assert!(wrong.message().contains("cluster"), "{wrong:?}");
-    assert!(ours.get_node_status(asked(new)).await.is_ok());
+    assert!(ours.get_node_status(status_request(new)).await.is_ok());
 
     let operator = new.profile().nodes()[0].operator.clone();
-    let status = |of: &Cluster| {
-        let certificate = text(of, "operators/alice.pem").unwrap();
+    let status = |owner: &Cluster| {
+        let certificate = text(owner, "operators/alice.pem").unwrap();
         let channel = dial(
             certificate,
-            text(of, "operators/alice.key").unwrap(),
+            text(owner, "operators/alice.key").unwrap(),
             &operator,
         );
         async move {
@@ -194,26 +203,26 @@ async fn restored_node_starts_only_with_its_own_image_and_data() {
 
     // The node does not start if the image is missing, altered or from another backup.
     fs::remove_file(&image).unwrap();
-    assert!(starts(&node).await.contains("restored.image"));
+    assert!(start_error(&node).await.contains("restored.image"));
     let mut altered = whole.clone();
     altered[whole.len() / 2] ^= 1;
     fs::write(&image, &altered).unwrap();
-    assert!(starts(&node).await.contains("damaged"));
+    assert!(start_error(&node).await.contains("damaged"));
     fs::copy(other.join("nodes/6/restored.image"), &image).unwrap();
-    assert!(starts(&node).await.contains("not what was asked for"));
+    assert!(start_error(&node).await.contains("not what was asked for"));
     fs::write(&image, &whole).unwrap();
 
     // It does not start on the old cluster's data folder either.
     let data = node.join("data");
     fs::rename(&data, node.join("mine")).unwrap();
     fs::rename(old.folder().join("nodes/6/data"), &data).unwrap();
-    let refusal = starts(&node).await;
+    let refusal = start_error(&node).await;
     assert!(
         refusal.contains("check that the file belongs to this cluster"),
         "{refusal}"
     );
     fs::remove_file(data.join("keys.json")).unwrap();
-    let refusal = starts(&node).await;
+    let refusal = start_error(&node).await;
     assert!(
         refusal.contains("belongs to node 6 of cluster"),
         "{refusal}"
@@ -233,7 +242,7 @@ async fn restored_node_starts_only_with_its_own_image_and_data() {
 }
 
 /// Starts the node in this folder, which must fail, and returns the error message.
-async fn starts(node: &Path) -> String {
+async fn start_error(node: &Path) -> String {
     let config = server::Config::read(&node.join("node.toml")).unwrap();
     match Box::pin(server::Node::start(config)).await {
         Ok(started) => {
@@ -254,7 +263,7 @@ async fn restoring_a_backup_of_a_paused_main_line_abandons_the_session() {
     let file = settled(|| old.backup("in the middle of a drill"))
         .await
         .unwrap();
-    let (backup, state) = opened(&old, &file);
+    let (backup, state) = decrypt_backup(&old, &file);
     assert!(state.header().fence.is_some());
     let path = old.file("drill.backup", &file);
     let new = old.restored(&path).await;
@@ -262,8 +271,12 @@ async fn restoring_a_backup_of_a_paused_main_line_abandons_the_session() {
     assert_eq!((header.fence, header.current), (None, None));
     assert!(header.clock >= backup.clock);
     let kinds = new.audited_kinds().await;
-    assert!(kinds.keys().any(|kind| plain(kind) == "sessionabandoned"));
-    new.dead(&on_branch).await;
+    assert!(
+        kinds
+            .keys()
+            .any(|kind| normalise_kind(kind) == "sessionabandoned")
+    );
+    new.wait_until_invalid(&on_branch).await;
     let listed = new.sessions().await;
     let s2 = listed.iter().filter_map(|entry| entry.session.as_ref());
     let s2: Vec<_> = s2.filter(|one| one.session == tests::cluster::S2).collect();

@@ -21,7 +21,7 @@ use tidemark::exit::Exit;
 use tidemark::profile::Identity;
 use tonic::transport::Channel;
 
-use super::approvals::{change, connection, output, registered};
+use super::approvals::{change, connection, issue_and_register, output};
 
 const LIMIT: Duration = Duration::from_secs(20);
 
@@ -60,7 +60,7 @@ fn canary(cluster: &Cluster, dir: &Path) -> Canary {
 }
 
 /// The script's gRPC client for the node at `index` in the profile.
-fn raw(cluster: &Cluster, index: usize) -> CanaryServiceClient<Channel> {
+fn script_client(cluster: &Cluster, index: usize) -> CanaryServiceClient<Channel> {
     let identity = Identity {
         cert: "scripts/saturday.pem".into(),
         key: "scripts/saturday.key".into(),
@@ -79,7 +79,7 @@ fn reset(cluster: &Cluster, user_id: &str) -> BeginCanaryInitiationRequest {
 
 /// Registers the script, enables canaries, and grants the script their use.
 pub(super) async fn prepare(cluster: &Cluster) {
-    Box::pin(registered(cluster, "script/saturday", "scripts")).await;
+    Box::pin(issue_and_register(cluster, "script/saturday", "scripts")).await;
     enable(cluster, "alice").await;
     enable(cluster, "bob").await;
     grant(cluster).await;
@@ -87,7 +87,7 @@ pub(super) async fn prepare(cluster: &Cluster) {
 
 /// Makes each of the four writes of `CanaryService` at the secondary centre.
 pub(super) async fn write_on_branch(cluster: &Cluster) {
-    let mut client = raw(cluster, 3);
+    let mut client = script_client(cluster, 3);
     let begun = client.begin_canary_initiation(reset(cluster, "_CANARY-00"));
     let begun = begun.await.unwrap().into_inner();
     let seed = credential::secret::Seed::parse(&begun.secret_base32).unwrap();
@@ -121,7 +121,7 @@ pub(super) async fn write_on_branch(cluster: &Cluster) {
 }
 
 /// Waits until the prober records a successful login at the current cluster time or later.
-async fn logged_in(cluster: &Cluster, prober: &Prober, dir: &Path) {
+async fn wait_for_login(cluster: &Cluster, prober: &Prober, dir: &Path) {
     let since = cluster.now().await.minus(1_000);
     assert!(prober.wait_for_login(LIMIT).await);
     until("a login at the new time", async || {
@@ -160,13 +160,13 @@ async fn canary_and_prober_follow_a_drill_across_restarts() {
 
     cluster.at("2023-06-10 20:04").await;
     let killed = Prober::start(&canary(&cluster, dir), Prober::INTERVAL).unwrap();
-    logged_in(&cluster, &killed, dir).await;
+    wait_for_login(&cluster, &killed, dir).await;
     drop(killed);
     cluster.approved().await;
     cluster.opened().await;
     cluster.serves_at("2023-06-10 22:00").await;
     let prober = Prober::start(&canary(&cluster, dir), Prober::INTERVAL).unwrap();
-    logged_in(&cluster, &prober, dir).await;
+    wait_for_login(&cluster, &prober, dir).await;
 
     // Simulate a runner that dies after the password change, before saving the result.
     let on_branch = canary(&cluster, dir).exercise_branch().await.unwrap();
@@ -182,9 +182,9 @@ async fn canary_and_prober_follow_a_drill_across_restarts() {
     let token = Token {
         person: &CHAN,
         text: secrets["branch_token"][0].as_str().unwrap().to_owned(),
-        answer: Default::default(),
+        response: Default::default(),
     };
-    assert!(!cluster.good(&token, "online-functions").await);
+    assert!(!cluster.is_valid(&token, "online-functions").await);
     let mut front = AuthServiceClient::new(cluster.front()[0].channel.clone());
     let own = request_as(ListOwnTokensRequest::default(), &token.text);
     assert_eq!(refused(front.list_own_tokens(own).await), "TOKEN_EXPIRED");
@@ -212,7 +212,7 @@ async fn canary_and_prober_follow_a_drill_across_restarts() {
         3,
         "{checks:?}"
     );
-    logged_in(&cluster, &prober, dir).await;
+    wait_for_login(&cluster, &prober, dir).await;
     prober.stop().await.unwrap();
     assert_eq!(cluster.matrix().await, []);
 
@@ -244,10 +244,10 @@ async fn canary_calls_need_two_operators_and_a_grant_and_reach_no_real_account()
     let cluster = Box::pin(Cluster::start()).await;
     let folder = tempfile::tempdir().unwrap();
     cluster.serves_at("2023-06-10 18:00").await;
-    Box::pin(registered(&cluster, "script/saturday", "scripts")).await;
+    Box::pin(issue_and_register(&cluster, "script/saturday", "scripts")).await;
     let canary = canary(&cluster, folder.path());
     let refusal = async |index, user_id: &str| {
-        let (mut client, message) = (raw(&cluster, index), reset(&cluster, user_id));
+        let (mut client, message) = (script_client(&cluster, index), reset(&cluster, user_id));
         refused(client.begin_canary_initiation(message).await)
     };
 
@@ -271,14 +271,14 @@ async fn canary_calls_need_two_operators_and_a_grant_and_reach_no_real_account()
             password: OTP.to_owned(),
             code: "123456".to_owned(),
         };
-        let login = raw(&cluster, 0).log_in_canary(message).await;
+        let login = script_client(&cluster, 0).log_in_canary(message).await;
         assert_eq!(refused(login), "MALFORMED_USER_ID");
     }
     let message = reset(&cluster, "_CANARY-00");
     let call = rpc!(CanaryServiceClient::begin_canary_initiation);
     let by_operator = send(cluster.operators(1), &message, call).await;
     assert_eq!(refused(by_operator), "NOT_ALLOWED");
-    let claimed = refused(cluster.enter_firm("_CANARY").await);
+    let claimed = refused(cluster.create_firm("_CANARY").await);
     assert!(claimed.starts_with("MALFORMED"), "{claimed}");
     assert_eq!(cluster.agreed_digests().await.account, before);
 
@@ -289,7 +289,10 @@ async fn canary_calls_need_two_operators_and_a_grant_and_reach_no_real_account()
     command::run(&flags, output()).await.unwrap();
     until("the secondary has the entry", async || {
         let message = proto::operator::v1::GetCanariesRequest {};
-        let status = raw(&cluster, 3).get_canaries(message).await.unwrap();
+        let status = script_client(&cluster, 3)
+            .get_canaries(message)
+            .await
+            .unwrap();
         (!status.into_inner().enabled).then_some(())
     })
     .await;
@@ -308,7 +311,7 @@ async fn prober_finds_the_writes_that_the_secondary_never_received() {
     canary(&cluster, dir).set_up().await.unwrap();
     cluster.at("2023-06-10 22:00").await;
     let prober = Prober::start(&canary(&cluster, dir), Prober::INTERVAL).unwrap();
-    logged_in(&cluster, &prober, dir).await;
+    wait_for_login(&cluster, &prober, dir).await;
 
     // Replication degrades, and the primary acknowledges a login alone.
     for node in 4..=6 {

@@ -3,7 +3,7 @@
 use client::{Endpoint, request};
 use domain::NodeId;
 use domain::access::approval::Act;
-use domain::topology::promotion::SealId;
+use domain::topology::promotion::FreezeId;
 use proto::line::v1::CarryForward;
 use proto::operator::v1::centre_service_client::CentreServiceClient;
 use proto::operator::v1::cluster_service_client::ClusterServiceClient;
@@ -22,20 +22,23 @@ use tonic::Status;
 
 use crate::requirements::landing;
 
-fn door(cluster: &Cluster, operator: usize, node: u64) -> &Endpoint {
-    let doors = cluster.operators(operator);
-    doors.iter().find(|door| door.node == node).unwrap()
+fn endpoint_at(cluster: &Cluster, operator: usize, node: u64) -> &Endpoint {
+    let endpoints = cluster.operators(operator);
+    endpoints
+        .iter()
+        .find(|endpoint| endpoint.node == node)
+        .unwrap()
 }
 
 pub(crate) async fn status(cluster: &Cluster, node: u64) -> GetStatusResponse {
-    let channel = door(cluster, 1, node).channel.clone();
-    let answer = ClusterServiceClient::new(channel)
+    let channel = endpoint_at(cluster, 1, node).channel.clone();
+    let response = ClusterServiceClient::new(channel)
         .get_status(request(GetStatusRequest {}))
         .await;
-    answer.unwrap().into_inner()
+    response.unwrap().into_inner()
 }
 
-pub(crate) async fn protected(cluster: &Cluster) {
+pub(crate) async fn wait_until_protected(cluster: &Cluster) {
     until("the other centre is relied on", async || {
         let protection = status(cluster, 2).await.protection?;
         protection.degraded_time.is_none().then_some(())
@@ -44,7 +47,7 @@ pub(crate) async fn protected(cluster: &Cluster) {
 }
 
 async fn checks(cluster: &Cluster, to: &str) -> Vec<Check> {
-    let answer = call(cluster.operators(1), |channel| async move {
+    let response = call(cluster.operators(1), |channel| async move {
         let message = CheckSwitchoverRequest {
             centre: to.to_owned(),
         };
@@ -52,7 +55,7 @@ async fn checks(cluster: &Cluster, to: &str) -> Vec<Check> {
             .check_switchover(request(message))
             .await
     });
-    answer.await.unwrap().checks
+    response.await.unwrap().checks
 }
 
 pub(crate) async fn switch(
@@ -65,7 +68,7 @@ pub(crate) async fn switch(
         centre: to.to_owned(),
         reason: "a drill".to_owned(),
     };
-    CentreServiceClient::new(door(cluster, 1, node).channel.clone())
+    CentreServiceClient::new(endpoint_at(cluster, 1, node).channel.clone())
         .switchover(request(message))
         .await
         .map(tonic::Response::into_inner)
@@ -75,37 +78,37 @@ pub(crate) async fn switch(
 async fn switchover_moves_logins_and_keeps_tokens_valid() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    protected(&cluster).await;
+    wait_until_protected(&cluster).await;
     let token = cluster.with_card(&CHAN).await;
     // Peer status can be one second old.
     until("every check holds", async || {
         let found = checks(&cluster, WEST).await;
         // Allow warnings: a test machine may be low on disk space.
-        let well = found.iter().all(|check| check.verdict() != Verdict::Error);
-        well.then_some(())
+        let passes = found.iter().all(|check| check.verdict() != Verdict::Error);
+        passes.then_some(())
     })
     .await;
-    let answer = switch(&cluster, 3, WEST).await.unwrap();
-    assert_eq!(answer.primary, WEST);
+    let response = switch(&cluster, 3, WEST).await.unwrap();
+    assert_eq!(response.primary, WEST);
     cluster.send_to(WEST);
     assert!(
-        cluster.good(&token, token.scope()).await,
+        cluster.is_valid(&token, token.scope()).await,
         "nothing was lost"
     );
     cluster.with_card(&WONG).await;
     // The landing response shows the new centre, and that changes are permanent.
-    let told = landing(&cluster).await.session.unwrap();
-    assert_eq!(told.centre, WEST);
-    assert_eq!(told.carry_forward(), CarryForward::CarriedForward);
+    let reported = landing(&cluster).await.session.unwrap();
+    assert_eq!(reported.centre, WEST);
+    assert_eq!(reported.carry_forward(), CarryForward::CarriedForward);
     cluster.send_to(EAST);
-    let there = cluster.log_in(&LEE, LEE.card_option(), CARD, By::Card);
-    assert_eq!(refused(there.await), "CENTRE_NOT_SERVING");
+    let at_old_primary = cluster.log_in(&LEE, LEE.card_option(), CARD, By::Card);
+    assert_eq!(refused(at_old_primary.await), "CENTRE_NOT_SERVING");
     // Repeating the switchover is rejected. Then switch back.
     assert_eq!(refused(switch(&cluster, 5, WEST).await), "ALREADY_SO");
-    protected(&cluster).await;
+    wait_until_protected(&cluster).await;
     assert_eq!(switch(&cluster, 5, EAST).await.unwrap().primary, EAST);
     cluster.with_card(&LEE).await;
-    assert!(cluster.good(&token, token.scope()).await);
+    assert!(cluster.is_valid(&token, token.scope()).await);
     assert_eq!(status(&cluster, 1).await.verdict(), Verdict::Ok);
 }
 
@@ -113,7 +116,7 @@ async fn switchover_moves_logins_and_keeps_tokens_valid() {
 async fn a_switchover_is_refused_while_a_check_fails_and_changes_nothing() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    protected(&cluster).await;
+    wait_until_protected(&cluster).await;
     cluster.stop(5).await;
     cluster.stop(6).await;
     // Switch immediately, while the stopped nodes' last status is still recent.
@@ -135,7 +138,7 @@ pub(crate) async fn assess(
     cluster: &Cluster,
     node: u64,
 ) -> Result<AssessPromotionResponse, Status> {
-    CentreServiceClient::new(door(cluster, 1, node).channel.clone())
+    CentreServiceClient::new(endpoint_at(cluster, 1, node).channel.clone())
         .assess_promotion(request(AssessPromotionRequest {}))
         .await
         .map(tonic::Response::into_inner)
@@ -147,15 +150,20 @@ pub(crate) async fn promote(
     node: u64,
     promotion: &PromotionTerms,
 ) -> Result<PromoteResponse, Status> {
-    let act = Act::Promotion(Box::new(terms::read(promotion).unwrap()));
-    let seen =
+    let operation = Act::Promotion(Box::new(terms::read(promotion).unwrap()));
+    let position =
         tidemark::operator::approval::LinePosition::from_status(&status(cluster, node).await)
             .unwrap();
     let message = PromoteRequest {
         terms: Some(promotion.clone()),
-        approval: Some(cluster.pen(operator).sign(&act, &seen).unwrap()),
+        approval: Some(
+            cluster
+                .signer(operator)
+                .sign(&operation, &position)
+                .unwrap(),
+        ),
     };
-    CentreServiceClient::new(door(cluster, operator, node).channel.clone())
+    CentreServiceClient::new(endpoint_at(cluster, operator, node).channel.clone())
         .promote(request(message))
         .await
         .map(tonic::Response::into_inner)
@@ -165,7 +173,7 @@ pub(crate) async fn promote(
 async fn two_operators_promote_the_other_centre_when_the_primary_is_lost() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    protected(&cluster).await;
+    wait_until_protected(&cluster).await;
     let token = cluster.with_card(&CHAN).await;
     for node in 1..=3 {
         cluster.stop(node).await;
@@ -219,7 +227,7 @@ async fn two_operators_promote_the_other_centre_when_the_primary_is_lost() {
     cluster.send_to(WEST);
     cluster.with_card(&WONG).await;
     assert!(
-        !cluster.good(&token, token.scope()).await,
+        !cluster.is_valid(&token, token.scope()).await,
         "tokens have ended"
     );
     // After a restart, the old primary receives the promotion order and stops serving.
@@ -236,14 +244,17 @@ async fn two_operators_promote_the_other_centre_when_the_primary_is_lost() {
     cluster.with_card(&LEE).await;
 
     // Its status shows no serving centre and no pending promotion, and names the promoted centre.
-    let told = status(&cluster, 1).await;
+    let reported = status(&cluster, 1).await;
     assert!(
-        told.centres.iter().all(|centre| !centre.serving),
-        "{told:?}"
+        reported.centres.iter().all(|centre| !centre.serving),
+        "{reported:?}"
     );
-    assert!(told.summary.starts_with("west was promoted"), "{told:?}");
+    assert!(
+        reported.summary.starts_with("west was promoted"),
+        "{reported:?}"
+    );
     assert_eq!(
-        (told.promoted_centre.as_str(), told.promotion),
+        (reported.promoted_centre.as_str(), reported.promotion),
         (WEST, None)
     );
 }
@@ -252,21 +263,21 @@ async fn two_operators_promote_the_other_centre_when_the_primary_is_lost() {
 async fn status_shows_no_serving_centre_when_no_leader_is_reachable() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    protected(&cluster).await;
+    wait_until_protected(&cluster).await;
     for node in 1..=3 {
         cluster.stop(node).await;
     }
     until("node 4 hears nobody who serves", async || {
-        let told = status(&cluster, 4).await;
-        let is_told = told.summary.contains("no reachable node serves it");
-        (is_told && told.centres.iter().all(|centre| !centre.serving)).then_some(())
+        let reported = status(&cluster, 4).await;
+        let is_reported = reported.summary.contains("no reachable node serves it");
+        (is_reported && reported.centres.iter().all(|centre| !centre.serving)).then_some(())
     })
     .await;
 }
 
 /// Unfreezes the nodes of `node`'s centre. Returns the nodes that were frozen.
 pub(crate) async fn release(cluster: &Cluster, node: u64) -> Result<Vec<u64>, Status> {
-    CentreServiceClient::new(door(cluster, 1, node).channel.clone())
+    CentreServiceClient::new(endpoint_at(cluster, 1, node).channel.clone())
         .release_seals(request(ReleaseSealsRequest::default()))
         .await
         .map(|released| released.into_inner().node_ids)
@@ -276,13 +287,13 @@ pub(crate) async fn release(cluster: &Cluster, node: u64) -> Result<Vec<u64>, St
 async fn releasing_a_promotion_assessment_leaves_the_primary_unaffected() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    protected(&cluster).await;
+    wait_until_protected(&cluster).await;
     assert_eq!(refused(assess(&cluster, 1).await), "ALREADY_SO");
     let found = assess(&cluster, 5).await.unwrap();
     assert!(!found.primary_heard_node_ids.is_empty());
     cluster.with_card(&CHAN).await;
     assert_eq!(release(&cluster, 5).await.unwrap(), [4, 5, 6]);
-    protected(&cluster).await;
+    wait_until_protected(&cluster).await;
     cluster.with_card(&TAM).await;
 
     // A release does not disturb unfrozen nodes. At an unfrozen primary, it is rejected.
@@ -302,22 +313,22 @@ async fn releasing_a_promotion_assessment_leaves_the_primary_unaffected() {
 async fn primary_frozen_by_an_interrupted_promotion_serves_again_after_release() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    protected(&cluster).await;
+    wait_until_protected(&cluster).await;
     // Freeze the primary as the second approval does, then stop the node that runs the promotion.
     let nodes = (1..=3).map(NodeId).collect();
     let node = cluster.node(4).lines();
     let read = node
         .failover_client()
-        .collect_seals(nodes, 2, SealId([7; 16]))
+        .freeze_nodes(nodes, 2, FreezeId([7; 16]))
         .await;
     assert!(read.iter().all(|(_, report)| report.is_ok()), "{read:?}");
     cluster.stop(4).await;
     let login = cluster.log_in(&CHAN, CHAN.card_option(), CARD, By::Card);
     assert!(login.await.is_err(), "nobody serves");
-    let told = status(&cluster, 2).await;
+    let reported = status(&cluster, 2).await;
     let next = "tidemark centre release --centre east";
-    let is_told = |reason: &String| reason.contains(next);
-    assert!(told.reasons.iter().any(is_told), "{told:?}");
+    let is_reported = |reason: &String| reason.contains(next);
+    assert!(reported.reasons.iter().any(is_reported), "{reported:?}");
     assert_eq!(release(&cluster, 1).await.unwrap(), [1, 2, 3]);
     until("the east serves again", async || {
         let login = cluster.log_in(&CHAN, CHAN.card_option(), CARD, By::Card);

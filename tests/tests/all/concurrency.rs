@@ -15,16 +15,16 @@ use tonic::Status;
 
 /// Submits all messages concurrently, spread over the endpoints.
 async fn submit(
-    doors: &[Endpoint],
+    endpoints: &[Endpoint],
     messages: Vec<VerifyFactorRequest>,
 ) -> Vec<Result<VerifyFactorResponse, Status>> {
-    let all = messages.into_iter().zip(doors.iter().cycle());
-    join_all(all.map(|(message, door)| {
-        let channel = door.channel.clone();
+    let all = messages.into_iter().zip(endpoints.iter().cycle());
+    join_all(all.map(|(message, endpoint)| {
+        let channel = endpoint.channel.clone();
         tokio::spawn(async move {
             let mut client = AuthServiceClient::new(channel);
-            let answer = client.verify_factor(request(message)).await;
-            answer.map(tonic::Response::into_inner)
+            let response = client.verify_factor(request(message)).await;
+            response.map(tonic::Response::into_inner)
         })
     }))
     .await
@@ -47,7 +47,7 @@ async fn one_of_a_hundred_submissions_of_a_valid_code_succeeds_s5_s6() {
     let begun = cluster.begin(&front, &WONG, CCMS_OTP, OTP).await.unwrap();
     let code = cluster.app_code(&WONG, APP).await;
     let tries = (0..100).map(|_| cluster.verification(&begun.login_id, Factor::Code(code.clone())));
-    one_succeeded(&everywhere, &submit(&everywhere, tries.collect()).await);
+    assert_one_succeeded(&everywhere, &submit(&everywhere, tries.collect()).await);
 
     // The same code on ten logins, ten times each.
     let mut logins = Vec::new();
@@ -60,7 +60,7 @@ async fn one_of_a_hundred_submissions_of_a_valid_code_succeeds_s5_s6() {
         let login = &logins[number % logins.len()];
         cluster.verification(login, Factor::Code(code.clone()))
     });
-    one_succeeded(&everywhere, &submit(&everywhere, tries.collect()).await);
+    assert_one_succeeded(&everywhere, &submit(&everywhere, tries.collect()).await);
 
     // The code is also rejected afterwards (S5).
     let again = cluster.log_in(&WONG, CCMS_OTP, OTP, By::Code(code)).await;
@@ -70,17 +70,20 @@ async fn one_of_a_hundred_submissions_of_a_valid_code_succeeds_s5_s6() {
 }
 
 /// Asserts that exactly one of 100 submissions succeeded, and the rest failed for the right reason.
-fn one_succeeded(doors: &[Endpoint], answers: &[Result<VerifyFactorResponse, Status>]) {
-    assert_eq!(answers.len(), 100);
-    let passed = answers.iter().filter(|answer| answer.is_ok()).count();
+fn assert_one_succeeded(
+    endpoints: &[Endpoint],
+    responses: &[Result<VerifyFactorResponse, Status>],
+) {
+    assert_eq!(responses.len(), 100);
+    let passed = responses.iter().filter(|response| response.is_ok()).count();
     assert_eq!(passed, 1);
-    for (answer, door) in answers.iter().zip(doors.iter().cycle()) {
-        let expected = match door.centre.as_str() {
+    for (response, endpoint) in responses.iter().zip(endpoints.iter().cycle()) {
+        let expected = match endpoint.centre.as_str() {
             EAST => "CREDENTIALS_REJECTED",
             _ => "CENTRE_NOT_SERVING",
         };
-        match answer {
-            Ok(_) => assert_eq!(door.centre.as_str(), EAST, "node {}", door.node),
+        match response {
+            Ok(_) => assert_eq!(endpoint.centre.as_str(), EAST, "node {}", endpoint.node),
             Err(status) => {
                 let reason = refusal::reason(status);
                 assert_eq!(reason.as_deref(), Some(expected), "{status:?}");
@@ -99,12 +102,14 @@ async fn login_racing_a_session_close_is_rejected_or_its_token_is_revoked() {
     for round in 0..6 {
         for person in [&CHAN, &WONG, &HO, &NG, &LAU, &TAM] {
             let cluster = Arc::clone(&cluster);
-            let door = cluster.front()[round % 3].clone();
+            let endpoint = cluster.front()[round % 3].clone();
             logins.push(tokio::spawn(async move {
                 let option = person.card_option();
                 let factor = By::Card;
-                let door = [door];
-                cluster.log_in_at(&door, person, option, CARD, factor).await
+                let endpoint = [endpoint];
+                cluster
+                    .log_in_at(&endpoint, person, option, CARD, factor)
+                    .await
             }));
         }
     }
@@ -118,7 +123,7 @@ async fn login_racing_a_session_close_is_rejected_or_its_token_is_revoked() {
         }
     }
     for token in &tokens {
-        cluster.dead(token).await;
+        cluster.wait_until_invalid(token).await;
     }
     for reason in &refusals {
         let clear = [

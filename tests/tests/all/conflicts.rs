@@ -17,13 +17,13 @@ use proto::operator::v1::{
     SwitchoverRequest, SwitchoverResponse, Verdict,
 };
 use tests::cluster::{EAST, S2, WEST, refused, until};
-use tests::record::Answer;
+use tests::record::ClientAttempt;
 use tests::{Cluster, Recorder};
 use tokio::time::Duration;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use crate::centres::{assess, promote, protected};
+use crate::centres::{assess, promote, wait_until_protected};
 
 const ALICE: usize = 1;
 const BOB: usize = 2;
@@ -31,10 +31,13 @@ const BOB: usize = 2;
 const RELEASES: u32 = 12;
 const STEP: Duration = Duration::from_millis(8);
 
-fn at(cluster: &Cluster, operator: usize, node: u64) -> Channel {
-    let doors = cluster.operators(operator);
-    let door = doors.iter().find(|door| door.node == node).unwrap();
-    door.channel.clone()
+fn channel_at(cluster: &Cluster, operator: usize, node: u64) -> Channel {
+    let endpoints = cluster.operators(operator);
+    let endpoint = endpoints
+        .iter()
+        .find(|endpoint| endpoint.node == node)
+        .unwrap();
+    endpoint.channel.clone()
 }
 
 fn state(cluster: &Cluster, node: u64) -> Arc<State> {
@@ -46,7 +49,7 @@ fn primary(cluster: &Cluster, node: u64) -> String {
 }
 
 /// Waits until every node sees `centre` as the primary, with no switchover in progress.
-async fn settled(cluster: &Cluster, centre: &str) {
+async fn wait_for_primary(cluster: &Cluster, centre: &str) {
     until("every node knows the primary", async || {
         (1..=6)
             .all(|node| {
@@ -60,13 +63,13 @@ async fn settled(cluster: &Cluster, centre: &str) {
 }
 
 /// Waits until the switchover checks pass on every node.
-async fn free(cluster: &Cluster, to: &str) {
+async fn wait_for_checks(cluster: &Cluster, to: &str) {
     until("every check holds", async || {
         for node in 1..=6 {
             let message = CheckSwitchoverRequest {
                 centre: to.to_owned(),
             };
-            let found = CentreServiceClient::new(at(cluster, ALICE, node))
+            let found = CentreServiceClient::new(channel_at(cluster, ALICE, node))
                 .check_switchover(request(message))
                 .await
                 .ok()?
@@ -93,7 +96,7 @@ async fn switch(
         centre: to.to_owned(),
         reason: "a drill".to_owned(),
     };
-    CentreServiceClient::new(at(cluster, operator, node))
+    CentreServiceClient::new(channel_at(cluster, operator, node))
         .switchover(request(message))
         .await
         .map(tonic::Response::into_inner)
@@ -109,7 +112,7 @@ async fn open(
         session: S2.to_owned(),
         validate_only: false,
     };
-    SessionServiceClient::new(at(cluster, operator, node))
+    SessionServiceClient::new(channel_at(cluster, operator, node))
         .open_session(request(message))
         .await
         .map(tonic::Response::into_inner)
@@ -143,13 +146,13 @@ async fn remove(
                 .await,
         ),
     };
-    NodeServiceClient::new(at(cluster, operator, node))
+    NodeServiceClient::new(channel_at(cluster, operator, node))
         .change_nodes(request(message))
         .await
         .map(tonic::Response::into_inner)
 }
 
-fn told(refusal: Status, reasons: &[&str]) {
+fn assert_reason_in(refusal: Status, reasons: &[&str]) {
     let reason = refused(Err::<(), _>(refusal));
     assert!(reasons.contains(&reason.as_str()), "{reason}");
 }
@@ -157,7 +160,7 @@ fn told(refusal: Status, reasons: &[&str]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn one_of_two_identical_concurrent_switchovers_gets_already_so() {
     let cluster = Box::pin(Cluster::start()).await;
-    free(&cluster, WEST).await;
+    wait_for_checks(&cluster, WEST).await;
     let (alice, bob) = tokio::join!(
         switch(&cluster, ALICE, 1, WEST),
         switch(&cluster, BOB, 5, WEST)
@@ -165,11 +168,11 @@ async fn one_of_two_identical_concurrent_switchovers_gets_already_so() {
     match (alice, bob) {
         (Ok(done), Err(refusal)) | (Err(refusal), Ok(done)) => {
             assert_eq!(done.primary, WEST);
-            told(refusal, &["ALREADY_SO"]);
+            assert_reason_in(refusal, &["ALREADY_SO"]);
         }
         both => panic!("one of them: {both:?}"),
     }
-    settled(&cluster, WEST).await;
+    wait_for_primary(&cluster, WEST).await;
     cluster.end().await;
 }
 
@@ -179,7 +182,7 @@ async fn opposite_concurrent_switchovers_are_serialised_or_one_is_rejected() {
     let (mut home, mut other) = (EAST, WEST);
     // Alternate the direction of the switchover.
     for _ in 0..4 {
-        free(&cluster, other).await;
+        wait_for_checks(&cluster, other).await;
         let (goes, stays) = tokio::join!(
             switch(&cluster, ALICE, 1, other),
             switch(&cluster, BOB, 4, home)
@@ -187,26 +190,26 @@ async fn opposite_concurrent_switchovers_are_serialised_or_one_is_rejected() {
         assert_eq!(goes.unwrap().primary, other);
         match stays {
             // `home` was still the primary, or the other switchover was in progress.
-            Err(refusal) => told(refusal, &["ALREADY_SO", "CENTRE_CHANGING"]),
+            Err(refusal) => assert_reason_in(refusal, &["ALREADY_SO", "CENTRE_CHANGING"]),
             // This request arrived after the other completed, and moved the primary back.
             Ok(done) => {
                 assert_eq!(done.primary, home);
-                settled(&cluster, home).await;
+                wait_for_primary(&cluster, home).await;
                 continue;
             }
         }
-        settled(&cluster, other).await;
+        wait_for_primary(&cluster, other).await;
         (home, other) = (other, home);
     }
     cluster.end().await;
 }
 
 /// Races bob's opening of session 2 against alice's switchover to the session's centre.
-async fn opens_against_switchover(is_first: bool) {
+async fn race_open_and_switchover(is_first: bool) {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.shut_at("2023-06-10 20:01").await;
     cluster.approved().await;
-    free(&cluster, WEST).await;
+    wait_for_checks(&cluster, WEST).await;
     let (moves, opens) = if is_first {
         let (opens, moves) = tokio::join!(open(&cluster, BOB, 2), switch(&cluster, ALICE, 3, WEST));
         (moves, opens)
@@ -215,16 +218,16 @@ async fn opens_against_switchover(is_first: bool) {
     };
     match (moves, opens) {
         (Ok(_), Err(refusal)) => {
-            told(refusal, &["CENTRE_CHANGING", "NOT_AT_SECONDARY"]);
-            settled(&cluster, WEST).await;
-            assert!((1..=6).all(|node| state(&cluster, node).standing_branch().is_none()));
+            assert_reason_in(refusal, &["CENTRE_CHANGING", "NOT_AT_SECONDARY"]);
+            wait_for_primary(&cluster, WEST).await;
+            assert!((1..=6).all(|node| state(&cluster, node).active_branch().is_none()));
         }
         (Err(refusal), Ok(_)) => {
             // A request from before the boundary gets `LINE_CHANGED`.
-            told(refusal, &["BRANCH_OPEN", "CHECK_FAILED", "LINE_CHANGED"]);
-            settled(&cluster, EAST).await;
+            assert_reason_in(refusal, &["BRANCH_OPEN", "CHECK_FAILED", "LINE_CHANGED"]);
+            wait_for_primary(&cluster, EAST).await;
             until("every node knows of the session", async || {
-                let opened = |node| state(&cluster, node).standing_branch().is_some();
+                let opened = |node| state(&cluster, node).active_branch().is_some();
                 (1..=6).all(opened).then_some(())
             })
             .await;
@@ -236,14 +239,14 @@ async fn opens_against_switchover(is_first: bool) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_one_of_a_concurrent_session_open_and_switchover_succeeds() {
-    Box::pin(opens_against_switchover(true)).await;
-    Box::pin(opens_against_switchover(false)).await;
+    Box::pin(race_open_and_switchover(true)).await;
+    Box::pin(race_open_and_switchover(false)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_switchover_and_node_removal_leave_all_nodes_in_agreement() {
     let cluster = Box::pin(Cluster::start()).await;
-    free(&cluster, WEST).await;
+    wait_for_checks(&cluster, WEST).await;
     let first = remove(&cluster, ALICE, 1).await.unwrap();
     assert_eq!((first.approval_count, first.needed_count), (1, 2));
     let (moves, changes) = tokio::join!(switch(&cluster, ALICE, 3, WEST), remove(&cluster, BOB, 2));
@@ -251,10 +254,10 @@ async fn concurrent_switchover_and_node_removal_leave_all_nodes_in_agreement() {
     let is_changed = changes.is_ok();
     assert!(is_moved || is_changed, "{moves:?}, {changes:?}");
     if let Err(refusal) = moves {
-        told(refusal, &["TOO_MANY", "CHECK_FAILED"]);
+        assert_reason_in(refusal, &["TOO_MANY", "CHECK_FAILED"]);
     }
     if let Err(refusal) = changes {
-        told(refusal, &["CENTRE_CHANGING", "TOO_MANY"]);
+        assert_reason_in(refusal, &["CENTRE_CHANGING", "TOO_MANY"]);
     }
     let expected = if is_moved { WEST } else { EAST };
     until("the nodes that stay agree", async || {
@@ -274,7 +277,7 @@ async fn concurrent_switchover_and_node_removal_leave_all_nodes_in_agreement() {
 }
 
 /// Freezes west's nodes, then promotes west through `node` as both operators.
-async fn promoted(cluster: &Cluster, node: u64) -> Result<PromoteResponse, Status> {
+async fn promote_west(cluster: &Cluster, node: u64) -> Result<PromoteResponse, Status> {
     let found = assess(cluster, node).await?;
     let terms = PromotionTerms {
         accepted_loss: Loss::Unknown.into(),
@@ -291,10 +294,10 @@ async fn release(cluster: &Cluster, node: u64) -> Result<Vec<u64>, Status> {
     let message = ReleaseSealsRequest {
         reason: "the east is back".to_owned(),
     };
-    let answer = CentreServiceClient::new(at(cluster, BOB, node))
+    let result = CentreServiceClient::new(channel_at(cluster, BOB, node))
         .release_seals(request(message))
         .await;
-    Ok(answer?.into_inner().node_ids)
+    Ok(result?.into_inner().node_ids)
 }
 
 /// Whether all of west's nodes see west as the primary of epoch 2, and the old primary has stopped.
@@ -307,21 +310,22 @@ fn is_promoted(cluster: &Cluster) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_one_of_a_concurrent_promotion_and_switchover_succeeds() {
     let cluster = Box::pin(Cluster::start()).await;
-    free(&cluster, WEST).await;
-    let (promotion, moves) = tokio::join!(promoted(&cluster, 4), switch(&cluster, BOB, 3, WEST));
+    wait_for_checks(&cluster, WEST).await;
+    let (promotion, moves) =
+        tokio::join!(promote_west(&cluster, 4), switch(&cluster, BOB, 3, WEST));
     let epoch = match (promotion, moves) {
         (Ok(done), Err(refusal)) => {
             assert_eq!(done.primary, WEST);
             println!("the switchover was told {refusal:?}");
             let old = ["CHECK_FAILED", "SECONDARY_UNREACHABLE", "OUTCOME_UNKNOWN"];
             let stopped = ["NO_LEADER", "SWITCHOVER_GIVEN_UP", "NODE_STOPPING"];
-            told(refusal, &[old, stopped].concat());
+            assert_reason_in(refusal, &[old, stopped].concat());
             2
         }
         (Err(refusal), Ok(done)) => {
             assert_eq!(done.primary, WEST);
             println!("the promotion was told {refusal:?}");
-            told(refusal, &["ALREADY_SO", "NOT_PROMOTED"]);
+            assert_reason_in(refusal, &["ALREADY_SO", "NOT_PROMOTED"]);
             1
         }
         both => panic!("one of them: {both:?}"),
@@ -341,7 +345,7 @@ async fn only_one_of_a_concurrent_promotion_and_switchover_succeeds() {
         })
         .await;
     } else {
-        settled(&cluster, WEST).await;
+        wait_for_primary(&cluster, WEST).await;
     }
     cluster.end().await;
 }
@@ -349,18 +353,18 @@ async fn only_one_of_a_concurrent_promotion_and_switchover_succeeds() {
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_promotions_at_two_nodes_produce_one_promotion_order() {
     let cluster = Box::pin(Cluster::start()).await;
-    free(&cluster, WEST).await;
-    let both = tokio::join!(promoted(&cluster, 4), promoted(&cluster, 5));
+    wait_for_checks(&cluster, WEST).await;
+    let both = tokio::join!(promote_west(&cluster, 4), promote_west(&cluster, 5));
     println!("they were told {both:?}");
     let mut done = 0;
-    for answer in <[_; 2]>::from(both) {
-        match answer {
+    for result in <[_; 2]>::from(both) {
+        match result {
             // With identical terms, both calls join one promotion, so both may succeed.
-            Ok(promoted) => {
-                assert_eq!(promoted.primary, WEST);
+            Ok(response) => {
+                assert_eq!(response.primary, WEST);
                 done += 1;
             }
-            Err(refusal) => told(refusal, &["ALREADY_SO", "NOT_PROMOTED"]),
+            Err(refusal) => assert_reason_in(refusal, &["ALREADY_SO", "NOT_PROMOTED"]),
         }
     }
     assert!(done > 0, "one of them");
@@ -379,11 +383,11 @@ async fn concurrent_promotions_at_two_nodes_produce_one_promotion_order() {
 #[tokio::test(flavor = "multi_thread")]
 async fn promotion_racing_a_release_completes_or_leaves_all_nodes_unfrozen() {
     let cluster = Box::pin(Cluster::start()).await;
-    free(&cluster, WEST).await;
-    let (released, promotion) = tokio::join!(release(&cluster, 5), promoted(&cluster, 4));
+    wait_for_checks(&cluster, WEST).await;
+    let (released, promotion) = tokio::join!(release(&cluster, 5), promote_west(&cluster, 4));
     println!("the promotion was told {promotion:?}, the release {released:?}");
     if let Err(refusal) = released {
-        told(refusal, &["ALREADY_SO"]);
+        assert_reason_in(refusal, &["ALREADY_SO"]);
     }
     match promotion {
         Ok(done) => {
@@ -394,7 +398,7 @@ async fn promotion_racing_a_release_completes_or_leaves_all_nodes_unfrozen() {
             .await;
         }
         Err(refusal) => {
-            told(refusal, &["NOT_PROMOTED"]);
+            assert_reason_in(refusal, &["NOT_PROMOTED"]);
             // A node may have been frozen after the release. If any node has accepted the promotion
             // order, the promotion completes, even on released nodes.
             let _released = release(&cluster, 5).await;
@@ -402,19 +406,19 @@ async fn promotion_racing_a_release_completes_or_leaves_all_nodes_unfrozen() {
                 if is_promoted(&cluster) {
                     return Some(true);
                 }
-                let free = |node| {
+                let is_unfrozen = |node| {
                     let node = cluster.node(node).lines();
                     let standing = node.failover().standing();
                     standing.sealed.is_none()
                         && standing.accepted.is_none()
                         && node.main().running().is_ok()
                 };
-                (1..=6).all(free).then_some(false)
+                (1..=6).all(is_unfrozen).then_some(false)
             })
             .await;
             if !is_promoted {
-                settled(&cluster, EAST).await;
-                free(&cluster, WEST).await;
+                wait_for_primary(&cluster, EAST).await;
+                wait_for_checks(&cluster, WEST).await;
             }
         }
     }
@@ -427,12 +431,12 @@ async fn promotion_racing_a_release_completes_or_leaves_all_nodes_unfrozen() {
 async fn reported_loss_is_an_upper_bound_when_old_primary_is_released_concurrently_i11() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    protected(&cluster).await;
+    wait_until_protected(&cluster).await;
     let mut clients = Recorder::start(&cluster).await;
-    clients.enters_firms('R', cluster.operators_at(EAST));
+    clients.creates_firms('R', cluster.operators_at(EAST));
     let found = assess(&cluster, 4).await.unwrap();
     clients
-        .acknowledged("the east answers alone", 5, Answer::is_firm)
+        .acknowledged("the east answers alone", 5, ClientAttempt::is_firm)
         .await;
     let terms = PromotionTerms {
         accepted_loss: Loss::AtMost.into(),
@@ -443,18 +447,18 @@ async fn reported_loss_is_an_upper_bound_when_old_primary_is_released_concurrent
     promote(&cluster, ALICE, 4, &terms).await.unwrap();
     let mut done = None;
     for after in 0..RELEASES {
-        let let_go = async {
+        let release_east = async {
             tokio::time::sleep(STEP * after).await;
             release(&cluster, 1).await
         };
-        let (promotion, released) = tokio::join!(promote(&cluster, BOB, 4, &terms), let_go);
+        let (promotion, released) = tokio::join!(promote(&cluster, BOB, 4, &terms), release_east);
         println!("the promotion was told {promotion:?}, the release {released:?}");
         match promotion {
-            Ok(promoted) => {
-                done = Some(promoted);
+            Ok(response) => {
+                done = Some(response);
                 break;
             }
-            Err(refusal) => told(refusal, &["NOT_PROMOTED", "NOT_FENCED"]),
+            Err(refusal) => assert_reason_in(refusal, &["NOT_PROMOTED", "NOT_FENCED"]),
         }
     }
     let done = match done {
@@ -468,8 +472,8 @@ async fn reported_loss_is_an_upper_bound_when_old_primary_is_released_concurrent
     };
     assert_eq!((done.primary.as_str(), done.loss()), (WEST, Loss::AtMost));
     let record = clients.end().await;
-    let there = cluster.firms_at(&cluster.operators_at(WEST)).await;
-    let lost = record.lost_firms(&there, |_| true).len() as u64;
+    let firms = cluster.firms_at(&cluster.operators_at(WEST)).await;
+    let lost = record.lost_firms(&firms, |_| true).len() as u64;
     assert!(lost > 0, "the east answered alone");
     assert!(lost <= done.loss_entries, "{lost} of {done:?}");
     cluster.end().await;

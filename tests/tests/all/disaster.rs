@@ -19,13 +19,13 @@ use tests::login::By;
 use tokio::time::Instant;
 use tonic::Status;
 
-use crate::centres::{assess, promote, protected};
+use crate::centres::{assess, promote, wait_until_protected};
 
 /// The allowed timing difference between two identical runs on a test machine.
-const SCATTER: Duration = Duration::from_secs(2);
+const TIMING_TOLERANCE: Duration = Duration::from_secs(2);
 
 /// Stops the primary and promotes west. Returns the time from the first command to the first login.
-async fn promoted(cluster: &mut Cluster) -> Duration {
+async fn timed_promotion(cluster: &mut Cluster) -> Duration {
     for node in 1..=3 {
         cluster.stop(node).await;
     }
@@ -54,7 +54,7 @@ async fn by_card(cluster: &Cluster, person: &'static Person, password: &str) -> 
 }
 
 /// Waits until the new main line has finalised the branch's evidence, and returns it.
-async fn sealed(cluster: &Cluster) -> Evidence {
+async fn finalised_evidence(cluster: &Cluster) -> Evidence {
     until("the branch's evidence is sealed", async || {
         let evidence = cluster.evidence().await;
         let stage = evidence.session.as_ref().map(Session::stage);
@@ -70,21 +70,21 @@ async fn sealed(cluster: &Cluster) -> Evidence {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn promotion_during_a_drill_is_no_slower_and_finalises_the_branch_evidence() {
-    let mut outside = Box::pin(Cluster::start()).await;
-    outside.serves_at("2023-06-10 18:00").await;
-    protected(&outside).await;
-    let without_a_drill = promoted(&mut outside).await;
-    outside.end().await;
+    let mut baseline = Box::pin(Cluster::start()).await;
+    baseline.serves_at("2023-06-10 18:00").await;
+    wait_until_protected(&baseline).await;
+    let without_a_drill = timed_promotion(&mut baseline).await;
+    baseline.end().await;
 
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    protected(&cluster).await;
+    wait_until_protected(&cluster).await;
     cluster.session_2().await;
     let token = cluster.with_card(&WONG).await;
     let changed = cluster.change_password(&token, CARD, CARD_S2).await;
     changed.unwrap();
     cluster.suspend_serving(&NG).await.unwrap();
-    let in_a_drill = promoted(&mut cluster).await;
+    let in_a_drill = timed_promotion(&mut cluster).await;
     println!(
         "from the command to the first login: {} ms in the middle of a drill, {} ms without one",
         in_a_drill.as_millis(),
@@ -92,25 +92,31 @@ async fn promotion_during_a_drill_is_no_slower_and_finalises_the_branch_evidence
     );
     assert!(in_a_drill <= Duration::from_secs(10), "{in_a_drill:?}");
     assert!(
-        in_a_drill <= without_a_drill + SCATTER,
+        in_a_drill <= without_a_drill + TIMING_TOLERANCE,
         "{in_a_drill:?} against {without_a_drill:?}"
     );
 
     // The state from before the drill applies again.
-    assert!(!cluster.good(&token, token.scope()).await, "I6");
+    assert!(!cluster.is_valid(&token, token.scope()).await, "I6");
     by_card(&cluster, &WONG, CARD).await.unwrap();
     let new = by_card(&cluster, &WONG, CARD_S2).await;
     assert_eq!(refused(new), "CREDENTIALS_REJECTED", "R44");
 
     // The evidence lists the drill's changes. A removal of access needs an operator's decision.
-    let evidence = sealed(&cluster).await;
-    let told: Vec<(&str, &str)> = evidence
+    let evidence = finalised_evidence(&cluster).await;
+    let discarded: Vec<(&str, &str)> = evidence
         .forgotten
         .iter()
         .map(|change| (change.kind.as_str(), change.account.as_str()))
         .collect();
-    assert!(told.contains(&("PasswordChanged", WONG.id)), "{told:?}");
-    assert!(told.contains(&("AccountSuspended", NG.id)), "{told:?}");
+    assert!(
+        discarded.contains(&("PasswordChanged", WONG.id)),
+        "{discarded:?}"
+    );
+    assert!(
+        discarded.contains(&("AccountSuspended", NG.id)),
+        "{discarded:?}"
+    );
     assert_eq!(evidence.forgotten_count, 2, "I5");
     assert_eq!(evidence.gap_accepted, "dropped by a promotion");
     let items: Vec<_> = evidence
@@ -118,9 +124,9 @@ async fn promotion_during_a_drill_is_no_slower_and_finalises_the_branch_evidence
         .iter()
         .filter_map(|one| one.item.clone())
         .collect();
-    let whose = items.iter().filter_map(|item| item.change.as_ref());
-    let whose: Vec<&str> = whose.map(|change| change.account.as_str()).collect();
-    assert_eq!(whose, [NG.id]);
+    let accounts = items.iter().filter_map(|item| item.change.as_ref());
+    let accounts: Vec<&str> = accounts.map(|change| change.account.as_str()).collect();
+    assert_eq!(accounts, [NG.id]);
     let held = by_card(&cluster, &NG, CARD).await;
     assert!(held.is_err(), "held until an operator answers");
     let notice = cluster.notice(&WONG, S2).await;
@@ -140,9 +146,13 @@ async fn promotion_during_a_drill_is_no_slower_and_finalises_the_branch_evidence
         session: S2.to_owned(),
         answers,
     };
-    let doors = cluster.operators_at(WEST);
-    let answer = send(&doors, &message, rpc!(SessionServiceClient::answer_holds));
-    answer.await.unwrap();
+    let endpoints = cluster.operators_at(WEST);
+    let response = send(
+        &endpoints,
+        &message,
+        rpc!(SessionServiceClient::answer_holds),
+    );
+    response.await.unwrap();
     let state = cluster.node(4).lines().main().state();
     assert_eq!(state.holds().count(), 0);
     let suspended = state.account(&AccountId::parse(NG.id).unwrap()).unwrap();

@@ -15,11 +15,11 @@ use proto::token::v1::WatchRevocationsRequest;
 use proto::token::v1::token_service_client::TokenServiceClient;
 use server::transport::gate::PROTECTION;
 use tests::cast::{CHAN, LAU, WONG};
-use tests::cluster::{EAST, WEST, until, until_said};
+use tests::cluster::{EAST, WEST, until, until_ok};
 use tests::relay::{Relay, distant_cluster};
 use tests::{Cluster, Recorder};
 
-use crate::centres::{assess, promote, protected, status, switch};
+use crate::centres::{assess, promote, status, switch, wait_until_protected};
 
 /// The longest supported round trip.
 const FAR: Duration = Duration::from_millis(300);
@@ -36,9 +36,9 @@ async fn serving(protection: Mode) -> (Cluster, Relay) {
             protection,
             ..policy
         };
-        cluster.has_policy(&changed).await;
+        cluster.apply_policy(&changed).await;
     }
-    protected(&cluster).await;
+    wait_until_protected(&cluster).await;
     (cluster, link)
 }
 
@@ -52,7 +52,7 @@ async fn strict_mode_serves_clients_and_status_shows_the_round_trip() {
     let (cluster, link) = serving(Mode::Strict).await;
     link.set_round_trip(FAR);
     let token = cluster.with_card(&CHAN).await;
-    assert!(cluster.good(&token, token.scope()).await);
+    assert!(cluster.is_valid(&token, token.scope()).await);
     until("a watch outlives its one-second limit", async || {
         let mut client = TokenServiceClient::new(cluster.back()[0].channel.clone());
         let watch = client.watch_revocations(WatchRevocationsRequest::default());
@@ -61,7 +61,7 @@ async fn strict_mode_serves_clients_and_status_shows_the_round_trip() {
         watch.message().await.ok()?
     })
     .await;
-    until_said("status shows the link, and no clock offset", async || {
+    until_ok("status shows the link, and no clock offset", async || {
         let nodes = status(&cluster, 1).await.nodes;
         let is_right = nodes.iter().all(|node| {
             let expected = match node.centre.as_str() {
@@ -86,7 +86,7 @@ async fn a_strict_read_takes_one_round_trip_even_behind_another_read() {
     link.set_round_trip(BEYOND_HEARTBEATS);
     let follower = cluster.main_leader().await % 3 + 1;
     let main = cluster.node(follower).lines().main();
-    until_said("the second read does not queue", async || {
+    until_ok("the second read does not queue", async || {
         let second = async {
             tokio::time::sleep(Duration::from_millis(50)).await;
             let began = Instant::now();
@@ -116,7 +116,7 @@ async fn a_strict_read_takes_one_round_trip_even_behind_another_read() {
 async fn sync_recovers_from_a_degrade_while_writes_continue() {
     let (mut cluster, link) = serving(Mode::Sync).await;
     cluster.stop_together(&[5, 6]).await;
-    cluster.enter_firm("C00091").await.unwrap();
+    cluster.create_firm("C00091").await.unwrap();
     until("it has degraded", async || {
         is_degraded(&cluster, 1).then_some(())
     })
@@ -124,7 +124,7 @@ async fn sync_recovers_from_a_degrade_while_writes_continue() {
     link.set_round_trip(FAR);
     let clients = Recorder::start(&cluster).await;
     let mut clients = clients.pausing(Duration::from_millis(50));
-    clients.enters_firms('D', cluster.operators_at(EAST));
+    clients.creates_firms('D', cluster.operators_at(EAST));
     cluster.restart(5).await;
     until("it has recovered", async || {
         (!is_degraded(&cluster, 1)).then_some(())
@@ -132,7 +132,7 @@ async fn sync_recovers_from_a_degrade_while_writes_continue() {
     .await;
     clients.end().await;
     let began = Instant::now();
-    cluster.enter_firm("C00092").await.unwrap();
+    cluster.create_firm("C00092").await.unwrap();
     assert!(began.elapsed() >= FAR, "writes wait for the secondary");
 }
 
@@ -166,7 +166,7 @@ async fn a_switchover_survives_its_leader_stopping_while_both_centres_vote() {
     .await;
     cluster.send_to(WEST);
     cluster.with_card(&WONG).await;
-    assert!(cluster.good(&token, token.scope()).await);
+    assert!(cluster.is_valid(&token, token.scope()).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -215,7 +215,7 @@ async fn drill_opens_reports_changes_to_the_primary_and_rolls_over() {
 async fn a_leader_that_stops_finishes_the_writes_that_wait_for_the_secondary() {
     let (cluster, link) = serving(Mode::Strict).await;
     link.set_round_trip(FAR / 2);
-    until_said("the write has a known outcome", async || {
+    until_ok("the write has a known outcome", async || {
         let leader = cluster.main_leader().await;
         let node = cluster.node(leader).lines();
         let main = node.main();

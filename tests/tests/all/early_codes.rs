@@ -13,7 +13,7 @@ async fn a_new_cluster_accepts_the_next_code_five_seconds_early_and_only_once_s8
     cluster.sets_up_app(&WONG).await;
     let next = step(cluster.now().await) + 4;
     let log_in = async || {
-        let code = cluster.pockets().code(&WONG, APP, next);
+        let code = cluster.authenticators().code(&WONG, APP, next);
         cluster.log_in(&WONG, CCMS_OTP, OTP, By::Code(code)).await
     };
     cluster.until(UnixMs(next * STEP_MS - 25_000)).await;

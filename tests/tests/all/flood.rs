@@ -28,7 +28,7 @@ use tonic::{Request, Status};
 const CONNECTIONS: usize = 4;
 const CALLS: usize = 120;
 /// The time limit for a normal login, while the flood's calls wait for many seconds.
-const PATIENCE: Duration = Duration::from_secs(2);
+const LOGIN_TIME_MAX: Duration = Duration::from_secs(2);
 /// The number of normal logins during the flood.
 const LOGINS: usize = 12;
 
@@ -58,7 +58,7 @@ async fn begin(
 
 /// Floods node 1 through `web-1` with the user ids from `named`, while a normal user logs in
 /// through `others`. Returns the number of flood calls served, and the rejections by reason.
-async fn beside_a_flood(
+async fn log_in_during_flood(
     cluster: &Cluster,
     others: &Channel,
     named: impl Fn(usize, usize) -> String,
@@ -87,7 +87,7 @@ async fn beside_a_flood(
         "the flood was over before the others logged in"
     );
     assert!(
-        slowest < PATIENCE,
+        slowest < LOGIN_TIME_MAX,
         "a login took {slowest:?} beside the flood"
     );
 
@@ -111,7 +111,7 @@ async fn flood_through_one_front_end_does_not_block_another_front_end() {
     cluster.serves_at("2023-06-10 18:00").await;
     let other = cluster.dial_front("web-2", 1);
     let nobody = |connection, call| format!("NOBODY{connection}N{call}");
-    let (served, refused) = beside_a_flood(&cluster, &other, nobody).await;
+    let (served, refused) = log_in_during_flood(&cluster, &other, nobody).await;
     assert!(served > 0, "{refused:?}");
     let reasons: Vec<&str> = refused.keys().map(String::as_str).collect();
     assert_eq!(reasons, ["HASHING_QUEUE_FULL"]);
@@ -124,7 +124,7 @@ async fn flood_from_one_address_does_not_block_the_same_front_end() {
     cluster.serves_at("2023-06-10 18:00").await;
     let same = cluster.dial_front("web-1", 1);
     let nobody = |connection, call| format!("NOBODY{connection}N{call}");
-    let (served, refused) = beside_a_flood(&cluster, &same, nobody).await;
+    let (served, refused) = log_in_during_flood(&cluster, &same, nobody).await;
     assert!(served > 0, "{refused:?}");
     let reasons: Vec<&str> = refused.keys().map(String::as_str).collect();
     assert_eq!(reasons, ["HASHING_QUEUE_FULL"]);
@@ -137,7 +137,7 @@ async fn flood_on_one_account_does_not_block_the_same_front_end() {
     cluster.serves_at("2023-06-10 18:00").await;
     let same = cluster.dial_front("web-1", 1);
     let one = |_, _| NG.id.to_owned();
-    let (served, refused) = beside_a_flood(&cluster, &same, one).await;
+    let (served, refused) = log_in_during_flood(&cluster, &same, one).await;
     assert!(served > 0, "{refused:?}");
     assert!(refused.contains_key("HASHING_QUEUE_FULL"), "{refused:?}");
     // Guesses on one account can also hit the account's rate limit.
@@ -150,21 +150,25 @@ async fn flood_on_one_account_does_not_block_the_same_front_end() {
 }
 
 /// An id that matches no login or initiation.
-const INVENTED: &str = "07070707070707070707070707070707";
+const UNKNOWN_ID: &str = "07070707070707070707070707070707";
 /// More calls than one address's rate limit allows in a burst.
 const TOO_MANY: usize = 800;
 
-async fn ask_activation(cluster: &Cluster, channel: Channel, from: &str) -> Result<(), Status> {
+async fn request_activation_from(
+    cluster: &Cluster,
+    channel: Channel,
+    from: &str,
+) -> Result<(), Status> {
     let message = RequestActivationRequest {
         request_id: cluster.id(),
         user_id: "NOBODY".to_owned(),
         portal: Portal::Ccms.into(),
         client_address: from.to_owned(),
     };
-    let mut asked = request(message);
-    asked.set_timeout(Duration::from_secs(60));
+    let mut rpc_request = request(message);
+    rpc_request.set_timeout(Duration::from_secs(60));
     AuthServiceClient::new(channel)
-        .request_activation(asked)
+        .request_activation(rpc_request)
         .await
         .map(drop)
 }
@@ -174,11 +178,11 @@ async fn flood_with_activations(cluster: &Cluster, from: &str, calls: usize) -> 
     let channels: Vec<_> = (0..CONNECTIONS)
         .map(|_| cluster.dial_front("web-1", 1))
         .collect();
-    let asked = (0..calls)
+    let requests = (0..calls)
         .zip(channels.iter().cycle())
-        .map(|(_, channel)| ask_activation(cluster, channel.clone(), from));
+        .map(|(_, channel)| request_activation_from(cluster, channel.clone(), from));
     let mut served = 0;
-    for ended in join_all(asked).await {
+    for ended in join_all(requests).await {
         match ended {
             Ok(()) => served += 1,
             Err(status) => {
@@ -190,26 +194,30 @@ async fn flood_with_activations(cluster: &Cluster, from: &str, calls: usize) -> 
     served
 }
 
-fn why_refused<T>(answer: Result<T, Status>) -> Option<String> {
-    refusal::reason(&answer.err()?)
+fn why_refused<T>(result: Result<T, Status>) -> Option<String> {
+    refusal::reason(&result.err()?)
 }
 
 /// Calls each unauthenticated RPC once, with made-up values. Returns each rejection reason, if any.
-async fn everything(cluster: &Cluster, channel: &Channel, who: &str) -> Vec<Option<String>> {
+async fn call_unauthenticated_rpcs(
+    cluster: &Cluster,
+    channel: &Channel,
+    who: &str,
+) -> Vec<Option<String>> {
     let mut client = AuthServiceClient::new(channel.clone());
     let address = || FLOOD.to_owned();
     let login = begin(channel, cluster.id(), (who.to_owned(), FLOOD), CARD);
     let mut reasons = vec![why_refused(login.await)];
     let verify = VerifyFactorRequest {
         request_id: cluster.id(),
-        login_id: INVENTED.to_owned(),
+        login_id: UNKNOWN_ID.to_owned(),
         factor: None,
         client_address: address(),
     };
     reasons.push(why_refused(client.verify_factor(request(verify)).await));
     let resend = ResendCodeRequest {
         request_id: cluster.id(),
-        login_id: INVENTED.to_owned(),
+        login_id: UNKNOWN_ID.to_owned(),
         client_address: address(),
     };
     reasons.push(why_refused(client.resend_code(request(resend)).await));
@@ -227,7 +235,7 @@ async fn everything(cluster: &Cluster, channel: &Channel, who: &str) -> Vec<Opti
     ));
     let confirmation = ConfirmInitiationRequest {
         request_id: cluster.id(),
-        initiation_id: INVENTED.to_owned(),
+        initiation_id: UNKNOWN_ID.to_owned(),
         code: "12345678".to_owned(),
         new_password: OTP.to_owned(),
         client_address: address(),
@@ -256,7 +264,7 @@ async fn rate_limited_address_neither_fills_the_log_nor_blocks_others_s13_s23() 
     // The limit refills one call every two seconds. Use it up, so at most one call passes below.
     while flood_with_activations(&cluster, FLOOD, 20).await > 0 {}
     for who in [CHAN.id, "NOBODY"] {
-        let reasons = everything(&cluster, &channel, who).await;
+        let reasons = call_unauthenticated_rpcs(&cluster, &channel, who).await;
         let waits = reasons
             .iter()
             .flatten()
@@ -279,8 +287,10 @@ async fn rate_limited_address_neither_fills_the_log_nor_blocks_others_s13_s23() 
     let written = entries() - before;
     assert!(written < 100, "{written} entries");
 
-    let desk = (CHAN.id.to_owned(), OTHERS);
-    begin(&channel, cluster.id(), desk, CARD).await.unwrap();
+    let normal_user = (CHAN.id.to_owned(), OTHERS);
+    begin(&channel, cluster.id(), normal_user, CARD)
+        .await
+        .unwrap();
     // Rejected calls are counted per address, and recorded each minute or when the node stops.
     cluster.stop(1).await;
     let events = cluster.audit(cluster.operators(1), "main").await;
@@ -294,7 +304,7 @@ async fn rate_limited_address_neither_fills_the_log_nor_blocks_others_s13_s23() 
 }
 
 /// An endpoint for node 1 only, because rate limits are per node.
-fn first_door(cluster: &Cluster) -> [Endpoint; 1] {
+fn first_endpoint(cluster: &Cluster) -> [Endpoint; 1] {
     [Endpoint {
         node: 1,
         centre: cluster.centre().to_string(),
@@ -306,9 +316,9 @@ fn first_door(cluster: &Cluster) -> [Endpoint; 1] {
 async fn attempts_before_the_session_opens_do_not_use_up_the_rate_limit() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.at("2023-06-10 17:59").await;
-    let door = first_door(&cluster);
-    let [Endpoint { channel, .. }] = &door;
-    let early = cluster.begin(&door, &CHAN, CCMS_CARD, CARD).await;
+    let endpoint = first_endpoint(&cluster);
+    let [Endpoint { channel, .. }] = &endpoint;
+    let early = cluster.begin(&endpoint, &CHAN, CCMS_CARD, CARD).await;
     assert_eq!(refused(early), "SESSION_CLOSED");
     let person = |number| (format!("OFFICE{number}"), ADDRESS);
     for number in 0..TOO_MANY {
@@ -328,14 +338,17 @@ async fn attempts_before_the_session_opens_do_not_use_up_the_rate_limit() {
 async fn started_login_completes_after_its_address_is_rate_limited() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    let door = first_door(&cluster);
-    let begun = cluster.begin(&door, &CHAN, CCMS_CARD, CARD).await.unwrap();
+    let endpoint = first_endpoint(&cluster);
+    let begun = cluster
+        .begin(&endpoint, &CHAN, CCMS_CARD, CARD)
+        .await
+        .unwrap();
     let served = flood_with_activations(&cluster, ADDRESS, TOO_MANY).await;
     assert!((1..TOO_MANY).contains(&served), "{served}");
     while flood_with_activations(&cluster, ADDRESS, 20).await > 0 {}
 
     let signed = cluster.sign(&CHAN, begun.card_challenge.as_ref());
-    let ended = cluster.verify(&door, &begun.login_id, Factor::Card(signed));
+    let ended = cluster.verify(&endpoint, &begun.login_id, Factor::Card(signed));
     ended.await.unwrap();
     cluster.end().await;
 }

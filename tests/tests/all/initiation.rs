@@ -10,19 +10,19 @@ use tests::Cluster;
 use tests::calls::send;
 use tests::cast::{APP, CARD, CARD_S2, CHAN, CHEUNG, NG, OTP, WONG, YIP};
 use tests::cluster::{EAST, refused};
-use tests::front_end::door;
+use tests::front_end::as_endpoints;
 use tests::token::ADDRESS;
 use tidemark::commands;
 use tidemark::commands::access::caller::args;
 
 use crate::approvals::{change, connection, output};
-use crate::metrics::figures;
+use crate::metrics::scrape;
 
 /// The total number of passwords hashed on all nodes.
-async fn hashed(cluster: &Cluster) -> f64 {
+async fn hash_count(cluster: &Cluster) -> f64 {
     let mut all = 0.0;
     for node in cluster.running() {
-        all += figures(cluster, node).await["tidemark_passwords_hashed_total"];
+        all += scrape(cluster, node).await["tidemark_passwords_hashed_total"];
     }
     all
 }
@@ -32,19 +32,23 @@ async fn no_password_is_hashed_without_the_mailed_code_or_during_back_off_s13() 
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let card = cluster.with_card(&CHAN).await;
-    cluster.ask_activation(&CHAN).await.unwrap();
+    cluster.request_activation(&CHAN).await.unwrap();
     let code = cluster.mailed(&CHAN, "activation-code").await;
     let app = Channel::Authenticator;
     let proof = || Proof::CardPassword(CARD.to_owned());
 
-    let before = hashed(&cluster).await;
+    let before = hash_count(&cluster).await;
     let begun = cluster.begin_initiation(&CHAN, "ABCDE-12345", proof(), app);
     assert_eq!(refused(begun.await), "CREDENTIALS_REJECTED");
-    assert_eq!(hashed(&cluster).await, before, "without the code");
+    assert_eq!(hash_count(&cluster).await, before, "without the code");
     let invented = "07".repeat(16);
     let confirmed = cluster.confirm_initiation(&invented, "12345678", OTP);
     assert_eq!(refused(confirmed.await), "PROCEDURE_ENDED");
-    assert_eq!(hashed(&cluster).await, before, "where nothing was begun");
+    assert_eq!(
+        hash_count(&cluster).await,
+        before,
+        "where nothing was begun"
+    );
 
     // Fail enough logins from this address to start the back-off delay.
     let front = cluster.front();
@@ -52,12 +56,12 @@ async fn no_password_is_hashed_without_the_mailed_code_or_during_back_off_s13() 
         let begun = cluster.begin(&front, &CHAN, CHAN.card_option(), CARD_S2);
         begun.await.unwrap();
     }
-    let before = hashed(&cluster).await;
+    let before = hash_count(&cluster).await;
     let begun = cluster.begin_initiation(&CHAN, &code, proof(), app);
     assert_eq!(refused(begun.await), "RATE_LIMITED");
     let changed = cluster.change_password(&card, CARD, CARD_S2);
     assert_eq!(refused(changed.await), "RATE_LIMITED");
-    assert_eq!(hashed(&cluster).await, before, "during a wait");
+    assert_eq!(hash_count(&cluster).await, before, "during a wait");
     cluster.end().await;
 }
 
@@ -66,9 +70,9 @@ async fn card_signature_replaces_the_card_password_for_one_mailed_code_s24() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let app = Channel::Authenticator;
-    let asked = cluster.ask_activation(&WONG).await.unwrap();
+    let response = cluster.request_activation(&WONG).await.unwrap();
     let code = cluster.mailed(&WONG, "activation-code").await;
-    let challenge = asked.card_challenge.as_ref();
+    let challenge = response.card_challenge.as_ref();
     let signed = |person| Proof::Card(cluster.sign(person, challenge));
     // Both the person's own card and the mailed code are required.
     let begun = cluster.begin_initiation(&WONG, &code, signed(&CHAN), app);
@@ -85,22 +89,22 @@ async fn card_signature_replaces_the_card_password_for_one_mailed_code_s24() {
     cluster.with_app(&WONG).await;
 
     // A signature for one code's challenge is not valid for a later code.
-    let former = cluster.ask_activation(&NG).await.unwrap();
+    let former = cluster.request_activation(&NG).await.unwrap();
     cluster.mailed(&NG, "activation-code").await;
-    cluster.ask_activation(&NG).await.unwrap();
+    cluster.request_activation(&NG).await.unwrap();
     let code = cluster.mailed(&NG, "activation-code").await;
     let signed = Proof::Card(cluster.sign(&NG, former.card_challenge.as_ref()));
     let begun = cluster.begin_initiation(&NG, &code, signed, app);
     assert_eq!(refused(begun.await), "CREDENTIALS_REJECTED");
 
     // A user without a card also gets a challenge.
-    let asked = cluster.ask_activation(&YIP).await.unwrap();
-    assert_eq!(asked.card_challenge.unwrap().nonce.len(), 16);
+    let response = cluster.request_activation(&YIP).await.unwrap();
+    assert_eq!(response.card_challenge.unwrap().nonce.len(), 16);
     cluster.end().await;
 }
 
 /// Restricts a front end to the users' portal, with both operators' approval.
-async fn is_for_users_alone(cluster: &Cluster, front_end: &str) {
+async fn restrict_to_users(cluster: &Cluster, front_end: &str) {
     let certificate = format!("front-ends/{front_end}.pem");
     for name in ["alice", "bob"] {
         let flags = args::Caller::Register(args::Register {
@@ -119,8 +123,8 @@ async fn is_for_users_alone(cluster: &Cluster, front_end: &str) {
 async fn front_end_restricted_to_users_does_not_serve_administrators_r50() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    is_for_users_alone(&cluster, "web-2").await;
-    let users = door(cluster.dial_front("web-2", 1), EAST);
+    restrict_to_users(&cluster, "web-2").await;
+    let users = as_endpoints(cluster.dial_front("web-2", 1), EAST);
     let begun = cluster.begin(&users, &CHAN, CHAN.card_option(), CARD);
     begun.await.unwrap();
     let begun = cluster.begin(&users, &CHEUNG, CHEUNG.card_option(), CARD);
@@ -134,14 +138,14 @@ async fn front_end_restricted_to_users_does_not_serve_administrators_r50() {
             portal: CHEUNG.portal().into(),
             client_address: ADDRESS.to_owned(),
         };
-        let asked = send(
+        let response = send(
             &users,
             &message,
             rpc!(AuthServiceClient::request_activation),
         );
-        assert!(asked.await.unwrap().card_challenge.is_some());
+        assert!(response.await.unwrap().card_challenge.is_some());
     }
-    cluster.ask_activation(&CHEUNG).await.unwrap();
+    cluster.request_activation(&CHEUNG).await.unwrap();
     cluster.mailed(&CHEUNG, "activation-code").await;
     cluster.end().await;
 }

@@ -14,7 +14,7 @@ use tests::import::verifier;
 use tests::{By, Cluster};
 
 /// Asserts that login by card, app and e-mail all work.
-async fn all_log_in(cluster: &Cluster) {
+async fn assert_all_log_in(cluster: &Cluster) {
     cluster.with_card(&CHAN).await;
     cluster.with_app(&WONG).await;
     let by_mail = cluster.log_in(&LEE, LEE.otp_option(), OTP, By::Mail);
@@ -32,13 +32,13 @@ async fn set_up() -> Cluster {
 #[tokio::test(flavor = "multi_thread")]
 async fn s22_s39_key_rotation_requires_a_proof_from_every_node() {
     let mut cluster = set_up().await;
-    all_log_in(&cluster).await;
+    assert_all_log_in(&cluster).await;
     let unknown = cluster.use_key(3).await;
     assert_eq!(refused(unknown), "NO_SUCH_KEY");
 
     // Node 6 first lacks the key, then gets a different key with the same id.
     let file = cluster.with_new_key(3, Purpose::Seal);
-    cluster.bring_keys(&file, 1..=5);
+    cluster.install_key_file(&file, 1..=5);
     cluster.announced(1, 3).await;
     until("five nodes proved it", async || {
         (cluster.key(3).await.missing_node_ids == [6]).then_some(())
@@ -48,7 +48,7 @@ async fn s22_s39_key_rotation_requires_a_proof_from_every_node() {
     let other = cluster.with_new_key(3, Purpose::Seal);
     assert_ne!(other, file);
     let founding = std::fs::read_to_string(cluster.key_file(6)).unwrap();
-    cluster.bring_keys(&other, [6]);
+    cluster.install_key_file(&other, [6]);
     until("node 6 says what is wrong", async || {
         let at_6 = cluster.keys_at(6).await.ok()?;
         (!at_6.file_problem.is_empty()).then_some(())
@@ -56,13 +56,13 @@ async fn s22_s39_key_rotation_requires_a_proof_from_every_node() {
     .await;
     assert_eq!(refused(cluster.use_key(3).await), "KEY_NOT_PROVED");
     assert_eq!(cluster.key(1).await.stage(), KeyStage::InUse);
-    cluster.bring_keys(&founding, [6]);
+    cluster.install_key_file(&founding, [6]);
     until("node 6 dropped it", async || {
         let at_6 = cluster.keys_at(6).await.ok()?;
         at_6.file_problem.is_empty().then_some(())
     })
     .await;
-    cluster.bring_keys(&file, [6]);
+    cluster.install_key_file(&file, [6]);
     let sealed_before = cluster.key(1).await.sealed_count;
     assert!(sealed_before > 10);
     cluster.put_to_use(3).await;
@@ -70,15 +70,15 @@ async fn s22_s39_key_rotation_requires_a_proof_from_every_node() {
     assert_eq!(refused(early), "KEY_IN_USE");
 
     // Logins work during and after re-encryption.
-    all_log_in(&cluster).await;
-    cluster.sealed_anew().await;
-    all_log_in(&cluster).await;
+    assert_all_log_in(&cluster).await;
+    cluster.wait_for_re_encryption().await;
+    assert_all_log_in(&cluster).await;
     assert_eq!(cluster.key(1).await.sealed_count, 0);
     assert!(cluster.key(3).await.sealed_count >= sealed_before);
     cluster.agreed_digests().await;
     let retired = cluster.retire_key(1).await.unwrap();
     assert_eq!(retired.stage(), KeyStage::Retired);
-    all_log_in(&cluster).await;
+    assert_all_log_in(&cluster).await;
 
     // A node cannot start without the active key, but can start without the retired one.
     let left = cluster.folder().join("nodes/5/data/keys.json");
@@ -93,7 +93,7 @@ async fn s22_s39_key_rotation_requires_a_proof_from_every_node() {
     let first = file.find("[[key]]").unwrap();
     let second = file[first + 1..].find("[[key]]").unwrap() + first + 1;
     let without_1 = format!("{}{}", &file[..first], &file[second..]);
-    cluster.bring_keys(&without_1, [5]);
+    cluster.install_key_file(&without_1, [5]);
     cluster.restart(5).await;
     until("node 5 follows", async || {
         let at_5 = cluster.keys_at(5).await.ok()?;
@@ -106,7 +106,7 @@ async fn s22_s39_key_rotation_requires_a_proof_from_every_node() {
 
 /// Tries to start a stopped node with this key file. Returns the error message on failure.
 async fn start_with(cluster: &Cluster, node: u64, file: &str) -> Result<(), String> {
-    cluster.bring_keys(file, [node]);
+    cluster.install_key_file(file, [node]);
     let path = cluster.folder().join(format!("nodes/{node}/node.toml"));
     let config = server::Config::read(&path).unwrap();
     match Box::pin(server::Node::start(config)).await {
@@ -123,7 +123,7 @@ async fn new_key_cannot_be_used_while_a_node_is_down() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.stop(5).await;
     let file = cluster.with_new_key(3, Purpose::Seal);
-    cluster.bring_keys(&file, 1..=6);
+    cluster.install_key_file(&file, 1..=6);
     cluster.announced(1, 3).await;
     until("the others proved it", async || {
         (cluster.key(3).await.missing_node_ids == [5]).then_some(())
@@ -141,11 +141,11 @@ async fn new_key_cannot_be_used_while_a_node_is_down() {
 async fn node_cannot_prove_a_key_for_another_node_or_without_holding_it() {
     let cluster = Box::pin(Cluster::start()).await;
     let file = cluster.with_new_key(3, Purpose::Seal);
-    cluster.bring_keys(&file, [1, 2, 3]);
+    cluster.install_key_file(&file, [1, 2, 3]);
     cluster.announced(1, 3).await;
     let leader = cluster.main_leader().await;
     let founding = cluster.node(1).lines().founding().cluster;
-    let say = async |from: u64, named: u64, code: Digest| {
+    let submit_proof = async |from: u64, named: u64, code: Digest| {
         let command = Command::Keys(keys::Command::Prove { key: 3, code });
         let message = peer::ProposeRequest {
             line: Some(peer::LineRef {
@@ -161,18 +161,18 @@ async fn node_cannot_prove_a_key_for_another_node_or_without_holding_it() {
                 deadline_ms: 5_000,
             }],
         };
-        let mut answers = cluster
+        let mut responses = cluster
             .peer(from, leader)
             .propose(message)
             .await?
             .into_inner();
-        answers.message().await
+        responses.message().await
     };
     let guess = Digest::of("a guess", &[]);
-    let other = say(6, 5, guess).await.unwrap_err();
+    let other = submit_proof(6, 5, guess).await.unwrap_err();
     assert_eq!(other.code(), tonic::Code::PermissionDenied, "{other:?}");
     // A node can submit a false proof for itself, but the nodes that hold the key refute it.
-    say(6, 6, guess).await.unwrap();
+    submit_proof(6, 6, guess).await.unwrap();
     until("the lie is seen", async || {
         let key = cluster.key(3).await;
         (key.refuted_node_ids == [6] && key.proved_node_ids == [1, 2, 3]).then_some(())
@@ -181,19 +181,19 @@ async fn node_cannot_prove_a_key_for_another_node_or_without_holding_it() {
     // A proof copied from another node is refuted too.
     let state = cluster.node(1).lines().main().state();
     let copied = state.key(3).unwrap().proofs[&NodeId(1)];
-    say(6, 6, copied).await.unwrap();
+    submit_proof(6, 6, copied).await.unwrap();
     until("the copy is seen", async || {
         (cluster.key(3).await.refuted_node_ids == [6]).then_some(())
     })
     .await;
     assert_eq!(refused(cluster.use_key(3).await), "KEY_NOT_PROVED");
-    cluster.bring_keys(&file, 4..=6);
+    cluster.install_key_file(&file, 4..=6);
     cluster.put_to_use(3).await;
     cluster.end().await;
 }
 
 /// Imports `count` accounts with cards, so that re-encryption takes many log entries.
-async fn crowd(cluster: &Cluster, count: usize) {
+async fn import_card_accounts(cluster: &Cluster, count: usize) {
     let verifier = verifier(CARD, cluster.params());
     let row = |index: usize| AccountRow {
         line: u32::try_from(index).unwrap() + 1,
@@ -214,12 +214,12 @@ async fn crowd(cluster: &Cluster, count: usize) {
 #[tokio::test(flavor = "multi_thread")]
 async fn re_encryption_continues_after_the_leader_stops() {
     let mut cluster = set_up().await;
-    crowd(&cluster, 2_500).await;
+    import_card_accounts(&cluster, 2_500).await;
     cluster.rotate(3, Purpose::Seal).await;
     let leader = cluster.main_leader().await;
     until("some are sealed anew, and not all", async || {
         let state = cluster.node(leader).lines().main().state();
-        let (old, new) = (state.values_sealed_by(1), state.values_sealed_by(3));
+        let (old, new) = (state.values_encrypted_by(1), state.values_encrypted_by(3));
         assert!(old > 0, "it was done before anybody could look");
         (new > 0).then_some(())
     })
@@ -228,14 +228,14 @@ async fn re_encryption_continues_after_the_leader_stops() {
     let next = cluster.main_leader().await;
     let state = cluster.node(next).lines().main().state();
     assert!(
-        state.values_sealed_by(1) > 0,
+        state.values_encrypted_by(1) > 0,
         "nothing was left to the next leader"
     );
-    cluster.sealed_anew().await;
+    cluster.wait_for_re_encryption().await;
     cluster.restart(leader).await;
     assert_eq!(cluster.key(1).await.sealed_count, 0);
     cluster.agreed_digests().await;
-    all_log_in(&cluster).await;
+    assert_all_log_in(&cluster).await;
     cluster.retire_key(1).await.unwrap();
     cluster.end().await;
 }
@@ -245,19 +245,19 @@ async fn i10_branch_serves_and_rolls_over_across_a_key_rotation() {
     let cluster = set_up().await;
     cluster.session_2().await;
     cluster.rotate(3, Purpose::Seal).await;
-    cluster.sealed_anew().await;
+    cluster.wait_for_re_encryption().await;
     // The branch decrypts inherited values with the old key, and encrypts new ones with the new.
-    all_log_in(&cluster).await;
+    assert_all_log_in(&cluster).await;
     let branch = cluster.branch_leader().await;
     let branch = cluster.node(branch).lines().branch().unwrap().state();
-    assert!(branch.values_sealed_by(1) > 0);
+    assert!(branch.values_encrypted_by(1) > 0);
     assert_eq!(refused(cluster.retire_key(1).await), "BRANCH_OPEN");
     cluster.at("2023-06-10 23:00").await;
     cluster.closed().await;
     cluster.rolled_over(Answer::Waive).await;
     cluster.agreed_digests().await;
     cluster.serves_at("2023-06-12 08:00").await;
-    all_log_in(&cluster).await;
+    assert_all_log_in(&cluster).await;
     cluster.retire_key(1).await.unwrap();
     cluster.end().await;
 }
@@ -271,7 +271,7 @@ async fn digest_key_rotation_keeps_logins_working_and_retains_the_old_key() {
     cluster.rotate(3, Purpose::Digest).await;
     let after = cluster.key(3).await.checkpoint_key;
     assert_ne!(before, after);
-    all_log_in(&cluster).await;
+    assert_all_log_in(&cluster).await;
     assert_eq!(refused(cluster.retire_key(2).await), "KEY_IN_USE");
     let token = cluster.with_card(&CHEUNG).await;
     cluster.log_out(&token).await.unwrap();

@@ -90,7 +90,7 @@ async fn initiation_is_atomic_when_the_leader_stops_r30_r31() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     for (person, option) in [(&WONG, CCMS_OTP), (&CHEUNG, DMS_OTP), (&LAU, CCMS_OTP)] {
-        cluster.ask_activation(person).await.unwrap();
+        cluster.request_activation(person).await.unwrap();
         let code = cluster.mailed(person, "activation-code").await;
         let proof = Proof::CardPassword(CARD.to_owned());
         let channel = Channel::Authenticator;
@@ -102,8 +102,11 @@ async fn initiation_is_atomic_when_the_leader_stops_r30_r31() {
 
         // Send the request once, to a follower, while the leader stops.
         let leader = cluster.main_leader().await;
-        let doors = cluster.front();
-        let door = doors.into_iter().find(|door| door.node != leader).unwrap();
+        let endpoints = cluster.front();
+        let endpoint = endpoints
+            .into_iter()
+            .find(|endpoint| endpoint.node != leader)
+            .unwrap();
         let message = ConfirmInitiationRequest {
             request_id: cluster.id(),
             initiation_id: begun.initiation_id,
@@ -111,19 +114,19 @@ async fn initiation_is_atomic_when_the_leader_stops_r30_r31() {
             new_password: OTP.to_owned(),
             client_address: ADDRESS.to_owned(),
         };
-        let asked = tokio::spawn(async move {
-            AuthServiceClient::new(door.channel)
+        let pending = tokio::spawn(async move {
+            AuthServiceClient::new(endpoint.channel)
                 .confirm_initiation(request(message))
                 .await
         });
         cluster.stop(leader).await;
-        let answer = asked.await.unwrap();
+        let response = pending.await.unwrap();
         cluster.restart(leader).await;
 
         let after = settled(|| cluster.account(person)).await.unwrap();
         let logged_in = cluster.log_in(person, option, OTP, By::App(APP)).await;
         if after.stage == before.stage {
-            answer.unwrap_err();
+            response.unwrap_err();
             assert_eq!(after.channel, before.channel);
             assert_eq!(refused(logged_in), "CREDENTIALS_REJECTED");
         } else {

@@ -23,7 +23,7 @@ portals = ["CCMS"]
 
 async fn links(cluster: &Cluster, portal: Portal) -> Vec<Link> {
     let front = cluster.front();
-    let answer = call(&front, |channel| async move {
+    let response = call(&front, |channel| async move {
         let message = ListLandingOptionsRequest {
             portal: portal.into(),
         };
@@ -31,7 +31,7 @@ async fn links(cluster: &Cluster, portal: Portal) -> Vec<Link> {
             .list_landing_options(request(message))
             .await
     });
-    answer.await.unwrap().links
+    response.await.unwrap().links
 }
 
 async fn ids(cluster: &Cluster, portal: Portal) -> Vec<String> {
@@ -40,12 +40,12 @@ async fn ids(cluster: &Cluster, portal: Portal) -> Vec<String> {
 }
 
 async fn timetable(cluster: &Cluster) -> String {
-    let answer = send(
+    let response = send(
         cluster.operators(1),
         &GetCalendarRequest {},
         rpc!(CalendarServiceClient::get_calendar),
     );
-    answer.await.unwrap().timetable_toml
+    response.await.unwrap().timetable_toml
 }
 
 async fn set(cluster: &Cluster, timetable: String) -> Result<(), Status> {
@@ -54,12 +54,12 @@ async fn set(cluster: &Cluster, timetable: String) -> Result<(), Status> {
         timetable_toml: timetable,
         ..SetTimetableRequest::default()
     };
-    let answer = send(
+    let response = send(
         cluster.operators(1),
         &message,
         rpc!(CalendarServiceClient::set_timetable),
     );
-    answer.await.map(drop)
+    response.await.map(drop)
 }
 
 const GUIDES: [&str; 2] = ["information-pack", "guide-users"];
@@ -93,15 +93,15 @@ async fn landing_pages_show_a_link_only_from_its_release_date_r7() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operator_sets_links_with_the_timetable_and_gets_them_back_r7() {
     let cluster = Box::pin(Cluster::start()).await;
-    let had = timetable(&cluster).await;
-    assert_eq!(had.matches("[[link]]").count(), 3, "{had}");
+    let original = timetable(&cluster).await;
+    assert_eq!(original.matches("[[link]]").count(), 3, "{original}");
 
-    let insecure = format!("{had}{MONDAY}").replace("https://clearing", "http://clearing");
+    let insecure = format!("{original}{MONDAY}").replace("https://clearing", "http://clearing");
     assert_eq!(refused(set(&cluster, insecure).await), "BAD_TIMETABLE");
-    assert_eq!(timetable(&cluster).await, had);
+    assert_eq!(timetable(&cluster).await, original);
 
     let sooner = MONDAY.replace("2023-06-12", "2023-06-10");
-    set(&cluster, format!("{had}{sooner}")).await.unwrap();
+    set(&cluster, format!("{original}{sooner}")).await.unwrap();
     assert_eq!(
         ids(&cluster, Portal::Ccms).await,
         [GUIDES[0], GUIDES[1], "monday"]

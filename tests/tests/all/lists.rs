@@ -26,10 +26,10 @@ use tonic::Status;
 const PAGES_MAX: usize = 40;
 
 /// Calls one RPC as the given caller.
-macro_rules! ask {
+macro_rules! call {
     ($cluster:expr, $by:expr, $client:ident, $rpc:ident, $message:expr) => {{
         let (by, message) = ($by, $message);
-        call(&by.doors($cluster), |channel| {
+        call(&by.endpoints($cluster), |channel| {
             let message = by.request(message.clone());
             async move { $client::new(channel).$rpc(message).await }
         })
@@ -44,7 +44,7 @@ macro_rules! pages {
         let mut rows = Vec::new();
         let mut pages = 0;
         loop {
-            let answer = ask!($cluster, $by, $client, $rpc, message.clone()).unwrap();
+            let answer = call!($cluster, $by, $client, $rpc, message.clone()).unwrap();
             let most = usize::try_from(message.page_size).unwrap();
             assert!(answer.$rows.len() <= most, "a page is too full");
             pages += 1;
@@ -63,8 +63,8 @@ fn parent(firm: &str) -> String {
 }
 
 /// Calls every read RPC for this participant and person, and returns the rejection reasons.
-async fn reads_of(cluster: &Cluster, by: Admin<'_>, firm: &str, of: &Person) -> Vec<String> {
-    let name = of.resource();
+async fn read_errors(cluster: &Cluster, by: Admin<'_>, firm: &str, person: &Person) -> Vec<String> {
+    let name = person.resource();
     let get = GetAccountRequest { name: name.clone() };
     let tokens = ListAccountTokensRequest { name };
     let list = ListAccountsRequest {
@@ -87,37 +87,43 @@ async fn reads_of(cluster: &Cluster, by: Admin<'_>, firm: &str, of: &Person) -> 
         ..ListActReviewsRequest::default()
     };
     vec![
-        refused(ask!(cluster, by, AccountServiceClient, get_account, get)),
-        refused(ask!(
+        refused(call!(cluster, by, AccountServiceClient, get_account, get)),
+        refused(call!(
             cluster,
             by,
             AccountServiceClient,
             list_account_tokens,
             tokens
         )),
-        refused(ask!(cluster, by, AccountServiceClient, list_accounts, list)),
-        refused(ask!(
+        refused(call!(
+            cluster,
+            by,
+            AccountServiceClient,
+            list_accounts,
+            list
+        )),
+        refused(call!(
             cluster,
             by,
             ReadinessServiceClient,
             get_readiness_report,
             report
         )),
-        refused(ask!(
+        refused(call!(
             cluster,
             by,
             ReadinessServiceClient,
             list_unready_accounts,
             unready
         )),
-        refused(ask!(
+        refused(call!(
             cluster,
             by,
             ChangeRequestServiceClient,
             list_change_requests,
             requests
         )),
-        refused(ask!(
+        refused(call!(
             cluster,
             by,
             ChangeRequestServiceClient,
@@ -140,41 +146,41 @@ async fn administrators_read_only_their_own_firm_and_users_read_nothing_r9_r47()
 
     // Try another participant's user, all participants, and another participant's administrator.
     for (firm, whom) in [("C00001", &CHAN), ("-", &HO), ("C00001", &CHEUNG)] {
-        let told = reads_of(&cluster, stranger, firm, whom).await;
+        let result = read_errors(&cluster, stranger, firm, whom).await;
         assert!(
-            told.iter().all(|one| one == "OTHER_PARTICIPANT"),
-            "{told:?}"
+            result.iter().all(|one| one == "OTHER_PARTICIPANT"),
+            "{result:?}"
         );
     }
     let of_own_firm = GetAccountRequest {
         name: MAK.resource(),
     };
-    let told = ask!(
+    let result = call!(
         &cluster,
         stranger,
         AccountServiceClient,
         get_account,
         of_own_firm
     );
-    assert_eq!(refused(told), "OTHER_PARTICIPANT", "R9: operators look");
+    assert_eq!(refused(result), "OTHER_PARTICIPANT", "R9: operators look");
     // A user may not read any account, even in their own participant.
-    let told = reads_of(&cluster, user, "C00001", &CHAN).await;
-    assert!(told.iter().all(|one| one == "NOT_ALLOWED"), "{told:?}");
+    let result = read_errors(&cluster, user, "C00001", &CHAN).await;
+    assert!(result.iter().all(|one| one == "NOT_ALLOWED"), "{result:?}");
 
     // Another participant's resources are reported as not found.
     let token_id = cluster.tokens_of(own, &CHAN.resource()).await.unwrap()[0]
         .token_id
         .clone();
     let token = GetAccountTokenRequest { token_id };
-    let told = ask!(
+    let result = call!(
         &cluster,
         stranger,
         AccountServiceClient,
         get_account_token,
         token.clone()
     );
-    assert_eq!(refused(told), "NOT_FOUND");
-    let found = ask!(
+    assert_eq!(refused(result), "NOT_FOUND");
+    let found = call!(
         &cluster,
         own,
         AccountServiceClient,
@@ -183,21 +189,21 @@ async fn administrators_read_only_their_own_firm_and_users_read_nothing_r9_r47()
     );
     assert_eq!(found.unwrap().token.unwrap().account, CHAN.resource());
     let request = GetChangeRequestRequest { name: request };
-    let told = ask!(
+    let result = call!(
         &cluster,
         stranger,
         ChangeRequestServiceClient,
         get_change_request,
         request
     );
-    assert_eq!(refused(told), "NO_SUCH_CHANGE_REQUEST");
+    assert_eq!(refused(result), "NO_SUCH_CHANGE_REQUEST");
 
     // An administrator sees their own participant's users, but no administrators.
     let list = ListAccountsRequest {
         parent: parent("C00002"),
         ..ListAccountsRequest::default()
     };
-    let seen = ask!(
+    let seen = call!(
         &cluster,
         stranger,
         AccountServiceClient,
@@ -209,7 +215,7 @@ async fn administrators_read_only_their_own_firm_and_users_read_nothing_r9_r47()
     let report = GetReadinessReportRequest {
         parent: parent("C00002"),
     };
-    let report = ask!(
+    let report = call!(
         &cluster,
         stranger,
         ReadinessServiceClient,
@@ -291,8 +297,8 @@ async fn accounts_are_listed_page_by_page_and_by_each_filter() {
             "MALFORMED_FILTER_STAGE",
         ),
     ] {
-        let told = ask!(&cluster, by, AccountServiceClient, list_accounts, wrong);
-        assert_eq!(refused(told), reason);
+        let result = call!(&cluster, by, AccountServiceClient, list_accounts, wrong);
+        assert_eq!(refused(result), reason);
     }
 
     let [user, admin] = [AccountClass::User, AccountClass::DelegatedAdmin];
@@ -359,7 +365,7 @@ async fn accounts_are_listed_page_by_page_and_by_each_filter() {
             vec![],
         ),
     ] {
-        let said = format!("{filter:?}");
+        let label = format!("{filter:?}");
         let (found, _) = pages!(
             &cluster,
             by,
@@ -368,7 +374,7 @@ async fn accounts_are_listed_page_by_page_and_by_each_filter() {
             two(filter),
             accounts
         );
-        assert_eq!(ids(&found), expected, "{said}");
+        assert_eq!(ids(&found), expected, "{label}");
     }
     cluster.end().await;
 }
@@ -392,7 +398,7 @@ async fn change_requests_are_listed_page_by_page_and_by_state_s34() {
     cluster.make(stranger, &YIP.resource(), act).await.unwrap();
     cluster.withdraw(by, &made[0]).await.unwrap();
     cluster.reject(with, &made[1]).await.unwrap();
-    cluster.check(with, &made[2]).await.unwrap();
+    cluster.approve_change(with, &made[2]).await.unwrap();
 
     let of_firm = |page_size, state: ChangeRequestState| ListChangeRequestsRequest {
         parent: parent("C00001"),
@@ -460,7 +466,7 @@ async fn retire(cluster: &Cluster, caller: &str) -> Result<(), Status> {
         reason: "replaced".to_owned(),
     };
     let by = Admin::Operator(1);
-    ask!(
+    call!(
         cluster,
         by,
         RegistrationServiceClient,
@@ -513,14 +519,14 @@ async fn firms_and_callers_are_listed_page_by_page_and_by_filter() {
         state: 9,
         ..firms(1, ParticipantState::Active)
     };
-    let told = ask!(
+    let result = call!(
         &cluster,
         by,
         ParticipantServiceClient,
         list_participants,
         wrong
     );
-    assert_eq!(refused(told), "MALFORMED_STATE");
+    assert_eq!(refused(result), "MALFORMED_STATE");
 
     retire(&cluster, "front-end/web-2").await.unwrap();
     let callers = |page_size, role: &str, omit_retired| ListRegistrationsRequest {
@@ -559,13 +565,13 @@ async fn firms_and_callers_are_listed_page_by_page_and_by_filter() {
         assert_eq!(found, expected, "{role}, {page_size} a page");
     }
     let wrong = callers(1, "nobody", false);
-    let told = ask!(
+    let result = call!(
         &cluster,
         by,
         RegistrationServiceClient,
         list_registrations,
         wrong
     );
-    assert_eq!(refused(told), "MALFORMED_ROLE");
+    assert_eq!(refused(result), "MALFORMED_ROLE");
     cluster.end().await;
 }

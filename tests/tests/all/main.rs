@@ -8,7 +8,6 @@
 )]
 
 mod administration;
-mod alike;
 mod api;
 mod approvals;
 mod audit;
@@ -21,7 +20,7 @@ mod disaster;
 mod distance;
 mod early_codes;
 mod flood;
-mod giving;
+mod granting_access;
 mod initiation;
 mod keys;
 mod large_revocation_list;
@@ -49,13 +48,14 @@ mod reminders;
 mod requirements;
 mod rounds;
 mod scripts;
+mod secret_output;
 mod secrets;
 mod standards;
 mod steering;
 mod survivors;
 mod tidy;
 mod tokens;
-mod told_once;
 mod typed;
+mod uniform_responses;
 mod unplanned;
 mod writes;

@@ -18,13 +18,13 @@ const LIST_SERVICES: [u8; 2] = [0x3a, 0];
 /// Larger than a listener's message size limit.
 const TOO_LARGE: usize = 2 * server::config::MESSAGE_BYTES_MAX;
 
-fn door(cluster: &Cluster, rpc: &Rpc) -> Endpoint {
-    let doors = match rpc.service.as_str() {
+fn endpoint_for(cluster: &Cluster, rpc: &Rpc) -> Endpoint {
+    let endpoints = match rpc.service.as_str() {
         "tidemark.auth.v1.AuthService" => cluster.front(),
         "tidemark.token.v1.TokenService" => cluster.back().to_vec(),
         _ => cluster.operators(1).to_vec(),
     };
-    doors.into_iter().next().unwrap()
+    endpoints.into_iter().next().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -34,7 +34,7 @@ async fn malformed_or_oversized_message_is_rejected_and_changes_nothing() {
     let before = cluster.agreed_digests().await;
     let table = MethodTable::read().unwrap();
     for rpc in table.rpcs() {
-        let door = door(&cluster, rpc);
+        let endpoint = endpoint_for(&cluster, rpc);
         let too_large = match rpc.service.as_str() {
             "tidemark.operator.v1.RevocationListService" => LIST_BYTES_MAX + TOO_LARGE,
             _ => TOO_LARGE,
@@ -43,7 +43,7 @@ async fn malformed_or_oversized_message_is_rejected_and_changes_nothing() {
             (GARBAGE.to_vec(), "MALFORMED_MESSAGE"),
             (vec![0; too_large], "MESSAGE_TOO_LARGE"),
         ] {
-            let Err(refused) = send(&door, &rpc.path, bytes).await else {
+            let Err(refused) = send(&endpoint, &rpc.path, bytes).await else {
                 panic!("{}: {expected} was answered", rpc.path);
             };
             assert_eq!(
@@ -56,7 +56,7 @@ async fn malformed_or_oversized_message_is_rejected_and_changes_nothing() {
             assert_eq!(reason.as_deref(), Some(expected), "{}", rpc.path);
         }
         // Some RPCs accept an empty message. None may fail with an internal error.
-        if let Err(refused) = send(&door, &rpc.path, Vec::new()).await {
+        if let Err(refused) = send(&endpoint, &rpc.path, Vec::new()).await {
             let reason = refusal::reason(&refused);
             assert!(reason.is_some(), "{}: {refused:?}", rpc.path);
             assert_ne!(refused.code(), Code::Internal, "{}", rpc.path);
@@ -78,10 +78,11 @@ async fn an_rpc_of_another_listener_is_unknown() {
     assert_eq!(refusal::reason(&refused).as_deref(), Some("UNKNOWN_RPC"));
 
     // Only operators may use reflection (accounts.md, "Who calls").
-    let reflected = async |door: &Endpoint| send(door, REFLECTION, LIST_SERVICES.to_vec()).await;
+    let reflected =
+        async |endpoint: &Endpoint| send(endpoint, REFLECTION, LIST_SERVICES.to_vec()).await;
     reflected(&cluster.operators(1)[0]).await.unwrap();
-    for door in [&cluster.front()[0], &cluster.back()[0]] {
-        let refused = reflected(door).await.unwrap_err();
+    for endpoint in [&cluster.front()[0], &cluster.back()[0]] {
+        let refused = reflected(endpoint).await.unwrap_err();
         assert_eq!(refusal::reason(&refused).as_deref(), Some("UNKNOWN_RPC"));
     }
     cluster.end().await;

@@ -29,7 +29,7 @@ async fn card_refused(cluster: &Cluster, person: &'static Person, password: &str
 
 /// Advances to Monday 08:01. Session 1 may close as late as 08:00, which invalidates the codes of
 /// that TOTP step. A minute later, codes are accepted again.
-async fn monday(cluster: &Cluster) {
+async fn advance_to_monday(cluster: &Cluster) {
     cluster.shut_at("2023-06-10 20:01").await;
     cluster.serves_at("2023-06-12 08:00").await;
     cluster.serves_at("2023-06-12 08:01").await;
@@ -47,10 +47,10 @@ async fn after_an_approved_go_live_smartcards_are_refused_with_a_clear_text_r1_r
     let waiting = cluster.migration().await;
     assert!(waiting.go_live.is_none());
     assert_eq!(waiting.proposals[0].operators, ["alice"]);
-    let asked = cluster
+    let from_front_end = cluster
         .schedule_go_live_at(&cluster.front(), GO_LIVE, None)
         .await;
-    assert_eq!(refused(asked), "NOT_ALLOWED");
+    assert_eq!(refused(from_front_end), "NOT_ALLOWED");
     assert_eq!(cluster.schedule_go_live(2, GO_LIVE).await.unwrap(), (2, 2));
     let approved = cluster.approve_go_live(1, "2023-06-13").await;
     assert_eq!(refused(approved), "GO_LIVE_SCHEDULED");
@@ -65,7 +65,7 @@ async fn after_an_approved_go_live_smartcards_are_refused_with_a_clear_text_r1_r
     // Before go-live, both methods work (R3).
     cluster.with_card(&CHAN).await;
     cluster.with_app(&WONG).await;
-    monday(&cluster).await;
+    advance_to_monday(&cluster).await;
 
     let login = cluster.log_in(&CHAN, CCMS_CARD, CARD, By::Card).await;
     let status = login.err().unwrap();
@@ -118,13 +118,13 @@ async fn go_live_without_the_regulators_approval_has_no_effect_r1() {
     assert_eq!(refused(past), "BAD_VALUES");
     cluster.schedule_go_live(1, GO_LIVE).await.unwrap();
     cluster.schedule_go_live(2, GO_LIVE).await.unwrap();
-    monday(&cluster).await;
+    advance_to_monday(&cluster).await;
     cluster.with_card(&CHAN).await;
     let late = cluster.approve_go_live(1, GO_LIVE).await;
     assert_eq!(refused(late), "BAD_VALUES");
     let reasons = cluster.status_reasons().await;
-    let told = reasons.iter().any(|text| text.contains("is not approved"));
-    assert!(told, "{reasons:?}");
+    let is_reported = reasons.iter().any(|text| text.contains("is not approved"));
+    assert!(is_reported, "{reasons:?}");
     cluster.end().await;
 }
 
@@ -134,8 +134,8 @@ async fn otp_disabled_service_wide_is_rejected_before_credentials_are_checked_r5
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;
     let (otp, off, on) = (Method::Otp, MethodState::Off, MethodState::On);
-    let said = cluster.set_method(1, "service", otp, off).await.unwrap();
-    assert_eq!(said, (1, 2));
+    let approvals = cluster.set_method(1, "service", otp, off).await.unwrap();
+    assert_eq!(approvals, (1, 2));
     cluster.with_app(&WONG).await;
     cluster.set_method(2, "service", otp, off).await.unwrap();
     // The rejection does not depend on the password, because it reveals nothing about the account.
@@ -160,8 +160,8 @@ async fn method_disabled_per_firm_or_account_is_revealed_only_after_authenticati
     cluster.sets_up_app(&WONG).await;
     let firm = "participants/C00001";
     let (card, off, on) = (Method::Smartcard, MethodState::Off, MethodState::On);
-    let said = cluster.set_method(1, firm, card, off).await.unwrap();
-    assert_eq!(said, (1, 2));
+    let approvals = cluster.set_method(1, firm, card, off).await.unwrap();
+    assert_eq!(approvals, (1, 2));
     cluster.with_card(&CHAN).await;
     cluster.set_method(2, firm, card, off).await.unwrap();
     let guess = card_refused(&cluster, &CHAN, "a guess").await;
@@ -204,7 +204,9 @@ async fn method_disabled_per_firm_or_account_is_revealed_only_after_authenticati
     // Enabling the method again needs a second administrator.
     let checker = cluster.with_card(&SIT).await;
     let allow = Act::AllowMethod(otp.into());
-    cluster.given([&admin, &checker], &person, allow).await;
+    cluster
+        .apply_change([&admin, &checker], &person, allow)
+        .await;
     cluster.with_app(&WONG).await;
 
     for (name, method, reason) in [
@@ -213,8 +215,8 @@ async fn method_disabled_per_firm_or_account_is_revealed_only_after_authenticati
         ("participants/C00001/users/C00001U1", otp, "MALFORMED_NAME"),
         ("everybody", otp, "MALFORMED_NAME"),
     ] {
-        let said = cluster.set_method(1, name, method, off).await;
-        assert_eq!(refused(said), reason, "{name}");
+        let approvals = cluster.set_method(1, name, method, off).await;
+        assert_eq!(refused(approvals), reason, "{name}");
     }
     cluster.end().await;
 }
@@ -281,8 +283,10 @@ async fn readiness_report_counts_each_stage_by_participant_r8_r10() {
     let checker = cluster.with_card(&SIT).await;
     cluster.revoke_card(&maker, &LEE).await.unwrap();
     cluster.suspend(&maker, &NG).await.unwrap();
-    let act = Act::SetEmail("ho@harbour.example".to_owned());
-    cluster.given([&maker, &checker], &HO.resource(), act).await;
+    let operation = Act::SetEmail("ho@harbour.example".to_owned());
+    cluster
+        .apply_change([&maker, &checker], &HO.resource(), operation)
+        .await;
     let after = of_firm(cluster.readiness().await);
     assert_eq!(after.account_count, before.account_count);
     assert_eq!((after.without_email_count, after.initiated_count), (0, 2));
@@ -354,7 +358,7 @@ async fn a_revoked_card_does_not_log_in_and_an_overdue_list_stops_all_cards_s36(
     cluster.with_card(&TAM).await;
 
     // The next update was due at midnight, and the one-day grace period has ended by Monday.
-    monday(&cluster).await;
+    advance_to_monday(&cluster).await;
     let reason = card_refused(&cluster, &TAM, CARD).await;
     assert_eq!(reason, "REVOCATION_LIST_OVERDUE");
     assert_eq!(

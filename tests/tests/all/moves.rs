@@ -12,7 +12,9 @@ use proto::operator::v1::{Fence, Loss, PromotionTerms};
 use server::node::Fault;
 use tests::cast::{CARD, CHAN, LAU, Person, TAM, WONG};
 use tests::cluster::{EAST, WEST, until};
-use tests::record::{self, Answer, Asked, Kept, Listed, Record};
+use tests::record::{
+    self, AuditSummary, ClientAttempt, ClientHistory, ClientOperation, Durability,
+};
 use tests::search::{Search, Secrets};
 use tests::{Cluster, Recorder};
 use tidemark::args::{Change, Confirm, Connection};
@@ -21,26 +23,30 @@ use tidemark::commands::cluster::centre::args::{Centre, Reinstate};
 use tidemark::render::refusal;
 use tidemark::render::{Format, Output};
 
-use crate::centres::{assess, promote, protected, switch};
+use crate::centres::{assess, promote, switch, wait_until_protected};
 
 /// The longest time that a retrying client may go without a response while the primary moves.
 const GAP_MAX: Duration = Duration::from_secs(10);
 /// The time limit for a reinstated node to learn that it must restart as a new incarnation.
-const BACK_MAX: Duration = Duration::from_secs(60);
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(crate) fn everywhere(cluster: &Cluster) -> Vec<Endpoint> {
+pub(crate) fn all_fronts(cluster: &Cluster) -> Vec<Endpoint> {
     [cluster.front_at(EAST), cluster.front_at(WEST)].concat()
 }
 
 /// Starts clients of every kind, each with both centres' endpoints.
-async fn at_work(cluster: &Cluster) -> Recorder {
+async fn start_clients(cluster: &Cluster) -> Recorder {
     let mut clients = Recorder::start(cluster).await;
-    clients.logs_in(&CHAN, everywhere(cluster));
-    clients.logs_in(&WONG, everywhere(cluster));
-    clients.changes_password(&LAU, everywhere(cluster));
-    clients.changes_password(&TAM, everywhere(cluster));
-    clients.enters_firms('S', cluster.operators(1).to_vec());
-    for kind in [Answer::is_login, Answer::is_password, Answer::is_firm] {
+    clients.logs_in(&CHAN, all_fronts(cluster));
+    clients.logs_in(&WONG, all_fronts(cluster));
+    clients.changes_password(&LAU, all_fronts(cluster));
+    clients.changes_password(&TAM, all_fronts(cluster));
+    clients.creates_firms('S', cluster.operators(1).to_vec());
+    for kind in [
+        ClientAttempt::is_login,
+        ClientAttempt::is_password,
+        ClientAttempt::is_firm,
+    ] {
         clients.acknowledged("they are answered", 3, kind).await;
     }
     clients
@@ -48,19 +54,22 @@ async fn at_work(cluster: &Cluster) -> Recorder {
 
 /// Starts clients that use only one centre, as with a stale address. One more client has both
 /// centres' endpoints, and stays with the centre that responds.
-pub(crate) async fn at_work_in_each(cluster: &Cluster, changes: &'static Person) -> Recorder {
+pub(crate) async fn start_clients_per_centre(
+    cluster: &Cluster,
+    changes: &'static Person,
+) -> Recorder {
     let mut clients = Recorder::start(cluster).await;
-    clients.logs_in(&CHAN, everywhere(cluster));
+    clients.logs_in(&CHAN, all_fronts(cluster));
     clients.logs_in(&TAM, cluster.front_at(EAST));
     clients.logs_in(&WONG, cluster.front_at(WEST));
     clients.changes_password(changes, cluster.front_at(EAST));
-    clients.enters_firms('E', cluster.operators_at(EAST));
-    clients.enters_firms('W', cluster.operators_at(WEST));
-    let kinds: [fn(&Answer) -> bool; 4] = [
-        |one| one.is_login() && one.is_of(EAST),
-        |one| one.is_password() && one.is_of(EAST),
-        |one| one.is_firm() && one.is_of(EAST),
-        |one| one.is_firm() && one.is_of(WEST),
+    clients.creates_firms('E', cluster.operators_at(EAST));
+    clients.creates_firms('W', cluster.operators_at(WEST));
+    let kinds: [fn(&ClientAttempt) -> bool; 4] = [
+        |one| one.is_login() && one.is_at(EAST),
+        |one| one.is_password() && one.is_at(EAST),
+        |one| one.is_firm() && one.is_at(EAST),
+        |one| one.is_firm() && one.is_at(WEST),
     ];
     for kind in kinds {
         clients.acknowledged("they are answered", 3, kind).await;
@@ -73,12 +82,12 @@ async fn with_protection(cluster: &Cluster, mode: Mode) {
         protection: mode,
         ..cluster.policy().await
     };
-    cluster.has_policy(&policy).await;
-    protected(cluster).await;
+    cluster.apply_policy(&policy).await;
+    wait_until_protected(cluster).await;
 }
 
 /// Switches over to `to`, retrying if a check fails under load.
-pub(crate) async fn moved(cluster: &Cluster, to: &str) {
+pub(crate) async fn switch_with_retry(cluster: &Cluster, to: &str) {
     until("the switchover is done", async || {
         match switch(cluster, 3, to).await {
             Ok(_) => Some(()),
@@ -91,18 +100,20 @@ pub(crate) async fn moved(cluster: &Cluster, to: &str) {
     .await;
 }
 
-async fn there_and_back(mode: Mode) {
+async fn switch_over_and_back(mode: Mode) {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     with_protection(&cluster, mode).await;
-    let clients = at_work(&cluster).await;
+    let clients = start_clients(&cluster).await;
     let mut moves = Vec::new();
     for to in [WEST, EAST, WEST, EAST] {
-        protected(&cluster).await;
+        wait_until_protected(&cluster).await;
         let began = Instant::now();
-        moved(&cluster, to).await;
-        let there = |one: &Answer| one.is_login() && one.is_of(to);
-        clients.acknowledged("people log in there", 5, there).await;
+        switch_with_retry(&cluster, to).await;
+        let is_new_login = |one: &ClientAttempt| one.is_login() && one.is_at(to);
+        clients
+            .acknowledged("people log in there", 5, is_new_login)
+            .await;
         moves.push((began, Instant::now()));
     }
     let record = clients.end().await;
@@ -110,24 +121,26 @@ async fn there_and_back(mode: Mode) {
         let gap = record.longest_gap(*began, *ended);
         assert!(gap <= GAP_MAX, "nobody could log in for {gap:?}");
     }
-    assert_eq!(record.turns(EAST), moves.len(), "I12");
+    assert_eq!(record.centre_changes(EAST), moves.len(), "I12");
     for centre in [EAST, WEST] {
         let firms = cluster.firms_at(&cluster.operators_at(centre)).await;
         let lost = record.lost_firms(&firms, |_| true);
         assert!(lost.is_empty(), "I11: {centre}: {lost:?}");
     }
-    let doors = cluster.front_at(EAST);
-    record.passwords_hold(&cluster, &doors, |_| true).await;
+    let endpoints = cluster.front_at(EAST);
+    record
+        .assert_passwords_survive(&cluster, &endpoints, |_| true)
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sync_switchovers_lose_nothing_and_only_one_centre_serves_i11_i12() {
-    there_and_back(Mode::Sync).await;
+    switch_over_and_back(Mode::Sync).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn strict_switchovers_lose_nothing_and_only_one_centre_serves_i11_i12() {
-    there_and_back(Mode::Strict).await;
+    switch_over_and_back(Mode::Strict).await;
 }
 
 /// The arguments of `centre reinstate`, run as `operator`.
@@ -154,18 +167,18 @@ pub(crate) fn reinstate(cluster: &Cluster, operator: &str, out: &Path, dry_run: 
     })
 }
 
-async fn say(flags: &Centre) {
-    let said = commands::cluster::centre::run(flags, Output::new(Format::Json)).await;
-    said.unwrap();
+async fn run_command(flags: &Centre) {
+    let result = commands::cluster::centre::run(flags, Output::new(Format::Json)).await;
+    result.unwrap();
 }
 
 /// Dry-runs east's reinstatement. Returns the records that it would drop, and their list file.
-pub(crate) async fn dropped(cluster: &Cluster, folder: &Path) -> (Vec<Listed>, PathBuf) {
+pub(crate) async fn list_dropped(cluster: &Cluster, folder: &Path) -> (Vec<AuditSummary>, PathBuf) {
     let out = folder.join("dropped.json");
     let flags = reinstate(cluster, "alice", &out, true);
     until("the old primary says what it has", async || {
-        let said = commands::cluster::centre::run(&flags, Output::new(Format::Json)).await;
-        said.ok()
+        let result = commands::cluster::centre::run(&flags, Output::new(Format::Json)).await;
+        result.ok()
     })
     .await;
     let text = std::fs::read_to_string(&out).unwrap();
@@ -174,24 +187,24 @@ pub(crate) async fn dropped(cluster: &Cluster, folder: &Path) -> (Vec<Listed>, P
 
 /// Reinstates east as both operators. The second command waits until all nodes have rejoined.
 pub(crate) async fn both_reinstate(cluster: &Cluster, out: &Path) {
-    say(&reinstate(cluster, "alice", out, false)).await;
-    say(&reinstate(cluster, "bob", out, false)).await;
+    run_command(&reinstate(cluster, "alice", out, false)).await;
+    run_command(&reinstate(cluster, "bob", out, false)).await;
 }
 
 /// Reinstates east, and restarts its in-process nodes. A real node process restarts by itself.
-async fn reinstated(cluster: &mut Cluster, out: &Path) {
-    say(&reinstate(cluster, "alice", out, false)).await;
+async fn reinstate_and_restart(cluster: &mut Cluster, out: &Path) {
+    run_command(&reinstate(cluster, "alice", out, false)).await;
     let second = reinstate(cluster, "bob", out, false);
     let nodes = async {
         for node in 1..=3 {
-            let fault = tokio::time::timeout(BACK_MAX, cluster.node(node).failed());
+            let fault = tokio::time::timeout(REJOIN_TIMEOUT, cluster.node(node).failed());
             let fault = fault.await.unwrap();
-            assert!(matches!(fault, Fault::AnotherLife(_)), "{fault}");
+            assert!(matches!(fault, Fault::Replaced(_)), "{fault}");
             cluster.stop(node).await;
             cluster.restart(node).await;
         }
     };
-    tokio::join!(say(&second), nodes);
+    tokio::join!(run_command(&second), nodes);
     protected_by_the_east(cluster).await;
 }
 
@@ -205,19 +218,21 @@ async fn protected_by_the_east(cluster: &Cluster) {
 
 /// Asserts that the new primary has every protected write, and that every lost write is in `listed`
 /// (I11, I12).
-pub(crate) async fn nothing_is_lost_unlisted(
+pub(crate) async fn assert_losses_listed(
     cluster: &Cluster,
-    record: &Record,
-    listed: &[Listed],
+    record: &ClientHistory,
+    listed: &[AuditSummary],
 ) {
     let firms = cluster.firms_at(&cluster.operators_at(WEST)).await;
-    let lost = record.lost_firms(&firms, |one| one.kept() == Some(Kept::Protected));
+    let lost = record.lost_firms(&firms, |one| {
+        one.durability() == Some(Durability::Protected)
+    });
     assert!(
         lost.is_empty(),
         "I11: it was said to be protected: {lost:?}"
     );
-    let on_list = |one: &&Answer| {
-        let (kind, about) = one.asked.row();
+    let on_list = |one: &&ClientAttempt| {
+        let (kind, about) = one.operation.row();
         let mut rows = listed.iter();
         rows.any(|row| row.kind == kind && row.about == about)
     };
@@ -227,7 +242,7 @@ pub(crate) async fn nothing_is_lost_unlisted(
 }
 
 /// Two operators promote the west at node 4, on these terms.
-pub(crate) async fn promoted(
+pub(crate) async fn promote_west(
     cluster: &Cluster,
     terms: &PromotionTerms,
 ) -> proto::operator::v1::PromoteResponse {
@@ -242,8 +257,8 @@ pub(crate) async fn promoted(
 async fn promotion_replaces_dead_primary_within_10_s_and_lists_lost_writes_i11_i12() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    protected(&cluster).await;
-    let clients = at_work(&cluster).await;
+    wait_until_protected(&cluster).await;
+    let clients = start_clients(&cluster).await;
     for node in 1..=3 {
         cluster.stop(node).await;
     }
@@ -255,9 +270,11 @@ async fn promotion_replaces_dead_primary_within_10_s_and_lists_lost_writes_i11_i
         reason: "the east is lost".to_owned(),
         ..found.terms.unwrap()
     };
-    promoted(&cluster, &terms).await;
-    let there = |one: &Answer| one.is_login() && one.is_of(WEST);
-    clients.acknowledged("people log in there", 1, there).await;
+    promote_west(&cluster, &terms).await;
+    let is_new_login = |one: &ClientAttempt| one.is_login() && one.is_at(WEST);
+    clients
+        .acknowledged("people log in there", 1, is_new_login)
+        .await;
     let took = began.elapsed();
     assert!(took <= GAP_MAX, "the first login came after {took:?}");
 
@@ -265,18 +282,18 @@ async fn promotion_replaces_dead_primary_within_10_s_and_lists_lost_writes_i11_i
         cluster.restart(node).await;
     }
     let folder = tempfile::tempdir().unwrap();
-    let (listed, out) = dropped(&cluster, folder.path()).await;
-    nothing_is_lost_unlisted(&cluster, &clients.so_far(), &listed).await;
-    reinstated(&mut cluster, &out).await;
-    clients.acknowledged("they go on", 10, there).await;
-    moved(&cluster, EAST).await;
-    let here = |one: &Answer| one.is_login() && one.is_of(EAST);
+    let (listed, out) = list_dropped(&cluster, folder.path()).await;
+    assert_losses_listed(&cluster, &clients.so_far(), &listed).await;
+    reinstate_and_restart(&mut cluster, &out).await;
+    clients.acknowledged("they go on", 10, is_new_login).await;
+    switch_with_retry(&cluster, EAST).await;
+    let is_east_login = |one: &ClientAttempt| one.is_login() && one.is_at(EAST);
     clients
-        .acknowledged("people log in here again", 5, here)
+        .acknowledged("people log in here again", 5, is_east_login)
         .await;
     let record = clients.end().await;
-    assert_eq!(record.turns(EAST), 2, "I12");
-    nothing_is_lost_unlisted(&cluster, &record, &listed).await;
+    assert_eq!(record.centre_changes(EAST), 2, "I12");
+    assert_losses_listed(&cluster, &record, &listed).await;
     cluster.agreed_digests().await;
 }
 
@@ -284,14 +301,15 @@ async fn promotion_replaces_dead_primary_within_10_s_and_lists_lost_writes_i11_i
 async fn fenced_primary_stops_serving_and_all_its_lost_writes_are_listed_i11_i12() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    protected(&cluster).await;
-    let clients = at_work_in_each(&cluster, &LAU).await;
+    wait_until_protected(&cluster).await;
+    let clients = start_clients_per_centre(&cluster, &LAU).await;
     // The assessment freezes west, so east degrades and acknowledges writes alone.
     let found = assess(&cluster, 4).await.unwrap();
-    let sealed = Instant::now();
-    let alone = |one: &Answer| one.kept() == Some(Kept::Alone) && one.is_of(EAST);
-    for kind in [Answer::is_firm, Answer::is_login] {
-        let kind = |one: &Answer| alone(one) && kind(one);
+    let frozen_at = Instant::now();
+    let alone =
+        |one: &ClientAttempt| one.durability() == Some(Durability::PrimaryOnly) && one.is_at(EAST);
+    for kind in [ClientAttempt::is_firm, ClientAttempt::is_login] {
+        let kind = |one: &ClientAttempt| alone(one) && kind(one);
         clients
             .acknowledged("the east answers alone", 5, kind)
             .await;
@@ -301,31 +319,35 @@ async fn fenced_primary_stops_serving_and_all_its_lost_writes_are_listed_i11_i12
         reason: "the east is to be left".to_owned(),
         ..found.terms.unwrap()
     };
-    let done = promoted(&cluster, &terms).await;
-    let promoted = Instant::now();
+    let done = promote_west(&cluster, &terms).await;
+    let promoted_at = Instant::now();
     assert_eq!(done.fence(), Fence::Acknowledged);
-    let there = |one: &Answer| one.is_login() && one.is_of(WEST);
-    clients.acknowledged("people log in there", 5, there).await;
+    let is_new_login = |one: &ClientAttempt| one.is_login() && one.is_at(WEST);
+    clients
+        .acknowledged("people log in there", 5, is_new_login)
+        .await;
 
     let folder = tempfile::tempdir().unwrap();
-    let (listed, out) = dropped(&cluster, folder.path()).await;
+    let (listed, out) = list_dropped(&cluster, folder.path()).await;
     let record = clients.so_far();
     let late = record.acknowledged();
-    let mut late = late.filter(|one| one.is_of(EAST) && one.began >= promoted);
-    assert_eq!(late.next().map(|one| &one.asked), None, "I12");
-    nothing_is_lost_unlisted(&cluster, &record, &listed).await;
+    let mut late = late.filter(|one| one.is_at(EAST) && one.began >= promoted_at);
+    assert_eq!(late.next().map(|one| &one.operation), None, "I12");
+    assert_losses_listed(&cluster, &record, &listed).await;
     // Nothing was replicated after the freeze, so all of east's later writes must be listed.
-    let missing = record.unlisted(&listed, |one| alone(one) && one.began >= sealed);
+    let missing = record.unlisted(&listed, |one| alone(one) && one.began >= frozen_at);
     assert!(missing.is_empty(), "I12: {missing:?}");
-    let protected = |one: &Answer| one.kept() == Some(Kept::Protected);
-    let doors = cluster.front_at(WEST);
-    record.passwords_hold(&cluster, &doors, protected).await;
+    let protected = |one: &ClientAttempt| one.durability() == Some(Durability::Protected);
+    let endpoints = cluster.front_at(WEST);
+    record
+        .assert_passwords_survive(&cluster, &endpoints, protected)
+        .await;
 
-    reinstated(&mut cluster, &out).await;
-    clients.acknowledged("they go on", 10, there).await;
+    reinstate_and_restart(&mut cluster, &out).await;
+    clients.acknowledged("they go on", 10, is_new_login).await;
     let record = clients.end().await;
-    assert_eq!(record.turns(EAST), 1, "I12");
-    nothing_is_lost_unlisted(&cluster, &record, &listed).await;
+    assert_eq!(record.centre_changes(EAST), 1, "I12");
+    assert_losses_listed(&cluster, &record, &listed).await;
     cluster.agreed_digests().await;
 }
 
@@ -334,36 +356,38 @@ async fn strict_mode_promotion_loses_no_acknowledged_write_i11_i12() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     with_protection(&cluster, Mode::Strict).await;
-    let clients = at_work_in_each(&cluster, &LAU).await;
+    let clients = start_clients_per_centre(&cluster, &LAU).await;
     let found = assess(&cluster, 4).await.unwrap();
-    let sealed = Instant::now();
+    let frozen_at = Instant::now();
     let terms = PromotionTerms {
         accepted_loss: Loss::None.into(),
         reason: "the east is to be left".to_owned(),
         ..found.terms.unwrap()
     };
-    let done = promoted(&cluster, &terms).await;
+    let done = promote_west(&cluster, &terms).await;
     assert_eq!(
         (done.fence(), done.loss()),
         (Fence::Acknowledged, Loss::None)
     );
-    let there = |one: &Answer| one.is_login() && one.is_of(WEST);
-    clients.acknowledged("people log in there", 5, there).await;
+    let is_new_login = |one: &ClientAttempt| one.is_login() && one.is_at(WEST);
+    clients
+        .acknowledged("people log in there", 5, is_new_login)
+        .await;
     let record = clients.end().await;
-    assert_eq!(record.turns(EAST), 1, "I12");
+    assert_eq!(record.centre_changes(EAST), 1, "I12");
     let late = record.acknowledged();
-    let mut late = late.filter(|one| one.is_of(EAST) && one.began >= sealed);
+    let mut late = late.filter(|one| one.is_at(EAST) && one.began >= frozen_at);
     assert_eq!(
-        late.next().map(|one| &one.asked),
+        late.next().map(|one| &one.operation),
         None,
         "nobody protects it"
     );
     let firms = cluster.firms_at(&cluster.operators_at(WEST)).await;
     let lost = record.lost_firms(&firms, |_| true);
     assert!(lost.is_empty(), "I11: {lost:?}");
-    let doors = cluster.front_at(WEST);
+    let endpoints = cluster.front_at(WEST);
     record
-        .passwords_hold(&cluster, &doors, |one| one.is_of(EAST))
+        .assert_passwords_survive(&cluster, &endpoints, |one| one.is_at(EAST))
         .await;
 }
 
@@ -371,17 +395,18 @@ async fn strict_mode_promotion_loses_no_acknowledged_write_i11_i12() {
 async fn long_list_of_dropped_records_is_complete_retained_and_without_secrets_i12() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    protected(&cluster).await;
-    let mut clients = at_work_in_each(&cluster, &LAU).await;
+    wait_until_protected(&cluster).await;
+    let mut clients = start_clients_per_centre(&cluster, &LAU).await;
     let found = assess(&cluster, 4).await.unwrap();
-    let sealed = Instant::now();
+    let frozen_at = Instant::now();
     for letter in 'F'..'L' {
-        clients.enters_firms(letter, cluster.operators_at(EAST));
+        clients.creates_firms(letter, cluster.operators_at(EAST));
     }
-    let alone = |one: &Answer| one.kept() == Some(Kept::Alone) && one.is_of(EAST);
+    let alone =
+        |one: &ClientAttempt| one.durability() == Some(Durability::PrimaryOnly) && one.is_at(EAST);
     // Each wait has its own deadline, so small steps also pass on a busy machine.
     for _ in 0..35 {
-        let firms = |one: &Answer| alone(one) && one.is_firm();
+        let firms = |one: &ClientAttempt| alone(one) && one.is_firm();
         clients
             .acknowledged("the east answers alone", 30, firms)
             .await;
@@ -391,12 +416,12 @@ async fn long_list_of_dropped_records_is_complete_retained_and_without_secrets_i
         reason: "the east is to be left".to_owned(),
         ..found.terms.unwrap()
     };
-    promoted(&cluster, &terms).await;
+    promote_west(&cluster, &terms).await;
     let record = clients.end().await;
     let folder = tempfile::tempdir().unwrap();
-    let (listed, out) = dropped(&cluster, folder.path()).await;
+    let (listed, out) = list_dropped(&cluster, folder.path()).await;
     assert!(listed.len() > 1_000, "{}", listed.len());
-    let missing = record.unlisted(&listed, |one| alone(one) && one.began >= sealed);
+    let missing = record.unlisted(&listed, |one| alone(one) && one.began >= frozen_at);
     assert!(missing.is_empty(), "I12: {missing:?}");
 
     let mut secrets = Secrets::default();
@@ -404,24 +429,26 @@ async fn long_list_of_dropped_records_is_complete_retained_and_without_secrets_i
         secrets.add(what, value);
     }
     for one in &record.0 {
-        if let Asked::Password(_, password) = &one.asked {
+        if let ClientOperation::Password(_, password) = &one.operation {
             secrets.add("a password", password);
         }
     }
     secrets.add_keys(&std::fs::read_to_string(cluster.key_file(4)).unwrap());
     let text = std::fs::read(&out).unwrap();
-    let found = Search::of(&secrets).find(&text);
+    let found = Search::new(&secrets).find(&text);
     assert!(found.is_empty(), "{found:?}");
 
     // After the reinstatement, operators can still read the dropped records under their line name.
-    reinstated(&mut cluster, &out).await;
+    reinstate_and_restart(&mut cluster, &out).await;
     let document: serde_json::Value = serde_json::from_slice(&text).unwrap();
     let line = document.get("line").unwrap().as_str().unwrap();
-    let doors = cluster.operators_at(WEST);
-    let kept = cluster.audit(&doors, line).await;
+    let endpoints = cluster.operators_at(WEST);
+    let kept = cluster.audit(&endpoints, line).await;
     let hashes: Vec<&str> = kept.iter().map(|event| event.hash.as_str()).collect();
     let records = document.get("records").unwrap().as_array().unwrap();
-    let told = records.iter().map(|record| record.get("hash"));
-    let told: Vec<&str> = told.map(|hash| hash.unwrap().as_str().unwrap()).collect();
-    assert_eq!(hashes, told);
+    let listed_hashes = records.iter().map(|record| record.get("hash"));
+    let listed_hashes: Vec<&str> = listed_hashes
+        .map(|hash| hash.unwrap().as_str().unwrap())
+        .collect();
+    assert_eq!(hashes, listed_hashes);
 }

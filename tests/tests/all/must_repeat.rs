@@ -22,31 +22,31 @@ async fn access_removed_on_the_branch_is_repeated_at_rollover_r44_s36() {
     cluster.session_2().await;
     let maker = cluster.with_card(&CHEUNG).await;
     let checker = cluster.with_card(&SIT).await;
-    let two = [&maker, &checker];
+    let admins = [&maker, &checker];
     let plain = Plain {};
     cluster
-        .given(two, &WONG.resource(), Act::ResetPassword(plain))
+        .apply_change(admins, &WONG.resource(), Act::ResetPassword(plain))
         .await;
     // A request must state whether the credential is compromised. Routine ones are not listed.
     let by = Admin::Token(&maker);
-    for act in [
+    for operation in [
         Act::ResetPassword(plain),
         Act::ResetChannel(plain),
         Act::SetEmail("ng@elsewhere.example".to_owned()),
     ] {
-        let unsaid = (act.clone(), ChangeReason::Unspecified);
-        let made = cluster.make_for(by, &NG.resource(), unsaid).await;
+        let without_reason = (operation.clone(), ChangeReason::Unspecified);
+        let made = cluster.make_for(by, &NG.resource(), without_reason).await;
         assert_eq!(refused(made), "MALFORMED_CHANGE_REASON");
-        let routine = (act, ChangeReason::Routine);
+        let routine = (operation, ChangeReason::Routine);
         let made = cluster.make_for(by, &NG.resource(), routine).await;
         let request = made.unwrap();
         cluster
-            .check(Admin::Token(&checker), &request)
+            .approve_change(Admin::Token(&checker), &request)
             .await
             .unwrap();
     }
     cluster
-        .given(two, &LEE.resource(), Act::Delete(plain))
+        .apply_change(admins, &LEE.resource(), Act::Delete(plain))
         .await;
     let authority = cluster.card_authority();
     let now = local("2023-06-10 22:00");

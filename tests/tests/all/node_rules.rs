@@ -10,11 +10,11 @@ use tests::Cluster;
 use tests::calls::send;
 use tests::cluster::{EAST, WEST, refused};
 
-use crate::centres::{assess, promote, protected};
+use crate::centres::{assess, promote, wait_until_protected};
 
 async fn started() -> Cluster {
     let cluster = Box::pin(Cluster::start()).await;
-    protected(&cluster).await;
+    wait_until_protected(&cluster).await;
     cluster
 }
 

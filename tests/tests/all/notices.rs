@@ -68,13 +68,25 @@ async fn branch_change_is_notified_as_a_drill_and_later_as_discarded_s28() {
     cluster.closed().await;
     cluster.rolled_over(Answer::Waive).await;
     for person in [&CHAN, &WONG] {
-        let told = cluster.notice(person, "was not carried forward").await;
-        assert!(!told.drill, "{}", told.text);
-        assert!(told.text.contains("Your change at 22:"), "{}", told.text);
-        assert!(told.text.contains("Use your earlier password"));
-        assert!(told.text.contains("Reference: "), "R11: {}", told.text);
-        assert!(told.text.contains("hotline"), "R11: {}", told.text);
-        assert!(!told.text.contains("://"), "S29: {}", told.text);
+        let discarded = cluster.notice(person, "was not carried forward").await;
+        assert!(!discarded.drill, "{}", discarded.text);
+        assert!(
+            discarded.text.contains("Your change at 22:"),
+            "{}",
+            discarded.text
+        );
+        assert!(discarded.text.contains("Use your earlier password"));
+        assert!(
+            discarded.text.contains("Reference: "),
+            "R11: {}",
+            discarded.text
+        );
+        assert!(
+            discarded.text.contains("hotline"),
+            "R11: {}",
+            discarded.text
+        );
+        assert!(!discarded.text.contains("://"), "S29: {}", discarded.text);
     }
     // A user with no change on the branch gets no such notice.
     assert!(cluster.notices(&TAM, "not carried forward").is_empty());
@@ -133,8 +145,9 @@ async fn mail_that_is_down_for_an_hour_delays_notices_and_loses_none() {
     // Status warns about the backlog, and logins are not delayed.
     until("the status says it", async || {
         let reasons = cluster.warnings().await;
-        let told = |text: &String| text.starts_with("5 notices of main are waiting to be mailed");
-        reasons.iter().any(told).then_some(())
+        let is_backlog =
+            |text: &String| text.starts_with("5 notices of main are waiting to be mailed");
+        reasons.iter().any(is_backlog).then_some(())
     })
     .await;
     let token = cluster.with_card(&WONG).await;
@@ -169,8 +182,8 @@ async fn branch_is_deleted_only_after_its_notices_are_mailed() {
     settled(|| cluster.preview()).await.unwrap();
     cluster.rolled_over(Answer::Waive).await;
     // East mails the main line's notice.
-    let told = cluster.notice(&CHAN, "was not carried forward").await;
-    assert!(!told.drill);
+    let discarded = cluster.notice(&CHAN, "was not carried forward").await;
+    assert!(!discarded.drill);
     assert!(cluster.notices(&CHAN, CARD_CHANGED).is_empty());
     for node in 4..=6 {
         let branch = cluster.node(node).lines().branch();
@@ -232,14 +245,14 @@ async fn mail_that_is_down_for_an_hour_across_a_rollover_loses_no_notice_of_eith
 async fn support_contact_appears_in_both_languages_in_pages_errors_and_mail_r11_r12() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    let unsaid = cluster.support().await;
-    assert_eq!(unsaid.zh_hant, "你的管理員，或結算所熱線");
+    let default_contact = cluster.support().await;
+    assert_eq!(default_contact.zh_hant, "你的管理員，或結算所熱線");
     let policy = Policy {
         support_contact: "the hotline 2211 6688".to_owned(),
         support_contact_zh_hant: "熱線 2211 6688".to_owned(),
         ..cluster.policy().await
     };
-    cluster.has_policy(&policy).await;
+    cluster.apply_policy(&policy).await;
     // The contact appears in landing pages, errors and mail.
     let landing = cluster.support().await;
     assert_eq!(landing.en, policy.support_contact);
@@ -270,7 +283,7 @@ async fn support_contact_appears_in_both_languages_in_pages_errors_and_mail_r11_
         support_contact_zh_hant: String::new(),
         ..policy
     };
-    cluster.has_policy(&policy).await;
+    cluster.apply_policy(&policy).await;
     assert_eq!(cluster.support().await.zh_hant, policy.support_contact);
     cluster.end().await;
 }

@@ -9,18 +9,18 @@ use proto::auth::v1::ListLandingOptionsRequest;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use tests::cast::{CARD, CCMS_CARD, CHAN};
 use tests::cluster::{EAST, S1, S2, WEST, settled, until};
-use tests::front_end::{Client, door};
+use tests::front_end::{Client, as_endpoints};
 use tests::{By, Cluster};
 use tidemark::render::refusal;
 use tonic::Status;
 use tonic::transport::Channel;
 
 async fn landing(channel: Channel) -> Result<String, Status> {
-    let answer = AuthServiceClient::new(channel)
+    let response = AuthServiceClient::new(channel)
         .list_landing_options(request(ListLandingOptionsRequest::default()))
         .await?
         .into_inner();
-    Ok(answer.session.unwrap().session)
+    Ok(response.session.unwrap().session)
 }
 
 /// The front-end listeners of each centre, by node.
@@ -57,9 +57,9 @@ async fn a_client_configured_once_logs_in_at_either_centre_r4() {
         let other = Client::configured(&cluster, "www.ccass.example", address.port());
         assert!(landing(other.dial(address.ip())).await.is_err());
     }
-    let name_is_primary = door(client.dial(primary.ip()), EAST);
-    let log_in = async |door| {
-        let logged_in = cluster.log_in_at(door, &CHAN, CCMS_CARD, CARD, By::Card);
+    let name_is_primary = as_endpoints(client.dial(primary.ip()), EAST);
+    let log_in = async |endpoints| {
+        let logged_in = cluster.log_in_at(endpoints, &CHAN, CCMS_CARD, CARD, By::Card);
         logged_in.await
     };
     settled(|| log_in(&name_is_primary)).await.unwrap();
@@ -74,10 +74,10 @@ async fn a_client_configured_once_logs_in_at_either_centre_r4() {
     .await;
     assert_eq!(refusal::fact(&refused, "centre").as_deref(), Some(WEST));
 
-    let name_is_secondary = door(client.dial(secondary.ip()), WEST);
+    let name_is_secondary = as_endpoints(client.dial(secondary.ip()), WEST);
     let session = landing(client.dial(secondary.ip())).await.unwrap();
     assert_eq!(session, S2);
     let token = settled(|| log_in(&name_is_secondary)).await.unwrap();
-    assert_eq!(token.answer.function_status, "Function not available");
+    assert_eq!(token.response.function_status, "Function not available");
     cluster.end().await;
 }

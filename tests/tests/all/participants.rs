@@ -21,37 +21,37 @@ use tidemark::drill::at;
 use tonic::Streaming;
 
 /// The time limit for a stream to deliver an event.
-const TOLD_WITHIN: Duration = Duration::from_secs(20);
+const EVENT_TIMEOUT: Duration = Duration::from_secs(20);
 const FIRM: &str = "C00001";
 
 /// Attempts a login with the correct card and this password. Returns the rejection reason.
-async fn login(cluster: &Cluster, person: &'static Person, password: &str) -> String {
+async fn login_error(cluster: &Cluster, person: &'static Person, password: &str) -> String {
     let option = person.card_option();
     refused(cluster.log_in(person, option, password, By::Card).await)
 }
 
 /// Asserts that every serving node reports the tokens as inactive within a second of `ended`.
-async fn dead_everywhere(cluster: &Cluster, tokens: &[&Token], ended: Instant) {
-    let doors = at(cluster.back(), &cluster.centre());
-    assert_eq!(doors.len(), 3);
-    for door in &doors {
+async fn assert_revoked_everywhere(cluster: &Cluster, tokens: &[&Token], ended: Instant) {
+    let endpoints = at(cluster.back(), &cluster.centre());
+    assert_eq!(endpoints.len(), 3);
+    for endpoint in &endpoints {
         for token in tokens {
-            let question = token.question(token.scope(), true);
-            let mut client = TokenServiceClient::new(door.channel.clone());
-            let answer = client.introspect_token(request(question)).await.unwrap();
-            let active = answer.into_inner().introspection.unwrap().active;
-            assert!(!active, "node {}", door.node);
+            let question = token.introspection_request(token.scope(), true);
+            let mut client = TokenServiceClient::new(endpoint.channel.clone());
+            let response = client.introspect_token(request(question)).await.unwrap();
+            let active = response.into_inner().introspection.unwrap().active;
+            assert!(!active, "node {}", endpoint.node);
         }
     }
     assert!(ended.elapsed() < EVERYWHERE_WITHIN, "{:?}", ended.elapsed());
 }
 
 async fn watch(cluster: &Cluster) -> Streaming<WatchRevocationsResponse> {
-    let doors = at(cluster.back(), &cluster.centre());
+    let endpoints = at(cluster.back(), &cluster.centre());
     let message = WatchRevocationsRequest {
         position: String::new(),
     };
-    let mut client = TokenServiceClient::new(doors[0].channel.clone());
+    let mut client = TokenServiceClient::new(endpoints[0].channel.clone());
     client
         .watch_revocations(message)
         .await
@@ -59,11 +59,11 @@ async fn watch(cluster: &Cluster) -> Streaming<WatchRevocationsResponse> {
         .into_inner()
 }
 
-async fn told(stream: &mut Streaming<WatchRevocationsResponse>) -> Event {
+async fn next_event(stream: &mut Streaming<WatchRevocationsResponse>) -> Event {
     loop {
-        let told = tokio::time::timeout(TOLD_WITHIN, stream.message()).await;
+        let received = tokio::time::timeout(EVENT_TIMEOUT, stream.message()).await;
         // Skip the heartbeats, which carry only the stream's position.
-        if let Some(event) = told.unwrap().unwrap().unwrap().event {
+        if let Some(event) = received.unwrap().unwrap().unwrap().event {
             return event;
         }
     }
@@ -78,22 +78,25 @@ async fn firm_suspension_is_immediate_and_revealed_only_after_authentication_s23
     let wong = cluster.with_app(&WONG).await;
     let admin = cluster.with_card(&CHEUNG).await;
     let other = cluster.with_card(&LAU).await;
-    cluster.ask_activation(&LEE).await.unwrap();
+    cluster.request_activation(&LEE).await.unwrap();
     let code = cluster.mailed(&LEE, "activation-code").await;
-    let mut told_endings = watch(&cluster).await;
+    let mut revocations = watch(&cluster).await;
 
     // A dry run is validated, and changes nothing.
-    let would = cluster.suspend_firm(FIRM, true).await.unwrap();
-    let state = would.participant.unwrap().state();
+    let dry_run = cluster.suspend_firm(FIRM, true).await.unwrap();
+    let state = dry_run.participant.unwrap().state();
     assert_eq!(state, ParticipantState::Active);
-    assert!(cluster.good(&chan, chan.scope()).await);
+    assert!(cluster.is_valid(&chan, chan.scope()).await);
 
     let done = cluster.suspend_firm(FIRM, false).await.unwrap();
     let ended = Instant::now();
-    dead_everywhere(&cluster, &[&chan, &wong, &admin], ended).await;
+    assert_revoked_everywhere(&cluster, &[&chan, &wong, &admin], ended).await;
     assert_eq!(done.carry_forward(), CarryForward::CarriedForward);
-    assert!(cluster.good(&other, other.scope()).await, "another firm's");
-    let Event::ParticipantEnded(ending) = told(&mut told_endings).await else {
+    assert!(
+        cluster.is_valid(&other, other.scope()).await,
+        "another firm's"
+    );
+    let Event::ParticipantEnded(ending) = next_event(&mut revocations).await else {
         panic!("another ending");
     };
     assert_eq!(ending.participant, "participants/C00001");
@@ -102,12 +105,15 @@ async fn firm_suspension_is_immediate_and_revealed_only_after_authentication_s23
 
     // The suspension is revealed only after authentication. Administrators are locked out too.
     assert_eq!(
-        login(&cluster, &CHAN, "a guess").await,
+        login_error(&cluster, &CHAN, "a guess").await,
         "CREDENTIALS_REJECTED"
     );
-    assert_eq!(login(&cluster, &CHAN, CARD).await, "PARTICIPANT_SUSPENDED");
     assert_eq!(
-        login(&cluster, &CHEUNG, CARD).await,
+        login_error(&cluster, &CHAN, CARD).await,
+        "PARTICIPANT_SUSPENDED"
+    );
+    assert_eq!(
+        login_error(&cluster, &CHEUNG, CARD).await,
         "PARTICIPANT_SUSPENDED"
     );
     let by = By::App(APP);
@@ -121,9 +127,9 @@ async fn firm_suspension_is_immediate_and_revealed_only_after_authentication_s23
     let proof = Proof::CardPassword(CARD.to_owned());
     let begun = cluster.begin_initiation(&LEE, &code, proof, Channel::Email);
     assert_eq!(refused(begun.await), "CREDENTIALS_REJECTED");
-    let asked = cluster.ask_activation(&LEE).await.unwrap();
-    let told = asked.message.unwrap().en;
-    assert!(told.contains("If this account can be set up"), "{told}");
+    let activation = cluster.request_activation(&LEE).await.unwrap();
+    let text = activation.message.unwrap().en;
+    assert!(text.contains("If this account can be set up"), "{text}");
 
     // The accounts are unchanged, and the readiness report shows the suspension.
     let account = cluster.account(&CHAN).await.unwrap();
@@ -180,31 +186,37 @@ async fn resuming_a_firm_needs_two_operators_and_deletion_is_permanent_s34() {
         cluster.resume_firm(1, FIRM, &firm.etag).await.unwrap(),
         (1, 2)
     );
-    assert_eq!(login(&cluster, &CHAN, CARD).await, "PARTICIPANT_SUSPENDED");
+    assert_eq!(
+        login_error(&cluster, &CHAN, CARD).await,
+        "PARTICIPANT_SUSPENDED"
+    );
     assert_eq!(
         cluster.resume_firm(2, FIRM, &firm.etag).await.unwrap(),
         (2, 2)
     );
     let again = cluster.with_card(&CHAN).await;
-    assert!(cluster.good(&again, again.scope()).await);
+    assert!(cluster.is_valid(&again, again.scope()).await);
     assert!(
-        !cluster.good(&before, before.scope()).await,
+        !cluster.is_valid(&before, before.scope()).await,
         "no token comes back"
     );
     let active = cluster.resume_firm(1, FIRM, "").await;
     assert_eq!(refused(active), "ALREADY_SO");
 
     assert_eq!(cluster.delete_firm(1, FIRM).await.unwrap(), (1, 2));
-    assert!(cluster.good(&again, again.scope()).await);
+    assert!(cluster.is_valid(&again, again.scope()).await);
     assert_eq!(cluster.delete_firm(2, FIRM).await.unwrap(), (2, 2));
-    dead_everywhere(&cluster, &[&again], Instant::now()).await;
+    assert_revoked_everywhere(&cluster, &[&again], Instant::now()).await;
     let firm = cluster.firm(FIRM).await.unwrap();
     assert_eq!(firm.state(), ParticipantState::Deleted);
-    assert_eq!(login(&cluster, &CHAN, CARD).await, "CREDENTIALS_REJECTED");
+    assert_eq!(
+        login_error(&cluster, &CHAN, CARD).await,
+        "CREDENTIALS_REJECTED"
+    );
     let gone = cluster.account(&CHAN).await.unwrap();
     assert_eq!(gone.status(), AccountStatus::Deleted);
     assert!(gone.email.is_empty() && gone.title.is_empty() && !gone.has_card);
-    let entered = cluster.enter_firm(FIRM).await;
+    let entered = cluster.create_firm(FIRM).await;
     assert_eq!(refused(entered), "PARTICIPANT_ID_USED");
     let resumed = cluster.resume_firm(1, FIRM, "").await;
     assert_eq!(refused(resumed), "OTHER_PARTICIPANT");
@@ -227,17 +239,23 @@ async fn firm_suspension_on_a_branch_can_be_repeated_at_rollover_r44() {
     let tam = cluster.with_card(&TAM).await;
     let lau = cluster.with_card(&LAU).await;
     let done = cluster.suspend_firm(FIRM, false).await.unwrap();
-    dead_everywhere(&cluster, &[&chan], Instant::now()).await;
+    assert_revoked_everywhere(&cluster, &[&chan], Instant::now()).await;
     assert_eq!(done.carry_forward(), CarryForward::DiscardedAtRollover);
-    assert_eq!(login(&cluster, &CHAN, CARD).await, "PARTICIPANT_SUSPENDED");
-    assert!(cluster.good(&lau, lau.scope()).await);
+    assert_eq!(
+        login_error(&cluster, &CHAN, CARD).await,
+        "PARTICIPANT_SUSPENDED"
+    );
+    assert!(cluster.is_valid(&lau, lau.scope()).await);
     // In an emergency, each line needs its own command.
     let main = cluster.suspend_firm_main("C00003").await.unwrap();
     assert_eq!(main.carry_forward(), CarryForward::CarriedForward);
     assert!(main.notice.contains("do the same there"), "{}", main.notice);
-    assert!(cluster.good(&tam, tam.scope()).await, "not on the branch");
-    let fenced = cluster.resume_firm(1, "C00003", "").await;
-    assert_eq!(refused(fenced), "BRANCH_OPEN");
+    assert!(
+        cluster.is_valid(&tam, tam.scope()).await,
+        "not on the branch"
+    );
+    let paused = cluster.resume_firm(1, "C00003", "").await;
+    assert_eq!(refused(paused), "BRANCH_OPEN");
 
     cluster.at("2023-06-10 23:00").await;
     cluster.closed().await;
@@ -260,8 +278,14 @@ async fn firm_suspension_on_a_branch_can_be_repeated_at_rollover_r44() {
         assert_eq!(state, ParticipantState::Suspended, "{firm}");
     }
     cluster.serves_at("2023-06-12 08:00").await;
-    assert_eq!(login(&cluster, &CHAN, CARD).await, "PARTICIPANT_SUSPENDED");
-    assert_eq!(login(&cluster, &TAM, CARD).await, "PARTICIPANT_SUSPENDED");
+    assert_eq!(
+        login_error(&cluster, &CHAN, CARD).await,
+        "PARTICIPANT_SUSPENDED"
+    );
+    assert_eq!(
+        login_error(&cluster, &TAM, CARD).await,
+        "PARTICIPANT_SUSPENDED"
+    );
     cluster.with_card(&LAU).await;
     cluster.end().await;
 }
@@ -282,8 +306,8 @@ async fn disabled_method_is_audited_and_revealed_only_after_authentication_s23()
     off.unwrap();
     for operator in [1, 2] {
         let (card, off) = (Method::Smartcard, MethodState::Off);
-        let said = cluster.set_method(operator, "participants/C00003", card, off);
-        said.await.unwrap();
+        let result = cluster.set_method(operator, "participants/C00003", card, off);
+        result.await.unwrap();
     }
     cluster.at("2023-06-10 18:01").await;
 
@@ -298,7 +322,7 @@ async fn disabled_method_is_audited_and_revealed_only_after_authentication_s23()
     let wrong = cluster.verify(&cluster.front(), &login_id, code).await;
     assert_eq!(refused(wrong), "CREDENTIALS_REJECTED");
     assert_eq!(
-        login(&cluster, &TAM, "a guess").await,
+        login_error(&cluster, &TAM, "a guess").await,
         "CREDENTIALS_REJECTED"
     );
 
@@ -312,15 +336,15 @@ async fn disabled_method_is_audited_and_revealed_only_after_authentication_s23()
         status.message()
     );
     assert_eq!(refused::<()>(Err(status)), "METHOD_OFF");
-    assert_eq!(login(&cluster, &TAM, CARD).await, "METHOD_OFF");
+    assert_eq!(login_error(&cluster, &TAM, CARD).await, "METHOD_OFF");
 
     let events = cluster.audit(cluster.operators(1), "main").await;
     let verified = |who: &Person| {
-        let of: Vec<_> = events
+        let matching: Vec<_> = events
             .iter()
             .filter(|event| event.kind == "LoginVerified" && event.account == who.id)
             .collect();
-        let last = of.last().unwrap();
+        let last = matching.last().unwrap();
         (
             last.verdict.clone(),
             last.detail_json.contains("refused: MethodOff"),
@@ -328,10 +352,10 @@ async fn disabled_method_is_audited_and_revealed_only_after_authentication_s23()
     };
     assert_eq!(verified(&WONG), ("Failed".to_owned(), true));
     assert_eq!(verified(&TAM), ("Failed".to_owned(), true));
-    let told_of = events
+    let method_off_events = events
         .iter()
         .filter(|event| event.detail_json.contains("MethodOff"));
-    assert_eq!(told_of.count(), 2, "of no try that failed before");
+    assert_eq!(method_off_events.count(), 2, "of no try that failed before");
     let switched = events.iter().filter(|event| event.kind == "MethodsSet");
     let whose: Vec<_> = switched
         .map(|event| (event.account.as_str(), event.participant.as_str()))

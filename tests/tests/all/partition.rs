@@ -15,14 +15,14 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use crate::centres::switch;
-use crate::moves::everywhere;
+use crate::moves::all_fronts;
 use client::request;
 use proto::operator::v1::cluster_service_client::ClusterServiceClient;
 use proto::operator::v1::{CentreRole, CentreStatus, GetStatusRequest, GetStatusResponse, Verdict};
 use tests::cast::{CARD, CHAN, CHEUNG, HO, LAU, LEE, MAK, SIT, TAM, WONG};
-use tests::cluster::{EAST, WEST, until, until_said};
+use tests::cluster::{EAST, WEST, until, until_ok};
 use tests::login::By;
-use tests::record::Answer;
+use tests::record::ClientAttempt;
 use tests::{Cluster, Recorder};
 
 mod back;
@@ -52,8 +52,8 @@ pub(crate) fn script(name: &str, words: &[&str]) {
     let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts");
     let output = Command::new(scripts.join(name)).args(words).output();
     let output = output.unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{name} {words:?}: {said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{name} {words:?}: {stderr}");
 }
 
 /// Controls the link with `scripts/netns`.
@@ -62,11 +62,14 @@ pub(crate) fn link(words: &[&str]) {
 }
 
 async fn status(cluster: &Cluster, node: u64) -> Option<GetStatusResponse> {
-    let door = cluster.operators(1).iter().find(|door| door.node == node);
-    let answer = ClusterServiceClient::new(door?.channel.clone())
+    let endpoint = cluster
+        .operators(1)
+        .iter()
+        .find(|endpoint| endpoint.node == node);
+    let response = ClusterServiceClient::new(endpoint?.channel.clone())
         .get_status(request(GetStatusRequest {}))
         .await;
-    Some(answer.ok()?.into_inner())
+    Some(response.ok()?.into_inner())
 }
 
 async fn is_degraded(cluster: &Cluster) -> Option<bool> {
@@ -75,23 +78,23 @@ async fn is_degraded(cluster: &Cluster) -> Option<bool> {
 }
 
 /// Waits until all nodes are reachable and caught up, and replication is synchronous.
-pub(crate) async fn healed(cluster: &Cluster, after: &str) {
-    until_said(after, async || {
+pub(crate) async fn wait_until_healthy(cluster: &Cluster, after: &str) {
+    until_ok(after, async || {
         for node in 1..=6 {
             let status = status(cluster, node).await;
             let status = status.ok_or_else(|| format!("node {node} does not answer"))?;
             // Ignore calendar warnings, which persist after the primary moves, and pending reviews.
-            let is_of_people = |reason: &String| {
+            let is_ignorable = |reason: &String| {
                 reason.starts_with("calendar: ") || reason.contains("of access await")
             };
-            let well = status.reasons.iter().all(is_of_people) && !status.digests_differ;
-            if !well || status.nodes.iter().any(|node| !node.reachable) {
+            let is_healthy = status.reasons.iter().all(is_ignorable) && !status.digests_differ;
+            if !is_healthy || status.nodes.iter().any(|node| !node.reachable) {
                 return Err(format!("node {node} says {:?}", status.reasons));
             }
         }
         match is_degraded(cluster).await {
             Some(false) => Ok(()),
-            said => Err(format!("degraded: {said:?}")),
+            degraded => Err(format!("degraded: {degraded:?}")),
         }
     })
     .await;
@@ -125,7 +128,7 @@ async fn while_the_link_flaps(cluster: &Cluster) {
     flapping.join().unwrap();
     println!("{logins} logins while the link flapped");
     assert!(logins > 0);
-    healed(cluster, "it ends well").await;
+    wait_until_healthy(cluster, "it ends well").await;
 }
 
 async fn while_the_link_is_cut(cluster: &Cluster, way: &str) {
@@ -157,7 +160,7 @@ async fn while_the_link_is_cut(cluster: &Cluster, way: &str) {
 
     link(&["heal"]);
     let began = Instant::now();
-    healed(cluster, "protection comes back").await;
+    wait_until_healthy(cluster, "protection comes back").await;
     println!(
         "healed: protected again after {} ms",
         began.elapsed().as_millis()
@@ -167,18 +170,18 @@ async fn while_the_link_is_cut(cluster: &Cluster, way: &str) {
 }
 
 /// Cuts the link in this direction, or makes it flap for a while.
-async fn fails(way: &'static str) {
-    let act = match way {
+async fn fail_link(way: &'static str) {
+    let args = match way {
         "flap" => [way, FLAPS_S],
         way => ["cut", way],
     };
-    let done = tokio::task::spawn_blocking(move || link(&act));
+    let done = tokio::task::spawn_blocking(move || link(&args));
     done.await.unwrap();
 }
 
 /// Starts a switchover, and fails the link after `after`. Once the link heals, all nodes must agree
 /// on one primary, and it must serve logins. Returns whether the primary moved.
-async fn a_switchover_that_the_link_fails_in(
+async fn switch_with_link_failure(
     cluster: &Cluster,
     clients: &Recorder,
     way: &'static str,
@@ -187,12 +190,12 @@ async fn a_switchover_that_the_link_fails_in(
     let from = primary(cluster).await;
     let to = if from == EAST { WEST } else { EAST };
     let node = if from == EAST { 2 } else { 5 };
-    let (said, ()) = tokio::join!(switch(cluster, node, to), async {
+    let (result, ()) = tokio::join!(switch(cluster, node, to), async {
         // The delay selects the step of the switchover that is interrupted.
         tokio::time::sleep(after).await;
-        fails(way).await;
+        fail_link(way).await;
     });
-    let told = match &said {
+    let outcome = match &result {
         Ok(done) => {
             assert_eq!(done.primary, to, "what is answered is so");
             "done"
@@ -200,7 +203,7 @@ async fn a_switchover_that_the_link_fails_in(
         Err(_) => "not answered, or refused",
     };
     link(&["heal"]);
-    healed(cluster, "the link is back").await;
+    wait_until_healthy(cluster, "the link is back").await;
     // A switchover that had started completes by itself.
     let now = until("people log in at the primary", async || {
         let now = primary(cluster).await;
@@ -209,43 +212,45 @@ async fn a_switchover_that_the_link_fails_in(
         login.await.ok().map(|_| now)
     })
     .await;
-    if said.is_ok() {
+    if result.is_ok() {
         assert_eq!(now, to, "what was answered stays so");
     }
     println!(
-        "switchover from {from}, link {way} after {} ms: {told}; the primary is {now}",
+        "switchover from {from}, link {way} after {} ms: {outcome}; the primary is {now}",
         after.as_millis()
     );
-    let there = |one: &Answer| !one.is_firm() && one.is_of(&now);
+    let there = |one: &ClientAttempt| !one.is_firm() && one.is_at(&now);
     clients.acknowledged("clients go on there", 5, there).await;
     now != from
 }
 
 /// Runs a switchover for each link failure. No acknowledged write may be lost, and only one centre
 /// may serve at a time.
-async fn switchovers_that_the_link_fails_in(cluster: &Cluster) {
+async fn switch_with_each_link_failure(cluster: &Cluster) {
     let first = primary(cluster).await;
     let mut clients = Recorder::start(cluster).await;
-    clients.logs_in(&WONG, everywhere(cluster));
-    clients.logs_in(&TAM, everywhere(cluster));
-    clients.changes_password(&CHEUNG, everywhere(cluster));
-    clients.enters_firms('M', cluster.operators(1).to_vec());
-    let there = |one: &Answer| !one.is_firm() && one.is_of(&first);
+    clients.logs_in(&WONG, all_fronts(cluster));
+    clients.logs_in(&TAM, all_fronts(cluster));
+    clients.changes_password(&CHEUNG, all_fronts(cluster));
+    clients.creates_firms('M', cluster.operators(1).to_vec());
+    let there = |one: &ClientAttempt| !one.is_firm() && one.is_at(&first);
     clients.acknowledged("clients are served", 5, there).await;
     let mut moves = 0;
     for (way, after_ms) in SWITCHOVER_CUTS {
         let after = Duration::from_millis(after_ms);
-        let moved = a_switchover_that_the_link_fails_in(cluster, &clients, way, after).await;
+        let moved = switch_with_link_failure(cluster, &clients, way, after).await;
         moves += usize::from(moved);
     }
     let record = clients.end().await;
-    assert_eq!(record.turns(&first), moves, "I12");
+    assert_eq!(record.centre_changes(&first), moves, "I12");
     let firms = cluster.firms_at(cluster.operators(1)).await;
     let lost = record.lost_firms(&firms, |_| true);
     assert!(lost.is_empty(), "I11: {lost:?}");
     // Check at whichever centre ended up as the primary.
-    let doors = cluster.front_at(&primary(cluster).await);
-    record.passwords_hold(cluster, &doors, |_| true).await;
+    let endpoints = cluster.front_at(&primary(cluster).await);
+    record
+        .assert_passwords_survive(cluster, &endpoints, |_| true)
+        .await;
 }
 
 /// Waits until all nodes agree on the primary, and returns it.
@@ -267,9 +272,9 @@ async fn primary(cluster: &Cluster) -> String {
 #[ignore = "needs network namespaces: scripts/netns test"]
 async fn logins_continue_during_partitions_and_failovers_i11_i12() {
     let folder = std::env::var_os("TIDEMARK_CLUSTER").map(PathBuf::from);
-    let cluster = Box::pin(Cluster::elsewhere(&folder.unwrap())).await;
+    let cluster = Box::pin(Cluster::external(&folder.unwrap())).await;
     cluster.at("2023-06-10 18:00").await;
-    healed(&cluster, "it begins well").await;
+    wait_until_healthy(&cluster, "it begins well").await;
 
     let cuts = std::env::var("TIDEMARK_CUTS").unwrap_or_default();
     match cuts.as_str() {
@@ -282,7 +287,7 @@ async fn logins_continue_during_partitions_and_failovers_i11_i12() {
         while_the_link_is_cut(&cluster, way).await;
     }
 
-    switchovers_that_the_link_fails_in(&cluster).await;
+    switch_with_each_link_failure(&cluster).await;
     let kinds = cluster.audited_kinds().await;
     for kind in ["ProtectionDegraded", "ProtectionRecovered"] {
         assert!(
@@ -290,21 +295,21 @@ async fn logins_continue_during_partitions_and_failovers_i11_i12() {
             "{kinds:?}"
         );
     }
-    back::to(&cluster, EAST).await;
+    back::ensure_primary(&cluster, EAST).await;
     for (way, person) in [("both", &LAU), ("flap", &MAK)] {
-        back::promoted_and_back(&cluster, way, person).await;
+        back::promote_and_reinstate(&cluster, way, person).await;
     }
     // `scripts/soak network` runs the short form; `scripts/netns test all` goes on.
     if cuts != "all" {
         return;
     }
     promoted_over_one_way_cuts(&cluster).await;
-    back::strictly_promoted_and_back(&cluster, &SIT).await;
+    back::promote_and_reinstate_strict(&cluster, &SIT).await;
     drill::while_the_primary_is_cut_off(&cluster).await;
 }
 
 async fn promoted_over_one_way_cuts(cluster: &Cluster) {
     for (way, person) in [("west-east", &HO), ("east-west", &LEE)] {
-        back::promoted_and_back(cluster, way, person).await;
+        back::promote_and_reinstate(cluster, way, person).await;
     }
 }

@@ -22,8 +22,8 @@ const LIST: &str = "0000000000000000000000000000000000000001:3\n\
     FFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFF\n";
 
 /// Invalid new passwords for `WONG`, with their rejection reasons (S15, S18).
-fn refused_ones() -> Vec<(String, &'static str)> {
-    let ones = [
+fn invalid_passwords() -> Vec<(String, &'static str)> {
+    let cases = [
         ("", "PASSWORD_TOO_SHORT"),
         ("7 chars", "PASSWORD_TOO_SHORT"),
         ("password", "PASSWORD_BLOCKED"),
@@ -32,13 +32,13 @@ fn refused_ones() -> Vec<(String, &'static str)> {
         ("wong@harbour.example", "PASSWORD_BLOCKED"),
         (STOLEN, "PASSWORD_BREACHED"),
     ];
-    let ones = ones.map(|(password, reason)| (password.to_owned(), reason));
+    let cases = cases.map(|(password, reason)| (password.to_owned(), reason));
     let long = [("x".repeat(4_097), "PASSWORD_TOO_LONG")];
-    ones.into_iter().chain(long).collect()
+    cases.into_iter().chain(long).collect()
 }
 
 /// Restarts east's nodes with the breached-password list configured.
-async fn list_is_configured(cluster: &mut Cluster) {
+async fn configure_breach_list(cluster: &mut Cluster) {
     for node in 1..=3 {
         let folder = cluster.folder().join(format!("nodes/{node}"));
         std::fs::write(folder.join("stolen.txt"), LIST).unwrap();
@@ -52,11 +52,11 @@ async fn list_is_configured(cluster: &mut Cluster) {
 }
 
 /// Asserts that the rejection has this reason, has both languages, and does not quote the password.
-fn held_to_the_rules<T>(told: Result<T, Status>, password: &str, reason: &str) {
-    let status = told.err().unwrap();
+fn assert_password_rejected<T>(result: Result<T, Status>, password: &str, reason: &str) {
+    let status = result.err().unwrap();
     // Every message contains the word "password" and the empty string.
-    let told_apart = !["", "password"].contains(&password);
-    let quoted = told_apart && status.message().contains(password);
+    let is_distinctive = !["", "password"].contains(&password);
+    let quoted = is_distinctive && status.message().contains(password);
     assert!(!quoted, "{status:?}");
     let mut words = status.details().windows(7);
     assert!(words.any(|word| word == b"zh-Hant"), "R12: {status:?}");
@@ -67,10 +67,10 @@ fn held_to_the_rules<T>(told: Result<T, Status>, password: &str, reason: &str) {
 async fn password_rules_apply_to_initiation_and_password_change_s15_s17_s18_s19() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    list_is_configured(&mut cluster).await;
+    configure_breach_list(&mut cluster).await;
 
     // During initiation, a rejected password does not use up the code.
-    settled(|| cluster.ask_activation(&WONG)).await.unwrap();
+    settled(|| cluster.request_activation(&WONG)).await.unwrap();
     let code = cluster.mailed(&WONG, "activation-code").await;
     let proof = Proof::CardPassword(CARD.to_owned());
     let app = Channel::Authenticator;
@@ -78,11 +78,11 @@ async fn password_rules_apply_to_initiation_and_password_change_s15_s17_s18_s19(
     let begun = begun.unwrap();
     let enrolment = begun.authenticator.as_ref();
     let code = cluster.channel_code(&WONG, APP, enrolment).await;
-    for (password, reason) in refused_ones() {
-        let told = cluster
+    for (password, reason) in invalid_passwords() {
+        let result = cluster
             .confirm_initiation(&begun.initiation_id, &code, &password)
             .await;
-        held_to_the_rules(told, &password, reason);
+        assert_password_rejected(result, &password, reason);
     }
     cluster
         .confirm_initiation(&begun.initiation_id, &code, OTP)
@@ -93,16 +93,16 @@ async fn password_rules_apply_to_initiation_and_password_change_s15_s17_s18_s19(
     let by_card = cluster.with_card(&WONG).await;
     let by_app = cluster.with_app(&WONG).await;
     for (token, current, new) in [(&by_card, CARD, CARD_S2), (&by_app, OTP, OTP_S2)] {
-        for (password, reason) in refused_ones() {
-            let told = cluster.change_password(token, current, &password).await;
-            held_to_the_rules(told, &password, reason);
+        for (password, reason) in invalid_passwords() {
+            let result = cluster.change_password(token, current, &password).await;
+            assert_password_rejected(result, &password, reason);
         }
-        let told = cluster.change_password(token, "a guess", new).await;
-        assert_eq!(refused(told), "CREDENTIALS_REJECTED", "S19");
+        let result = cluster.change_password(token, "a guess", new).await;
+        assert_eq!(refused(result), "CREDENTIALS_REJECTED", "S19");
         // The other method's password is not accepted as the current one (S38).
         let other = if current == CARD { OTP } else { CARD };
-        let told = cluster.change_password(token, other, new).await;
-        assert_eq!(refused(told), "CREDENTIALS_REJECTED", "S19");
+        let result = cluster.change_password(token, other, new).await;
+        assert_eq!(refused(result), "CREDENTIALS_REJECTED", "S19");
     }
     cluster.with_card(&WONG).await;
     let by_app = cluster.with_app(&WONG).await;
@@ -123,11 +123,11 @@ async fn wrong_current_passwords_share_the_login_rate_limit_s13_s19_s37() {
     cluster.serves_at("2023-06-10 18:00").await;
     let token: Token = cluster.with_card(&CHAN).await;
     for _ in 0..FREE_FAILURES {
-        let told = cluster.change_password(&token, "a guess", CARD_S2).await;
-        assert_eq!(refused(told), "CREDENTIALS_REJECTED");
+        let result = cluster.change_password(&token, "a guess", CARD_S2).await;
+        assert_eq!(refused(result), "CREDENTIALS_REJECTED");
     }
-    let told = cluster.change_password(&token, CARD, CARD_S2).await;
-    assert_eq!(refused(told), "RATE_LIMITED");
+    let result = cluster.change_password(&token, CARD, CARD_S2).await;
+    assert_eq!(refused(result), "RATE_LIMITED");
     let login = cluster
         .log_in(&CHAN, CHAN.card_option(), CARD, By::Card)
         .await;
@@ -142,7 +142,7 @@ async fn wrong_current_passwords_share_the_login_rate_limit_s13_s19_s37() {
 
 /// Begins a login with the e-mail channel. Returns the login id and the mailed code.
 async fn by_mail(cluster: &Cluster, person: &Person) -> (String, String) {
-    cluster.mailbox_is_read().await;
+    cluster.ignore_old_mail().await;
     let front = cluster.front();
     let begun = cluster
         .begin(&front, person, person.otp_option(), OTP)
@@ -151,7 +151,7 @@ async fn by_mail(cluster: &Cluster, person: &Person) -> (String, String) {
     (login_id, cluster.mailed(person, "login-code").await)
 }
 
-async fn proves(cluster: &Cluster, login_id: &str, code: &str) -> Result<(), Status> {
+async fn verify_code(cluster: &Cluster, login_id: &str, code: &str) -> Result<(), Status> {
     let factor = Factor::Code(code.to_owned());
     let front = cluster.front();
     cluster.verify(&front, login_id, factor).await.map(drop)
@@ -164,8 +164,8 @@ async fn resend(cluster: &Cluster, login_id: &str) -> Result<(), Status> {
         client_address: tests::token::ADDRESS.to_owned(),
     };
     let front = cluster.front();
-    let answer = send(&front, &message, rpc!(AuthServiceClient::resend_code));
-    answer.await.map(drop)
+    let response = send(&front, &message, rpc!(AuthServiceClient::resend_code));
+    response.await.map(drop)
 }
 
 /// The number of login codes mailed to the person so far.
@@ -176,12 +176,12 @@ fn codes_mailed(cluster: &Cluster, person: &Person) -> usize {
 }
 
 /// Asserts that a code is mailed only for the correct password, and only once despite retries.
-async fn a_login_is_mailed_one_code(cluster: &Cluster) {
+async fn assert_one_code_per_login(cluster: &Cluster) {
     let before = codes_mailed(cluster, &LEE);
     let front = cluster.front();
     let wrong = cluster.begin(&front, &LEE, CCMS_OTP, OTP_S2).await;
     wrong.unwrap();
-    cluster.mailbox_is_read().await;
+    cluster.ignore_old_mail().await;
     let message = BeginLoginRequest {
         request_id: cluster.id(),
         user_id: LEE.id.to_owned(),
@@ -190,14 +190,16 @@ async fn a_login_is_mailed_one_code(cluster: &Cluster) {
         client_address: tests::token::ADDRESS.to_owned(),
     };
     let mut opened = Vec::new();
-    for door in front {
-        let mut client = AuthServiceClient::new(door.channel);
-        let answer = client.begin_login(request(message.clone())).await;
-        opened.push(answer.unwrap().into_inner());
+    for endpoint in front {
+        let mut client = AuthServiceClient::new(endpoint.channel);
+        let response = client.begin_login(request(message.clone())).await;
+        opened.push(response.unwrap().into_inner());
     }
     assert!(opened.iter().all(|one| *one == opened[0]), "{opened:?}");
     let code = cluster.mailed(&LEE, "login-code").await;
-    proves(cluster, &opened[0].login_id, &code).await.unwrap();
+    verify_code(cluster, &opened[0].login_id, &code)
+        .await
+        .unwrap();
     // Mail is sent in order, so a later login's code shows that no earlier mail is pending.
     by_mail(cluster, &LEE).await;
     assert_eq!(codes_mailed(cluster, &LEE), before + 2);
@@ -216,33 +218,35 @@ async fn mailed_code_works_once_for_its_own_login_and_expires_s10_s11() {
     assert_eq!(refused(set), "BAD_POLICY", "ten minutes at most");
     assert_eq!(cluster.policy().await, longest);
     cluster.sets_up_mail(&LEE).await;
-    a_login_is_mailed_one_code(&cluster).await;
-    let no = "CREDENTIALS_REJECTED";
+    assert_one_code_per_login(&cluster).await;
+    let rejected = "CREDENTIALS_REJECTED";
 
     // Another login's code is rejected, even for the same person.
     let (first, code_of_first) = by_mail(&cluster, &LEE).await;
     let (second, code_of_second) = by_mail(&cluster, &LEE).await;
     assert_ne!(code_of_first, code_of_second);
-    let told = proves(&cluster, &second, &code_of_first).await;
-    assert_eq!(refused(told), no);
-    let told = proves(&cluster, &first, &code_of_second).await;
-    assert_eq!(refused(told), no);
+    let result = verify_code(&cluster, &second, &code_of_first).await;
+    assert_eq!(refused(result), rejected);
+    let result = verify_code(&cluster, &first, &code_of_second).await;
+    assert_eq!(refused(result), rejected);
     // A login's own code works once.
-    proves(&cluster, &second, &code_of_second).await.unwrap();
-    let told = proves(&cluster, &second, &code_of_second).await;
-    assert_eq!(refused(told), no);
-    let told = proves(&cluster, &first, &code_of_second).await;
-    assert_eq!(refused(told), no);
-    proves(&cluster, &first, &code_of_first).await.unwrap();
+    verify_code(&cluster, &second, &code_of_second)
+        .await
+        .unwrap();
+    let result = verify_code(&cluster, &second, &code_of_second).await;
+    assert_eq!(refused(result), rejected);
+    let result = verify_code(&cluster, &first, &code_of_second).await;
+    assert_eq!(refused(result), rejected);
+    verify_code(&cluster, &first, &code_of_first).await.unwrap();
 
     // A resent code replaces the previous code.
     let (login, before) = by_mail(&cluster, &LEE).await;
-    cluster.mailbox_is_read().await;
+    cluster.ignore_old_mail().await;
     resend(&cluster, &login).await.unwrap();
     let again = cluster.mailed(&LEE, "login-code").await;
-    let told = proves(&cluster, &login, &before).await;
-    assert_eq!(refused(told), no);
-    proves(&cluster, &login, &again).await.unwrap();
+    let result = verify_code(&cluster, &login, &before).await;
+    assert_eq!(refused(result), rejected);
+    verify_code(&cluster, &login, &again).await.unwrap();
 
     // A code can expire before its login does.
     let short = Policy {
@@ -250,15 +254,15 @@ async fn mailed_code_works_once_for_its_own_login_and_expires_s10_s11() {
         login_life_ms: 10 * 60_000,
         ..longest
     };
-    cluster.has_policy(&short).await;
+    cluster.apply_policy(&short).await;
     let (login, code) = by_mail(&cluster, &LEE).await;
     cluster.until(cluster.now().await.plus(60_000)).await;
-    let told = proves(&cluster, &login, &code).await;
-    assert_eq!(refused(told), no);
-    cluster.mailbox_is_read().await;
+    let result = verify_code(&cluster, &login, &code).await;
+    assert_eq!(refused(result), rejected);
+    cluster.ignore_old_mail().await;
     resend(&cluster, &login).await.unwrap();
     let again = cluster.mailed(&LEE, "login-code").await;
-    proves(&cluster, &login, &again).await.unwrap();
+    verify_code(&cluster, &login, &again).await.unwrap();
     cluster.end().await;
 }
 
@@ -266,11 +270,13 @@ async fn mailed_code_works_once_for_its_own_login_and_expires_s10_s11() {
 async fn default_channel_is_the_app_and_tokens_record_their_channel_s40() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    cluster.ask_activation(&WONG).await.unwrap();
+    cluster.request_activation(&WONG).await.unwrap();
     let code = cluster.mailed(&WONG, "activation-code").await;
     let proof = Proof::CardPassword(CARD.to_owned());
-    let unsaid = Channel::Unspecified;
-    let begun = cluster.begin_initiation(&WONG, &code, proof, unsaid).await;
+    let unspecified = Channel::Unspecified;
+    let begun = cluster
+        .begin_initiation(&WONG, &code, proof, unspecified)
+        .await;
     let begun = begun.unwrap();
     assert!(begun.authenticator.is_some(), "the app is the default");
     let enrolment = begun.authenticator.as_ref();

@@ -18,16 +18,16 @@ use std::time::{Duration, Instant};
 use client::Endpoint;
 use tests::cast::{CHAN, LAU, TAM, WONG};
 use tests::cluster::until;
-use tests::record::{Answer, Record};
+use tests::record::{ClientAttempt, ClientHistory};
 use tests::{Cluster, Recorder};
 
 /// The node whose files are corrupted.
-const ROTTEN: &str = "3";
+const CORRUPTED_NODE: &str = "3";
 
 /// A seeded random number generator (splitmix64).
-pub(crate) struct Chance(u64);
+pub(crate) struct SeededRng(u64);
 
-impl Chance {
+impl SeededRng {
     pub(crate) fn below(&mut self, limit: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
@@ -58,8 +58,11 @@ fn number(name: &str) -> u64 {
 }
 
 /// The number of rounds and the seeded generator, from the environment.
-pub(crate) fn asked() -> (u64, Chance) {
-    (number("TIDEMARK_ROUNDS"), Chance(number("TIDEMARK_SEED")))
+pub(crate) fn rounds_and_rng() -> (u64, SeededRng) {
+    (
+        number("TIDEMARK_ROUNDS"),
+        SeededRng(number("TIDEMARK_SEED")),
+    )
 }
 
 /// Runs `scripts/power`, which controls the disks.
@@ -70,8 +73,8 @@ fn try_power(words: &[&str]) -> Output {
 
 fn power(words: &[&str]) -> String {
     let output = try_power(words);
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{words:?}: {said}");
+    let text = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{words:?}: {text}");
     String::from_utf8(output.stdout).unwrap()
 }
 
@@ -82,13 +85,13 @@ pub(crate) fn folder() -> PathBuf {
 async fn started() -> Cluster {
     power(&["stop"]);
     power(&["start"]);
-    let cluster = Box::pin(Cluster::elsewhere(&folder())).await;
+    let cluster = Box::pin(Cluster::external(&folder())).await;
     cluster.serves_at("2023-06-12 08:02").await;
     cluster
 }
 
 /// Starts clients that log in, change passwords and create participants.
-async fn at_work(cluster: &Cluster) -> Recorder {
+async fn start_clients(cluster: &Cluster) -> Recorder {
     let mut clients = Recorder::start(cluster).await;
     for person in [&CHAN, &WONG] {
         clients.logs_in(person, cluster.front());
@@ -97,44 +100,46 @@ async fn at_work(cluster: &Cluster) -> Recorder {
         clients.changes_password(person, cluster.front());
     }
     for letter in ['P', 'Q'] {
-        clients.enters_firms(letter, cluster.operators(1).to_vec());
+        clients.creates_firms(letter, cluster.operators(1).to_vec());
     }
     clients
 }
 
 /// Verifies every node's audit trail. Returns the command's output on failure.
-fn trails() -> Result<(), String> {
-    let program = std::env::var_os("TIDEMARK_BIN").unwrap();
-    let mut verify = Command::new(program);
+fn verify_trails() -> Result<(), String> {
+    let binary = std::env::var_os("TIDEMARK_BIN").unwrap();
+    let mut verify = Command::new(binary);
     verify.args(["audit", "verify", "--all-nodes", "--profile"]);
     let output = verify.arg(folder().join("profile.toml")).output().unwrap();
-    let said = [output.stdout, output.stderr].concat();
-    let said = String::from_utf8_lossy(&said).into_owned();
-    output.status.success().then_some(()).ok_or(said)
+    let text = [output.stdout, output.stderr].concat();
+    let text = String::from_utf8_lossy(&text).into_owned();
+    output.status.success().then_some(()).ok_or(text)
 }
 
 /// Asserts that all nodes have the same state, every acknowledged write, and a valid audit trail.
-async fn is_whole(cluster: &Cluster, record: &Record) {
+async fn assert_consistent(cluster: &Cluster, record: &ClientHistory) {
     cluster.agreed_digests().await;
-    let there = cluster.firms_at(cluster.operators(1)).await;
-    let lost = record.lost_firms(&there, |_| true);
+    let firms = cluster.firms_at(cluster.operators(1)).await;
+    let lost = record.lost_firms(&firms, |_| true);
     assert!(lost.is_empty(), "I11: {lost:?}");
-    trails().unwrap();
+    verify_trails().unwrap();
 }
 
 /// Stops the clients. Asserts that each acknowledged write has its audit record, and that the
 /// latest passwords work.
-async fn ends(cluster: &Cluster, clients: Recorder) {
+async fn finish(cluster: &Cluster, clients: Recorder) {
     let record = clients.end().await;
-    is_whole(cluster, &record).await;
+    assert_consistent(cluster, &record).await;
     let rows = cluster.trail().await;
     let missing = record.unlisted(&rows, |_| true);
     assert!(missing.is_empty(), "I11: {missing:?}");
     let front = cluster.front();
-    record.passwords_hold(cluster, &front, |_| true).await;
-    let (asked, kept) = (record.0.len(), record.acknowledged().count());
+    record
+        .assert_passwords_survive(cluster, &front, |_| true)
+        .await;
+    let (total, kept) = (record.0.len(), record.acknowledged().count());
     println!(
-        "{asked} answers, of which {kept} acknowledged; {} audit rows",
+        "{total} answers, of which {kept} acknowledged; {} audit rows",
         rows.len()
     );
     power(&["stop"]);
@@ -143,41 +148,41 @@ async fn ends(cluster: &Cluster, clients: Recorder) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs loop devices: scripts/power test"]
 async fn acknowledged_writes_survive_a_power_cut_i11() {
-    let (rounds, mut chance) = asked();
+    let (rounds, mut rng) = rounds_and_rng();
     let cluster = started().await;
-    let clients = at_work(&cluster).await;
+    let clients = start_clients(&cluster).await;
     for round in 1..=rounds {
         clients
-            .acknowledged("all are at work", 3, Answer::is_firm)
+            .acknowledged("all are at work", 3, ClientAttempt::is_firm)
             .await;
         // Cut the power at a random moment.
-        tokio::time::sleep(Duration::from_millis(chance.below(1_500))).await;
-        let nodes = chance.nodes();
-        let way = if chance.below(2) == 0 { "cut" } else { "lose" };
+        tokio::time::sleep(Duration::from_millis(rng.below(1_500))).await;
+        let nodes = rng.nodes();
+        let way = if rng.below(2) == 0 { "cut" } else { "lose" };
         let kept = clients.so_far().acknowledged().count();
         power(&[&[way], nodes.as_slice()].concat());
         let began = Instant::now();
         power(&["back"]);
         let back = began.elapsed().as_millis();
-        is_whole(&cluster, &clients.so_far()).await;
+        assert_consistent(&cluster, &clients.so_far()).await;
         println!("{round}: {way} {nodes:?} after {kept} acknowledged, back in {back} ms");
     }
-    ends(&cluster, clients).await;
+    finish(&cluster, clients).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs loop devices: scripts/power test"]
 async fn node_with_a_failed_disk_exits_and_no_acknowledged_write_is_lost_i11() {
-    let (rounds, mut chance) = asked();
+    let (rounds, mut rng) = rounds_and_rng();
     let cluster = started().await;
-    let clients = at_work(&cluster).await;
+    let clients = start_clients(&cluster).await;
     let faults = ["full", "fail", "readonly"].into_iter().cycle();
     for (round, fault) in (1..=rounds.div_ceil(4).max(3)).zip(faults) {
         clients
-            .acknowledged("all are at work", 3, Answer::is_firm)
+            .acknowledged("all are at work", 3, ClientAttempt::is_firm)
             .await;
-        tokio::time::sleep(Duration::from_millis(chance.below(500))).await;
-        let nodes = chance.nodes();
+        tokio::time::sleep(Duration::from_millis(rng.below(500))).await;
+        let nodes = rng.nodes();
         let began = Instant::now();
         power(&[&[fault], nodes.as_slice()].concat());
         // Wait for at most two nodes: without a quorum, the third has nothing to write.
@@ -189,80 +194,89 @@ async fn node_with_a_failed_disk_exits_and_no_acknowledged_write_is_lost_i11() {
         .await;
         let took = began.elapsed().as_millis();
         if nodes.len() == 1 {
-            let going_on = clients.acknowledged("the other two go on", 3, Answer::is_firm);
+            let going_on = clients.acknowledged("the other two go on", 3, ClientAttempt::is_firm);
             going_on.await;
         }
         for node in &nodes {
             power(&["kill", node]);
         }
         power(&["back"]);
-        is_whole(&cluster, &clients.so_far()).await;
+        assert_consistent(&cluster, &clients.so_far()).await;
         println!("{round}: {fault} {nodes:?}, ended within {took} ms");
     }
-    ends(&cluster, clients).await;
+    finish(&cluster, clients).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs loop devices: scripts/power test"]
 async fn node_with_a_corrupt_byte_reports_it_or_matches_the_other_nodes_i4() {
-    let (rounds, mut chance) = asked();
+    let (rounds, mut rng) = rounds_and_rng();
     let cluster = started().await;
-    let clients = at_work(&cluster).await;
+    let clients = start_clients(&cluster).await;
     clients
         .acknowledged("there is something to damage", 100, |_| true)
         .await;
-    is_whole(&cluster, &clients.end().await).await;
+    assert_consistent(&cluster, &clients.end().await).await;
     let others = cluster.operators(1).iter();
-    let others: Vec<Endpoint> = others.filter(|door| door.node != 3).cloned().collect();
-    let mut came: BTreeMap<&str, u64> = BTreeMap::new();
-    let mut is_mended = true;
-    power(&["kill", ROTTEN]);
+    let others: Vec<Endpoint> = others
+        .filter(|endpoint| endpoint.node != 3)
+        .cloned()
+        .collect();
+    let mut outcomes: BTreeMap<&str, u64> = BTreeMap::new();
+    let mut is_restored = true;
+    power(&["kill", CORRUPTED_NODE]);
     for round in 1..=rounds {
-        let seed = chance.below(1 << 32).to_string();
-        let damage = power(&["rot", ROTTEN, &seed]);
+        let seed = rng.below(1 << 32).to_string();
+        let damage = power(&["rot", CORRUPTED_NODE, &seed]);
         let damage = damage.trim();
         // Write more, so that the damaged node has to catch up.
         let mut clients = Recorder::start(&cluster).await;
-        clients.enters_firms('R', others.clone());
+        clients.creates_firms('R', others.clone());
         clients
-            .acknowledged("the others go on", 3, Answer::is_firm)
+            .acknowledged("the others go on", 3, ClientAttempt::is_firm)
             .await;
         clients.end().await;
         let how = if try_power(&["back"]).status.success() {
             cluster.agreed_digests().await;
             // Checkpoint signatures are read only on demand, so verify the trails too.
-            let told = trails().err();
-            let where_it_is = |said: &String| said.contains("nodes/3/data");
-            assert!(told.as_ref().is_none_or(where_it_is), "{damage}: {told:?}");
+            let error = verify_trails().err();
+            let names_the_folder = |text: &String| text.contains("nodes/3/data");
+            assert!(
+                error.as_ref().is_none_or(names_the_folder),
+                "{damage}: {error:?}"
+            );
             // Restoring node 3's files rolls back writes that it acknowledged. Restart the other
             // nodes, so that no leader remembers those acknowledgements. They hold all the data.
             for node in ["1", "2"] {
                 power(&["kill", node]);
             }
-            power(&["mend", ROTTEN]);
+            power(&["mend", CORRUPTED_NODE]);
             power(&["back"]);
             cluster.agreed_digests().await;
             "it has the others' state"
         } else {
-            assert!(!try_power(&["runs", ROTTEN]).status.success(), "{damage}");
+            assert!(
+                !try_power(&["runs", CORRUPTED_NODE]).status.success(),
+                "{damage}"
+            );
             let log = std::fs::read_to_string(folder().join("run/3.log")).unwrap();
-            let said = log.lines().rfind(|line| line.starts_with("tidemark: "));
-            let said = said.unwrap_or_default().to_owned();
-            println!("  {said}");
+            let text = log.lines().rfind(|line| line.starts_with("tidemark: "));
+            let text = text.unwrap_or_default().to_owned();
+            println!("  {text}");
             // The error must name the damaged location.
-            assert!(said.contains("nodes/3/data"), "{damage}: {said}");
+            assert!(text.contains("nodes/3/data"), "{damage}: {text}");
             "it says where it is damaged"
         };
         println!("{round}: {damage}: {how}");
-        is_mended = how == "it has the others' state";
-        *came.entry(how).or_default() += 1;
-        power(&["kill", ROTTEN]);
+        is_restored = how == "it has the others' state";
+        *outcomes.entry(how).or_default() += 1;
+        power(&["kill", CORRUPTED_NODE]);
     }
-    println!("{came:?}");
-    if !is_mended {
-        power(&["mend", ROTTEN]);
+    println!("{outcomes:?}");
+    if !is_restored {
+        power(&["mend", CORRUPTED_NODE]);
     }
     power(&["back"]);
-    is_whole(&cluster, &Record(Vec::new())).await;
+    assert_consistent(&cluster, &ClientHistory(Vec::new())).await;
     power(&["stop"]);
 }

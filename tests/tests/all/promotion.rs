@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use domain::access::approval::{Act, Approval};
 use domain::primitives::encoding;
-use domain::topology::promotion::Certificate;
+use domain::topology::promotion::PromotionOrder;
 use domain::topology::protection::Mode;
 use domain::{NodeId, OperatorId};
 use proto::operator::v1::{AssessPromotionResponse, DeadNodes, Fence, Loss, PromotionTerms};
@@ -16,7 +16,7 @@ use tests::cluster::{EAST, WEST, refused, until};
 use tests::login::By;
 use tidemark::commands::cluster::centre::terms;
 
-use crate::centres::{assess, promote, protected, status};
+use crate::centres::{assess, promote, status, wait_until_protected};
 
 /// Starts six nodes in this replication mode, and waits until replication is not degraded.
 async fn cluster_in(mode: Mode) -> Cluster {
@@ -27,9 +27,9 @@ async fn cluster_in(mode: Mode) -> Cluster {
             protection: mode,
             ..cluster.policy().await
         };
-        cluster.has_policy(&policy).await;
+        cluster.apply_policy(&policy).await;
     }
-    protected(&cluster).await;
+    wait_until_protected(&cluster).await;
     cluster
 }
 
@@ -58,7 +58,7 @@ fn is_suspended(cluster: &Cluster, node: u64, person: &Person) -> bool {
 }
 
 /// Stops all primary nodes together, so that replication has no time to degrade.
-async fn east_dies(cluster: &mut Cluster) {
+async fn stop_east(cluster: &mut Cluster) {
     cluster.stop_together(&[1, 2, 3]).await;
 }
 
@@ -67,8 +67,12 @@ async fn promotion_loses_nothing_if_the_fenced_primary_had_not_degraded_i11() {
     let cluster = cluster_in(Mode::Sync).await;
     cluster.suspend_serving(&LAU).await.unwrap();
     let found = assess(&cluster, 4).await.unwrap();
-    let shown = found.terms.clone().unwrap();
-    assert_eq!(shown.accepted_loss(), Loss::Unknown, "nobody has asked it");
+    let assessed = found.terms.clone().unwrap();
+    assert_eq!(
+        assessed.accepted_loss(),
+        Loss::Unknown,
+        "nobody has asked it"
+    );
     assert_eq!(found.best_loss(), Loss::None);
     let zero = accepting(&found, Loss::None, 0);
     let first = promote(&cluster, 1, 4, &zero).await.unwrap();
@@ -91,8 +95,8 @@ async fn promotion_loses_nothing_if_the_fenced_primary_had_not_degraded_i11() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_centre_promoted_between_sessions_opens_the_next_business_day() {
     let mut cluster = Box::pin(Cluster::start()).await;
-    protected(&cluster).await;
-    east_dies(&mut cluster).await;
+    wait_until_protected(&cluster).await;
+    stop_east(&mut cluster).await;
     let found = assess(&cluster, 4).await.unwrap();
     let unknown = with_split_brain(accepting(&found, Loss::Unknown, 0));
     promote(&cluster, 1, 4, &unknown).await.unwrap();
@@ -145,19 +149,19 @@ async fn strict_loss_is_zero_with_two_nodes_and_unknown_with_one_i11() {
     cluster.suspend_serving(&LAU).await.unwrap();
     // Stop the primary and node 5, which has the write. Restart node 6, which lacks it.
     cluster.stop(5).await;
-    east_dies(&mut cluster).await;
+    stop_east(&mut cluster).await;
     cluster.restart(6).await;
     let found = assess(&cluster, 6).await.unwrap();
-    let sealed = |found: &AssessPromotionResponse| {
+    let frozen_nodes = |found: &AssessPromotionResponse| {
         let nodes = found.nodes.iter().filter(|node| node.problem.is_empty());
         nodes.map(|node| node.node_id).collect::<Vec<_>>()
     };
-    assert_eq!(sealed(&found), [4, 6]);
+    assert_eq!(frozen_nodes(&found), [4, 6]);
     assert_eq!(found.terms.clone().unwrap().accepted_loss(), Loss::None);
     // With both nodes that have the write down, node 6 reports the loss as unknown.
     cluster.stop(4).await;
     let alone = assess(&cluster, 6).await.unwrap();
-    assert_eq!(sealed(&alone), [6]);
+    assert_eq!(frozen_nodes(&alone), [6]);
     assert_eq!(alone.terms.clone().unwrap().accepted_loss(), Loss::Unknown);
     assert!(
         alone.claim_reason.contains("too few"),
@@ -186,7 +190,7 @@ async fn sync_loss_is_always_unknown_when_the_primary_is_dead_i11() {
     cluster.stop(6).await;
     cluster.suspend_serving(&LAU).await.unwrap();
     cluster.stop(5).await;
-    east_dies(&mut cluster).await;
+    stop_east(&mut cluster).await;
     cluster.restart(6).await;
     // Nodes 4 and 6 form a majority, but the dead primary may have degraded unnoticed.
     let found = assess(&cluster, 6).await.unwrap();
@@ -244,7 +248,7 @@ async fn loss_is_unknown_when_a_degraded_primary_is_destroyed_i11() {
         state.header().protection.degraded_since.map(|_| ())
     })
     .await;
-    east_dies(&mut cluster).await;
+    stop_east(&mut cluster).await;
     cluster.restart(5).await;
     cluster.restart(6).await;
     let found = assess(&cluster, 5).await.unwrap();
@@ -262,16 +266,16 @@ async fn loss_is_unknown_when_a_degraded_primary_is_destroyed_i11() {
 }
 
 /// Sends a promotion order to `node` as a peer. Returns whether the node is fenced.
-async fn shown(cluster: &Cluster, node: u64, certificate: &Certificate) -> Result<bool, String> {
+async fn send_order(cluster: &Cluster, node: u64, order: &PromotionOrder) -> Result<bool, String> {
     let request = ShowCertificateRequest {
         cluster: cluster.node(4).lines().cluster().0.to_vec().into(),
-        certificate: encoding::encode(certificate).into(),
+        certificate: encoding::encode(order).into(),
         has_begun: true,
         ..ShowCertificateRequest::default()
     };
-    let answer = cluster.peer(4, node).show_certificate(request).await;
-    let answer = answer.map_err(|status| status.message().to_owned())?;
-    Ok(answer.into_inner().fenced)
+    let response = cluster.peer(4, node).show_certificate(request).await;
+    let response = response.map_err(|status| status.message().to_owned())?;
+    Ok(response.into_inner().fenced)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -279,31 +283,36 @@ async fn forged_promotion_order_fences_no_node_s34() {
     let cluster = cluster_in(Mode::Sync).await;
     let found = assess(&cluster, 4).await.unwrap();
     let wanted = terms::read(&accepting(&found, Loss::Unknown, 0)).unwrap();
-    let act = Act::Promotion(Box::new(wanted.clone()));
-    let seen = tidemark::operator::approval::LinePosition::from_status(&status(&cluster, 4).await)
-        .unwrap();
-    let of = |operator: usize, act: &Act| {
-        let signed = cluster.pen(operator).sign(act, &seen).unwrap();
+    let operation = Act::Promotion(Box::new(wanted.clone()));
+    let position =
+        tidemark::operator::approval::LinePosition::from_status(&status(&cluster, 4).await)
+            .unwrap();
+    let approval_by = |operator: usize, operation: &Act| {
+        let signed = cluster.signer(operator).sign(operation, &position).unwrap();
         let expires = signed.expire_time.unwrap();
         let expires = server::convert::read_time(&expires).unwrap();
         Approval {
-            statement: act.statement((seen.cluster, seen.epoch), signed.index, expires),
+            statement: operation.statement(
+                (position.cluster, position.epoch),
+                signed.index,
+                expires,
+            ),
             key: credential::pki::certificate::spki_fingerprint(&signed.certificate).unwrap(),
             certificate: signed.certificate.clone(),
             signature: signed.signature.clone(),
         }
     };
     let name = |text: &str| OperatorId::parse(text).unwrap();
-    let by = |signed: Vec<(&str, Approval)>| Certificate {
+    let by = |signed: Vec<(&str, Approval)>| PromotionOrder {
         terms: wanted.clone(),
         by: signed
             .into_iter()
             .map(|(who, one)| (name(who), one))
             .collect::<BTreeMap<_, _>>(),
     };
-    let (alice, bob) = (of(1, &act), of(2, &act));
-    let mut bent = bob.clone();
-    *bent.signature.last_mut().unwrap() ^= 1;
+    let (alice, bob) = (approval_by(1, &operation), approval_by(2, &operation));
+    let mut bad_signature = bob.clone();
+    *bad_signature.signature.last_mut().unwrap() ^= 1;
     let mut late = bob.clone();
     late.statement.expires_at.0 += 1;
     let other = Act::Promotion(Box::new(domain::topology::promotion::Terms {
@@ -315,7 +324,7 @@ async fn forged_promotion_order_fences_no_node_s34() {
     let forged = [
         (
             "a bad signature",
-            by(vec![("alice", alice.clone()), ("bob", bent)]),
+            by(vec![("alice", alice.clone()), ("bob", bad_signature)]),
         ),
         (
             "a statement that was changed",
@@ -332,15 +341,18 @@ async fn forged_promotion_order_fences_no_node_s34() {
         ),
         (
             "a signature of something else",
-            by(vec![("alice", alice.clone()), ("bob", of(2, &other))]),
+            by(vec![
+                ("alice", alice.clone()),
+                ("bob", approval_by(2, &other)),
+            ]),
         ),
         ("terms that nobody signed", more),
         ("nobody", by(Vec::new())),
     ];
-    for (what, certificate) in &forged {
+    for (what, order) in &forged {
         // Try a node of the old primary and a node of the new one.
         for node in [1, 5] {
-            let refused = shown(&cluster, node, certificate).await;
+            let refused = send_order(&cluster, node, order).await;
             assert!(refused.is_err(), "{what} at node {node}: {refused:?}");
             let standing = cluster.node(node).lines().failover().standing();
             assert!(
@@ -352,10 +364,10 @@ async fn forged_promotion_order_fences_no_node_s34() {
     }
     // A forged order is not recorded as conflicting with a valid one.
     let right = by(vec![("alice", alice.clone()), ("bob", bob)]);
-    assert_eq!(shown(&cluster, 1, &right).await, Ok(true));
+    assert_eq!(send_order(&cluster, 1, &right).await, Ok(true));
     let mut second = right.clone();
     second.terms.reason = "another one".to_owned();
-    assert!(shown(&cluster, 1, &second).await.is_err());
+    assert!(send_order(&cluster, 1, &second).await.is_err());
     assert!(
         cluster
             .node(1)

@@ -22,30 +22,36 @@ use tests::{By, Cluster};
 const SUSPENDED: &str = "Your account was suspended.";
 
 async fn status(cluster: &Cluster, node: u64) -> GetStatusResponse {
-    let doors = cluster.operators(1);
-    let door = doors.iter().find(|door| door.node == node).unwrap();
-    let answer = ClusterServiceClient::new(door.channel.clone())
+    let endpoints = cluster.operators(1);
+    let endpoint = endpoints
+        .iter()
+        .find(|endpoint| endpoint.node == node)
+        .unwrap();
+    let response = ClusterServiceClient::new(endpoint.channel.clone())
         .get_status(request(GetStatusRequest {}))
         .await;
-    answer.unwrap().into_inner()
+    response.unwrap().into_inner()
 }
 
 /// Suspends an account through `node`. Returns the response's protection metadata, if any.
-async fn suspended(cluster: &Cluster, node: u64, person: &Person) -> Option<String> {
-    let doors = cluster.operators(1);
-    let door = doors.iter().find(|door| door.node == node).unwrap();
+async fn suspend_via(cluster: &Cluster, node: u64, person: &Person) -> Option<String> {
+    let endpoints = cluster.operators(1);
+    let endpoint = endpoints
+        .iter()
+        .find(|endpoint| endpoint.node == node)
+        .unwrap();
     let message = SuspendAccountRequest {
         request_id: cluster.id(),
         name: person.resource(),
         reason: "the card was stolen".to_owned(),
         ..SuspendAccountRequest::default()
     };
-    let answer = AccountServiceClient::new(door.channel.clone())
+    let response = AccountServiceClient::new(endpoint.channel.clone())
         .suspend_account(request(message))
         .await
         .unwrap();
-    let said = answer.metadata().get(PROTECTION)?;
-    Some(said.to_str().unwrap().to_owned())
+    let flag = response.metadata().get(PROTECTION)?;
+    Some(flag.to_str().unwrap().to_owned())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -59,12 +65,12 @@ async fn change_that_the_secondary_lacks_is_flagged_as_degraded() {
     .await;
     let before = status(&cluster, 2).await.protection.unwrap();
     assert_eq!(before.mode(), ProtectionMode::Sync);
-    assert_eq!(suspended(&cluster, 3, &CHAN).await, None);
+    assert_eq!(suspend_via(&cluster, 3, &CHAN).await, None);
 
     cluster.stop(5).await;
     cluster.stop(6).await;
-    let said = suspended(&cluster, 3, &TAM).await;
-    assert_eq!(said.as_deref(), Some("degraded"));
+    let flag = suspend_via(&cluster, 3, &TAM).await;
+    assert_eq!(flag.as_deref(), Some("degraded"));
     let degraded = status(&cluster, 3).await;
     assert_eq!(degraded.verdict(), Verdict::Warning);
     let reasons = &degraded.reasons;
@@ -102,16 +108,19 @@ async fn notice_is_mailed_only_after_its_change_is_protected() {
         protection: Mode::Strict,
         ..cluster.policy().await
     };
-    cluster.has_policy(&strict).await;
-    suspended(&cluster, 3, &CHAN).await;
-    let told = cluster.notice(&CHAN, SUSPENDED).await;
-    assert!(!told.drill, "{}", told.text);
+    cluster.apply_policy(&strict).await;
+    suspend_via(&cluster, 3, &CHAN).await;
+    let notice = cluster.notice(&CHAN, SUSPENDED).await;
+    assert!(!notice.drill, "{}", notice.text);
 
     cluster.stop(5).await;
     cluster.stop(6).await;
     let leader = cluster.main_leader().await;
-    let doors = cluster.operators(1).to_vec();
-    let door = doors.iter().find(|door| door.node == leader).unwrap();
+    let endpoints = cluster.operators(1).to_vec();
+    let endpoint = endpoints
+        .iter()
+        .find(|endpoint| endpoint.node == leader)
+        .unwrap();
     // Propose directly, because an RPC would fail at its initial read. This simulates a call whose
     // read came before the secondary failed: the entry commits, but is not acknowledged.
     let suspend = domain::directory::account::Command::Suspend {
@@ -127,7 +136,7 @@ async fn notice_is_mailed_only_after_its_change_is_protected() {
     });
     let unknown = unknown.await;
     assert!(matches!(unknown, Err(Error::OutcomeUnknown)), "{unknown:?}");
-    let refusing = AccountServiceClient::new(door.channel.clone())
+    let refusing = AccountServiceClient::new(endpoint.channel.clone())
         .suspend_account(request(SuspendAccountRequest {
             request_id: cluster.id(),
             name: TAM.resource(),
@@ -137,14 +146,19 @@ async fn notice_is_mailed_only_after_its_change_is_protected() {
         .await;
     assert_eq!(refused(refusing), "SECONDARY_UNREACHABLE");
     // Reads fail with the same reason on every primary node.
-    for door in doors.iter().filter(|door| door.node <= 3) {
+    for endpoint in endpoints.iter().filter(|endpoint| endpoint.node <= 3) {
         let message = GetAccountRequest {
             name: TAM.resource(),
         };
-        let read = AccountServiceClient::new(door.channel.clone())
+        let read = AccountServiceClient::new(endpoint.channel.clone())
             .get_account(request(message))
             .await;
-        assert_eq!(refused(read), "SECONDARY_UNREACHABLE", "node {}", door.node);
+        assert_eq!(
+            refused(read),
+            "SECONDARY_UNREACHABLE",
+            "node {}",
+            endpoint.node
+        );
     }
     let state = main.state();
     let account = state.account(&TAM.id.parse().unwrap()).unwrap().clone();
@@ -153,8 +167,8 @@ async fn notice_is_mailed_only_after_its_change_is_protected() {
     assert!(cluster.notices(&TAM, SUSPENDED).is_empty());
 
     cluster.restart(5).await;
-    let told = cluster.notice(&TAM, SUSPENDED).await;
-    assert_eq!(told.node, cluster.main_leader().await);
+    let notice = cluster.notice(&TAM, SUSPENDED).await;
+    assert_eq!(notice.node, cluster.main_leader().await);
     cluster.end().await;
 }
 
@@ -176,7 +190,7 @@ async fn strict_login_without_the_secondary_is_rejected_and_mails_no_code() {
         protection: Mode::Strict,
         ..cluster.policy().await
     };
-    cluster.has_policy(&strict).await;
+    cluster.apply_policy(&strict).await;
     let by_mail = || cluster.log_in(&LEE, LEE.otp_option(), OTP, By::Mail);
     settled(by_mail).await.unwrap();
     let before = login_codes(&cluster, &LEE);
@@ -185,8 +199,8 @@ async fn strict_login_without_the_secondary_is_rejected_and_mails_no_code() {
     cluster.stop(5).await;
     cluster.stop(6).await;
     let leader = cluster.main_leader().await;
-    let mut doors = cluster.front_at(EAST);
-    doors.retain(|door| door.node == leader);
+    let mut endpoints = cluster.front_at(EAST);
+    endpoints.retain(|endpoint| endpoint.node == leader);
     let message = BeginLoginRequest {
         request_id: cluster.id(),
         user_id: LEE.id.to_owned(),
@@ -194,7 +208,7 @@ async fn strict_login_without_the_secondary_is_rejected_and_mails_no_code() {
         password: OTP.to_owned(),
         client_address: ADDRESS.to_owned(),
     };
-    let begun = AuthServiceClient::new(doors.first().unwrap().channel.clone())
+    let begun = AuthServiceClient::new(endpoints.first().unwrap().channel.clone())
         .begin_login(request(message))
         .await;
     assert_eq!(refused(begun), "SECONDARY_UNREACHABLE");
@@ -205,11 +219,11 @@ async fn strict_login_without_the_secondary_is_rejected_and_mails_no_code() {
         let message = GetAccountRequest {
             name: LEE.resource(),
         };
-        let door = cluster
+        let endpoint = cluster
             .operators(1)
             .iter()
-            .find(|door| door.node == leader)?;
-        let read = AccountServiceClient::new(door.channel.clone())
+            .find(|endpoint| endpoint.node == leader)?;
+        let read = AccountServiceClient::new(endpoint.channel.clone())
             .get_account(request(message))
             .await;
         read.ok()

@@ -19,27 +19,27 @@ use tests::raw::send;
 use tests::{Cluster, Token};
 
 /// An encoded request, and whether the call must leave an audit record.
-enum Reads {
+enum ReadCase {
     /// The response names people or operators' actions, so the read is recorded.
-    Noted(Vec<u8>),
+    Recorded(Vec<u8>),
     /// The response is not sensitive and names no person's actions (see decision 9).
-    NotNoted(Vec<u8>),
+    NotRecorded(Vec<u8>),
 }
 
 /// The cluster, and the ids of existing resources to use in requests.
-struct About<'a> {
+struct ReadFixture<'a> {
     cluster: &'a Cluster,
     request: String,
     token_id: String,
 }
 
-fn message(rpc: &Rpc, about: &About<'_>) -> Reads {
-    use Reads::{NotNoted, Noted};
+fn message(rpc: &Rpc, fixture: &ReadFixture<'_>) -> ReadCase {
+    use ReadCase::{NotRecorded, Recorded};
     let all = "participants/-".to_owned();
     let name = CHAN.resource();
     match rpc.path.trim_start_matches("/tidemark.") {
         "admin.v1.AccountService/GetAccount" => {
-            Noted(admin::GetAccountRequest { name }.encode_to_vec())
+            Recorded(admin::GetAccountRequest { name }.encode_to_vec())
         }
         "admin.v1.AccountService/ListAccounts" => {
             let parent = all;
@@ -47,18 +47,18 @@ fn message(rpc: &Rpc, about: &About<'_>) -> Reads {
                 parent,
                 ..Default::default()
             };
-            Noted(message.encode_to_vec())
+            Recorded(message.encode_to_vec())
         }
         "admin.v1.AccountService/ListAccountTokens" => {
-            Noted(admin::ListAccountTokensRequest { name }.encode_to_vec())
+            Recorded(admin::ListAccountTokensRequest { name }.encode_to_vec())
         }
         "admin.v1.AccountService/GetAccountToken" => {
-            let token_id = about.token_id.clone();
-            Noted(admin::GetAccountTokenRequest { token_id }.encode_to_vec())
+            let token_id = fixture.token_id.clone();
+            Recorded(admin::GetAccountTokenRequest { token_id }.encode_to_vec())
         }
         "admin.v1.ChangeRequestService/GetChangeRequest" => {
-            let name = about.request.clone();
-            Noted(admin::GetChangeRequestRequest { name }.encode_to_vec())
+            let name = fixture.request.clone();
+            Recorded(admin::GetChangeRequestRequest { name }.encode_to_vec())
         }
         "admin.v1.ChangeRequestService/ListChangeRequests" => {
             let parent = all;
@@ -66,7 +66,7 @@ fn message(rpc: &Rpc, about: &About<'_>) -> Reads {
                 parent,
                 ..Default::default()
             };
-            Noted(message.encode_to_vec())
+            Recorded(message.encode_to_vec())
         }
         "admin.v1.ChangeRequestService/ListActReviews" => {
             let parent = all;
@@ -74,18 +74,18 @@ fn message(rpc: &Rpc, about: &About<'_>) -> Reads {
                 parent,
                 ..Default::default()
             };
-            Noted(message.encode_to_vec())
+            Recorded(message.encode_to_vec())
         }
         "operator.v1.RegistrationService/GetRegistration" => {
             let caller = "operator/alice".to_owned();
-            Noted(operator::GetRegistrationRequest { caller }.encode_to_vec())
+            Recorded(operator::GetRegistrationRequest { caller }.encode_to_vec())
         }
         "admin.v1.ParticipantService/GetParticipant" => {
             let name = "participants/C00001".to_owned();
-            Noted(admin::GetParticipantRequest { name }.encode_to_vec())
+            Recorded(admin::GetParticipantRequest { name }.encode_to_vec())
         }
         "admin.v1.ReadinessService/GetReadinessReport" => {
-            Noted(admin::GetReadinessReportRequest { parent: all }.encode_to_vec())
+            Recorded(admin::GetReadinessReportRequest { parent: all }.encode_to_vec())
         }
         "admin.v1.ReadinessService/ListUnreadyAccounts" => {
             let parent = all;
@@ -93,7 +93,7 @@ fn message(rpc: &Rpc, about: &About<'_>) -> Reads {
                 parent,
                 ..Default::default()
             };
-            Noted(message.encode_to_vec())
+            Recorded(message.encode_to_vec())
         }
         "admin.v1.AccountService/WatchAccountTokens"
         | "admin.v1.ParticipantService/ListParticipants"
@@ -101,12 +101,12 @@ fn message(rpc: &Rpc, about: &About<'_>) -> Reads {
         | "audit.v1.AuditService/WatchAuditEvents"
         | "operator.v1.RegistrationService/ListRegistrations"
         | "operator.v1.ScriptService/ListGrants"
-        | "token.v1.TokenService/WatchRevocations" => Noted(Vec::new()),
+        | "token.v1.TokenService/WatchRevocations" => Recorded(Vec::new()),
         "audit.v1.AuditService/GetCompletionMatrix" => {
             let message = audit::GetCompletionMatrixRequest {
                 sessions: vec![S1.to_owned()],
             };
-            Noted(message.encode_to_vec())
+            Recorded(message.encode_to_vec())
         }
         "audit.v1.AuditService/ListAuditEvents" => {
             let line = "main".to_owned();
@@ -114,27 +114,27 @@ fn message(rpc: &Rpc, about: &About<'_>) -> Reads {
                 line,
                 ..Default::default()
             };
-            Noted(message.encode_to_vec())
+            Recorded(message.encode_to_vec())
         }
         "audit.v1.AuditService/GetCheckpoint" => {
             let line = "main".to_owned();
-            Noted(audit::GetCheckpointRequest { line }.encode_to_vec())
+            Recorded(audit::GetCheckpointRequest { line }.encode_to_vec())
         }
         "audit.v1.AuditService/ExportAudit" => {
             let line = "main".to_owned();
             let all_epochs = true;
-            Noted(audit::ExportAuditRequest { line, all_epochs }.encode_to_vec())
+            Recorded(audit::ExportAuditRequest { line, all_epochs }.encode_to_vec())
         }
         "audit.v1.AuditService/ExportEvidence" => {
             let message = audit::ExportEvidenceRequest {
                 run_digest: "0".repeat(64),
                 ..Default::default()
             };
-            Noted(message.encode_to_vec())
+            Recorded(message.encode_to_vec())
         }
         "operator.v1.ClusterService/ExportLog" => {
             let line = "main".to_owned();
-            Noted(operator::ExportLogRequest { line }.encode_to_vec())
+            Recorded(operator::ExportLogRequest { line }.encode_to_vec())
         }
         "operator.v1.SessionService/PreviewRollover" => {
             let session = S2.to_owned();
@@ -142,14 +142,14 @@ fn message(rpc: &Rpc, about: &About<'_>) -> Reads {
                 session,
                 ..Default::default()
             };
-            Noted(message.encode_to_vec())
+            Recorded(message.encode_to_vec())
         }
         "operator.v1.SessionService/AttestDrill" => {
             let message = operator::AttestDrillRequest {
                 check: operator::DrillCheck::Initiations.into(),
                 ..Default::default()
             };
-            Noted(message.encode_to_vec())
+            Recorded(message.encode_to_vec())
         }
         "operator.v1.SessionService/GetEvidence" => {
             let session = S2.to_owned();
@@ -157,7 +157,7 @@ fn message(rpc: &Rpc, about: &About<'_>) -> Reads {
                 session,
                 ..Default::default()
             };
-            Noted(message.encode_to_vec())
+            Recorded(message.encode_to_vec())
         }
         "audit.v1.AuditService/ListAuditTrails"
         | "auth.v1.AuthService/ListLandingOptions"
@@ -172,14 +172,14 @@ fn message(rpc: &Rpc, about: &About<'_>) -> Reads {
         | "operator.v1.NodeService/ListNodes"
         | "operator.v1.RevocationListService/GetRevocationList"
         | "operator.v1.SessionService/ListDrills"
-        | "operator.v1.SessionService/ListSessions" => NotNoted(Vec::new()),
+        | "operator.v1.SessionService/ListSessions" => NotRecorded(Vec::new()),
         "operator.v1.CentreService/CheckSwitchover" => {
             let centre = "west".to_owned();
-            NotNoted(operator::CheckSwitchoverRequest { centre }.encode_to_vec())
+            NotRecorded(operator::CheckSwitchoverRequest { centre }.encode_to_vec())
         }
         "operator.v1.ClusterService/GetDigests" => {
             let line = "main".to_owned();
-            NotNoted(
+            NotRecorded(
                 operator::GetDigestsRequest {
                     line,
                     ..Default::default()
@@ -192,31 +192,33 @@ fn message(rpc: &Rpc, about: &About<'_>) -> Reads {
 }
 
 /// The endpoint of `node` that serves this RPC.
-fn door(cluster: &Cluster, rpc: &Rpc, node: u64) -> Endpoint {
-    let doors = match rpc.service.as_str() {
+fn endpoint_for(cluster: &Cluster, rpc: &Rpc, node: u64) -> Endpoint {
+    let endpoints = match rpc.service.as_str() {
         "tidemark.auth.v1.AuthService" => cluster.front(),
         "tidemark.token.v1.TokenService" => cluster.back().to_vec(),
         _ => cluster.operators(1).to_vec(),
     };
-    let mut of_node = doors.into_iter().filter(|door| door.node == node);
+    let mut of_node = endpoints
+        .into_iter()
+        .filter(|endpoint| endpoint.node == node);
     of_node.next().unwrap()
 }
 
 /// The number of this RPC's calls in the node's read log.
-async fn noted(cluster: &Cluster, node: u64, rpc: &Rpc) -> usize {
-    let mut doors = cluster.operators(1).iter();
-    let door = doors.find(|door| door.node == node).unwrap();
+async fn recorded_reads(cluster: &Cluster, node: u64, rpc: &Rpc) -> usize {
+    let mut endpoints = cluster.operators(1).iter();
+    let endpoint = endpoints.find(|endpoint| endpoint.node == node).unwrap();
     let message = audit::ListAuditEventsRequest {
         line: "reads".to_owned(),
         page_size: 1_000,
         ..Default::default()
     };
-    let mut client = audit::audit_service_client::AuditServiceClient::new(door.channel.clone());
-    let answer = client.list_audit_events(request(message)).await.unwrap();
+    let mut client = audit::audit_service_client::AuditServiceClient::new(endpoint.channel.clone());
+    let response = client.list_audit_events(request(message)).await.unwrap();
     let name = rpc.path.rsplit('/').next().unwrap();
     // Exclude this function's own listing of the read log, which is recorded too.
     let own = |detail: &str| detail.contains("line=reads");
-    let events = answer.into_inner().events;
+    let events = response.into_inner().events;
     let of_rpc = events.iter().filter(|event| {
         let begun = event.kind == "Read" || event.kind == "WatchBegun";
         begun && event.detail_json.contains(&format!("{name} ")) && !own(&event.detail_json)
@@ -224,9 +226,9 @@ async fn noted(cluster: &Cluster, node: u64, rpc: &Rpc) -> usize {
     of_rpc.count()
 }
 
-async fn own_tokens(door: &Endpoint, token: &Token) {
+async fn own_tokens(endpoint: &Endpoint, token: &Token) {
     let message = request_as(auth::ListOwnTokensRequest::default(), &token.text);
-    let mut client = AuthServiceClient::new(door.channel.clone());
+    let mut client = AuthServiceClient::new(endpoint.channel.clone());
     client.list_own_tokens(message).await.unwrap();
 }
 
@@ -235,14 +237,14 @@ async fn every_read_that_can_name_a_person_leaves_one_record_and_no_other_does()
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let token = cluster.with_card(&CHEUNG).await;
-    let act = Act::Delete(Plain {});
+    let operation = Act::Delete(Plain {});
     let made = cluster
-        .make(Admin::Token(&token), &LEE.resource(), act)
+        .make(Admin::Token(&token), &LEE.resource(), operation)
         .await;
     let live = cluster
         .tokens_of(Admin::Operator(1), &CHEUNG.resource())
         .await;
-    let about = About {
+    let fixture = ReadFixture {
         cluster: &cluster,
         request: made.unwrap(),
         token_id: live.unwrap()[0].token_id.clone(),
@@ -269,21 +271,21 @@ async fn every_read_that_can_name_a_person_leaves_one_record_and_no_other_does()
     };
     assert!(now.len() > 25 && after_close.len() == 2);
     for rpc in now {
-        let before = noted(about.cluster, node, rpc).await;
-        let door = door(&cluster, rpc, node);
+        let before = recorded_reads(fixture.cluster, node, rpc).await;
+        let endpoint = endpoint_for(&cluster, rpc, node);
         let expected = if rpc.path.ends_with("/ListOwnTokens") {
-            own_tokens(&door, &token).await;
+            own_tokens(&endpoint, &token).await;
             1
         } else {
-            let (bytes, expected) = match message(rpc, &about) {
-                Reads::Noted(bytes) => (bytes, 1),
-                Reads::NotNoted(bytes) => (bytes, 0),
+            let (bytes, expected) = match message(rpc, &fixture) {
+                ReadCase::Recorded(bytes) => (bytes, 1),
+                ReadCase::NotRecorded(bytes) => (bytes, 0),
             };
-            let answered = send(&door, &rpc.path, bytes).await;
-            answered.unwrap_or_else(|refused| panic!("{}: {refused:?}", rpc.path));
+            let result = send(&endpoint, &rpc.path, bytes).await;
+            result.unwrap_or_else(|refused| panic!("{}: {refused:?}", rpc.path));
             expected
         };
-        let after = noted(&cluster, node, rpc).await;
+        let after = recorded_reads(&cluster, node, rpc).await;
         assert_eq!(after - before, expected, "{}", rpc.path);
     }
 
@@ -294,11 +296,11 @@ async fn every_read_that_can_name_a_person_leaves_one_record_and_no_other_does()
     // The branch's audit trail is on the secondary's nodes.
     let node = cluster.operators_at("west")[0].node;
     for rpc in after_close {
-        let before = noted(&cluster, node, rpc).await;
-        let (Reads::Noted(bytes) | Reads::NotNoted(bytes)) = message(rpc, &about);
-        let answered = send(&door(&cluster, rpc, node), &rpc.path, bytes).await;
-        answered.unwrap_or_else(|refused| panic!("{}: {refused:?}", rpc.path));
-        let after = noted(&cluster, node, rpc).await;
+        let before = recorded_reads(&cluster, node, rpc).await;
+        let (ReadCase::Recorded(bytes) | ReadCase::NotRecorded(bytes)) = message(rpc, &fixture);
+        let result = send(&endpoint_for(&cluster, rpc, node), &rpc.path, bytes).await;
+        result.unwrap_or_else(|refused| panic!("{}: {refused:?}", rpc.path));
+        let after = recorded_reads(&cluster, node, rpc).await;
         assert_eq!(after - before, 1, "{}", rpc.path);
     }
     cluster.end().await;

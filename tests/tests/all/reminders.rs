@@ -65,13 +65,13 @@ async fn uninitiated_users_get_at_most_one_reminder_a_day_r1_r8_r11_r12() {
         ..cluster.reminders("participants/C00002")
     };
     let operator = cluster.operators(1);
-    let answer = cluster.remind(operator, &first).await.unwrap();
+    let response = cluster.remind(operator, &first).await.unwrap();
     assert_eq!(
-        (answer.reminded_count, &*answer.next_page_token),
+        (response.reminded_count, &*response.next_page_token),
         (2, LAU.id)
     );
-    assert!(answer.accounts.is_empty());
-    assert_eq!(cluster.remind(operator, &first).await.unwrap(), answer);
+    assert!(response.accounts.is_empty());
+    assert_eq!(cluster.remind(operator, &first).await.unwrap(), response);
     let mail = cluster.notice(&LAU, WORDS).await;
     assert!(!mail.drill, "{}", mail.text);
     assert!(mail.text.contains("帳戶尚未設定"), "R12: {}", mail.text);
@@ -87,23 +87,26 @@ async fn uninitiated_users_get_at_most_one_reminder_a_day_r1_r8_r11_r12() {
     );
     // Starting again from the first page reminds only the remaining person.
     let rest = cluster.reminders("participants/C00002");
-    let answer = cluster.remind(operator, &rest).await.unwrap();
-    assert_eq!((answer.reminded_count, &*answer.next_page_token), (1, ""));
+    let response = cluster.remind(operator, &rest).await.unwrap();
+    assert_eq!(
+        (response.reminded_count, &*response.next_page_token),
+        (1, "")
+    );
     cluster.notice(&YIP, WORDS).await;
-    let answer = cluster
+    let response = cluster
         .remind(operator, &cluster.reminders(ALL))
         .await
         .unwrap();
-    assert_eq!(answer.reminded_count as usize, all.len() - 3);
+    assert_eq!(response.reminded_count as usize, all.len() - 3);
     for person in [&CHAN, &LEE, &TAM, &CHEUNG, &SIT] {
         cluster.notice(person, WORDS).await;
     }
     assert!(due(&cluster, ALL, 0).await.is_empty());
-    let answer = cluster
+    let response = cluster
         .remind(operator, &cluster.reminders(ALL))
         .await
         .unwrap();
-    assert_eq!(answer.reminded_count, 0);
+    assert_eq!(response.reminded_count, 0);
     let to: Vec<String> = cluster
         .mails()
         .into_iter()
@@ -119,10 +122,10 @@ async fn uninitiated_users_get_at_most_one_reminder_a_day_r1_r8_r11_r12() {
 async fn only_operators_send_reminders_and_not_while_a_branch_is_open() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    let asked = cluster
+    let result = cluster
         .remind(&cluster.front(), &cluster.reminders(ALL))
         .await;
-    assert_eq!(refused(asked), "NOT_ALLOWED");
+    assert_eq!(refused(result), "NOT_ALLOWED");
     let operator = cluster.operators(1);
     for (message, reason) in [
         (cluster.reminders("participants/C99999"), "NOT_FOUND"),
@@ -142,12 +145,12 @@ async fn only_operators_send_reminders_and_not_while_a_branch_is_open() {
             "MALFORMED_PAGE_SIZE",
         ),
     ] {
-        let asked = cluster.remind(operator, &message).await;
-        assert_eq!(refused(asked), reason, "{message:?}");
+        let result = cluster.remind(operator, &message).await;
+        assert_eq!(refused(result), reason, "{message:?}");
     }
     cluster.session_2().await;
-    let asked = cluster.remind(operator, &cluster.reminders(ALL)).await;
-    assert_eq!(refused(asked), "BRANCH_OPEN");
+    let result = cluster.remind(operator, &cluster.reminders(ALL)).await;
+    assert_eq!(refused(result), "BRANCH_OPEN");
     for person in [&CHAN, &LAU, &TAM] {
         assert!(cluster.notices(person, WORDS).is_empty());
     }

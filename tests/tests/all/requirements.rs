@@ -29,12 +29,12 @@ async fn saturday_drill_and_monday_meet_the_circular_r8_to_r57() {
 
     cluster.serves_at("2023-06-10 18:00").await;
     r18_r19_the_secondary_refuses_and_names_the_centre_that_serves(&cluster).await;
-    r21_r24_the_landing_page_has_five_ways_in_with_stable_ids(&cluster).await;
+    r21_r24_landing_page_has_five_login_options_with_stable_ids(&cluster).await;
     r22_r25_r27_r29_a_card_login_has_both_scopes_and_ends_at_logout(&cluster).await;
-    r20_r26_r28_an_administrator_s_card_opens_dms_without_that_text(&cluster).await;
-    r8_without_email_nobody_initiates_and_the_answer_is_everybody_s(&cluster).await;
+    r20_r26_r28_administrator_card_login_reaches_dms_functions(&cluster).await;
+    r8_account_without_email_cannot_initiate_but_gets_the_same_response(&cluster).await;
     r30_r31_initiation_sets_password_and_channel_at_once(&cluster).await;
-    r3_r23_r32_who_initiated_logs_in_with_otp_and_with_the_card_as_before(&cluster).await;
+    r3_r23_r32_initiated_user_logs_in_with_otp_or_card(&cluster).await;
     r50_portals_are_not_interchangeable(&cluster).await;
     r48_a_password_changed_in_session_1(&cluster).await;
 
@@ -43,17 +43,17 @@ async fn saturday_drill_and_monday_meet_the_circular_r8_to_r57() {
 
     cluster.serves_at("2023-06-10 22:00").await;
     r16_r33_r35_r37_r38_r39_r40_r41_session_2_takes_the_credentials_of_session_1(&cluster).await;
-    r42_r43_r45_r47_r53_session_2_takes_writes_and_says_that_they_go(&cluster).await;
+    r42_r43_r45_r47_r53_session_2_accepts_writes_and_flags_them_as_temporary(&cluster).await;
 
     cluster.at("2023-06-10 23:00").await;
     cluster.closed().await;
-    r44_the_rollover_asks_for_answers_and_runs_once_i8(&cluster).await;
+    r44_rollover_requires_must_repeat_decisions_and_is_idempotent_i8(&cluster).await;
     r54_nobody_logs_in_on_sunday(&cluster).await;
 
     cluster.serves_at("2023-06-12 08:00").await;
     r34_r36_r48_r49_monday_has_what_session_1_set_up(&cluster).await;
     r44_r45_r47_r53_monday_has_nothing_of_session_2(&cluster).await;
-    r51_r56_the_matrix_fills_by_itself(&cluster).await;
+    r51_r56_completion_matrix_records_each_login(&cluster).await;
     r57_each_session_names_its_source(&cluster).await;
     r52_no_secret_is_on_disk_in_clear(cluster.folder());
     cluster.end().await;
@@ -67,7 +67,7 @@ async fn r42_a_timetable_may_deny_initiation_in_session_2() {
     cluster.session_2().await;
     cluster.with_card(&CHAN).await;
     let before = cluster.account(&CHAN).await.unwrap();
-    let denied = cluster.ask_activation(&CHAN).await;
+    let denied = cluster.request_activation(&CHAN).await;
     if denied.is_ok() {
         let code = cluster.mailed(&CHAN, "activation-code").await;
         let proof = Proof::CardPassword(CARD.to_owned());
@@ -80,9 +80,9 @@ async fn r42_a_timetable_may_deny_initiation_in_session_2() {
 }
 
 async fn card_at(cluster: &Cluster, centre: &str, person: &'static Person) -> tonic::Status {
-    let doors = cluster.front_at(centre);
+    let endpoints = cluster.front_at(centre);
     cluster
-        .log_in_at(&doors, person, person.card_option(), CARD, By::Card)
+        .log_in_at(&endpoints, person, person.card_option(), CARD, By::Card)
         .await
         .unwrap_err()
 }
@@ -111,15 +111,15 @@ async fn r18_r19_the_secondary_refuses_and_names_the_centre_that_serves(cluster:
 
 pub(crate) async fn landing(cluster: &Cluster) -> ListLandingOptionsResponse {
     let front = cluster.front();
-    let answer = call(&front, |channel| async move {
+    let response = call(&front, |channel| async move {
         AuthServiceClient::new(channel)
             .list_landing_options(request(ListLandingOptionsRequest::default()))
             .await
     });
-    answer.await.unwrap()
+    response.await.unwrap()
 }
 
-async fn r21_r24_the_landing_page_has_five_ways_in_with_stable_ids(cluster: &Cluster) {
+async fn r21_r24_landing_page_has_five_login_options_with_stable_ids(cluster: &Cluster) {
     let landing = landing(cluster).await;
     let mut ids: Vec<&str> = landing
         .options
@@ -139,24 +139,24 @@ async fn r21_r24_the_landing_page_has_five_ways_in_with_stable_ids(cluster: &Clu
 
 async fn r22_r25_r27_r29_a_card_login_has_both_scopes_and_ends_at_logout(cluster: &Cluster) {
     let token = cluster.with_card(&CHAN).await;
-    assert_eq!(token.answer.function_status, NOT_AVAILABLE);
-    assert!(token.answer.initiation_required, "CHAN has a card alone");
+    assert_eq!(token.response.function_status, NOT_AVAILABLE);
+    assert!(token.response.initiation_required, "CHAN has a card alone");
     for scope in ["online-functions", "overnight-report-download"] {
-        assert!(cluster.good(&token, scope).await);
+        assert!(cluster.is_valid(&token, scope).await);
     }
     cluster.log_out(&token).await.unwrap();
-    cluster.dead_at_once(&token, Instant::now()).await;
+    cluster.assert_invalid_at_once(&token, Instant::now()).await;
 }
 
-async fn r20_r26_r28_an_administrator_s_card_opens_dms_without_that_text(cluster: &Cluster) {
+async fn r20_r26_r28_administrator_card_login_reaches_dms_functions(cluster: &Cluster) {
     let token = cluster.with_card(&MAK).await;
-    assert_eq!(token.answer.function_status, "");
-    assert_eq!(token.answer.scopes, ["security-management"]);
+    assert_eq!(token.response.function_status, "");
+    assert_eq!(token.response.scopes, ["security-management"]);
 }
 
-async fn r8_without_email_nobody_initiates_and_the_answer_is_everybody_s(cluster: &Cluster) {
-    let without = cluster.ask_activation(&HO).await.unwrap();
-    let with = cluster.ask_activation(&NG).await.unwrap();
+async fn r8_account_without_email_cannot_initiate_but_gets_the_same_response(cluster: &Cluster) {
+    let without = cluster.request_activation(&HO).await.unwrap();
+    let with = cluster.request_activation(&NG).await.unwrap();
     assert_eq!(without.message, with.message);
     let code = cluster.mailed(&NG, "activation-code").await;
     let proof = Proof::CardPassword(CARD.to_owned());
@@ -166,7 +166,7 @@ async fn r8_without_email_nobody_initiates_and_the_answer_is_everybody_s(cluster
 }
 
 async fn r30_r31_initiation_sets_password_and_channel_at_once(cluster: &Cluster) {
-    cluster.ask_activation(&WONG).await.unwrap();
+    cluster.request_activation(&WONG).await.unwrap();
     let code = cluster.mailed(&WONG, "activation-code").await;
     let before = cluster.account(&WONG).await.unwrap();
     // The mailed code alone is not enough for initiation (S24).
@@ -185,19 +185,19 @@ async fn r30_r31_initiation_sets_password_and_channel_at_once(cluster: &Cluster)
     assert!(after.stage != before.stage && after.channel != before.channel);
 }
 
-async fn r3_r23_r32_who_initiated_logs_in_with_otp_and_with_the_card_as_before(cluster: &Cluster) {
+async fn r3_r23_r32_initiated_user_logs_in_with_otp_or_card(cluster: &Cluster) {
     let online = cluster.with_app(&WONG).await;
-    assert_eq!(online.answer.function_status, NOT_AVAILABLE);
-    assert!(!online.answer.initiation_required);
-    assert_eq!(online.answer.scopes, ["online-functions"]);
+    assert_eq!(online.response.function_status, NOT_AVAILABLE);
+    assert!(!online.response.initiation_required);
+    assert_eq!(online.response.scopes, ["online-functions"]);
     let by = By::App(APP);
     let reports = cluster.log_in(&WONG, CCMS_REPORTS, OTP, by).await.unwrap();
-    assert_eq!(reports.answer.scopes, ["overnight-report-download"]);
-    assert!(cluster.good(&online, "online-functions").await, "R23");
-    assert!(!cluster.good(&online, "overnight-report-download").await);
+    assert_eq!(reports.response.scopes, ["overnight-report-download"]);
+    assert!(cluster.is_valid(&online, "online-functions").await, "R23");
+    assert!(!cluster.is_valid(&online, "overnight-report-download").await);
     let card = cluster.with_card(&WONG).await;
-    assert_eq!(card.answer.scopes.len(), 2);
-    assert_eq!(cluster.with_app(&CHEUNG).await.answer.function_status, "");
+    assert_eq!(card.response.scopes.len(), 2);
+    assert_eq!(cluster.with_app(&CHEUNG).await.response.function_status, "");
     cluster.log_in(&LEE, CCMS_OTP, OTP, By::Mail).await.unwrap();
 }
 
@@ -226,7 +226,7 @@ async fn r17_both_centres_refuse_in_the_gap(cluster: &Cluster) {
     cluster.approved().await;
     assert_eq!(refused(cluster.open().await), "EARLIER_SESSION_OPEN");
     cluster.shut_at("2023-06-10 20:00").await;
-    cluster.dead(&token).await;
+    cluster.wait_until_invalid(&token).await;
     for centre in [EAST, WEST] {
         let status = card_at(cluster, centre, &CHAN).await;
         assert_eq!(reason(&status), "SESSION_CLOSED");
@@ -254,7 +254,7 @@ async fn r16_r33_r35_r37_r38_r39_r40_r41_session_2_takes_the_credentials_of_sess
 ) {
     for person in [&CHAN, &MAK, &WONG, &HO] {
         let token = cluster.with_card(person).await;
-        let carry = token.answer.carry_forward();
+        let carry = token.response.carry_forward();
         assert_eq!(carry, CarryForward::DiscardedAtRollover);
     }
     for person in [&WONG, &CHEUNG, &LAU] {
@@ -265,7 +265,9 @@ async fn r16_r33_r35_r37_r38_r39_r40_r41_session_2_takes_the_credentials_of_sess
     assert_eq!(reason(&status), "CENTRE_NOT_SERVING", "R18");
 }
 
-async fn r42_r43_r45_r47_r53_session_2_takes_writes_and_says_that_they_go(cluster: &Cluster) {
+async fn r42_r43_r45_r47_r53_session_2_accepts_writes_and_flags_them_as_temporary(
+    cluster: &Cluster,
+) {
     let gone = CarryForward::DiscardedAtRollover;
     for person in [&WONG, &CHEUNG] {
         let token = cluster.with_app(person).await;
@@ -291,17 +293,17 @@ async fn r42_r43_r45_r47_r53_session_2_takes_writes_and_says_that_they_go(cluste
     let admin = cluster.with_card(&CHEUNG).await;
     let done = cluster.suspend(&admin, &NG).await.unwrap();
     assert_eq!(done.carry_forward(), gone, "R47");
-    cluster.dead_at_once(&ng, Instant::now()).await;
+    cluster.assert_invalid_at_once(&ng, Instant::now()).await;
     // An emergency needs two commands: a permanent one on the main line, and one on the branch.
     let ho = cluster.with_card(&HO).await;
     let done = cluster.suspend_main(&HO).await.unwrap();
     assert_eq!(done.carry_forward(), CarryForward::CarriedForward);
     let done = cluster.suspend_serving(&HO).await.unwrap();
     assert_eq!(done.carry_forward(), gone);
-    cluster.dead_at_once(&ho, Instant::now()).await;
+    cluster.assert_invalid_at_once(&ho, Instant::now()).await;
 }
 
-async fn r44_the_rollover_asks_for_answers_and_runs_once_i8(cluster: &Cluster) {
+async fn r44_rollover_requires_must_repeat_decisions_and_is_idempotent_i8(cluster: &Cluster) {
     let bare = settled(|| cluster.roll_over(Vec::new())).await;
     assert_eq!(refused(bare), "MUST_REPEAT_UNANSWERED");
     let done = cluster.rolled_over(Answer::Waive).await;
@@ -323,8 +325,8 @@ async fn r54_nobody_logs_in_on_sunday(cluster: &Cluster) {
 async fn r34_r36_r48_r49_monday_has_what_session_1_set_up(cluster: &Cluster) {
     for person in [&WONG, &CHEUNG, &LAU] {
         let token = cluster.with_app(person).await;
-        assert_eq!(token.answer.function_status, "");
-        assert_eq!(token.answer.carry_forward(), CarryForward::CarriedForward);
+        assert_eq!(token.response.function_status, "");
+        assert_eq!(token.response.carry_forward(), CarryForward::CarriedForward);
     }
     cluster.log_in(&LEE, CCMS_OTP, OTP, By::Mail).await.unwrap();
     cluster
@@ -350,7 +352,7 @@ async fn r44_r45_r47_r53_monday_has_nothing_of_session_2(cluster: &Cluster) {
     cluster.with_card(&NG).await;
 }
 
-async fn r51_r56_the_matrix_fills_by_itself(cluster: &Cluster) {
+async fn r51_r56_completion_matrix_records_each_login(cluster: &Cluster) {
     let matrix = cluster.matrix().await;
     for (session, person) in [
         (S1, &WONG),

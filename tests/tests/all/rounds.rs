@@ -15,25 +15,25 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use tests::cast::{CHAN, LAU, LEE, Person, TAM, WONG};
-use tests::cluster::{EAST, WEST, until_said};
-use tests::record::{Answer, Asked, Record};
+use tests::cluster::{EAST, WEST, until_ok};
+use tests::record::{ClientAttempt, ClientHistory, ClientOperation};
 use tests::{Cluster, Recorder};
 
-use crate::partition::{healed, link, script};
-use crate::power::{Chance, asked, folder};
+use crate::partition::{link, script, wait_until_healthy};
+use crate::power::{SeededRng, folder, rounds_and_rng};
 
 /// The people who only log in. Each tries a different primary node first.
 const PEOPLE: [&Person; 3] = [&CHAN, &WONG, &LEE];
 /// The nodes of the primary, and those of the secondary.
 const CENTRES: [[&str; 3]; 2] = [["1", "2", "3"], ["4", "5", "6"]];
 /// The directions in which the link can drop packets.
-const WAYS: [&str; 3] = ["both", "east-west", "west-east"];
+const CUT_DIRECTIONS: [&str; 3] = ["both", "east-west", "west-east"];
 /// Runs with fewer rounds than this use only short faults.
 const LONG_FROM: u64 = 20;
 /// The longest fault in a short run, in seconds.
 const SHORT_S: u64 = 10;
 /// The time limit for recovery after a fault ends, including process restarts.
-const BACK_MAX: Duration = Duration::from_secs(60);
+const RECOVERY_MAX: Duration = Duration::from_secs(60);
 /// The pause between a client's calls, so that password hashing does not starve other clusters.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The longest gap between a person's logins while the primary has a quorum. A paused node costs a
@@ -41,7 +41,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 const GAP_MAX: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum FaultKind {
     Killed,
     Paused,
     Cut,
@@ -50,7 +50,7 @@ enum Kind {
 
 /// A fault, the nodes that it affects, and its duration.
 struct Fault {
-    kind: Kind,
+    kind: FaultKind,
     /// Empty for a link cut.
     nodes: Vec<&'static str>,
     /// The direction of a link cut, or the clock offset in seconds.
@@ -62,97 +62,97 @@ impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (nodes, how, lasts_s) = (self.nodes.join(", "), &self.how, self.lasts_s);
         match self.kind {
-            Kind::Killed => write!(f, "killed {nodes}, started after {lasts_s} s"),
-            Kind::Paused => write!(f, "paused {nodes} for {lasts_s} s"),
-            Kind::Cut => write!(f, "cut the link, {how}, for {lasts_s} s"),
-            Kind::ClockOff => write!(f, "clock {how} s off at {nodes} for {lasts_s} s"),
+            FaultKind::Killed => write!(f, "killed {nodes}, started after {lasts_s} s"),
+            FaultKind::Paused => write!(f, "paused {nodes} for {lasts_s} s"),
+            FaultKind::Cut => write!(f, "cut the link, {how}, for {lasts_s} s"),
+            FaultKind::ClockOff => write!(f, "clock {how} s off at {nodes} for {lasts_s} s"),
         }
     }
 }
 
 /// Picks the next kind of fault, using each kind once before repeating any. Clock offsets are used
 /// only if `scripts/netns` found the library that fakes the time.
-fn next(left: &mut Vec<Kind>, chance: &mut Chance) -> Kind {
+fn next(left: &mut Vec<FaultKind>, rng: &mut SeededRng) -> FaultKind {
     if left.is_empty() {
-        left.extend([Kind::Killed, Kind::Paused, Kind::Cut]);
+        left.extend([FaultKind::Killed, FaultKind::Paused, FaultKind::Cut]);
         let library = std::env::var_os("TIDEMARK_FAKETIME").unwrap_or_default();
-        left.extend((!library.is_empty()).then_some(Kind::ClockOff));
+        left.extend((!library.is_empty()).then_some(FaultKind::ClockOff));
     }
-    let kind = chance.one_of(left.as_slice());
+    let kind = rng.one_of(left.as_slice());
     left.retain(|other| *other != kind);
     kind
 }
 
 /// Picks one node, two nodes, a whole centre, or one node in each centre.
-fn some_nodes(chance: &mut Chance) -> Vec<&'static str> {
+fn some_nodes(rng: &mut SeededRng) -> Vec<&'static str> {
     let [east, west] = CENTRES;
     let mut all = CENTRES.as_flattened().to_vec();
-    match chance.below(4) {
-        0 => vec![chance.one_of(&all)],
+    match rng.below(4) {
+        0 => vec![rng.one_of(&all)],
         1 => {
             while all.len() > 2 {
-                let other = chance.one_of(&all);
+                let other = rng.one_of(&all);
                 all.retain(|node| *node != other);
             }
             all
         }
-        2 => chance.one_of(&CENTRES).to_vec(),
-        _ => vec![chance.one_of(&east), chance.one_of(&west)],
+        2 => rng.one_of(&CENTRES).to_vec(),
+        _ => vec![rng.one_of(&east), rng.one_of(&west)],
     }
 }
 
 impl Fault {
     /// Generates a random fault of this kind, for a run of `rounds` rounds.
-    fn drawn(kind: Kind, rounds: u64, chance: &mut Chance) -> Self {
+    fn random(kind: FaultKind, rounds: u64, rng: &mut SeededRng) -> Self {
         let (least, most) = match kind {
-            Kind::Killed => (1, 10),
-            Kind::Paused => (5, 60),
-            Kind::Cut | Kind::ClockOff => (5, 20),
+            FaultKind::Killed => (1, 10),
+            FaultKind::Paused => (5, 60),
+            FaultKind::Cut | FaultKind::ClockOff => (5, 20),
         };
         let most = if rounds < LONG_FROM { SHORT_S } else { most };
         let nodes = match kind {
-            Kind::Cut => Vec::new(),
-            Kind::Killed | Kind::Paused | Kind::ClockOff => some_nodes(chance),
+            FaultKind::Cut => Vec::new(),
+            FaultKind::Killed | FaultKind::Paused | FaultKind::ClockOff => some_nodes(rng),
         };
         let how = match kind {
-            Kind::Killed | Kind::Paused => String::new(),
-            Kind::Cut => chance.one_of(&WAYS).to_owned(),
-            Kind::ClockOff => format!("{}{}", chance.one_of(&["+", "-"]), 1 + chance.below(60)),
+            FaultKind::Killed | FaultKind::Paused => String::new(),
+            FaultKind::Cut => rng.one_of(&CUT_DIRECTIONS).to_owned(),
+            FaultKind::ClockOff => format!("{}{}", rng.one_of(&["+", "-"]), 1 + rng.below(60)),
         };
         Self {
             kind,
             nodes,
             how,
-            lasts_s: least + chance.below(most - least + 1),
+            lasts_s: least + rng.below(most - least + 1),
         }
     }
 
-    fn begins(&self) {
+    fn inject(&self) {
         match self.kind {
-            Kind::Killed => {
+            FaultKind::Killed => {
                 // Pause them all first, so that none runs between the individual kills.
-                self.tell(&["pause"]);
+                self.control(&["pause"]);
                 for node in &self.nodes {
                     script("cluster", &["kill", node]);
                 }
             }
-            Kind::Paused => self.tell(&["pause"]),
-            Kind::Cut => link(&["cut", &self.how]),
-            Kind::ClockOff => self.tell(&["clock", &self.how]),
+            FaultKind::Paused => self.control(&["pause"]),
+            FaultKind::Cut => link(&["cut", &self.how]),
+            FaultKind::ClockOff => self.control(&["clock", &self.how]),
         }
     }
 
-    fn ends(&self) {
+    fn heal(&self) {
         match self.kind {
-            Kind::Killed => script("cluster", &["start"]),
-            Kind::Paused => self.tell(&["resume"]),
-            Kind::Cut => link(&["heal"]),
-            Kind::ClockOff => self.tell(&["clock", "+0"]),
+            FaultKind::Killed => script("cluster", &["start"]),
+            FaultKind::Paused => self.control(&["resume"]),
+            FaultKind::Cut => link(&["heal"]),
+            FaultKind::ClockOff => self.control(&["clock", "+0"]),
         }
     }
 
     /// Runs a `scripts/cluster` command on the fault's nodes.
-    fn tell(&self, words: &[&str]) {
+    fn control(&self, words: &[&str]) {
         script("cluster", &[words, self.nodes.as_slice()].concat());
     }
 
@@ -166,10 +166,10 @@ impl Fault {
     /// The fault's row label in the table of login gaps.
     fn row(&self) -> String {
         let kind = match self.kind {
-            Kind::Killed => "killed",
-            Kind::Paused => "paused",
-            Kind::Cut => "link cut",
-            Kind::ClockOff => "clock off",
+            FaultKind::Killed => "killed",
+            FaultKind::Paused => "paused",
+            FaultKind::Cut => "link cut",
+            FaultKind::ClockOff => "clock off",
         };
         let served = if self.leaves_majority() {
             "a majority of the primary well"
@@ -189,16 +189,16 @@ async fn started() -> Cluster {
         std::fs::remove_dir_all(&folder).unwrap();
     }
     script("cluster", &["start"]);
-    let cluster = Box::pin(Cluster::elsewhere(&folder)).await;
+    let cluster = Box::pin(Cluster::external(&folder)).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    healed(&cluster, "it begins well").await;
+    wait_until_healthy(&cluster, "it begins well").await;
     cluster
 }
 
 /// Waits until each person has completed a new login.
 async fn each_logs_in(people: &Recorder, what: &str) {
     for person in PEOPLE {
-        let own = |one: &Answer| one.asked == Asked::Login(person.id);
+        let own = |one: &ClientAttempt| one.operation == ClientOperation::Login(person.id);
         people.acknowledged(what, 1, own).await;
     }
 }
@@ -206,48 +206,52 @@ async fn each_logs_in(people: &Recorder, what: &str) {
 /// The result of one round.
 struct Round {
     /// The responses to the logins.
-    record: Record,
+    record: ClientHistory,
     /// The longest time that any person went without a login.
     gap: Duration,
     /// The time from the end of the fault until the cluster was healthy.
-    back: Duration,
+    recovery: Duration,
 }
 
 /// Injects the fault while people log in, and waits for recovery.
-async fn tried(cluster: &Cluster, fault: &Fault) -> Round {
+async fn run_round(cluster: &Cluster, fault: &Fault) -> Round {
     let mut people = Recorder::start(cluster).await.pausing(PAUSE);
     for (first, person) in PEOPLE.into_iter().enumerate() {
-        let mut doors = cluster.front_at(EAST);
-        doors.rotate_left(first);
-        people.logs_in(person, doors);
+        let mut endpoints = cluster.front_at(EAST);
+        endpoints.rotate_left(first);
+        people.logs_in(person, endpoints);
     }
     // The secondary must reject all of these logins.
     people.logs_in(&TAM, cluster.front_at(WEST));
     each_logs_in(&people, "people log in").await;
 
     let began = Instant::now();
-    fault.begins();
+    fault.inject();
     // Let the fault last for its chosen duration.
     tokio::time::sleep(Duration::from_secs(fault.lasts_s)).await;
     let ended = Instant::now();
-    fault.ends();
+    fault.heal();
     each_logs_in(&people, "the primary serves everybody again").await;
-    healed(cluster, "all nodes are well again").await;
-    let (back, until) = (ended.elapsed(), Instant::now());
+    wait_until_healthy(cluster, "all nodes are well again").await;
+    let (recovery, until) = (ended.elapsed(), Instant::now());
 
     let record = people.end().await;
     let gaps = PEOPLE.into_iter().map(|person| {
         let own = record.0.iter();
-        let own = own.filter(|one| one.asked == Asked::Login(person.id));
-        Record(own.cloned().collect()).longest_gap(began, until)
+        let own = own.filter(|one| one.operation == ClientOperation::Login(person.id));
+        ClientHistory(own.cloned().collect()).longest_gap(began, until)
     });
     let gap = gaps.max().unwrap();
-    Round { record, gap, back }
+    Round {
+        record,
+        gap,
+        recovery,
+    }
 }
 
 /// Asserts that no acknowledged write is lost, only the primary served, and all states match.
-async fn is_whole(cluster: &Cluster, record: &Record) {
-    assert_eq!(record.turns(EAST), 0, "I12");
+async fn assert_consistent(cluster: &Cluster, record: &ClientHistory) {
+    assert_eq!(record.centre_changes(EAST), 0, "I12");
     for centre in [EAST, WEST] {
         let firms = cluster.firms_at(&cluster.operators_at(centre)).await;
         let lost = record.lost_firms(&firms, |_| true);
@@ -255,7 +259,7 @@ async fn is_whole(cluster: &Cluster, record: &Record) {
     }
     cluster.agreed_digests().await;
     // Check logins and password changes too. Retry: the last records may not be written yet.
-    until_said("I11: the audit trail has it", async || {
+    until_ok("I11: the audit trail has it", async || {
         let missing = record.unlisted(&cluster.trail().await, |_| true);
         let is_there = missing.is_empty().then_some(());
         is_there.ok_or_else(|| format!("{missing:?}"))
@@ -265,7 +269,7 @@ async fn is_whole(cluster: &Cluster, record: &Record) {
 
 /// Prints the worst login gaps, including those of this run's earlier clusters. Each input line has
 /// a gap in milliseconds and a row label.
-fn tell_gaps(lines: &str) {
+fn print_gaps(lines: &str) {
     let path = folder().with_file_name("gaps");
     let all = std::fs::read_to_string(&path).unwrap_or_default() + lines;
     std::fs::write(&path, &all).unwrap();
@@ -286,31 +290,33 @@ fn tell_gaps(lines: &str) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs network namespaces: scripts/netns rounds"]
 async fn cluster_recovers_quickly_from_random_faults_i4_i11_i12() {
-    let (rounds, mut chance) = asked();
+    let (rounds, mut rng) = rounds_and_rng();
     let cluster = started().await;
     let mut changes = Recorder::start(&cluster).await.pausing(PAUSE);
     changes.changes_password(&LAU, cluster.front_at(EAST));
-    changes.enters_firms('K', cluster.operators(1).to_vec());
+    changes.creates_firms('K', cluster.operators(1).to_vec());
     let (mut left, mut logins, mut gaps) = (Vec::new(), Vec::new(), String::new());
     for number in 1..=rounds {
-        let kind = next(&mut left, &mut chance);
-        let fault = Fault::drawn(kind, rounds, &mut chance);
-        let round = tried(&cluster, &fault).await;
-        let (gap, back) = (round.gap.as_millis(), round.back.as_millis());
-        println!("{number}: {fault}: {gap} ms without a login, all well after {back} ms");
+        let kind = next(&mut left, &mut rng);
+        let fault = Fault::random(kind, rounds, &mut rng);
+        let round = run_round(&cluster, &fault).await;
+        let (gap, recovery) = (round.gap.as_millis(), round.recovery.as_millis());
+        println!("{number}: {fault}: {gap} ms without a login, all well after {recovery} ms");
         gaps += &format!("{gap} {}\n", fault.row());
-        assert!(round.back <= BACK_MAX, "{fault}: {back} ms");
+        assert!(round.recovery <= RECOVERY_MAX, "{fault}: {recovery} ms");
         let is_served = round.gap <= GAP_MAX || !fault.leaves_majority();
         assert!(is_served, "{fault}: nobody could log in for {gap} ms");
         logins.extend(round.record.0);
-        let so_far = Record([logins.clone(), changes.so_far().0].concat());
-        is_whole(&cluster, &so_far).await;
+        let so_far = ClientHistory([logins.clone(), changes.so_far().0].concat());
+        assert_consistent(&cluster, &so_far).await;
     }
-    let record = Record([logins, changes.end().await.0].concat());
-    is_whole(&cluster, &record).await;
-    let doors = cluster.front_at(EAST);
-    record.passwords_hold(&cluster, &doors, |_| true).await;
-    let (asked, kept) = (record.0.len(), record.acknowledged().count());
-    println!("{asked} answers, of which {kept} acknowledged");
-    tell_gaps(&gaps);
+    let record = ClientHistory([logins, changes.end().await.0].concat());
+    assert_consistent(&cluster, &record).await;
+    let endpoints = cluster.front_at(EAST);
+    record
+        .assert_passwords_survive(&cluster, &endpoints, |_| true)
+        .await;
+    let (total, kept) = (record.0.len(), record.acknowledged().count());
+    println!("{total} answers, of which {kept} acknowledged");
+    print_gaps(&gaps);
 }

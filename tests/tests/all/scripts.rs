@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use client::{request, rpc};
 use domain::UnixMs;
 use domain::access::approval::Act;
-use domain::access::script::{Deed, Terms};
+use domain::access::script::{ScriptOperation, Terms};
 use proto::operator::v1::calendar_service_client::CalendarServiceClient;
 use proto::operator::v1::script_service_client::ScriptServiceClient;
 use proto::operator::v1::session_service_client::SessionServiceClient;
@@ -22,14 +22,14 @@ use tidemark::render::refusal::fact;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use super::approvals::registered;
+use super::approvals::issue_and_register;
 
 /// A script's connection to the first node's operator listener.
-struct Script(Channel);
+struct ScriptClient(Channel);
 
-impl Script {
+impl ScriptClient {
     async fn registered(cluster: &Cluster) -> Self {
-        registered(cluster, "script/saturday", "scripts").await;
+        issue_and_register(cluster, "script/saturday", "scripts").await;
         let identity = Identity {
             cert: "scripts/saturday.pem".into(),
             key: "scripts/saturday.key".into(),
@@ -58,7 +58,7 @@ async fn terms(cluster: &Cluster, from: &str, until: &str, runs: u32) -> Terms {
         script: "saturday".parse().unwrap(),
         session: S2.parse().unwrap(),
         plan: found.unwrap().plan_digest.parse().unwrap(),
-        deeds: BTreeSet::from([Deed::Open]),
+        deeds: BTreeSet::from([ScriptOperation::Open]),
         from: local(from),
         until: local(until),
         runs,
@@ -73,8 +73,8 @@ fn timestamp(at: UnixMs) -> prost_types::Timestamp {
 }
 
 /// Approves the grant as both operators, and returns its id.
-async fn granted(cluster: &Cluster, terms: &Terms) -> String {
-    let act = Act::Grant(Box::new(terms.clone()));
+async fn approve_grant(cluster: &Cluster, terms: &Terms) -> String {
+    let operation = Act::Grant(Box::new(terms.clone()));
     let mut named = String::new();
     for operator in [1, 2] {
         let message = ApproveGrantRequest {
@@ -89,46 +89,46 @@ async fn granted(cluster: &Cluster, terms: &Terms) -> String {
                 run_count: terms.runs,
             }),
             reason: "the drill".to_owned(),
-            approval: Some(cluster.signed(operator, &act).await),
+            approval: Some(cluster.signed(operator, &operation).await),
             validate_only: false,
         };
-        let answer = send(
+        let response = send(
             cluster.operators(operator),
             &message,
             rpc!(ScriptServiceClient::approve_grant),
         );
-        named = answer.await.unwrap().grant;
+        named = response.await.unwrap().grant;
     }
     named
 }
 
-async fn withdrawn(cluster: &Cluster, grant: &str) {
+async fn withdraw_grant(cluster: &Cluster, grant: &str) {
     let message = WithdrawGrantRequest {
         request_id: cluster.id(),
         grant: grant.to_owned(),
         reason: "by hand this time".to_owned(),
         validate_only: false,
     };
-    let answer = send(
+    let response = send(
         cluster.operators(1),
         &message,
         rpc!(ScriptServiceClient::withdraw_grant),
     );
-    answer.await.unwrap();
+    response.await.unwrap();
 }
 
 async fn grant(cluster: &Cluster, name: &str) -> Grant {
-    let answer = call(cluster.operators(1), |channel| async move {
+    let response = call(cluster.operators(1), |channel| async move {
         ScriptServiceClient::new(channel)
             .list_grants(request(ListGrantsRequest::default()))
             .await
     });
-    let mut grants = answer.await.unwrap().grants.into_iter();
+    let mut grants = response.await.unwrap().grants.into_iter();
     grants.find(|grant| grant.grant == name).unwrap()
 }
 
 /// Sets the test timetable with `from` replaced by `to`.
-async fn reschedules(cluster: &Cluster, from: &str, to: &str) {
+async fn edit_timetable(cluster: &Cluster, from: &str, to: &str) {
     let before = tests::cluster::TIMETABLE;
     let timetable = before.replace(from, to);
     assert_ne!(before, timetable);
@@ -137,23 +137,23 @@ async fn reschedules(cluster: &Cluster, from: &str, to: &str) {
         timetable_toml: timetable,
         ..SetTimetableRequest::default()
     };
-    let answer = send(
+    let response = send(
         cluster.operators(1),
         &message,
         rpc!(CalendarServiceClient::set_timetable),
     );
-    answer.await.unwrap();
+    response.await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn script_without_a_usable_grant_is_rejected_with_the_reason() {
     let cluster = Box::pin(Cluster::start()).await;
-    let script = Script::registered(&cluster).await;
+    let script = ScriptClient::registered(&cluster).await;
 
     // Rejected before and after the grant's window.
     let window = ("2023-06-10 20:05", "2023-06-10 20:15");
     let early = terms(&cluster, window.0, window.1, 2).await;
-    let name = granted(&cluster, &early).await;
+    let name = approve_grant(&cluster, &early).await;
     assert_eq!(grant(&cluster, &name).await.state(), GrantState::Coming);
     cluster.shut_at("2023-06-10 20:01").await;
     let refusal = script.opens(&cluster).await.unwrap_err();
@@ -167,9 +167,9 @@ async fn script_without_a_usable_grant_is_rejected_with_the_reason() {
 
     // One operator can withdraw a grant, with immediate effect.
     let window = ("2023-06-10 20:10", "2023-06-11 02:00");
-    let back = granted(&cluster, &terms(&cluster, window.0, window.1, 2).await).await;
-    withdrawn(&cluster, &back).await;
-    withdrawn(&cluster, &name).await;
+    let back = approve_grant(&cluster, &terms(&cluster, window.0, window.1, 2).await).await;
+    withdraw_grant(&cluster, &back).await;
+    withdraw_grant(&cluster, &name).await;
     let refusal = script.opens(&cluster).await.unwrap_err();
     assert_eq!(refusal.code(), Code::PermissionDenied);
     assert_eq!(refused(Err::<(), _>(refusal)), "NOT_GRANTED");
@@ -177,8 +177,8 @@ async fn script_without_a_usable_grant_is_rejected_with_the_reason() {
 
     // Rejected if the plan changed after the grant.
     let window = ("2023-06-10 20:11", "2023-06-11 02:00");
-    let one = granted(&cluster, &terms(&cluster, window.0, window.1, 1).await).await;
-    reschedules(&cluster, "opens = \"22:00\"", "opens = \"22:05\"").await;
+    let one = approve_grant(&cluster, &terms(&cluster, window.0, window.1, 1).await).await;
+    edit_timetable(&cluster, "opens = \"22:00\"", "opens = \"22:05\"").await;
     assert_eq!(refused(script.opens(&cluster).await), "PLAN_DIFFERS");
     assert!(grant(&cluster, &one).await.plan_differs);
     let opened = cluster.sessions().await;
@@ -189,9 +189,9 @@ async fn script_without_a_usable_grant_is_rejected_with_the_reason() {
 
     // A grant for one run rejects a second operation.
     let again = terms(&cluster, window.0, window.1, 1).await;
-    let last = granted(&cluster, &again).await;
+    let last = approve_grant(&cluster, &again).await;
     assert_ne!(last, one);
-    withdrawn(&cluster, &one).await;
+    withdraw_grant(&cluster, &one).await;
     script.opens(&cluster).await.unwrap();
     let used = grant(&cluster, &last).await;
     assert_eq!(used.state(), GrantState::Used);

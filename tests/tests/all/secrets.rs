@@ -33,7 +33,7 @@ use tidemark::commands::sessions::session::args;
 use tidemark::render::{Format, Output};
 
 /// The card password in a change request.
-const CARD_ASKED_FOR: &str = "nineteen paper lanterns";
+const CARD_REQUESTED: &str = "nineteen paper lanterns";
 /// The password set after a reset.
 const AFTER_RESET: &str = "tram bells before noon";
 /// The password set on the branch.
@@ -46,9 +46,9 @@ const MISTYPED: Person = Person {
 
 /// Captures all log output of this process.
 #[derive(Clone, Default)]
-struct Log(Arc<Mutex<Vec<u8>>>);
+struct CapturedLog(Arc<Mutex<Vec<u8>>>);
 
-impl std::io::Write for Log {
+impl std::io::Write for CapturedLog {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         self.0.lock().unwrap().extend_from_slice(bytes);
         Ok(bytes.len())
@@ -58,8 +58,8 @@ impl std::io::Write for Log {
     }
 }
 
-fn logged() -> Log {
-    let log = Log::default();
+fn capture_log() -> CapturedLog {
+    let log = CapturedLog::default();
     let writer = log.clone();
     let filter = "trace,h2=warn,hyper=warn,hyper_util=warn,tower=warn,rustls=warn,sled=warn";
     tracing_subscriber::fmt()
@@ -70,22 +70,22 @@ fn logged() -> Log {
 }
 
 /// Removes the microseconds from the log's timestamps, because some match a code by chance.
-fn without_moments(log: &[u8]) -> Vec<u8> {
+fn without_microseconds(log: &[u8]) -> Vec<u8> {
     let mut kept: Vec<u8> = Vec::with_capacity(log.len());
-    let mut in_moment = false;
+    let mut in_fraction = false;
     for &byte in log {
-        in_moment = match byte {
+        in_fraction = match byte {
             b'.' => matches!(kept.as_slice(), [.., b':', b'0'..=b'5', b'0'..=b'9']),
-            _ => in_moment && byte.is_ascii_digit(),
+            _ => in_fraction && byte.is_ascii_digit(),
         };
-        if !in_moment {
+        if !in_fraction {
             kept.push(byte);
         }
     }
     kept
 }
 
-async fn exported(cluster: &Cluster) {
+async fn write_exports(cluster: &Cluster) {
     for line in ["main", "reads"] {
         let message = ExportAuditRequest {
             all_epochs: true,
@@ -108,8 +108,8 @@ async fn exported(cluster: &Cluster) {
 }
 
 /// Performs a step-up with a mailed code.
-async fn proves_again_by_mail(cluster: &Cluster, token: &Token) {
-    cluster.mailbox_is_read().await;
+async fn step_up_by_mail(cluster: &Cluster, token: &Token) {
+    cluster.ignore_old_mail().await;
     let step_up = cluster.begin_step_up(token).await.unwrap();
     let code = cluster.mailed(token.person, "channel-code").await;
     cluster
@@ -119,7 +119,7 @@ async fn proves_again_by_mail(cluster: &Cluster, token: &Token) {
 }
 
 /// Sets a new password after a reset. The activation code must have been requested.
-async fn sets_anew(cluster: &Cluster, person: &Person, password: &str) {
+async fn set_password_after_reset(cluster: &Cluster, person: &Person, password: &str) {
     let code = cluster.mailed(person, "activation-code").await;
     let by = Proof::CardPassword(CARD.to_owned());
     let channel = proto::account::v1::Channel::Email;
@@ -149,12 +149,12 @@ async fn on_the_branch(cluster: &Cluster, secrets: &mut Secrets) {
     let card = cluster.with_card(&CHAN).await;
     cluster.change_password(&card, CARD, CARD_S2).await.unwrap();
 
-    cluster.mailbox_is_read().await;
+    cluster.ignore_old_mail().await;
     let front = cluster.front();
     let begun = cluster.begin(&front, &LEE, LEE.otp_option(), AFTER_RESET);
     let login_id = begun.await.unwrap().login_id;
     cluster.mailed(&LEE, "login-code").await;
-    cluster.mailbox_is_read().await;
+    cluster.ignore_old_mail().await;
     let again = ResendCodeRequest {
         request_id: cluster.id(),
         login_id: login_id.clone(),
@@ -203,7 +203,7 @@ fn codes(cluster: &Cluster, secrets: &mut Secrets) {
             mailed += 1;
         }
     }
-    let pockets = cluster.pockets();
+    let pockets = cluster.authenticators();
     for card in pockets.cards() {
         secrets.add("a card's private key", private(card.pem()));
     }
@@ -223,7 +223,7 @@ fn codes(cluster: &Cluster, secrets: &mut Secrets) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn r52_no_secret_of_a_full_run_is_in_any_file_nor_in_the_log() {
-    let log = logged();
+    let log = capture_log();
     let mut secrets = Secrets::default();
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
@@ -232,7 +232,7 @@ async fn r52_no_secret_of_a_full_run_is_in_any_file_nor_in_the_log() {
         ("another password of a card", CARD_S2),
         ("a password", OTP),
         ("another password", OTP_S2),
-        ("a card's password in a change request", CARD_ASKED_FOR),
+        ("a card's password in a change request", CARD_REQUESTED),
         ("a password that was set after a reset", AFTER_RESET),
         ("a password of the branch", ON_BRANCH),
         ("a password in the place of a user id", MISTYPED.id),
@@ -251,11 +251,11 @@ async fn r52_no_secret_of_a_full_run_is_in_any_file_nor_in_the_log() {
                 .await
                 .unwrap();
         }
-        cluster.ask_activation(&MISTYPED).await.unwrap();
+        cluster.request_activation(&MISTYPED).await.unwrap();
     }
 
     // Initiations by app and by e-mail, with each of their codes.
-    cluster.ask_activation(&WONG).await.unwrap();
+    cluster.request_activation(&WONG).await.unwrap();
     let code = cluster.mailed(&WONG, "activation-code").await;
     let by = Proof::CardPassword(CARD.to_owned());
     let app = proto::account::v1::Channel::Authenticator;
@@ -281,7 +281,7 @@ async fn r52_no_secret_of_a_full_run_is_in_any_file_nor_in_the_log() {
     let mail = || By::Mail;
     let by_mail = cluster.log_in(&LEE, LEE.otp_option(), OTP, mail()).await;
     let by_mail = by_mail.unwrap();
-    proves_again_by_mail(&cluster, &by_mail).await;
+    step_up_by_mail(&cluster, &by_mail).await;
     for token in [&admin, &checker, &other, &by_app, &card, &by_mail] {
         secrets.add("a token", &token.text);
     }
@@ -289,23 +289,25 @@ async fn r52_no_secret_of_a_full_run_is_in_any_file_nor_in_the_log() {
     // A reset, and a change request with a card password. The initial import covered hashes.
     let [maker, check] = [&admin, &checker];
     let reset = Act::ResetPassword(Plain {});
-    cluster.given([maker, check], &LEE.resource(), reset).await;
-    cluster.ask_activation(&LEE).await.unwrap();
-    sets_anew(&cluster, &LEE, AFTER_RESET).await;
+    cluster
+        .apply_change([maker, check], &LEE.resource(), reset)
+        .await;
+    cluster.request_activation(&LEE).await.unwrap();
+    set_password_after_reset(&cluster, &LEE, AFTER_RESET).await;
     let card = Act::RegisterCard(NewCard {
         number: "K77".to_owned(),
-        verifier: verifier(CARD_ASKED_FOR, cheap()),
+        verifier: verifier(CARD_REQUESTED, cheap()),
     });
     let whom = CHEUNG.resource();
-    let asked = cluster.make(Admin::Operator(1), &whom, card);
-    asked.await.unwrap();
+    let requested = cluster.make(Admin::Operator(1), &whom, card);
+    requested.await.unwrap();
     cluster.change_password(&by_app, OTP, OTP_S2).await.unwrap();
 
     // Rotate both kinds of key, and re-encrypt all secrets.
     let before = std::fs::read_to_string(cluster.key_file(1)).unwrap();
     cluster.rotate(3, Purpose::Seal).await;
     cluster.rotate(4, Purpose::Digest).await;
-    cluster.sealed_anew().await;
+    cluster.wait_for_re_encryption().await;
     let after = std::fs::read_to_string(cluster.key_file(1)).unwrap();
     secrets.add_keys(&before);
     secrets.add_keys(&after);
@@ -341,21 +343,21 @@ async fn r52_no_secret_of_a_full_run_is_in_any_file_nor_in_the_log() {
             .await
             .unwrap();
     }
-    exported(&cluster).await;
+    write_exports(&cluster).await;
     let backup = cluster.backup("as every night").await.unwrap();
     std::fs::write(cluster.folder().join("nodes/backup"), backup).unwrap();
     codes(&cluster, &mut secrets);
     let folder = cluster.folder().join("nodes");
 
-    let search = Search::of(&secrets);
+    let search = Search::new(&secrets);
     let paths = files(&folder);
     assert!(paths.len() > 6 * 5, "{paths:?}");
-    let mut seen = 0;
+    let mut bytes_searched = 0;
     // Positive control: these values are in every store, so the search must find them.
     let mut known = Secrets::default();
     known.add("a user id", CHAN.id);
     known.add("a person's firm", YIP.participant);
-    let control = Search::of(&known);
+    let control = Search::new(&known);
     let mut controls = 0;
     for path in &paths {
         // A snapshot may have been replaced since the files were listed.
@@ -363,17 +365,17 @@ async fn r52_no_secret_of_a_full_run_is_in_any_file_nor_in_the_log() {
             assert!(!path.exists(), "{} cannot be read", path.display());
             continue;
         };
-        seen += bytes.len();
+        bytes_searched += bytes.len();
         let found = search.find(&bytes);
         assert!(found.is_empty(), "{} holds {found:?}", path.display());
         controls += control.find(&bytes).len();
     }
     assert!(controls > 6, "nothing is found that is known to be there");
-    assert!(seen > 100_000);
+    assert!(bytes_searched > 100_000);
 
     let bytes = log.0.lock().unwrap().clone();
     assert!(bytes.len() > 10_000, "nothing was logged");
-    let found = search.find(&without_moments(&bytes));
+    let found = search.find(&without_microseconds(&bytes));
     assert!(found.is_empty(), "the log holds {found:?}");
 
     // Positive control: the search finds each secret in each encoding.

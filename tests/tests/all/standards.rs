@@ -44,7 +44,7 @@ fn secret_fields(package: &str) -> Vec<String> {
 async fn wrong_codes(cluster: &Cluster, count: u32) {
     let running: Vec<u64> = cluster.running().collect();
     let mut front = cluster.front();
-    front.retain(|door| running.contains(&door.node));
+    front.retain(|endpoint| running.contains(&endpoint.node));
     let mut left = count;
     while left > 0 {
         let begun = settled(|| cluster.begin(&front, &WONG, CCMS_OTP, OTP)).await;
@@ -87,7 +87,7 @@ async fn failure_counters_survive_a_restart_and_a_leader_change_s14() {
     let left: Vec<_> = cluster
         .front()
         .into_iter()
-        .filter(|door| door.node != leader)
+        .filter(|endpoint| endpoint.node != leader)
         .collect();
     let tried = settled(|| cluster.begin(&left, &CHAN, CCMS_CARD, CARD)).await;
     assert!(waits(tried), "under another leader");
@@ -106,7 +106,7 @@ async fn failure_counters_survive_a_restart_and_a_leader_change_s14() {
 }
 
 /// Guesses until the back-off reaches its maximum, so that it outlasts the rest of the test.
-async fn guessed_until_the_longest_wait(cluster: &Cluster) {
+async fn reach_longest_back_off(cluster: &Cluster) {
     let front = cluster.front();
     for _ in 0..FREE_FAILURES {
         cluster
@@ -131,7 +131,7 @@ async fn failure_counters_survive_a_switchover_and_a_promotion_s14() {
     cluster.sets_up_app(&WONG).await;
     cluster.with_app(&WONG).await;
     wrong_codes(&cluster, 40).await;
-    guessed_until_the_longest_wait(&cluster).await;
+    reach_longest_back_off(&cluster).await;
     let waits = async |cluster: &Cluster, when: &str| {
         let front = cluster.front();
         let tried = settled(|| cluster.begin(&front, &CHAN, CCMS_CARD, CARD)).await;
@@ -139,7 +139,7 @@ async fn failure_counters_survive_a_switchover_and_a_promotion_s14() {
     };
     waits(&cluster, "before").await;
 
-    centres::protected(&cluster).await;
+    centres::wait_until_protected(&cluster).await;
     until("the role moves", async || {
         centres::switch(&cluster, 3, WEST).await.ok()
     })
@@ -149,7 +149,7 @@ async fn failure_counters_survive_a_switchover_and_a_promotion_s14() {
     wrong_codes(&cluster, 30).await;
 
     // Stop west, which is the primary, and promote east.
-    centres::protected(&cluster).await;
+    centres::wait_until_protected(&cluster).await;
     for node in 4..=6 {
         cluster.stop(node).await;
     }

@@ -8,13 +8,13 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use crate::centres::{protected, switch};
+use crate::centres::{switch, wait_until_protected};
 use client::request;
 use proto::auth::v1::ListLandingOptionsRequest;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use tests::cast::{CARD, CCMS_CARD, CHAN, LAU, Person};
 use tests::cluster::{EAST, S1, S2, WEST, balancer, refused, until};
-use tests::front_end::{Client, Resolver, door};
+use tests::front_end::{Client, Resolver, as_endpoints};
 use tests::{By, Cluster};
 use tidemark::render::refusal;
 use tonic::transport::Channel;
@@ -38,8 +38,8 @@ impl Balancer {
             .env("TIDEMARK_CLUSTER", cluster.folder())
             .output()
             .unwrap();
-        let said = String::from_utf8_lossy(&written.stderr);
-        assert!(written.status.success(), "{said}");
+        let stderr_text = String::from_utf8_lossy(&written.stderr);
+        assert!(written.status.success(), "{stderr_text}");
         let path = cluster.folder().join(format!("haproxy-{centre}.cfg"));
         fs::write(&path, written.stdout).unwrap();
         let process = Command::new("haproxy")
@@ -62,16 +62,16 @@ impl Drop for Balancer {
 }
 
 /// A client that keeps one configuration and one channel for the whole test.
-struct Steered {
+struct SteeredClient {
     what: &'static str,
     name: Resolver,
     channel: Channel,
     person: &'static Person,
 }
 
-impl Steered {
+impl SteeredClient {
     fn new(what: &'static str, client: &Client, first: &Balancer, person: &'static Person) -> Self {
-        let name = Resolver::of(first.address.ip());
+        let name = Resolver::new(first.address.ip());
         let channel = client.call(&name);
         Self {
             what,
@@ -83,34 +83,34 @@ impl Steered {
 
     /// The open session according to the landing RPC. `None` if none is open or the call fails.
     async fn open_session(&self) -> Option<String> {
-        let answer = AuthServiceClient::new(self.channel.clone())
+        let response = AuthServiceClient::new(self.channel.clone())
             .list_landing_options(request(ListLandingOptionsRequest::default()))
             .await;
-        let session = answer.ok()?.into_inner().session?;
+        let session = response.ok()?.into_inner().session?;
         session.open.then_some(session.session)
     }
 
     /// Waits until the client sees this session and its person has logged in.
-    async fn gets_to(&self, cluster: &Cluster, session: &str, centre: &str) {
+    async fn wait_for_login(&self, cluster: &Cluster, session: &str, centre: &str) {
         let what = format!("{} gets to {session}", self.what);
         until(&what, async || {
             (self.open_session().await? == session).then_some(())
         })
         .await;
         let token = until(&what, async || {
-            let door = door(self.channel.clone(), centre);
+            let endpoints = as_endpoints(self.channel.clone(), centre);
             let by = (CCMS_CARD, CARD);
-            let logged_in = cluster.log_in_at(&door, self.person, by.0, by.1, By::Card);
+            let logged_in = cluster.log_in_at(&endpoints, self.person, by.0, by.1, By::Card);
             logged_in.await.ok()
         })
         .await;
-        assert_eq!(token.answer.function_status, "Function not available");
+        assert_eq!(token.response.function_status, "Function not available");
     }
 
     /// Attempts a login that must fail, and returns the reason.
     async fn refused(&self, cluster: &Cluster) -> String {
-        let door = door(self.channel.clone(), EAST);
-        let logged_in = cluster.log_in_at(&door, self.person, CCMS_CARD, CARD, By::Card);
+        let endpoints = as_endpoints(self.channel.clone(), EAST);
+        let logged_in = cluster.log_in_at(&endpoints, self.person, CCMS_CARD, CARD, By::Card);
         refused(logged_in.await)
     }
 }
@@ -123,8 +123,8 @@ async fn clients_with_fresh_or_stale_dns_follow_the_serving_centre_r4_r19() {
     let west = Balancer::start(&cluster, WEST);
     assert_eq!(east.address.port(), west.address.port());
     let client = Client::configured(&cluster, "www.ccass.com", east.address.port());
-    let fresh = Steered::new("the client", &client, &east, &CHAN);
-    let stale = Steered::new("the client with stale DNS", &client, &east, &LAU);
+    let fresh = SteeredClient::new("the client", &client, &east, &CHAN);
+    let stale = SteeredClient::new("the client with stale DNS", &client, &east, &LAU);
 
     // Before any session opens, clients get a clear rejection, not a dead connection.
     until("the balancers are up", async || {
@@ -143,25 +143,25 @@ async fn clients_with_fresh_or_stale_dns_follow_the_serving_centre_r4_r19() {
     assert_eq!(fresh.refused(&cluster).await, "SESSION_CLOSED");
 
     cluster.serves_at("2023-06-10 18:00").await;
-    fresh.gets_to(&cluster, S1, EAST).await;
-    stale.gets_to(&cluster, S1, EAST).await;
+    fresh.wait_for_login(&cluster, S1, EAST).await;
+    stale.wait_for_login(&cluster, S1, EAST).await;
 
     cluster.session_2().await;
     // One client resolves the new address. The other keeps the old one.
     fresh.name.set(west.address.ip());
-    fresh.gets_to(&cluster, S2, WEST).await;
-    stale.gets_to(&cluster, S2, WEST).await;
+    fresh.wait_for_login(&cluster, S2, WEST).await;
+    stale.wait_for_login(&cluster, S2, WEST).await;
 
     // Without a balancer, a stale address gets an error that names the serving centre.
     let node = cluster.profile().nodes().iter().find(|node| node.id == 1);
     let node: SocketAddr = node.unwrap().front.parse().unwrap();
     let direct = Client::configured(&cluster, "www.ccass.com", node.port());
-    let direct = door(direct.dial(node.ip()), EAST);
-    let told = cluster.log_in_at(&direct, &CHAN, CCMS_CARD, CARD, By::Card);
-    let told = told.await.unwrap_err();
-    let reason = refusal::reason(&told).unwrap();
+    let direct = as_endpoints(direct.dial(node.ip()), EAST);
+    let rejected = cluster.log_in_at(&direct, &CHAN, CCMS_CARD, CARD, By::Card);
+    let rejected = rejected.await.unwrap_err();
+    let reason = refusal::reason(&rejected).unwrap();
     assert_eq!(reason, "CENTRE_NOT_SERVING");
-    assert_eq!(refusal::fact(&told, "centre").as_deref(), Some(WEST));
+    assert_eq!(refusal::fact(&rejected, "centre").as_deref(), Some(WEST));
     cluster.end().await;
 }
 
@@ -172,22 +172,22 @@ async fn clients_with_fresh_or_stale_dns_follow_switchovers_r19() {
     let east = Balancer::start(&cluster, EAST);
     let west = Balancer::start(&cluster, WEST);
     let client = Client::configured(&cluster, "www.ccass.com", east.address.port());
-    let fresh = Steered::new("the client", &client, &east, &CHAN);
-    let stale = Steered::new("the client with stale DNS", &client, &east, &LAU);
+    let fresh = SteeredClient::new("the client", &client, &east, &CHAN);
+    let stale = SteeredClient::new("the client with stale DNS", &client, &east, &LAU);
     cluster.serves_at("2023-06-10 18:00").await;
-    fresh.gets_to(&cluster, S1, EAST).await;
-    stale.gets_to(&cluster, S1, EAST).await;
+    fresh.wait_for_login(&cluster, S1, EAST).await;
+    stale.wait_for_login(&cluster, S1, EAST).await;
 
     for (to, balancer) in [(WEST, &west), (EAST, &east)] {
-        protected(&cluster).await;
+        wait_until_protected(&cluster).await;
         let moved = until("no check fails", async || {
             switch(&cluster, 2, to).await.ok()
         })
         .await;
         assert_eq!(moved.primary, to);
         fresh.name.set(balancer.address.ip());
-        fresh.gets_to(&cluster, S1, to).await;
-        stale.gets_to(&cluster, S1, to).await;
+        fresh.wait_for_login(&cluster, S1, to).await;
+        stale.wait_for_login(&cluster, S1, to).await;
     }
     cluster.end().await;
 }

@@ -4,14 +4,14 @@
 use std::path::Path;
 
 use domain::access::approval::{Act, Approval};
-use domain::topology::promotion::Certificate;
+use domain::topology::promotion::PromotionOrder;
 use domain::{NodeId, OperatorId};
 use proto::operator::v1::{Fence, Loss, PromotionTerms};
 use server::convert;
 use server::node::Fault;
 use tests::cast::CHAN;
-use tests::cluster::{EAST, WEST, refused, until_said};
-use tests::record::{Answer, Kept, listed};
+use tests::cluster::{EAST, WEST, refused, until_ok};
+use tests::record::{ClientAttempt, Durability, listed};
 use tests::{Cluster, Recorder};
 use tidemark::commands;
 use tidemark::commands::cluster::centre::args::{Centre, Reinstate};
@@ -21,11 +21,11 @@ use tidemark::exit::{Exit, Failure};
 use tidemark::operator::approval::LinePosition;
 use tidemark::render::{Format, Output};
 
-use crate::centres::{assess, promote, protected, release, status};
-use crate::moves::{promoted, reinstate};
+use crate::centres::{assess, promote, release, status, wait_until_protected};
+use crate::moves::{promote_west, reinstate};
 
 /// The assessed terms, with any loss accepted.
-fn accepts(terms: Option<PromotionTerms>) -> PromotionTerms {
+fn accepting_any_loss(terms: Option<PromotionTerms>) -> PromotionTerms {
     PromotionTerms {
         accepted_loss: Loss::Unknown.into(),
         reason: "the east is to be left".to_owned(),
@@ -34,24 +34,27 @@ fn accepts(terms: Option<PromotionTerms>) -> PromotionTerms {
 }
 
 /// Builds the promotion order that both operators' signatures would produce.
-async fn certificate(cluster: &Cluster, asked: &PromotionTerms) -> Certificate {
-    let terms = terms::read(asked).unwrap();
-    let act = Act::Promotion(Box::new(terms.clone()));
+async fn promotion_order(cluster: &Cluster, requested: &PromotionTerms) -> PromotionOrder {
+    let terms = terms::read(requested).unwrap();
+    let operation = Act::Promotion(Box::new(terms.clone()));
     let state = cluster.node(4).lines().main().state();
     let place = (state.cluster().unwrap(), state.header().epoch);
-    let seen = LinePosition::from_status(&status(cluster, 4).await).unwrap();
+    let position = LinePosition::from_status(&status(cluster, 4).await).unwrap();
     let by = [(1, "alice"), (2, "bob")].map(|(operator, name)| {
-        let said = cluster.pen(operator).sign(&act, &seen).unwrap();
-        let expires_at = convert::read_time(&said.expire_time.unwrap()).unwrap();
+        let signed = cluster
+            .signer(operator)
+            .sign(&operation, &position)
+            .unwrap();
+        let expires_at = convert::read_time(&signed.expire_time.unwrap()).unwrap();
         let approval = Approval {
-            statement: act.statement(place, said.index, expires_at),
-            key: credential::pki::certificate::spki_fingerprint(&said.certificate).unwrap(),
-            certificate: said.certificate,
-            signature: said.signature,
+            statement: operation.statement(place, signed.index, expires_at),
+            key: credential::pki::certificate::spki_fingerprint(&signed.certificate).unwrap(),
+            certificate: signed.certificate,
+            signature: signed.signature,
         };
         (OperatorId::parse(name).unwrap(), approval)
     });
-    Certificate {
+    PromotionOrder {
         terms,
         by: by.into_iter().collect(),
     }
@@ -61,14 +64,14 @@ async fn certificate(cluster: &Cluster, asked: &PromotionTerms) -> Certificate {
 async fn promotion_retried_after_fencing_has_known_loss_and_no_conflict_i12() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    protected(&cluster).await;
-    let terms = accepts(assess(&cluster, 4).await.unwrap().terms);
-    let first = certificate(&cluster, &terms).await;
+    wait_until_protected(&cluster).await;
+    let terms = accepting_any_loss(assess(&cluster, 4).await.unwrap().terms);
+    let first = promotion_order(&cluster, &terms).await;
     let west = cluster.node(4).lines();
     for node in 1..=3 {
         let shown = west
             .failover_client()
-            .show_certificate(NodeId(node), &first)
+            .send_order(NodeId(node), &first)
             .await
             .unwrap();
         assert!(shown.fenced, "node {node}");
@@ -76,7 +79,7 @@ async fn promotion_retried_after_fencing_has_known_loss_and_no_conflict_i12() {
     // Before west receives the order, another operator unfreezes its nodes.
     assert_eq!(release(&cluster, 6).await.unwrap(), [4, 5, 6]);
 
-    let terms = accepts(assess(&cluster, 5).await.unwrap().terms);
+    let terms = accepting_any_loss(assess(&cluster, 5).await.unwrap().terms);
     promote(&cluster, 1, 5, &terms).await.unwrap();
     let done = promote(&cluster, 2, 5, &terms).await.unwrap();
     assert_eq!(done.primary, WEST);
@@ -91,8 +94,8 @@ async fn promotion_retried_after_fencing_has_known_loss_and_no_conflict_i12() {
     for node in 1..=6 {
         let standing = cluster.node(node).lines().failover().standing();
         assert_eq!(standing.conflicting, None, "node {node}");
-        let told = status(&cluster, node).await;
-        let alarm = told
+        let reported = status(&cluster, node).await;
+        let alarm = reported
             .reasons
             .iter()
             .find(|one| one.contains("two promotion orders"));
@@ -105,28 +108,31 @@ async fn promotion_retried_after_fencing_has_known_loss_and_no_conflict_i12() {
 async fn losing_the_promoting_node_after_fencing_requires_a_release_before_retry_i12() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    protected(&cluster).await;
-    let terms = accepts(assess(&cluster, 4).await.unwrap().terms);
-    let first = certificate(&cluster, &terms).await;
+    wait_until_protected(&cluster).await;
+    let terms = accepting_any_loss(assess(&cluster, 4).await.unwrap().terms);
+    let first = promotion_order(&cluster, &terms).await;
     for node in 1..=3 {
         let west = cluster.node(4).lines();
         let shown = west
             .failover_client()
-            .show_certificate(NodeId(node), &first)
+            .send_order(NodeId(node), &first)
             .await
             .unwrap();
         assert!(shown.fenced, "node {node}");
     }
     cluster.stop(4).await;
 
-    let terms = accepts(assess(&cluster, 5).await.unwrap().terms);
+    let terms = accepting_any_loss(assess(&cluster, 5).await.unwrap().terms);
     assert_eq!(terms.left_out_node_ids, [4]);
     promote(&cluster, 1, 5, &terms).await.unwrap();
-    let told = promote(&cluster, 2, 5, &terms).await.unwrap_err();
-    assert!(told.message().contains("centre release"), "{told:?}");
-    assert_eq!(refused::<()>(Err(told)), "NOT_PROMOTED");
+    let reported = promote(&cluster, 2, 5, &terms).await.unwrap_err();
+    assert!(
+        reported.message().contains("centre release"),
+        "{reported:?}"
+    );
+    assert_eq!(refused::<()>(Err(reported)), "NOT_PROMOTED");
     assert_eq!(release(&cluster, 5).await.unwrap(), [5, 6]);
-    let terms = accepts(assess(&cluster, 5).await.unwrap().terms);
+    let terms = accepting_any_loss(assess(&cluster, 5).await.unwrap().terms);
     promote(&cluster, 1, 5, &terms).await.unwrap();
     let done = promote(&cluster, 2, 5, &terms).await.unwrap();
     assert_eq!(
@@ -138,7 +144,7 @@ async fn losing_the_promoting_node_after_fencing_requires_a_release_before_retry
 }
 
 /// The arguments of `centre reinstate` for east, with these nodes declared dead.
-fn back(cluster: &Cluster, operator: &str, out: &Path, dead: &[u64]) -> Centre {
+fn reinstate_args(cluster: &Cluster, operator: &str, out: &Path, dead: &[u64]) -> Centre {
     let Centre::Reinstate(flags) = reinstate(cluster, operator, out, false) else {
         panic!("another act");
     };
@@ -148,12 +154,12 @@ fn back(cluster: &Cluster, operator: &str, out: &Path, dead: &[u64]) -> Centre {
     })
 }
 
-async fn said(flags: &Centre) -> Result<(), Failure> {
+async fn run_command(flags: &Centre) -> Result<(), Failure> {
     commands::cluster::centre::run(flags, Output::new(Format::Json)).await
 }
 
 /// Adds a node to east as both operators, without starting it.
-async fn new_machine(cluster: &Cluster, out: &Path) {
+async fn add_east_node(cluster: &Cluster, out: &Path) {
     for operator in ["alice", "bob"] {
         let Centre::Reinstate(flags) = reinstate(cluster, operator, out, false) else {
             panic!("another act");
@@ -165,8 +171,8 @@ async fn new_machine(cluster: &Cluster, out: &Path) {
             connection: flags.connection,
             change: flags.change,
         });
-        let said = commands::cluster::node::run(&add, Output::new(Format::Json)).await;
-        said.unwrap();
+        let result = commands::cluster::node::run(&add, Output::new(Format::Json)).await;
+        result.unwrap();
     }
 }
 
@@ -174,11 +180,12 @@ async fn new_machine(cluster: &Cluster, out: &Path) {
 async fn reinstatement_lists_dropped_writes_from_a_single_surviving_node_i12() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    protected(&cluster).await;
+    wait_until_protected(&cluster).await;
     let mut clients = Recorder::start(&cluster).await;
-    clients.enters_firms('E', cluster.operators_at(EAST));
+    clients.creates_firms('E', cluster.operators_at(EAST));
     let found = assess(&cluster, 4).await.unwrap();
-    let alone = |one: &Answer| one.kept() == Some(Kept::Alone) && one.is_firm();
+    let alone =
+        |one: &ClientAttempt| one.durability() == Some(Durability::PrimaryOnly) && one.is_firm();
     clients
         .acknowledged("the east answers alone", 5, alone)
         .await;
@@ -193,38 +200,40 @@ async fn reinstatement_lists_dropped_writes_from_a_single_surviving_node_i12() {
         reason: "the east is burnt".to_owned(),
         ..found.terms.unwrap()
     };
-    promoted(&cluster, &terms).await;
+    promote_west(&cluster, &terms).await;
     let folder = tempfile::tempdir().unwrap();
     let out = folder.path().join("dropped.json");
-    new_machine(&cluster, &out).await;
+    add_east_node(&cluster, &out).await;
     cluster.restart(1).await;
 
-    let unnamed = back(&cluster, "alice", &out, &[]);
-    until_said("it says whom to name", async || {
-        let told = said(&unnamed).await.unwrap_err().to_string();
-        let is_told = told.contains("1 of 3 nodes") && told.contains("--name-dead 2,3");
-        is_told.then_some(()).ok_or(told)
+    let unnamed = reinstate_args(&cluster, "alice", &out, &[]);
+    until_ok("it says whom to name", async || {
+        let reported = run_command(&unnamed).await.unwrap_err().to_string();
+        let is_reported = reported.contains("1 of 3 nodes") && reported.contains("--name-dead 2,3");
+        is_reported.then_some(()).ok_or(reported)
     })
     .await;
-    let some = said(&back(&cluster, "alice", &out, &[2])).await;
+    let some = run_command(&reinstate_args(&cluster, "alice", &out, &[2])).await;
     assert_eq!(some.unwrap_err().exit, Exit::PreCheck);
-    let alive = said(&back(&cluster, "alice", &out, &[1, 2, 3])).await;
+    let alive = run_command(&reinstate_args(&cluster, "alice", &out, &[1, 2, 3])).await;
     let alive = alive.unwrap_err().to_string();
     assert!(alive.contains("node 1 is reachable"), "{alive}");
 
-    said(&back(&cluster, "alice", &out, &[2, 3])).await.unwrap();
+    run_command(&reinstate_args(&cluster, "alice", &out, &[2, 3]))
+        .await
+        .unwrap();
     let rows = listed(&std::fs::read_to_string(&out).unwrap());
     let missing = record.unlisted(&rows, alone);
     let answered = record.acknowledged().filter(|one| alone(one)).count();
     assert!(missing.len() < answered, "nothing is listed");
-    let second = back(&cluster, "bob", &out, &[2, 3]);
-    let comes = async {
+    let second = reinstate_args(&cluster, "bob", &out, &[2, 3]);
+    let restart_survivor = async {
         let fault = cluster.node(1).failed().await;
-        assert!(matches!(fault, Fault::AnotherLife(_)), "{fault}");
+        assert!(matches!(fault, Fault::Replaced(_)), "{fault}");
         cluster.stop(1).await;
         cluster.restart(1).await;
     };
-    let (done, ()) = tokio::join!(said(&second), comes);
+    let (done, ()) = tokio::join!(run_command(&second), restart_survivor);
     let done = done.unwrap_err();
     assert_eq!(done.exit, Exit::Loss, "{done}");
     assert!(done.what.contains("only by node 2, 3"), "{done}");

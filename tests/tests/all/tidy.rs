@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 const LINES_MAX: usize = 600;
 
 /// The crates that may use each heavy dependency (docs/architecture.md).
-const HOMES: [(&str, &[&str]); 12] = [
+const HEAVY_DEPENDENCIES: [(&str, &[&str]); 12] = [
     ("openraft", &["consensus"]),
     ("sled", &["consensus"]),
     ("argon2", &["credential"]),
@@ -26,7 +26,7 @@ const HOMES: [(&str, &[&str]); 12] = [
 ];
 
 /// The workspace crates on which each crate may depend.
-const BELOW: [(&str, &[&str]); 9] = [
+const LAYERS: [(&str, &[&str]); 9] = [
     ("domain", &[]),
     ("credential", &["domain"]),
     ("proto", &[]),
@@ -72,8 +72,8 @@ fn sources() -> Vec<(PathBuf, String)> {
 }
 
 /// The names under `[dependencies]` of a crate.
-fn dependencies(of: &str) -> BTreeSet<String> {
-    let manifest = root().join("crates").join(of).join("Cargo.toml");
+fn dependencies(crate_name: &str) -> BTreeSet<String> {
+    let manifest = root().join("crates").join(crate_name).join("Cargo.toml");
     let text = fs::read_to_string(manifest).unwrap();
     let section = text.split("[dependencies]").nth(1).unwrap();
     section
@@ -87,12 +87,12 @@ fn dependencies(of: &str) -> BTreeSet<String> {
 
 #[test]
 fn crates_depend_only_on_lower_layers() {
-    let ours: BTreeSet<&str> = BELOW
+    let ours: BTreeSet<&str> = LAYERS
         .iter()
         .map(|(name, _)| *name)
         .chain(["tidemark"])
         .collect();
-    for (name, below) in BELOW {
+    for (name, below) in LAYERS {
         for dependency in dependencies(name) {
             let wrong = ours.contains(dependency.as_str()) && !below.contains(&dependency.as_str());
             assert!(!wrong, "{name} must not use {dependency}");
@@ -102,9 +102,9 @@ fn crates_depend_only_on_lower_layers() {
 
 #[test]
 fn heavy_dependencies_are_used_only_by_their_allowed_crates() {
-    for (name, _) in BELOW {
+    for (name, _) in LAYERS {
         let used = dependencies(name);
-        for (heavy, homes) in HOMES {
+        for (heavy, homes) in HEAVY_DEPENDENCIES {
             let strayed = used.contains(heavy) && !homes.contains(&name);
             assert!(!strayed, "{name} must not use {heavy}");
         }

@@ -26,31 +26,35 @@ use tidemark::render::refusal;
 use tonic::{Code, Status, Streaming};
 
 /// A watch sends a heartbeat or ends within one second. The rest is margin for the test machine.
-const BEAT_WITHIN: Duration = Duration::from_secs(2);
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time limit for a stream to deliver a message.
-const TOLD_WITHIN: Duration = Duration::from_secs(20);
+const EVENT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The back-end endpoints of the serving centre, one per node.
-fn doors(cluster: &Cluster) -> Vec<Endpoint> {
+fn back_endpoints(cluster: &Cluster) -> Vec<Endpoint> {
     tidemark::drill::at(cluster.back(), &cluster.centre())
 }
 
-async fn introspected(door: &Endpoint, question: IntrospectTokenRequest) -> Introspection {
-    let mut client = TokenServiceClient::new(door.channel.clone());
-    let answer = client.introspect_token(request(question)).await.unwrap();
-    answer.into_inner().introspection.unwrap()
+async fn introspected(endpoint: &Endpoint, question: IntrospectTokenRequest) -> Introspection {
+    let mut client = TokenServiceClient::new(endpoint.channel.clone());
+    let response = client.introspect_token(request(question)).await.unwrap();
+    response.into_inner().introspection.unwrap()
 }
 
 /// Asserts that every node reports the token as inactive within a second of `ended`.
-async fn dead_everywhere(cluster: &Cluster, token: &Token, ended: Instant) {
-    let doors = doors(cluster);
-    assert_eq!(doors.len(), 3);
-    for door in doors {
-        while introspected(&door, token.question(token.scope(), true))
+async fn assert_revoked_everywhere(cluster: &Cluster, token: &Token, ended: Instant) {
+    let endpoints = back_endpoints(cluster);
+    assert_eq!(endpoints.len(), 3);
+    for endpoint in endpoints {
+        while introspected(&endpoint, token.introspection_request(token.scope(), true))
             .await
             .active
         {
-            assert!(ended.elapsed() < EVERYWHERE_WITHIN, "node {}", door.node);
+            assert!(
+                ended.elapsed() < EVERYWHERE_WITHIN,
+                "node {}",
+                endpoint.node
+            );
         }
     }
     assert!(ended.elapsed() < EVERYWHERE_WITHIN, "{:?}", ended.elapsed());
@@ -66,59 +70,67 @@ async fn logout_suspension_deletion_and_revocation_end_tokens_on_every_node_s32_
     let mut tokens = Vec::new();
     for person in people {
         let token = cluster.with_card(person).await;
-        for door in doors(&cluster) {
-            let said = introspected(&door, token.question(token.scope(), false)).await;
-            assert!(said.active, "{} at node {}", person.id, door.node);
+        for endpoint in back_endpoints(&cluster) {
+            let introspection =
+                introspected(&endpoint, token.introspection_request(token.scope(), false)).await;
+            assert!(
+                introspection.active,
+                "{} at node {}",
+                person.id, endpoint.node
+            );
         }
         tokens.push(token);
     }
     cluster.log_out(&tokens[0]).await.unwrap();
-    dead_everywhere(&cluster, &tokens[0], Instant::now()).await;
+    assert_revoked_everywhere(&cluster, &tokens[0], Instant::now()).await;
     cluster.suspend_main(&LAU).await.unwrap();
-    dead_everywhere(&cluster, &tokens[1], Instant::now()).await;
+    assert_revoked_everywhere(&cluster, &tokens[1], Instant::now()).await;
     let delete = Act::Delete(Plain {});
     cluster
-        .given([&cheung, &sit], &LEE.resource(), delete)
+        .apply_change([&cheung, &sit], &LEE.resource(), delete)
         .await;
-    dead_everywhere(&cluster, &tokens[2], Instant::now()).await;
+    assert_revoked_everywhere(&cluster, &tokens[2], Instant::now()).await;
     assert_eq!(cluster.end_tokens_of(&cheung, &NG).await.unwrap(), 1);
-    dead_everywhere(&cluster, &tokens[3], Instant::now()).await;
-    assert!(cluster.good(&sit, sit.scope()).await, "nobody else's ended");
+    assert_revoked_everywhere(&cluster, &tokens[3], Instant::now()).await;
+    assert!(
+        cluster.is_valid(&sit, sit.scope()).await,
+        "nobody else's ended"
+    );
     cluster.end().await;
 }
 
 async fn watch(
-    door: &Endpoint,
+    endpoint: &Endpoint,
     position: &str,
 ) -> Result<Streaming<WatchRevocationsResponse>, Status> {
     let message = WatchRevocationsRequest {
         position: position.to_owned(),
     };
     // A stream has no deadline.
-    let mut client = TokenServiceClient::new(door.channel.clone());
+    let mut client = TokenServiceClient::new(endpoint.channel.clone());
     Ok(client.watch_revocations(message).await?.into_inner())
 }
 
 async fn next(
     stream: &mut Streaming<WatchRevocationsResponse>,
 ) -> Result<WatchRevocationsResponse, Status> {
-    let told = tokio::time::timeout(TOLD_WITHIN, stream.message()).await;
-    Ok(told.unwrap()?.unwrap())
+    let received = tokio::time::timeout(EVENT_TIMEOUT, stream.message()).await;
+    Ok(received.unwrap()?.unwrap())
 }
 
 /// Returns the next revocation event, skipping heartbeats.
-async fn told(stream: &mut Streaming<WatchRevocationsResponse>) -> WatchRevocationsResponse {
+async fn next_event(stream: &mut Streaming<WatchRevocationsResponse>) -> WatchRevocationsResponse {
     loop {
-        let told = next(stream).await.unwrap();
-        if told.event.is_some() {
-            return told;
+        let received = next(stream).await.unwrap();
+        if received.event.is_some() {
+            return received;
         }
     }
 }
 
-fn ends(token: &Token, told: &WatchRevocationsResponse) -> bool {
+fn is_revocation_of(token: &Token, received: &WatchRevocationsResponse) -> bool {
     let parsed = credential::secret::Token::parse(&token.text).ok().unwrap();
-    match told.event.as_ref().unwrap() {
+    match received.event.as_ref().unwrap() {
         Event::TokenEnded(ended) => ended.token_digest == parsed.digest().to_string(),
         Event::ParticipantEnded(_) | Event::AllEnded(_) => false,
     }
@@ -131,28 +143,31 @@ async fn revocation_watch_resumes_on_another_node_and_reports_a_line_change() {
     let chan = cluster.with_card(&CHAN).await;
     let tam = cluster.with_card(&TAM).await;
     let lau = cluster.with_card(&LAU).await;
-    let east = doors(&cluster);
+    let east = back_endpoints(&cluster);
     let mut first = watch(&east[0], "").await.unwrap();
     cluster.log_out(&chan).await.unwrap();
-    let seen = told(&mut first).await;
-    assert!(ends(&chan, &seen), "{seen:?}");
+    let revocation = next_event(&mut first).await;
+    assert!(is_revocation_of(&chan, &revocation), "{revocation:?}");
     drop(first);
     // Revoke two tokens while no watch is open.
     cluster.log_out(&tam).await.unwrap();
     cluster.log_out(&lau).await.unwrap();
-    let mut second = watch(&east[1], &seen.position).await.unwrap();
-    let one = told(&mut second).await;
-    let two = told(&mut second).await;
-    assert!(ends(&tam, &one) && ends(&lau, &two), "{one:?} {two:?}");
+    let mut second = watch(&east[1], &revocation.position).await.unwrap();
+    let one = next_event(&mut second).await;
+    let two = next_event(&mut second).await;
+    assert!(
+        is_revocation_of(&tam, &one) && is_revocation_of(&lau, &two),
+        "{one:?} {two:?}"
+    );
     assert_ne!(one.position, two.position);
     for bad in ["nonsense", "main@1", "main@1:x:y", &"9".repeat(100)] {
-        let asked = watch(&east[0], bad).await;
-        assert_eq!(refused(asked.map(|_| ())), "MALFORMED_POSITION", "{bad}");
+        let attempt = watch(&east[0], bad).await;
+        assert_eq!(refused(attempt.map(|_| ())), "MALFORMED_POSITION", "{bad}");
     }
     // A future position, or one of another line, yields `AllEnded`.
     for far in ["main@1:1:999999", "branch/S9/00@7:1:0"] {
         let mut stream = watch(&east[0], far).await.unwrap();
-        let all = told(&mut stream).await;
+        let all = next_event(&mut stream).await;
         assert!(
             matches!(all.event, Some(Event::AllEnded(_))),
             "{far}: {all:?}"
@@ -163,11 +178,11 @@ async fn revocation_watch_resumes_on_another_node_and_reports_a_line_change() {
     let mut stays = watch(&east[2], &two.position).await.unwrap();
     cluster.session_2().await;
     while next(&mut stays).await.is_ok() {}
-    let asked = watch(&east[2], &two.position).await;
-    assert_eq!(refused(asked.map(|_| ())), "CENTRE_NOT_SERVING");
-    let west = doors(&cluster);
+    let attempt = watch(&east[2], &two.position).await;
+    assert_eq!(refused(attempt.map(|_| ())), "CENTRE_NOT_SERVING");
+    let west = back_endpoints(&cluster);
     let mut third = watch(&west[0], &two.position).await.unwrap();
-    let all = told(&mut third).await;
+    let all = next_event(&mut third).await;
     let Some(Event::AllEnded(ended)) = &all.event else {
         panic!("{all:?}");
     };
@@ -177,7 +192,7 @@ async fn revocation_watch_resumes_on_another_node_and_reports_a_line_change() {
     );
     let chan = cluster.with_card(&CHAN).await;
     cluster.log_out(&chan).await.unwrap();
-    assert!(ends(&chan, &told(&mut third).await));
+    assert!(is_revocation_of(&chan, &next_event(&mut third).await));
     cluster.end().await;
 }
 
@@ -188,20 +203,20 @@ async fn watch_sends_heartbeats_and_ends_soon_after_losing_the_leader_s32() {
     let chan = cluster.with_card(&CHAN).await;
     let leader = cluster.main_leader().await;
     let others: Vec<u64> = (1..=3).filter(|node| *node != leader).collect();
-    let door = |node: u64| cluster.back().iter().find(|door| door.node == node);
-    let (door, other) = (
-        door(others[0]).unwrap().clone(),
-        door(others[1]).unwrap().clone(),
+    let endpoint = |node: u64| cluster.back().iter().find(|endpoint| endpoint.node == node);
+    let (endpoint, other) = (
+        endpoint(others[0]).unwrap().clone(),
+        endpoint(others[1]).unwrap().clone(),
     );
-    let mut stream = watch(&door, "").await.unwrap();
+    let mut stream = watch(&endpoint, "").await.unwrap();
     let first = next(&mut stream).await.unwrap();
     let began = Instant::now();
     let second = next(&mut stream).await.unwrap();
-    assert!(began.elapsed() < BEAT_WITHIN, "{:?}", began.elapsed());
+    assert!(began.elapsed() < HEARTBEAT_TIMEOUT, "{:?}", began.elapsed());
     assert!(first.event.is_none() && second == first, "{second:?}");
     cluster.log_out(&chan).await.unwrap();
-    let seen = told(&mut stream).await;
-    assert!(ends(&chan, &seen), "{seen:?}");
+    let revocation = next_event(&mut stream).await;
+    assert!(is_revocation_of(&chan, &revocation), "{revocation:?}");
 
     // Without a quorum the node could miss revocations, so the stream must end.
     cluster.stop(others[1]).await;
@@ -209,23 +224,26 @@ async fn watch_sends_heartbeats_and_ends_soon_after_losing_the_leader_s32() {
     let gone = Instant::now();
     let status = loop {
         match next(&mut stream).await {
-            Ok(told) => assert!(told.event.is_none(), "{told:?}"),
+            Ok(received) => assert!(received.event.is_none(), "{received:?}"),
             Err(status) => break status,
         }
     };
-    assert!(gone.elapsed() < BEAT_WITHIN, "{:?}", gone.elapsed());
+    assert!(gone.elapsed() < HEARTBEAT_TIMEOUT, "{:?}", gone.elapsed());
     assert_eq!(status.code(), Code::Unavailable, "{status:?}");
     assert!(refusal::retry_after(&status).is_some(), "{status:?}");
     // A new stream fails too.
-    let mut again = watch(&door, &seen.position).await.unwrap();
+    let mut again = watch(&endpoint, &revocation.position).await.unwrap();
     let status = next(&mut again).await.unwrap_err();
     assert_eq!(refused(Err::<(), _>(status)), "NO_LEADER");
 
     cluster.restart(others[1]).await;
     let tam = cluster.with_card(&TAM).await;
     cluster.log_out(&tam).await.unwrap();
-    let mut stream = watch(&other, &seen.position).await.unwrap();
-    assert!(ends(&tam, &told(&mut stream).await), "nothing was missed");
+    let mut stream = watch(&other, &revocation.position).await.unwrap();
+    assert!(
+        is_revocation_of(&tam, &next_event(&mut stream).await),
+        "nothing was missed"
+    );
     cluster.end().await;
 }
 
@@ -238,37 +256,39 @@ async fn local_introspection_is_at_most_one_second_stale_s32() {
     let tam = cluster.with_card(&TAM).await;
     let local = |token: &Token| IntrospectTokenRequest {
         freshness: Freshness::Local.into(),
-        ..token.question(token.scope(), false)
+        ..token.introspection_request(token.scope(), false)
     };
-    for door in doors(&cluster) {
-        assert!(introspected(&door, local(&chan)).await.active);
+    for endpoint in back_endpoints(&cluster) {
+        assert!(introspected(&endpoint, local(&chan)).await.active);
     }
     cluster.log_out(&chan).await.unwrap();
     let ended = Instant::now();
-    for door in doors(&cluster) {
+    for endpoint in back_endpoints(&cluster) {
         loop {
-            let asked = ended.elapsed();
-            if !introspected(&door, local(&chan)).await.active {
+            let age = ended.elapsed();
+            if !introspected(&endpoint, local(&chan)).await.active {
                 break;
             }
-            assert!(asked <= AGE_MAX, "node {}: {asked:?}", door.node);
+            assert!(age <= AGE_MAX, "node {}: {age:?}", endpoint.node);
         }
     }
 
     // Without a quorum, the node may serve local reads for at most one second.
     let leader = cluster.main_leader().await;
     let others: Vec<u64> = (1..=3).filter(|node| *node != leader).collect();
-    let mut doors = doors(&cluster).into_iter();
-    let door = doors.find(|door| door.node == others[0]).unwrap();
+    let mut endpoints = back_endpoints(&cluster).into_iter();
+    let endpoint = endpoints
+        .find(|endpoint| endpoint.node == others[0])
+        .unwrap();
     cluster.stop(others[1]).await;
-    assert!(introspected(&door, local(&tam)).await.active);
+    assert!(introspected(&endpoint, local(&tam)).await.active);
     cluster.stop(leader).await;
     let gone = Instant::now();
-    let mut client = TokenServiceClient::new(door.channel.clone());
+    let mut client = TokenServiceClient::new(endpoint.channel.clone());
     let status = loop {
-        let asked = gone.elapsed();
+        let age = gone.elapsed();
         match client.introspect_token(request(local(&tam))).await {
-            Ok(_) => assert!(asked <= AGE_MAX, "{asked:?}"),
+            Ok(_) => assert!(age <= AGE_MAX, "{age:?}"),
             Err(status) => break status,
         }
     };
@@ -276,9 +296,9 @@ async fn local_introspection_is_at_most_one_second_stale_s32() {
     cluster.end().await;
 }
 
-async fn own(cluster: &Cluster, token: &Token) -> Vec<OwnToken> {
+async fn list_own(cluster: &Cluster, token: &Token) -> Vec<OwnToken> {
     let front = cluster.front();
-    let answer = call(&front, |channel| {
+    let response = call(&front, |channel| {
         let text = token.text.clone();
         async move {
             AuthServiceClient::new(channel)
@@ -286,7 +306,7 @@ async fn own(cluster: &Cluster, token: &Token) -> Vec<OwnToken> {
                 .await
         }
     });
-    answer.await.unwrap().tokens
+    response.await.unwrap().tokens
 }
 
 async fn end_own(cluster: &Cluster, token: &Token, id: &str) -> Result<u32, Status> {
@@ -296,7 +316,7 @@ async fn end_own(cluster: &Cluster, token: &Token, id: &str) -> Result<u32, Stat
         client_address: ADDRESS.to_owned(),
     };
     let front = cluster.front();
-    let answer = call(&front, |channel| {
+    let response = call(&front, |channel| {
         let (message, text) = (message.clone(), token.text.clone());
         async move {
             AuthServiceClient::new(channel)
@@ -304,13 +324,13 @@ async fn end_own(cluster: &Cluster, token: &Token, id: &str) -> Result<u32, Stat
                 .await
         }
     });
-    Ok(answer.await?.ended_count)
+    Ok(response.await?.ended_count)
 }
 
 /// Asserts that a token or a pending login is rejected at any other front end.
-async fn bound_to_a_front_end(cluster: &Cluster, token: &Token) {
+async fn assert_bound_to_front_end(cluster: &Cluster, token: &Token) {
     let ours = cluster.front();
-    let others = front_end::door(cluster.dial_front("web-2", ours[0].node), EAST);
+    let others = front_end::as_endpoints(cluster.dial_front("web-2", ours[0].node), EAST);
     let tokens = async |at: &Endpoint| {
         let message = request_as(ListOwnTokensRequest::default(), &token.text);
         let mut client = AuthServiceClient::new(at.channel.clone());
@@ -349,8 +369,8 @@ async fn people_list_and_end_their_own_tokens_and_nobody_elses() {
     let by_card = cluster.with_card(&WONG).await;
     let by_app = cluster.with_app(&WONG).await;
     let other = cluster.with_card(&CHAN).await;
-    bound_to_a_front_end(&cluster, &by_card).await;
-    let mine = own(&cluster, &by_card).await;
+    assert_bound_to_front_end(&cluster, &by_card).await;
+    let mine = list_own(&cluster, &by_card).await;
     assert_eq!(mine.len(), 2, "{mine:?}");
     let (current, app) = (
         &mine.iter().find(|one| one.current),
@@ -363,25 +383,25 @@ async fn people_list_and_end_their_own_tokens_and_nobody_elses() {
         text: app.token_id.clone(),
         ..by_app.clone()
     };
-    assert!(!cluster.good(&named, by_app.scope()).await);
+    assert!(!cluster.is_valid(&named, by_app.scope()).await);
     // A person cannot revoke another person's token.
     let theirs = end_own(&cluster, &other, &app.token_id).await;
     assert!(
         theirs.as_ref().map_or(true, |count| *count == 0),
         "{theirs:?}"
     );
-    assert!(cluster.good(&by_app, by_app.scope()).await);
+    assert!(cluster.is_valid(&by_app, by_app.scope()).await);
     assert_eq!(end_own(&cluster, &by_card, &app.token_id).await.unwrap(), 1);
-    dead_everywhere(&cluster, &by_app, Instant::now()).await;
-    assert!(cluster.good(&by_card, by_card.scope()).await);
+    assert_revoked_everywhere(&cluster, &by_app, Instant::now()).await;
+    assert!(cluster.is_valid(&by_card, by_card.scope()).await);
     // An empty id revokes all the person's tokens, including the one in use.
     assert_eq!(end_own(&cluster, &by_card, "").await.unwrap(), 1);
-    dead_everywhere(&cluster, &by_card, Instant::now()).await;
+    assert_revoked_everywhere(&cluster, &by_card, Instant::now()).await;
     assert_eq!(
         refused(end_own(&cluster, &by_card, "").await),
         "TOKEN_EXPIRED"
     );
-    assert!(cluster.good(&other, other.scope()).await);
+    assert!(cluster.is_valid(&other, other.scope()).await);
     cluster.end().await;
 }
 
@@ -393,13 +413,13 @@ async fn batch(
         requests,
         ..BatchIntrospectTokensRequest::default()
     };
-    let doors = doors(cluster);
-    let answer = send(
-        &doors,
+    let endpoints = back_endpoints(cluster);
+    let response = send(
+        &endpoints,
         &message,
         rpc!(TokenServiceClient::batch_introspect_tokens),
     );
-    Ok(answer.await?.introspections)
+    Ok(response.await?.introspections)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -408,49 +428,49 @@ async fn token_is_valid_only_for_its_portal_and_scope_and_until_idle_s31() {
     cluster.serves_at("2023-06-10 18:00").await;
     let busy = cluster.with_card(&CHAN).await;
     let idle = cluster.with_card(&TAM).await;
-    let ask = |token: &Token| token.question(token.scope(), false);
+    let query = |token: &Token| token.introspection_request(token.scope(), false);
     let requests = vec![
-        ask(&busy),
+        query(&busy),
         IntrospectTokenRequest {
             scope: "security-management".to_owned(),
-            ..ask(&busy)
+            ..query(&busy)
         },
         IntrospectTokenRequest {
             portal: Portal::Dms.into(),
-            ..ask(&busy)
+            ..query(&busy)
         },
         IntrospectTokenRequest {
             access_token: "nonsense".to_owned(),
-            ..ask(&busy)
+            ..query(&busy)
         },
-        ask(&idle),
+        query(&idle),
     ];
-    let said = batch(&cluster, requests).await.unwrap();
-    let active: Vec<bool> = said.iter().map(|one| one.active).collect();
+    let introspection = batch(&cluster, requests).await.unwrap();
+    let active: Vec<bool> = introspection.iter().map(|one| one.active).collect();
     assert_eq!(active, [true, false, false, false, true]);
     // An inactive result carries no other details.
-    for dead in &said[1..4] {
+    for dead in &introspection[1..4] {
         assert_eq!(*dead, Introspection::default());
     }
-    assert_eq!(said[0].account, CHAN.resource());
-    let many = batch(&cluster, vec![ask(&busy); 501]).await;
+    assert_eq!(introspection[0].account, CHAN.resource());
+    let many = batch(&cluster, vec![query(&busy); 501]).await;
     assert!(many.is_err(), "at most 500 at once");
 
-    let touched = |token: &Token| token.question(token.scope(), true);
+    let touched = |token: &Token| token.introspection_request(token.scope(), true);
     cluster.serves_at("2023-06-10 18:14").await;
-    let door = &doors(&cluster)[0];
-    for node in doors(&cluster) {
+    let endpoint = &back_endpoints(&cluster)[0];
+    for node in back_endpoints(&cluster) {
         assert!(introspected(&node, touched(&busy)).await.active);
     }
     assert!(
-        introspected(door, ask(&idle)).await.active,
+        introspected(endpoint, query(&idle)).await.active,
         "to ask is no activity"
     );
     cluster.serves_at("2023-06-10 18:16").await;
-    dead_everywhere(&cluster, &idle, Instant::now()).await;
-    assert!(introspected(door, ask(&busy)).await.active);
+    assert_revoked_everywhere(&cluster, &idle, Instant::now()).await;
+    assert!(introspected(endpoint, query(&busy)).await.active);
     cluster.serves_at("2023-06-10 18:30").await;
-    dead_everywhere(&cluster, &busy, Instant::now()).await;
+    assert_revoked_everywhere(&cluster, &busy, Instant::now()).await;
     // Activity reported to three nodes within a minute is recorded only once.
     assert_eq!(cluster.audited_kinds().await["TokenTouched"], 1);
     cluster.end().await;

@@ -23,17 +23,20 @@ fn with_full_width_id(person: &Person) -> Person {
 async fn full_width_user_ids_and_codes_are_accepted_at_every_step() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    let doors = cluster.front();
+    let endpoints = cluster.front();
     for (person, channel) in [(&WONG, Channel::Authenticator), (&LEE, Channel::Email)] {
         let typed = with_full_width_id(person);
-        let begun = cluster.begin(&doors, &typed, person.card_option(), CARD);
+        let begun = cluster.begin(&endpoints, &typed, person.card_option(), CARD);
         let begun = begun.await.unwrap();
         let card = Factor::Card(cluster.sign(person, begun.card_challenge.as_ref()));
-        cluster.verify(&doors, &begun.login_id, card).await.unwrap();
+        cluster
+            .verify(&endpoints, &begun.login_id, card)
+            .await
+            .unwrap();
 
-        let asked = cluster.ask_activation(&typed).await.unwrap();
+        let activation = cluster.request_activation(&typed).await.unwrap();
         let code = full_width(&cluster.mailed(person, "activation-code").await);
-        let proof = Proof::Card(cluster.sign(person, asked.card_challenge.as_ref()));
+        let proof = Proof::Card(cluster.sign(person, activation.card_challenge.as_ref()));
         let begun = cluster.begin_initiation(&typed, &code, proof, channel);
         let begun = begun.await.unwrap();
         let code = cluster.channel_code(person, APP, begun.authenticator.as_ref());
@@ -41,21 +44,24 @@ async fn full_width_user_ids_and_codes_are_accepted_at_every_step() {
         let confirmed = cluster.confirm_initiation(&begun.initiation_id, &code, OTP);
         confirmed.await.unwrap();
 
-        let begun = cluster.begin(&doors, &typed, person.otp_option(), OTP);
+        let begun = cluster.begin(&endpoints, &typed, person.otp_option(), OTP);
         let begun = begun.await.unwrap();
         let code = match channel {
             Channel::Email => cluster.mailed(person, "login-code").await,
             Channel::Authenticator | Channel::Unspecified => cluster.app_code(person, APP).await,
         };
         let code = Factor::Code(full_width(&code));
-        cluster.verify(&doors, &begun.login_id, code).await.unwrap();
+        cluster
+            .verify(&endpoints, &begun.login_id, code)
+            .await
+            .unwrap();
     }
     cluster.end().await;
 }
 
 /// The label of the key that an initiation offers.
 async fn initiation_label(cluster: &Cluster, person: &Person) -> String {
-    cluster.ask_activation(person).await.unwrap();
+    cluster.request_activation(person).await.unwrap();
     let code = cluster.mailed(person, "activation-code").await;
     let proof = Proof::CardPassword(CARD.to_owned());
     let begun = cluster.begin_initiation(person, &code, proof, Channel::Authenticator);

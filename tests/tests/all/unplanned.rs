@@ -25,12 +25,12 @@ use tonic::Status;
 /// Calls `OpenUnplanned` on the first reachable node of `centre`.
 pub(super) async fn open(cluster: &Cluster, centre: &str) -> Result<Session, Status> {
     let running: Vec<u64> = cluster.running().collect();
-    let doors: Vec<Endpoint> = cluster
+    let endpoints: Vec<Endpoint> = cluster
         .operators_at(centre)
         .into_iter()
-        .filter(|door| running.contains(&door.node))
+        .filter(|endpoint| running.contains(&endpoint.node))
         .collect();
-    let answer = call(&doors, |channel| async move {
+    let response = call(&endpoints, |channel| async move {
         let message = OpenUnplannedRequest {
             session: S2.to_owned(),
             reason: "the primary is dark".to_owned(),
@@ -40,7 +40,7 @@ pub(super) async fn open(cluster: &Cluster, centre: &str) -> Result<Session, Sta
             .open_unplanned(request(message))
             .await
     });
-    Ok(answer.await?.session.unwrap())
+    Ok(response.await?.session.unwrap())
 }
 
 async fn listed(cluster: &Cluster) -> Session {
@@ -50,19 +50,19 @@ async fn listed(cluster: &Cluster) -> Session {
 }
 
 async fn warnings(cluster: &Cluster) -> Vec<String> {
-    let doors = cluster.operators_at(WEST);
-    let answer = call(&doors, |channel| async move {
+    let endpoints = cluster.operators_at(WEST);
+    let response = call(&endpoints, |channel| async move {
         proto::operator::v1::cluster_service_client::ClusterServiceClient::new(channel)
             .get_status(request(GetStatusRequest {}))
             .await
     });
-    let status = answer.await.unwrap();
+    let status = response.await.unwrap();
     assert_eq!(status.verdict(), Verdict::Error, "the primary is away");
     status.reasons
 }
 
 /// Waits up to 30 seconds for a TOTP step whose code cannot have been used on another line.
-async fn codes_count(cluster: &Cluster) {
+async fn wait_for_fresh_totp_step(cluster: &Cluster) {
     let lines = cluster.node(4).lines();
     let counts = async {
         loop {
@@ -115,7 +115,7 @@ async fn r41_unplanned_session_serves_every_login_method_and_rolls_over_normally
     cluster.until(local("2023-06-10 22:00").plus(14_000)).await;
 
     let (last, opened) = primary_off(&mut cluster).await;
-    let ordered = Instant::now();
+    let opened_at = Instant::now();
     let unplanned = opened.unplanned.clone().unwrap();
     assert_eq!(unplanned.reason, "the primary is dark");
     assert_eq!(unplanned.finding(), BoundaryFinding::Unspecified);
@@ -126,32 +126,33 @@ async fn r41_unplanned_session_serves_every_login_method_and_rolls_over_normally
         listed(&cluster).await.serving.then_some(())
     })
     .await;
-    let told = warnings(&cluster).await;
+    let reported = warnings(&cluster).await;
     assert!(
-        told.iter()
-            .any(|told| told.contains("without the primary")
-                && told.contains("does not know of it yet")),
-        "{told:?}"
+        reported
+            .iter()
+            .any(|reported| reported.contains("without the primary")
+                && reported.contains("does not know of it yet")),
+        "{reported:?}"
     );
 
     // Log in by card, by e-mail, and by app once its next code is valid.
     cluster.with_card(&CHAN).await;
     println!(
         "opened without the primary: the first login {:?} after the order was taken",
-        ordered.elapsed()
+        opened_at.elapsed()
     );
     cluster
         .log_in(&LEE, LEE.otp_option(), OTP, By::Mail)
         .await
         .unwrap();
-    codes_count(&cluster).await;
+    wait_for_fresh_totp_step(&cluster).await;
     let token = cluster.with_app(&WONG).await;
-    assert!(cluster.good(&token, token.scope()).await, "R41");
+    assert!(cluster.is_valid(&token, token.scope()).await, "R41");
     let changed = cluster.change_password(&token, OTP, OTP_S2).await;
     changed.unwrap();
     until("the holder is told of the change by mail", async || {
-        let told = cluster.notices(&WONG, "");
-        told.iter().any(|mail| mail.drill).then_some(())
+        let reported = cluster.notices(&WONG, "");
+        reported.iter().any(|mail| mail.drill).then_some(())
     })
     .await;
 
@@ -219,7 +220,7 @@ fn connection(cluster: &Cluster) -> Connection {
     }
 }
 
-fn because(reason: &str) -> Change {
+fn change_with_reason(reason: &str) -> Change {
     Change {
         dry_run: false,
         request_id: None,
@@ -228,7 +229,7 @@ fn because(reason: &str) -> Change {
     }
 }
 
-async fn ordered(cluster: &Cluster, typed: &str, unplanned: bool) -> Result<(), Failure> {
+async fn cli_open(cluster: &Cluster, typed: &str, unplanned: bool) -> Result<(), Failure> {
     let flags = args::Open {
         session: S2.to_owned(),
         unplanned,
@@ -236,7 +237,7 @@ async fn ordered(cluster: &Cluster, typed: &str, unplanned: bool) -> Result<(), 
             timeout: Duration::from_secs(8),
             ..connection(cluster)
         },
-        change: because("the primary is dark"),
+        change: change_with_reason("the primary is dark"),
         confirm: Confirm {
             confirm: Some(typed.to_owned()),
         },
@@ -244,14 +245,14 @@ async fn ordered(cluster: &Cluster, typed: &str, unplanned: bool) -> Result<(), 
     commands::sessions::session::run(&args::Session::Open(flags), Output::new(Format::Json)).await
 }
 
-async fn rolled_over(cluster: &Cluster) -> Result<(), Failure> {
+async fn cli_rollover(cluster: &Cluster) -> Result<(), Failure> {
     let flags = args::Rollover {
         session: S2.to_owned(),
         repeat: Vec::new(),
         waive: Vec::new(),
         accept_gap: None,
         connection: connection(cluster),
-        change: because("a test"),
+        change: change_with_reason("a test"),
         confirm: Confirm {
             confirm: Some(S2.to_owned()),
         },
@@ -296,19 +297,19 @@ async fn boundary_missing_from_the_main_line_is_reported_with_exit_code_6() {
     cluster.stop(leader).await;
     // Retry: the outcome is unknown while the secondary still believes in the old leader.
     until("an opening as planned is told the other way", async || {
-        let planned = ordered(&cluster, S2, false).await.unwrap_err();
+        let planned = cli_open(&cluster, S2, false).await.unwrap_err();
         planned.next.filter(|next| next.contains("--unplanned"))
     })
     .await;
-    let untyped = ordered(&cluster, S2, true).await.unwrap_err();
+    let untyped = cli_open(&cluster, S2, true).await.unwrap_err();
     assert_eq!(untyped.exit, Exit::Usage, "the centre's name is typed");
     until("the primary is heard no more", async || {
-        let done = ordered(&cluster, WEST, true).await;
+        let done = cli_open(&cluster, WEST, true).await;
         done.is_ok().then_some(())
     })
     .await;
     cluster.send_to(WEST);
-    let again = ordered(&cluster, WEST, true).await.unwrap_err();
+    let again = cli_open(&cluster, WEST, true).await.unwrap_err();
     assert_eq!(again.exit, Exit::Already);
     cluster.with_card(&CHAN).await;
 
@@ -323,7 +324,7 @@ async fn boundary_missing_from_the_main_line_is_reported_with_exit_code_6() {
     cluster.restart(leader).await;
     cluster.at("2023-06-10 23:01").await;
     until("its evidence is in both centres", async || {
-        let done = rolled_over(&cluster).await.unwrap_err();
+        let done = cli_rollover(&cluster).await.unwrap_err();
         (done.exit == Exit::Loss).then_some(())
     })
     .await;
@@ -334,8 +335,8 @@ async fn boundary_missing_from_the_main_line_is_reported_with_exit_code_6() {
         connection: connection(&cluster),
     };
     let flags = args::Session::Report(flags);
-    let told = commands::sessions::session::run(&flags, Output::new(Format::Json)).await;
-    assert_eq!(told.unwrap_err().exit.code(), 6);
+    let reported = commands::sessions::session::run(&flags, Output::new(Format::Json)).await;
+    assert_eq!(reported.unwrap_err().exit.code(), 6);
     let text = std::fs::read_to_string(out.path().join("report.md")).unwrap();
     for words in [
         "boundary not on the main line",

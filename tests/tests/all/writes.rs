@@ -32,7 +32,7 @@ const LONE_FIRM: &str = "C00009";
 
 /// The tokens, codes and ids that people still hold after session 2.
 #[derive(Default)]
-struct Hands {
+struct BranchLeftovers {
     tokens: Vec<Token>,
     /// Pending logins, each with its mailed code.
     logins: Vec<(String, String)>,
@@ -54,17 +54,17 @@ async fn every_serving_write_works_in_session_2_and_none_leaves_a_trace_r46_i6()
         cluster.sets_up_app(person).await;
     }
     cluster.sets_up_mail(&LEE).await;
-    cluster.enter_firm(LONE_FIRM).await.unwrap();
+    cluster.create_firm(LONE_FIRM).await.unwrap();
     Box::pin(super::canaries::prepare(&cluster)).await;
     let boundary = cluster.session_2().await;
 
-    let mut hands = Hands::default();
+    let mut held = BranchLeftovers::default();
     for path in serving_writes() {
-        Box::pin(try_in_session_2(&cluster, &path, &mut hands)).await;
+        Box::pin(try_in_session_2(&cluster, &path, &mut held)).await;
     }
     cluster.at("2023-06-10 23:00").await;
-    for token in &hands.tokens {
-        cluster.dead(token).await;
+    for token in &held.tokens {
+        cluster.wait_until_invalid(token).await;
     }
     let done = cluster.rolled_over(Answer::Waive).await;
     let forgotten = done.evidence.unwrap().forgotten;
@@ -81,7 +81,7 @@ async fn every_serving_write_works_in_session_2_and_none_leaves_a_trace_r46_i6()
     ] {
         let listed = forgotten
             .iter()
-            .any(|change| plain(&change.kind) == plain(kind));
+            .any(|change| normalise_kind(&change.kind) == normalise_kind(kind));
         assert!(listed, "{kind} is not on the list of what is forgotten");
     }
 
@@ -97,7 +97,7 @@ async fn every_serving_write_works_in_session_2_and_none_leaves_a_trace_r46_i6()
     }
 
     cluster.serves_at("2023-06-12 08:00").await;
-    nothing_of_the_branch_is_accepted(&cluster, &hands).await;
+    nothing_of_the_branch_is_accepted(&cluster, &held).await;
     cluster.with_app(&WONG).await;
     cluster.with_app(&LAU).await;
     cluster.with_app(&CHEUNG).await;
@@ -120,13 +120,13 @@ fn serving_writes() -> Vec<String> {
 }
 
 /// Normalises an event kind to lower-case letters only.
-fn plain(kind: &str) -> String {
+fn normalise_kind(kind: &str) -> String {
     let letters = kind.chars().filter(char::is_ascii_alphabetic);
     letters.map(|letter| letter.to_ascii_lowercase()).collect()
 }
 
 /// Makes a successful call to the RPC. Panics if it fails, or if the RPC is not listed here.
-async fn try_in_session_2(cluster: &Cluster, path: &str, hands: &mut Hands) {
+async fn try_in_session_2(cluster: &Cluster, path: &str, held: &mut BranchLeftovers) {
     let front = cluster.front();
     match path.trim_start_matches("/tidemark.") {
         "operator.v1.CanaryService/BeginCanaryInitiation" => {
@@ -138,18 +138,18 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, hands: &mut Hands) {
         | "operator.v1.CanaryService/ChangeCanaryPassword" => {}
         "auth.v1.AuthService/BeginLogin" => {
             // Leave the login pending. It must not be usable on Monday.
-            cluster.mailbox_is_read().await;
+            cluster.ignore_old_mail().await;
             let begun = cluster
                 .begin(&front, &LEE, CCMS_REPORTS, OTP)
                 .await
                 .unwrap();
             let code = cluster.mailed(&LEE, "login-code").await;
-            hands.logins.push((begun.login_id, code));
+            held.logins.push((begun.login_id, code));
         }
         "auth.v1.AuthService/VerifyFactor" => {
-            hands.tokens.push(cluster.with_card(&CHAN).await);
-            hands.tokens.push(cluster.with_card(&MAK).await);
-            hands.tokens.push(cluster.with_app(&WONG).await);
+            held.tokens.push(cluster.with_card(&CHAN).await);
+            held.tokens.push(cluster.with_card(&MAK).await);
+            held.tokens.push(cluster.with_app(&WONG).await);
         }
         "auth.v1.AuthService/ResendCode" => {
             let begun = cluster
@@ -157,7 +157,7 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, hands: &mut Hands) {
                 .await
                 .unwrap();
             cluster.mailed(&LEE, "login-code").await;
-            cluster.mailbox_is_read().await;
+            cluster.ignore_old_mail().await;
             let message = ResendCodeRequest {
                 request_id: cluster.id(),
                 login_id: begun.login_id.clone(),
@@ -174,19 +174,19 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, hands: &mut Hands) {
             .await
             .unwrap();
             let code = cluster.mailed(&LEE, "login-code").await;
-            hands.logins.push((begun.login_id, code));
+            held.logins.push((begun.login_id, code));
         }
         "auth.v1.AuthService/Logout" => {
             let token = cluster.with_card(&CHAN).await;
             cluster.log_out(&token).await.unwrap();
-            hands.tokens.push(token);
+            held.tokens.push(token);
         }
         "auth.v1.AuthService/RequestActivation" => {
-            cluster.ask_activation(&CHAN).await.unwrap();
-            hands.activation = Some(cluster.mailed(&CHAN, "activation-code").await);
+            cluster.request_activation(&CHAN).await.unwrap();
+            held.activation = Some(cluster.mailed(&CHAN, "activation-code").await);
         }
         "auth.v1.AuthService/BeginInitiation" => {
-            cluster.ask_activation(&MAK).await.unwrap();
+            cluster.request_activation(&MAK).await.unwrap();
             let code = cluster.mailed(&MAK, "activation-code").await;
             let proof = Proof::CardPassword(CARD.to_owned());
             let begun = cluster
@@ -194,7 +194,7 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, hands: &mut Hands) {
                 .await
                 .unwrap();
             let code = cluster.mailed(&MAK, "channel-code").await;
-            hands.initiations.push((begun.initiation_id, code));
+            held.initiations.push((begun.initiation_id, code));
         }
         "auth.v1.AuthService/ConfirmInitiation" => {
             let proof = Proof::CardPassword(CARD.to_owned());
@@ -204,12 +204,12 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, hands: &mut Hands) {
                 .unwrap();
             let by = By::App(APP);
             let token = cluster.log_in(&NG, CCMS_OTP, OTP_S2, by).await;
-            hands.tokens.push(token.unwrap());
+            held.tokens.push(token.unwrap());
         }
         "auth.v1.AuthService/BeginStepUp" => {
             let token = cluster.with_app(&WONG).await;
-            hands.step_up = Some(cluster.begin_step_up(&token).await.unwrap());
-            hands.tokens.push(token);
+            held.step_up = Some(cluster.begin_step_up(&token).await.unwrap());
+            held.tokens.push(token);
         }
         "auth.v1.AuthService/VerifyStepUp" => {
             let token = cluster.with_app(&WONG).await;
@@ -219,7 +219,7 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, hands: &mut Hands) {
                 .verify_step_up(&token, &step_up, &code)
                 .await
                 .unwrap();
-            hands.tokens.push(token);
+            held.tokens.push(token);
         }
         "auth.v1.AuthService/BeginReplaceChannel" => {
             let token = cluster.with_app(&TAM).await;
@@ -232,15 +232,15 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, hands: &mut Hands) {
             let begun = cluster.begin_replace(&token, &step_up, OTP).await.unwrap();
             let enrolment = begun.authenticator.as_ref();
             let code = cluster.channel_code(&TAM, "never", enrolment).await;
-            hands.replacement = Some((begun.replacement_id, code));
-            hands.tokens.push(token);
+            held.replacement = Some((begun.replacement_id, code));
+            held.tokens.push(token);
         }
         "auth.v1.AuthService/ConfirmReplaceChannel" => {
             let token = cluster.with_app(&LAU).await;
             cluster.replace_app(&token, OTP, "app-s2").await.unwrap();
             let by = By::App("app-s2");
             let token = cluster.log_in(&LAU, CCMS_OTP, OTP, by).await.unwrap();
-            hands.tokens.push(token);
+            held.tokens.push(token);
         }
         "auth.v1.AuthService/ChangePassword" => {
             // A login with the new password shows that the change worked.
@@ -250,14 +250,14 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, hands: &mut Hands) {
             let token = cluster
                 .log_in(&CHEUNG, CHEUNG.otp_option(), OTP_S2, by)
                 .await;
-            hands.tokens.push(token.unwrap());
+            held.tokens.push(token.unwrap());
             let token = cluster.with_card(&TAM).await;
             cluster
                 .change_password(&token, CARD, CARD_S2)
                 .await
                 .unwrap();
             let token = cluster.log_in(&TAM, CCMS_CARD, CARD_S2, By::Card).await;
-            hands.tokens.push(token.unwrap());
+            held.tokens.push(token.unwrap());
         }
         "auth.v1.AuthService/EndOwnTokens" => {
             let token = cluster.with_card(&CHAN).await;
@@ -278,17 +278,17 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, hands: &mut Hands) {
             .await
             .unwrap();
             assert!(ended.ended_count > 0);
-            hands.tokens.push(token);
+            held.tokens.push(token);
         }
         "admin.v1.AccountService/SuspendAccount" => {
             let admin = cluster.with_card(&CHEUNG).await;
             cluster.suspend(&admin, &HO).await.unwrap();
-            hands.tokens.push(admin);
+            held.tokens.push(admin);
         }
         "admin.v1.AccountService/UpdateAccount" => {
             let admin = cluster.with_card(&CHEUNG).await;
             cluster.rename(&admin, &LEE, "Lee", "").await.unwrap();
-            hands.tokens.push(admin);
+            held.tokens.push(admin);
         }
         "admin.v1.AccountService/DisableMethod" => {
             let admin = cluster.with_card(&CHEUNG).await;
@@ -297,7 +297,7 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, hands: &mut Hands) {
             let whose = HO.resource();
             let done = cluster.disable_method(by, &whose, card, false).await;
             done.unwrap();
-            hands.tokens.push(admin);
+            held.tokens.push(admin);
         }
         "admin.v1.ParticipantService/SuspendParticipant" => {
             // Use the empty participant, so that the other users can continue.
@@ -317,35 +317,39 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, hands: &mut Hands) {
         "admin.v1.AccountService/RevokeCard" => {
             let admin = cluster.with_card(&CHEUNG).await;
             cluster.revoke_card(&admin, &LEE).await.unwrap();
-            hands.tokens.push(admin);
+            held.tokens.push(admin);
         }
         "admin.v1.ChangeRequestService/CreateChangeRequest"
         | "admin.v1.ChangeRequestService/ApproveChangeRequest" => {
             let maker = cluster.with_card(&CHEUNG).await;
             let checker = cluster.with_card(&SIT).await;
-            let id = format!("C00001N{}", hands.tokens.len());
+            let id = format!("C00001N{}", held.tokens.len());
             let resource = format!("participants/C00001/users/{id}");
-            let act = Act::Create(NewAccount {
+            let operation = Act::Create(NewAccount {
                 title: "New".to_owned(),
                 ..NewAccount::default()
             });
-            cluster.given([&maker, &checker], &resource, act).await;
-            hands.tokens.extend([maker, checker]);
+            cluster
+                .apply_change([&maker, &checker], &resource, operation)
+                .await;
+            held.tokens.extend([maker, checker]);
         }
         "admin.v1.ChangeRequestService/RejectChangeRequest"
         | "admin.v1.ChangeRequestService/WithdrawChangeRequest" => {
             let maker = cluster.with_card(&CHEUNG).await;
             let checker = cluster.with_card(&SIT).await;
-            let act = Act::Delete(Plain {});
+            let operation = Act::Delete(Plain {});
             let resource = LEE.resource();
-            let made = cluster.make(Admin::Token(&maker), &resource, act).await;
+            let made = cluster
+                .make(Admin::Token(&maker), &resource, operation)
+                .await;
             let name = made.unwrap();
             if path.ends_with("RejectChangeRequest") {
                 cluster.reject(Admin::Token(&checker), &name).await.unwrap();
             } else {
                 cluster.withdraw(Admin::Token(&maker), &name).await.unwrap();
             }
-            hands.tokens.extend([maker, checker]);
+            held.tokens.extend([maker, checker]);
         }
         "admin.v1.ChangeRequestService/ReviewAct" => {
             let maker = cluster.with_card(&CHEUNG).await;
@@ -354,36 +358,43 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, hands: &mut Hands) {
             cluster.end_tokens_of(&maker, &CHAN).await.unwrap();
             let by = Admin::Token(&checker);
             let waiting = ActReviewState::Waiting;
-            let acts = cluster.acts_to_review(by, "C00001", waiting).await.unwrap();
-            let act = acts.last().unwrap();
-            assert_eq!(act.account, CHAN.resource());
-            let told = cluster.review(by, &act.name, false).await.unwrap();
-            assert_eq!(told.carry_forward(), CarryForward::DiscardedAtRollover);
-            hands.tokens.extend([maker, checker, ended]);
+            let reviews = cluster.acts_to_review(by, "C00001", waiting).await.unwrap();
+            let operation = reviews.last().unwrap();
+            assert_eq!(operation.account, CHAN.resource());
+            let reviewed = cluster.review(by, &operation.name, false).await.unwrap();
+            assert_eq!(reviewed.carry_forward(), CarryForward::DiscardedAtRollover);
+            held.tokens.extend([maker, checker, ended]);
         }
         "admin.v1.AccountService/IssueActivationCode" => {
             let admin = cluster.with_card(&MAK).await;
             let half = cluster.issue_half(&admin, &YIP).await.unwrap();
-            hands.half = Some(half.second_half);
-            hands.tokens.push(admin);
+            held.half = Some(half.second_half);
+            held.tokens.push(admin);
         }
         "admin.v1.AccountService/EndAccountTokens" => {
             let token = cluster.with_card(&CHAN).await;
             let admin = cluster.with_card(&CHEUNG).await;
             assert!(cluster.end_tokens_of(&admin, &CHAN).await.unwrap() > 0);
-            hands.tokens.extend([token, admin]);
+            held.tokens.extend([token, admin]);
         }
         "token.v1.TokenService/IntrospectToken" => {
             let token = cluster.with_card(&CHAN).await;
-            let message = token.question(token.scope(), true);
-            assert!(introspected(cluster, vec![message], One::Each).await);
-            hands.tokens.push(token);
+            let message = token.introspection_request(token.scope(), true);
+            assert!(introspected(cluster, vec![message], IntrospectionRpc::Single).await);
+            held.tokens.push(token);
         }
         "token.v1.TokenService/BatchIntrospectTokens" => {
             let token = cluster.with_card(&CHAN).await;
-            let message = token.question(token.scope(), true);
-            assert!(introspected(cluster, vec![message.clone(), message], One::Batch).await);
-            hands.tokens.push(token);
+            let message = token.introspection_request(token.scope(), true);
+            assert!(
+                introspected(
+                    cluster,
+                    vec![message.clone(), message],
+                    IntrospectionRpc::Batch
+                )
+                .await
+            );
+            held.tokens.push(token);
         }
         "operator.v1.SessionService/CloseSession" => {
             let closed = cluster.close().await.unwrap();
@@ -394,16 +405,20 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, hands: &mut Hands) {
 }
 
 #[derive(PartialEq)]
-enum One {
-    Each,
+enum IntrospectionRpc {
+    Single,
     Batch,
 }
 
 /// Introspects the tokens, recording activity. Returns whether all are active.
-async fn introspected(cluster: &Cluster, requests: Vec<IntrospectTokenRequest>, one: One) -> bool {
-    let doors = at(cluster.back(), &cluster.centre());
-    if one == One::Each {
-        let answer = call(&doors, |channel| {
+async fn introspected(
+    cluster: &Cluster,
+    requests: Vec<IntrospectTokenRequest>,
+    which: IntrospectionRpc,
+) -> bool {
+    let endpoints = at(cluster.back(), &cluster.centre());
+    if which == IntrospectionRpc::Single {
+        let response = call(&endpoints, |channel| {
             let message = requests[0].clone();
             async move {
                 TokenServiceClient::new(channel)
@@ -411,9 +426,9 @@ async fn introspected(cluster: &Cluster, requests: Vec<IntrospectTokenRequest>, 
                     .await
             }
         });
-        return answer.await.unwrap().introspection.unwrap().active;
+        return response.await.unwrap().introspection.unwrap().active;
     }
-    let answer = call(&doors, |channel| {
+    let response = call(&endpoints, |channel| {
         let message = BatchIntrospectTokensRequest {
             requests: requests.clone(),
             ..BatchIntrospectTokensRequest::default()
@@ -424,16 +439,16 @@ async fn introspected(cluster: &Cluster, requests: Vec<IntrospectTokenRequest>, 
                 .await
         }
     });
-    let found = answer.await.unwrap().introspections;
+    let found = response.await.unwrap().introspections;
     found.len() == requests.len() && found.iter().all(|token| token.active)
 }
 
 /// Asserts that on Monday no token, code, id or password from the branch is accepted (I6).
-async fn nothing_of_the_branch_is_accepted(cluster: &Cluster, hands: &Hands) {
+async fn nothing_of_the_branch_is_accepted(cluster: &Cluster, held: &BranchLeftovers) {
     let front = cluster.front();
-    assert!(hands.tokens.len() > 15);
-    for token in &hands.tokens {
-        assert!(!cluster.good(token, token.scope()).await);
+    assert!(held.tokens.len() > 15);
+    for token in &held.tokens {
+        assert!(!cluster.is_valid(token, token.scope()).await);
         let own = call(&front, |channel| {
             let text = token.text.clone();
             async move {
@@ -458,19 +473,19 @@ async fn nothing_of_the_branch_is_accepted(cluster: &Cluster, hands: &Hands) {
         );
         assert_eq!(refused(cluster.log_out(token).await), "TOKEN_EXPIRED");
     }
-    assert_eq!(hands.logins.len(), 2);
-    for (login, code) in &hands.logins {
+    assert_eq!(held.logins.len(), 2);
+    for (login, code) in &held.logins {
         let done = cluster
             .verify(&front, login, Factor::Code(code.clone()))
             .await;
         assert_eq!(refused(done), "CREDENTIALS_REJECTED");
     }
-    assert_eq!(hands.initiations.len(), 1);
-    for (initiation, code) in &hands.initiations {
+    assert_eq!(held.initiations.len(), 1);
+    for (initiation, code) in &held.initiations {
         let done = cluster.confirm_initiation(initiation, code, OTP_S2).await;
         assert_eq!(refused(done), "PROCEDURE_ENDED");
     }
-    let code = hands.activation.clone().unwrap();
+    let code = held.activation.clone().unwrap();
     let proof = Proof::CardPassword(CARD.to_owned());
     let done = cluster
         .begin_initiation(&CHAN, &code, proof, OtpChannel::Email)
@@ -478,9 +493,9 @@ async fn nothing_of_the_branch_is_accepted(cluster: &Cluster, hands: &Hands) {
     assert_eq!(refused(done), "CREDENTIALS_REJECTED");
 
     // Saturday's second half does not work with Monday's mailed half.
-    cluster.ask_activation(&YIP).await.unwrap();
+    cluster.request_activation(&YIP).await.unwrap();
     let code = cluster.mailed(&YIP, "activation-code").await;
-    let proof = Proof::SecondHalf(hands.half.clone().unwrap());
+    let proof = Proof::SecondHalf(held.half.clone().unwrap());
     let done = cluster
         .begin_initiation(&YIP, &code, proof, OtpChannel::Email)
         .await;
@@ -488,12 +503,12 @@ async fn nothing_of_the_branch_is_accepted(cluster: &Cluster, hands: &Hands) {
 
     // The branch's ids do not work with Monday's token.
     let token = cluster.with_app(&WONG).await;
-    let step_up = hands.step_up.clone().unwrap();
+    let step_up = held.step_up.clone().unwrap();
     let code = cluster.app_code(&WONG, APP).await;
     refused(cluster.verify_step_up(&token, &step_up, &code).await);
     refused(cluster.begin_replace(&token, &step_up, OTP).await);
     let token = cluster.with_app(&TAM).await;
-    let (replacement, code) = hands.replacement.clone().unwrap();
+    let (replacement, code) = held.replacement.clone().unwrap();
     refused(cluster.confirm_replace(&token, &replacement, &code).await);
 
     for (person, password, by) in [

@@ -167,7 +167,7 @@ pub fn found_on(plan: &Plan, base: Option<&Base<'_>>, folder: &Path) -> Result<C
 
     let keys = match base {
         Some(base) => Zeroizing::new(base.keys.to_owned()),
-        None => key_file::found(plan.now, &SystemEntropy::new()),
+        None => key_file::generate(plan.now, &SystemEntropy::new()),
     };
     let keyring = Keyring::parse(&keys)
         .map_err(|error| Failure::internal(format!("cannot load the keys: {error}")))?;
@@ -232,7 +232,7 @@ fn begin_with(founding: &mut Founding, base: &Base<'_>, now: UnixMs) -> Result<(
     founding.policy = base.state.policy().clone();
     founding.calendar = base.state.calendar().clone();
     for front_end in &mut founding.front_ends {
-        let holder = registration::Holder::FrontEnd(front_end.id.clone());
+        let holder = registration::CallerId::FrontEnd(front_end.id.clone());
         if let Some(known) = base.state.registered(&holder) {
             front_end.portals.clone_from(&known.portals);
         }

@@ -158,7 +158,7 @@ pub(crate) fn show(act: &Act, seen: &LinePosition, output: Output) {
 mod tests {
     use std::collections::BTreeSet;
 
-    use domain::access::script::{Deed, Terms};
+    use domain::access::script::{ScriptOperation, Terms};
     use domain::topology::centre::nodes::Change;
     use domain::{CentreName, Digest, SessionId};
 
@@ -176,7 +176,7 @@ mod tests {
             script: "saturday".parse().unwrap(),
             session: SessionId::parse("S2-2023-06-10").unwrap(),
             plan: Digest::ZERO,
-            deeds: BTreeSet::from([Deed::Open]),
+            deeds: BTreeSet::from([ScriptOperation::Open]),
             from: UnixMs(1_686_398_400_000),
             until: UnixMs(1_686_420_000_000),
             runs: 1,

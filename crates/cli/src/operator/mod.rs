@@ -95,7 +95,7 @@ fn note_decided<T>(answer: &Result<tonic::Response<T>, Status>) {
 
 /// The slot of a node id. A replaced node keeps its slot and addresses: 1 becomes 1001.
 pub(crate) fn slot(id: u64) -> u64 {
-    domain::NodeId(id).place().0
+    domain::NodeId(id).slot().0
 }
 
 /// Whether the node that sent this status is stalled itself, so that its view is out of date.

@@ -1,7 +1,7 @@
 //! Rows of sessions and discarded changes, shared by `session` commands and drill reports, and
 //! their escaping for Markdown.
 
-use domain::primitives::text::misleads;
+use domain::primitives::text::is_misleading;
 use proto::operator::v1::{Answer, Evidence, SessionEntry};
 use serde::{Deserialize, Serialize};
 
@@ -114,7 +114,7 @@ pub(crate) fn markdown_text(text: &str) -> String {
         };
         if letter == '\n' {
             safe.push(' ');
-        } else if misleads(letter) {
+        } else if is_misleading(letter) {
             safe.extend(letter.escape_default());
         } else {
             safe.extend(is_markup.then_some('\\'));

@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::io::{self, BufRead as _, IsTerminal, Read as _, Write};
 
-use domain::primitives::text::misleads;
+use domain::primitives::text::is_misleading;
 use serde::Serialize;
 
 use crate::exit::Failure;
@@ -270,7 +270,7 @@ fn escaped(letter: char) -> String {
 
 /// Lines for people, in which only their ends and tabs are control characters.
 fn lines(text: &str) -> Cow<'_, str> {
-    let moves = |letter| !matches!(letter, '\n' | '\t') && misleads(letter);
+    let moves = |letter| !matches!(letter, '\n' | '\t') && is_misleading(letter);
     written_out(text, moves, escaped)
 }
 
@@ -278,7 +278,7 @@ fn lines(text: &str) -> Cow<'_, str> {
 fn json(written: serde_json::Result<String>) -> Result<String, Failure> {
     let written =
         written.map_err(|error| Failure::internal(format!("cannot write JSON: {error}")))?;
-    let obeyed = |letter| letter != '\n' && misleads(letter);
+    let obeyed = |letter| letter != '\n' && is_misleading(letter);
     // All of them are in the first plane: four digits are enough.
     let escape = |letter| format!("\\u{:04x}", u32::from(letter));
     Ok(written_out(&written, obeyed, escape).into_owned())

@@ -2,7 +2,7 @@
 
 use std::iter::repeat_n;
 
-use domain::primitives::text::misleads;
+use domain::primitives::text::is_misleading;
 use unicode_width::UnicodeWidthStr as _;
 
 use super::{escaped, lines, written_out};
@@ -74,7 +74,9 @@ impl Columns {
     /// Widens the columns to fit the row. Returns its escaped cells, separated by tabs.
     pub(super) fn measure(&mut self, row: &[String]) -> String {
         self.widths.resize(self.widths.len().max(row.len()), 1);
-        let cells = row.iter().map(|cell| written_out(cell, misleads, escaped));
+        let cells = row
+            .iter()
+            .map(|cell| written_out(cell, is_misleading, escaped));
         let cells: Vec<_> = cells.collect();
         for (width, cell) in self.widths.iter_mut().zip(&cells) {
             *width = cell.width().max(*width);

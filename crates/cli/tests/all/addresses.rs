@@ -4,7 +4,9 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use crate::cluster::{Cluster, TIDEMARK, repository, said, tidemark, until, until_said, with};
+use crate::cluster::{
+    Cluster, TIDEMARK, code_and_text, repository, tidemark, until, until_ok, with,
+};
 use crate::exit::{DONE, PRE_CHECK, USAGE};
 
 const NODES: [u64; 3] = [1, 2, 3];
@@ -12,7 +14,7 @@ const NODES: [u64; 3] = [1, 2, 3];
 /// Three nodes in one centre, not started yet.
 fn three_nodes(hosts: &str) -> Cluster {
     let flags = ["--single-centre", "--nodes", "3", "--host", hosts];
-    Cluster::found_as(&repository("deploy/local/day.toml"), &flags)
+    Cluster::initialise_with(&repository("deploy/local/day.toml"), &flags)
 }
 
 fn edit(path: &Path, change: impl FnOnce(String) -> String) {
@@ -25,7 +27,7 @@ fn listen(cluster: &Cluster, node: u64) -> server::config::Listen {
 }
 
 /// Assigns new ports to a stopped node, and returns its new peer address.
-fn renumber(cluster: &Cluster, node: u64) -> String {
+fn change_ports(cluster: &Cluster, node: u64) -> String {
     let first = listen(cluster, node).front.port();
     for file in ["profile.toml", &format!("nodes/{node}/node.toml")] {
         edit(&cluster.path(file), |text| {
@@ -45,10 +47,10 @@ fn move_to<'a>(node: &'a str, address: &'a str) -> Vec<&'a str> {
 }
 
 /// Waits until every node reports three healthy nodes and has the imported accounts.
-fn is_whole(cluster: &Cluster) {
+fn wait_until_healthy(cluster: &Cluster) {
     for node in NODES {
-        until_said("the cluster is whole", || {
-            let (code, text) = said(&cluster.status(node, &[]));
+        until_ok("the cluster is whole", || {
+            let (code, text) = code_and_text(&cluster.status(node, &[]));
             (code == DONE && text.contains("3/3"))
                 .then_some(())
                 .ok_or(text)
@@ -73,20 +75,20 @@ fn init_and_node_prepare_accept_dns_names_as_hosts() {
     let dir = cluster.path("");
     let prepare = ["node", "prepare", "--node", "4", "--centre", "east"];
     let prepare = with(&prepare, &["--dir", dir.to_str().unwrap(), "--host"]);
-    let (code, text) = said(&tidemark(&with(&prepare, &["10.0.0.256"])));
+    let (code, text) = code_and_text(&tidemark(&with(&prepare, &["10.0.0.256"])));
     assert_eq!(code, USAGE, "{text}");
     assert!(text.contains("neither an IP address nor a DNS name"));
-    let (_, text) = said(&tidemark(&with(&prepare, &["d.localhost"])));
+    let (_, text) = code_and_text(&tidemark(&with(&prepare, &["d.localhost"])));
     assert!(text.contains("--address d.localhost:7446"), "{text}");
     assert_eq!(listen(&cluster, 4).front.to_string(), "d.localhost:7443");
 }
 
 #[test]
 fn one_node_moves_while_the_others_keep_running() {
-    let mut cluster = Cluster::start_of(&NODES, || three_nodes("localhost"));
+    let mut cluster = Cluster::start_nodes(&NODES, || three_nodes("localhost"));
     cluster.import();
     cluster.terminate(3);
-    let address = renumber(&cluster, 3);
+    let address = change_ports(&cluster, 3);
     cluster.spawn(&[3]);
     until("it listens", || {
         cluster.log(3).matches("serving:").count() == 2
@@ -98,17 +100,18 @@ fn one_node_moves_while_the_others_keep_running() {
         cluster.expect(&move_to("3", &wrong.to_string()), PRE_CHECK, &refused);
     }
     assert!(!cluster.operator(&["node", "list"]).1.contains(&address));
-    cluster.both(&move_to("3", &address), DONE, "done, 2 of 2");
+    cluster.expect_two_approvals(&move_to("3", &address), DONE, "done, 2 of 2");
     cluster.expect(&["node", "list"], DONE, &[&address]);
-    is_whole(&cluster);
+    wait_until_healthy(&cluster);
 }
 
 #[test]
 fn all_nodes_move_at_once_and_later_restart_without_the_overrides() {
-    let mut cluster = Cluster::start_of(&NODES, || three_nodes("127.0.0.1"));
+    let mut cluster = Cluster::start_nodes(&NODES, || three_nodes("127.0.0.1"));
     cluster.import();
     cluster.kill(&NODES);
-    let addresses = NODES.map(|node| renumber(&cluster, node).replace("127.0.0.1", "localhost"));
+    let addresses =
+        NODES.map(|node| change_ports(&cluster, node).replace("127.0.0.1", "localhost"));
     let [first, second, third] = &addresses;
     let table = format!("[peer_addresses]\n1 = '{first}'\n2 = '{second}'\n3 = '{third}'\n");
     let configs = NODES.map(|node| cluster.path(&format!("nodes/{node}/node.toml")));
@@ -116,18 +119,18 @@ fn all_nodes_move_at_once_and_later_restart_without_the_overrides() {
         edit(config, |text| text + &table);
     }
     cluster.spawn(&NODES);
-    is_whole(&cluster);
+    wait_until_healthy(&cluster);
 
     for (node, address) in ["1", "2", "3"].into_iter().zip(&addresses) {
-        cluster.both(&move_to(node, address), DONE, "done, 2 of 2");
+        cluster.expect_two_approvals(&move_to(node, address), DONE, "done, 2 of 2");
     }
-    is_whole(&cluster);
+    wait_until_healthy(&cluster);
     cluster.kill(&NODES);
     for config in &configs {
         edit(config, |text| text.replace(&table, ""));
     }
     cluster.spawn(&NODES);
-    is_whole(&cluster);
+    wait_until_healthy(&cluster);
 }
 
 /// Each process runs in its own mount namespace, with the test's hosts file and no DNS.
@@ -155,6 +158,6 @@ fn running_peers_follow_a_name_to_its_new_ip_address() {
     cluster.terminate(3);
     edit(&hosts, |text| text.replace("127.0.0.13", "127.0.0.23"));
     cluster.spawn(&[3]);
-    is_whole(&cluster);
+    wait_until_healthy(&cluster);
     assert!(cluster.log(3).contains("peer 127.0.0.23:"));
 }

@@ -26,13 +26,13 @@ fn deploy() -> PathBuf {
 }
 
 /// Runs a drill file against a new cluster. The drill sets the timetable.
-async fn played(drill: &Path) -> Report {
+async fn run_drill(drill: &Path) -> Report {
     let folder = tempfile::tempdir().unwrap();
-    played_in(folder.path(), drill, async |_| ()).await
+    run_drill_in(folder.path(), drill, async |_| ()).await
 }
 
 /// Runs a drill with the cluster in `folder`, and calls `then` before the nodes stop.
-async fn played_in(folder: &Path, drill: &Path, then: impl AsyncFnOnce(&Report)) -> Report {
+async fn run_drill_in(folder: &Path, drill: &Path, then: impl AsyncFnOnce(&Report)) -> Report {
     let profile = cluster::found(folder, "");
     let nodes = Box::pin(cluster::start_all(folder, cluster::cheap())).await;
     let setting = Setting {
@@ -50,7 +50,7 @@ async fn played_in(folder: &Path, drill: &Path, then: impl AsyncFnOnce(&Report))
 }
 
 /// Writes the session report, the audit exports and the log export to `out`.
-async fn files_of_verbs(folder: &Path, out: &Path) {
+async fn export_files(folder: &Path, out: &Path) {
     let output = || Output::new(Format::Json);
     let connection = || Connection {
         profile: folder.join("profile.toml"),
@@ -127,7 +127,7 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '-' && letter != '_')
 }
 
-fn written(folder: &Path, text: &str) -> PathBuf {
+fn write_drill_file(folder: &Path, text: &str) -> PathBuf {
     let path = folder.join("drill.toml");
     std::fs::write(&path, text).unwrap();
     path
@@ -139,7 +139,7 @@ fn annex() -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn annex_drill_passes_every_proof_and_reports_kept_and_discarded_changes() {
-    let report = played(&deploy().join("drills/annex-1.toml")).await;
+    let report = run_drill(&deploy().join("drills/annex-1.toml")).await;
     let failed = report
         .steps
         .iter()
@@ -189,11 +189,11 @@ async fn annex_drill_passes_every_proof_and_reports_kept_and_discarded_changes()
 async fn r52_files_written_by_the_cli_contain_no_drill_secrets() {
     let drill = deploy().join("drills/annex-1.toml");
     let (folder, out) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let played = played_in(folder.path(), &drill, async |report| {
+    let running = run_drill_in(folder.path(), &drill, async |report| {
         report.write(out.path()).unwrap();
-        files_of_verbs(folder.path(), out.path()).await;
+        export_files(folder.path(), out.path()).await;
     });
-    assert_eq!(Box::pin(played).await.exit(), Exit::Done);
+    assert_eq!(Box::pin(running).await.exit(), Exit::Done);
     let secrets = secrets(folder.path(), &drill);
     let count = |what: &str| secrets.0.iter().filter(|(name, _)| name == what).count();
     for what in [
@@ -204,10 +204,10 @@ async fn r52_files_written_by_the_cli_contain_no_drill_secrets() {
     ] {
         assert!(count(what) > 3, "{what}: {}", count(what));
     }
-    let search = Search::of(&secrets);
+    let search = Search::new(&secrets);
     let mut known = Secrets::default();
     known.add("a user id", "C00001U1");
-    let control = Search::of(&known);
+    let control = Search::new(&known);
     let mut controls = 0;
     let paths = files(out.path());
     assert_eq!(paths.len(), 2 + 2 + 2 + 1, "{paths:?}");
@@ -235,7 +235,7 @@ async fn drill_with_one_wrong_expectation_exits_with_1() {
     let right = "do.unready = { person = \"ho\" }";
     let text = annex().replace(right, "do.unready = { person = \"chan\" }");
     assert_ne!(text, annex());
-    let report = played(&written(folder.path(), &text)).await;
+    let report = run_drill(&write_drill_file(folder.path(), &text)).await;
     let failed = report
         .steps
         .iter()
@@ -252,7 +252,7 @@ async fn drill_with_a_failed_proof_exits_with_7() {
     let end = annex.find("\ntitle = \"18:00, session 1").unwrap();
     let head = annex[..end].trim_end().trim_end_matches("[[part]]");
     let folder = tempfile::tempdir().unwrap();
-    let report = played(&written(folder.path(), head)).await;
+    let report = run_drill(&write_drill_file(folder.path(), head)).await;
     let proof = report.proofs.iter().find(|proof| proof.id == "I3").unwrap();
     assert_eq!(proof.result, Verdict::Fail);
     assert_eq!(failure(&report).unwrap().exit.code(), 7);

@@ -7,7 +7,9 @@ mod upkeep;
 
 use std::path::Path;
 
-use crate::cluster::{ALL, Cluster, TIDEMARK, repository, said, tidemark, until, until_said, with};
+use crate::cluster::{
+    ALL, Cluster, TIDEMARK, code_and_text, repository, tidemark, until, until_ok, with,
+};
 use crate::exit::LOSS;
 
 const SESSION: &str = "S2-2023-06-10";
@@ -21,14 +23,14 @@ pub(crate) fn at_drill_time(nodes: &str) -> Cluster {
     let init = ["init", "--dir", dir.to_str().unwrap(), "--port", &port];
     let more = ["--nodes", nodes, "--simulated-clock", "2023-06-10T22:01"];
     let timetable = ["--timetable", timetable.to_str().unwrap()];
-    let (code, text) = said(&tidemark(&[&init[..], &more, &timetable].concat()));
+    let (code, text) = code_and_text(&tidemark(&[&init[..], &more, &timetable].concat()));
     assert_eq!(code, 0, "{text}");
     cluster
 }
 
 fn eventually(cluster: &Cluster, command: &[&str], word: &str) -> String {
     let mut last = String::new();
-    until_said(&command.join(" "), || {
+    until_ok(&command.join(" "), || {
         let (code, text) = cluster.operator(command);
         last.clone_from(&text);
         (code == 0 && text.contains(word)).then_some(()).ok_or(text)
@@ -38,7 +40,7 @@ fn eventually(cluster: &Cluster, command: &[&str], word: &str) -> String {
 
 /// Opens and closes the session, then rolls it over immediately.
 pub(crate) fn drill(cluster: &Cluster) {
-    cluster.relies_on_the_other();
+    cluster.wait_until_protected();
     let approve = ["session", "approve", SESSION];
     eventually(cluster, &approve, "");
     eventually(cluster, &with(&approve, &["--as", "bob"]), "");
@@ -50,12 +52,12 @@ pub(crate) fn drill(cluster: &Cluster) {
 
 #[test]
 fn rollover_straight_after_close_succeeds() {
-    drill(&Cluster::start_of(&ALL, || at_drill_time("3")));
+    drill(&Cluster::start_nodes(&ALL, || at_drill_time("3")));
 }
 
 #[test]
 fn audit_spans_a_promotion_and_reaches_a_reinstated_node() {
-    let mut cluster = Cluster::start_of(&NODES, || at_drill_time("1"));
+    let mut cluster = Cluster::start_nodes(&NODES, || at_drill_time("1"));
     drill(&cluster);
     cluster.expect(&["participant", "create", "C00081", "Before"], 0, &[]);
     let west = |command: &[&'static str]| with(command, &["--node", "2"]);
@@ -86,7 +88,7 @@ fn audit_spans_a_promotion_and_reaches_a_reinstated_node() {
     let exported = cluster.expect(&export, 0, &["epochs 1 to 2"]);
     let head = exported.split("head ").nth(1).unwrap();
     let head = head.split_whitespace().next().unwrap();
-    let verify = || said(&tidemark(&["audit", "verify", file, "--head", head]));
+    let verify = || code_and_text(&tidemark(&["audit", "verify", file, "--head", head]));
     let (code, text) = verify();
     assert!(code == 0 && text.contains("rows from 0"), "{text}");
 
@@ -122,7 +124,7 @@ fn audit_spans_a_promotion_and_reaches_a_reinstated_node() {
         "east",
     ];
     let reinstate = with(&west(&reinstate), &["--reason", "a test"]);
-    cluster.both(&reinstate, LOSS, "1 of 1 nodes are back");
+    cluster.expect_two_approvals(&reinstate, LOSS, "1 of 1 nodes are back");
     eventually(&cluster, &east(&list), "ParticipantSet");
     let branch = east(&["audit", "list", "--line", SESSION]);
     eventually(&cluster, &branch, "SessionClosed");

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
-use crate::cluster::{ALL, Cluster, TIDEMARK, repository, said, tidemark, until};
+use crate::cluster::{ALL, Cluster, TIDEMARK, code_and_text, repository, tidemark, until};
 use crate::exit::{LOSS, MISMATCH, PRE_CHECK, USAGE};
 
 /// The number of times a restored cluster is killed during start-up, each time one step later.
@@ -24,27 +24,33 @@ fn text(path: &Path) -> &str {
 }
 
 /// Runs a command, and asserts its exit code and that its output contains all `words`.
-fn expect(act: &[&str], code: i32, words: &[&str]) -> String {
-    let (ended, told) = said(&tidemark(act));
-    assert_eq!(ended, code, "{act:?}\n{told}");
+fn expect(args: &[&str], code: i32, words: &[&str]) -> String {
+    let (exit, output) = code_and_text(&tidemark(args));
+    assert_eq!(exit, code, "{args:?}\n{output}");
     for word in words {
-        assert!(told.contains(word), "{act:?}: no \"{word}\" in:\n{told}");
+        assert!(
+            output.contains(word),
+            "{args:?}: no \"{word}\" in:\n{output}"
+        );
     }
-    told
+    output
 }
 
 /// Like `expect`, with the cluster's operator profile.
-fn told(cluster: &Cluster, act: &[&str], code: i32, words: &[&str]) -> String {
+fn expect_operator(cluster: &Cluster, args: &[&str], code: i32, words: &[&str]) -> String {
     let profile = cluster.profile();
-    expect(&[act, &["--profile", &profile]].concat(), code, words)
+    expect(&[args, &["--profile", &profile]].concat(), code, words)
 }
 
 /// Runs a command that must succeed. Allows `LOSS`, because the secondary may lag under load.
-fn done(cluster: &Cluster, act: &[&str], words: &[&str]) {
-    let (ended, told) = cluster.operator(act);
-    assert!([0, LOSS].contains(&ended), "{act:?}\n{told}");
+fn expect_success(cluster: &Cluster, args: &[&str], words: &[&str]) {
+    let (exit, output) = cluster.operator(args);
+    assert!([0, LOSS].contains(&exit), "{args:?}\n{output}");
     for word in words {
-        assert!(told.contains(word), "{act:?}: no \"{word}\" in:\n{told}");
+        assert!(
+            output.contains(word),
+            "{args:?}: no \"{word}\" in:\n{output}"
+        );
     }
 }
 
@@ -56,19 +62,19 @@ fn import(cluster: &Cluster) {
 /// Imports the demo accounts, with the participants in the file `firms`.
 fn import_with(cluster: &Cluster, firms: &Path) {
     let accounts = repository("deploy/demo/accounts.csv");
-    let act = [
+    let args = [
         "account",
         "import",
         text(&accounts),
         "--participants",
         text(firms),
     ];
-    done(cluster, &act, &["1 of 2 operators have approved"]);
-    let bob = [&act[..], &["--as", "bob"]].concat();
-    done(cluster, &bob, &["accounts imported"]);
+    expect_success(cluster, &args, &["1 of 2 operators have approved"]);
+    let bob = [&args[..], &["--as", "bob"]].concat();
+    expect_success(cluster, &bob, &["accounts imported"]);
 }
 
-fn taken(cluster: &Cluster, name: &str) -> PathBuf {
+fn take_backup(cluster: &Cluster, name: &str) -> PathBuf {
     let file = cluster.path(name);
     let take = [
         "backup",
@@ -78,7 +84,7 @@ fn taken(cluster: &Cluster, name: &str) -> PathBuf {
         "--reason",
         "nightly",
     ];
-    done(
+    expect_success(
         cluster,
         &take,
         &["main line, epoch 1", "accounts", "backup verify"],
@@ -95,8 +101,8 @@ fn restore<'a>(file: &'a Path, keys: &'a Path, dir: &'a Path, port: &'a str) -> 
 }
 
 /// Returns a cluster handle, an unused folder and a free base port for a restore.
-fn room() -> (Cluster, PathBuf, String) {
-    let cluster = Cluster::found();
+fn restore_target() -> (Cluster, PathBuf, String) {
+    let cluster = Cluster::initialise();
     let profile = fs::read_to_string(cluster.profile()).unwrap();
     let port = profile.split("front = \"127.0.0.1:").nth(1).unwrap();
     let port = port.split('"').next().unwrap().to_owned();
@@ -131,26 +137,26 @@ fn cli_takes_verifies_and_restores_a_backup() {
     let file = cluster.path("nightly.backup");
     let out = ["backup", "take", "--out", text(&file)];
     let with = |more: &[&'static str]| [&out[..], more].concat();
-    told(&cluster, &out, USAGE, &["--reason"]);
-    told(
+    expect_operator(&cluster, &out, USAGE, &["--reason"]);
+    expect_operator(
         &cluster,
         &with(&["--reason", "why", "--dry-run"]),
         0,
         &["can take a backup now"],
     );
     assert!(!file.exists());
-    taken(&cluster, "nightly.backup");
+    take_backup(&cluster, "nightly.backup");
     assert!(!cluster.path("nightly.backup.part").exists());
     let again = with(&["--reason", "again"]);
-    told(&cluster, &again, PRE_CHECK, &["already exists"]);
-    told(&cluster, &["audit", "list"], 0, &["nightly"]);
+    expect_operator(&cluster, &again, PRE_CHECK, &["already exists"]);
+    expect_operator(&cluster, &["audit", "list"], 0, &["nightly"]);
 
     // A full disk is reported, and leaves no file behind.
     let full = cluster.path("full.backup");
     let part = cluster.path("full.backup.part");
     symlink("/dev/full", &part).unwrap();
     let take = ["backup", "take", "--out", text(&full), "--reason", "why"];
-    told(
+    expect_operator(
         &cluster,
         &take,
         PRE_CHECK,
@@ -171,7 +177,7 @@ fn cli_takes_verifies_and_restores_a_backup() {
     assert!(json.contains("\"account_digest\""), "{json}");
 
     // Reject another cluster's key file, and a corrupted or truncated backup.
-    let other = Cluster::found();
+    let other = Cluster::initialise();
     let foreign = other.path("nodes/1/keys.toml");
     let wrong = [&verify[..], &["--keys", text(&foreign)]].concat();
     expect(&wrong, MISMATCH, &["the key file is another cluster's"]);
@@ -186,7 +192,7 @@ fn cli_takes_verifies_and_restores_a_backup() {
         &["damaged"],
     );
     fs::write(&altered, &bytes[..middle]).unwrap();
-    let (mut new, dir, port) = room();
+    let (mut new, dir, port) = restore_target();
     let cut = restore(&altered, &keys, &dir, &port);
     expect(&cut, MISMATCH, &["truncated"]);
     assert!(!dir.exists());
@@ -208,13 +214,13 @@ fn cli_takes_verifies_and_restores_a_backup() {
     expect(&flags, PRE_CHECK, &["a restore creates a new cluster"]);
     new.spawn(&ALL);
     assert!(new.ready());
-    told(
+    expect_operator(
         &new,
         &["audit", "list"],
         0,
         &["Restored", "the old one burnt"],
     );
-    let accounts = |of: &Cluster| told(of, &["account", "list"], 0, &[]);
+    let accounts = |source: &Cluster| expect_operator(source, &["account", "list"], 0, &[]);
     assert_eq!(accounts(&new), accounts(&cluster));
 
     // The restored cluster rejects the old cluster's operator certificates.
@@ -227,7 +233,7 @@ fn cli_takes_verifies_and_restores_a_backup() {
     expect(&status, PRE_CHECK, &["no node answers"]);
 
     // A backup of the restored cluster also verifies.
-    let second = taken(&new, "second.backup");
+    let second = take_backup(&new, "second.backup");
     let keys = new.path("nodes/3/keys.toml");
     let verify = ["backup", "verify", text(&second), "--keys", text(&keys)];
     expect(&verify, 0, &["verified"]);
@@ -235,12 +241,12 @@ fn cli_takes_verifies_and_restores_a_backup() {
 
 #[test]
 fn killed_restore_leaves_a_complete_cluster_or_none() {
-    let mut cluster = Cluster::found();
+    let mut cluster = Cluster::initialise();
     cluster.spawn(&ALL);
     assert!(cluster.ready());
     import(&cluster);
     let keys = cluster.path("nodes/1/keys.toml");
-    let file = taken(&cluster, "nightly.backup");
+    let file = take_backup(&cluster, "nightly.backup");
     cluster.kill(&ALL);
     let (whole, dir) = (cluster.path("whole"), cluster.path("restored"));
     let unfinished = cluster.path("restored.restoring");
@@ -276,8 +282,8 @@ fn killed_restore_leaves_a_complete_cluster_or_none() {
             between += 1;
             let serve = ["serve", "--config", text(&config)];
             // No node starts from a partial restore.
-            let (code, told) = said(&tidemark(&serve));
-            assert_ne!(code, 0, "{told}");
+            let (code, stderr_text) = code_and_text(&tidemark(&serve));
+            assert_ne!(code, 0, "{stderr_text}");
         }
     }
     assert!(before > 0 && between > 0, "{before} {between}");
@@ -293,8 +299,8 @@ fn killed_restore_leaves_a_complete_cluster_or_none() {
 }
 
 /// Returns a top-level field of a command's JSON output.
-fn value(of: &Output, name: &str) -> serde_json::Value {
-    let document: serde_json::Value = serde_json::from_slice(&of.stdout).unwrap();
+fn value(source: &Output, name: &str) -> serde_json::Value {
+    let document: serde_json::Value = serde_json::from_slice(&source.stdout).unwrap();
     document[name].clone()
 }
 
@@ -303,9 +309,9 @@ fn restored_cluster_killed_during_first_start_bootstraps_only_once_i9() {
     let mut old = Cluster::start();
     import(&old);
     let keys = old.path("nodes/1/keys.toml");
-    let file = taken(&old, "nightly.backup");
+    let file = take_backup(&old, "nightly.backup");
     old.kill(&ALL);
-    let (mut new, dir, port) = room();
+    let (mut new, dir, port) = restore_target();
     expect(&restore(&file, &keys, &dir, &port), 0, &[]);
     // Kill later each time: before the first election, during bootstrap, and after it.
     for tried in 0..FIRST_STARTS {
@@ -315,7 +321,7 @@ fn restored_cluster_killed_during_first_start_bootstraps_only_once_i9() {
     }
     new.spawn(&ALL);
     assert!(new.ready());
-    let records = told(&new, &["audit", "list"], 0, &["the old one burnt"]);
+    let records = expect_operator(&new, &["audit", "list"], 0, &["the old one burnt"]);
     assert_eq!(records.matches("Restored").count(), 1, "{records}");
 
     let shown = ["--output", "json", "backup", "show", text(&file)];
@@ -331,7 +337,7 @@ fn restored_cluster_killed_during_first_start_bootstraps_only_once_i9() {
 }
 
 /// Starts `backup take` against `node`, without waiting for it.
-fn taking(cluster: &Cluster, file: &Path, node: &str) -> Child {
+fn spawn_backup(cluster: &Cluster, file: &Path, node: &str) -> Child {
     let take = ["backup", "take", "--out", text(file), "--reason", "why"];
     Command::new(TIDEMARK)
         .args(take)
@@ -355,7 +361,7 @@ fn backup_is_complete_or_absent_after_its_command_or_node_is_killed() {
     fs::write(&firms, demo + &more.collect::<String>()).unwrap();
     import_with(&cluster, &firms);
     let keys = cluster.path("nodes/1/keys.toml");
-    let is_whole = |file: &Path| {
+    let is_complete = |file: &Path| {
         let verify = ["backup", "verify", text(file), "--keys", text(&keys)];
         file.exists() && !expect(&verify, 0, &["verified"]).is_empty()
     };
@@ -363,8 +369,8 @@ fn backup_is_complete_or_absent_after_its_command_or_node_is_killed() {
     // Kill the command later each time, until it completes first.
     let file = cluster.path("nightly.backup");
     let mut killed = 0;
-    while !is_whole(&file) {
-        let mut child = taking(&cluster, &file, "2");
+    while !is_complete(&file) {
+        let mut child = spawn_backup(&cluster, &file, "2");
         std::thread::sleep(COMMAND_STEP * killed);
         child.kill().unwrap();
         child.wait().unwrap();
@@ -377,17 +383,17 @@ fn backup_is_complete_or_absent_after_its_command_or_node_is_killed() {
     for bytes in [1, 200_000, 400_000] {
         let file = cluster.path(&format!("{bytes}.backup"));
         let part = cluster.path(&format!("{bytes}.backup.part"));
-        let child = taking(&cluster, &file, "2");
+        let child = spawn_backup(&cluster, &file, "2");
         until("so much has come", || {
-            let come = fs::metadata(&part).map_or(0, |part| part.len());
-            come >= bytes || file.exists()
+            let received = fs::metadata(&part).map_or(0, |part| part.len());
+            received >= bytes || file.exists()
         });
         cluster.kill_and_start(&[2]);
-        let ended = child.wait_with_output().unwrap();
-        let told = String::from_utf8_lossy(&ended.stderr);
-        assert!(!part.exists(), "{told}");
-        if !is_whole(&file) {
-            assert_ne!(ended.status.code(), Some(0), "{told}");
+        let exit = child.wait_with_output().unwrap();
+        let stderr_text = String::from_utf8_lossy(&exit.stderr);
+        assert!(!part.exists(), "{stderr_text}");
+        if !is_complete(&file) {
+            assert_ne!(exit.status.code(), Some(0), "{stderr_text}");
             cut += 1;
         }
         until("node 2 is back", || cluster.status(2, &[]).status.success());
@@ -412,19 +418,22 @@ fn interrupted_backup_cleans_up_and_killed_backup_does_not_block_the_next() {
     let node = cluster.process(1);
     signal("STOP", node);
     for (name, left) in [("INT", false), ("TERM", false), ("KILL", true)] {
-        let child = taking(&cluster, &file, "1");
+        let child = spawn_backup(&cluster, &file, "1");
         until("it has begun", || part.exists());
         signal(name, child.id());
-        let ended = child.wait_with_output().unwrap();
-        let told = String::from_utf8_lossy(&ended.stderr);
+        let exit = child.wait_with_output().unwrap();
+        let stderr_text = String::from_utf8_lossy(&exit.stderr);
         assert!(!file.exists());
-        assert_eq!(part.exists(), left, "{name}: {told}");
+        assert_eq!(part.exists(), left, "{name}: {stderr_text}");
         if !left {
-            assert_eq!(ended.status.code(), Some(1), "{told}");
-            assert!(told.contains("the partial file was deleted"), "{told}");
+            assert_eq!(exit.status.code(), Some(1), "{stderr_text}");
+            assert!(
+                stderr_text.contains("the partial file was deleted"),
+                "{stderr_text}"
+            );
         }
     }
     signal("CONT", node);
-    taken(&cluster, "nightly.backup");
+    take_backup(&cluster, "nightly.backup");
     assert!(!part.exists());
 }

@@ -1,25 +1,25 @@
 //! Tests the `centre` commands that move the primary, on six processes (replication.md,
 //! "Switchover", "Promotion").
 
-use crate::cluster::{Cluster, said, tidemark, until};
+use crate::cluster::{Cluster, code_and_text, tidemark, until};
 use crate::evidence::centre_report;
 use crate::exit::{ALREADY, LOSS, PRE_CHECK, REFUSED, USAGE};
 
 fn switchover<'a>(to: &'a str, more: &[&'a str]) -> Vec<&'a str> {
-    let act = ["centre", "switchover", "--to", to, "--reason", "a drill"];
-    [&act[..], more].concat()
+    let args = ["centre", "switchover", "--to", to, "--reason", "a drill"];
+    [&args[..], more].concat()
 }
 
 fn promote<'a>(more: &[&'a str]) -> Vec<&'a str> {
-    let act = ["centre", "promote", "--to", "west", "--confirm", "west"];
-    [&act[..], &["--reason", "the east is lost"], more].concat()
+    let args = ["centre", "promote", "--to", "west", "--confirm", "west"];
+    [&args[..], &["--reason", "the east is lost"], more].concat()
 }
 
 #[test]
 fn primary_moves_by_switchover_and_by_promotion_after_a_centre_is_lost() {
     let mut cluster = Cluster::start();
     let create = |firm: &'static str| ["participant", "create", firm, "A firm"];
-    cluster.relies_on_the_other();
+    cluster.wait_until_protected();
     cluster.expect(&create("C00081"), 0, &[]);
 
     // A dry run performs all checks. A real switchover requires `--confirm`.
@@ -34,10 +34,10 @@ fn primary_moves_by_switchover_and_by_promotion_after_a_centre_is_lost() {
     cluster.expect(&west, 0, &["west is the primary"]);
     cluster.expect(&west, ALREADY, &["west is the primary"]);
     cluster.expect(&create("C00082"), 0, &[]);
-    cluster.relies_on_the_other();
+    cluster.wait_until_protected();
     let east = switchover("east", &["--confirm", "east"]);
     cluster.expect(&east, 0, &["east is the primary"]);
-    cluster.relies_on_the_other();
+    cluster.wait_until_protected();
     for (skip, primary) in [("0", "east"), ("1", "west")] {
         let report = centre_report(&cluster, &["--skip", skip, "--rpo", "0s"], 0);
         assert_eq!(report["plan"][0][1], primary, "{report}");
@@ -47,8 +47,8 @@ fn primary_moves_by_switchover_and_by_promotion_after_a_centre_is_lost() {
     cluster.kill(&[1, 2, 3]);
     // A node counts as reachable for a few seconds after its last contact.
     until("the east is not heard", || {
-        let told = cluster.operator(&promote(&["--dry-run"])).1;
-        told.contains("east is unreachable")
+        let output = cluster.operator(&promote(&["--dry-run"])).1;
+        output.contains("east is unreachable")
     });
     let refused = cluster.expect(&promote(&[]), USAGE, &["unknown", "--accept-loss=unknown"]);
     assert!(refused.contains("promotion point: entry"), "{refused}");
@@ -86,8 +86,8 @@ fn primary_moves_by_switchover_and_by_promotion_after_a_centre_is_lost() {
     // After a restart, the old primary reports that it has stopped.
     cluster.spawn(&[1, 2]);
     until("the old primary has stopped", || {
-        let told = cluster.operator(&["status", "--node", "1"]).1;
-        told.contains("has stopped: west was promoted, in epoch 2")
+        let output = cluster.operator(&["status", "--node", "1"]).1;
+        output.contains("has stopped: west was promoted, in epoch 2")
     });
     let there = ["participant", "show", "C00083", "--node", "5"];
     cluster.expect(&there, 0, &["A firm"]);
@@ -98,16 +98,16 @@ fn primary_moves_by_switchover_and_by_promotion_after_a_centre_is_lost() {
     });
 }
 
-fn settled(cluster: &Cluster) {
+fn wait_until_protected(cluster: &Cluster) {
     until("the other centre is relied on", || {
-        let told = cluster.operator(&["status", "--node", "4"]).1;
-        told.contains("main, epoch 2") && !told.contains("DEGRADED")
+        let output = cluster.operator(&["status", "--node", "4"]).1;
+        output.contains("main, epoch 2") && !output.contains("DEGRADED")
     });
 }
 
 /// The profile lists the old primary's nodes first, and commands must skip them. A command that
 /// names such a node fails, and reports which centre is serving.
-fn verbs_go_past_an_old_primary_that_has_stopped(cluster: &Cluster) {
+fn assert_commands_skip_the_stopped_primary(cluster: &Cluster) {
     let status = cluster.operator(&["status"]).1;
     assert!(!status.contains("west was promoted"), "{status}");
     let create = ["participant", "create", "C00083", "Made at the west"];
@@ -123,7 +123,7 @@ fn verbs_go_past_an_old_primary_that_has_stopped(cluster: &Cluster) {
 #[test]
 fn old_primary_is_reinstated_and_a_node_with_a_lost_disk_is_replaced() {
     let mut cluster = Cluster::start();
-    cluster.relies_on_the_other();
+    cluster.wait_until_protected();
     let create = ["participant", "create", "C00081", "A firm"];
     cluster.expect(&create, 0, &[]);
     // The first approval freezes west, so east acknowledges the next write alone.
@@ -156,18 +156,20 @@ fn old_primary_is_reinstated_and_a_node_with_a_lost_disk_is_replaced() {
     cluster.spawn(&[1, 2, 3]);
     until("the old primary has stopped", || {
         [1, 2, 3].iter().all(|node| {
-            let told = cluster.status(*node, &[]);
-            said(&told).1.contains("has stopped: west was promoted")
+            let output = cluster.status(*node, &[]);
+            code_and_text(&output)
+                .1
+                .contains("has stopped: west was promoted")
         })
     });
-    verbs_go_past_an_old_primary_that_has_stopped(&cluster);
+    assert_commands_skip_the_stopped_primary(&cluster);
     let out = cluster.path("dropped.json");
     let dry = ["--dry-run", "--out", out.to_str().unwrap()];
     let dry = [&reinstate[..], &dry].concat();
-    let told = cluster.expect(&dry, 0, &["ParticipantSet", "nothing was changed"]);
+    let output = cluster.expect(&dry, 0, &["ParticipantSet", "nothing was changed"]);
     let named = |line: &&str| line.contains("C00082") && line.contains("operator/alice");
-    assert_eq!(told.lines().filter(named).count(), 1, "{told}");
-    assert!(!told.contains("C00081"), "both have it: {told}");
+    assert_eq!(output.lines().filter(named).count(), 1, "{output}");
+    assert!(!output.contains("C00081"), "both have it: {output}");
     let text = std::fs::read_to_string(&out).unwrap();
     let dropped = tests::record::listed(&text);
     let about: Vec<&str> = dropped.iter().map(|row| row.about.as_str()).collect();
@@ -179,7 +181,7 @@ fn old_primary_is_reinstated_and_a_node_with_a_lost_disk_is_replaced() {
         "provisional"
     );
     // The exit code is `LOSS` because no secondary protects the writes yet.
-    cluster.both(&reinstate, LOSS, "3 of 3 nodes are back");
+    cluster.expect_two_approvals(&reinstate, LOSS, "3 of 3 nodes are back");
     let report = centre_report(&cluster, &[], LOSS);
     assert_eq!(report["loss_list"], "final", "{report}");
     assert_eq!(
@@ -193,15 +195,15 @@ fn old_primary_is_reinstated_and_a_node_with_a_lost_disk_is_replaced() {
     let kept = ["audit", "list", "--line", &line, "--node", "6"];
     cluster.expect(&kept, 0, &["ParticipantSet", "ProtectionDegraded"]);
     let log = cluster.path(&format!("nodes/6/data/audit/{line}/entries.log"));
-    let (code, entries) = said(&tidemark(&["log", "list", log.to_str().unwrap()]));
+    let (code, entries) = code_and_text(&tidemark(&["log", "list", log.to_str().unwrap()]));
     assert_eq!(code, 0, "{entries}");
     let words = ["SetParticipant", "operator/alice", "C00082"];
-    let told = |line: &str| words.iter().all(|word| line.contains(word));
-    assert!(entries.lines().any(told), "{entries}");
+    let output = |line: &str| words.iter().all(|word| line.contains(word));
+    assert!(entries.lines().any(output), "{entries}");
     let list = ["node", "list", "--node", "4"];
     cluster.expect(&list, 0, &["1001", "1002", "1003", "gone"]);
     cluster.expect(&reinstate, PRE_CHECK, &["east has no retired nodes"]);
-    settled(&cluster);
+    wait_until_protected(&cluster);
 
     // On each node, the new epoch's trail continues from the end of the old one.
     let verify = ["audit", "verify", "--all-nodes"];
@@ -220,7 +222,7 @@ fn old_primary_is_reinstated_and_a_node_with_a_lost_disk_is_replaced() {
     let replace = [&replace[..], &["--node", "4"]].concat();
     cluster.expect(&replace, USAGE, &["--confirm 5"]);
     let confirmed = [&replace[..], &["--confirm", "5"]].concat();
-    cluster.both(&confirmed, 0, "done, 2 of 2");
+    cluster.expect_two_approvals(&confirmed, 0, "done, 2 of 2");
     until("it has what the others have", || {
         let show = ["participant", "show", "C00081", "--node", "5"];
         cluster.operator(&show).0 == 0
@@ -228,7 +230,7 @@ fn old_primary_is_reinstated_and_a_node_with_a_lost_disk_is_replaced() {
     cluster.expect(&list, 0, &["1005"]);
 
     // Switch back to east.
-    settled(&cluster);
+    wait_until_protected(&cluster);
     let east = ["--node", "4", "--confirm", "east"];
     until("the switchover is done", || {
         let (code, _) = cluster.operator(&switchover("east", &east));

@@ -4,10 +4,10 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::cluster::{TIDEMARK, repository, said};
+use crate::cluster::{TIDEMARK, code_and_text, repository};
 
 /// Runs the demo in a folder with the default log filter, checks it, and returns its output.
-fn passes_quietly(folder: &Path, arguments: &[&str]) -> String {
+fn run_demo(folder: &Path, arguments: &[&str]) -> String {
     let temporary = tempfile::tempdir().unwrap();
     let output = Command::new(TIDEMARK)
         .arg("demo")
@@ -18,7 +18,7 @@ fn passes_quietly(folder: &Path, arguments: &[&str]) -> String {
         .stdin(Stdio::null())
         .output()
         .unwrap();
-    let (code, text) = said(&output);
+    let (code, text) = code_and_text(&output);
     assert_eq!(code, 0, "{text}");
     assert!(text.contains("PASS  92 steps, 9 proofs"), "{text}");
     assert!(!text.contains("WARN") && !text.contains("ERROR"), "{text}");
@@ -30,7 +30,7 @@ fn passes_quietly(folder: &Path, arguments: &[&str]) -> String {
 #[test]
 fn the_demo_passes_in_an_empty_folder_without_a_warning() {
     let folder = tempfile::tempdir().unwrap();
-    passes_quietly(folder.path(), &[]);
+    run_demo(folder.path(), &[]);
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
 }
 
@@ -48,6 +48,6 @@ fn the_demo_plays_a_drill_file_with_data_relative_to_that_file() {
         .replace("../demo/", "data/")
         .replace("The timetable is set", "A step of the given file");
     fs::write(folder.path().join("own/drill.toml"), drill).unwrap();
-    let text = passes_quietly(folder.path(), &["--drill", "own/drill.toml"]);
+    let text = run_demo(folder.path(), &["--drill", "own/drill.toml"]);
     assert!(text.contains("A step of the given file"), "{text}");
 }

@@ -5,7 +5,9 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::cluster::{Cluster, PRIMARY, Running, TIDEMARK, repository, said, tidemark, until};
+use crate::cluster::{
+    Cluster, PRIMARY, RunningCommand, TIDEMARK, code_and_text, repository, tidemark, until,
+};
 use crate::exit::{ALREADY, PRE_CHECK, REFUSED};
 
 pub(crate) const S2: &str = "S2-2023-06-10";
@@ -28,25 +30,25 @@ fn script(cluster: &Cluster, name: &str, arguments: &[&str]) -> Command {
 
 /// Runs a script, and asserts its exit code and that its output contains all `words`.
 fn expect(cluster: &Cluster, name: &str, arguments: &[&str], code: i32, words: &[&str]) {
-    let (ended, told) = Running::start(script(cluster, name, arguments)).end();
-    assert_eq!(ended, code, "{name}\n{told}");
+    let (exit_code, output) = RunningCommand::start(script(cluster, name, arguments)).end();
+    assert_eq!(exit_code, code, "{name}\n{output}");
     for word in words {
-        assert!(told.contains(word), "{name}: no \"{word}\" in:\n{told}");
+        assert!(output.contains(word), "{name}: no \"{word}\" in:\n{output}");
     }
 }
 
 /// Issues and registers the script's certificate.
-pub(crate) fn registered(cluster: &Cluster) {
+pub(crate) fn register_script(cluster: &Cluster) {
     let folder = cluster.path("");
     let folder = folder.to_str().unwrap();
-    let (code, told) = said(&tidemark(&[
+    let (code, output) = code_and_text(&tidemark(&[
         "certificate",
         "issue",
         "script/saturday",
         "--dir",
         folder,
     ]));
-    assert_eq!(code, 0, "{told}");
+    assert_eq!(code, 0, "{output}");
     let certificate = cluster.path("scripts/saturday.pem");
     let certificate = certificate.to_str().unwrap();
     for who in ["alice", "bob"] {
@@ -56,10 +58,10 @@ pub(crate) fn registered(cluster: &Cluster) {
 }
 
 /// Grants the script these operations until `until`, with as many runs as there are operations.
-pub(crate) fn granted(cluster: &Cluster, acts: &[&str], until: &str) {
+pub(crate) fn grant_operations(cluster: &Cluster, operations: &[&str], until: &str) {
     let mut grant = vec!["script", "grant", "saturday", S2, "--reason", "the drill"];
-    for act in acts {
-        grant.extend(["--act", act]);
+    for operation in operations {
+        grant.extend(["--act", operation]);
     }
     grant.extend(["--from", "2023-06-10 17:00", "--until", until]);
     for who in ["alice", "bob"] {
@@ -72,9 +74,9 @@ pub(crate) fn grants(cluster: &Cluster) -> String {
 }
 
 /// Sets the simulated clock, using a drill step that passes at any stage of the session.
-fn clock(cluster: &Cluster, time: &str) {
+fn set_clock(cluster: &Cluster, time: &str) {
     let step = format!("at = \"2023-06-10 {time}\"\ndo.nodes-agree = {{}}");
-    cluster.carry_out(&[&step]);
+    cluster.run_steps(&[&step]);
 }
 
 fn stage(cluster: &Cluster, stage: &str) {
@@ -86,26 +88,26 @@ fn report(cluster: &Cluster) -> PathBuf {
     cluster.path(&format!("{S2}/report.md"))
 }
 
-fn relied_on(cluster: &Cluster) {
+fn wait_until_protected(cluster: &Cluster) {
     until("the other centre is relied on", || {
-        let (code, told) = cluster.operator(&["status"]);
-        code == 0 && told.contains("main, epoch 1") && !told.contains("DEGRADED")
+        let (code, output) = cluster.operator(&["status"]);
+        code == 0 && output.contains("main, epoch 1") && !output.contains("DEGRADED")
     });
 }
 
 /// Starts a cluster with the demo accounts and a registered script.
-fn evening() -> Cluster {
+fn cluster_with_script() -> Cluster {
     let cluster = Cluster::start();
     cluster.import();
-    registered(&cluster);
-    relied_on(&cluster);
+    register_script(&cluster);
+    wait_until_protected(&cluster);
     cluster
 }
 
 #[test]
 fn planned_drill_script_resumes_after_a_kill_and_is_idempotent() {
-    let cluster = evening();
-    clock(&cluster, "20:01");
+    let cluster = cluster_with_script();
+    set_clock(&cluster, "20:01");
     // Without a grant, the script stops and changes nothing.
     let refused = ["NOT_GRANTED"];
     expect(&cluster, "planned-drill", &[S2], REFUSED, &refused);
@@ -117,9 +119,9 @@ fn planned_drill_script_resumes_after_a_kill_and_is_idempotent() {
         &["no session S9"],
     );
     stage(&cluster, "planned");
-    granted(&cluster, &["open", "rollover"], "2023-06-11 02:00");
+    grant_operations(&cluster, &["open", "rollover"], "2023-06-11 02:00");
 
-    let mut first = Running::start(script(&cluster, "planned-drill", &[S2]));
+    let mut first = RunningCommand::start(script(&cluster, "planned-drill", &[S2]));
     first.until(&format!("{S2} is open"));
     // A second concurrent run is rejected.
     let busy = ["another run", "nothing was changed"];
@@ -127,13 +129,13 @@ fn planned_drill_script_resumes_after_a_kill_and_is_idempotent() {
     drop(first);
     assert!(grants(&cluster).contains("1 of 2"));
 
-    let mut second = Running::start(script(&cluster, "planned-drill", &[S2]));
+    let mut second = RunningCommand::start(script(&cluster, "planned-drill", &[S2]));
     second.until(&format!("{S2} is open"));
-    clock(&cluster, "22:01");
-    clock(&cluster, "23:01");
-    let (code, told) = second.end();
-    assert_eq!(code, 0, "{told}");
-    assert!(told.contains("is closed"), "{told}");
+    set_clock(&cluster, "22:01");
+    set_clock(&cluster, "23:01");
+    let (code, output) = second.end();
+    assert_eq!(code, 0, "{output}");
+    assert!(output.contains("is closed"), "{output}");
     stage(&cluster, "rolled over");
     assert!(grants(&cluster).contains("2 of 2"));
 
@@ -148,9 +150,9 @@ fn planned_drill_script_resumes_after_a_kill_and_is_idempotent() {
 
 #[test]
 fn r41_script_runs_a_drill_with_the_primary_off_through_to_rollover() {
-    let mut cluster = evening();
-    clock(&cluster, "21:59");
-    granted(
+    let mut cluster = cluster_with_script();
+    set_clock(&cluster, "21:59");
+    grant_operations(
         &cluster,
         &["open-unplanned", "rollover"],
         "2023-06-11 02:00",
@@ -167,7 +169,7 @@ fn r41_script_runs_a_drill_with_the_primary_off_through_to_rollover() {
     // A node counts as reachable for a few seconds after its last contact.
     let mut run = None;
     until("the primary is heard no more", || {
-        let mut started = Running::start(script(&cluster, "drill-primary-off", &[S2]));
+        let mut started = RunningCommand::start(script(&cluster, "drill-primary-off", &[S2]));
         let opened = started.until_one(&["is opening", "is open", "tidemark: "]) != "tidemark: ";
         run = opened.then_some(started);
         opened
@@ -175,13 +177,13 @@ fn r41_script_runs_a_drill_with_the_primary_off_through_to_rollover() {
     let run = run.unwrap();
     cluster.spawn(&PRIMARY);
     until("the main line has taken it over", || {
-        let (_, told) = cluster.operator(&["session", "show", S2]);
-        told.contains("boundary on the main line")
+        let (_, output) = cluster.operator(&["session", "show", S2]);
+        output.contains("boundary on the main line")
     });
-    clock(&cluster, "22:10");
-    clock(&cluster, "23:01");
-    let (code, told) = run.end();
-    assert_eq!(code, 0, "{told}");
+    set_clock(&cluster, "22:10");
+    set_clock(&cluster, "23:01");
+    let (code, output) = run.end();
+    assert_eq!(code, 0, "{output}");
     let text = std::fs::read_to_string(report(&cluster)).unwrap();
     assert!(
         text.contains("Opened without the primary by script/saturday"),
@@ -192,31 +194,31 @@ fn r41_script_runs_a_drill_with_the_primary_off_through_to_rollover() {
     expect(&cluster, "drill-primary-off", &[S2], ALREADY, &again);
 }
 
-fn there(cluster: &Cluster, code: i32, words: &[&str]) {
+fn expect_failover_script(cluster: &Cluster, code: i32, words: &[&str]) {
     let arguments = ["west", "moved"];
     expect(cluster, "failover-and-return", &arguments, code, words);
 }
 
-fn primary(cluster: &Cluster, centre: &str) {
+fn wait_for_primary(cluster: &Cluster, centre: &str) {
     let words = format!("{centre}    primary");
     // Check both conditions in one response, because another node may lag briefly.
     until(&format!("{words}, and all is well"), || {
-        let (code, told) = cluster.operator(&["status"]);
-        code == 0 && told.contains(&words)
+        let (code, output) = cluster.operator(&["status"]);
+        code == 0 && output.contains(&words)
     });
 }
 
 #[test]
 fn failover_script_switches_over_and_back_and_stops_at_a_failed_check() {
-    let mut cluster = evening();
-    granted(&cluster, &["switchover"], "2023-06-11 02:00");
+    let mut cluster = cluster_with_script();
+    grant_operations(&cluster, &["switchover"], "2023-06-11 02:00");
     let dry = ["centre", "switchover", "--to", "west", "--dry-run"];
     cluster.kill(&[4, 5]);
     until("a check fails", || cluster.operator(&dry).0 == PRE_CHECK);
     let failed = ["a check failed", "was not started"];
-    there(&cluster, PRE_CHECK, &failed);
+    expect_failover_script(&cluster, PRE_CHECK, &failed);
     assert!(grants(&cluster).contains("0 of 1"));
-    primary(&cluster, "east");
+    wait_for_primary(&cluster, "east");
     cluster.spawn(&[4, 5]);
     until("all checks hold", || cluster.operator(&dry).0 == 0);
 
@@ -226,51 +228,51 @@ fn failover_script_switches_over_and_back_and_stops_at_a_failed_check() {
         "RUNS_USED",
         "switchover to east failed",
     ];
-    there(&cluster, REFUSED, &one_way);
-    primary(&cluster, "west");
-    granted(&cluster, &["switchover"], "2023-06-11 03:00");
-    there(&cluster, 0, &["east is the primary again"]);
-    primary(&cluster, "east");
+    expect_failover_script(&cluster, REFUSED, &one_way);
+    wait_for_primary(&cluster, "west");
+    grant_operations(&cluster, &["switchover"], "2023-06-11 03:00");
+    expect_failover_script(&cluster, 0, &["east is the primary again"]);
+    wait_for_primary(&cluster, "east");
 
-    there(&cluster, ALREADY, &["both switchovers are already done"]);
-    let anew = ["RUNS_USED"];
+    expect_failover_script(&cluster, ALREADY, &["both switchovers are already done"]);
+    let runs_used = ["RUNS_USED"];
     let other = ["west", "another"];
-    expect(&cluster, "failover-and-return", &other, REFUSED, &anew);
-    primary(&cluster, "east");
+    expect(&cluster, "failover-and-return", &other, REFUSED, &runs_used);
+    wait_for_primary(&cluster, "east");
 }
 
 #[test]
 fn script_killed_during_a_switchover_uses_one_run_of_its_grant() {
-    let cluster = evening();
-    granted(&cluster, &["switchover"], "2023-06-11 02:00");
+    let cluster = cluster_with_script();
+    grant_operations(&cluster, &["switchover"], "2023-06-11 02:00");
     let dry = ["centre", "switchover", "--to", "west", "--dry-run"];
     until("all checks hold", || cluster.operator(&dry).0 == 0);
     let journal = || std::fs::read_to_string(cluster.path("moved/journal.json"));
 
-    let first = Running::start(script(&cluster, "failover-and-return", &["west", "moved"]));
+    let first = RunningCommand::start(script(&cluster, "failover-and-return", &["west", "moved"]));
     until("the request id is saved", || journal().is_ok());
     drop(first);
     // Only the switchover back is rejected, whether or not the first request arrived.
-    there(&cluster, REFUSED, &["switchover to east failed"]);
-    primary(&cluster, "west");
+    expect_failover_script(&cluster, REFUSED, &["switchover to east failed"]);
+    wait_for_primary(&cluster, "west");
     let audit = cluster.expect(&["audit", "list"], 0, &[]);
     assert_eq!(audit.matches("SwitchDone").count(), 1, "{audit}");
 }
 
 #[test]
 fn a_must_repeat_item_stops_the_script_until_an_operator_decides_it() {
-    let cluster = evening();
-    clock(&cluster, "20:01");
-    granted(&cluster, &["open", "rollover"], "2023-06-11 02:00");
-    let mut run = Running::start(script(&cluster, "planned-drill", &[S2]));
+    let cluster = cluster_with_script();
+    set_clock(&cluster, "20:01");
+    grant_operations(&cluster, &["open", "rollover"], "2023-06-11 02:00");
+    let mut run = RunningCommand::start(script(&cluster, "planned-drill", &[S2]));
     run.until(&format!("{S2} is open"));
-    clock(&cluster, "22:01");
+    set_clock(&cluster, "22:01");
     let suspend = ["account", "suspend", "C00001U1", "--reason", "card stolen"];
     until("the branch suspends", || cluster.operator(&suspend).0 == 0);
-    clock(&cluster, "23:01");
-    let (code, told) = run.end();
-    assert_eq!(code, PRE_CHECK, "{told}");
-    let row = told.lines().find(|row| row.contains("C00001U1")).unwrap();
+    set_clock(&cluster, "23:01");
+    let (code, output) = run.end();
+    assert_eq!(code, PRE_CHECK, "{output}");
+    let row = output.lines().find(|row| row.contains("C00001U1")).unwrap();
     let item = row.split_whitespace().next().unwrap();
     expect(
         &cluster,

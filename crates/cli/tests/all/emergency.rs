@@ -7,38 +7,38 @@ use std::process::{Command, Stdio};
 use proto::operator::v1::Answer;
 use tests::cast::WONG;
 
-use crate::cluster::{Cluster, TIDEMARK, said, until_said, with};
+use crate::cluster::{Cluster, TIDEMARK, code_and_text, until_ok, with};
 use crate::exit::{ALREADY, USAGE};
-use crate::outside::Outside;
+use crate::grpc_clients::GrpcClients;
 
 const WHY: [&str; 2] = ["--reason", "the telephone was stolen"];
 
 /// Pipes a live token to `token introspect`, which must print its details but not the token.
-fn a_token_is_sent_in(cluster: &Cluster, token: &str) {
-    let mut asked = Command::new(TIDEMARK)
+fn assert_introspection_hides_token(cluster: &Cluster, token: &str) {
+    let mut child = Command::new(TIDEMARK)
         .args(["token", "introspect", "--profile", &cluster.profile()])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    let mut stdin = asked.stdin.take().unwrap();
+    let mut stdin = child.stdin.take().unwrap();
     writeln!(stdin, "{token}").unwrap();
     drop(stdin);
-    let (code, told) = said(&asked.wait_with_output().unwrap());
-    assert_eq!(code, 0, "{told}");
+    let (code, output) = code_and_text(&child.wait_with_output().unwrap());
+    assert_eq!(code, 0, "{output}");
     let name = WONG.resource();
     for word in [name.as_str(), "ccms", "smartcard", "web-1"] {
-        assert!(told.contains(word), "no \"{word}\" in:\n{told}");
+        assert!(output.contains(word), "no \"{word}\" in:\n{output}");
     }
-    assert!(!told.contains(token), "the token is shown");
+    assert!(!output.contains(token), "the token is shown");
 }
 
 /// Removes access on the main line while a branch serves logins.
-fn is_taken_away_on_the_main_line(cluster: &Cluster, name: &str) {
+fn remove_access_on_main_line(cluster: &Cluster, name: &str) {
     let revoke = with(&["account", "revoke-otp", name], &WHY);
     let suspend = with(&["account", "suspend", name, "--main-line"], &WHY);
-    for (act, would, done, there) in [
+    for (args, would, done, branch_hint) in [
         (
             revoke,
             "would revoke the OTP of",
@@ -52,33 +52,33 @@ fn is_taken_away_on_the_main_line(cluster: &Cluster, name: &str) {
             "is on a branch: do the same there",
         ),
     ] {
-        let dry = with(&act, &["--dry-run"]);
+        let dry = with(&args, &["--dry-run"]);
         cluster.expect(&dry, 0, &["nothing was changed", would, name]);
-        cluster.expect(&act, 0, &[done, name, there]);
-        cluster.expect(&act, ALREADY, &[]);
+        cluster.expect(&args, 0, &[done, name, branch_hint]);
+        cluster.expect(&args, ALREADY, &[]);
         cluster.expect(&dry, ALREADY, &[]);
-        cluster.expect(&with(&act, &["--ok-if-done"]), 0, &[]);
+        cluster.expect(&with(&args, &["--ok-if-done"]), 0, &[]);
     }
 }
 
 #[test]
 fn emergency_revocation_is_per_line_and_main_line_change_survives_rollover_r9() {
     let cluster = Cluster::start();
-    let outside = Outside::of(&cluster);
-    let people = &outside.cluster;
-    let token = outside.runtime.block_on(async {
+    let grpc = GrpcClients::connect(&cluster);
+    let people = &grpc.cluster;
+    let token = grpc.runtime.block_on(async {
         people.serves_at("2023-06-10 18:00").await;
         people.sets_up_app(&WONG).await;
         people.with_card(&WONG).await
     });
-    a_token_is_sent_in(&cluster, &token.text);
+    assert_introspection_hides_token(&cluster, &token.text);
 
-    outside.runtime.block_on(people.session_2());
-    for act in [&["revoke-otp"][..], &["suspend", "--main-line"]] {
-        let by_id = [&["account"][..], act, &[WONG.id], &WHY].concat();
+    grpc.runtime.block_on(people.session_2());
+    for args in [&["revoke-otp"][..], &["suspend", "--main-line"]] {
+        let by_id = [&["account"][..], args, &[WONG.id], &WHY].concat();
         cluster.expect(&by_id, USAGE, &["resource name"]);
     }
-    is_taken_away_on_the_main_line(&cluster, &WONG.resource());
+    remove_access_on_main_line(&cluster, &WONG.resource());
     // Main-line changes do not reach the branch, so the branch needs its own command.
     let show = ["account", "show", WONG.id];
     cluster.expect(&show, 0, &["active", "initiated"]);
@@ -87,14 +87,14 @@ fn emergency_revocation_is_per_line_and_main_line_change_survives_rollover_r9() 
     cluster.expect(&show, 0, &["suspended", "initiated"]);
 
     // Rollover discards the branch's suspension, and the must-repeat item is waived.
-    outside.runtime.block_on(async {
+    grpc.runtime.block_on(async {
         people.at("2023-06-10 23:00").await;
         people.closed().await;
         people.rolled_over(Answer::Waive).await;
     });
-    until_said("the main line's stays", || {
-        let (_, told) = cluster.operator(&show);
-        let stays = told.contains("suspended") && told.contains("e-mail registered");
-        stays.then_some(()).ok_or(told)
+    until_ok("the main line's stays", || {
+        let (_, output) = cluster.operator(&show);
+        let stays = output.contains("suspended") && output.contains("e-mail registered");
+        stays.then_some(()).ok_or(output)
     });
 }

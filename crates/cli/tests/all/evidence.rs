@@ -8,7 +8,7 @@ use tidemark::drill::report::publish::{Subject, publish};
 use tidemark::drill::report::run::RunRecord;
 
 use crate::audit::{at_drill_time, drill};
-use crate::cluster::{Cluster, said, tidemark, with};
+use crate::cluster::{Cluster, code_and_text, tidemark, with};
 use crate::exit::{MISMATCH, USAGE};
 
 /// Runs `centre report`, and returns its `report.json`. The bundle must verify with the same result.
@@ -26,7 +26,7 @@ pub(crate) fn centre_report(cluster: &Cluster, more: &[&str], code: i32) -> Valu
         "--dir",
         again.to_str().unwrap(),
     ];
-    let (verified, text) = said(&tidemark(&with(
+    let (verified, text) = code_and_text(&tidemark(&with(
         &verify,
         &["--key", report["key"].as_str().unwrap()],
     )));
@@ -40,7 +40,7 @@ pub(crate) fn centre_report(cluster: &Cluster, more: &[&str], code: i32) -> Valu
 
 #[test]
 fn session_bundle_signature_is_valid_until_the_file_is_altered() {
-    let cluster = Cluster::start_of(&[1, 2], || at_drill_time("1"));
+    let cluster = Cluster::start_nodes(&[1, 2], || at_drill_time("1"));
     drill(&cluster);
     let connection = Connection {
         profile: cluster.profile().into(),
@@ -71,9 +71,9 @@ fn session_bundle_signature_is_valid_until_the_file_is_altered() {
 
     let path = dir.join("evidence.tmk");
     let verify = ["drill", "verify", path.to_str().unwrap()];
-    assert_eq!(said(&tidemark(&verify)).0, USAGE);
+    assert_eq!(code_and_text(&tidemark(&verify)).0, USAGE);
     let verify = with(&verify, &["--key", &assessment.key]);
-    let (code, text) = said(&tidemark(&verify));
+    let (code, text) = code_and_text(&tidemark(&verify));
     assert!(
         code == MISMATCH && text.contains("signature: valid"),
         "{text}"
@@ -81,7 +81,7 @@ fn session_bundle_signature_is_valid_until_the_file_is_altered() {
     let mut bytes = std::fs::read(&path).unwrap();
     bytes[100] ^= 1;
     std::fs::write(&path, bytes).unwrap();
-    let (code, text) = said(&tidemark(&verify));
+    let (code, text) = code_and_text(&tidemark(&verify));
     assert!(
         code == MISMATCH && text.contains("the file was altered"),
         "{text}"

@@ -10,11 +10,11 @@ use std::process::{Command, Stdio};
 
 use tests::cast::LAU;
 use tests::cluster::{EAST, WEST};
-use tests::record::{Answer, Kept};
+use tests::record::{ClientAttempt, Durability};
 
 use crate::cluster::{ALL, Cluster, PRIMARY, SECONDARY, TIDEMARK, repository, until};
 use crate::exit::{LOSS, REFUSED, UNKNOWN};
-use crate::outside::Outside;
+use crate::grpc_clients::GrpcClients;
 
 /// Writes a hook that records its arguments and exits with the code in the file `verdict`. If the
 /// code is 0, the hook first kills the processes listed in the file `processes`.
@@ -32,8 +32,8 @@ fn write_hook(path: &Path) {
 }
 
 /// Starts six nodes, with the hook on the secondary's. Returns `None` if a port was taken.
-fn hooked() -> Option<Cluster> {
-    let mut cluster = Cluster::found();
+fn cluster_with_hook() -> Option<Cluster> {
+    let mut cluster = Cluster::initialise();
     write_hook(&cluster.path("hook"));
     for node in SECONDARY {
         let file = cluster.path(&format!("nodes/{node}/node.toml"));
@@ -45,52 +45,54 @@ fn hooked() -> Option<Cluster> {
     cluster.ready().then_some(cluster)
 }
 
-fn called(cluster: &Cluster) -> String {
+fn hook_calls(cluster: &Cluster) -> String {
     fs::read_to_string(cluster.path("called")).unwrap_or_default()
 }
 
-fn verdict(cluster: &Cluster, code: &str) {
+fn set_hook_exit_code(cluster: &Cluster, code: &str) {
     fs::write(cluster.path("verdict"), code).unwrap();
 }
 
-fn not_promoted(cluster: &Cluster) {
+fn assert_not_promoted(cluster: &Cluster) {
     for node in SECONDARY {
         let node = node.to_string();
-        let told = cluster.operator(&["status", "--node", &node]).1;
-        assert!(told.contains("main, epoch 1"), "{told}");
-        assert!(told.contains("east    primary"), "{told}");
+        let output = cluster.operator(&["status", "--node", &node]).1;
+        assert!(output.contains("main, epoch 1"), "{output}");
+        assert!(output.contains("east    primary"), "{output}");
     }
 }
 
 #[test]
 fn promotion_completes_only_after_the_fence_hook_succeeds_i11_i12() {
-    let mut cluster = (0..5).find_map(|_| hooked()).expect("free ports");
+    let mut cluster = (0..5)
+        .find_map(|_| cluster_with_hook())
+        .expect("free ports");
     until("the other centre is relied on", || {
-        let (code, told) = cluster.operator(&["status"]);
-        code == 0 && !told.contains("DEGRADED")
+        let (code, output) = cluster.operator(&["status"]);
+        code == 0 && !output.contains("DEGRADED")
     });
     // `doctor` checks the hook in advance. Here, the primary's nodes have no hook.
     let hook = cluster.path("hook");
-    let told_of = |found: &str| {
+    let wait_for_doctor = |found: &str| {
         until("doctor tells of the hook", || {
             cluster.operator(&["doctor"]).1.contains(found)
         });
     };
-    told_of("node 1, 2, 3: no fence hook, but other nodes have one");
+    wait_for_doctor("node 1, 2, 3: no fence hook, but other nodes have one");
     fs::set_permissions(&hook, fs::Permissions::from_mode(0o600)).unwrap();
-    told_of("hook is not executable by the node's user");
+    wait_for_doctor("hook is not executable by the node's user");
     fs::remove_file(&hook).unwrap();
-    told_of("hook does not exist");
+    wait_for_doctor("hook does not exist");
     write_hook(&hook);
     until("doctor has nothing against it", || {
         !cluster.operator(&["doctor"]).1.contains("the fence hook")
     });
     let create = ["participant", "create", "C00081", "A firm"];
     cluster.expect(&create, 0, &[]);
-    let outside = Outside::of(&cluster);
-    let clients = outside.clients(&LAU);
+    let grpc = GrpcClients::connect(&cluster);
+    let clients = grpc.clients(&LAU);
     // The primary only hangs, so it could resume at any moment.
-    cluster.goes_dark(&PRIMARY);
+    cluster.pause(&PRIMARY);
     let processes = PRIMARY.map(|node| cluster.process(node).to_string());
     fs::write(cluster.path("processes"), processes.join(" ")).unwrap();
     until("the east is not heard", || {
@@ -103,13 +105,13 @@ fn promotion_completes_only_after_the_fence_hook_succeeds_i11_i12() {
     let second = [&promote[..], &["--as", "bob"]].concat();
 
     // The first approval does not call the hook.
-    verdict(&cluster, "1");
+    set_hook_exit_code(&cluster, "1");
     cluster.expect(&promote, 0, &["1 of 2"]);
-    assert_eq!(called(&cluster), "");
+    assert_eq!(hook_calls(&cluster), "");
     // The hook fails, so nothing is promoted.
     cluster.expect(&second, REFUSED, &["NOT_FENCED", "Nothing was promoted"]);
-    assert_eq!(called(&cluster), "1 east\n");
-    not_promoted(&cluster);
+    assert_eq!(hook_calls(&cluster), "1 east\n");
+    assert_not_promoted(&cluster);
     assert!(
         cluster
             .log(4)
@@ -118,36 +120,38 @@ fn promotion_completes_only_after_the_fence_hook_succeeds_i11_i12() {
     // Nothing is promoted if the hook is not executable.
     fs::set_permissions(&hook, fs::Permissions::from_mode(0o600)).unwrap();
     cluster.expect(&second, REFUSED, &["NOT_FENCED"]);
-    assert_eq!(called(&cluster), "1 east\n");
-    not_promoted(&cluster);
+    assert_eq!(hook_calls(&cluster), "1 east\n");
+    assert_not_promoted(&cluster);
 
     // Once the hook succeeds, the same promotion order completes.
     fs::set_permissions(&hook, fs::Permissions::from_mode(0o700)).unwrap();
-    verdict(&cluster, "0");
+    set_hook_exit_code(&cluster, "0");
     let words = ["west is the primary", "fencing: by the hook"];
     cluster.expect(&second, LOSS, &words);
-    assert_eq!(called(&cluster), "1 east\n1 east\n");
+    assert_eq!(hook_calls(&cluster), "1 east\n1 east\n");
     let there = ["participant", "show", "C00081", "--node", "4"];
     cluster.expect(&there, 0, &["A firm"]);
-    let told = cluster.operator(&["status", "--node", "4"]).1;
-    assert!(told.contains("main, epoch 2"), "{told}");
+    let output = cluster.operator(&["status", "--node", "4"]).1;
+    assert!(output.contains("main, epoch 2"), "{output}");
     for node in PRIMARY {
-        cluster.ends(node);
+        cluster.wait_for_exit(node);
     }
-    outside.are_served(&clients, WEST);
-    let record = outside.runtime.block_on(clients.end());
-    assert_eq!(record.turns(EAST), 1, "I12");
-    let protected = |one: &Answer| one.kept() == Some(Kept::Protected);
-    outside.has_kept(WEST, &record, protected);
+    grpc.wait_for_logins(&clients, WEST);
+    let record = grpc.runtime.block_on(clients.end());
+    assert_eq!(record.centre_changes(EAST), 1, "I12");
+    let protected = |one: &ClientAttempt| one.durability() == Some(Durability::Protected);
+    grpc.assert_writes_kept(WEST, &record, protected);
 }
 
 /// Ctrl-C during a slow hook reports an unknown outcome. The same order can then be retried.
 #[test]
 fn interrupt_after_the_approval_is_sent_reports_an_unknown_outcome() {
-    let mut cluster = (0..5).find_map(|_| hooked()).expect("free ports");
+    let mut cluster = (0..5)
+        .find_map(|_| cluster_with_hook())
+        .expect("free ports");
     until("the other centre is relied on", || {
-        let (code, told) = cluster.operator(&["status"]);
-        code == 0 && !told.contains("DEGRADED")
+        let (code, output) = cluster.operator(&["status"]);
+        code == 0 && !output.contains("DEGRADED")
     });
     cluster.kill(&[1, 2, 3]);
     let promote = ["centre", "promote", "--to", "west", "--confirm", "west"];
@@ -157,15 +161,15 @@ fn interrupt_after_the_approval_is_sent_reports_an_unknown_outcome() {
     cluster.expect(&promote, 0, &["1 of 2"]);
     let slow = "#!/bin/sh\necho called >>\"$(dirname \"$0\")/called\"\nsleep 8\nexit 1\n";
     fs::write(cluster.path("hook"), slow).unwrap();
-    let mut asked = Command::new(TIDEMARK)
+    let mut invocation = Command::new(TIDEMARK)
         .args(&second)
         .args(["--profile", &cluster.profile()])
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    until("the hook is at work", || !called(&cluster).is_empty());
-    let pid = asked.id().to_string();
+    until("the hook is at work", || !hook_calls(&cluster).is_empty());
+    let pid = invocation.id().to_string();
     assert!(
         Command::new("kill")
             .args(["-INT", &pid])
@@ -173,22 +177,22 @@ fn interrupt_after_the_approval_is_sent_reports_an_unknown_outcome() {
             .unwrap()
             .success()
     );
-    let mut told = String::new();
-    asked
+    let mut output = String::new();
+    invocation
         .stderr
         .take()
         .unwrap()
-        .read_to_string(&mut told)
+        .read_to_string(&mut output)
         .unwrap();
-    assert_eq!(asked.wait().unwrap().code(), Some(UNKNOWN), "{told}");
+    assert_eq!(invocation.wait().unwrap().code(), Some(UNKNOWN), "{output}");
     assert!(
-        told.contains("interrupted after your approval was sent"),
-        "{told}"
+        output.contains("interrupted after your approval was sent"),
+        "{output}"
     );
-    assert!(told.contains("tidemark status --node 4"), "{told}");
+    assert!(output.contains("tidemark status --node 4"), "{output}");
 
     write_hook(&cluster.path("hook"));
-    verdict(&cluster, "0");
+    set_hook_exit_code(&cluster, "0");
     cluster.expect(
         &second,
         LOSS,
@@ -224,7 +228,7 @@ case $host in *stuck*) looks=0 ;; *slow*) ;; *) looks=4 ;; esac
 
 /// Runs the example hook with `hosts` as its hosts file. Returns whether it succeeded, and the log
 /// of `ipmitool` calls.
-fn shipped_hook(hosts: Option<&str>) -> (bool, String) {
+fn run_example_hook(hosts: Option<&str>) -> (bool, String) {
     let folder = tempfile::tempdir().unwrap();
     let at = |name: &str| folder.path().join(name);
     fs::create_dir(at("bin")).unwrap();
@@ -248,32 +252,32 @@ fn shipped_hook(hosts: Option<&str>) -> (bool, String) {
         .status()
         .unwrap();
     assert!(!at("alone").exists(), "hosts were switched off in turn");
-    let asked = fs::read_to_string(at("asked")).unwrap_or_default();
-    (ended.success(), asked)
+    let calls = fs::read_to_string(at("asked")).unwrap_or_default();
+    (ended.success(), calls)
 }
 
 #[test]
 fn example_hook_succeeds_only_when_every_host_is_off() {
     // Hosts are powered off concurrently and polled until off. The final newline is optional.
     for hosts in ["quick\nslow\nlast\n", "quick\n\nlast\nslow"] {
-        let (is_off, asked) = shipped_hook(Some(hosts));
-        assert!(is_off, "{hosts:?}\n{asked}");
+        let (is_off, calls) = run_example_hook(Some(hosts));
+        assert!(is_off, "{hosts:?}\n{calls}");
         for host in ["quick", "slow", "last"] {
-            assert!(asked.contains(&format!("{host} off\n")), "{asked}");
+            assert!(calls.contains(&format!("{host} off\n")), "{calls}");
         }
-        assert_eq!(asked.matches("slow status").count(), 4, "{asked}");
+        assert_eq!(calls.matches("slow status").count(), 4, "{calls}");
     }
     for hosts in ["quick\nstuck", "stuck\nquick\n", "quick\nabsent", "absent"] {
-        let (is_off, asked) = shipped_hook(Some(hosts));
-        assert!(!is_off, "{hosts:?}\n{asked}");
+        let (is_off, calls) = run_example_hook(Some(hosts));
+        assert!(!is_off, "{hosts:?}\n{calls}");
         // A host that stays on does not block the others.
         let all = hosts
             .lines()
-            .all(|host| asked.contains(&format!("{host} off\n")));
-        assert!(all, "{hosts:?}\n{asked}");
+            .all(|host| calls.contains(&format!("{host} off\n")));
+        assert!(all, "{hosts:?}\n{calls}");
     }
     // An empty or missing hosts file is a failure.
     for hosts in [Some(""), Some("\n \n"), None] {
-        assert_eq!(shipped_hook(hosts), (false, String::new()), "{hosts:?}");
+        assert_eq!(run_example_hook(hosts), (false, String::new()), "{hosts:?}");
     }
 }

@@ -56,18 +56,18 @@ fn import(cluster: &Cluster, files: &[PathBuf; 2], more: &[&str]) -> Child {
 const BOB: [&str; 2] = ["--as", "bob"];
 
 /// Approves the import as the first operator. Nothing is imported yet.
-fn approved(cluster: &Cluster, files: &[PathBuf; 2]) {
-    let (code, said) = ended(import(cluster, files, &[]));
-    assert_eq!(code, DONE, "{said}");
-    assert!(said.contains("1 of 2 operators have approved"), "{said}");
+fn approve_as_first_operator(cluster: &Cluster, files: &[PathBuf; 2]) {
+    let (code, text) = wait_for_output(import(cluster, files, &[]));
+    assert_eq!(code, DONE, "{text}");
+    assert!(text.contains("1 of 2 operators have approved"), "{text}");
 }
 
 /// Reads output until a line contains `text`. Returns the request id, if one was printed.
-fn told(lines: &mut dyn Iterator<Item = String>, text: &str) -> Option<String> {
+fn read_until(lines: &mut dyn Iterator<Item = String>, text: &str) -> Option<String> {
     let mut id = None;
     for line in lines {
-        if let Some((_, told)) = line.split_once("under the request id ") {
-            id = Some(told.to_owned());
+        if let Some((_, printed_id)) = line.split_once("under the request id ") {
+            id = Some(printed_id.to_owned());
         }
         if line.contains(text) {
             return id;
@@ -76,7 +76,7 @@ fn told(lines: &mut dyn Iterator<Item = String>, text: &str) -> Option<String> {
     panic!("it never said \"{text}\"");
 }
 
-fn ended(child: Child) -> (i32, String) {
+fn wait_for_output(child: Child) -> (i32, String) {
     let output = child.wait_with_output().unwrap();
     let text = [output.stdout, output.stderr].concat();
     (
@@ -87,9 +87,9 @@ fn ended(child: Child) -> (i32, String) {
 
 /// The number of accounts in participants whose id starts with `name`.
 fn count(cluster: &Cluster, name: &str) -> u64 {
-    let (code, told) = cluster.operator(&["--output", "csv", "account", "readiness"]);
-    assert_eq!(code, DONE, "{told}");
-    let firms = told
+    let (code, csv) = cluster.operator(&["--output", "csv", "account", "readiness"]);
+    assert_eq!(code, DONE, "{csv}");
+    let firms = csv
         .lines()
         .filter(|line| line.starts_with(&format!("participants/{name}")));
     firms
@@ -102,64 +102,68 @@ fn leader(cluster: &Cluster) -> u64 {
     let mut found = None;
     until("the main line has a leader", || {
         let status = cluster.status(1, &["--output", "json"]);
-        let told = serde_json::from_slice(&status.stdout).unwrap_or_default();
-        found = leads(&told);
+        let document = serde_json::from_slice(&status.stdout).unwrap_or_default();
+        found = find_leader(&document);
         found.is_some()
     });
     found.unwrap()
 }
 
 /// Searches the status JSON recursively for the leader's node id.
-fn leads(told: &serde_json::Value) -> Option<u64> {
-    if told.get("line_role").is_some_and(|role| role == "leader") {
-        return told.get("node").and_then(serde_json::Value::as_u64);
+fn find_leader(document: &serde_json::Value) -> Option<u64> {
+    if document
+        .get("line_role")
+        .is_some_and(|role| role == "leader")
+    {
+        return document.get("node").and_then(serde_json::Value::as_u64);
     }
-    let rows = told.as_array().into_iter().flatten();
-    let fields = told
+    let rows = document.as_array().into_iter().flatten();
+    let fields = document
         .as_object()
         .into_iter()
         .flat_map(|fields| fields.values());
-    rows.chain(fields).find_map(leads)
+    rows.chain(fields).find_map(find_leader)
 }
 
 /// Kills an import, then imports the remaining rows with `--skip-imported` and no request id.
-fn the_rest_is_an_import_of_its_own(cluster: &Cluster) {
+fn assert_skip_imported_completes_the_import(cluster: &Cluster) {
     let paths = files(cluster, "R", false);
-    approved(cluster, &paths);
+    approve_as_first_operator(cluster, &paths);
     let mut child = import(cluster, &paths, &BOB);
     let stderr = BufReader::new(child.stderr.take().unwrap());
     let mut lines = stderr.lines().map_while(Result::ok);
-    told(&mut lines, "0 of 10000 accounts");
+    read_until(&mut lines, "0 of 10000 accounts");
     child.kill().unwrap();
     child.wait().unwrap();
     let before = count(cluster, "R");
     assert!(before > 0 && before < ROWS as u64, "{before}");
 
-    let (code, said) = ended(import(cluster, &paths, &[]));
-    assert_eq!(code, PRE_CHECK, "{said}");
+    let (code, text) = wait_for_output(import(cluster, &paths, &[]));
+    assert_eq!(code, PRE_CHECK, "{text}");
     assert!(
-        said.contains("exists already and matches this row"),
-        "{said}"
+        text.contains("exists already and matches this row"),
+        "{text}"
     );
     // Retry: a batch from the killed command may still commit after the first operator's check.
     until("the rest is imported", || {
-        let (first, said) = ended(import(cluster, &paths, &["--skip-imported"]));
-        assert_eq!(first, DONE, "{said}");
-        assert!(said.contains("already exist and are skipped"), "{said}");
-        let (second, said) = ended(import(cluster, &paths, &["--skip-imported", "--as", "bob"]));
-        assert_eq!(second, DONE, "{said}");
-        said.contains("accounts imported")
+        let (first, text) = wait_for_output(import(cluster, &paths, &["--skip-imported"]));
+        assert_eq!(first, DONE, "{text}");
+        assert!(text.contains("already exist and are skipped"), "{text}");
+        let (second, text) =
+            wait_for_output(import(cluster, &paths, &["--skip-imported", "--as", "bob"]));
+        assert_eq!(second, DONE, "{text}");
+        text.contains("accounts imported")
     });
     assert_eq!(count(cluster, "R"), ROWS as u64);
-    let (code, said) = ended(import(cluster, &paths, &["--skip-imported"]));
-    assert_eq!(code, ALREADY, "{said}");
+    let (code, text) = wait_for_output(import(cluster, &paths, &["--skip-imported"]));
+    assert_eq!(code, ALREADY, "{text}");
 
     // A row that differs from the existing account is an error, and is not skipped.
     let changed = std::fs::read_to_string(&paths[0]).unwrap();
     std::fs::write(&paths[0], changed.replace("Person 77,", "Person 78,")).unwrap();
-    let (code, said) = ended(import(cluster, &paths, &["--skip-imported"]));
-    assert_eq!(code, PRE_CHECK, "{said}");
-    assert_eq!(said.matches("exists already").count(), 1, "{said}");
+    let (code, text) = wait_for_output(import(cluster, &paths, &["--skip-imported"]));
+    assert_eq!(code, PRE_CHECK, "{text}");
+    assert_eq!(text.matches("exists already").count(), 1, "{text}");
 }
 
 #[test]
@@ -168,24 +172,24 @@ fn long_import_resumes_after_the_command_or_the_leader_is_killed() {
 
     // A dry run reports the errors of every batch, and changes nothing.
     let bad = files(&cluster, "X", true);
-    let (code, said) = ended(import(&cluster, &bad, &["--dry-run"]));
-    assert_eq!(code, PRE_CHECK, "{said}");
+    let (code, text) = wait_for_output(import(&cluster, &bad, &["--dry-run"]));
+    assert_eq!(code, PRE_CHECK, "{text}");
     assert_eq!(
-        said.matches("there is no participant X999").count(),
+        text.matches("there is no participant X999").count(),
         ROWS / 2_500,
-        "{said}"
+        "{text}"
     );
-    assert!(said.contains("checked 10000 of 10000"), "{said}");
+    assert!(text.contains("checked 10000 of 10000"), "{text}");
     assert_eq!(count(&cluster, "X"), 0);
 
     // Kill the command after the first batches.
     let paths = files(&cluster, "K", false);
-    approved(&cluster, &paths);
+    approve_as_first_operator(&cluster, &paths);
     let mut child = import(&cluster, &paths, &BOB);
     let stderr = BufReader::new(child.stderr.take().unwrap());
     let mut lines = stderr.lines().map_while(Result::ok);
-    let id = told(&mut lines, "under the request id").unwrap();
-    told(&mut lines, "0 of 10000 accounts");
+    let id = read_until(&mut lines, "under the request id").unwrap();
+    read_until(&mut lines, "0 of 10000 accounts");
     child.kill().unwrap();
     child.wait().unwrap();
     let before = count(&cluster, "K");
@@ -193,45 +197,45 @@ fn long_import_resumes_after_the_command_or_the_leader_is_killed() {
         before > 0 && before < ROWS as u64,
         "{before} were imported before the kill"
     );
-    let (code, said) = ended(import(
+    let (code, text) = wait_for_output(import(
         &cluster,
         &paths,
         &["--request-id", &id, "--as", "bob"],
     ));
-    assert_eq!(code, DONE, "{said}");
+    assert_eq!(code, DONE, "{text}");
     assert_eq!(count(&cluster, "K"), ROWS as u64);
     // Long listings report their progress.
     let words = ["5000 accounts so far", "10000 accounts so far"];
     cluster.expect(&["account", "list"], DONE, &words);
     cluster.expect(&["account", "readiness", "--accounts"], DONE, &words);
     let few = ["account", "list", "--participant", "K1"];
-    let said = cluster.expect(&few, DONE, &["KU1"]);
-    assert!(!said.contains("so far"), "{said}");
+    let text = cluster.expect(&few, DONE, &["KU1"]);
+    assert!(!text.contains("so far"), "{text}");
 
-    the_rest_is_an_import_of_its_own(&cluster);
+    assert_skip_imported_completes_the_import(&cluster);
 
     // Kill the leader during an import.
     let paths = files(&cluster, "L", false);
-    approved(&cluster, &paths);
+    approve_as_first_operator(&cluster, &paths);
     let leader = leader(&cluster);
     let other = (1..=3).find(|node| *node != leader).unwrap().to_string();
     let mut child = import(&cluster, &paths, &["--node", &other, "--as", "bob"]);
     let stderr = BufReader::new(child.stderr.take().unwrap());
     let mut lines = stderr.lines().map_while(Result::ok);
-    let id = told(&mut lines, "under the request id").unwrap();
-    told(&mut lines, "0 of 10000 accounts");
+    let id = read_until(&mut lines, "under the request id").unwrap();
+    read_until(&mut lines, "0 of 10000 accounts");
     cluster.kill(&[leader]);
-    let said: Vec<String> = lines.collect();
+    let text: Vec<String> = lines.collect();
     let code = child.wait().unwrap().code().unwrap_or(-1);
     if code != DONE {
         // If the outcome is unknown, the command prints the request id for resuming.
         assert!(
-            said.iter().any(|line| line.contains(&id)),
-            "{code} {said:?}"
+            text.iter().any(|line| line.contains(&id)),
+            "{code} {text:?}"
         );
         let again = ["--request-id", &id, "--node", &other, "--as", "bob"];
-        let (code, said) = ended(import(&cluster, &paths, &again));
-        assert_eq!(code, DONE, "{said}");
+        let (code, text) = wait_for_output(import(&cluster, &paths, &again));
+        assert_eq!(code, DONE, "{text}");
     }
     assert_eq!(count(&cluster, "L"), ROWS as u64);
 }

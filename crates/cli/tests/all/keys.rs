@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-use crate::cluster::{Cluster, said, tidemark, until};
+use crate::cluster::{Cluster, code_and_text, tidemark, until};
 use crate::exit::{ALREADY, PRE_CHECK, REFUSED, USAGE};
 
 #[test]
@@ -17,27 +17,27 @@ fn cli_rotates_a_key_and_a_node_without_that_key_stops() {
     let add = |more: &[&str]| {
         let mut words = vec!["key", "add", first.to_str().unwrap()];
         words.extend(more);
-        said(&tidemark(&words))
+        code_and_text(&tidemark(&words))
     };
     assert_eq!(add(&["--dry-run"]).0, 0);
     assert_eq!(fs::read_to_string(&first).unwrap(), before);
     assert_eq!(add(&["--id", "1"]).0, PRE_CHECK);
-    let (code, told) = add(&[]);
-    assert_eq!(code, 0, "{told}");
-    assert!(told.lines().any(|line| line == "3"), "{told}");
+    let (code, text) = add(&[]);
+    assert_eq!(code, 0, "{text}");
+    assert!(text.lines().any(|line| line == "3"), "{text}");
     let mode = fs::metadata(&first).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
     let after = fs::read_to_string(&first).unwrap();
     assert!(after.starts_with(&before));
     for line in after.lines() {
         if let Some(secret) = line.strip_prefix("secret = ") {
-            assert!(!told.contains(secret.trim_matches('"')), "{told}");
+            assert!(!text.contains(secret.trim_matches('"')), "{text}");
         }
     }
 
-    let ask = |act: &[&str]| cluster.operator(act);
+    let run = |args: &[&str]| cluster.operator(args);
     let announce = ["key", "announce", "3", "--node", "1"];
-    until("node 1 has read its file again", || ask(&announce).0 == 0);
+    until("node 1 has read its file again", || run(&announce).0 == 0);
     cluster.expect(&announce, ALREADY, &[]);
     cluster.expect(&["key", "use", "3"], PRE_CHECK, &["2, 3, 4, 5, 6"]);
     for node in 2..=6 {
@@ -45,7 +45,7 @@ fn cli_rotates_a_key_and_a_node_without_that_key_stops() {
         fs::copy(&first, &partial).unwrap();
         fs::rename(partial, file(node)).unwrap();
     }
-    until("every node proved it", || ask(&["key", "use", "3"]).0 == 0);
+    until("every node proved it", || run(&["key", "use", "3"]).0 == 0);
     cluster.expect(
         &["key", "reseal"],
         0,
@@ -61,7 +61,7 @@ fn cli_rotates_a_key_and_a_node_without_that_key_stops() {
     cluster.kill(&[2]);
     fs::write(cluster.path("nodes/2/keys.toml"), &before).unwrap();
     cluster.spawn(&[2]);
-    let (code, told) = cluster.ends(2);
+    let (code, text) = cluster.wait_for_exit(2);
     assert_ne!(code, 0);
-    assert!(told.contains("does not hold key 3"), "{told}");
+    assert!(text.contains("does not hold key 3"), "{text}");
 }

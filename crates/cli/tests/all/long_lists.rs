@@ -14,8 +14,8 @@ const GROWTH_KIB_MAX: u64 = 12 * 1024;
 
 fn populated() -> Cluster {
     let timetable = repository("deploy/demo/timetable.toml");
-    let found = || Cluster::found_as(&timetable, &["--nodes", "1"]);
-    let cluster = Cluster::start_of(&[1, 2], found);
+    let initialise = || Cluster::initialise_with(&timetable, &["--nodes", "1"]);
+    let cluster = Cluster::start_nodes(&[1, 2], initialise);
     let mut accounts = "participant,id,class,name,email\n".to_owned();
     for number in 0..ACCOUNTS {
         let (firm, name) = (usize::from(number >= FEW), "Name".repeat(25));
@@ -25,8 +25,8 @@ fn populated() -> Cluster {
     fs::write(&paths[0], accounts).unwrap();
     fs::write(&paths[1], "participant,name\nC0,Few\nC1,Many\n").unwrap();
     let [accounts, firms] = paths.each_ref().map(|path| path.to_str().unwrap());
-    cluster.relies_on_the_other();
-    cluster.imported(&["account", "import", accounts, "--participants", firms]);
+    cluster.wait_until_protected();
+    cluster.import_with(&["account", "import", accounts, "--participants", firms]);
     cluster
 }
 

@@ -7,51 +7,55 @@ use std::time::{Duration, Instant};
 
 use tests::Recorder;
 use tests::cluster::{EAST, WEST};
-use tests::record::{Answer, Record};
+use tests::record::{ClientAttempt, ClientHistory};
 
-use crate::cluster::{Cluster, PRIMARY, until_said};
+use crate::cluster::{Cluster, PRIMARY, until_ok};
 use crate::exit::LOSS;
-use crate::killed::{Primary, promote};
-use crate::outside::Outside;
-use crate::protection::is_protected_by;
+use crate::grpc_clients::GrpcClients;
+use crate::killed::{PrimaryState, promote};
+use crate::protection::set_replication_mode;
 
 /// One id prefix per client. Each client creates participants in a loop.
 const CLIENTS: std::ops::RangeInclusive<char> = 'A'..='H';
 /// The number of participants created before the primary is killed.
-const BEFORE: usize = 120;
+const WRITES_BEFORE_KILL: usize = 120;
 
 /// Kills the whole primary while clients create participants, then promotes west. Returns the
 /// clients' responses and the time of the kill.
-fn primary_dies(cluster: &mut Cluster, outside: &Outside) -> (Record, Instant) {
-    let clients = outside.runtime.block_on(async {
-        let mut clients = Recorder::start(&outside.cluster).await;
+fn kill_primary_and_promote(cluster: &mut Cluster, grpc: &GrpcClients) -> (ClientHistory, Instant) {
+    let clients = grpc.runtime.block_on(async {
+        let mut clients = Recorder::start(&grpc.cluster).await;
         for letter in CLIENTS {
-            clients.enters_firms(letter, outside.cluster.operators_at(EAST));
+            clients.creates_firms(letter, grpc.cluster.operators_at(EAST));
         }
-        let firms = clients.acknowledged("firms are entered", BEFORE, Answer::is_firm);
+        let firms = clients.acknowledged(
+            "firms are entered",
+            WRITES_BEFORE_KILL,
+            ClientAttempt::is_firm,
+        );
         firms.await;
         clients
     });
     cluster.kill(&PRIMARY);
     let died = Instant::now();
     for who in ["alice", "bob"] {
-        until_said("the west is promoted", || {
-            let (code, told) = cluster.operator(&promote(who, Primary::Dead));
-            [0, LOSS].contains(&code).then_some(()).ok_or(told)
+        until_ok("the west is promoted", || {
+            let (code, text) = cluster.operator(&promote(who, PrimaryState::Dead));
+            [0, LOSS].contains(&code).then_some(()).ok_or(text)
         });
     }
-    (outside.runtime.block_on(clients.end()), died)
+    (grpc.runtime.block_on(clients.end()), died)
 }
 
 #[test]
 fn protected_writes_survive_sudden_loss_of_the_primary_i11() {
     for mode in ["async", "sync", "strict"] {
         let mut cluster = Cluster::start();
-        let outside = Outside::of(&cluster);
-        is_protected_by(&cluster, mode);
-        let (record, died) = primary_dies(&mut cluster, &outside);
-        let doors = outside.cluster.operators_at(WEST);
-        let firms = outside.runtime.block_on(outside.cluster.firms_at(&doors));
+        let grpc = GrpcClients::connect(&cluster);
+        set_replication_mode(&cluster, mode);
+        let (record, died) = kill_primary_and_promote(&mut cluster, &grpc);
+        let endpoints = grpc.cluster.operators_at(WEST);
+        let firms = grpc.runtime.block_on(grpc.cluster.firms_at(&endpoints));
         let lost = record.lost_firms(&firms, |_| true);
         let oldest = lost.iter().map(|one| died.duration_since(one.ended)).max();
         println!(

@@ -7,6 +7,8 @@
     reason = "a test may fail loudly"
 )]
 
+mod access_commands;
+mod account_commands;
 mod addresses;
 mod annex;
 mod audit;
@@ -15,9 +17,7 @@ mod centres;
 mod certificates;
 mod cluster;
 mod compat;
-mod dark;
 mod demo;
-mod desk;
 mod drills;
 mod dry_runs;
 mod emergency;
@@ -25,16 +25,16 @@ mod evidence;
 mod exit;
 mod fence;
 mod getting_started;
+mod grpc_clients;
+mod hung_nodes;
 mod import;
 mod keys;
 mod killed;
 mod live_drills;
 mod long_lists;
-mod looking;
 mod loss;
 mod migration;
 mod nodes;
-mod outside;
 mod participant;
 mod people;
 mod portal;
@@ -48,7 +48,7 @@ mod rollback;
 mod rolling_restart;
 mod service;
 mod sizes;
+mod status_and_doctor;
 mod time_zone;
 mod true_status;
 mod unix;
-mod verbs;

@@ -29,21 +29,21 @@ fn the_migration_is_driven_from_the_command_line_r1_r6_r8_s36() {
     let remind = ["account", "remind"];
     let dry = [&remind[..], &["--dry-run"]].concat();
     let yip = "participants/C00002/users/C00002U2";
-    let told = cluster.expect(&dry, 0, &["9 would be reminded", yip]);
-    assert!(!told.contains("C00001U4"), "has no e-mail: {told}");
+    let text = cluster.expect(&dry, 0, &["9 would be reminded", yip]);
+    assert!(!text.contains("C00001U4"), "has no e-mail: {text}");
     let csv = [&["--output", "csv"], &dry[..]].concat();
     cluster.expect(&csv, 0, &["ACCOUNT\n", yip]);
     cluster.expect(&remind, PRE_CHECK, &["a reason has"]);
-    let of = |firm: &'static str| {
+    let remind_firm = |firm: &'static str| {
         [
             &remind[..],
             &["--participant", firm, "--reason", "two weeks"],
         ]
         .concat()
     };
-    cluster.expect(&of("C99999"), PRE_CHECK, &["NOT_FOUND"]);
-    cluster.expect(&of("C00002"), 0, &["3 reminded"]);
-    cluster.expect(&of("C00002"), 0, &["0 reminded"]);
+    cluster.expect(&remind_firm("C99999"), PRE_CHECK, &["NOT_FOUND"]);
+    cluster.expect(&remind_firm("C00002"), 0, &["3 reminded"]);
+    cluster.expect(&remind_firm("C00002"), 0, &["0 reminded"]);
     cluster.expect(&dry, 0, &["6 would be reminded"]);
 
     // Go-live needs two operators to run the same command (R1, S34).
@@ -68,8 +68,8 @@ fn the_migration_is_driven_from_the_command_line_r1_r6_r8_s36() {
     cluster.expect(&second(&schedule), 0, &["done: 2 of 2"]);
     cluster.expect(&schedule, REFUSED, &["GO_LIVE_SCHEDULED", "method show"]);
     cluster.expect(&["method", "show"], 0, &["not approved"]);
-    let slip = ["method", "go-live", "postpone", "12 June", "--reason", "x"];
-    cluster.expect(&slip, USAGE, &["2023-06-12"]);
+    let bad_date = ["method", "go-live", "postpone", "12 June", "--reason", "x"];
+    cluster.expect(&bad_date, USAGE, &["2023-06-12"]);
     let off = [
         "method",
         "set",
@@ -110,7 +110,7 @@ fn the_migration_is_driven_from_the_command_line_r1_r6_r8_s36() {
     cluster.expect(&set, 0, &["number 3: 0 revoked"]);
     cluster.expect(&["revocation", "show"], 0, &["number 3", "usable until"]);
     cluster.expect(&set, ALREADY, &[]);
-    let stranger = cluster.path("profile.toml");
-    let wrong = ["revocation", "set", stranger.to_str().unwrap()];
+    let not_a_list = cluster.path("profile.toml");
+    let wrong = ["revocation", "set", not_a_list.to_str().unwrap()];
     cluster.expect(&wrong, PRE_CHECK, &["BAD_REVOCATION_LIST"]);
 }

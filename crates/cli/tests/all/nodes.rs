@@ -4,79 +4,79 @@
 use tests::cast::LAU;
 use tests::cluster::{EAST, WEST};
 
-use crate::cluster::{Cluster, free_ports, said, tidemark, until, until_said};
+use crate::cluster::{Cluster, code_and_text, free_ports, tidemark, until, until_ok};
 use crate::exit::{LOSS, PRE_CHECK, USAGE};
-use crate::outside::Outside;
+use crate::grpc_clients::GrpcClients;
 
 /// Waits until a dry run of the command passes, then runs it as both operators.
-fn agreed(cluster: &Cluster, act: &[&str]) {
-    let act = [act, &["--reason", "a drill"]].concat();
-    until_said("it can be done", || {
-        let (code, told) = cluster.operator(&[&act[..], &["--dry-run"]].concat());
-        let can_be = code == 0 && told.contains("nothing was changed");
-        can_be.then_some(()).ok_or(told)
+fn run_as_both_operators(cluster: &Cluster, args: &[&str]) {
+    let args = [args, &["--reason", "a drill"]].concat();
+    until_ok("it can be done", || {
+        let (code, text) = cluster.operator(&[&args[..], &["--dry-run"]].concat());
+        let can_be = code == 0 && text.contains("nothing was changed");
+        can_be.then_some(()).ok_or(text)
     });
     for (who, word) in [("alice", "1 of 2"), ("bob", "done, 2 of 2")] {
-        let (code, told) = cluster.operator(&[&act[..], &["--as", who]].concat());
+        let (code, text) = cluster.operator(&[&args[..], &["--as", who]].concat());
         // While the secondary lags, the command succeeds with the exit code `LOSS`.
-        let is_done = [0, LOSS].contains(&code) && told.contains(word);
-        assert!(is_done, "{act:?}\n{told}");
+        let is_done = [0, LOSS].contains(&code) && text.contains(word);
+        assert!(is_done, "{args:?}\n{text}");
     }
 }
 
 /// Waits until the centre's node count is `nodes` (such as "3/3") and replication is not degraded.
-fn has(cluster: &Cluster, centre: &str, nodes: &str) {
-    until_said("the centre has its nodes", || {
-        let (_, told) = cluster.operator(&["status", "--timeout", "2s"]);
-        let mut rows = told.lines().map(str::split_whitespace);
+fn wait_for_nodes(cluster: &Cluster, centre: &str, nodes: &str) {
+    until_ok("the centre has its nodes", || {
+        let (_, text) = cluster.operator(&["status", "--timeout", "2s"]);
+        let mut rows = text.lines().map(str::split_whitespace);
         let is_there = rows.any(|mut row| row.next() == Some(centre) && row.nth(2) == Some(nodes));
-        let is_well = is_there && !told.contains("DEGRADED");
-        is_well.then_some(()).ok_or(told)
+        let is_healthy = is_there && !text.contains("DEGRADED");
+        is_healthy.then_some(()).ok_or(text)
     });
 }
 
 /// Kills a node, deletes its data, and replaces it.
-fn replaced(cluster: &mut Cluster, node: u64) {
+fn replace_node(cluster: &mut Cluster, node: u64) {
     cluster.kill(&[node]);
     std::fs::remove_dir_all(cluster.path(&format!("nodes/{node}/data"))).unwrap();
     let name = node.to_string();
-    agreed(cluster, &["node", "replace", &name, "--confirm", &name]);
+    run_as_both_operators(cluster, &["node", "replace", &name, "--confirm", &name]);
     cluster.spawn(&[node]);
 }
 
 /// Runs `node prepare` in the cluster's folder, to create the files for a new node.
-fn prepared(cluster: &Cluster, node: &str, centre: &str, port: u32) -> (i32, String) {
+fn prepare_node(cluster: &Cluster, node: &str, centre: &str, port: u32) -> (i32, String) {
     let (dir, port) = (cluster.path(""), port.to_string());
     let dir = dir.to_str().unwrap();
     let prepare = ["node", "prepare", "--dir", dir, "--node", node];
     let at = ["--host", "127.0.0.1", "--port", &port];
     let prepare = [&prepare[..], &["--centre", centre], &at].concat();
-    said(&tidemark(&prepare))
+    code_and_text(&tidemark(&prepare))
 }
 
 /// Prepares and starts a new node, checks that it waits for registration, and adds it.
-fn added(cluster: &mut Cluster, node: u64, centre: &str) {
+fn add_node(cluster: &mut Cluster, node: u64, centre: &str) {
     let (name, port) = (node.to_string(), free_ports());
-    let (code, told) = prepared(cluster, &name, centre, port);
-    assert_eq!(code, 0, "{told}");
+    let (code, text) = prepare_node(cluster, &name, centre, port);
+    assert_eq!(code, 0, "{text}");
     let next = format!("tidemark node add {name} --centre {centre}");
-    assert!(told.contains(&next), "{told}");
+    assert!(text.contains(&next), "{text}");
     cluster.spawn(&[node]);
     until("it waits", || cluster.log(node).contains("register it"));
     let address = format!("127.0.0.1:{}", port + 3);
     let add = ["node", "add", &name, "--centre", centre];
-    agreed(cluster, &[&add[..], &["--address", &address]].concat());
+    run_as_both_operators(cluster, &[&add[..], &["--address", &address]].concat());
 }
 
 /// Checks that mistaken commands are rejected. Node 7 must have been added and node 6 removed.
-fn slips_change_nothing(cluster: &Cluster) {
+fn assert_mistakes_are_rejected(cluster: &Cluster) {
     for (node, code, word) in [
         ("1000", USAGE, "from 1 to 999"),
         ("7", PRE_CHECK, "already exists"),
     ] {
-        let (ended, told) = prepared(cluster, node, WEST, 7_443);
-        assert_eq!(ended, code, "{told}");
-        assert!(told.contains(word), "{told}");
+        let (exit_code, text) = prepare_node(cluster, node, WEST, 7_443);
+        assert_eq!(exit_code, code, "{text}");
+        assert!(text.contains(word), "{text}");
     }
     let add = ["node", "add", "4", "--centre", WEST, "--reason", "a slip"];
     let add = [&add[..], &["--address", "127.0.0.1:7446"]].concat();
@@ -89,30 +89,30 @@ fn slips_change_nothing(cluster: &Cluster) {
 #[test]
 fn nodes_are_replaced_added_and_removed_while_people_log_in_s34_i11_i12() {
     let mut cluster = Cluster::start();
-    let outside = Outside::of(&cluster);
-    has(&cluster, WEST, "3/3");
-    let clients = outside.clients(&LAU);
+    let grpc = GrpcClients::connect(&cluster);
+    wait_for_nodes(&cluster, WEST, "3/3");
+    let clients = grpc.clients(&LAU);
     for (centre, [lost, new, gone]) in [(WEST, [5, 7, 6]), (EAST, [2, 8, 3])] {
-        replaced(&mut cluster, lost);
-        has(&cluster, centre, "3/3");
-        added(&mut cluster, new, centre);
-        has(&cluster, centre, "4/4");
+        replace_node(&mut cluster, lost);
+        wait_for_nodes(&cluster, centre, "3/3");
+        add_node(&mut cluster, new, centre);
+        wait_for_nodes(&cluster, centre, "4/4");
         let name = gone.to_string();
-        agreed(&cluster, &["node", "remove", &name, "--confirm", &name]);
+        run_as_both_operators(&cluster, &["node", "remove", &name, "--confirm", &name]);
         cluster.kill(&[gone]);
-        has(&cluster, centre, "3/3");
-        outside.are_served(&clients, EAST);
+        wait_for_nodes(&cluster, centre, "3/3");
+        grpc.wait_for_logins(&clients, EAST);
     }
-    slips_change_nothing(&cluster);
+    assert_mistakes_are_rejected(&cluster);
 
     // A dry run of replacing node 1 passes once the two new nodes vote. They then serve without it.
     let last = ["node", "replace", "1", "--confirm", "1", "--dry-run"];
     let last = [&last[..], &["--reason", "a drill"]].concat();
     until("they vote", || cluster.operator(&last).0 == 0);
-    outside.are_served(&clients, EAST);
+    grpc.wait_for_logins(&clients, EAST);
     cluster.kill(&[1]);
-    outside.are_served(&clients, EAST);
-    let record = outside.runtime.block_on(clients.end());
-    assert_eq!(record.turns(EAST), 0, "I12");
-    outside.has_kept(EAST, &record, |_| true);
+    grpc.wait_for_logins(&clients, EAST);
+    let record = grpc.runtime.block_on(clients.end());
+    assert_eq!(record.centre_changes(EAST), 0, "I12");
+    grpc.assert_writes_kept(EAST, &record, |_| true);
 }

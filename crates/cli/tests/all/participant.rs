@@ -3,13 +3,13 @@
 
 use std::fs;
 
-use crate::cluster::{Cluster, said, tidemark};
+use crate::cluster::{Cluster, code_and_text, tidemark};
 use crate::exit::{ALREADY, MISMATCH, PRE_CHECK, REFUSED, USAGE};
 
 const FIRM: &str = "C00001";
 
 /// Checks that an import's dry run rejects a deleted participant, and accounts that belong to it.
-fn a_dry_run_finds_what_an_import_would(cluster: &Cluster) {
+fn assert_import_rejects_deleted_participant(cluster: &Cluster) {
     let file = |name: &str, text: &str| {
         let path = cluster.path(name);
         fs::write(&path, text).unwrap();
@@ -42,7 +42,7 @@ fn a_participant_is_suspended_by_one_operator_and_resumed_or_deleted_by_two_s34(
     // Suspension needs a reason, and takes effect immediately.
     cluster.expect(&["participant", "suspend", FIRM], USAGE, &["--reason"]);
     let suspend = ["participant", "suspend", FIRM, "--reason", "did not pay"];
-    let with = |act: &[&'static str], more: &[&'static str]| [act, more].concat();
+    let with = |operation: &[&'static str], more: &[&'static str]| [operation, more].concat();
     let dry = with(&suspend, &["--dry-run"]);
     cluster.expect(&dry, 0, &["nothing was changed", "would suspend"]);
     cluster.expect(&show, 0, &["active"]);
@@ -52,12 +52,12 @@ fn a_participant_is_suspended_by_one_operator_and_resumed_or_deleted_by_two_s34(
     cluster.expect(&main, ALREADY, &[]);
     cluster.expect(&with(&main, &["--ok-if-done"]), 0, &[]);
     cluster.expect(&["account", "readiness"], 0, &["STATE", "suspended"]);
-    let told = cluster.expect(&["participant", "list"], 0, &["STATE", "active"]);
-    let of_firm = told.lines().find(|line| line.contains(FIRM)).unwrap();
-    assert!(of_firm.contains("suspended"), "{told}");
+    let output = cluster.expect(&["participant", "list"], 0, &["STATE", "active"]);
+    let of_firm = output.lines().find(|line| line.contains(FIRM)).unwrap();
+    assert!(of_firm.contains("suspended"), "{output}");
     let of_state = ["participant", "list", "--state", "suspended"];
-    let told = cluster.expect(&of_state, 0, &[FIRM]);
-    assert!(!told.contains("active"), "{told}");
+    let output = cluster.expect(&of_state, 0, &[FIRM]);
+    assert!(!output.contains("active"), "{output}");
 
     // Resuming needs two signed approvals of the participant's displayed state.
     let resume = ["participant", "resume", FIRM, "--reason", "has paid"];
@@ -82,31 +82,31 @@ fn a_participant_is_suspended_by_one_operator_and_resumed_or_deleted_by_two_s34(
     let second = with(&delete, &["--as", "bob"]);
     cluster.expect(&second, 0, &["2 of 2 operators"]);
     cluster.expect(&show, 0, &["deleted"]);
-    let told = cluster.expect(&["account", "list"], 0, &[]);
-    assert!(!told.contains("participants/C00001/"), "{told}");
+    let output = cluster.expect(&["account", "list"], 0, &[]);
+    assert!(!output.contains("participants/C00001/"), "{output}");
     let again = ["participant", "create", FIRM, "Another Firm"];
     cluster.expect(&again, REFUSED, &["never used again"]);
-    a_dry_run_finds_what_an_import_would(&cluster);
+    assert_import_rejects_deleted_participant(&cluster);
 
     // The approvals can be verified offline in the exported audit trail.
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("main.audit");
     let file = path.to_str().unwrap();
-    let told = cluster.expect(&["audit", "export", file], 0, &["head "]);
-    let head = &told.split_once("head ").unwrap().1[..64];
-    let verify = || said(&tidemark(&["audit", "verify", file, "--head", head]));
-    let (code, told) = verify();
-    assert_eq!(code, 0, "{told}");
-    assert!(told.contains("7 operators' approvals good"), "{told}");
+    let output = cluster.expect(&["audit", "export", file], 0, &["head "]);
+    let head = &output.split_once("head ").unwrap().1[..64];
+    let verify = || code_and_text(&tidemark(&["audit", "verify", file, "--head", head]));
+    let (code, output) = verify();
+    assert_eq!(code, 0, "{output}");
+    assert!(output.contains("7 operators' approvals good"), "{output}");
     let whole = fs::read(&path).unwrap();
-    let act = b"participant.delete";
+    let operation = b"participant.delete";
     let at = whole
-        .windows(act.len())
-        .position(|part| part == act)
+        .windows(operation.len())
+        .position(|part| part == operation)
         .unwrap();
     let mut altered = whole.clone();
-    altered[at + act.len() - 1] = b'd';
+    altered[at + operation.len() - 1] = b'd';
     fs::write(&path, altered).unwrap();
-    let (code, told) = verify();
-    assert_eq!(code, MISMATCH, "{told}");
+    let (code, output) = verify();
+    assert_eq!(code, MISMATCH, "{output}");
 }

@@ -3,16 +3,16 @@
 
 use std::fs;
 
-use crate::cluster::{Cluster, repository, said, tidemark};
-use crate::desk::verifier;
+use crate::account_commands::verifier;
+use crate::cluster::{Cluster, code_and_text, repository, tidemark};
 use crate::exit::{ALREADY, MISMATCH, PRE_CHECK, REFUSED, USAGE};
 
 /// Extracts the change request's name from a command's output.
-fn requested(told: &str) -> &str {
-    let name = told
+fn request_name(output: &str) -> &str {
+    let name = output
         .lines()
         .find(|line| line.starts_with("changeRequests/"));
-    name.unwrap_or_else(|| panic!("no request in:\n{told}"))
+    name.unwrap_or_else(|| panic!("no request in:\n{output}"))
 }
 
 const DA: &str = "C00001A1";
@@ -27,8 +27,8 @@ fn operators_manage_administrators_with_maker_and_checker_s34() {
         0,
         &["participants/C00001/delegatedAdmins/C00001A1", "active"],
     );
-    let told = cluster.expect(&["account", "list", "--class", "da"], 0, &[DA]);
-    assert!(!told.contains("/users/"), "{told}");
+    let output = cluster.expect(&["account", "list", "--class", "da"], 0, &[DA]);
+    assert!(!output.contains("/users/"), "{output}");
     cluster.expect(&["account", "show", "NOBODY"], PRE_CHECK, &["account list"]);
 
     // Suspension takes one operator, and is immediate.
@@ -49,8 +49,8 @@ fn operators_manage_administrators_with_maker_and_checker_s34() {
     let dry = [&resume[..], &["--dry-run"]].concat();
     cluster.expect(&dry, 0, &["no request was created"]);
     cluster.expect(&["request", "list"], 0, &[]);
-    let told = cluster.expect(&resume, 0, &["request approve"]);
-    let name = requested(&told);
+    let output = cluster.expect(&resume, 0, &["request approve"]);
+    let name = request_name(&output);
     cluster.expect(&show, 0, &["suspended"]);
     cluster.expect(
         &["request", "list"],
@@ -79,8 +79,8 @@ fn operators_manage_administrators_with_maker_and_checker_s34() {
     // Deletion is irreversible, so it needs `--confirm`.
     let delete = ["account", "delete", DA, "--reason", "gone"];
     cluster.expect(&delete, USAGE, &["--confirm C00001A1"]);
-    let told = cluster.expect(&[&delete[..], &["--confirm", DA]].concat(), 0, &[]);
-    let name = requested(&told).to_owned();
+    let output = cluster.expect(&[&delete[..], &["--confirm", DA]].concat(), 0, &[]);
+    let name = request_name(&output).to_owned();
     cluster.expect(
         &["request", "reject", &name, "--as", "bob"],
         USAGE,
@@ -101,9 +101,9 @@ fn operators_manage_administrators_with_maker_and_checker_s34() {
     let email = ["account", "set-email", DA, "x@harbour.example"];
     let email = [&email[..], &["--reason", "moved"]].concat();
     let lost = [&email[..], &["--lost"]].concat();
-    for (act, words) in [(&email, "(routine)"), (&lost, "(lost or compromised)")] {
-        let told = cluster.expect(act, 0, &[]);
-        let name = requested(&told);
+    for (args, words) in [(&email, "(routine)"), (&lost, "(lost or compromised)")] {
+        let output = cluster.expect(args, 0, &[]);
+        let name = request_name(&output);
         cluster.expect(&["request", "show", name], 0, &[words]);
         cluster.expect(&["request", "withdraw", name], 0, &[]);
     }
@@ -121,8 +121,8 @@ fn operators_manage_administrators_with_maker_and_checker_s34() {
         "--reason",
         "joined",
     ];
-    let told = cluster.expect(&create, 0, &[]);
-    let name = requested(&told).to_owned();
+    let output = cluster.expect(&create, 0, &[]);
+    let name = request_name(&output).to_owned();
     cluster.expect(&["account", "show", new], PRE_CHECK, &[]);
     // Before signing, the checker sees the address that will receive codes.
     let approve = ["request", "approve", &name, "--as", "bob"];
@@ -164,12 +164,12 @@ fn checker_sees_all_new_account_fields_and_control_characters_are_rejected_s34()
         ];
         cluster.expect(&new, code, &[])
     };
-    let told = create("New", "joined", 0);
-    let name = requested(&told).to_owned();
+    let output = create("New", "joined", 0);
+    let name = request_name(&output).to_owned();
     let words = "create, new@harbour.example, card K100000077: New";
     let dry = ["request", "approve", &name, "--as", "bob", "--dry-run"];
-    for act in [&["request", "list"][..], &["request", "show", &name], &dry] {
-        cluster.expect(act, 0, &[words]);
+    for args in [&["request", "list"][..], &["request", "show", &name], &dry] {
+        cluster.expect(args, 0, &[words]);
     }
     let profile = cluster.profile();
     let show = ["--output", "json", "request", "show", &name];
@@ -188,8 +188,8 @@ fn checker_sees_all_new_account_fields_and_control_characters_are_rejected_s34()
         "New\u{9b}2K",
     ] {
         for (title, reason) in [(forged, "joined"), ("New", forged)] {
-            let told = create(title, reason, PRE_CHECK);
-            assert!(told.contains("marks of direction"), "{told}");
+            let output = create(title, reason, PRE_CHECK);
+            assert!(output.contains("marks of direction"), "{output}");
         }
     }
     let rows = cluster.path("forged.csv");
@@ -282,22 +282,22 @@ fn participant_policy_key_and_completions_commands_work() {
     cluster.expect(&set, PRE_CHECK, &[]);
 
     let keys = cluster.path("nodes/1/keys.toml");
-    let (code, told) = said(&tidemark(&[
+    let (code, output) = code_and_text(&tidemark(&[
         "key",
         "list",
         "--file",
         keys.to_str().unwrap(),
     ]));
-    assert_eq!(code, 0, "{told}");
+    assert_eq!(code, 0, "{output}");
     for line in fs::read_to_string(&keys).unwrap().lines() {
         if let Some(secret) = line.strip_prefix("secret = ") {
-            assert!(!told.contains(secret.trim_matches('"')), "{told}");
+            assert!(!output.contains(secret.trim_matches('"')), "{output}");
         }
     }
     for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
-        let (code, told) = said(&tidemark(&["completions", shell]));
-        assert_eq!(code, 0, "{told}");
-        assert!(told.contains("completions"), "{shell}: {told}");
+        let (code, output) = code_and_text(&tidemark(&["completions", shell]));
+        assert_eq!(code, 0, "{output}");
+        assert!(output.contains("completions"), "{shell}: {output}");
     }
 }
 
@@ -324,17 +324,17 @@ fn exported_audit_trail_verifies_offline_with_only_the_public_key() {
     let path = folder.path().join("main.audit");
     let file = path.to_str().unwrap().to_owned();
     cluster.expect(&["audit", "export", &file], 0, &["rows"]);
-    let verify = |key: &str| said(&tidemark(&["audit", "verify", &file, "--key", key]));
-    let (code, told) = verify(&public);
-    assert_eq!(code, 0, "{told}");
+    let verify = |key: &str| code_and_text(&tidemark(&["audit", "verify", &file, "--key", key]));
+    let (code, output) = verify(&public);
+    assert_eq!(code, 0, "{output}");
     assert!(
-        told.contains("main: ") && told.contains("signatures good"),
-        "{told}"
+        output.contains("main: ") && output.contains("signatures good"),
+        "{output}"
     );
-    let (code, told) = said(&tidemark(&["audit", "verify", &file]));
-    assert_eq!(code, USAGE, "{told}");
-    let (code, told) = verify(&"ab".repeat(32));
-    assert_eq!(code, MISMATCH, "{told}");
+    let (code, output) = code_and_text(&tidemark(&["audit", "verify", &file]));
+    assert_eq!(code, USAGE, "{output}");
+    let (code, output) = verify(&"ab".repeat(32));
+    assert_eq!(code, MISMATCH, "{output}");
 
     let whole = fs::read(&path).unwrap();
     for at in [100, whole.len() / 2, whole.len() - 5] {
@@ -357,8 +357,8 @@ fn exported_audit_trail_verifies_offline_with_only_the_public_key() {
         "--account",
         DA,
     ];
-    let told = cluster.expect(&list, 0, &["AccountSuspended", DA, "operator alice"]);
-    assert_eq!(told.lines().count(), 2, "{told}");
+    let output = cluster.expect(&list, 0, &["AccountSuspended", DA, "operator alice"]);
+    assert_eq!(output.lines().count(), 2, "{output}");
     cluster.expect(
         &["audit", "list", "--kind", "Nonsense"],
         PRE_CHECK,

@@ -3,7 +3,7 @@
 
 use crate::cluster;
 
-use crate::cluster::{ALL, Cluster, Running, SECONDARY};
+use crate::cluster::{ALL, Cluster, RunningCommand, SECONDARY};
 
 const IN_SESSION_1: &str = "A user who has no card sets up 2FA by e-mail";
 const OPENED: &str = "the boundary is taken";
@@ -13,26 +13,26 @@ const BEFORE_ROLLOVER: &str = "Rolling over with undecided must-repeat items is 
 const ON_SUNDAY: &str = "A login on Sunday is refused";
 
 /// Asserts that the drill passes with every proof, and that its report verifies.
-fn passed(cluster: &Cluster, drill: Running) {
-    let (code, told) = drill.end();
-    assert_eq!(code, 0, "{told}");
-    assert!(told.contains("PASS  92 steps, 9 proofs"), "{told}");
+fn assert_passes(cluster: &Cluster, drill: RunningCommand) {
+    let (code, output) = drill.end();
+    assert_eq!(code, 0, "{output}");
+    assert!(output.contains("PASS  92 steps, 9 proofs"), "{output}");
     let report = cluster.path("report/report.json");
-    let (code, told) = cluster::said(&cluster::tidemark(&[
+    let (code, output) = cluster::code_and_text(&cluster::tidemark(&[
         "drill",
         "verify",
         report.to_str().unwrap(),
     ]));
-    assert_eq!(code, 0, "{told}");
+    assert_eq!(code, 0, "{output}");
 }
 
 /// Waits until a secondary node starts to write the genesis, or the session has opened.
-fn in_the_middle_of_opening(cluster: &Cluster, drill: &mut Running) {
+fn wait_for_genesis_file(cluster: &Cluster, drill: &mut RunningCommand) {
     cluster::until("a genesis appears", || {
         SECONDARY.iter().any(|node| {
             let folder = cluster.path(&format!("nodes/{node}/data/genesis"));
             std::fs::read_dir(folder).is_ok_and(|mut files| files.next().is_some())
-        }) || drill.has_told(OPENED)
+        }) || drill.has_printed(OPENED)
     });
 }
 
@@ -43,7 +43,7 @@ fn survives_in_each_phase(mut next: impl FnMut() -> Vec<u64>) {
     drill.until(IN_SESSION_1);
     cluster.kill_and_start(&next());
     drill.until("The primary refuses a login");
-    in_the_middle_of_opening(&cluster, &mut drill);
+    wait_for_genesis_file(&cluster, &mut drill);
     cluster.kill_and_start(&next());
     drill.until("The branch starts from the boundary");
     cluster.kill_and_start(&next());
@@ -55,14 +55,14 @@ fn survives_in_each_phase(mut next: impl FnMut() -> Vec<u64>) {
     cluster.kill_and_start(&next());
     drill.until(ON_SUNDAY);
     cluster.kill_and_start(&next());
-    passed(&cluster, drill);
+    assert_passes(&cluster, drill);
 }
 
 #[test]
 fn the_annex_passes_against_six_processes() {
     let cluster = Cluster::start();
     let drill = cluster.annex();
-    passed(&cluster, drill);
+    assert_passes(&cluster, drill);
 }
 
 #[test]
@@ -88,5 +88,5 @@ fn annex_passes_when_the_secondary_is_killed_right_after_the_boundary() {
     let mut drill = cluster.annex();
     drill.until(OPENED);
     cluster.kill_and_start(&SECONDARY);
-    passed(&cluster, drill);
+    assert_passes(&cluster, drill);
 }

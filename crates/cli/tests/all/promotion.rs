@@ -8,13 +8,13 @@ use crate::exit::{ALREADY, LOSS, REFUSED, USAGE};
 
 fn started() -> Cluster {
     let cluster = Cluster::start();
-    cluster.relies_on_the_other();
+    cluster.wait_until_protected();
     cluster
 }
 
 fn promote<'a>(more: &[&'a str]) -> Vec<&'a str> {
-    let act = ["centre", "promote", "--to", "west", "--reason", "a drill"];
-    [&act[..], more].concat()
+    let args = ["centre", "promote", "--to", "west", "--reason", "a drill"];
+    [&args[..], more].concat()
 }
 
 fn create(firm: &str) -> [&str; 4] {
@@ -22,22 +22,29 @@ fn create(firm: &str) -> [&str; 4] {
 }
 
 /// Promotes west as both operators, through `node`. The second run must exit with `code`.
-fn both(cluster: &Cluster, node: &str, more: &[&str], code: i32, words: &[&str]) -> String {
+fn promote_as_both_operators(
+    cluster: &Cluster,
+    node: &str,
+    more: &[&str],
+    code: i32,
+    words: &[&str],
+) -> String {
     let more = [&["--confirm", "west", "--node", node][..], more].concat();
     cluster.expect(&promote(&more), 0, &["1 of 2"]);
     let second = [&promote(&more)[..], &["--as", "bob"]].concat();
     cluster.expect(&second, code, words)
 }
 
-fn is_sealed(cluster: &Cluster) -> bool {
-    let told = ["4", "5", "6"].map(|node| cluster.operator(&["status", "--node", node]).1);
-    told.iter()
-        .any(|told| told.contains("frozen for a promotion"))
+fn is_frozen(cluster: &Cluster) -> bool {
+    let output = ["4", "5", "6"].map(|node| cluster.operator(&["status", "--node", node]).1);
+    output
+        .iter()
+        .any(|output| output.contains("frozen for a promotion"))
 }
 
 /// Runs `centre promote` on a pseudo-terminal, and types `answer` at the prompt. Returns the exit
 /// code and the output.
-fn typed(cluster: &Cluster, answer: &str) -> (Option<i32>, String) {
+fn promote_at_terminal(cluster: &Cluster, answer: &str) -> (Option<i32>, String) {
     let profile = cluster.profile();
     // Use `exec`: otherwise Ctrl-C also interrupts the shell, which returns its own exit code.
     let command = format!(
@@ -50,20 +57,20 @@ fn typed(cluster: &Cluster, answer: &str) -> (Option<i32>, String) {
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
-    let mut said = BufReader::new(child.stdout.take().unwrap());
-    let mut told = Vec::new();
+    let mut stdout = BufReader::new(child.stdout.take().unwrap());
+    let mut output = Vec::new();
     // The prompt does not end with a newline.
-    while !String::from_utf8_lossy(&told).contains("All users are logged out") {
-        let read = said.read_until(b'.', &mut told).unwrap();
-        assert!(read > 0, "{}", String::from_utf8_lossy(&told));
+    while !String::from_utf8_lossy(&output).contains("All users are logged out") {
+        let read = stdout.read_until(b'.', &mut output).unwrap();
+        assert!(read > 0, "{}", String::from_utf8_lossy(&output));
     }
-    assert!(is_sealed(cluster));
+    assert!(is_frozen(cluster));
     let mut terminal = child.stdin.take().unwrap();
     terminal.write_all(answer.as_bytes()).unwrap();
     drop(terminal);
-    said.read_to_end(&mut told).unwrap();
-    let told = String::from_utf8_lossy(&told).into_owned();
-    (child.wait().unwrap().code(), told)
+    stdout.read_to_end(&mut output).unwrap();
+    let output = String::from_utf8_lossy(&output).into_owned();
+    (child.wait().unwrap().code(), output)
 }
 
 #[test]
@@ -73,16 +80,19 @@ fn promote_prompt_requires_the_centre_name_and_otherwise_unfreezes_the_nodes() {
         ("\x03", REFUSED, "interrupted; nothing was promoted"),
         ("east\n", USAGE, "\"east\" is not west"),
     ] {
-        let (ended, told) = typed(&cluster, answer);
-        assert_eq!(ended, Some(code), "{told}");
-        assert!(told.contains(words), "{told}");
-        assert!(told.contains("the nodes were unfrozen"), "{told}");
-        assert!(!is_sealed(&cluster), "{told}");
+        let (exit_code, output) = promote_at_terminal(&cluster, answer);
+        assert_eq!(exit_code, Some(code), "{output}");
+        assert!(output.contains(words), "{output}");
+        assert!(output.contains("the nodes were unfrozen"), "{output}");
+        assert!(!is_frozen(&cluster), "{output}");
     }
-    let (ended, told) = typed(&cluster, "west\n");
-    assert_eq!(ended, Some(0), "{told}");
-    assert!(told.contains("1 of 2 operators have approved"), "{told}");
-    assert!(is_sealed(&cluster), "{told}");
+    let (exit_code, output) = promote_at_terminal(&cluster, "west\n");
+    assert_eq!(exit_code, Some(0), "{output}");
+    assert!(
+        output.contains("1 of 2 operators have approved"),
+        "{output}"
+    );
+    assert!(is_frozen(&cluster), "{output}");
 }
 
 #[test]
@@ -97,7 +107,7 @@ fn aborted_promotion_unfreezes_nodes_and_lossless_promotion_exits_with_0() {
         "0 if the old primary acknowledges fencing",
     ];
     cluster.expect(&dry, 0, &words);
-    assert!(!is_sealed(&cluster));
+    assert!(!is_frozen(&cluster));
     let reads = ["audit", "list", "--line", "reads", "--node", "4"];
     cluster.expect(
         &reads,
@@ -115,11 +125,11 @@ fn aborted_promotion_unfreezes_nodes_and_lossless_promotion_exits_with_0() {
         &["\"loss\": \"unknown\"", "\"loss_at_best\": \"0\""],
     );
     // Without a terminal or `--confirm`, the command fails before it freezes any node.
-    let told = cluster.expect(&promote(&[]), USAGE, &["--confirm west"]);
-    assert!(!told.contains("freezing the nodes"), "{told}");
+    let output = cluster.expect(&promote(&[]), USAGE, &["--confirm west"]);
+    assert!(!output.contains("freezing the nodes"), "{output}");
     let wrong = promote(&["--confirm", "east"]);
-    let told = cluster.expect(&wrong, USAGE, &["is not west"]);
-    assert!(!told.contains("freezing the nodes"), "{told}");
+    let output = cluster.expect(&wrong, USAGE, &["is not west"]);
+    assert!(!output.contains("freezing the nodes"), "{output}");
     let silent = promote(&["--confirm", "west"]);
     cluster.expect(
         &silent,
@@ -128,7 +138,7 @@ fn aborted_promotion_unfreezes_nodes_and_lossless_promotion_exits_with_0() {
     );
     let odd = promote(&["--accept-loss", "some"]);
     cluster.expect(&odd, USAGE, &["0, a number of entries, or unknown"]);
-    assert!(!is_sealed(&cluster));
+    assert!(!is_frozen(&cluster));
     until("the other centre is relied on", || {
         !cluster.operator(&["status"]).1.contains("DEGRADED")
     });
@@ -139,22 +149,22 @@ fn aborted_promotion_unfreezes_nodes_and_lossless_promotion_exits_with_0() {
         "west    primary",
         "fencing: acknowledged\ndata loss: 0",
     ];
-    both(&cluster, "4", &["--accept-loss=0"], 0, &words);
-    let there = ["participant", "show", "C00081", "--node", "5"];
-    cluster.expect(&there, 0, &["A firm"]);
+    promote_as_both_operators(&cluster, "4", &["--accept-loss=0"], 0, &words);
+    let show = ["participant", "show", "C00081", "--node", "5"];
+    cluster.expect(&show, 0, &["A firm"]);
     let again = promote(&["--confirm", "west", "--accept-loss=0"]);
     cluster.expect(&again, ALREADY, &["west is the primary"]);
-    let well = [&again[..], &["--ok-if-done"]].concat();
-    cluster.expect(&well, 0, &["west is the primary"]);
+    let ok_if_done = [&again[..], &["--ok-if-done"]].concat();
+    cluster.expect(&ok_if_done, 0, &["west is the primary"]);
 }
 
 #[test]
 fn strict_mode_promotion_loses_nothing_when_the_primary_is_dead() {
     let mut cluster = started();
     let policy = cluster.path("policy.toml");
-    let (_, told) = cluster.operator(&["policy", "show"]);
-    let strict = told.replace("protection = \"sync\"", "protection = \"strict\"");
-    assert_ne!(strict, told, "{told}");
+    let (_, output) = cluster.operator(&["policy", "show"]);
+    let strict = output.replace("protection = \"sync\"", "protection = \"strict\"");
+    assert_ne!(strict, output, "{output}");
     std::fs::write(&policy, strict).unwrap();
     let set = [
         "policy",
@@ -169,10 +179,10 @@ fn strict_mode_promotion_loses_nothing_when_the_primary_is_dead() {
     cluster.kill(&[1, 2, 3]);
     // No data is lost, but the old primary is not fenced, so `--accept-split-brain` is required.
     until("the east is not heard", || {
-        let told = cluster.operator(&promote(&["--dry-run"])).1;
-        told.contains("east is unreachable")
+        let output = cluster.operator(&promote(&["--dry-run"])).1;
+        output.contains("east is unreachable")
     });
-    both(
+    promote_as_both_operators(
         &cluster,
         "4",
         &["--accept-loss=0"],
@@ -185,9 +195,9 @@ fn strict_mode_promotion_loses_nothing_when_the_primary_is_dead() {
         "both centres may be serving",
     ];
     let zero = ["--accept-loss=0", "--accept-split-brain"];
-    both(&cluster, "4", &zero, LOSS, &words);
-    let there = ["participant", "show", "C00081", "--node", "5"];
-    cluster.expect(&there, 0, &["A firm"]);
+    promote_as_both_operators(&cluster, "4", &zero, LOSS, &words);
+    let show = ["participant", "show", "C00081", "--node", "5"];
+    cluster.expect(&show, 0, &["A firm"]);
 }
 
 #[test]
@@ -196,8 +206,8 @@ fn two_promoted_halves_stop_until_operators_promote_one_again() {
     // Wait until nodes 5 and 6 store this write, so that they know the cluster is initialised.
     cluster.expect(&create("C00081"), 0, &[]);
     for node in ["5", "6"] {
-        let there = ["participant", "show", "C00081", "--node", node];
-        until("it is there", || cluster.operator(&there).0 == 0);
+        let show = ["participant", "show", "C00081", "--node", node];
+        until("it is there", || cluster.operator(&show).0 == 0);
     }
     cluster.kill(&[1, 2, 3, 5, 6]);
     let unknown = ["--accept-loss", "unknown", "--accept-split-brain"];
@@ -210,7 +220,7 @@ fn two_promoted_halves_stop_until_operators_promote_one_again() {
     let running = [&alone[..], &["--name-dead", "4,5,6", "--dry-run"]].concat();
     cluster.expect(&running, USAGE, &["node 4 is running", "--name-dead 5,6"]);
     let dead = [&unknown[..], &["--name-dead", "5,6"]].concat();
-    both(&cluster, "4", &dead, LOSS, &["west is the primary"]);
+    promote_as_both_operators(&cluster, "4", &dead, LOSS, &["west is the primary"]);
     cluster.expect(
         &[&create("C00084")[..], &["--node", "4"]].concat(),
         LOSS,
@@ -219,10 +229,10 @@ fn two_promoted_halves_stop_until_operators_promote_one_again() {
     cluster.kill(&[4]);
     cluster.spawn(&[5, 6]);
     until("the other half can be sealed", || {
-        let told = cluster.operator(&promote(&["--dry-run", "--node", "5"])).1;
-        told.contains("6     yes")
+        let output = cluster.operator(&promote(&["--dry-run", "--node", "5"])).1;
+        output.contains("6     yes")
     });
-    both(&cluster, "5", &unknown, LOSS, &["west is the primary"]);
+    promote_as_both_operators(&cluster, "5", &unknown, LOSS, &["west is the primary"]);
     cluster.expect(
         &[&create("C00085")[..], &["--node", "5"]].concat(),
         LOSS,
@@ -232,16 +242,17 @@ fn two_promoted_halves_stop_until_operators_promote_one_again() {
     cluster.spawn(&[4]);
     until("both lines have stopped, and say so", || {
         ["4", "5", "6"].iter().all(|node| {
-            let told = cluster.operator(&["status", "--node", node]).1;
-            told.contains("there are two promotion orders for epoch 2") && told.contains("ERROR")
+            let output = cluster.operator(&["status", "--node", node]).1;
+            output.contains("there are two promotion orders for epoch 2")
+                && output.contains("ERROR")
         })
     });
 
     // The other half's acknowledged writes can be read before its data is wiped.
     cluster.expect(&["audit", "list", "--node", "4"], 0, &["C00084"]);
     until("the other half is heard", || {
-        let told = cluster.operator(&promote(&["--dry-run", "--node", "5"])).1;
-        told.contains("a competing main line for this epoch was started by node 4 of west")
+        let output = cluster.operator(&promote(&["--dry-run", "--node", "5"])).1;
+        output.contains("a competing main line for this epoch was started by node 4 of west")
     });
     let words = [
         "west is the primary (took",
@@ -249,10 +260,10 @@ fn two_promoted_halves_stop_until_operators_promote_one_again() {
         "two main lines started",
     ];
     let unknown = ["--accept-loss", "unknown"];
-    both(&cluster, "5", &unknown, LOSS, &words);
+    promote_as_both_operators(&cluster, "5", &unknown, LOSS, &words);
     until("the other half knows", || {
-        let told = cluster.operator(&["status", "--node", "4"]).1;
-        told.contains("from a line that this node does not have")
+        let output = cluster.operator(&["status", "--node", "4"]).1;
+        output.contains("from a line that this node does not have")
     });
 
     let replace = ["node", "replace", "4", "--reason", "a drill"];
@@ -260,10 +271,10 @@ fn two_promoted_halves_stop_until_operators_promote_one_again() {
     cluster.expect(&replace, LOSS, &["1 of 2"]);
     cluster.expect(&[&replace[..], &["--as", "bob"]].concat(), LOSS, &["done"]);
     until("it is back with what the others have", || {
-        let there = ["participant", "show", "C00085", "--node", "4"];
-        cluster.operator(&there).0 == 0
+        let show = ["participant", "show", "C00085", "--node", "4"];
+        cluster.operator(&show).0 == 0
     });
-    let (code, told) = cluster.operator(&["participant", "show", "C00084", "--node", "4"]);
-    assert_ne!(code, 0, "{told}");
+    let (code, output) = cluster.operator(&["participant", "show", "C00084", "--node", "4"]);
+    assert_ne!(code, 0, "{output}");
     assert!(cluster.path("nodes/4/data/audit.4").is_dir());
 }

@@ -4,26 +4,29 @@
 use crate::cluster::{Cluster, tidemark, until};
 use crate::exit::{ALREADY, LOSS, PRE_CHECK, UNKNOWN};
 
-const SAID: &str = "committed, not protected";
+const NOT_PROTECTED: &str = "committed, not protected";
 const NOT_CONFIRMED: &str = "not confirmed";
 
 #[test]
 fn change_unconfirmed_by_the_secondary_commits_and_exits_with_6() {
     let mut cluster = Cluster::start();
     let create = |firm: &'static str| ["participant", "create", firm, "A firm"];
-    let told = cluster.expect(&create("C00071"), 0, &["C00071"]);
-    assert!(!told.contains(SAID), "{told}");
+    let output = cluster.expect(&create("C00071"), 0, &["C00071"]);
+    assert!(!output.contains(NOT_PROTECTED), "{output}");
 
     cluster.kill(&[5, 6]);
-    let words = ["C00072", SAID, "tidemark status"];
+    let words = ["C00072", NOT_PROTECTED, "tidemark status"];
     cluster.expect(&create("C00072"), LOSS, &words);
     // The change was committed: a read shows it, and a repeat exits with `ALREADY`.
-    let told = cluster.expect(&["participant", "show", "C00072"], 0, &["A firm"]);
-    assert!(!told.contains(SAID), "{told}");
+    let output = cluster.expect(&["participant", "show", "C00072"], 0, &["A firm"]);
+    assert!(!output.contains(NOT_PROTECTED), "{output}");
     cluster.expect(&create("C00072"), ALREADY, &[]);
     let dry = [&create("C00073")[..], &["--dry-run"]].concat();
-    let told = cluster.expect(&dry, 0, &["nothing was changed"]);
-    assert!(!told.contains(SAID), "nothing was committed: {told}");
+    let output = cluster.expect(&dry, 0, &["nothing was changed"]);
+    assert!(
+        !output.contains(NOT_PROTECTED),
+        "nothing was committed: {output}"
+    );
     cluster.expect(&["status"], 0, &["WARNING", "DEGRADED since"]);
     // JSON output is printed as usual. The exit code carries the warning.
     let json = [&["--output", "json"], &create("C00074")[..]].concat();
@@ -33,12 +36,12 @@ fn change_unconfirmed_by_the_secondary_commits_and_exits_with_6() {
     until("the secondary is relied on again", || {
         !cluster.operator(&["status"]).1.contains("DEGRADED")
     });
-    let told = cluster.expect(&create("C00075"), 0, &["C00075"]);
-    assert!(!told.contains(SAID), "{told}");
+    let output = cluster.expect(&create("C00075"), 0, &["C00075"]);
+    assert!(!output.contains(NOT_PROTECTED), "{output}");
 }
 
 /// Sets the replication mode, with both operators' approval.
-pub(crate) fn is_protected_by(cluster: &Cluster, mode: &str) {
+pub(crate) fn set_replication_mode(cluster: &Cluster, mode: &str) {
     let shown = tidemark(&["policy", "show", "--profile", &cluster.profile()]);
     let policy = String::from_utf8(shown.stdout).unwrap();
     let line = policy.lines().find(|line| line.starts_with("protection ="));
@@ -56,18 +59,18 @@ pub(crate) fn is_protected_by(cluster: &Cluster, mode: &str) {
 #[test]
 fn change_with_unknown_outcome_exits_with_5_and_its_retry_applies_once() {
     let mut cluster = Cluster::start();
-    is_protected_by(&cluster, "strict");
+    set_replication_mode(&cluster, "strict");
     let create = ["participant", "create", "C00081", "A firm"];
     let create = [&create[..], &["--timeout", "3s"]].concat();
     cluster.kill(&[5, 6]);
-    let told = cluster.expect(&create, UNKNOWN, &["repeat the command", "at most"]);
-    let mut words = told.split_whitespace();
+    let output = cluster.expect(&create, UNKNOWN, &["repeat the command", "at most"]);
+    let mut words = output.split_whitespace();
     words.find(|word| *word == "--request-id").unwrap();
     let id = words.next().unwrap().trim_end_matches(';').to_owned();
     let again = [&create[..], &["--request-id", &id]].concat();
     // A retry cannot succeed while the secondary is down.
-    let (code, told) = cluster.operator(&again);
-    assert!([UNKNOWN, PRE_CHECK].contains(&code), "{code}: {told}");
+    let (code, output) = cluster.operator(&again);
+    assert!([UNKNOWN, PRE_CHECK].contains(&code), "{code}: {output}");
     // Reads still work, and are marked as not confirmed.
     cluster.expect(&["audit", "list"], 0, &["PolicySet", NOT_CONFIRMED]);
     let policy = ["policy", "show"];
@@ -75,8 +78,8 @@ fn change_with_unknown_outcome_exits_with_5_and_its_retry_applies_once() {
 
     cluster.spawn(&[5, 6]);
     until("the same request is answered", || {
-        let (code, told) = cluster.operator(&again);
-        assert!([0, UNKNOWN, PRE_CHECK].contains(&code), "{code}: {told}");
+        let (code, output) = cluster.operator(&again);
+        assert!([0, UNKNOWN, PRE_CHECK].contains(&code), "{code}: {output}");
         code == 0
     });
     cluster.expect(&["participant", "show", "C00081"], 0, &["A firm"]);

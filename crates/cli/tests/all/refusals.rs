@@ -6,11 +6,11 @@ use crate::cluster;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::cluster::{ALL, Cluster, said, tidemark};
+use crate::cluster::{ALL, Cluster, code_and_text, tidemark};
 use crate::exit::{ALREADY, PRE_CHECK, REFUSED};
 
 /// Asserts that `text` contains all `words`.
-fn says(text: &str, words: &[&str]) {
+fn assert_contains(text: &str, words: &[&str]) {
     for word in words {
         assert!(text.contains(word), "no \"{word}\" in:\n{text}");
     }
@@ -19,9 +19,9 @@ fn says(text: &str, words: &[&str]) {
 /// Starts a node that must refuse to run.
 fn refuses_to_start(cluster: &mut Cluster, node: u64, words: &[&str]) {
     cluster.spawn(&[node]);
-    let (code, log) = cluster.ends(node);
+    let (code, log) = cluster.wait_for_exit(node);
     assert_eq!(code, PRE_CHECK, "{log}");
-    says(&log, words);
+    assert_contains(&log, words);
 }
 
 fn edit(path: &Path, change: impl FnOnce(String) -> String) {
@@ -52,7 +52,7 @@ fn copy(from: &Path, to: &Path) {
 
 #[test]
 fn an_unknown_field_in_the_configuration_is_refused() {
-    let mut cluster = Cluster::found();
+    let mut cluster = Cluster::initialise();
     edit(&cluster.path("nodes/1/node.toml"), |text| {
         text.replace("private_key", "privat_key")
     });
@@ -66,7 +66,7 @@ fn an_unknown_field_in_the_configuration_is_refused() {
 #[test]
 fn the_key_file_of_another_cluster_is_refused() {
     let mut cluster = Cluster::start();
-    let other = Cluster::found();
+    let other = Cluster::initialise();
     cluster.kill(&[2]);
     fs::copy(
         other.path("nodes/2/keys.toml"),
@@ -80,7 +80,7 @@ fn the_key_file_of_another_cluster_is_refused() {
 fn the_data_folder_of_another_cluster_or_node_is_refused() {
     let mut cluster = Cluster::start();
     cluster.kill(&ALL);
-    let mut other = Cluster::found();
+    let mut other = Cluster::initialise();
     copy(&cluster.path("nodes/4/data"), &other.path("nodes/4/data"));
     fs::remove_file(other.path("nodes/4/data/keys.json")).unwrap();
     refuses_to_start(&mut other, 4, &["nodes/4/data", "cluster"]);
@@ -103,18 +103,18 @@ fn data_folder_in_use_is_refused_and_the_running_node_is_unaffected() {
         })
         .collect();
     fs::write(&config, elsewhere.join("\n")).unwrap();
-    let (code, told) = said(&tidemark(&["serve", "--config", config.to_str().unwrap()]));
-    assert_eq!(code, PRE_CHECK, "{told}");
-    says(
-        &told,
+    let (code, output) = code_and_text(&tidemark(&["serve", "--config", config.to_str().unwrap()]));
+    assert_eq!(code, PRE_CHECK, "{output}");
+    assert_contains(
+        &output,
         &[
             "nodes/3/data",
             "in use",
             "stop it, or choose another folder",
         ],
     );
-    let (code, told) = said(&cluster.status(3, &[]));
-    assert_eq!(code, 0, "{told}");
+    let (code, output) = code_and_text(&cluster.status(3, &[]));
+    assert_eq!(code, 0, "{output}");
 }
 
 #[test]
@@ -127,9 +127,9 @@ fn node_with_a_damaged_log_record_stops_and_names_the_file() {
             .any(|part| part == NAME)
     });
     cluster.kill(&[5]);
-    let whole = cluster.path("store-as-it-was");
+    let original = cluster.path("store-as-it-was");
     let folder = cluster.path("nodes/5/data/wal");
-    copy(&folder, &whole);
+    copy(&folder, &original);
     let mut bytes = store(&cluster, 5);
     let at = bytes
         .windows(NAME.len())
@@ -140,9 +140,9 @@ fn node_with_a_damaged_log_record_stops_and_names_the_file() {
     // Start twice: a failed start must not repair the damage.
     for _ in 0..2 {
         cluster.spawn(&[5]);
-        let (code, log) = cluster.ends(5);
+        let (code, log) = cluster.wait_for_exit(5);
         assert_eq!(code, PRE_CHECK, "{log}");
-        says(
+        assert_contains(
             &log,
             &[
                 "damaged",
@@ -153,12 +153,12 @@ fn node_with_a_damaged_log_record_stops_and_names_the_file() {
         assert!(!log.contains("panicked"), "{log}");
     }
     // The other nodes are unaffected.
-    let (code, told) = said(&cluster.status(1, &[]));
-    assert_eq!(code, 0, "{told}");
+    let (code, output) = code_and_text(&cluster.status(1, &[]));
+    assert_eq!(code, 0, "{output}");
 
     // With the original log restored, the node starts again.
     fs::remove_dir_all(&folder).unwrap();
-    copy(&whole, &folder);
+    copy(&original, &folder);
     cluster.spawn(&[5]);
     assert!(cluster.ready());
 }
@@ -209,33 +209,33 @@ fn node_with_clock_a_year_ahead_neither_leads_nor_changes_cluster_time() {
         .arg(&source)
         .output()
         .unwrap();
-    assert!(built.status.success(), "{}", said(&built).1);
+    assert!(built.status.success(), "{}", code_and_text(&built).1);
 
     // In the primary, node 3 has a wrong clock and node 1 is down, so only node 2 may lead.
     cluster.kill(&[1, 3]);
     cluster.spawn_in(&[3], &[("LD_PRELOAD", library.as_path())]);
     cluster::until("node 2 leads", || {
-        let (code, told) = said(&cluster.status(2, &["--output", "json"]));
-        (code == 0 || code == 6) && told.contains("\"leader\"")
+        let (code, output) = code_and_text(&cluster.status(2, &["--output", "json"]));
+        (code == 0 || code == 6) && output.contains("\"leader\"")
     });
     cluster::until("node 3 knows that its clock is off", || {
-        let (_, told) = said(&cluster.status(3, &[]));
-        told.contains("clock")
+        let (_, output) = code_and_text(&cluster.status(3, &[]));
+        output.contains("clock")
     });
-    let (_, told) = said(&cluster.status(3, &[]));
-    assert!(told.starts_with("ERROR"), "{told}");
+    let (_, output) = code_and_text(&cluster.status(3, &[]));
+    assert!(output.starts_with("ERROR"), "{output}");
 
     // A new change gets the correct nodes' time.
-    let (code, told) = cluster.operator(&["session", "approve", S2, "--node", "2"]);
-    assert_eq!(code, 0, "{told}");
-    let (_, told) = said(&cluster.status(2, &[]));
-    says(&told, &["clock 2023-06-10"]);
+    let (code, output) = cluster.operator(&["session", "approve", S2, "--node", "2"]);
+    assert_eq!(code, 0, "{output}");
+    let (_, output) = code_and_text(&cluster.status(2, &[]));
+    assert_contains(&output, &["clock 2023-06-10"]);
     cluster.spawn(&[1]);
     cluster.kill(&[3]);
     cluster.spawn(&[3]);
     assert!(cluster.ready());
-    let (_, told) = said(&cluster.status(3, &[]));
-    says(&told, &["clock 2023-06-10"]);
+    let (_, output) = code_and_text(&cluster.status(3, &[]));
+    assert_contains(&output, &["clock 2023-06-10"]);
 }
 
 const S2: &str = "S2-2023-06-10";
@@ -258,28 +258,28 @@ fn invalid_timetable_is_rejected_by_lint_set_and_init() {
     let (_, before) = cluster.operator(&["calendar", "show"]);
     for (text, words) in cases {
         let file = write(folder.path(), "timetable.toml", &text);
-        let (code, told) = said(&tidemark(&[
+        let (code, output) = code_and_text(&tidemark(&[
             "calendar",
             "lint",
             "--offline",
             "--timetable",
             &file,
         ]));
-        assert_eq!(code, PRE_CHECK, "{told}");
-        says(&told, words);
-        let (code, told) = cluster.operator(&["calendar", "set", &file]);
-        assert_eq!(code, PRE_CHECK, "{told}");
-        says(&told, words);
+        assert_eq!(code, PRE_CHECK, "{output}");
+        assert_contains(&output, words);
+        let (code, output) = cluster.operator(&["calendar", "set", &file]);
+        assert_eq!(code, PRE_CHECK, "{output}");
+        assert_contains(&output, words);
         let dir = folder.path().join("cluster");
-        let (code, told) = said(&tidemark(&[
+        let (code, output) = code_and_text(&tidemark(&[
             "init",
             "--dir",
             dir.to_str().unwrap(),
             "--timetable",
             &file,
         ]));
-        assert_eq!(code, PRE_CHECK, "{told}");
-        says(&told, words);
+        assert_eq!(code, PRE_CHECK, "{output}");
+        assert_contains(&output, words);
         assert!(!dir.exists(), "a refused cluster leaves a folder");
     }
     assert_eq!(cluster.operator(&["calendar", "show"]).1, before);
@@ -312,28 +312,28 @@ fn import_with_bad_rows_imports_nothing_and_reports_each_bad_row() {
     ];
     // One run reports both the errors found locally and those that only a node can find.
     for more in [&[][..], &["--dry-run"]] {
-        let (code, told) = cluster.operator(&[&import[..], more].concat());
-        assert_eq!(code, PRE_CHECK, "{told}");
+        let (code, output) = cluster.operator(&[&import[..], more].concat());
+        assert_eq!(code, PRE_CHECK, "{output}");
         let bad = ["a.csv:3:", "a.csv:4:", "a.csv:5:", "a.csv:6:", "p.csv:3:"];
-        says(&told, &bad);
+        assert_contains(&output, &bad);
         let stranger = "a.csv:7: participant: there is no participant C00009";
-        says(&told, &[stranger, "nothing was imported"]);
+        assert_contains(&output, &[stranger, "nothing was imported"]);
         for good in ["a.csv:2:", "a.csv:8:", "p.csv:2:"] {
-            assert!(!told.contains(good), "{told}");
+            assert!(!output.contains(good), "{output}");
         }
     }
 
     // The valid rows were not imported either, so they can be imported next.
-    let mended = "participant,id,class,name,email,card,card_password_phc\n\
+    let fixed = "participant,id,class,name,email,card,card_password_phc\n\
                   C00001,C00001U1,user,Good,good@harbour.example,,\n";
-    write(folder.path(), "a.csv", mended);
+    write(folder.path(), "a.csv", fixed);
     write(folder.path(), "p.csv", "participant,name\nC00001,Harbour\n");
-    cluster.imported(&import);
+    cluster.import_with(&import);
     // Existing accounts are reported before any approval is signed.
-    let (code, told) = cluster.operator(&import);
-    assert_eq!(code, PRE_CHECK, "{told}");
-    says(&told, &["a.csv:2:", "exists already"]);
-    assert!(!told.contains("signing"), "{told}");
+    let (code, output) = cluster.operator(&import);
+    assert_eq!(code, PRE_CHECK, "{output}");
+    assert_contains(&output, &["a.csv:2:", "exists already"]);
+    assert!(!output.contains("signing"), "{output}");
 }
 
 #[test]
@@ -358,42 +358,42 @@ fn import_needs_two_operators_to_approve_identical_files_s34() {
         "nothing was imported yet",
     ];
     for _ in 0..2 {
-        let (code, told) = cluster.operator(&import);
-        assert_eq!(code, 0, "{told}");
-        says(&told, &waits);
+        let (code, output) = cluster.operator(&import);
+        assert_eq!(code, 0, "{output}");
+        assert_contains(&output, &waits);
     }
     let issue = ["account", "issue-code", "C00001A9", "--reason", "alone"];
-    let (code, told) = cluster.operator(&issue);
-    assert_ne!(code, 0, "{told}");
+    let (code, output) = cluster.operator(&issue);
+    assert_ne!(code, 0, "{output}");
     // A second operator with different rows starts a separate import.
     write(folder.path(), "a.csv", &own.replace("me@", "you@"));
     let bob = [&import[..], &["--as", "bob"]].concat();
-    let (code, told) = cluster.operator(&bob);
-    assert_eq!(code, 0, "{told}");
-    says(&told, &waits);
+    let (code, output) = cluster.operator(&bob);
+    assert_eq!(code, 0, "{output}");
+    assert_contains(&output, &waits);
     let (_, listed) = cluster.operator(&["account", "list"]);
     assert!(!listed.contains("C00001A9"), "{listed}");
     write(folder.path(), "a.csv", &own);
-    let (code, told) = cluster.operator(&bob);
-    assert_eq!(code, 0, "{told}");
-    says(&told, &["1 participants and 1 accounts imported"]);
+    let (code, output) = cluster.operator(&bob);
+    assert_eq!(code, 0, "{output}");
+    assert_contains(&output, &["1 participants and 1 accounts imported"]);
 }
 
 #[test]
 fn session_commands_out_of_order_are_rejected_with_the_next_step() {
     let cluster = Cluster::start();
-    cluster.carry_out(&[
+    cluster.run_steps(&[
         "do.import = {}",
         "at = \"2023-06-10 20:01\"\ndo.approve = { session = \"S2-2023-06-10\", operator = 1 }",
     ]);
     let open = ["session", "open", S2, "--confirm", S2];
     let close = ["session", "close", S2, "--confirm", S2];
     let rollover = ["session", "rollover", S2, "--confirm", S2];
-    let with = |act: &[&'static str], flag| [act, &[flag]].concat();
-    let expect = |act: &[&str], code: i32, words: &[&str]| {
-        let (ended, told) = cluster.operator(act);
-        assert_eq!(ended, code, "{act:?}\n{told}");
-        says(&told, words);
+    let with = |args: &[&'static str], flag| [args, &[flag]].concat();
+    let expect = |args: &[&str], code: i32, words: &[&str]| {
+        let (exit_code, output) = cluster.operator(args);
+        assert_eq!(exit_code, code, "{args:?}\n{output}");
+        assert_contains(&output, words);
     };
 
     expect(&open, REFUSED, &["session approve"]);
@@ -413,31 +413,31 @@ fn session_commands_out_of_order_are_rejected_with_the_next_step() {
     });
     expect(&rollover, REFUSED, &["session close"]);
 
-    cluster.carry_out(
+    cluster.run_steps(
         &[
             "at = \"2023-06-10 22:30\"\ndo.rollover = { session = \"S2-2023-06-10\" }\nrefused = \"SESSION_NOT_CLOSED\"",
         ],
     );
     expect(&rollover, REFUSED, &["session close"]);
     // While a node catches up, the command fails with advice and changes nothing. Retry it.
-    let in_time = |act: &[&str], code: i32, words: &[&str]| {
+    let retry_until_done = |args: &[&str], code: i32, words: &[&str]| {
         let deadline = std::time::Instant::now() + std::time::Duration::from_secs(20);
         loop {
-            let (ended, told) = cluster.operator(act);
-            if ended == 0 {
+            let (exit_code, output) = cluster.operator(args);
+            if exit_code == 0 {
                 return;
             }
-            assert_eq!(ended, code, "{told}");
-            says(&told, words);
-            assert!(std::time::Instant::now() < deadline, "{told}");
+            assert_eq!(exit_code, code, "{output}");
+            assert_contains(&output, words);
+            assert!(std::time::Instant::now() < deadline, "{output}");
         }
     };
     // If the branch has just started serving, an older request may be meant for another line.
-    in_time(&close, REFUSED, &["LINE_CHANGED", "a new request id"]);
+    retry_until_done(&close, REFUSED, &["LINE_CHANGED", "a new request id"]);
     expect(&close, ALREADY, &[]);
     expect(&with(&close, "--ok-if-done"), 0, &[]);
     // The branch's audit records may still be in transit.
-    in_time(&rollover, PRE_CHECK, &["try again"]);
+    retry_until_done(&rollover, PRE_CHECK, &["try again"]);
     expect(&rollover, ALREADY, &["already"]);
     expect(&with(&rollover, "--ok-if-done"), 0, &[]);
     expect(&open, REFUSED, &["rolled over"]);
@@ -445,15 +445,15 @@ fn session_commands_out_of_order_are_rejected_with_the_next_step() {
 
 #[test]
 fn init_refuses_to_overwrite_an_existing_cluster() {
-    let cluster = Cluster::found();
+    let cluster = Cluster::initialise();
     let before = fs::read(cluster.path("nodes/1/keys.toml")).unwrap();
-    let (code, told) = said(&tidemark(&[
+    let (code, output) = code_and_text(&tidemark(&[
         "init",
         "--dir",
         cluster.path("").to_str().unwrap(),
     ]));
-    assert_eq!(code, PRE_CHECK, "{told}");
-    says(&told, &["not empty", "choose a new or empty folder"]);
+    assert_eq!(code, PRE_CHECK, "{output}");
+    assert_contains(&output, &["not empty", "choose a new or empty folder"]);
     assert_eq!(fs::read(cluster.path("nodes/1/keys.toml")).unwrap(), before);
 }
 
@@ -472,12 +472,12 @@ fn node_closes_connections_that_send_garbage_and_keeps_serving() {
         let limit = std::time::Duration::from_secs(20);
         stream.set_read_timeout(Some(limit)).unwrap();
         let _cut_off_while_writing = stream.write_all(&[0x5a; 256 * 1024]);
-        let mut answer = Vec::new();
-        if let Err(error) = stream.read_to_end(&mut answer) {
+        let mut response = Vec::new();
+        if let Err(error) = stream.read_to_end(&mut response) {
             let kind = error.kind();
             assert_ne!(kind, std::io::ErrorKind::WouldBlock, "{address} holds on");
         }
     }
-    let (code, told) = said(&cluster.status(1, &[]));
-    assert_eq!(code, 0, "{told}");
+    let (code, output) = code_and_text(&cluster.status(1, &[]));
+    assert_eq!(code, 0, "{output}");
 }

@@ -8,7 +8,7 @@ use crate::exit::PRE_CHECK;
 #[test]
 fn node_on_an_older_data_folder_exits_and_rejoins_after_replacement() {
     let mut cluster = Cluster::start();
-    cluster.relies_on_the_other();
+    cluster.wait_until_protected();
     let (data, copy) = (cluster.path("nodes/5/data"), cluster.path("copy"));
     cluster.kill(&[5]);
     let copied = Command::new("cp").arg("-a").args([&data, &copy]).status();
@@ -22,13 +22,13 @@ fn node_on_an_older_data_folder_exits_and_rejoins_after_replacement() {
     std::fs::remove_dir_all(&data).unwrap();
     std::fs::rename(&copy, &data).unwrap();
     cluster.spawn(&[5]);
-    let (code, log) = cluster.ends(5);
+    let (code, log) = cluster.wait_for_exit(5);
     assert!(
         code == 1 && log.contains("is an older copy"),
         "{code}: {log}"
     );
     cluster.spawn(&[5]);
-    let (code, log) = cluster.ends(5);
+    let (code, log) = cluster.wait_for_exit(5);
     assert_eq!(code, PRE_CHECK, "{log}");
     assert!(log.contains("tidemark node replace 5"), "{log}");
 
@@ -41,7 +41,7 @@ fn node_on_an_older_data_folder_exits_and_rejoins_after_replacement() {
         "--confirm",
         "5",
     ];
-    cluster.both(&replace, 0, "done, 2 of 2");
+    cluster.expect_two_approvals(&replace, 0, "done, 2 of 2");
     cluster.spawn(&[5]);
     until("node 5 is back", || cluster.operator(&show).0 == 0);
 }

@@ -16,7 +16,7 @@ use tests::cast::WONG;
 use tests::cluster::EAST;
 
 use crate::cluster::{Cluster, until};
-use crate::outside::Outside;
+use crate::grpc_clients::GrpcClients;
 
 /// The target is one second; the margin is for a debug build on a busy machine. It must stay below
 /// the three seconds that a stopping node waits for stuck calls.
@@ -35,7 +35,10 @@ async fn call_until(
     let mut back = tidemark::drill::at(cluster.back(), &cluster.centre());
     operators.rotate_left(first);
     back.rotate_left(first);
-    let (question, mut durations) = (token.question(token.scope(), false), Vec::new());
+    let (question, mut durations) = (
+        token.introspection_request(token.scope(), false),
+        Vec::new(),
+    );
     while !stop.load(Ordering::SeqCst) {
         let message = CreateParticipantRequest {
             request_id: cluster.id(),
@@ -71,8 +74,8 @@ impl Drop for SetOnDrop<'_> {
 #[test]
 fn no_call_fails_or_stalls_during_a_rolling_restart() {
     let mut cluster = Cluster::start();
-    let outside = Outside::of(&cluster);
-    let (runtime, api) = (&outside.runtime, &outside.cluster);
+    let grpc = GrpcClients::connect(&cluster);
+    let (runtime, api) = (&grpc.runtime, &grpc.cluster);
     runtime.block_on(api.serves_at("2023-06-10 18:00"));
     let token = runtime.block_on(api.with_card(&WONG));
     let stop = AtomicBool::new(false);
@@ -90,7 +93,7 @@ fn no_call_fails_or_stalls_during_a_rolling_restart() {
             assert_eq!(code, 0, "node {node}: {log}");
             cluster.spawn(&[node]);
             until("the node is back", || {
-                cluster.is_well(EAST, &node.to_string())
+                cluster.is_healthy(EAST, &node.to_string())
             });
             took
         });

@@ -9,19 +9,19 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use crate::cluster::{Cluster, repository, said, tidemark};
+use crate::cluster::{Cluster, code_and_text, repository, tidemark};
 use crate::exit::{DONE, PRE_CHECK};
 
 /// Initialises a single-centre cluster with `count` nodes, without starting it.
 fn nodes(count: &str) -> Cluster {
     let flags = ["--single-centre", "--nodes", count];
-    Cluster::found_as(&repository("deploy/local/day.toml"), &flags)
+    Cluster::initialise_with(&repository("deploy/local/day.toml"), &flags)
 }
 
 fn check(cluster: &Cluster) -> (i32, String) {
     let config = cluster.path("nodes/1/node.toml");
     let arguments = ["serve", "--check", "--config", config.to_str().unwrap()];
-    said(&tidemark(&arguments))
+    code_and_text(&tidemark(&arguments))
 }
 
 #[test]

@@ -1,57 +1,59 @@
 //! Tests the smallest clusters: one node in each of two centres, and a single centre.
 
-use crate::cluster::{Cluster, free_ports, repository, said, tidemark, until};
+use crate::cluster::{Cluster, code_and_text, free_ports, repository, tidemark, until};
 use crate::exit::{ALREADY, LOSS, PRE_CHECK, USAGE};
 
 const CREATE: [&str; 4] = ["participant", "create", "C00081", "A firm"];
 const SHOW: [&str; 3] = ["participant", "show", "C00081"];
 
-fn two() -> Cluster {
+fn two_node_cluster() -> Cluster {
     let demo = repository("deploy/demo/timetable.toml");
-    Cluster::start_of(&[1, 2], || Cluster::found_as(&demo, &["--nodes", "1"]))
+    Cluster::start_nodes(&[1, 2], || {
+        Cluster::initialise_with(&demo, &["--nodes", "1"])
+    })
 }
 
 fn switchover(cluster: &Cluster, to: &str, node: &str) {
-    let act = ["centre", "switchover", "--to", to, "--reason", "a drill"];
-    let act = [&act[..], &["--confirm", to, "--node", node]].concat();
+    let args = ["centre", "switchover", "--to", to, "--reason", "a drill"];
+    let args = [&args[..], &["--confirm", to, "--node", node]].concat();
     // Retry: peer status can be a second old, and synchronous replication takes another second.
     until("the switchover is done", || {
-        let (code, _) = cluster.operator(&act);
+        let (code, _) = cluster.operator(&args);
         code == 0 || code == ALREADY
     });
 }
 
 /// Waits until `centre` is the primary and serves the session that opened before the switchover.
-fn is_served_at(cluster: &Cluster, centre: &str) {
+fn wait_until_serving(cluster: &Cluster, centre: &str) {
     until("the status says who serves", || {
-        let told = cluster.operator(&["status"]).1;
-        let mut rows = told.lines().map(str::split_whitespace);
+        let text = cluster.operator(&["status"]).1;
+        let mut rows = text.lines().map(str::split_whitespace);
         rows.any(|row| row.take(3).eq([centre, "primary", "yes"]))
     });
 }
 
 #[test]
 fn one_node_per_centre_passes_the_annex_and_switches_over_both_ways() {
-    let cluster = two();
-    let (code, told) = cluster.annex().end();
-    assert_eq!(code, 0, "{told}");
-    assert!(told.contains("PASS  92 steps, 9 proofs"), "{told}");
+    let cluster = two_node_cluster();
+    let (code, text) = cluster.annex().end();
+    assert_eq!(code, 0, "{text}");
+    assert!(text.contains("PASS  92 steps, 9 proofs"), "{text}");
     cluster.expect(&CREATE, 0, &[]);
     switchover(&cluster, "west", "1");
-    is_served_at(&cluster, "west");
+    wait_until_serving(&cluster, "west");
     cluster.expect(&SHOW, 0, &["A firm"]);
     switchover(&cluster, "east", "2");
-    is_served_at(&cluster, "east");
+    wait_until_serving(&cluster, "east");
     cluster.expect(&SHOW, 0, &["A firm"]);
     // Ignore the exit code: other checks depend on the test machine.
-    let told = cluster.operator(&["doctor"]).1;
-    assert!(told.contains("all 2 nodes can reach each other"), "{told}");
+    let text = cluster.operator(&["doctor"]).1;
+    assert!(text.contains("all 2 nodes can reach each other"), "{text}");
 }
 
 #[test]
 fn one_node_per_centre_supports_promotion_and_reinstatement() {
-    let mut cluster = two();
-    cluster.relies_on_the_other();
+    let mut cluster = two_node_cluster();
+    cluster.wait_until_protected();
     cluster.expect(&CREATE, 0, &[]);
     cluster.kill(&[1]);
     let promote = ["centre", "promote", "--to", "west", "--confirm", "west"];
@@ -64,18 +66,18 @@ fn one_node_per_centre_supports_promotion_and_reinstatement() {
     cluster.expect(&[&SHOW[..], &["--node", "2"]].concat(), 0, &["A firm"]);
     cluster.spawn(&[1]);
     until("the old primary has stopped", || {
-        let told = cluster.operator(&["status", "--node", "1"]).1;
-        told.contains("has stopped: west was promoted")
+        let text = cluster.operator(&["status", "--node", "1"]).1;
+        text.contains("has stopped: west was promoted")
     });
     let back = ["centre", "reinstate", "--centre", "east", "--node", "2"];
     let back = [&back[..], &["--confirm", "east", "--reason", "mended"]].concat();
-    cluster.both(&back, LOSS, "1 of 1 nodes are back");
+    cluster.expect_two_approvals(&back, LOSS, "1 of 1 nodes are back");
     switchover(&cluster, "east", "2");
     cluster.expect(&[&SHOW[..], &["--node", "1"]].concat(), 0, &["A firm"]);
 }
 
 /// A timetable that uses only the primary centre.
-pub(crate) const ONE: &str = r#"
+pub(crate) const SINGLE_CENTRE_TIMETABLE: &str = r#"
 [[weekly]]
 id = "day"
 weekdays = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat"]
@@ -87,20 +89,20 @@ closes = "20:00"
 fn single_centre_serves_and_reports_that_it_has_no_secondary() {
     let folder = tempfile::tempdir().unwrap();
     let timetable = folder.path().join("timetable.toml");
-    std::fs::write(&timetable, ONE).unwrap();
+    std::fs::write(&timetable, SINGLE_CENTRE_TIMETABLE).unwrap();
     let flags = ["--single-centre", "--nodes", "1"];
-    let mut cluster = Cluster::start_of(&[1], || Cluster::found_as(&timetable, &flags));
+    let mut cluster = Cluster::start_nodes(&[1], || Cluster::initialise_with(&timetable, &flags));
     let login = "do.login = { person = \"chan\", option = \"ccms-smartcard-online-and-reports\", \
                  password = \"card\", factor = \"card\" }";
     let login = format!("at = \"2023-06-12 08:01\"\n{login}");
-    cluster.carry_out(&["do.import = {}", &login]);
+    cluster.run_steps(&["do.import = {}", &login]);
     // With no secondary to wait for, a write exits with 0 and is not reported as degraded.
     cluster.expect(&CREATE, 0, &[]);
     let alone = "replication none: east is the only centre";
     cluster.expect(&["status"], 0, &["OK", alone]);
     // Ignore the exit code: other checks depend on the test machine.
-    let told = cluster.operator(&["doctor"]).1;
-    assert!(told.contains("none: east is the only centre"), "{told}");
+    let text = cluster.operator(&["doctor"]).1;
+    assert!(text.contains("none: east is the only centre"), "{text}");
 
     let west = ["--to", "west", "--confirm", "west", "--reason", "a drill"];
     let switchover = [&["centre", "switchover"][..], &west].concat();
@@ -112,10 +114,10 @@ fn single_centre_serves_and_reports_that_it_has_no_secondary() {
     cluster.expect(&promote, ALREADY, &["east is the primary"]);
     let demo = repository("deploy/demo/timetable.toml");
     let calendar = ["calendar", "set", demo.to_str().unwrap()];
-    let (code, told) = cluster.operator(&calendar);
+    let (code, text) = cluster.operator(&calendar);
     assert!(
-        code != 0 && told.contains("there is no centre west"),
-        "{code}: {told}"
+        code != 0 && text.contains("there is no centre west"),
+        "{code}: {text}"
     );
 
     cluster.kill_and_start(&[1]);
@@ -131,7 +133,7 @@ fn init_rejects_a_timetable_that_names_an_unknown_centre() {
     let (dir, demo) = (dir.to_str().unwrap(), demo.to_str().unwrap());
     let init = ["init", "--dir", dir, "--port", &port, "--single-centre"];
     let output = tidemark(&[&init[..], &["--timetable", demo]].concat());
-    let (code, told) = said(&output);
-    assert_eq!(code, PRE_CHECK, "{told}");
-    assert!(told.contains("there is no centre west"), "{told}");
+    let (code, text) = code_and_text(&output);
+    assert_eq!(code, PRE_CHECK, "{text}");
+    assert!(text.contains("there is no centre west"), "{text}");
 }

@@ -1,9 +1,9 @@
 //! Tests the London timetable: local times, an overnight drill, and resuming service afterwards.
 
-use crate::cluster::{Cluster, repository, until_said};
+use crate::cluster::{Cluster, repository, until_ok};
 
 fn wait_for(cluster: &Cluster, words: &str) {
-    until_said(words, || {
+    until_ok(words, || {
         let (_, status) = cluster.operator(&["status"]);
         status.contains(words).then_some(()).ok_or(status)
     });
@@ -12,7 +12,9 @@ fn wait_for(cluster: &Cluster, words: &str) {
 #[test]
 fn an_always_open_london_cluster_resumes_after_its_drill() {
     let timetable = repository("deploy/london/timetable.toml");
-    let cluster = Cluster::start_of(&[1, 2], || Cluster::found_as(&timetable, &["--nodes", "1"]));
+    let cluster = Cluster::start_nodes(&[1, 2], || {
+        Cluster::initialise_with(&timetable, &["--nodes", "1"])
+    });
     wait_for(&cluster, "session open is open");
     // `--simulated-clock` was read as London time.
     cluster.expect(&["status"], 0, &["clock 2023-06-10 17:5", "+01:00"]);

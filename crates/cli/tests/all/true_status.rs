@@ -5,14 +5,16 @@ use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
 
-use crate::cluster::{Cluster, TIDEMARK, repository, said, tidemark, until, until_said, with};
+use crate::cluster::{
+    Cluster, TIDEMARK, code_and_text, repository, tidemark, until, until_ok, with,
+};
 use crate::exit::{ALREADY, LOSS, PRE_CHECK, USAGE};
 
 fn start(flags: &[&str]) -> Cluster {
     let timetable = repository("deploy/demo/timetable.toml");
     let flags = with(&["--nodes", "1"], flags);
-    let cluster = Cluster::start_of(&[1, 2], || Cluster::found_as(&timetable, &flags));
-    cluster.relies_on_the_other();
+    let cluster = Cluster::start_nodes(&[1, 2], || Cluster::initialise_with(&timetable, &flags));
+    cluster.wait_until_protected();
     cluster
 }
 
@@ -51,8 +53,8 @@ fn a_signal_or_a_closed_terminal_at_the_promote_prompt_releases_the_frozen_nodes
     let cluster = start(&[]);
     for signal in [Some("-HUP"), Some("-TERM"), None] {
         let (mut terminal, process) = promote_at_prompt(&cluster);
-        until_said("the primary names the frozen node", || {
-            let (code, text) = said(&cluster.status(1, &[]));
+        until_ok("the primary names the frozen node", || {
+            let (code, text) = code_and_text(&cluster.status(1, &[]));
             let named = text.contains("node 2 of west is frozen")
                 && text.contains("tidemark centre release --centre west");
             (code == LOSS && named).then_some(()).ok_or(text)
@@ -74,7 +76,7 @@ fn a_signal_or_a_closed_terminal_at_the_promote_prompt_releases_the_frozen_nodes
 #[test]
 fn after_a_promotion_every_command_reports_the_new_primary() {
     let mut cluster = start(&[]);
-    cluster.carry_out(&["at = \"2023-06-10 18:05\"\ndo.import = {}"]);
+    cluster.run_steps(&["at = \"2023-06-10 18:05\"\ndo.import = {}"]);
     until("the session is open", || {
         status_json(&cluster, 2)["session"]["stage"] == "open"
     });
@@ -125,7 +127,7 @@ fn after_a_promotion_every_command_reports_the_new_primary() {
 
     let reinstate = ["centre", "reinstate", "--centre", "east", "--node", "2"];
     let reinstate = with(&reinstate, &["--confirm", "east", "--reason", "test"]);
-    cluster.both(&reinstate, LOSS, "1 of 1 nodes are back");
+    cluster.expect_two_approvals(&reinstate, LOSS, "1 of 1 nodes are back");
     for id in [1, 1_001] {
         assert_eq!(status_json(&cluster, id)["asked_node"], 1_001);
     }
@@ -166,7 +168,7 @@ fn a_restore_keeps_the_server_name_the_listeners_and_the_size() {
     let restore = [
         "backup", "restore", &backup, "--keys", &keys, "--init", &restored,
     ];
-    let (code, text) = said(&tidemark(&with(
+    let (code, text) = code_and_text(&tidemark(&with(
         &restore,
         &["--by", "alice", "--reason", "test"],
     )));
@@ -182,7 +184,7 @@ fn a_restore_keeps_the_server_name_the_listeners_and_the_size() {
         "node", "prepare", "--node", "3", "--dir", &restored, "--centre", "west",
     ];
     let prepare = with(&prepare, &["--host", "127.0.0.1", "--port", "7030"]);
-    let (code, text) = said(&tidemark(&prepare));
+    let (code, text) = code_and_text(&tidemark(&prepare));
     assert_eq!(code, 0, "{text}");
     for node in 1..=3 {
         let config = read(&format!("nodes/{node}/node.toml"));

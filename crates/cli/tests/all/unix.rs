@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use crate::cluster::{Cluster, TIDEMARK, free_ports, repository, said, tidemark, until};
+use crate::cluster::{Cluster, TIDEMARK, code_and_text, free_ports, repository, tidemark, until};
 use crate::exit::{DONE, PRE_CHECK};
 
 /// A child process that is killed on drop.
@@ -66,7 +66,7 @@ fn a_failed_stdout_fails_the_command_and_a_closed_pipe_ends_it_quietly() {
                 .args(arguments)
                 .stdout(stdout)
                 .output();
-            said(&output.unwrap())
+            code_and_text(&output.unwrap())
         };
         let (code, message) = run(full_disk());
         assert_eq!(code, 1, "{arguments:?}");
@@ -77,7 +77,7 @@ fn a_failed_stdout_fails_the_command_and_a_closed_pipe_ends_it_quietly() {
 
 #[test]
 fn watch_exits_when_its_stdout_fails_or_closes() {
-    let cluster = Cluster::start_of(&[1], one_node);
+    let cluster = Cluster::start_nodes(&[1], one_node);
     let watch = |noun: &str, verb: &str, stdout: Stdio| {
         let mut command = Command::new(TIDEMARK);
         command.args([noun, verb, "--profile", &cluster.profile()]);
@@ -107,7 +107,7 @@ fn every_kind_of_input_file_has_a_size_limit() {
         let mut run = Command::new(TIDEMARK);
         run.args(command.split(' '))
             .env("TIDEMARK_PROFILE", cluster.profile());
-        let (code, message) = said(&run.output().unwrap());
+        let (code, message) = code_and_text(&run.output().unwrap());
         assert_eq!(code, PRE_CHECK, "{command}: {message}");
         assert!(message.contains("the limit for"), "{command}: {message}");
     }
@@ -115,7 +115,7 @@ fn every_kind_of_input_file_has_a_size_limit() {
 
 #[test]
 fn sighup_reloads_certificates_and_a_bad_file_does_not_stop_the_node() {
-    let mut cluster = Cluster::start_of(&[1], one_node);
+    let mut cluster = Cluster::start_nodes(&[1], one_node);
     signal(cluster.process(1), "-HUP");
     until("it reloads", || cluster.log(1).contains("reloaded the"));
     fs::write(cluster.path("nodes/1/node.pem"), "half a file").unwrap();
@@ -127,7 +127,7 @@ fn sighup_reloads_certificates_and_a_bad_file_does_not_stop_the_node() {
 
 #[test]
 fn idle_connections_beyond_the_descriptor_limit_do_not_block_other_clients() {
-    let mut cluster = Cluster::start_of(&[1], || {
+    let mut cluster = Cluster::start_nodes(&[1], || {
         let mut cluster = one_node();
         let limited = cluster.parent().join("limited");
         let script = format!("#!/bin/sh\nulimit -n 256\nexec '{TIDEMARK}' \"$@\"\n");
@@ -177,7 +177,7 @@ fn node_serves_and_stops_with_a_closed_full_or_stalled_stderr() {
 
 #[test]
 fn drill_run_refuses_a_cluster_on_the_real_clock() {
-    let cluster = Cluster::start_of(&[1], one_node);
+    let cluster = Cluster::start_nodes(&[1], one_node);
     let annex = fs::read_to_string(repository("deploy/drills/annex-1.toml")).unwrap();
     let demo = repository("deploy/demo");
     let (head, _) = annex.split_once("[[person]]").unwrap();
@@ -194,7 +194,7 @@ fn drill_run_refuses_a_cluster_on_the_real_clock() {
 
 #[test]
 fn every_list_prints_csv() {
-    let cluster = Cluster::start_of(&[1], one_node);
+    let cluster = Cluster::start_nodes(&[1], one_node);
     cluster.import();
     let (log, keys) = (cluster.path("main.log"), cluster.path("nodes/1/keys.toml"));
     cluster.expect(&["log", "export", log.to_str().unwrap()], DONE, &[]);
@@ -225,7 +225,11 @@ fn every_list_prints_csv() {
             .unwrap();
         let mut csv = csv::Reader::from_reader(output.stdout.as_slice());
         let headings = csv.headers().unwrap().clone();
-        assert!(headings.len() > 1, "{command}: {}", said(&output).1);
+        assert!(
+            headings.len() > 1,
+            "{command}: {}",
+            code_and_text(&output).1
+        );
         assert!(
             headings[0].starts_with(first_heading),
             "{command}: {headings:?}"

@@ -16,7 +16,11 @@ const WRITERS: u32 = 64;
 static NEXT: AtomicU32 = AtomicU32::new(0);
 
 /// Changes account titles until `stop` is set, and returns the sorted latencies.
-pub(crate) async fn changes(world: &World, accounts: u32, stop: Arc<AtomicBool>) -> Vec<Duration> {
+pub(crate) async fn run_writers(
+    world: &World,
+    accounts: u32,
+    stop: Arc<AtomicBool>,
+) -> Vec<Duration> {
     let line = world.cluster.main(1);
     let writers = (0..WRITERS).map(|_| {
         let (line, stop) = (line.clone(), Arc::clone(&stop));
@@ -51,10 +55,10 @@ pub(crate) async fn changes(world: &World, accounts: u32, stop: Arc<AtomicBool>)
     all
 }
 
-pub(crate) fn told(what: &str, took: &[Duration], lasted: Duration) {
+pub(crate) fn print_latencies(label: &str, took: &[Duration], lasted: Duration) {
     let at = |part: usize| took[(took.len() - 1) * part / 100].as_secs_f64() * 1_000.0;
     println!(
-        "  {what}: {:.0} a second, median {:.1} ms, 99 % {:.1} ms, worst {:.1} ms",
+        "  {label}: {:.0} a second, median {:.1} ms, 99 % {:.1} ms, worst {:.1} ms",
         took.len() as f64 / lasted.as_secs_f64(),
         at(50),
         at(99),
@@ -62,32 +66,32 @@ pub(crate) fn told(what: &str, took: &[Duration], lasted: Duration) {
     );
 }
 
-async fn for_a_while(world: &World, accounts: u32, lasts: Duration, what: &str) {
+async fn measure_throughput(world: &World, accounts: u32, duration: Duration, label: &str) {
     let stop = Arc::new(AtomicBool::new(false));
-    let ends = {
+    let stopper = {
         let stop = Arc::clone(&stop);
         tokio::spawn(async move {
-            tokio::time::sleep(lasts).await;
+            tokio::time::sleep(duration).await;
             stop.store(true, Ordering::Relaxed);
         })
     };
     let began = Instant::now();
-    let took = changes(world, accounts, stop).await;
-    ends.await.unwrap();
-    told(what, &took, began.elapsed());
+    let took = run_writers(world, accounts, stop).await;
+    stopper.await.unwrap();
+    print_latencies(label, &took, began.elapsed());
 }
 
 /// Prints the write throughput for each number of accounts in `sizes`.
-pub(crate) async fn flat(sizes: &[u32], lasts: Duration) {
+pub(crate) async fn flat(sizes: &[u32], duration: Duration) {
     println!("one node in each centre, changes by {WRITERS} writers");
     for accounts in sizes {
         let world = Box::pin(World::with(1, *accounts)).await;
-        for_a_while(&world, *accounts, lasts, &format!("{accounts} accounts")).await;
+        measure_throughput(&world, *accounts, duration, &format!("{accounts} accounts")).await;
     }
 }
 
 /// Resets this process's peak memory counter (`clear_refs` in `proc(5)`).
-fn forget_peak() {
+fn reset_peak() {
     std::fs::write("/proc/self/clear_refs", "5").unwrap();
 }
 
@@ -104,7 +108,7 @@ async fn during_a_snapshot(world: &World, accounts: u32) {
     let line = world.cluster.main(1);
     let applied = line.applied().borrow().map_or(0, |at| at.index);
     let stop = Arc::new(AtomicBool::new(false));
-    let ends = {
+    let stopper = {
         let (line, stop) = (line.clone(), Arc::clone(&stop));
         tokio::spawn(async move {
             line.trigger_snapshot().await.unwrap();
@@ -115,12 +119,12 @@ async fn during_a_snapshot(world: &World, accounts: u32) {
         })
     };
     let before = resident();
-    forget_peak();
+    reset_peak();
     let began = Instant::now();
-    let took = changes(world, accounts, stop).await;
-    ends.await.unwrap();
+    let took = run_writers(world, accounts, stop).await;
+    stopper.await.unwrap();
     let lasted = began.elapsed();
-    told("changes while a snapshot is taken", &took, lasted);
+    print_latencies("changes while a snapshot is taken", &took, lasted);
     println!(
         "  the snapshot took {:.1} s; both nodes together had {} MiB before it and {} MiB at most",
         lasted.as_secs_f64(),
@@ -130,7 +134,7 @@ async fn during_a_snapshot(world: &World, accounts: u32) {
 }
 
 /// Runs all measurements. Each throughput measurement runs for `duration`.
-pub(crate) async fn measured(accounts: u32, lasts: Duration) {
+pub(crate) async fn measure(accounts: u32, duration: Duration) {
     println!("one node in each centre, {accounts} accounts with a card and its password");
     let began = Instant::now();
     let mut world = World::with(1, accounts).await;
@@ -139,9 +143,9 @@ pub(crate) async fn measured(accounts: u32, lasts: Duration) {
         "  imported and at both nodes after {took:.1} s, {:.0} accounts a second",
         f64::from(accounts) / took
     );
-    for_a_while(&world, accounts, lasts, "changes by 64 writers").await;
+    measure_throughput(&world, accounts, duration, "changes by 64 writers").await;
     during_a_snapshot(&world, accounts).await;
-    for_a_while(&world, accounts, lasts, "changes after it").await;
+    measure_throughput(&world, accounts, duration, "changes after it").await;
 
     let entries = world.cluster.main(1).applied().borrow().unwrap().index;
     let snapshot = world.cluster.main(1).snapshot_index().unwrap_or(0);

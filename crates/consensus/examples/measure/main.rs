@@ -109,12 +109,12 @@ fn resident() -> u64 {
 }
 
 /// The growth of resident memory per account, in bytes. Zero if the memory has shrunk.
-fn more_than(before: u64, accounts: u32) -> u64 {
+fn growth_per_account(before: u64, accounts: u32) -> u64 {
     resident().saturating_sub(before) / u64::from(accounts)
 }
 
 /// Replaces an account's card with an authenticator app. Other rows are returned unchanged.
-fn set_up(mut row: Row) -> Row {
+fn with_authenticator(mut row: Row) -> Row {
     if let Row::Account(person) = &mut row {
         person.otp = person.card.take().map(|card| {
             let seed = Sealed {
@@ -140,17 +140,17 @@ fn set_up(mut row: Row) -> Row {
 fn memory(accounts: u32) {
     let mut state = State::unfounded();
     let mut at = LogId::default();
-    let mut envelope = |state: &mut State, who: &str, command| {
+    let mut envelope = |state: &mut State, operator: &str, command| {
         at.index += 1;
         let envelope = domain::Envelope {
             at: TWENTY,
             actor: match command {
                 domain::Command::Cluster(_) => Actor::Node(domain::NodeId(1)),
-                _ => Actor::Operator(OperatorId::parse(who).unwrap()),
+                _ => Actor::Operator(OperatorId::parse(operator).unwrap()),
             },
             line: LineId::Main,
             request: None,
-            command: signed(state, at.index - 1, who, command),
+            command: signed(state, at.index - 1, operator, command),
         };
         let applied = apply(state, &LineId::Main, at, &envelope);
         assert!(matches!(applied.outcome.result, outcome::Result::Done(_)));
@@ -168,14 +168,14 @@ fn memory(accounts: u32) {
     );
     let before = resident();
     for (approve, entries) in imports(accounts) {
-        for who in ["op1", "op2"] {
-            envelope(&mut state, who, approve.clone());
+        for operator in ["op1", "op2"] {
+            envelope(&mut state, operator, approve.clone());
         }
         for command in entries {
             envelope(&mut state, "op1", command);
         }
     }
-    let each = more_than(before, accounts);
+    let each = growth_per_account(before, accounts);
     println!(
         "memory for an account with card, password and e-mail, at {} accounts: {each} bytes",
         state.accounts_count()
@@ -189,11 +189,11 @@ fn memory(accounts: u32) {
         });
         envelope(&mut branch, "op1", command);
     }
-    let more = more_than(before, accounts);
+    let more = growth_per_account(before, accounts);
     println!("  with a copy in which a tenth was suspended: {more} bytes more");
     let before = resident();
-    let restored = State::from_rows(state.rows().map(set_up)).unwrap();
-    let each = more_than(before, accounts);
+    let restored = State::from_rows(state.rows().map(with_authenticator)).unwrap();
+    let each = growth_per_account(before, accounts);
     println!(
         "  with password, authenticator and e-mail, as a restart brings {} back: {each} bytes",
         restored.accounts_count()
@@ -202,9 +202,9 @@ fn memory(accounts: u32) {
 
 fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let number = |place: usize, usual: u32| {
-        let said = arguments.get(place);
-        said.map_or(usual, |text| text.parse().unwrap())
+    let number = |position: usize, default: u32| {
+        let argument = arguments.get(position);
+        argument.map_or(default, |text| text.parse().unwrap())
     };
     let runtime = tokio::runtime::Runtime::new().unwrap();
     match arguments.first().map(String::as_str) {
@@ -217,19 +217,19 @@ fn main() {
                 .args(["memory", &accounts.to_string()])
                 .status();
             assert!(alone.unwrap().success());
-            let lasts = Duration::from_secs(number(2, 10).into());
-            runtime.block_on(large::measured(accounts, lasts));
+            let duration = Duration::from_secs(number(2, 10).into());
+            runtime.block_on(large::measure(accounts, duration));
         }
         Some("flat") => {
             let sizes = [100, 10_000, 1_000_000];
             runtime.block_on(large::flat(&sizes, Duration::from_secs(10)));
         }
-        Some("disk") => runtime.block_on(disk::measured(10_000, number(1, 1_000_000).into())),
+        Some("disk") => runtime.block_on(disk::measure(10_000, number(1, 1_000_000).into())),
         Some("short") => {
             memory(1_000);
-            runtime.block_on(disk::measured(100, 1_000));
+            runtime.block_on(disk::measure(100, 1_000));
             runtime.block_on(sessions(&[100]));
-            runtime.block_on(large::measured(1_000, Duration::from_secs(1)));
+            runtime.block_on(large::measure(1_000, Duration::from_secs(1)));
         }
         _ => {
             memory(100_000);

@@ -14,7 +14,7 @@ use domain::{
     SessionId, UnixMs,
 };
 
-use crate::harness::{Cluster, asked, import_of, until};
+use crate::harness::{Cluster, import_of, operator_proposal, until};
 
 const TIMETABLE: &str = r#"
 [[day]]
@@ -38,9 +38,9 @@ purpose = "drill"
 /// Saturday 10 June 2023, 20:00 in Hong Kong: the primary's session has closed.
 pub(crate) const TWENTY: UnixMs = UnixMs(1_686_398_400_000);
 const HOUR_MS: u64 = 3_600_000;
-const ROWS_AN_ENTRY: u32 = 400;
+const ROWS_PER_ENTRY: u32 = 400;
 /// The most rows that one approved import contains.
-const ROWS_AN_IMPORT: u32 = 500_000;
+const ROWS_PER_IMPORT: u32 = 500_000;
 
 fn s2() -> SessionId {
     SessionId::parse("S2").unwrap()
@@ -70,8 +70,8 @@ pub(crate) fn account(number: u32) -> Imported {
 pub(crate) fn imports(accounts: u32) -> Vec<(domain::Command, Vec<domain::Command>)> {
     let firm = || Participant::new(ParticipantId::parse("A").unwrap(), "A".to_owned());
     let numbers: Vec<u32> = (0..accounts).collect();
-    let imports = numbers.chunks(ROWS_AN_IMPORT as usize).map(|rows| {
-        let parts = rows.chunks(ROWS_AN_ENTRY as usize);
+    let imports = numbers.chunks(ROWS_PER_IMPORT as usize).map(|rows| {
+        let parts = rows.chunks(ROWS_PER_ENTRY as usize);
         let people = parts.map(|part| part.iter().map(|number| account(*number)).collect());
         import_of(people.map(|people| (vec![firm()], people)).collect())
     });
@@ -85,7 +85,7 @@ pub(crate) struct World {
 impl World {
     /// Starts `nodes` nodes in each centre, imports the accounts, and waits until all have them.
     pub(crate) async fn with(nodes: u64, accounts: u32) -> Self {
-        let mut cluster = Cluster::of(nodes, nodes).await;
+        let mut cluster = Cluster::with_nodes(nodes, nodes).await;
         cluster.founding.calendar =
             Calendar::new(Timetable::parse(TIMETABLE).unwrap(), BTreeSet::new());
         let mut world = Self { cluster };
@@ -93,16 +93,16 @@ impl World {
         for node in 1..=2 * nodes {
             world.cluster.start(node).await;
         }
-        world.cluster.founded().await;
+        world.cluster.wait_bootstrapped().await;
         for (approve, entries) in imports(accounts) {
             for name in ["op1", "op2"] {
-                world.ask(name, approve.clone()).await;
+                world.submit(name, approve.clone()).await;
             }
             for command in entries {
-                world.ask("op1", command).await;
+                world.submit("op1", command).await;
             }
         }
-        world.cluster.agree().await;
+        world.cluster.assert_nodes_agree().await;
         world
     }
 
@@ -118,9 +118,12 @@ impl World {
         }
     }
 
-    async fn ask(&self, operator: &str, command: domain::Command) -> Outcome {
+    async fn submit(&self, operator: &str, command: domain::Command) -> Outcome {
         let main = self.cluster.main(1);
-        let outcome = main.propose(asked(&main, operator, command)).await.unwrap();
+        let outcome = main
+            .propose(operator_proposal(&main, operator, command))
+            .await
+            .unwrap();
         assert!(
             matches!(outcome.result, outcome::Result::Done(_)),
             "{outcome:?}"
@@ -129,7 +132,7 @@ impl World {
     }
 
     async fn plan(&self, command: Command) -> Outcome {
-        self.ask("op1", domain::Command::Session(command)).await
+        self.submit("op1", domain::Command::Session(command)).await
     }
 
     async fn phase(&self, phase: Phase) {
@@ -160,7 +163,8 @@ impl World {
                 act: Act::Open(s2()),
                 plan: Plan::digest_of(&planned),
             };
-            self.ask(operator, domain::Command::Session(command)).await;
+            self.submit(operator, domain::Command::Session(command))
+                .await;
         }
         let began = Instant::now();
         self.plan(Command::Open { session: s2() }).await;

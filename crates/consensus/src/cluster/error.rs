@@ -15,7 +15,7 @@ use crate::storage::{identity, image, store};
 pub enum Error {
     /// The configured node number is not a valid slot.
     #[error("{0} is not a valid node number: check the node's configuration")]
-    NoPlace(NodeId),
+    InvalidSlot(NodeId),
     /// The bootstrap record is invalid.
     #[error("the cluster's bootstrap record is invalid: {0}")]
     Founding(String),
@@ -45,7 +45,7 @@ pub enum Error {
     Promotion(String),
     /// A node has already accepted a different promotion order for the same epoch.
     #[error("node {node} has accepted another promotion order for epoch {epoch}")]
-    OtherCertificate {
+    ConflictingOrder {
         /// The node that accepted the other order.
         node: NodeId,
         /// The epoch of both orders.
@@ -69,15 +69,15 @@ where
 }
 
 /// Awaits a peer's response for at most `limit`. `to_error` wraps a failure or a timeout.
-pub(crate) async fn answered<T>(
+pub(crate) async fn await_response<T>(
     node: NodeId,
     limit: Duration,
-    answer: impl Future<Output = Result<tonic::Response<T>, Status>>,
-    refused: fn(String) -> Error,
+    response: impl Future<Output = Result<tonic::Response<T>, Status>>,
+    to_error: fn(String) -> Error,
 ) -> Result<T, Error> {
-    match tokio::time::timeout(limit, answer).await {
-        Ok(Ok(answer)) => Ok(answer.into_inner()),
-        Ok(Err(status)) => Err(refused(format!("node {node}: {}", status.message()))),
-        Err(_) => Err(refused(format!("node {node} took too long to respond"))),
+    match tokio::time::timeout(limit, response).await {
+        Ok(Ok(response)) => Ok(response.into_inner()),
+        Ok(Err(status)) => Err(to_error(format!("node {node}: {}", status.message()))),
+        Err(_) => Err(to_error(format!("node {node} took too long to respond"))),
     }
 }

@@ -12,13 +12,13 @@ use tokio::sync::{Semaphore, watch};
 
 use crate::cluster::Error;
 use crate::cluster::failover::promotion;
-use crate::cluster::failover::standing::Standing;
+use crate::cluster::failover::standing::EpochStanding;
 use crate::cluster::membership::join;
 use crate::cluster::session::boundary;
 use crate::cluster::startup::open_main;
 use crate::replication::transport::versions::Versions;
 use crate::replication::{Line, Machine, Peers, Shared, line};
-use crate::runtime::clock::{Clock, ClockVerdict, LastGood};
+use crate::runtime::clock::{Clock, ClockVerdict, LastGoodReading};
 use crate::storage::FIRST_EPOCH;
 use crate::storage::audit::Trails;
 use crate::storage::store::{Disk, Log};
@@ -30,7 +30,7 @@ pub struct LocalNode {
     pub(super) versions: Versions,
     pub(super) peers: Peers,
     pub(super) clock: NodeClock,
-    pub(super) last_good: LastGood,
+    pub(super) last_good: LastGoodReading,
     pub(super) verdict: watch::Receiver<ClockVerdict>,
     pub(super) main: watch::Sender<Line>,
     pub(super) branch: RwLock<Option<Line>>,
@@ -121,10 +121,10 @@ impl LocalNode {
 
     /// Resolves once another line has replaced `current` as the main line.
     #[crate::boxed]
-    pub async fn another_main(&self, than: &Line) {
+    pub async fn wait_for_new_main(&self, current: &Line) {
         let mut main = self.main.subscribe();
         // Cannot fail, because `self` owns the sender.
-        let _closed = main.wait_for(|main| !main.is(than)).await;
+        let _closed = main.wait_for(|main| !main.is(current)).await;
     }
 
     /// Opens the main line `reference` from its initial state `base`, and makes it the current main
@@ -133,15 +133,15 @@ impl LocalNode {
         &self,
         reference: LineRef,
         base: State,
-        standing: impl FnOnce() -> Standing,
+        standing: impl FnOnce() -> EpochStanding,
     ) -> Result<(), Error> {
         let (log, machine) =
             open_main(&self.disk, &self.trails, &self.boundaries, &reference, base).await?;
-        let machine = machine.knowing(self.versions.rules);
+        let machine = machine.with_rules_version(self.versions.rules);
         let shared = machine.shared();
-        let named = promotion::named(&shared.state(), &standing(), reference.epoch);
+        let named = promotion::main_line_digest(&shared.state(), &standing(), reference.epoch);
         let start = self.line_start(reference, log, machine);
-        let line = Line::start_as(start, named).await?;
+        let line = Line::start_with_digest(start, named).await?;
         self.clock.follow(shared);
         self.main.send_replace(line);
         Ok(())
@@ -200,7 +200,7 @@ impl LocalNode {
     pub fn centres(&self) -> Centres {
         let state = self.main().state();
         let centres = state.centres().cloned();
-        centres.unwrap_or_else(|| Centres::founded(self.founding()))
+        centres.unwrap_or_else(|| Centres::initial(self.founding()))
     }
 
     /// This node's centre, or `None` if the node was removed from the cluster.
@@ -237,22 +237,27 @@ impl LocalNode {
     /// The digest that distinguishes this main line from others of its epoch. `None` in the first
     /// epoch.
     #[must_use]
-    pub fn main_named(&self) -> Option<Digest> {
+    pub fn main_line_digest(&self) -> Option<Digest> {
         self.main().inner.beginning
     }
 
     /// Whether this is the bootstrap node, and its log is still empty. If the main line exists
     /// elsewhere, this node has lost the disk on which it bootstrapped the cluster.
-    pub(crate) fn has_yet_to_begin(&self) -> bool {
+    pub(crate) fn is_empty_bootstrap_node(&self) -> bool {
         let main = self.main();
-        join::first(self.founding()) == Some(self.id())
+        join::bootstrap_node(self.founding()) == Some(self.id())
             && main.reference().epoch == FIRST_EPOCH
             && main.last_log_index().is_none()
     }
 
     /// The settings with which this node starts a line.
-    pub(crate) fn line_start(&self, reference: LineRef, log: Log, machine: Machine) -> line::Start {
-        line::Start {
+    pub(crate) fn line_start(
+        &self,
+        reference: LineRef,
+        log: Log,
+        machine: Machine,
+    ) -> line::LineConfig {
+        line::LineConfig {
             reference,
             peers: self.peers.clone(),
             clock: self.clock(),

@@ -17,7 +17,7 @@ use crate::runtime::clock::ClockVerdict;
 use crate::storage::FIRST_EPOCH;
 
 /// How often the tasks check for work when no event wakes them.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_EVERY: Duration = Duration::from_millis(500);
 
 /// Passes each clock check result to the running lines, until the clock check stops.
 pub(crate) async fn follow_clock(node: Node, mut verdict: watch::Receiver<ClockVerdict>) {
@@ -36,41 +36,41 @@ pub(crate) async fn follow_clock(node: Node, mut verdict: watch::Receiver<ClockV
 
 /// Background task that updates the peer directory and the seen nodes, and sends lag canaries. If
 /// this node's slot has a new id, it marks the data folder for wiping and ends.
-pub(crate) async fn see_to_place(node: Node) {
-    let mut heard = node.monitor().heard().watch();
+pub(crate) async fn maintain_membership(node: Node) {
+    let mut status_changes = node.monitor().statuses().watch();
     loop {
         node.membership().follow_centres();
-        node.monitor().look_for_canaries();
-        if let Err(error) = node.membership().note_seen().await {
+        node.monitor().update_canaries();
+        if let Err(error) = node.membership().record_seen().await {
             tracing::warn!(%error, "cannot save the list of nodes that have held log entries");
         }
-        if let Some(life) = node.membership().another_life_heard() {
+        if let Some(life) = node.membership().reported_replacement() {
             tracing::warn!(own = %node.id(), new_id = %life, "this node was replaced; wiping its data to rejoin under the new id");
             match node.membership().begin_wipe().await {
                 Ok(()) => {
-                    node.membership().another_life.send_replace(Some(life));
+                    node.membership().replacement_id.send_replace(Some(life));
                     return;
                 }
                 Err(error) => tracing::error!(%error, "cannot mark the data folder for wiping"),
             }
         }
-        let _elapsed = tokio::time::timeout(LOOK_EVERY, heard.changed()).await;
+        let _elapsed = tokio::time::timeout(POLL_EVERY, status_changes.changed()).await;
     }
 }
 
 /// Background task that runs the upkeep steps of the main line.
-pub(crate) async fn see_to_main(node: Node) {
+pub(crate) async fn maintain_main_line(node: Node) {
     loop {
         let main = node.main();
         if let Err(error) = main.running() {
             tracing::warn!(%error, "the main line has stopped on this node");
-            node.another_main(&main).await;
+            node.wait_for_new_main(&main).await;
             continue;
         }
         if let Err(error) = round(&node, &main).await {
             tracing::debug!(%error, "background step failed; retrying");
         }
-        let _elapsed = tokio::time::timeout(LOOK_EVERY, main.changed()).await;
+        let _elapsed = tokio::time::timeout(POLL_EVERY, main.changed()).await;
     }
 }
 
@@ -82,7 +82,7 @@ async fn round(node: &Node, main: &Line) -> Result<(), Error> {
     }
     if main.clock_is_ok()
         && !main.is_initialized().await?
-        && let Some(voters) = founders(node, main)
+        && let Some(voters) = initial_voters(node, main)
     {
         main.group().initialize(&voters).await?;
     }
@@ -93,13 +93,13 @@ async fn round(node: &Node, main: &Line) -> Result<(), Error> {
         // The bootstrap entry is acknowledged only once the secondary has it, so add learners
         // first.
         add_learners(node, main).await?;
-        found(node, main).await?;
+        bootstrap(node, main).await?;
     }
-    promotion::begin(node, main).await?;
-    promotion::inform(node, main).await;
+    promotion::propose_first_entry(node, main).await?;
+    promotion::send_order_to_late_nodes(node, main).await;
     add_learners(node, main).await?;
     switchover::drive(node, main).await?;
-    membership::settle(node, main).await?;
+    membership::complete_change(node, main).await?;
     upgrade::raise(node, main).await
 }
 
@@ -120,15 +120,15 @@ async fn add_learners(node: &Node, main: &Line) -> Result<(), Error> {
 
 /// The initial voters, if this node may initialise the Raft group. In the first epoch only the
 /// primary's first node may. Later, any voter in the promotion order may, with the same set.
-fn founders(node: &Node, main: &Line) -> Option<BTreeSet<NodeId>> {
+fn initial_voters(node: &Node, main: &Line) -> Option<BTreeSet<NodeId>> {
     if main.reference().epoch > FIRST_EPOCH {
-        return promotion::founders(node, main);
+        return promotion::initial_voters(node, main);
     }
-    if join::first(node.founding()) != Some(node.id()) {
+    if join::bootstrap_node(node.founding()) != Some(node.id()) {
         return None;
     }
-    if heard_of_a_group(node) {
-        tracing::error!("{}", join::lost_disk(node.id()));
+    if peer_has_log(node) {
+        tracing::error!("{}", join::lost_disk_message(node.id()));
         return None;
     }
     Some(node.founding().primary.nodes.iter().map(|n| n.id).collect())
@@ -136,16 +136,16 @@ fn founders(node: &Node, main: &Line) -> Option<BTreeSet<NodeId>> {
 
 /// Whether another node already has a log. If so, this node has lost its data folder, and must not
 /// initialise a second Raft group for the same line.
-fn heard_of_a_group(node: &Node) -> bool {
+fn peer_has_log(node: &Node) -> bool {
     let others = node.peers().others().into_iter();
     others
-        .filter_map(|other| node.monitor().heard().from(other.node))
+        .filter_map(|other| node.monitor().statuses().latest(other.node))
         .flat_map(|(_, status)| status.lines)
         .any(|line| line.term > 0 || line.applied.is_some())
 }
 
 /// Proposes the cluster's bootstrap entry. The line's first leader does this.
-async fn found(node: &Node, main: &Line) -> Result<(), Error> {
+async fn bootstrap(node: &Node, main: &Line) -> Result<(), Error> {
     if main.state().founding().is_some() {
         return Ok(());
     }

@@ -30,7 +30,7 @@ use crate::cluster::{
 use crate::replication::transport::peers::{Dialer, Peer};
 use crate::replication::transport::versions::Versions;
 use crate::replication::{Line, Peers, line};
-use crate::runtime::clock::{Clock, ClockVerdict, LastGood};
+use crate::runtime::clock::{Clock, ClockVerdict, LastGoodReading};
 use crate::runtime::tasks::TaskSet;
 use crate::storage::audit::{Trails, upkeep};
 use crate::storage::base;
@@ -57,7 +57,7 @@ pub struct Config {
     /// The machine's clock, without a simulated offset.
     pub base_clock: Arc<dyn Clock>,
     /// Verifies the signatures of promotion orders.
-    pub judge: OrderVerifier,
+    pub order_verifier: OrderVerifier,
     /// Whether this node mails notices, and calls `mark_mailed` when a branch's notices are sent.
     /// If false, ended branches are not kept for their notices.
     pub mails_notices: bool,
@@ -125,20 +125,20 @@ impl Node {
     #[crate::boxed]
     pub async fn open(config: Config) -> Result<Self, Error> {
         // Boxed, because the future holds large states across awaits.
-        Box::pin(Self::open_whole(config)).await
+        Box::pin(Self::open_inner(config)).await
     }
 
-    async fn open_whole(config: Config) -> Result<Self, Error> {
+    async fn open_inner(config: Config) -> Result<Self, Error> {
         let founding = config.founding;
-        if config.node.place() != config.node || config.node == NodeId(0) {
-            return Err(Error::NoPlace(config.node));
+        if config.node.slot() != config.node || config.node == NodeId(0) {
+            return Err(Error::InvalidSlot(config.node));
         }
         let problems = founding.problems();
         if !problems.is_empty() {
             return Err(Error::Founding(problems.join("; ")));
         }
         base::check(&founding, &config.base).map_err(Error::Founding)?;
-        let (id, directory) = join::settle(
+        let (id, directory) = join::resolve_id(
             &config.data,
             config.node,
             &founding,
@@ -156,22 +156,23 @@ impl Node {
         )?;
         let (disk, reference) = open_disk(config.data.clone(), founding.cluster, id).await?;
         let standing = standing::read(&config.data)?;
-        let stands_still = standing.stops(reference.epoch);
+        let must_stay_stopped = standing.stops(reference.epoch);
         let records = orders::read(&config.data)?;
         let seen = SeenNodes::read(&config.data)?;
         let rollback = RollbackGuard::open(&disk)?;
         let trails = Trails::new(&config.data);
         let clock = NodeClock::new(config.base_clock, founding.clock_offset_ms);
-        let last_good = LastGood::none_yet(Arc::clone(clock.base()));
+        let last_good = LastGoodReading::none_yet(Arc::clone(clock.base()));
         let (sender, verdict) = watch::channel(ClockVerdict::Unknown);
         let base = promotion::base(&config.data, &reference, config.base).await?;
         let builders = Arc::new(Semaphore::new(1));
         let (boundaries, passed) = boundary::channel();
         let (log, machine) = open_main(&disk, &trails, &boundaries, &reference, base).await?;
-        let machine = machine.knowing(config.versions.rules);
+        let machine = machine.with_rules_version(config.versions.rules);
         clock.follow(machine.shared());
-        let named = promotion::named(&machine.shared().state(), &standing, reference.epoch);
-        let start = line::Start {
+        let named =
+            promotion::main_line_digest(&machine.shared().state(), &standing, reference.epoch);
+        let start = line::LineConfig {
             reference,
             peers: peers.clone(),
             clock: Arc::new(clock.clone()),
@@ -181,8 +182,8 @@ impl Node {
             machine,
             builders: Arc::clone(&builders),
         };
-        let main = Line::start_as(start, named).await?;
-        if stands_still {
+        let main = Line::start_with_digest(start, named).await?;
+        if must_stay_stopped {
             // Stop before any peer can make contact, so that the stored promises hold from the
             // start.
             main.stop().await;
@@ -207,7 +208,7 @@ impl Node {
         let orders = Arc::new(OrderStore::new(&local, records));
         let branches = Branches::new(&local, &orders);
         let audit = Arc::new(AuditTrails::new(&local, &monitor, &orders, &branches));
-        let failover = Failover::new(&local, &monitor, standing, config.judge);
+        let failover = Failover::new(&local, &monitor, standing, config.order_verifier);
         let client = Arc::new(FailoverClient::new(&local, &monitor, &failover));
         let inner = Arc::new(Components {
             mail: BranchMail::new(&local, &monitor, config.mails_notices),
@@ -226,17 +227,29 @@ impl Node {
             tasks: TaskSet::default(),
         });
         let node = Self { inner };
-        let (heard, promised) = (node.monitor().heard().clone(), node.failover().promised());
-        let watched = clock_check::watch(peers, last_good, heard, promised, sender);
+        let (statuses, promised) = (
+            node.monitor().statuses().clone(),
+            node.failover().watch_standing(),
+        );
+        let watched = clock_check::watch(peers, last_good, statuses, promised, sender);
         let tasks = node.tasks();
         tasks.spawn("clock watch", watched);
         tasks.spawn(
             "clock verdict",
             maintenance::follow_clock(node.clone(), verdict),
         );
-        tasks.spawn("main line upkeep", maintenance::see_to_main(node.clone()));
-        tasks.spawn("node directory", maintenance::see_to_place(node.clone()));
-        tasks.spawn("genesis writer", boundary::keep(node.clone(), passed));
+        tasks.spawn(
+            "main line upkeep",
+            maintenance::maintain_main_line(node.clone()),
+        );
+        tasks.spawn(
+            "node directory",
+            maintenance::maintain_membership(node.clone()),
+        );
+        tasks.spawn(
+            "genesis writer",
+            boundary::run_genesis_writer(node.clone(), passed),
+        );
         tasks.spawn("session plans", reconcile::follow(node.clone()));
         tasks.spawn("promotion", promotion::follow(node.clone()));
         tasks.spawn("rollback watch", rollback::watch(node.clone()));
@@ -267,7 +280,7 @@ impl Node {
         self.tasks().join().await;
         self.failover().end().await;
         self.main().stop().await;
-        let _none_starts = self.branches().change.lock().await;
+        let _change_guard = self.branches().change.lock().await;
         if let Some(branch) = self.branch() {
             branch.stop().await;
         }

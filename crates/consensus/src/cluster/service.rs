@@ -7,7 +7,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use domain::primitives::encoding;
-use domain::topology::promotion::SealId;
+use domain::topology::promotion::FreezeId;
 use domain::{Actor, LineId, NodeId, SessionId};
 use futures::stream::{self, Stream, StreamExt, TryStreamExt};
 use openraft::errors::Fatal;
@@ -18,15 +18,15 @@ use serde::de::DeserializeOwned;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::cluster::failover::promotion::Answer;
+use crate::cluster::failover::promotion::OrderResponse;
 use crate::cluster::membership::{join, rollback};
 use crate::cluster::monitor::status;
 use crate::cluster::{Node, audit, node};
 use crate::replication::line::{Error, forward};
-use crate::replication::transport::network::has_no_hole;
+use crate::replication::transport::network::is_contiguous;
 use crate::replication::transport::peers::MESSAGE_BYTES_MAX;
 use crate::replication::transport::transfer;
-use crate::replication::transport::versions::Understands;
+use crate::replication::transport::versions::ProtocolCheck;
 use crate::replication::{Line, wire};
 use crate::storage::files::FileExt as _;
 use crate::storage::raft::TypeConfig;
@@ -43,7 +43,7 @@ pub struct Service {
 }
 
 /// The peer service, wrapped in the protocol version check.
-pub type Server = InterceptedService<PeerServiceServer<Service>, Understands>;
+pub type Server = InterceptedService<PeerServiceServer<Service>, ProtocolCheck>;
 
 type Replies<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send + 'static>>;
 
@@ -51,11 +51,11 @@ impl Service {
     /// Creates the node's peer service, ready for a listener.
     #[must_use]
     pub fn server(node: Node) -> Server {
-        let understands = Understands(node.versions().clone());
+        let version_check = ProtocolCheck(node.versions().clone());
         let service = PeerServiceServer::new(Self { node })
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
-        InterceptedService::new(service, understands)
+        InterceptedService::new(service, version_check)
     }
 
     fn check_cluster(&self, named: &[u8]) -> Result<(), Status> {
@@ -84,8 +84,10 @@ impl Service {
             .node
             .line(&named)
             .map_err(|error| Status::failed_precondition(error.to_string()))?;
-        if named.line == LineId::Main && self.node.has_yet_to_begin() {
-            return Err(Status::failed_precondition(join::lost_disk(self.node.id())));
+        if named.line == LineId::Main && self.node.is_empty_bootstrap_node() {
+            return Err(Status::failed_precondition(join::lost_disk_message(
+                self.node.id(),
+            )));
         }
         if beginning.is_some() && line.inner.beginning != beginning {
             return Err(Status::failed_precondition(format!(
@@ -109,9 +111,9 @@ fn decoded<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Status> {
 }
 
 /// Rejects a proposal made in another node's name, such as a claim that it holds a key.
-fn in_own_name(caller: Option<Caller>, actor: &Actor) -> Result<(), Status> {
+fn check_actor(caller: Option<Caller>, actor: &Actor) -> Result<(), Status> {
     match (caller, actor) {
-        (Some(Caller(caller)), Actor::Node(named)) if caller.place() != named.place() => {
+        (Some(Caller(caller)), Actor::Node(named)) if caller.slot() != named.slot() => {
             Err(Status::permission_denied(format!(
                 "node {caller} may not propose on behalf of node {named}"
             )))
@@ -134,13 +136,13 @@ impl PeerService for Service {
     ) -> Result<Response<Self::AppendStream>, Status> {
         let service = self.clone();
         // Return the response stream before reading a request, because the sender waits for it.
-        let answers = stream::once(async move {
+        let responses = stream::once(async move {
             let mut inbound = request.into_inner();
             // A sender may open a stream long before it sends the first request.
             let first = tokio::select! {
                 biased;
                 first = inbound.message() => first?,
-                () = nothing_runs(&service.node) => None,
+                () = all_lines_stopped(&service.node) => None,
             };
             let Some(first) = first else {
                 return Ok(stream::empty().boxed());
@@ -151,7 +153,7 @@ impl PeerService for Service {
             Ok::<_, Status>(append(&line, first, inbound))
         })
         .try_flatten();
-        Ok(Response::new(Box::pin(answers)))
+        Ok(Response::new(Box::pin(responses)))
     }
 
     async fn vote(
@@ -163,15 +165,15 @@ impl PeerService for Service {
         let vote: VoteRequest<TypeConfig> = decoded(&request.request)?;
         rollback::admit(&self.node, &vote.vote).await?;
         let raft = &line.inner.raft;
-        let answer = if request.pre_vote {
+        let response = if request.pre_vote {
             line.unless_stopped(raft.pre_vote(vote)).await
         } else {
             line.unless_stopped(raft.vote(vote)).await
         };
-        let answer = answer.ok_or_else(|| stopped(Fatal::Stopped))?;
-        let answer = answer.map_err(|error| stopped(error.unwrap_fatal()))?;
+        let response = response.ok_or_else(|| stopped(Fatal::Stopped))?;
+        let response = response.map_err(|error| stopped(error.unwrap_fatal()))?;
         Ok(Response::new(peer::VoteResponse {
-            response: encoding::encode(&answer).into(),
+            response: encoding::encode(&response).into(),
         }))
     }
 
@@ -204,14 +206,14 @@ impl PeerService for Service {
             Box::pin(chunks),
         )
         .await?;
-        let answer = line
+        let response = line
             .inner
             .raft
             .install_full_snapshot(decoded(&header.vote)?, snapshot)
             .await
             .map_err(stopped)?;
         Ok(Response::new(peer::InstallSnapshotResponse {
-            response: encoding::encode(&answer).into(),
+            response: encoding::encode(&response).into(),
         }))
     }
 
@@ -224,14 +226,14 @@ impl PeerService for Service {
         if !line.clock_is_ok() {
             return Err(Status::failed_precondition(Error::ClockOff.to_string()));
         }
-        let answer = line
+        let response = line
             .inner
             .raft
             .handle_transfer_leader(decoded(&request.request)?)
             .await
             .map_err(stopped)?;
         Ok(Response::new(peer::TransferLeaderResponse {
-            response: encoding::encode(&answer).into(),
+            response: encoding::encode(&response).into(),
         }))
     }
 
@@ -242,9 +244,9 @@ impl PeerService for Service {
         let caller = request.extensions().get::<Caller>().copied();
         let request = request.into_inner();
         let line = self.line(request.line)?;
-        let may_speak = |actor: &Actor| in_own_name(caller, actor);
-        let answers = forward::attempts(&line, request.proposals, may_speak)?;
-        Ok(Response::new(answers))
+        let authorise = |actor: &Actor| check_actor(caller, actor);
+        let responses = forward::execute_batch(&line, request.proposals, authorise)?;
+        Ok(Response::new(responses))
     }
 
     async fn read_index(
@@ -318,7 +320,7 @@ impl PeerService for Service {
         request: Request<peer::GetNodeStatusRequest>,
     ) -> Result<Response<peer::GetNodeStatusResponse>, Status> {
         self.check_cluster(&request.into_inner().cluster)?;
-        Ok(Response::new(status::of(&self.node)))
+        Ok(Response::new(status::build(&self.node)))
     }
 
     async fn get_branch_evidence(
@@ -364,8 +366,8 @@ impl PeerService for Service {
         let sealed = self
             .node
             .failover()
-            .seal(request.epoch, seal_id(&request.seal)?, line);
-        let report = sealed.await.map_err(|error| not_taken(&error))?;
+            .freeze(request.epoch, seal_id(&request.seal)?, line);
+        let report = sealed.await.map_err(|error| precondition_failed(&error))?;
         Ok(Response::new(peer::SealResponse {
             report: encoding::encode(&report).into(),
         }))
@@ -378,13 +380,13 @@ impl PeerService for Service {
         let request = request.into_inner();
         self.check_cluster(&request.cluster)?;
         let released = match request.seal.is_empty() {
-            true => self.node.failover().let_go(None).await,
+            true => self.node.failover().release_if_frozen(None).await,
             false => {
                 let released = self.node.failover().release(seal_id(&request.seal)?).await;
                 released.map(|()| true)
             }
         };
-        let released = released.map_err(|error| not_taken(&error))?;
+        let released = released.map_err(|error| precondition_failed(&error))?;
         Ok(Response::new(peer::ReleaseSealResponse { released }))
     }
 
@@ -394,28 +396,28 @@ impl PeerService for Service {
     ) -> Result<Response<peer::ShowCertificateResponse>, Status> {
         let request = request.into_inner();
         self.check_cluster(&request.cluster)?;
-        let certificate = decoded(&request.certificate)?;
+        let order = decoded(&request.certificate)?;
         let read = match request.read_seal.is_empty() {
             true => None,
             false => Some(seal_id(&request.read_seal)?),
         };
-        let shown = self
+        let received = self
             .node
             .failover()
-            .be_shown(certificate, request.has_begun, read);
-        let answer = shown.await;
-        let answer = match answer.map_err(|error| not_taken(&error))? {
-            Answer::Accepted(accepted) => peer::ShowCertificateResponse {
+            .receive_order(order, request.has_begun, read);
+        let response = received.await;
+        let response = match response.map_err(|error| precondition_failed(&error))? {
+            OrderResponse::Accepted(accepted) => peer::ShowCertificateResponse {
                 fenced: accepted.fenced,
                 degraded: accepted.degraded,
                 another: Vec::new().into(),
             },
-            Answer::Another(other) => peer::ShowCertificateResponse {
+            OrderResponse::Conflict(other) => peer::ShowCertificateResponse {
                 another: encoding::encode(&*other).into(),
                 ..peer::ShowCertificateResponse::default()
             },
         };
-        Ok(Response::new(answer))
+        Ok(Response::new(response))
     }
 
     async fn join(
@@ -425,13 +427,13 @@ impl PeerService for Service {
         let caller = request.extensions().get::<Caller>().copied();
         let request = request.into_inner();
         self.check_cluster(&request.cluster)?;
-        let place = NodeId(request.place).place();
-        if caller.is_some_and(|Caller(caller)| caller.place() != place) {
+        let place = NodeId(request.place).slot();
+        if caller.is_some_and(|Caller(caller)| caller.slot() != place) {
             return Err(Status::permission_denied(
                 "a node may only join in its own slot",
             ));
         }
-        Ok(Response::new(self.node.membership().told(place)?))
+        Ok(Response::new(self.node.membership().join_response(place)?))
     }
 
     async fn get_tail(
@@ -440,7 +442,7 @@ impl PeerService for Service {
     ) -> Result<Response<peer::GetTailResponse>, Status> {
         self.check_cluster(&request.into_inner().cluster)?;
         let tail = self.node.dropped_tails().own_tail().await;
-        let tail = tail.map_err(|error| not_taken(&error))?;
+        let tail = tail.map_err(|error| precondition_failed(&error))?;
         Ok(Response::new(tail))
     }
 
@@ -454,7 +456,7 @@ impl PeerService for Service {
             .node
             .dropped_tails()
             .tail_log(request.epoch, request.from_index);
-        let log = log.map_err(|error| not_taken(&error))?;
+        let log = log.map_err(|error| precondition_failed(&error))?;
         let parts = log.map_err(|error| Status::internal(error.to_string()));
         Ok(Response::new(Box::pin(parts)))
     }
@@ -470,7 +472,7 @@ impl PeerService for Service {
             .dropped_tails()
             .keep_tail(&decoded(&request.tail)?)
             .await;
-        kept.map_err(|error| not_taken(&error))?;
+        kept.map_err(|error| precondition_failed(&error))?;
         Ok(Response::new(peer::KeepTailResponse {}))
     }
 
@@ -485,7 +487,9 @@ impl PeerService for Service {
             .node
             .unplanned()
             .promise_unplanned(&wanted, decoded(&request.ballot)?);
-        let promise = promised.await.map_err(|error| not_taken(&error))?;
+        let promise = promised
+            .await
+            .map_err(|error| precondition_failed(&error))?;
         Ok(Response::new(peer::PromiseUnplannedResponse {
             promise: encoding::encode(&promise).into(),
         }))
@@ -503,7 +507,9 @@ impl PeerService for Service {
             self.node
                 .unplanned()
                 .accept_unplanned(order, decoded(&request.ballot)?, source);
-        accepted.await.map_err(|error| not_taken(&error))?;
+        accepted
+            .await
+            .map_err(|error| precondition_failed(&error))?;
         Ok(Response::new(peer::AcceptUnplannedResponse {}))
     }
 
@@ -517,28 +523,28 @@ impl PeerService for Service {
             .node
             .unplanned()
             .decide_unplanned(decoded(&request.order)?);
-        decided.await.map_err(|error| not_taken(&error))?;
+        decided.await.map_err(|error| precondition_failed(&error))?;
         Ok(Response::new(peer::DecideUnplannedResponse {}))
     }
 }
 
 /// Resolves once both the main line and any branch have stopped. A branch keeps running while the
 /// main line is frozen for a promotion.
-async fn nothing_runs(node: &Node) {
+async fn all_lines_stopped(node: &Node) {
     node.main().stopped().await;
     if let Some(branch) = node.branch() {
         branch.stopped().await;
     }
 }
 
-fn seal_id(bytes: &[u8]) -> Result<SealId, Status> {
+fn seal_id(bytes: &[u8]) -> Result<FreezeId, Status> {
     let bytes = <[u8; 16]>::try_from(bytes);
     bytes
-        .map(SealId)
+        .map(FreezeId)
         .map_err(|_| Status::invalid_argument("a freeze id must have 16 bytes"))
 }
 
-fn not_taken(error: &node::Error) -> Status {
+fn precondition_failed(error: &node::Error) -> Status {
     Status::failed_precondition(error.to_string())
 }
 
@@ -562,7 +568,7 @@ fn append(
                 return Err(Status::failed_precondition(why));
             }
             let request = decoded(&message.request)?;
-            if !has_no_hole(&request) {
+            if !is_contiguous(&request) {
                 return Err(Status::data_loss(
                     "the append request has a gap in its entries",
                 ));
@@ -578,17 +584,17 @@ fn append(
                 .ok();
             async { request }
         });
-    let answers = line
+    let responses = line
         .inner
         .raft
         .stream_append(requests)
-        .map(|answer| match answer {
+        .map(|response| match response {
             Ok(result) => Ok(peer::AppendResponse {
                 result: encoding::encode(&result).into(),
             }),
             Err(fatal) => Err(stopped(fatal)),
         });
-    let last_word = stream::once(async move {
+    let final_error = stream::once(async move {
         refusal
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -596,5 +602,8 @@ fn append(
     })
     .filter_map(|status| async { status.map(Err) });
     let line = line.clone();
-    answers.take_until(line.stopped()).chain(last_word).boxed()
+    responses
+        .take_until(line.stopped())
+        .chain(final_error)
+        .boxed()
 }

@@ -27,7 +27,7 @@ pub(super) async fn open_main(
     let on_boundary = boundary::hook(boundaries.clone(), Arc::clone(&line));
     blocking(move || {
         let log = disk.log(&reference)?;
-        let trail = trails.of(&reference).map_err(machine::Error::from)?;
+        let trail = trails.for_line(&reference).map_err(machine::Error::from)?;
         let log_event = events::hook(&log);
         let hook: machine::Hook = Arc::new(move |at, envelope, outcome, state| {
             on_boundary(at, envelope, outcome, state);
@@ -48,7 +48,7 @@ pub(super) async fn open_disk(
 ) -> Result<(Disk, LineRef), Error> {
     blocking(move || {
         // Opening may migrate the folder, so first reject a folder that belongs to another node.
-        if identity::of(&data)?.is_some() {
+        if identity::owner(&data)?.is_some() {
             identity::claim(&data, cluster, node)?;
         }
         let disk = Disk::open(&data)?;

@@ -32,7 +32,7 @@ where
 }
 
 /// Runs `step` to completion even if the caller is cancelled, as when its connection closes.
-pub(crate) async fn to_its_end<T, E, F>(step: F) -> Result<T, E>
+pub(crate) async fn run_to_completion<T, E, F>(step: F) -> Result<T, E>
 where
     T: Send + 'static,
     E: From<io::Error> + Send + 'static,

@@ -56,21 +56,25 @@ pub fn read(path: &Path, founding: &Founding) -> Result<State, Error> {
     let Some(restored) = &founding.restored else {
         return Ok(State::unfounded());
     };
-    let other = |why: String| Error::Other {
+    let mismatch = |why: String| Error::Mismatch {
         file: path.to_owned(),
         why,
     };
     if image::at(path, is_unfinished(path))? {
-        return Err(other("the restore that writes it has not ended".to_owned()));
+        return Err(mismatch(
+            "the restore that writes it has not ended".to_owned(),
+        ));
     }
     let image = image::read(path)?;
     if image.header.kind != Kind::Base || image.header.reference.cluster != founding.cluster {
-        let (kind, of) = (image.header.kind.name(), image.header.reference.cluster);
-        return Err(other(format!("it is {kind} of cluster {of}")));
+        let (kind, cluster) = (image.header.kind.name(), image.header.reference.cluster);
+        return Err(mismatch(format!("it is {kind} of cluster {cluster}")));
     }
     if image.digests.full != restored.base {
-        let (found, asked) = (image.digests.full, restored.base);
-        return Err(other(format!("its digest is {found}, expected {asked}")));
+        let (found, expected) = (image.digests.full, restored.base);
+        return Err(mismatch(format!(
+            "its digest is {found}, expected {expected}"
+        )));
     }
     Ok(image.state)
 }

@@ -13,7 +13,7 @@ use openraft::EntryPayload;
 use serde::{Deserialize, Serialize};
 
 use crate::storage::files::File;
-use crate::storage::frame::{self, Later, Next, Unreadable};
+use crate::storage::frame::{self, NewerVersion, Next, Unreadable};
 use crate::storage::image::{self, Error, Kind, at};
 use crate::storage::raft::{self, Proposed};
 use crate::storage::store::{Log, record};
@@ -37,8 +37,8 @@ pub struct Header {
 
 fn context(record: u64) -> [u8; 15] {
     let mut context = *b"export\0\0\0\0\0\0\0\0\0";
-    if let Some((_, place)) = context.split_last_chunk_mut::<8>() {
-        place.copy_from_slice(&record.to_be_bytes());
+    if let Some((_, suffix)) = context.split_last_chunk_mut::<8>() {
+        suffix.copy_from_slice(&record.to_be_bytes());
     }
     context
 }
@@ -49,12 +49,12 @@ fn context(record: u64) -> [u8; 15] {
 /// If the log does not hold `last`, or a file system operation fails.
 pub fn write_log(log: &Log, last: LogId, path: &Path) -> Result<Header, Error> {
     let (first, end) = log.range();
-    let other = |why: String| Error::Other {
+    let mismatch = |why: String| Error::Mismatch {
         file: path.to_owned(),
         why,
     };
     if last.index < first || last.index >= end {
-        return Err(other(format!(
+        return Err(mismatch(format!(
             "entry {last} was requested, but the log covers {first} up to {end}"
         )));
     }
@@ -121,7 +121,7 @@ impl Writer {
 }
 
 /// An exported entry: its id and envelope. Blank and membership entries have no envelope.
-pub type Exported = (LogId, Option<Arc<Envelope>>);
+pub type ExportedEntry = (LogId, Option<Arc<Envelope>>);
 
 fn cut_short() -> Unreadable {
     Unreadable::Damaged("the file is cut short".to_owned())
@@ -153,7 +153,7 @@ pub fn read_log(path: &Path) -> Result<Reader, Error> {
     let header: Header = frame::decode(&payload).map_err(unreadable)?;
     if header.format != FORMAT {
         let why = format!("format {}, but this version reads {FORMAT}", header.format);
-        return Err(unreadable(Later(why).into()));
+        return Err(unreadable(NewerVersion(why).into()));
     }
     Ok(Reader {
         path: path.to_owned(),
@@ -171,7 +171,7 @@ impl Reader {
         &self.header
     }
 
-    fn read(&mut self) -> Result<Option<Exported>, Error> {
+    fn read(&mut self) -> Result<Option<ExportedEntry>, Error> {
         let index = self.header.first + self.record - 1;
         let unreadable = |why: Unreadable| Error::unreadable(&self.path, self.record, why);
         let next = frame::read(&mut self.from, &context(self.record));
@@ -198,7 +198,7 @@ impl Reader {
 }
 
 impl Iterator for Reader {
-    type Item = Result<Exported, Error>;
+    type Item = Result<ExportedEntry, Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
         if self.failed {
@@ -223,7 +223,7 @@ pub enum Start {
 
 /// The result of a replay.
 #[derive(Debug, Clone)]
-pub struct Replayed {
+pub struct ReplayResult {
     /// The state after the last entry.
     pub state: State,
     /// The starting point.
@@ -238,10 +238,10 @@ pub struct Replayed {
 ///
 /// # Errors
 /// `Damaged` with the position, or `Mismatch` if the log and the image do not belong together.
-pub fn replay(log: &Path, snapshot: Option<&Path>) -> Result<Replayed, Error> {
+pub fn replay(log: &Path, snapshot: Option<&Path>) -> Result<ReplayResult, Error> {
     let reader = read_log(log)?;
     let header = reader.header().clone();
-    let other = |why: String| Error::Other {
+    let mismatch = |why: String| Error::Mismatch {
         file: log.to_owned(),
         why,
     };
@@ -250,7 +250,7 @@ pub fn replay(log: &Path, snapshot: Option<&Path>) -> Result<Replayed, Error> {
         Some(path) => {
             let image = image::read(path)?;
             if image.header.reference != header.reference {
-                return Err(other(
+                return Err(mismatch(
                     "the log and the snapshot belong to different lines".to_owned(),
                 ));
             }
@@ -258,7 +258,7 @@ pub fn replay(log: &Path, snapshot: Option<&Path>) -> Result<Replayed, Error> {
                 (Kind::Base, None) => Start::Restored,
                 (Kind::Snapshot, Some(last)) => Start::Snapshot(last),
                 (kind, _) => {
-                    return Err(other(format!(
+                    return Err(mismatch(format!(
                         "a replay cannot start from this kind of image: {}",
                         kind.name()
                     )));
@@ -272,7 +272,7 @@ pub fn replay(log: &Path, snapshot: Option<&Path>) -> Result<Replayed, Error> {
         Start::Snapshot(last) => last.index + 1,
     };
     if header.first > next {
-        return Err(other(format!(
+        return Err(mismatch(format!(
             "it begins at entry {}, but entry {next} is needed",
             header.first
         )));
@@ -284,8 +284,8 @@ pub fn replay(log: &Path, snapshot: Option<&Path>) -> Result<Replayed, Error> {
             continue;
         }
         if let Some(envelope) = envelope {
-            if begins_with_another(&envelope.command, start) {
-                return Err(other(format!(
+            if lacks_restored_state(&envelope.command, start) {
+                return Err(mismatch(format!(
                     "this cluster began with a backup: the replay needs {} of a node's folder too",
                     base::FILE
                 )));
@@ -294,7 +294,7 @@ pub fn replay(log: &Path, snapshot: Option<&Path>) -> Result<Replayed, Error> {
         }
         entries += 1;
     }
-    Ok(Replayed {
+    Ok(ReplayResult {
         state,
         start,
         last: header.last,
@@ -303,7 +303,7 @@ pub fn replay(log: &Path, snapshot: Option<&Path>) -> Result<Replayed, Error> {
 }
 
 /// Whether `command` bootstraps a restored cluster although the replay began with an empty state.
-fn begins_with_another(command: &Command, start: Start) -> bool {
+fn lacks_restored_state(command: &Command, start: Start) -> bool {
     match start {
         Start::FirstEntry => matches!(
             command,

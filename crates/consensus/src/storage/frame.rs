@@ -25,7 +25,7 @@ pub const FRAME_BYTES_MAX: usize = 16 << 20;
 /// formats, so a newer version must have written the record.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("it was written by a newer tidemark version; restart with that version ({0})")]
-pub struct Later(pub String);
+pub struct NewerVersion(pub String);
 
 /// Why a record cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -35,7 +35,7 @@ pub enum Unreadable {
     Damaged(String),
     /// The record is intact, but a newer version wrote it.
     #[error(transparent)]
-    Later(#[from] Later),
+    NewerVersion(#[from] NewerVersion),
 }
 
 fn checksum(version: u8, context: &[u8], payload: &[u8]) -> u32 {
@@ -46,12 +46,12 @@ fn checksum(version: u8, context: &[u8], payload: &[u8]) -> u32 {
 
 /// Wraps the payload in a checksummed frame.
 #[must_use]
-pub fn seal(context: &[u8], payload: &[u8]) -> Vec<u8> {
-    seal_as(VERSION, context, payload)
+pub fn wrap(context: &[u8], payload: &[u8]) -> Vec<u8> {
+    wrap_as_version(VERSION, context, payload)
 }
 
 /// Wraps the payload in a frame of the given version.
-pub(crate) fn seal_as(version: u8, context: &[u8], payload: &[u8]) -> Vec<u8> {
+pub(crate) fn wrap_as_version(version: u8, context: &[u8], payload: &[u8]) -> Vec<u8> {
     let mut framed = Vec::with_capacity(HEAD_BYTES + payload.len());
     framed.push(version);
     framed.extend_from_slice(&checksum(version, context, payload).to_le_bytes());
@@ -85,7 +85,7 @@ fn check(context: &[u8], head: [u8; HEAD_BYTES], payload: &[u8]) -> Result<(), U
     }
     if version != VERSION {
         let why = format!("frame version {version}, but this binary reads {VERSION}");
-        return Err(Later(why).into());
+        return Err(NewerVersion(why).into());
     }
     Ok(())
 }
@@ -95,7 +95,7 @@ fn check(context: &[u8], head: [u8; HEAD_BYTES], payload: &[u8]) -> Result<(), U
 /// # Errors
 /// `NewerVersion`: if an intact payload cannot be decoded, a newer version wrote it.
 pub fn decode<T: DeserializeOwned>(payload: &[u8]) -> Result<T, Unreadable> {
-    encoding::decode(payload).map_err(|error| Later(error.to_string()).into())
+    encoding::decode(payload).map_err(|error| NewerVersion(error.to_string()).into())
 }
 
 fn too_long(length: usize) -> String {
@@ -107,7 +107,7 @@ fn too_long(length: usize) -> String {
 /// # Errors
 /// If the write fails, or the frame exceeds `FRAME_BYTES_MAX`.
 pub fn write(to: &mut impl Write, context: &[u8], payload: &[u8]) -> io::Result<u64> {
-    let framed = seal(context, payload);
+    let framed = wrap(context, payload);
     let length = u32::try_from(framed.len())
         .ok()
         .filter(|_| framed.len() <= FRAME_BYTES_MAX)
@@ -171,7 +171,7 @@ pub(crate) fn at(file: &[u8], offset: usize) -> Option<&[u8]> {
 ///
 /// # Errors
 /// I/O errors; `UnexpectedEof` if the file ends before the length prefix does.
-pub fn pass(from: &mut (impl Read + Seek)) -> io::Result<u64> {
+pub fn skip(from: &mut (impl Read + Seek)) -> io::Result<u64> {
     let mut length = [0_u8; 4];
     from.read_exact(&mut length)?;
     let length = u32::from_le_bytes(length);
@@ -206,7 +206,7 @@ mod tests {
     #[test]
     fn frame_encoding_matches_golden_bytes() {
         assert_eq!(
-            seal(b"kind", b"payload"),
+            wrap(b"kind", b"payload"),
             [
                 1, 0xdc, 0x60, 0x22, 0x15, b'p', b'a', b'y', b'l', b'o', b'a', b'd'
             ]
@@ -215,7 +215,7 @@ mod tests {
 
     #[test]
     fn any_flipped_bit_is_detected() {
-        let framed = seal(b"kind", b"payload");
+        let framed = wrap(b"kind", b"payload");
         assert_eq!(open(b"kind", &framed).unwrap(), b"payload");
         for bit in 0..framed.len() * 8 {
             let mut damaged = framed.clone();
@@ -227,9 +227,9 @@ mod tests {
 
     #[test]
     fn newer_frame_version_is_distinguished_from_a_flipped_bit() {
-        let framed = seal_as(VERSION + 1, b"kind", b"payload");
+        let framed = wrap_as_version(VERSION + 1, b"kind", b"payload");
         let error = open(b"kind", &framed).unwrap_err();
-        assert!(matches!(error, Unreadable::Later(_)), "{error}");
+        assert!(matches!(error, Unreadable::NewerVersion(_)), "{error}");
         assert!(error.to_string().contains("restart with that version"));
         for bit in 0..framed.len() * 8 {
             let mut damaged = framed.clone();
@@ -241,7 +241,7 @@ mod tests {
 
     #[test]
     fn record_read_with_wrong_context_is_reported_as_damaged() {
-        let framed = seal(b"here", b"payload");
+        let framed = wrap(b"here", b"payload");
         assert!(matches!(
             open(b"there", &framed),
             Err(Unreadable::Damaged(_))

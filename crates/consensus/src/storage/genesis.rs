@@ -13,7 +13,7 @@ use crate::storage::raft::Members;
 /// Identifies a genesis that this node has verified. A session can have several boundaries, because
 /// an opening can be interrupted, or dropped by a promotion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Verified {
+pub struct VerifiedGenesis {
     /// The main-line entry that produced this state.
     pub boundary: LogId,
     /// The state's full digest.
@@ -56,7 +56,7 @@ pub fn read(path: &Path) -> Result<Image, Error> {
     let image = image::read(path)?;
     match image.header.kind {
         Kind::Genesis => Ok(image),
-        kind @ (Kind::Snapshot | Kind::Base | Kind::Backup) => Err(Error::Other {
+        kind @ (Kind::Snapshot | Kind::Base | Kind::Backup) => Err(Error::Mismatch {
             file: path.to_owned(),
             why: format!("it is {}", kind.name()),
         }),
@@ -69,17 +69,17 @@ pub fn read(path: &Path) -> Result<Image, Error> {
 /// As `read`; `Mismatch` if the digest or the boundary differs.
 pub fn verify(path: &Path, boundary: LogId, full: &Digest) -> Result<Image, Error> {
     let image = read(path)?;
-    let other = |why: String| Error::Other {
+    let mismatch = |why: String| Error::Mismatch {
         file: path.to_owned(),
         why,
     };
     if image.digests.full != *full {
         let found = image.digests.full;
-        return Err(other(format!("its digest is {found}, expected {full}")));
+        return Err(mismatch(format!("its digest is {found}, expected {full}")));
     }
     if image.header.last != Some(boundary) {
         let found = image.header.last.unwrap_or_default();
-        return Err(other(format!(
+        return Err(mismatch(format!(
             "its boundary is {found}, expected {boundary}"
         )));
     }

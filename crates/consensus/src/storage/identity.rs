@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::storage::files::File;
-use crate::storage::frame::{self, Later, Next, Unreadable};
+use crate::storage::frame::{self, NewerVersion, Next, Unreadable};
 use crate::storage::layout;
 
 const FILE: &str = "identity";
@@ -28,7 +28,7 @@ pub enum Error {
     #[error(
         "data folder {folder} belongs to node {found_node} of cluster {found_cluster}, not to node {node} of cluster {cluster}: choose another folder"
     )]
-    Another {
+    WrongOwner {
         /// The data folder.
         folder: PathBuf,
         /// The cluster that owns the folder.
@@ -50,11 +50,11 @@ pub enum Error {
     },
     /// A newer tidemark version wrote the file.
     #[error("{file}: {source}")]
-    Later {
+    NewerVersion {
         /// The file's path.
         file: PathBuf,
         /// The part that this version cannot read.
-        source: Later,
+        source: NewerVersion,
     },
     /// A file system operation failed.
     #[error("{file}: {source}")]
@@ -87,7 +87,7 @@ pub(crate) fn upgrade(data: &Path) -> Result<(), Error> {
 ///
 /// # Errors
 /// `Damaged`, or a file system error.
-pub fn of(data: &Path) -> Result<Option<NodeId>, Error> {
+pub fn owner(data: &Path) -> Result<Option<NodeId>, Error> {
     let found = read_record::<Identity>(&data.join(FILE), CONTEXT)?;
     Ok(found.map(|identity| identity.node))
 }
@@ -101,7 +101,7 @@ pub fn claim(data: &Path, cluster: ClusterId, node: NodeId) -> Result<(), Error>
     let mine = Identity { cluster, node };
     match read_record::<Identity>(&file, CONTEXT)? {
         Some(found) if found == mine => Ok(()),
-        Some(found) => Err(Error::Another {
+        Some(found) => Err(Error::WrongOwner {
             folder: data.to_owned(),
             found_cluster: found.cluster,
             found_node: found.node,
@@ -125,7 +125,7 @@ pub(crate) fn read_record<T: DeserializeOwned>(
         let file = file.to_owned();
         match why {
             Unreadable::Damaged(why) => Error::Damaged { file, why },
-            Unreadable::Later(source) => Error::Later { file, source },
+            Unreadable::NewerVersion(source) => Error::NewerVersion { file, source },
         }
     };
     let open = match File::open(file) {
@@ -180,7 +180,7 @@ mod tests {
         for (cluster, node) in [(ClusterId([8; 16]), 1), (cluster, 2)] {
             assert!(matches!(
                 claim(folder.path(), cluster, NodeId(node)),
-                Err(Error::Another { .. })
+                Err(Error::WrongOwner { .. })
             ));
         }
     }
@@ -211,11 +211,11 @@ mod tests {
         let mine = encoding::encode(&mine);
         let mut other = Vec::new();
         frame::write(&mut other, CONTEXT, &sample::with_unknown(&mine, "owner")).unwrap();
-        for later in [sample::later_frame(CONTEXT, &mine), other] {
+        for later in [sample::newer_version_frame(CONTEXT, &mine), other] {
             std::fs::write(folder.path().join(FILE), later).unwrap();
-            let error = of(folder.path()).unwrap_err();
-            assert!(matches!(error, Error::Later { .. }), "{error}");
-            assert!(sample::names_the_later_program(&error.to_string()));
+            let error = owner(folder.path()).unwrap_err();
+            assert!(matches!(error, Error::NewerVersion { .. }), "{error}");
+            assert!(sample::reports_newer_version(&error.to_string()));
         }
     }
 }

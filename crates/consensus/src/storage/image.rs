@@ -15,7 +15,7 @@ use domain::{LineRef, LogId};
 use serde::{Deserialize, Serialize};
 
 use crate::storage::files::{self, File};
-use crate::storage::frame::{self, Later, Next, Unreadable};
+use crate::storage::frame::{self, NewerVersion, Next, Unreadable};
 use crate::storage::layout;
 use crate::storage::raft::Members;
 
@@ -116,15 +116,15 @@ pub enum Error {
     },
     /// The records are intact, but a newer tidemark version wrote them.
     #[error("{file}: {source}")]
-    Later {
+    NewerVersion {
         /// The file's path.
         file: PathBuf,
         /// The part that this version cannot read.
-        source: Later,
+        source: NewerVersion,
     },
     /// The image is intact, but it is not the expected image.
     #[error("{file} is not what was asked for: {why}")]
-    Other {
+    Mismatch {
         /// The file's path.
         file: PathBuf,
         /// How the image differs from the expected image.
@@ -146,7 +146,7 @@ impl Error {
         let file = file.to_owned();
         match why {
             Unreadable::Damaged(why) => Self::Damaged { file, record, why },
-            Unreadable::Later(source) => Self::Later { file, source },
+            Unreadable::NewerVersion(source) => Self::NewerVersion { file, source },
         }
     }
 }
@@ -154,7 +154,7 @@ impl Error {
 impl From<Error> for io::Error {
     fn from(error: Error) -> Self {
         let kind = match &error {
-            Error::Damaged { .. } | Error::Later { .. } | Error::Other { .. } => {
+            Error::Damaged { .. } | Error::NewerVersion { .. } | Error::Mismatch { .. } => {
                 io::ErrorKind::InvalidData
             }
             Error::File { source, .. } => source.kind(),
@@ -175,8 +175,8 @@ pub(crate) const UNFINISHED: &str = "unfinished";
 
 fn context(record: u64) -> [u8; 14] {
     let mut context = *b"image\0\0\0\0\0\0\0\0\0";
-    if let Some((_, place)) = context.split_last_chunk_mut::<8>() {
-        place.copy_from_slice(&record.to_be_bytes());
+    if let Some((_, suffix)) = context.split_last_chunk_mut::<8>() {
+        suffix.copy_from_slice(&record.to_be_bytes());
     }
     context
 }
@@ -256,7 +256,7 @@ pub fn read(path: &Path) -> Result<Image, Error> {
 /// `Damaged` or `NewerVersion` if the header is unreadable, or a file system error.
 pub fn read_header(path: &Path) -> Result<Header, Error> {
     let file = at(path, File::open(path))?;
-    Pieces::new(path, BufReader::new(file)).header()
+    RecordReader::new(path, BufReader::new(file)).header()
 }
 
 /// Reads and verifies an image from a reader. `path` is used only in error messages.
@@ -269,15 +269,15 @@ pub fn read_from(path: &Path, mut from: impl Read) -> Result<Image, Error> {
 
 /// Not generic, so that the decoder of the whole state is compiled once.
 fn read_image(path: &Path, from: &mut dyn Read) -> Result<Image, Error> {
-    let mut pieces = Pieces::new(path, from);
+    let mut pieces = RecordReader::new(path, from);
     let header = pieces.header()?;
-    let state = built(&mut pieces);
+    let state = build_state(&mut pieces);
     if let Some(error) = pieces.error.take() {
         return Err(error);
     }
     let state = state.map_err(|why| match why {
         Damaged::NoHeader => pieces.damaged(why.to_string()),
-        Damaged::NewerRules { .. } => pieces.later(why.to_string()),
+        Damaged::NewerRules { .. } => pieces.newer_version(why.to_string()),
     })?;
     let Some(footer) = pieces.footer else {
         return Err(pieces.damaged("the file has no footer".to_owned()));
@@ -309,7 +309,7 @@ fn read_image(path: &Path, from: &mut dyn Read) -> Result<Image, Error> {
 }
 
 /// Builds the state from `rows` on a second thread, while this thread reads the next rows.
-fn built(rows: impl Iterator<Item = Row>) -> Result<State, Damaged> {
+fn build_state(rows: impl Iterator<Item = Row>) -> Result<State, Damaged> {
     let (sender, receiver) = mpsc::sync_channel::<Vec<Row>>(BATCHES);
     thread::scope(|scope| {
         let state = scope.spawn(|| State::from_rows(receiver.into_iter().flatten()));
@@ -326,7 +326,7 @@ fn built(rows: impl Iterator<Item = Row>) -> Result<State, Damaged> {
 }
 
 /// Reads an image's records. As an iterator, it yields rows until the footer or an error.
-struct Pieces<'a, R> {
+struct RecordReader<'a, R> {
     path: &'a Path,
     from: R,
     record: u64,
@@ -335,7 +335,7 @@ struct Pieces<'a, R> {
     error: Option<Error>,
 }
 
-impl<'a, R: Read> Pieces<'a, R> {
+impl<'a, R: Read> RecordReader<'a, R> {
     fn new(path: &'a Path, from: R) -> Self {
         Self {
             path,
@@ -355,8 +355,8 @@ impl<'a, R: Read> Pieces<'a, R> {
         self.unreadable(Unreadable::Damaged(why))
     }
 
-    fn later(&self, why: String) -> Error {
-        self.unreadable(Later(why).into())
+    fn newer_version(&self, why: String) -> Error {
+        self.unreadable(NewerVersion(why).into())
     }
 
     fn piece(&mut self) -> Result<Piece, Error> {
@@ -379,7 +379,7 @@ impl<'a, R: Read> Pieces<'a, R> {
             Piece::Header(header) if header.format == FORMAT => Ok(header),
             Piece::Header(header) => {
                 let why = format!("format {}, but this version reads {FORMAT}", header.format);
-                Err(self.later(why))
+                Err(self.newer_version(why))
             }
             Piece::Row(_) | Piece::Footer(_) => {
                 Err(self.damaged("the file does not begin with a header".to_owned()))
@@ -388,7 +388,7 @@ impl<'a, R: Read> Pieces<'a, R> {
     }
 }
 
-impl<R: Read> Iterator for &mut Pieces<'_, R> {
+impl<R: Read> Iterator for &mut RecordReader<'_, R> {
     type Item = Row;
 
     fn next(&mut self) -> Option<Row> {
@@ -437,11 +437,15 @@ mod tests {
     }
 
     /// Returns a copy of the image in which `rewrite` has replaced record number `changed`.
-    fn with(whole: &[u8], changed: u64, other: impl Fn(&[u8], &[u8]) -> Vec<u8>) -> Vec<u8> {
+    fn replace_record(
+        whole: &[u8],
+        changed: u64,
+        rewrite: impl Fn(&[u8], &[u8]) -> Vec<u8>,
+    ) -> Vec<u8> {
         let (mut from, mut to, mut record) = (whole, Vec::new(), 0);
         while let Next::Payload(payload) = frame::read(&mut from, &context(record)).unwrap() {
             if record == changed {
-                to.extend(other(&context(record), &payload));
+                to.extend(rewrite(&context(record), &payload));
             } else {
                 frame::write(&mut to, &context(record), &payload).unwrap();
             }
@@ -456,21 +460,21 @@ mod tests {
         let whole = written(FORMAT, &state);
         read_from(Path::new("whole"), whole.as_slice()).unwrap();
         // Record 0 is the image's header, record 1 the state's header, and record 2 the policy.
-        let unknown_row = with(&whole, 2, |context, row| {
+        let unknown_row = replace_record(&whole, 2, |context, row| {
             let mut framed = Vec::new();
             frame::write(&mut framed, context, &sample::with_unknown(row, "Policy")).unwrap();
             framed
         });
-        let raised = sample::state_after(vec![sample::found(0), sample::raise_rules(1)]);
-        for later in [
+        let raised = sample::state_after(vec![sample::bootstrap(0), sample::raise_rules(1)]);
+        for newer_version in [
             written(FORMAT + 1, &state),
             written(FORMAT, &raised),
-            with(&whole, 0, sample::later_frame),
+            replace_record(&whole, 0, sample::newer_version_frame),
             unknown_row,
         ] {
-            let error = read_from(Path::new("later"), later.as_slice()).unwrap_err();
-            assert!(matches!(error, Error::Later { .. }), "{error}");
-            assert!(sample::names_the_later_program(&error.to_string()));
+            let error = read_from(Path::new("later"), newer_version.as_slice()).unwrap_err();
+            assert!(matches!(error, Error::NewerVersion { .. }), "{error}");
+            assert!(sample::reports_newer_version(&error.to_string()));
         }
     }
 }

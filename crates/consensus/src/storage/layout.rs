@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use domain::topology::centre::nodes::Tail;
+use domain::topology::centre::nodes::DroppedTail;
 use domain::{LineId, LineRef, NodeId, SessionId};
 
 use crate::storage::files::{self, File, FileExt as _};
@@ -76,7 +76,7 @@ pub fn largest_snapshot_bytes(data: &Path) -> u64 {
 #[must_use]
 pub fn branch_snapshots(data: &Path, session: &SessionId) -> Vec<PathBuf> {
     let start = format!("branch.{session}.");
-    let is_of = |name: &str| {
+    let matches_session = |name: &str| {
         let rest = name.strip_prefix(&start);
         let parts = rest.and_then(|rest| rest.split_once(".e"));
         parts.is_some_and(|(digest, epoch)| !digest.contains('.') && epoch.parse::<u64>().is_ok())
@@ -87,7 +87,7 @@ pub fn branch_snapshots(data: &Path, session: &SessionId) -> Vec<PathBuf> {
         .map(|folder| folder.path())
         .filter(|path| {
             let name = path.file_name().and_then(|name| name.to_str());
-            name.is_some_and(is_of)
+            name.is_some_and(matches_session)
         })
         .collect()
 }
@@ -100,7 +100,7 @@ pub fn genesis(data: &Path, session: &SessionId) -> PathBuf {
 
 /// The file that holds the main line's initial state in an epoch after a promotion.
 #[must_use]
-pub fn beginning(data: &Path, line: &LineRef) -> PathBuf {
+pub fn epoch_genesis(data: &Path, line: &LineRef) -> PathBuf {
     data.join("genesis").join(line_name(line))
 }
 
@@ -137,7 +137,7 @@ const DROPPED: &str = "dropped.";
 
 /// The name of the trail that holds the dropped rows of an old main line.
 #[must_use]
-pub fn dropped_name(tail: &Tail) -> String {
+pub fn dropped_name(tail: &DroppedTail) -> String {
     let head: String = tail.head.hash.to_string().chars().take(16).collect();
     format!("{DROPPED}e{}.{head}", tail.epoch)
 }
@@ -183,19 +183,19 @@ pub fn former_audit(data: &Path, former: NodeId) -> PathBuf {
 ///
 /// # Errors
 /// If the folder cannot be read.
-pub fn former_lives(data: &Path) -> io::Result<BTreeSet<NodeId>> {
+pub fn former_node_ids(data: &Path) -> io::Result<BTreeSet<NodeId>> {
     let entries = match files::read_dir(data) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeSet::new()),
         Err(error) => return Err(error),
     };
-    let mut lives = BTreeSet::new();
+    let mut ids = BTreeSet::new();
     for entry in entries {
         let name = entry?.file_name();
         let id = name.to_str().and_then(|name| name.strip_prefix(FORMER));
-        lives.extend(id.and_then(|id| id.parse().ok()).map(NodeId));
+        ids.extend(id.and_then(|id| id.parse().ok()).map(NodeId));
     }
-    Ok(lives)
+    Ok(ids)
 }
 
 /// The file of signed checkpoints in a trail's folder.

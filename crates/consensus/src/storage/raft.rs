@@ -19,7 +19,7 @@ openraft::declare_raft_types!(
     /// The openraft type configuration.
     pub TypeConfig:
         D = Proposed,
-        R = Answer,
+        R = ApplyResult,
         NodeId = u64,
         Node = Peer,
         AsyncRuntime = Runtime,
@@ -55,7 +55,7 @@ impl fmt::Display for Proposed {
 /// membership entries.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Answer(pub Option<Outcome>);
+pub struct ApplyResult(pub Option<Outcome>);
 
 /// A member of a line's Raft group.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

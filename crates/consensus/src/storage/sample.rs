@@ -87,7 +87,7 @@ fn envelope(index: u64, actor: Actor, command: Command) -> Envelope {
 }
 
 /// The entry that bootstraps a cluster.
-pub(crate) fn found(index: u64) -> Entry {
+pub(crate) fn bootstrap(index: u64) -> Entry {
     let founding = Founding {
         cluster: cluster(),
         title: "sample".to_owned(),
@@ -120,7 +120,7 @@ pub(crate) fn found(index: u64) -> Entry {
 }
 
 /// An entry that adds a new participant, with a title of `title_bytes` bytes.
-pub(crate) fn enter(index: u64, title_bytes: usize) -> Entry {
+pub(crate) fn add_participant(index: u64, title_bytes: usize) -> Entry {
     let id = ParticipantId::parse(&format!("C{index}")).unwrap();
     let command = Command::Account(account::Command::SetParticipant {
         participant: Participant::new(id, "x".repeat(title_bytes)),
@@ -143,8 +143,8 @@ pub(crate) fn history(end: u64) -> Vec<Entry> {
     (0..end)
         .map(|index| match index {
             0 => blank(0),
-            1 => found(1),
-            index => enter(index, 20),
+            1 => bootstrap(1),
+            index => add_participant(index, 20),
         })
         .collect()
 }
@@ -162,8 +162,8 @@ pub(crate) fn state_after(entries: Vec<Entry>) -> State {
 }
 
 /// A length-prefixed record in the next, unsupported frame version.
-pub(crate) fn later_frame(context: &[u8], payload: &[u8]) -> Vec<u8> {
-    let framed = frame::seal_as(frame::VERSION + 1, context, payload);
+pub(crate) fn newer_version_frame(context: &[u8], payload: &[u8]) -> Vec<u8> {
+    let framed = frame::wrap_as_version(frame::VERSION + 1, context, payload);
     let length = u32::try_from(framed.len()).unwrap().to_le_bytes();
     [length.as_slice(), framed.as_slice()].concat()
 }
@@ -178,7 +178,7 @@ pub(crate) fn with_unknown(encoded: &[u8], name: &str) -> Vec<u8> {
 }
 
 /// Whether an error message advises restarting with the newer version, and reports no damage.
-pub(crate) fn names_the_later_program(told: &str) -> bool {
-    let says = |words: &str| told.contains(words);
-    says("restart with that version") && !says("damaged") && !says("restore")
+pub(crate) fn reports_newer_version(message: &str) -> bool {
+    let mentions = |words: &str| message.contains(words);
+    mentions("restart with that version") && !mentions("damaged") && !mentions("restore")
 }

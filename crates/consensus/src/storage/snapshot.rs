@@ -17,10 +17,10 @@ use crate::storage::raft::{self, Members, Membership, SnapshotMeta, StoredMember
 
 /// An open snapshot file. It stays readable even after a newer snapshot replaces it.
 #[derive(Debug, Clone)]
-pub struct File(Arc<Held>);
+pub struct File(Arc<OpenSnapshot>);
 
 #[derive(Debug)]
-struct Held {
+struct OpenSnapshot {
     file: files::File,
     path: PathBuf,
     bytes: u64,
@@ -28,7 +28,7 @@ struct Held {
     temporary: AtomicBool,
 }
 
-impl Drop for Held {
+impl Drop for OpenSnapshot {
     fn drop(&mut self) {
         if self.temporary.load(Ordering::SeqCst) {
             // If this fails, `Folder::open` removes the file later.
@@ -39,11 +39,11 @@ impl Drop for Held {
 
 impl File {
     fn open(path: &Path) -> io::Result<Self> {
-        Self::of(files::File::open(path)?, path, false)
+        Self::from_file(files::File::open(path)?, path, false)
     }
 
-    fn of(file: files::File, path: &Path, temporary: bool) -> io::Result<Self> {
-        Ok(Self(Arc::new(Held {
+    fn from_file(file: files::File, path: &Path, temporary: bool) -> io::Result<Self> {
+        Ok(Self(Arc::new(OpenSnapshot {
             bytes: file.metadata()?.len(),
             file,
             path: path.to_owned(),
@@ -268,7 +268,7 @@ impl Folder {
             .write(true)
             .open(&path)?;
         Ok(Incoming {
-            file: File::of(file, &path, true)?,
+            file: File::from_file(file, &path, true)?,
             reference: self.0.reference.clone(),
         })
     }
@@ -281,7 +281,7 @@ impl Folder {
         let image = file.load()?;
         check(file.path(), &image.header, &self.0.reference)?;
         if meta(file.path(), &image.header)? != *announced {
-            return Err(Error::Other {
+            return Err(Error::Mismatch {
                 file: file.path().to_owned(),
                 why: format!("it was announced as {announced}"),
             });
@@ -338,7 +338,7 @@ fn check(file: &Path, header: &Header, reference: &LineRef) -> Result<(), Error>
         }
         Kind::Snapshot => return Ok(()),
     };
-    Err(Error::Other {
+    Err(Error::Mismatch {
         file: file.to_owned(),
         why,
     })
@@ -370,7 +370,7 @@ impl Incoming {
         let header = image::read_header(&path)?;
         check(&path, &header, &self.reference)?;
         let held = &self.file.0;
-        let whole = Held {
+        let whole = OpenSnapshot {
             file: at(&path, held.file.try_clone())?,
             path: path.clone(),
             bytes: at(&path, held.file.metadata())?.len(),

@@ -6,10 +6,10 @@ use domain::NodeId;
 use domain::audit::{Head, Kind};
 
 use crate::harness::drill::{Drill, id};
-use crate::harness::hindrance::Hindrance;
+use crate::harness::fault::RpcFault;
 use crate::harness::{Cluster, until};
-use crate::nodes::{change, say};
-use crate::promotion::{certified, seal, serves, show};
+use crate::nodes::{change, submit_change};
+use crate::promotion::{freeze_west, send_order, signed_order, wait_for_epoch};
 
 async fn has_whole_history(cluster: &Cluster, node: u64) -> bool {
     let catalog = TrailCatalog::new(cluster.node(node).audit());
@@ -33,18 +33,18 @@ async fn node_added_after_a_drill_and_a_promotion_gets_both_trails() {
     drill.serve_session_2().await;
     drill.suspend_on_branch(1).await;
     drill.roll_over().await;
-    drill.branch_is_gone().await;
+    drill.wait_for_branch_removal().await;
     let cluster = &mut drill.cluster;
     for node in 1..=3 {
         cluster.stop(node).await;
     }
-    let order = certified(cluster, 4, &seal(cluster, 4).await);
-    show(cluster, 4, &order).await;
-    serves(cluster, &[4, 5, 6], 2).await;
+    let order = signed_order(cluster, 4, &freeze_west(cluster, 4).await);
+    send_order(cluster, 4, &order).await;
+    wait_for_epoch(cluster, &[4, 5, 6], 2).await;
 
-    let address = cluster.machine(7).await;
+    let address = cluster.add_machine(7).await;
     cluster.clocks[&7].set_now(cluster.node(4).base_time());
-    say(cluster, 4, &change("west", &[(7, address)], &[])).await;
+    submit_change(cluster, 4, &change("west", &[(7, address)], &[])).await;
     cluster.start(7).await;
     assert_eq!(cluster.node(7).id(), NodeId(7));
     until("it has both epochs", async || {
@@ -52,10 +52,10 @@ async fn node_added_after_a_drill_and_a_promotion_gets_both_trails() {
     })
     .await;
     let catalog = TrailCatalog::new(cluster.node(7).audit());
-    let sealed = catalog.sealed().pop().unwrap();
+    let finalised = catalog.sealed().pop().unwrap();
     until("it has the drill's trail", async || {
-        let stored = catalog.stored(&layout::line_name(&sealed.line)).await;
-        stored.unwrap().head == Some(sealed.head)
+        let stored = catalog.stored(&layout::line_name(&finalised.line)).await;
+        stored.unwrap().head == Some(finalised.head)
     })
     .await;
 }
@@ -71,10 +71,10 @@ async fn closed_branch_is_read_from_peers_before_it_is_copied() {
     // Without the evidence, the primary's nodes copy nothing.
     for voter in 4..=6 {
         let cluster = &drill.cluster;
-        cluster.hinder(voter, "GetBranchEvidence", Hindrance::Refuses);
+        cluster.inject_fault(voter, "GetBranchEvidence", RpcFault::Refuses);
     }
     drill.set_clocks(crate::harness::drill::at(5));
-    drill.branch_has_ended().await;
+    drill.wait_for_branch_end().await;
     let evidence = drill
         .cluster
         .node(4)

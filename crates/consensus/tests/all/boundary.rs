@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use crate::harness::{Cluster, asked, marking, purged, until};
+use crate::harness::{Cluster, mark_proposal, operator_proposal, snapshot_and_purge, until};
 use domain::apply::outcome;
 use domain::schedule::calendar::{Calendar, Day, Initiation, Purpose, Session};
 use domain::schedule::session::{Act, Command, Plan};
@@ -13,7 +13,7 @@ const HOUR_MS: u64 = 3_600_000;
 /// Saturday 10 June 2023, 20:00 in Hong Kong.
 const EIGHT: UnixMs = UnixMs(1_686_391_200_000 + 2 * HOUR_MS);
 
-fn evening() -> Session {
+fn evening_session() -> Session {
     Session {
         id: SessionId::parse("s2").unwrap(),
         centre: CentreName::parse("west").unwrap(),
@@ -33,23 +33,26 @@ fn evening() -> Session {
 }
 
 /// Creates six stopped nodes, with clocks set to two hours before a session at the secondary.
-async fn saturday() -> Cluster {
+async fn saturday_cluster() -> Cluster {
     let mut cluster = Cluster::six().await;
     for clock in cluster.clocks.values() {
         clock.set_now(EIGHT);
     }
     cluster.founding.calendar = Calendar {
-        days_named: BTreeSet::from([evening().day]),
-        timetable: vec![evening()],
+        days_named: BTreeSet::from([evening_session().day]),
+        timetable: vec![evening_session()],
         ..Calendar::default()
     };
     cluster
 }
 
-async fn carry_out(cluster: &Cluster, operator: &str, command: Command) -> LogId {
+async fn submit(cluster: &Cluster, operator: &str, command: Command) -> LogId {
     let main = cluster.main(1);
     let command = domain::Command::Session(command);
-    let outcome = main.propose(asked(&main, operator, command)).await.unwrap();
+    let outcome = main
+        .propose(operator_proposal(&main, operator, command))
+        .await
+        .unwrap();
     assert!(
         matches!(outcome.result, outcome::Result::Done(_)),
         "{outcome:?}"
@@ -59,34 +62,34 @@ async fn carry_out(cluster: &Cluster, operator: &str, command: Command) -> LogId
 
 /// Approves the session with two operators, and opens it. Returns the boundary.
 async fn open(cluster: &Cluster) -> LogId {
-    let session = evening().id;
-    let plan = Plan::digest_of(&evening());
+    let session = evening_session().id;
+    let plan = Plan::digest_of(&evening_session());
     for operator in ["op1", "op2"] {
         let act = Act::Open(session.clone());
-        carry_out(cluster, operator, Command::Approve { act, plan }).await;
+        submit(cluster, operator, Command::Approve { act, plan }).await;
     }
-    carry_out(cluster, "op1", Command::Open { session }).await
+    submit(cluster, "op1", Command::Open { session }).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_node_keeps_the_state_at_the_boundary() {
-    let mut cluster = saturday().await;
+    let mut cluster = saturday_cluster().await;
     for id in 1..=6 {
         cluster.start(id).await;
     }
-    cluster.founded().await;
+    cluster.wait_bootstrapped().await;
     let boundary = open(&cluster).await;
     let full = cluster.main(1).digests_at(boundary).unwrap().full;
     for id in 1..=6 {
         until("the genesis is durable", async || {
-            cluster.node(id).branches().geneses() == [(evening().id, full)]
+            cluster.node(id).branches().geneses() == [(evening_session().id, full)]
         })
         .await;
     }
     let (state, at, _) = cluster
         .node(4)
         .branches()
-        .genesis(&evening().id)
+        .genesis(&evening_session().id)
         .await
         .unwrap()
         .unwrap();
@@ -95,42 +98,42 @@ async fn each_node_keeps_the_state_at_the_boundary() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unwritten_genesis_is_rebuilt_after_snapshot_and_purge() {
-    let mut cluster = saturday().await;
+    let mut cluster = saturday_cluster().await;
     for id in 1..=6 {
         cluster.start(id).await;
     }
-    cluster.founded().await;
+    cluster.wait_bootstrapped().await;
     // A file blocks the `genesis` folder's path, so node 4 cannot write its genesis.
     let blocked = cluster.node(4).data().join("genesis");
     fs::write(&blocked, b"").unwrap();
     let boundary = open(&cluster).await;
     let full = cluster.main(1).digests_at(boundary).unwrap().full;
     for mark in 0..20 {
-        cluster.main(5).propose(marking(mark)).await.unwrap();
+        cluster.main(5).propose(mark_proposal(mark)).await.unwrap();
     }
-    let after = cluster.agree().await;
-    purged(&cluster.main(4), after.index).await;
+    let after = cluster.assert_nodes_agree().await;
+    snapshot_and_purge(&cluster.main(4), after.index).await;
     assert!(cluster.node(4).branches().geneses().is_empty());
 
     cluster.stop(4).await;
     fs::remove_file(&blocked).unwrap();
     cluster.start(4).await;
     until("the genesis was rebuilt", async || {
-        cluster.node(4).branches().geneses() == [(evening().id, full)]
+        cluster.node(4).branches().geneses() == [(evening_session().id, full)]
     })
     .await;
     let voters = BTreeSet::from([NodeId(4), NodeId(5), NodeId(6)]);
     let (genesis, _, _) = cluster
         .node(4)
         .branches()
-        .genesis(&evening().id)
+        .genesis(&evening_session().id)
         .await
         .unwrap()
         .unwrap();
     let branch = cluster
         .node(4)
         .branches()
-        .start_branch(&evening().id, genesis, &voters)
+        .start_branch(&evening_session().id, genesis, &voters)
         .await
         .unwrap();
     assert_eq!(
@@ -138,18 +141,18 @@ async fn unwritten_genesis_is_rebuilt_after_snapshot_and_purge() {
         cluster
             .node(4)
             .branches()
-            .branch_reference(&evening().id, full)
+            .branch_reference(&evening_session().id, full)
     );
 }
 
 /// No node can write its genesis. Each takes a snapshot after the boundary, purges its log and
 /// restarts. All must then rebuild the genesis.
-async fn geneses_come_back() {
-    let mut cluster = saturday().await;
+async fn assert_all_rebuild_genesis() {
+    let mut cluster = saturday_cluster().await;
     for id in 1..=6 {
         cluster.start(id).await;
     }
-    cluster.founded().await;
+    cluster.wait_bootstrapped().await;
     let blocked = |cluster: &Cluster, id| cluster.node(id).data().join("genesis");
     let folders: Vec<_> = (1..=6).map(|id| blocked(&cluster, id)).collect();
     for folder in &folders {
@@ -158,11 +161,11 @@ async fn geneses_come_back() {
     let boundary = open(&cluster).await;
     let full = cluster.main(1).digests_at(boundary).unwrap().full;
     for mark in 0..20 {
-        cluster.main(5).propose(marking(mark)).await.unwrap();
+        cluster.main(5).propose(mark_proposal(mark)).await.unwrap();
     }
-    let after = cluster.agree().await;
+    let after = cluster.assert_nodes_agree().await;
     for id in 1..=6 {
-        purged(&cluster.main(id), after.index).await;
+        snapshot_and_purge(&cluster.main(id), after.index).await;
     }
     for id in 1..=6 {
         cluster.stop(id).await;
@@ -175,7 +178,7 @@ async fn geneses_come_back() {
     }
     for id in 1..=6 {
         until("the genesis was rebuilt", async || {
-            cluster.node(id).branches().geneses() == [(evening().id, full)]
+            cluster.node(id).branches().geneses() == [(evening_session().id, full)]
         })
         .await;
     }
@@ -183,12 +186,15 @@ async fn geneses_come_back() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_nodes_rebuild_genesis_after_snapshot_purge_and_restart_i9() {
-    geneses_come_back().await;
+    assert_all_rebuild_genesis().await;
 }
 
 #[test]
 #[ignore = "its process is of no use after it: scripts/check runs it"]
 fn planted_fault_skipping_genesis_pin_is_detected() {
     let fault = domain::apply::planted::Fault::SkipGenesisPin;
-    assert!(crate::harness::is_seen(fault, geneses_come_back));
+    assert!(crate::harness::is_detected(
+        fault,
+        assert_all_rebuild_genesis
+    ));
 }

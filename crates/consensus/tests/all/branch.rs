@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
 
-use crate::harness::hindrance::Hindrance;
-use crate::harness::{Cluster, mark_of, marking, purged, until};
+use crate::harness::fault::RpcFault;
+use crate::harness::{Cluster, last_mark, mark_proposal, snapshot_and_purge, until};
 use consensus::storage::layout;
 use domain::{Digest, NodeId, SessionId, State};
 
@@ -16,8 +16,8 @@ fn west() -> BTreeSet<NodeId> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_branch_runs_beside_the_main_line() {
     let cluster = Cluster::six_running().await;
-    cluster.main(1).propose(marking(1)).await.unwrap();
-    cluster.agree().await;
+    cluster.main(1).propose(mark_proposal(1)).await.unwrap();
+    cluster.assert_nodes_agree().await;
     let session = SessionId::parse("s2").unwrap();
     let genesis = State::clone(&cluster.main(4).state());
     for id in 4..=6 {
@@ -29,24 +29,24 @@ async fn a_branch_runs_beside_the_main_line() {
             .unwrap();
         assert_eq!(line.state().digests(), genesis.digests());
     }
-    let main_before = cluster.agree().await;
+    let main_before = cluster.assert_nodes_agree().await;
     let accounts = |cluster: &Cluster| cluster.main(1).state().digests().account;
     let accounts_before = accounts(&cluster);
 
     // The branch has its own log.
     for id in 4..=6 {
         let branch = cluster.node(id).branch().unwrap();
-        let outcome = branch.propose(marking(10 + id)).await.unwrap();
+        let outcome = branch.propose(mark_proposal(10 + id)).await.unwrap();
         assert!(outcome.at.index < main_before.index + 10);
         assert!(branch.read_index().await.unwrap() >= outcome.at);
     }
-    cluster.agree().await;
+    cluster.assert_nodes_agree().await;
     assert_eq!(accounts(&cluster), accounts_before);
-    assert_eq!(mark_of(&cluster.main(4)), "mark 1");
+    assert_eq!(last_mark(&cluster.main(4)), "mark 1");
 
     // The main line continues independently.
-    cluster.main(5).propose(marking(2)).await.unwrap();
-    cluster.agree().await;
+    cluster.main(5).propose(mark_proposal(2)).await.unwrap();
+    cluster.assert_nodes_agree().await;
     let at = {
         let branch = cluster.node(4).branch().unwrap();
         branch.read_index().await.unwrap()
@@ -54,7 +54,7 @@ async fn a_branch_runs_beside_the_main_line() {
     for id in 4..=6 {
         let branch = cluster.node(id).branch().unwrap();
         branch.read_index().await.unwrap();
-        assert_ne!(mark_of(&branch), "mark 2");
+        assert_ne!(last_mark(&branch), "mark 2");
         assert_eq!(
             branch.digests_at(at),
             cluster.node(4).branch().unwrap().digests_at(at)
@@ -80,14 +80,14 @@ async fn a_branch_runs_beside_the_main_line() {
         assert!(layout::audit(cluster.node(id).data(), &reference).is_dir());
         assert!(!layout::snapshots(cluster.node(id).data(), &reference).exists());
     }
-    cluster.main(6).propose(marking(3)).await.unwrap();
-    cluster.agree().await;
+    cluster.main(6).propose(mark_proposal(3)).await.unwrap();
+    cluster.assert_nodes_agree().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn genesis_is_fetched_only_if_its_digest_matches() {
     let mut cluster = Cluster::six_running().await;
-    let boundary = cluster.main(4).propose(marking(1)).await.unwrap().at;
+    let boundary = cluster.main(4).propose(mark_proposal(1)).await.unwrap().at;
     let session = SessionId::parse("s2").unwrap();
     let state = cluster.main(4).state();
     let full = cluster
@@ -159,19 +159,19 @@ async fn a_late_node_gets_a_snapshot_and_the_audit_rows_before_it() {
     for id in 1..=5 {
         cluster.start(id).await;
     }
-    cluster.founded().await;
+    cluster.wait_bootstrapped().await;
     for mark in 0..20 {
-        cluster.main(1).propose(marking(mark)).await.unwrap();
+        cluster.main(1).propose(mark_proposal(mark)).await.unwrap();
     }
-    let at = cluster.agree().await;
+    let at = cluster.assert_nodes_agree().await;
     let leader = cluster.main(cluster.wait_leader().await);
-    purged(&leader, at.index).await;
+    snapshot_and_purge(&leader, at.index).await;
     drop(leader);
 
     cluster.start(6).await;
-    cluster.agree().await;
+    cluster.assert_nodes_agree().await;
     let late = cluster.main(6);
-    assert_eq!(mark_of(&late), "mark 19");
+    assert_eq!(last_mark(&late), "mark 19");
     until("the audit trail is whole", async || {
         let head = late.state().header().audit;
         let rows = cluster
@@ -187,7 +187,7 @@ async fn a_late_node_gets_a_snapshot_and_the_audit_rows_before_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn genesis_fetch_from_stalled_peer_times_out_and_leaves_no_file() {
     let cluster = Cluster::six_running().await;
-    let boundary = cluster.main(4).propose(marking(1)).await.unwrap().at;
+    let boundary = cluster.main(4).propose(mark_proposal(1)).await.unwrap().at;
     let session = SessionId::parse("s2").unwrap();
     let state = cluster.main(4).state();
     let node = cluster.node(4);
@@ -196,7 +196,7 @@ async fn genesis_fetch_from_stalled_peer_times_out_and_leaves_no_file() {
         .fork(&session, boundary, &state)
         .await
         .unwrap();
-    cluster.hinder(4, "FetchGenesis", Hindrance::Stalls);
+    cluster.inject_fault(4, "FetchGenesis", RpcFault::Stalls);
     let fetching = cluster
         .node(5)
         .branches()

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::harness::hindrance::Hindrance;
-use crate::harness::{Cluster, mark_of, marking, until};
+use crate::harness::fault::RpcFault;
+use crate::harness::{Cluster, last_mark, mark_proposal, until};
 use consensus::Node;
 use consensus::replication::line::Error;
 use consensus::replication::transport::peers::{Dialer, Peer};
@@ -22,18 +22,18 @@ async fn a_proposal_through_any_node_is_applied_on_all() {
     let cluster = Cluster::six_running().await;
     for id in 1..=6 {
         let main = cluster.main(id);
-        let outcome = main.propose(marking(id)).await.unwrap();
+        let outcome = main.propose(mark_proposal(id)).await.unwrap();
         assert!(
             matches!(outcome.result, outcome::Result::Done(_)),
             "{outcome:?}"
         );
         // The proposing node sees the write at once. Any other node sees it after `read_index`.
-        assert_eq!(mark_of(&main), format!("mark {id}"));
+        assert_eq!(last_mark(&main), format!("mark {id}"));
         let other = cluster.main(id % 6 + 1);
         assert!(other.read_index().await.unwrap() >= outcome.at);
-        assert_eq!(mark_of(&other), format!("mark {id}"));
+        assert_eq!(last_mark(&other), format!("mark {id}"));
     }
-    cluster.agree().await;
+    cluster.assert_nodes_agree().await;
 }
 
 /// A follower forwards concurrent proposals to the leader in one message.
@@ -44,8 +44,10 @@ async fn concurrent_proposals_each_get_their_own_outcome() {
     let follower = (1..=3).find(|id| *id != leader).unwrap();
     let main = cluster.main(follower);
     let all_at_once = async |marks: Vec<u64>| {
-        let asked = marks.into_iter().map(|mark| main.propose(marking(mark)));
-        let outcomes = futures::future::join_all(asked).await.into_iter();
+        let proposals = marks
+            .into_iter()
+            .map(|mark| main.propose(mark_proposal(mark)));
+        let outcomes = futures::future::join_all(proposals).await.into_iter();
         let done = outcomes.map(|outcome| {
             let result = outcome.unwrap().result;
             matches!(result, outcome::Result::Done(_))
@@ -64,30 +66,30 @@ async fn concurrent_proposals_each_get_their_own_outcome() {
 async fn another_node_leads_when_the_leader_stops() {
     let mut cluster = Cluster::six_running().await;
     let first = cluster.wait_leader().await;
-    cluster.main(4).propose(marking(1)).await.unwrap();
+    cluster.main(4).propose(mark_proposal(1)).await.unwrap();
     cluster.stop(first).await;
     let second = cluster.wait_leader().await;
     assert!(second <= 3 && second != first, "{second} leads");
-    cluster.main(4).propose(marking(2)).await.unwrap();
+    cluster.main(4).propose(mark_proposal(2)).await.unwrap();
     cluster.start(first).await;
-    cluster.agree().await;
-    assert_eq!(mark_of(&cluster.main(first)), "mark 2");
+    cluster.assert_nodes_agree().await;
+    assert_eq!(last_mark(&cluster.main(first)), "mark 2");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn state_and_membership_survive_a_restart_of_all_nodes() {
     let mut cluster = Cluster::six_running().await;
-    let outcome = cluster.main(2).propose(marking(9)).await.unwrap();
+    let outcome = cluster.main(2).propose(mark_proposal(9)).await.unwrap();
     for id in 1..=6 {
         cluster.stop(id).await;
     }
     for id in 1..=6 {
         cluster.start(id).await;
     }
-    let at = cluster.agree().await;
+    let at = cluster.assert_nodes_agree().await;
     assert!(at >= outcome.at);
     for id in 1..=6 {
-        assert_eq!(mark_of(&cluster.main(id)), "mark 9", "node {id}");
+        assert_eq!(last_mark(&cluster.main(id)), "mark 9", "node {id}");
         assert_eq!(cluster.main(id).group().membership().learners.len(), 3);
     }
 }
@@ -95,7 +97,7 @@ async fn state_and_membership_survive_a_restart_of_all_nodes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_of_another_cluster_epoch_or_line_are_refused() {
     let cluster = Cluster::six_running().await;
-    let before = cluster.agree().await;
+    let before = cluster.assert_nodes_agree().await;
     let mine = cluster.main(1).reference();
     let others = [
         LineRef {
@@ -140,12 +142,12 @@ async fn messages_of_another_cluster_epoch_or_line_are_refused() {
             line,
             ..AppendRequest::default()
         };
-        let mut answers = client
+        let mut responses = client
             .append(tokio_stream::once(request))
             .await
             .unwrap()
             .into_inner();
-        let refused = answers.message().await.unwrap_err();
+        let refused = responses.message().await.unwrap_err();
         assert_eq!(refused.code(), Code::FailedPrecondition, "{other:?}");
         assert!(!refused.message().is_empty());
     }
@@ -154,7 +156,7 @@ async fn messages_of_another_cluster_epoch_or_line_are_refused() {
     };
     let refused = client.get_node_status(request).await.unwrap_err();
     assert_eq!(refused.code(), Code::FailedPrecondition);
-    assert_eq!(cluster.agree().await, before);
+    assert_eq!(cluster.assert_nodes_agree().await, before);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -186,21 +188,21 @@ async fn node_with_clock_a_year_ahead_neither_leads_nor_proposes() {
     for id in 1..=6 {
         cluster.start(id).await;
     }
-    cluster.founded().await;
+    cluster.wait_bootstrapped().await;
     until("node 2 knows", async || {
         matches!(cluster.node(2).clock_verdict(), ClockVerdict::Off { ahead_ms } if ahead_ms > YEAR_MS / 2)
     })
     .await;
     assert_eq!(
-        cluster.main(2).propose(marking(1)).await,
+        cluster.main(2).propose(mark_proposal(1)).await,
         Err(Error::ClockOff)
     );
     // The wrong clock does not affect the peers' time, and node 2 still replicates.
-    let outcome = cluster.main(3).propose(marking(2)).await.unwrap();
+    let outcome = cluster.main(3).propose(mark_proposal(2)).await.unwrap();
     let now = cluster.node(3).base_time();
     assert!(now.since(outcome.clock) < 60_000 && outcome.clock.since(now) < 60_000);
-    cluster.agree().await;
-    assert_eq!(mark_of(&cluster.main(2)), "mark 2");
+    cluster.assert_nodes_agree().await;
+    assert_eq!(last_mark(&cluster.main(2)), "mark 2");
 
     // After the leader stops, only the third voter can lead. Node 2's vote gives it a quorum.
     let leader = cluster.wait_leader().await;
@@ -208,7 +210,7 @@ async fn node_with_clock_a_year_ahead_neither_leads_nor_proposes() {
     cluster.stop(leader).await;
     let next = cluster.wait_leader().await;
     assert_ne!(next, 2);
-    cluster.main(5).propose(marking(3)).await.unwrap();
+    cluster.main(5).propose(mark_proposal(3)).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -220,13 +222,13 @@ async fn leader_transfers_leadership_when_its_clock_jumps() {
         cluster.leader().is_some_and(|leader| leader != first)
     })
     .await;
-    let outcome = cluster.main(4).propose(marking(1)).await.unwrap();
+    let outcome = cluster.main(4).propose(mark_proposal(1)).await.unwrap();
     assert!(
         matches!(outcome.result, outcome::Result::Done(_)),
         "{outcome:?}"
     );
     assert_eq!(
-        cluster.main(first).propose(marking(2)).await,
+        cluster.main(first).propose(mark_proposal(2)).await,
         Err(Error::ClockOff)
     );
 }
@@ -238,12 +240,15 @@ async fn entries_never_get_timestamps_from_a_clock_that_just_jumped() {
     // Until the next clock comparison, only the leader can detect the jump.
     cluster.clocks[&first].set_offset_ms(YEAR_MS);
     let (leader, other) = (cluster.main(first), cluster.main(4));
-    let (here, there) = tokio::join!(leader.propose(marking(1)), other.propose(marking(2)));
+    let (here, there) = tokio::join!(
+        leader.propose(mark_proposal(1)),
+        other.propose(mark_proposal(2))
+    );
     let now = cluster.node(4).base_time();
     for outcome in [here.ok(), there.ok()].into_iter().flatten() {
         assert!(outcome.clock.since(now) < 60_000, "{outcome:?}");
     }
-    let outcome = cluster.main(5).propose(marking(3)).await.unwrap();
+    let outcome = cluster.main(5).propose(mark_proposal(3)).await.unwrap();
     let now = cluster.node(4).base_time();
     assert!(outcome.clock.since(now) < 60_000, "{outcome:?}");
     assert!(
@@ -255,43 +260,43 @@ async fn entries_never_get_timestamps_from_a_clock_that_just_jumped() {
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_and_reads_fail_without_a_quorum() {
     let mut cluster = Cluster::six_running().await;
-    let before = cluster.main(4).propose(marking(1)).await.unwrap();
+    let before = cluster.main(4).propose(mark_proposal(1)).await.unwrap();
     let leader = cluster.wait_leader().await;
     let followers: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
     for id in &followers {
         cluster.stop(*id).await;
     }
     let main = cluster.main(leader);
-    let (proposed, read) = tokio::join!(main.propose(marking(2)), main.read_index());
+    let (proposed, read) = tokio::join!(main.propose(mark_proposal(2)), main.read_index());
     assert!(
         matches!(proposed, Err(Error::NoLeader | Error::OutcomeUnknown)),
         "{proposed:?}"
     );
     assert_eq!(read, Err(Error::NoLeader));
-    assert_eq!(mark_of(&cluster.main(5)), "mark 1");
+    assert_eq!(last_mark(&cluster.main(5)), "mark 1");
     drop(main);
     for id in &followers {
         cluster.start(*id).await;
     }
     until("proposals go on", async || {
-        cluster.main(6).propose(marking(3)).await.is_ok()
+        cluster.main(6).propose(mark_proposal(3)).await.is_ok()
     })
     .await;
-    assert!(cluster.agree().await > before.at);
+    assert!(cluster.assert_nodes_agree().await > before.at);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn line_accepts_proposals_after_an_idle_hour() {
     const HOUR_MS: i64 = 3_600_000;
     let cluster = Cluster::six_running().await;
-    let before = cluster.main(4).propose(marking(1)).await.unwrap();
+    let before = cluster.main(4).propose(mark_proposal(1)).await.unwrap();
     for clock in cluster.clocks.values() {
         clock.set_offset_ms(HOUR_MS);
     }
     let mut after = None;
     // Retry, because nodes may have compared their clocks while the test was setting them.
     until("a proposal is answered", async || {
-        after = cluster.main(5).propose(marking(2)).await.ok();
+        after = cluster.main(5).propose(mark_proposal(2)).await.ok();
         after.is_some()
     })
     .await;
@@ -307,11 +312,11 @@ async fn line_accepts_proposals_after_an_idle_hour() {
 /// replication streams, heartbeats and status polls each back off.
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_backs_off_from_a_node_that_refuses_connections() {
-    let mut cluster = Cluster::of(3, 0).await;
+    let mut cluster = Cluster::with_nodes(3, 0).await;
     for id in 1..=3 {
         cluster.start(id).await;
     }
-    cluster.founded().await;
+    cluster.wait_bootstrapped().await;
     let leader = cluster.wait_leader().await;
     let refusing = (1..=3).find(|id| *id != leader).unwrap();
     cluster.stop(refusing).await;
@@ -342,7 +347,7 @@ async fn canary_age_grows_for_node_without_replication_on_an_idle_line() {
         (1..=6).all(|id| is_old(&cluster, id) == Some(false))
     })
     .await;
-    cluster.hinder(6, "Append", Hindrance::Refuses);
+    cluster.inject_fault(6, "Append", RpcFault::Refuses);
     // Restart node 6 to close its existing stream. It still serves all other RPCs.
     cluster.stop(6).await;
     cluster.start(6).await;
@@ -350,8 +355,15 @@ async fn canary_age_grows_for_node_without_replication_on_an_idle_line() {
         is_old(&cluster, 6) == Some(true) && is_old(&cluster, 5) == Some(false)
     })
     .await;
-    assert!(cluster.node(2).monitor().heard().from(NodeId(6)).is_some());
-    cluster.clear(6);
+    assert!(
+        cluster
+            .node(2)
+            .monitor()
+            .statuses()
+            .latest(NodeId(6))
+            .is_some()
+    );
+    cluster.clear_faults(6);
     until("a canary arrives there again", async || {
         is_old(&cluster, 6) == Some(false)
     })

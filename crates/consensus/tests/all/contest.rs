@@ -1,23 +1,27 @@
 //! Two conflicting promotion orders for the same epoch (replication.md, "Promotion", 6).
 
-use crate::harness::{Cluster, approved_by, marking, until};
-use crate::nodes::{address_of, change, has_members, say};
-use crate::promotion::{certified, has_mark, seal, serves, show, six};
+use crate::harness::{Cluster, approved_by, mark_proposal, until};
+use crate::nodes::{address_of, change, submit_change, wait_for_members};
+use crate::promotion::{freeze_west, has_mark, send_order, signed_order, six, wait_for_epoch};
 use domain::NodeId;
 use domain::access::approval::Act;
-use domain::apply::outcome::Result as Came;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::topology::protection::Mode;
 
-async fn mark(cluster: &Cluster, at: u64, mark: u64) {
-    let done = cluster.main(at).propose(marking(mark)).await.unwrap();
-    assert!(matches!(done.result, Came::Done(_)), "{done:?}");
+async fn write_mark(cluster: &Cluster, at: u64, write_mark: u64) {
+    let done = cluster
+        .main(at)
+        .propose(mark_proposal(write_mark))
+        .await
+        .unwrap();
+    assert!(matches!(done.result, ApplyResult::Done(_)), "{done:?}");
 }
 
 /// Splits the secondary into node 4 and nodes 5 and 6. Each side starts its own line of epoch 2,
 /// with the other side declared dead. Then the split heals.
-async fn healed() -> Cluster {
+async fn healed_split_brain() -> Cluster {
     let mut cluster = six(Mode::Sync).await;
-    mark(&cluster, 1, 1).await;
+    write_mark(&cluster, 1, 1).await;
     until("the west has it", async || {
         (4..=6).all(|id| has_mark(&cluster, id, 1))
     })
@@ -25,28 +29,28 @@ async fn healed() -> Cluster {
     for id in [1, 2, 3, 5, 6] {
         cluster.stop(id).await;
     }
-    let found = seal(&cluster, 4).await;
+    let found = freeze_west(&cluster, 4).await;
     assert_eq!(found.len(), 1);
-    let alone = certified(&cluster, 4, &found);
-    show(&cluster, 4, &alone).await;
-    serves(&cluster, &[4], 2).await;
-    mark(&cluster, 4, 40).await;
+    let alone = signed_order(&cluster, 4, &found);
+    send_order(&cluster, 4, &alone).await;
+    wait_for_epoch(&cluster, &[4], 2).await;
+    write_mark(&cluster, 4, 40).await;
     cluster.stop(4).await;
     for id in 5..=6 {
         cluster.start(id).await;
     }
-    let found = seal(&cluster, 5).await;
+    let found = freeze_west(&cluster, 5).await;
     assert_eq!(found.len(), 2);
-    let both = certified(&cluster, 5, &found);
+    let both = signed_order(&cluster, 5, &found);
     assert_eq!(both.terms.genesis, alone.terms.genesis, "of one state");
-    show(&cluster, 5, &both).await;
-    serves(&cluster, &[5, 6], 2).await;
-    mark(&cluster, 6, 50).await;
+    send_order(&cluster, 5, &both).await;
+    wait_for_epoch(&cluster, &[5, 6], 2).await;
+    write_mark(&cluster, 6, 50).await;
     cluster.start(4).await;
     cluster
 }
 
-async fn all_have_stopped(cluster: &Cluster) {
+async fn wait_until_both_lines_stop(cluster: &Cluster) {
     until("both lines have stopped, and say so", async || {
         (4..=6).all(|id| {
             let standing = cluster.node(id).failover().standing();
@@ -58,21 +62,27 @@ async fn all_have_stopped(cluster: &Cluster) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn both_halves_of_a_split_secondary_stop_if_both_were_promoted() {
-    let mut cluster = healed().await;
-    all_have_stopped(&cluster).await;
-    let of = |id: u64| cluster.node(id).failover().standing();
+    let mut cluster = healed_split_brain().await;
+    wait_until_both_lines_stop(&cluster).await;
+    let standing_of = |id: u64| cluster.node(id).failover().standing();
     assert_eq!(
-        of(4).conflicting.unwrap().terms,
-        of(5).accepted.unwrap().terms
+        standing_of(4).conflicting.unwrap().terms,
+        standing_of(5).accepted.unwrap().terms
     );
     for id in 5..=6 {
         assert_eq!(
-            of(id).conflicting.unwrap().terms,
-            of(4).accepted.unwrap().terms
+            standing_of(id).conflicting.unwrap().terms,
+            standing_of(4).accepted.unwrap().terms
         );
     }
     for id in 4..=6 {
-        assert!(cluster.main(id).propose(marking(60 + id)).await.is_err());
+        assert!(
+            cluster
+                .main(id)
+                .propose(mark_proposal(60 + id))
+                .await
+                .is_err()
+        );
     }
     // Neither a restart nor releasing a freeze resumes either line.
     for id in 4..=6 {
@@ -81,32 +91,32 @@ async fn both_halves_of_a_split_secondary_stop_if_both_were_promoted() {
     for id in 4..=6 {
         cluster.start(id).await;
     }
-    for (node, report) in seal(&cluster, 5).await {
+    for (node, report) in freeze_west(&cluster, 5).await {
         let released = cluster
             .node(5)
             .failover_client()
-            .ask_to_release(node, report.seal.id)
+            .request_release(node, report.seal.id)
             .await;
         released.unwrap();
     }
-    all_have_stopped(&cluster).await;
+    wait_until_both_lines_stop(&cluster).await;
     assert!(!has_mark(&cluster, 4, 50) && !has_mark(&cluster, 5, 40));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn chosen_half_continues_and_the_other_half_rejoins_wiped() {
-    let mut cluster = healed().await;
-    all_have_stopped(&cluster).await;
+    let mut cluster = healed_split_brain().await;
+    wait_until_both_lines_stop(&cluster).await;
     // A new promotion order resolves the conflict. It excludes node 4, which has the other line.
-    let found = seal(&cluster, 5).await;
+    let found = freeze_west(&cluster, 5).await;
     let nodes: Vec<u64> = found.keys().map(|node| node.0).collect();
     assert_eq!(nodes, [5, 6]);
-    let next = certified(&cluster, 5, &found);
+    let next = signed_order(&cluster, 5, &found);
     assert_eq!(next.terms.epoch, 3);
-    show(&cluster, 5, &next).await;
-    serves(&cluster, &[5, 6], 3).await;
+    send_order(&cluster, 5, &next).await;
+    wait_for_epoch(&cluster, &[5, 6], 3).await;
     assert!((5..=6).all(|id| cluster.node(id).failover().standing().conflicting.is_none()));
-    mark(&cluster, 5, 51).await;
+    write_mark(&cluster, 5, 51).await;
     until("the other half is told", async || {
         cluster.node(4).failover().standing().apart == 3
     })
@@ -117,11 +127,11 @@ async fn chosen_half_continues_and_the_other_half_rejoins_wiped() {
     cluster.start(4).await;
     assert!(cluster.main(4).running().is_err(), "a restart keeps it so");
     let address = address_of(&cluster, 5, 4);
-    say(&cluster, 5, &change("west", &[(1_004, address)], &[4])).await;
-    cluster.comes_back(4).await;
+    submit_change(&cluster, 5, &change("west", &[(1_004, address)], &[4])).await;
+    cluster.restart_as_replacement(4).await;
     assert_eq!(cluster.node(4).id(), NodeId(1_004));
     assert!(cluster.data(4).join("audit.4").is_dir(), "its audit stays");
-    has_members(&cluster, &[5, 6, 1_004], &[]).await;
+    wait_for_members(&cluster, &[5, 6, 1_004], &[]).await;
     until("it has what they have", async || {
         has_mark(&cluster, 4, 51) && has_mark(&cluster, 4, 50)
     })
@@ -142,43 +152,43 @@ async fn chosen_half_continues_and_the_other_half_rejoins_wiped() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn minority_half_can_be_chosen_and_the_majority_rejoins_wiped() {
-    let mut cluster = healed().await;
-    all_have_stopped(&cluster).await;
+    let mut cluster = healed_split_brain().await;
+    wait_until_both_lines_stop(&cluster).await;
     let epoch = cluster.main(4).reference().epoch + 1;
-    let id = domain::topology::promotion::SealId([9; 16]);
-    let said = cluster
+    let id = domain::topology::promotion::FreezeId([9; 16]);
+    let results = cluster
         .node(4)
         .failover_client()
-        .collect_seals(vec![NodeId(4)], epoch, id)
+        .freeze_nodes(vec![NodeId(4)], epoch, id)
         .await;
-    let found = said
+    let found = results
         .into_iter()
         .map(|(node, report)| (node, report.unwrap()));
-    let mut next = certified(&cluster, 4, &found.collect());
+    let mut next = signed_order(&cluster, 4, &found.collect());
     next.terms.left_out.clear();
     let main = cluster.main(4);
     let act = Act::Promotion(Box::new(next.terms.clone()));
     let by = ["op1", "op2"].map(|name| approved_by(&main, name, &act));
     next.by = by.into_iter().collect();
     drop(main);
-    show(&cluster, 4, &next).await;
-    serves(&cluster, &[4], 3).await;
-    mark(&cluster, 4, 41).await;
+    send_order(&cluster, 4, &next).await;
+    wait_for_epoch(&cluster, &[4], 3).await;
+    write_mark(&cluster, 4, 41).await;
     until("the other half is told", async || {
         (5..=6).all(|id| cluster.node(id).failover().standing().apart == 3)
     })
     .await;
     for id in 5..=6 {
         let address = address_of(&cluster, 4, id);
-        say(&cluster, 4, &change("west", &[(1_000 + id, address)], &[])).await;
-        cluster.comes_back(id).await;
+        submit_change(&cluster, 4, &change("west", &[(1_000 + id, address)], &[])).await;
+        cluster.restart_as_replacement(id).await;
         until("it has what the other has", async || {
             has_mark(&cluster, id, 40) && has_mark(&cluster, id, 41)
         })
         .await;
         assert!(!has_mark(&cluster, id, 50));
     }
-    has_members(&cluster, &[4, 1_005, 1_006], &[]).await;
+    wait_for_members(&cluster, &[4, 1_005, 1_006], &[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -187,31 +197,31 @@ async fn second_promotion_order_for_the_same_voters_is_rejected() {
     for id in 1..=3 {
         cluster.stop(id).await;
     }
-    let found = seal(&cluster, 4).await;
-    let certificate = certified(&cluster, 4, &found);
-    let mut other = certificate.clone();
+    let found = freeze_west(&cluster, 4).await;
+    let order = signed_order(&cluster, 4, &found);
+    let mut other = order.clone();
     other.terms.reason = "another one".to_owned();
     let act = Act::Promotion(Box::new(other.terms.clone()));
     let main = cluster.main(4);
     let by = ["op1", "op2"].map(|name| approved_by(&main, name, &act));
     other.by = by.into_iter().collect();
     drop(main);
-    show(&cluster, 4, &certificate).await;
+    send_order(&cluster, 4, &order).await;
     // Before the line has begun, and after.
     for _ in 0..2 {
         for id in 4..=6 {
             let shown = cluster
                 .node(4)
                 .failover_client()
-                .show_certificate(NodeId(id), &other)
+                .send_order(NodeId(id), &other)
                 .await;
-            let told = shown.unwrap_err().to_string();
-            assert!(told.contains("has accepted another"), "{told}");
+            let error = shown.unwrap_err().to_string();
+            assert!(error.contains("has accepted another"), "{error}");
             let standing = cluster.node(id).failover().standing();
-            assert_eq!(standing.accepted.as_ref(), Some(&certificate));
+            assert_eq!(standing.accepted.as_ref(), Some(&order));
         }
-        serves(&cluster, &[4, 5, 6], 2).await;
+        wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
     }
-    mark(&cluster, 5, 1).await;
-    assert_eq!(cluster.main(5).state().certificate(), Some(&certificate));
+    write_mark(&cluster, 5, 1).await;
+    assert_eq!(cluster.main(5).state().promotion_order(), Some(&order));
 }

@@ -4,15 +4,15 @@
 use consensus::storage::layout;
 use domain::directory::account;
 use domain::schedule::session::unplanned::BoundaryOutcome;
-use domain::schedule::session::{Evidence, Phase, Plan, Whose};
+use domain::schedule::session::{AccessTarget, Evidence, Phase, Plan};
 use domain::{AccountId, NodeId, SessionId};
 
-use crate::harness::drill::{Drill, at, id, who};
+use crate::harness::drill::{Drill, account_id, at, id};
 use crate::harness::until;
-use crate::promotion::{certified, seal, serves, show};
+use crate::promotion::{freeze_west, send_order, signed_order, wait_for_epoch};
 use crate::unplanned;
 
-pub(crate) async fn primary_lost(drill: &mut Drill) {
+pub(crate) async fn stop_primary(drill: &mut Drill) {
     for node in 1..=3 {
         drill.cluster.stop(node).await;
     }
@@ -20,9 +20,9 @@ pub(crate) async fn primary_lost(drill: &mut Drill) {
 
 /// Promotes the west through node 4, with two operators' approvals.
 pub(crate) async fn promote(drill: &Drill) {
-    let found = seal(&drill.cluster, 4).await;
-    let certificate = certified(&drill.cluster, 4, &found);
-    show(&drill.cluster, 4, &certificate).await;
+    let found = freeze_west(&drill.cluster, 4).await;
+    let promotion_order = signed_order(&drill.cluster, 4, &found);
+    send_order(&drill.cluster, 4, &promotion_order).await;
 }
 
 fn plan(drill: &Drill, node: u64) -> Plan {
@@ -36,7 +36,7 @@ fn current(drill: &Drill, node: u64) -> Option<SessionId> {
 }
 
 /// Waits until `expected` is the current session of the main line on every running node.
-async fn held_on_main_line(drill: &Drill, expected: Option<SessionId>) {
+async fn wait_for_current_session(drill: &Drill, expected: Option<SessionId>) {
     until("session 2 is where the timetable says", async || {
         let mut running = drill.cluster.running.keys();
         running.all(|node| current(drill, *node) == expected)
@@ -45,11 +45,11 @@ async fn held_on_main_line(drill: &Drill, expected: Option<SessionId>) {
 }
 
 /// Waits until every running node has finalised the evidence of session 2, and returns it.
-pub(crate) async fn sealed(drill: &Drill) -> Evidence {
+pub(crate) async fn finalised(drill: &Drill) -> Evidence {
     let evidence_at = |node: &u64| {
         let state = drill.cluster.main(*node).state();
-        let sealed = state.plan(&id("S2")).and_then(|plan| plan.sealed.clone());
-        sealed.and_then(|sealed| sealed.evidence)
+        let finalised = state.plan(&id("S2")).and_then(|plan| plan.sealed.clone());
+        finalised.and_then(|finalised| finalised.evidence)
     };
     until("the branch's evidence is sealed", async || {
         let mut running = drill.cluster.running.keys();
@@ -68,20 +68,20 @@ pub(crate) async fn sealed(drill: &Drill) -> Evidence {
     evidence
 }
 
-pub(crate) fn to_repeat(evidence: &Evidence) -> Vec<AccountId> {
+pub(crate) fn must_repeat_accounts(evidence: &Evidence) -> Vec<AccountId> {
     let items = evidence.must_repeat.iter();
     items
         .map(|item| match &item.of {
-            Whose::Account(account) => account.clone(),
-            Whose::Participant(firm) => panic!("{firm} was not suspended"),
-            Whose::Cards => panic!("no card was revoked"),
+            AccessTarget::Account(account) => account.clone(),
+            AccessTarget::Participant(firm) => panic!("{firm} was not suspended"),
+            AccessTarget::Cards => panic!("no card was revoked"),
         })
         .collect()
 }
 
 /// Asserts that only the branch's audit trail remains, complete on every running node.
-async fn branch_is_dropped(drill: &Drill, evidence: &Evidence) {
-    drill.branch_is_gone().await;
+async fn assert_branch_dropped(drill: &Drill, evidence: &Evidence) {
+    drill.wait_for_branch_removal().await;
     for (number, running) in &drill.cluster.running {
         let node = &running.node;
         let branch = node
@@ -99,8 +99,8 @@ async fn branch_is_dropped(drill: &Drill, evidence: &Evidence) {
 
 async fn monday(drill: &Drill) {
     drill.set_clocks(at(38));
-    drill.phase("day-2023-06-12", Phase::Open).await;
-    drill.cluster.agree().await;
+    drill.wait_for_phase("day-2023-06-12", Phase::Open).await;
+    drill.cluster.assert_nodes_agree().await;
     let state = drill.cluster.main(4).state();
     assert!(state.accounts().all(account::Account::active), "I10");
 }
@@ -111,27 +111,30 @@ async fn promotion_during_session_finalises_branch_evidence_and_session_continue
     let genesis = drill.open_session_2().await;
     drill.serve_session_2().await;
     drill.suspend_on_branch(1).await;
-    primary_lost(&mut drill).await;
-    let found = seal(&drill.cluster, 4).await;
+    stop_primary(&mut drill).await;
+    let found = freeze_west(&drill.cluster, 4).await;
     // The drill continues until the promotion order is delivered.
     drill.suspend_on_branch(2).await;
-    let certificate = certified(&drill.cluster, 4, &found);
-    show(&drill.cluster, 4, &certificate).await;
+    let promotion_order = signed_order(&drill.cluster, 4, &found);
+    send_order(&drill.cluster, 4, &promotion_order).await;
     // A node that restarts during the promotion resumes its branch.
     drill.cluster.stop(5).await;
     drill.cluster.start(5).await;
-    serves(&drill.cluster, &[4, 5, 6], 2).await;
-    let evidence = sealed(&drill).await;
+    wait_for_epoch(&drill.cluster, &[4, 5, 6], 2).await;
+    let evidence = finalised(&drill).await;
     assert_eq!(evidence.genesis, genesis, "I1");
-    assert_eq!(to_repeat(&evidence), [who(1), who(2)]);
+    assert_eq!(
+        must_repeat_accounts(&evidence),
+        [account_id(1), account_id(2)]
+    );
     assert_eq!(evidence.forgotten.values().sum::<u64>(), 2, "I5");
     let state = drill.cluster.main(6).state();
     assert_eq!(state.holds().count(), 2);
     assert_eq!(state.header().fence, None);
-    held_on_main_line(&drill, Some(id("S2"))).await;
-    branch_is_dropped(&drill, &evidence).await;
+    wait_for_current_session(&drill, Some(id("S2"))).await;
+    assert_branch_dropped(&drill, &evidence).await;
     drill.set_clocks(at(5));
-    held_on_main_line(&drill, None).await;
+    wait_for_current_session(&drill, None).await;
     assert_eq!(plan(&drill, 4).phase, Phase::Abandoned);
     monday(&drill).await;
 }
@@ -140,20 +143,20 @@ async fn promotion_during_session_finalises_branch_evidence_and_session_continue
 async fn branch_serves_and_closes_on_time_while_its_nodes_are_frozen() {
     let mut drill = Drill::running().await;
     drill.open_session_2().await;
-    primary_lost(&mut drill).await;
+    stop_primary(&mut drill).await;
     // The session opens at 22:00 and closes at 23:00, while the order awaits its second signature.
-    let found = seal(&drill.cluster, 4).await;
+    let found = freeze_west(&drill.cluster, 4).await;
     assert_eq!(found.len(), 3);
     drill.serve_session_2().await;
     drill.suspend_on_branch(1).await;
     drill.set_clocks(at(5));
-    drill.branch_has_ended().await;
-    let certificate = certified(&drill.cluster, 4, &found);
-    show(&drill.cluster, 4, &certificate).await;
-    serves(&drill.cluster, &[4, 5, 6], 2).await;
-    let evidence = sealed(&drill).await;
-    assert_eq!(to_repeat(&evidence), [who(1)]);
-    held_on_main_line(&drill, None).await;
+    drill.wait_for_branch_end().await;
+    let promotion_order = signed_order(&drill.cluster, 4, &found);
+    send_order(&drill.cluster, 4, &promotion_order).await;
+    wait_for_epoch(&drill.cluster, &[4, 5, 6], 2).await;
+    let evidence = finalised(&drill).await;
+    assert_eq!(must_repeat_accounts(&evidence), [account_id(1)]);
+    wait_for_current_session(&drill, None).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -163,8 +166,8 @@ async fn i9_promotion_between_close_and_rollover_finalises_evidence_despite_rest
     drill.serve_session_2().await;
     drill.suspend_on_branch(3).await;
     drill.set_clocks(at(5));
-    drill.phase("S2", Phase::Closed).await;
-    drill.branch_has_ended().await;
+    drill.wait_for_phase("S2", Phase::Closed).await;
+    drill.wait_for_branch_end().await;
     let closed = drill.cluster.node(4).branch().unwrap();
     let expected = drill
         .cluster
@@ -174,7 +177,7 @@ async fn i9_promotion_between_close_and_rollover_finalises_evidence_despite_rest
         .await
         .unwrap();
     drop(closed);
-    primary_lost(&mut drill).await;
+    stop_primary(&mut drill).await;
     promote(&drill).await;
     for node in 4..=6 {
         drill.cluster.stop(node).await;
@@ -182,10 +185,10 @@ async fn i9_promotion_between_close_and_rollover_finalises_evidence_despite_rest
     for node in 4..=6 {
         drill.cluster.start(node).await;
     }
-    serves(&drill.cluster, &[4, 5, 6], 2).await;
-    assert_eq!(sealed(&drill).await, expected);
-    assert_eq!(to_repeat(&expected), [who(3)]);
-    branch_is_dropped(&drill, &expected).await;
+    wait_for_epoch(&drill.cluster, &[4, 5, 6], 2).await;
+    assert_eq!(finalised(&drill).await, expected);
+    assert_eq!(must_repeat_accounts(&expected), [account_id(3)]);
+    assert_branch_dropped(&drill, &expected).await;
     monday(&drill).await;
 }
 
@@ -197,10 +200,10 @@ async fn node_drops_a_branch_that_the_old_primary_opened_after_promotion() {
     for node in 1..=4 {
         drill.cluster.stop(node).await;
     }
-    let found = seal(&drill.cluster, 5).await;
-    let certificate = certified(&drill.cluster, 5, &found);
-    show(&drill.cluster, 5, &certificate).await;
-    serves(&drill.cluster, &[5, 6], 2).await;
+    let found = freeze_west(&drill.cluster, 5).await;
+    let promotion_order = signed_order(&drill.cluster, 5, &found);
+    send_order(&drill.cluster, 5, &promotion_order).await;
+    wait_for_epoch(&drill.cluster, &[5, 6], 2).await;
     for node in 5..=6 {
         drill.cluster.stop(node).await;
     }
@@ -221,8 +224,8 @@ async fn node_drops_a_branch_that_the_old_primary_opened_after_promotion() {
     for node in 5..=6 {
         drill.cluster.start(node).await;
     }
-    serves(&drill.cluster, &[4, 5, 6], 2).await;
-    drill.branch_is_gone().await;
+    wait_for_epoch(&drill.cluster, &[4, 5, 6], 2).await;
+    drill.wait_for_branch_removal().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -230,19 +233,19 @@ async fn r41_promotion_adopts_an_unplanned_session_and_finalises_its_evidence() 
     let mut drill = unplanned::approved().await;
     unplanned::primary_off(&mut drill).await;
     let order = unplanned::order(&drill, 5).await.unwrap();
-    drill.branch_runs().await;
+    drill.wait_for_branch().await;
     drill.serve_session_2().await;
     drill.suspend_on_branch(1).await;
     promote(&drill).await;
-    serves(&drill.cluster, &[4, 5, 6], 2).await;
+    wait_for_epoch(&drill.cluster, &[4, 5, 6], 2).await;
     let taken = unplanned::adopted(&drill).await;
     assert_eq!(taken.order, order);
     assert_eq!(taken.found, Some(BoundaryOutcome::OnMainLine));
-    let evidence = sealed(&drill).await;
+    let evidence = finalised(&drill).await;
     assert_eq!(evidence.boundary, order.boundary);
-    assert_eq!(to_repeat(&evidence), [who(1)]);
-    held_on_main_line(&drill, Some(id("S2"))).await;
-    branch_is_dropped(&drill, &evidence).await;
+    assert_eq!(must_repeat_accounts(&evidence), [account_id(1)]);
+    wait_for_current_session(&drill, Some(id("S2"))).await;
+    assert_branch_dropped(&drill, &evidence).await;
     assert!((4..=6).all(|node| drill.cluster.node(node).order_store().orders().is_empty()));
     monday(&drill).await;
 }
@@ -252,29 +255,29 @@ async fn node_without_genesis_completes_the_branch_trail_before_dropping_the_bra
     let mut drill = Drill::running().await;
     drill.open_session_2().await;
     drill.serve_session_2().await;
-    primary_lost(&mut drill).await;
+    stop_primary(&mut drill).await;
     // Node 6 is frozen, so it does not apply the boundary again after its restart.
-    let found = seal(&drill.cluster, 4).await;
+    let found = freeze_west(&drill.cluster, 4).await;
     assert_eq!(found.len(), 3);
     drill.cluster.stop(6).await;
     drill.suspend_on_branch(1).await;
-    let certificate = certified(&drill.cluster, 4, &found);
+    let promotion_order = signed_order(&drill.cluster, 4, &found);
     for voter in [4, 5] {
         let shown = drill.cluster.node(4);
         let shown = shown
             .failover_client()
-            .show_certificate(NodeId(voter), &certificate);
+            .send_order(NodeId(voter), &promotion_order);
         shown.await.unwrap();
     }
-    serves(&drill.cluster, &[4, 5], 2).await;
-    let evidence = sealed(&drill).await;
-    assert_eq!(to_repeat(&evidence), [who(1)]);
+    wait_for_epoch(&drill.cluster, &[4, 5], 2).await;
+    let evidence = finalised(&drill).await;
+    assert_eq!(must_repeat_accounts(&evidence), [account_id(1)]);
     // Simulates a genesis file that a power cut lost before it was durable.
     let genesis = layout::genesis(drill.cluster.data(6), &id("S2"));
     layout::remove_file(&genesis).unwrap();
     drill.cluster.start(6).await;
-    serves(&drill.cluster, &[6], 2).await;
-    branch_is_dropped(&drill, &evidence).await;
+    wait_for_epoch(&drill.cluster, &[6], 2).await;
+    assert_branch_dropped(&drill, &evidence).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -283,32 +286,32 @@ async fn sole_survivor_records_an_evidence_gap_instead_of_empty_evidence() {
     drill.open_session_2().await;
     drill.serve_session_2().await;
     drill.suspend_on_branch(1).await;
-    primary_lost(&mut drill).await;
+    stop_primary(&mut drill).await;
     drill.cluster.stop(5).await;
     drill.cluster.stop(6).await;
-    let mut found = seal(&drill.cluster, 4).await;
+    let mut found = freeze_west(&drill.cluster, 4).await;
     until("the others answer no more", async || {
-        found = seal(&drill.cluster, 4).await;
+        found = freeze_west(&drill.cluster, 4).await;
         found.len() == 1
     })
     .await;
-    let certificate = certified(&drill.cluster, 4, &found);
-    show(&drill.cluster, 4, &certificate).await;
-    serves(&drill.cluster, &[4], 2).await;
-    held_on_main_line(&drill, Some(id("S2"))).await;
+    let promotion_order = signed_order(&drill.cluster, 4, &found);
+    send_order(&drill.cluster, 4, &promotion_order).await;
+    wait_for_epoch(&drill.cluster, &[4], 2).await;
+    wait_for_current_session(&drill, Some(id("S2"))).await;
     // A restart must not create an empty branch, which would report that nothing changed.
     drill.cluster.stop(4).await;
     drill.cluster.start(4).await;
-    serves(&drill.cluster, &[4], 2).await;
+    wait_for_epoch(&drill.cluster, &[4], 2).await;
     drill.set_clocks(at(5).plus(60_000));
-    held_on_main_line(&drill, None).await;
+    wait_for_current_session(&drill, None).await;
     monday(&drill).await;
     let gathered = drill.cluster.node(4).evidence().gather(&id("S2")).await;
     assert!(gathered.is_err(), "{gathered:?}");
-    let sealed = plan(&drill, 4).sealed.unwrap();
-    assert_eq!(sealed.evidence, None);
+    let finalised = plan(&drill, 4).sealed.unwrap();
+    assert_eq!(finalised.evidence, None);
     assert_eq!(
-        sealed.gap_accepted.as_deref(),
+        finalised.gap_accepted.as_deref(),
         Some("dropped by a promotion")
     );
 }

@@ -1,11 +1,11 @@
 //! The link fails permanently during a switchover's joint consensus phase. Either centre can still
 //! be promoted (replication.md, "Switchover").
 
-use crate::harness::{Cluster, asked, marking, until};
-use crate::promotion::{certified_for, has_mark, seal_of, serves, show, six};
-use crate::switchover::start_to;
+use crate::harness::{Cluster, mark_proposal, operator_proposal, until};
+use crate::promotion::{freeze_nodes, has_mark, send_order, signed_order_for, six, wait_for_epoch};
+use crate::switchover::switchover_command;
 use domain::NodeId;
-use domain::apply::outcome::Result as Came;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::topology::protection::Mode;
 
 const MARKS: [u64; 3] = [1, 2, 3];
@@ -15,16 +15,18 @@ const MARKS: [u64; 3] = [1, 2, 3];
 async fn in_the_joint_phase() -> Cluster {
     let mut cluster = six(Mode::Async).await;
     for mark in MARKS {
-        let done = cluster.main(2).propose(marking(mark)).await.unwrap();
-        assert!(matches!(done.result, Came::Done(_)));
+        let done = cluster.main(2).propose(mark_proposal(mark)).await.unwrap();
+        assert!(matches!(done.result, ApplyResult::Done(_)));
     }
-    cluster.agree().await;
+    cluster.assert_nodes_agree().await;
     for id in 5..=6 {
         cluster.stop(id).await;
     }
     let main = cluster.main(2);
-    let begun = main.propose(asked(&main, "op1", start_to("west"))).await;
-    assert!(matches!(begun.unwrap().result, Came::Done(_)));
+    let begun = main
+        .propose(operator_proposal(&main, "op1", switchover_command("west")))
+        .await;
+    assert!(matches!(begun.unwrap().result, ApplyResult::Done(_)));
     drop(main);
     until("both centres must agree", async || {
         (1..=4).all(|id| cluster.main(id).group().membership().joint)
@@ -34,7 +36,7 @@ async fn in_the_joint_phase() -> Cluster {
 }
 
 /// Promotes one centre while its membership still includes the other centre's nodes as voters.
-async fn promoted_at(centre: &str, here: [u64; 3], there: [u64; 3]) {
+async fn assert_promotion_works(centre: &str, here: [u64; 3], there: [u64; 3]) {
     let mut cluster = in_the_joint_phase().await;
     for id in 1..=4 {
         cluster.stop(id).await;
@@ -44,16 +46,20 @@ async fn promoted_at(centre: &str, here: [u64; 3], there: [u64; 3]) {
     }
     let knows = |id: &u64| cluster.main(*id).group().membership().joint;
     assert!(here.iter().any(knows), "a restart keeps it so");
-    let done = cluster.main(here[0]).propose(marking(4)).await;
+    let done = cluster.main(here[0]).propose(mark_proposal(4)).await;
     assert!(done.is_err(), "half of the voters decide nothing");
     let nodes = here.map(NodeId).to_vec();
-    let found = seal_of(&cluster, here[0], nodes.clone()).await;
+    let found = freeze_nodes(&cluster, here[0], nodes.clone()).await;
     assert_eq!(found.len(), 3);
-    let certificate = certified_for(&cluster, here[0], centre, &nodes, &found);
-    show(&cluster, here[0], &certificate).await;
-    serves(&cluster, &here, 2).await;
-    let done = cluster.main(here[1]).propose(marking(5)).await.unwrap();
-    assert!(matches!(done.result, Came::Done(_)), "{done:?}");
+    let order = signed_order_for(&cluster, here[0], centre, &nodes, &found);
+    send_order(&cluster, here[0], &order).await;
+    wait_for_epoch(&cluster, &here, 2).await;
+    let done = cluster
+        .main(here[1])
+        .propose(mark_proposal(5))
+        .await
+        .unwrap();
+    assert!(matches!(done.result, ApplyResult::Done(_)), "{done:?}");
     for id in here {
         let state = cluster.main(id).state();
         let centres = state.centres().unwrap();
@@ -69,7 +75,7 @@ async fn promoted_at(centre: &str, here: [u64; 3], there: [u64; 3]) {
     until("the other centre has stopped", async || {
         there.iter().all(|id| {
             let accepted = cluster.node(*id).failover().standing().accepted;
-            accepted.as_ref() == Some(&certificate) && cluster.main(*id).running().is_err()
+            accepted.as_ref() == Some(&order) && cluster.main(*id).running().is_err()
         })
     })
     .await;
@@ -77,10 +83,10 @@ async fn promoted_at(centre: &str, here: [u64; 3], there: [u64; 3]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_west_is_promoted_when_the_link_stays_dead_in_the_joint_phase() {
-    promoted_at("west", [4, 5, 6], [1, 2, 3]).await;
+    assert_promotion_works("west", [4, 5, 6], [1, 2, 3]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_east_is_promoted_when_the_link_stays_dead_in_the_joint_phase() {
-    promoted_at("east", [1, 2, 3], [4, 5, 6]).await;
+    assert_promotion_works("east", [1, 2, 3], [4, 5, 6]).await;
 }

@@ -4,68 +4,70 @@
 use consensus::storage::genesis;
 use domain::NodeId;
 use domain::topology::centre::nodes::Change;
-use domain::topology::promotion::{Certificate, SealId};
+use domain::topology::promotion::{FreezeId, PromotionOrder};
 use domain::topology::protection::Mode;
 
 use crate::disaster::promote;
 use crate::harness::drill::{Drill, id};
-use crate::harness::hindrance::Hindrance;
-use crate::harness::{Cluster, marking, until};
-use crate::nodes::{address_of, change, found_tail, has_members, say};
-use crate::promotion::{certified, certified_for, seal, seal_of, serves, show, six};
-use crate::switchover::{is_at, start_to};
-use crate::undecided::cut_short;
-use crate::unplanned::{order, primary_on, silent};
+use crate::harness::fault::RpcFault;
+use crate::harness::{Cluster, mark_proposal, until};
+use crate::nodes::{address_of, change, dropped_tail, submit_change, wait_for_members};
+use crate::promotion::{
+    freeze_nodes, freeze_west, send_order, signed_order, signed_order_for, six, wait_for_epoch,
+};
+use crate::switchover::{has_primary, switchover_command};
+use crate::undecided::interrupt_unplanned_open;
+use crate::unplanned::{order, primary_on, wait_until_primary_unreachable};
 
 /// The old primary replaces node 6 while the west is down. The west is promoted without that entry.
 #[tokio::test(flavor = "multi_thread")]
 async fn node_replaced_only_on_old_line_joins_after_new_line_replaces_it() {
     let mut cluster = six(Mode::Sync).await;
-    cluster.main(1).propose(marking(1)).await.unwrap();
-    cluster.agree().await;
+    cluster.main(1).propose(mark_proposal(1)).await.unwrap();
+    cluster.assert_nodes_agree().await;
     for id in 4..=6 {
         cluster.stop(id).await;
     }
     cluster.lose_disk(6);
     let again = change("west", &[(1_006, address_of(&cluster, 1, 6))], &[6]);
-    say(&cluster, 1, &again).await;
-    cluster.hinder(6, "Append", Hindrance::Refuses);
-    cluster.hinder(6, "InstallSnapshot", Hindrance::Refuses);
+    submit_change(&cluster, 1, &again).await;
+    cluster.inject_fault(6, "Append", RpcFault::Refuses);
+    cluster.inject_fault(6, "InstallSnapshot", RpcFault::Refuses);
     cluster.start(6).await;
     for id in 1..=3 {
         cluster.stop(id).await;
     }
-    cluster.clear(6);
+    cluster.clear_faults(6);
     for id in 4..=5 {
         cluster.start(id).await;
     }
     let west = [4, 5, 6].map(NodeId);
-    let found = seal_of(&cluster, 4, west[..2].to_vec()).await;
-    let certificate = certified_for(&cluster, 4, "west", &west, &found);
-    show(&cluster, 4, &certificate).await;
-    serves(&cluster, &[4, 5], 2).await;
+    let found = freeze_nodes(&cluster, 4, west[..2].to_vec()).await;
+    let promotion_order = signed_order_for(&cluster, 4, "west", &west, &found);
+    send_order(&cluster, 4, &promotion_order).await;
+    wait_for_epoch(&cluster, &[4, 5], 2).await;
     until("it says who it is", async || {
-        let said = cluster.node(4).monitor().heard().from(NodeId(6));
-        said.is_some_and(|(_, said)| said.node == 1_006)
+        let response = cluster.node(4).monitor().statuses().latest(NodeId(6));
+        response.is_some_and(|(_, response)| response.node == 1_006)
     })
     .await;
-    say(&cluster, 4, &again).await;
-    serves(&cluster, &[6], 2).await;
-    cluster.main(6).propose(marking(2)).await.unwrap();
-    cluster.agree().await;
+    submit_change(&cluster, 4, &again).await;
+    wait_for_epoch(&cluster, &[6], 2).await;
+    cluster.main(6).propose(mark_proposal(2)).await.unwrap();
+    cluster.assert_nodes_agree().await;
 }
 
 /// Cut off from the new line, the old primary continued alone and changed the west's membership.
 #[tokio::test(flavor = "multi_thread")]
 async fn old_primary_stops_even_after_replacing_a_node_of_promoted_centre_i9() {
     let mut cluster = six(Mode::Sync).await;
-    cluster.main(1).propose(marking(1)).await.unwrap();
+    cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     for id in 1..=3 {
         cluster.stop(id).await;
     }
-    let found = seal(&cluster, 4).await;
-    show(&cluster, 4, &certified(&cluster, 4, &found)).await;
-    serves(&cluster, &[4, 5, 6], 2).await;
+    let found = freeze_west(&cluster, 4).await;
+    send_order(&cluster, 4, &signed_order(&cluster, 4, &found)).await;
+    wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
     for id in 4..=6 {
         cluster.stop(id).await;
     }
@@ -73,7 +75,7 @@ async fn old_primary_stops_even_after_replacing_a_node_of_promoted_centre_i9() {
         cluster.start(id).await;
     }
     let address = address_of(&cluster, 1, 6);
-    say(&cluster, 1, &change("west", &[(1_006, address)], &[6])).await;
+    submit_change(&cluster, 1, &change("west", &[(1_006, address)], &[6])).await;
     until("all of the east know", async || {
         (1..=3).all(|id| {
             let state = cluster.main(id).state();
@@ -94,44 +96,44 @@ async fn old_primary_stops_even_after_replacing_a_node_of_promoted_centre_i9() {
 async fn reinstate(cluster: &Cluster) {
     let back = [1, 2, 3].map(|id| (id + 1_000, address_of(cluster, 4, id)));
     let reinstatement = Change {
-        tail: Some(Box::new(found_tail(cluster, 4).await)),
+        tail: Some(Box::new(dropped_tail(cluster, 4).await)),
         ..change("east", &back, &[])
     };
-    say(cluster, 4, &reinstatement).await;
+    submit_change(cluster, 4, &reinstatement).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_reinstated_under_its_current_id_reports_fenced_until_replaced() {
     let mut cluster = six(Mode::Sync).await;
-    cluster.agree().await;
-    let found = seal(&cluster, 4).await;
+    cluster.assert_nodes_agree().await;
+    let found = freeze_west(&cluster, 4).await;
     let next = [(1_003, address_of(&cluster, 1, 3))];
-    say(&cluster, 1, &change("east", &next, &[3])).await;
-    cluster.comes_back(3).await;
+    submit_change(&cluster, 1, &change("east", &next, &[3])).await;
+    cluster.restart_as_replacement(3).await;
     until("it has the old line", async || {
         cluster.node(3).centre().is_some()
     })
     .await;
     assert!(!cluster.node(3).failover().is_fenced());
-    show(&cluster, 4, &certified(&cluster, 4, &found)).await;
-    serves(&cluster, &[4, 5, 6], 2).await;
+    send_order(&cluster, 4, &signed_order(&cluster, 4, &found)).await;
+    wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
 
     reinstate(&cluster).await;
     for id in 1..=2 {
-        cluster.comes_back(id).await;
+        cluster.restart_as_replacement(id).await;
     }
     until("it says that it has stopped for good", async || {
-        let said = cluster.node(4).monitor().heard().from(NodeId(1_003));
-        said.is_some_and(|(_, said)| said.node == 1_003 && said.fenced)
+        let response = cluster.node(4).monitor().statuses().latest(NodeId(1_003));
+        response.is_some_and(|(_, response)| response.node == 1_003 && response.fenced)
     })
     .await;
 
     let next = [(2_003, address_of(&cluster, 4, 1_003))];
-    say(&cluster, 4, &change("east", &next, &[1_003])).await;
-    cluster.comes_back(3).await;
-    has_members(&cluster, &[4, 5, 6], &[1_001, 1_002, 2_003]).await;
-    serves(&cluster, &[1, 2, 3], 2).await;
-    cluster.agree().await;
+    submit_change(&cluster, 4, &change("east", &next, &[1_003])).await;
+    cluster.restart_as_replacement(3).await;
+    wait_for_members(&cluster, &[4, 5, 6], &[1_001, 1_002, 2_003]).await;
+    wait_for_epoch(&cluster, &[1, 2, 3], 2).await;
+    cluster.assert_nodes_agree().await;
     assert!((1..=6).all(|id| !cluster.node(id).failover().is_fenced()));
 }
 
@@ -139,10 +141,10 @@ async fn node_reinstated_under_its_current_id_reports_fenced_until_replaced() {
 /// Stops the east once the nodes in `knowing` have applied the change.
 async fn replaced_and_not_wiped(cluster: &mut Cluster, knowing: &[u64]) {
     for id in 1..=5 {
-        cluster.hinder(id, "GetNodeStatus", Hindrance::Refuses);
+        cluster.inject_fault(id, "GetNodeStatus", RpcFault::Refuses);
     }
     let next = [(1_006, address_of(cluster, 1, 6))];
-    say(cluster, 1, &change("west", &next, &[6])).await;
+    submit_change(cluster, 1, &change("west", &next, &[6])).await;
     until("they have the entry", async || {
         knowing.iter().all(|id| {
             let state = cluster.main(*id).state();
@@ -156,46 +158,46 @@ async fn replaced_and_not_wiped(cluster: &mut Cluster, knowing: &[u64]) {
 }
 
 /// Promotes the west with nodes 4 and 5, and checks that its node `third` cannot be frozen.
-async fn is_promoted_without(cluster: &Cluster, third: u64) {
+async fn promote_without(cluster: &Cluster, third: u64) {
     let west = [4, 5, third].map(NodeId);
     until("its machine answers", async || {
-        let said = cluster.node(4).failover_client().collect_seals(
+        let response = cluster.node(4).failover_client().freeze_nodes(
             vec![NodeId(third)],
             2,
-            SealId([4; 16]),
+            FreezeId([4; 16]),
         );
-        let (_, report) = said.await.remove(0);
+        let (_, report) = response.await.remove(0);
         report.unwrap_err().to_string().contains("with entries to")
     })
     .await;
     assert_eq!(cluster.node(6).failover().standing().sealed, None);
-    (4..=6).for_each(|id| cluster.clear(id));
-    let found = seal_of(cluster, 4, west.to_vec()).await;
-    show(
+    (4..=6).for_each(|id| cluster.clear_faults(id));
+    let found = freeze_nodes(cluster, 4, west.to_vec()).await;
+    send_order(
         cluster,
         4,
-        &certified_for(cluster, 4, "west", &west, &found),
+        &signed_order_for(cluster, 4, "west", &west, &found),
     )
     .await;
-    serves(cluster, &[4, 5], 2).await;
+    wait_for_epoch(cluster, &[4, 5], 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn promotion_excludes_a_node_that_does_not_know_it_was_replaced_i9() {
     let mut cluster = six(Mode::Sync).await;
-    cluster.agree().await;
+    cluster.assert_nodes_agree().await;
     cluster.stop(6).await;
     replaced_and_not_wiped(&mut cluster, &[4, 5]).await;
     cluster.start(6).await;
-    is_promoted_without(&cluster, 1_006).await;
-    cluster.comes_back(6).await;
-    serves(&cluster, &[6], 2).await;
+    promote_without(&cluster, 1_006).await;
+    cluster.restart_as_replacement(6).await;
+    wait_for_epoch(&cluster, &[6], 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn promotion_excludes_a_replaced_node_whose_peers_missed_the_replacement_i9() {
     let mut cluster = six(Mode::Async).await;
-    cluster.agree().await;
+    cluster.assert_nodes_agree().await;
     for id in 4..=5 {
         cluster.stop(id).await;
     }
@@ -203,28 +205,28 @@ async fn promotion_excludes_a_replaced_node_whose_peers_missed_the_replacement_i
     for id in 4..=5 {
         cluster.start(id).await;
     }
-    is_promoted_without(&cluster, 6).await;
+    promote_without(&cluster, 6).await;
 }
 
 /// Promotes the west, reinstates the east, and switches the primary back to the east.
 async fn in_the_second_epoch() -> Drill {
     let mut drill = Drill::running().await;
     promote(&drill).await;
-    serves(&drill.cluster, &[4, 5, 6], 2).await;
+    wait_for_epoch(&drill.cluster, &[4, 5, 6], 2).await;
     reinstate(&drill.cluster).await;
     for node in 1..=3 {
-        drill.cluster.comes_back(node).await;
+        drill.cluster.restart_as_replacement(node).await;
     }
     until("the east protects again", async || {
         let state = drill.cluster.main(4).state();
         state.header().protection.degraded_since.is_none()
     })
     .await;
-    drill.operator("op1", start_to("east")).await;
+    drill.operator("op1", switchover_command("east")).await;
     until("the role has moved", async || {
         let east = [1_001, 1_002, 1_003];
         let leads = drill.cluster.leader().is_some_and(|node| node <= 3);
-        leads && (1..=6).all(|node| is_at(&drill.cluster.main(node), "east", &east))
+        leads && (1..=6).all(|node| has_primary(&drill.cluster.main(node), "east", &east))
     })
     .await;
     drill
@@ -235,8 +237,8 @@ async fn cleanup_after_promotion_keeps_genesis_of_an_undecided_unplanned_open_i9
     let mut drill = in_the_second_epoch().await;
     drill.end_session_1().await;
     drill.approve().await;
-    let end = drill.cluster.agree().await;
-    let last = cut_short(&mut drill, Hindrance::Unheard).await;
+    let end = drill.cluster.assert_nodes_agree().await;
+    let last = interrupt_unplanned_open(&mut drill, RpcFault::LosesResponse).await;
     let accepted = (4..=6).find(|node| !drill.cluster.node(*node).branches().geneses().is_empty());
     let node = drill.cluster.node(accepted.unwrap()).clone();
     let ordered = node.branches().geneses();
@@ -261,7 +263,7 @@ async fn unplanned_open_accepted_while_cleanup_is_queued_keeps_its_genesis_i9() 
     let drill = in_the_second_epoch().await;
     drill.end_session_1().await;
     drill.approve().await;
-    let end = drill.cluster.agree().await;
+    let end = drill.cluster.assert_nodes_agree().await;
     let node = drill.cluster.node(5).clone();
     // Writing a refusal into a FIFO blocks all other branch changes until the test reads the FIFO.
     let pipe = genesis::path(node.data(), &id("S8")).with_extension("refused");
@@ -277,24 +279,28 @@ async fn unplanned_open_accepted_while_cleanup_is_queued_keeps_its_genesis_i9() 
             .await
             .unwrap();
     }
-    for of in 1..=6 {
-        let method = if of <= 3 {
+    for target in 1..=6 {
+        let method = if target <= 3 {
             "GetNodeStatus"
         } else {
             "DecideUnplanned"
         };
-        drill.cluster.hinder(of, method, Hindrance::Refuses);
+        drill
+            .cluster
+            .inject_fault(target, method, RpcFault::Refuses);
     }
     // Prevent node 5 from learning the order again from node 4.
-    drill.cluster.hinder(4, "GetNodeStatus", Hindrance::Refuses);
-    silent(&drill).await;
+    drill
+        .cluster
+        .inject_fault(4, "GetNodeStatus", RpcFault::Refuses);
+    wait_until_primary_unreachable(&drill).await;
     let opened = order(&drill, 4).await;
     std::fs::read(&pipe).unwrap();
     until("what was left behind is dropped", async || {
         node.branches()
             .geneses()
             .iter()
-            .all(|(of, _)| *of != id("S9"))
+            .all(|(target, _)| *target != id("S9"))
     })
     .await;
     assert_eq!(
@@ -305,20 +311,20 @@ async fn unplanned_open_accepted_while_cleanup_is_queued_keeps_its_genesis_i9() 
 
 /// Leaves node 6 in epoch 1. Returns the order for epoch 2, which includes node 6, and the order
 /// for epoch 3, which fences it.
-async fn two_epochs_missed() -> (Cluster, Certificate, Certificate) {
+async fn two_epochs_missed() -> (Cluster, PromotionOrder, PromotionOrder) {
     let mut cluster = six(Mode::Sync).await;
-    cluster.agree().await;
+    cluster.assert_nodes_agree().await;
     for id in 1..=3 {
         cluster.stop(id).await;
     }
-    cluster.hinder(6, "ShowCertificate", Hindrance::Refuses);
+    cluster.inject_fault(6, "ShowCertificate", RpcFault::Refuses);
     let two = [4, 5].map(NodeId);
-    let second = certified(&cluster, 4, &seal_of(&cluster, 4, two.to_vec()).await);
-    show(&cluster, 4, &second).await;
-    serves(&cluster, &[4, 5], 2).await;
+    let second = signed_order(&cluster, 4, &freeze_nodes(&cluster, 4, two.to_vec()).await);
+    send_order(&cluster, 4, &second).await;
+    wait_for_epoch(&cluster, &[4, 5], 2).await;
     // A node that missed an epoch validates only the order's signatures and centre.
-    let found = seal_of(&cluster, 4, two.to_vec()).await;
-    let third = certified_for(&cluster, 4, "east", &two, &found);
+    let found = freeze_nodes(&cluster, 4, two.to_vec()).await;
+    let third = signed_order_for(&cluster, 4, "east", &two, &found);
     (cluster, second, third)
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::harness::drill::{Drill, TIMETABLE, at, id, who};
+use crate::harness::drill::{Drill, TIMETABLE, account_id, at, id};
 use crate::harness::until;
 use domain::directory::account;
 use domain::schedule::calendar::{Calendar, Timetable};
@@ -37,7 +37,7 @@ async fn rolled_over_unmailed() -> Drill {
 }
 
 /// Returns the session whose branch has begun on a node, if any.
-fn runs(drill: &Drill, node: u64) -> Option<SessionId> {
+fn running_session(drill: &Drill, node: u64) -> Option<SessionId> {
     let branch = drill.cluster.node(node).branch()?;
     match branch.state().header().line.clone() {
         LineId::Main => None,
@@ -48,7 +48,7 @@ fn runs(drill: &Drill, node: u64) -> Option<SessionId> {
 async fn all_run(drill: &Drill, session: &str) {
     let session = id(session);
     until(&format!("{session} runs at the secondary"), async || {
-        (4..=6).all(|node| runs(drill, node).as_ref() == Some(&session))
+        (4..=6).all(|node| running_session(drill, node).as_ref() == Some(&session))
     })
     .await;
 }
@@ -66,19 +66,19 @@ async fn unsent_branch_mail_survives_the_next_session_without_delaying_it() {
     drill.set_clocks(at(15));
     // Approvals expire 30 minutes after the line's time, so advance that time with a write.
     let suspend = domain::Command::Account(account::Command::Suspend {
-        account: who(4),
+        account: account_id(4),
         token: None,
         reason: "test".into(),
     });
     drill.operator("op1", suspend).await;
     drill.approve_session("S3").await;
     drill.plan(Command::Open { session: id("S3") }).await;
-    drill.phase("S3", Phase::Open).await;
+    drill.wait_for_phase("S3", Phase::Open).await;
     all_run(&drill, "S3").await;
     drill.set_clocks(at(17));
-    drill.phase("S3", Phase::Closed).await;
+    drill.wait_for_phase("S3", Phase::Closed).await;
     assert!(all_keep(&drill, "S2"));
-    let rollover = drill.rollover_of("S3").await;
+    let rollover = drill.rollover_command("S3").await;
     drill.plan(rollover).await;
     // The branch of session 2 runs again, with its unsent notice.
     all_run(&drill, "S2").await;
@@ -90,8 +90,8 @@ async fn unsent_branch_mail_survives_the_next_session_without_delaying_it() {
     })
     .await;
     assert!(!all_keep(&drill, "S3"), "that one had nothing to mail");
-    drill.cluster.node(5).branch_mail().note_mailed(&id("S2"));
-    drill.branch_is_gone().await;
+    drill.cluster.node(5).branch_mail().mark_mailed(&id("S2"));
+    drill.wait_for_branch_removal().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -100,9 +100,9 @@ async fn branch_with_unsent_mail_is_kept_for_at_most_five_days() {
     // Session 2 was rolled over at 23:00 on Saturday.
     for day in 1..=4 {
         drill.set_clocks(at(5 + 24 * day));
-        drill.cluster.agree().await;
+        drill.cluster.assert_nodes_agree().await;
     }
     assert!(all_keep(&drill, "S2"));
     drill.set_clocks(at(5 + 24 * 5));
-    drill.branch_is_gone().await;
+    drill.wait_for_branch_removal().await;
 }

@@ -3,15 +3,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::harness::hindrance::Hindrance;
-use crate::harness::{Cluster, asked, marking, purged, until};
-use crate::promotion::{certified, certified_for, has_mark, seal, seal_of, serves, show, six};
+use crate::harness::fault::RpcFault;
+use crate::harness::{Cluster, mark_proposal, operator_proposal, snapshot_and_purge, until};
+use crate::promotion::{
+    freeze_nodes, freeze_west, has_mark, send_order, signed_order, signed_order_for, six,
+    wait_for_epoch,
+};
 use consensus::replication::transport::wire;
 use consensus::storage::{export, layout};
-use domain::apply::outcome::Result as Came;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::directory::account::Command::SetParticipant;
 use domain::topology::centre::Command;
-use domain::topology::centre::nodes::{Change, Tail};
+use domain::topology::centre::nodes::{Change, DroppedTail};
 use domain::topology::cluster::Node;
 use domain::topology::protection::Mode;
 use domain::{CentreName, NodeId};
@@ -49,7 +52,7 @@ pub(crate) fn address_of(cluster: &Cluster, at: u64, id: u64) -> String {
 }
 
 /// Submits a membership change as both operators, retrying until the line accepts it.
-pub(crate) async fn say(cluster: &Cluster, at: u64, change: &Change) {
+pub(crate) async fn submit_change(cluster: &Cluster, at: u64, change: &Change) {
     let command = || {
         domain::Command::Centre(Command::ChangeNodes {
             change: Box::new(change.clone()),
@@ -59,14 +62,16 @@ pub(crate) async fn say(cluster: &Cluster, at: u64, change: &Change) {
     for name in ["op1", "op2"] {
         until("an operator's word is taken", async || {
             let main = cluster.main(at);
-            let done = main.propose(asked(&main, name, command())).await;
-            done.is_ok_and(|outcome| matches!(outcome.result, Came::Done(_)))
+            let done = main
+                .propose(operator_proposal(&main, name, command()))
+                .await;
+            done.is_ok_and(|outcome| matches!(outcome.result, ApplyResult::Done(_)))
         })
         .await;
     }
 }
 
-pub(crate) async fn has_members(cluster: &Cluster, voters: &[u64], learners: &[u64]) {
+pub(crate) async fn wait_for_members(cluster: &Cluster, voters: &[u64], learners: &[u64]) {
     until("the group has these members", async || {
         let Some(leader) = cluster.leader() else {
             return false;
@@ -85,16 +90,16 @@ pub(crate) async fn has_members(cluster: &Cluster, voters: &[u64], learners: &[u
 #[tokio::test(flavor = "multi_thread")]
 async fn voter_that_lost_its_disk_rejoins_under_a_new_id() {
     let mut cluster = six(Mode::Sync).await;
-    cluster.main(1).propose(marking(1)).await.unwrap();
+    cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     cluster.stop(2).await;
     cluster.lose_disk(2);
     let address = address_of(&cluster, 1, 2);
     let change = change("east", &[(1_002, address)], &[2]);
-    say(&cluster, 1, &change).await;
-    cluster.main(1).propose(marking(2)).await.unwrap();
+    submit_change(&cluster, 1, &change).await;
+    cluster.main(1).propose(mark_proposal(2)).await.unwrap();
     cluster.start(2).await;
     assert_eq!(cluster.node(2).id(), NodeId(1_002));
-    has_members(&cluster, &[1, 3, 1_002], &[4, 5, 6]).await;
+    wait_for_members(&cluster, &[1, 3, 1_002], &[4, 5, 6]).await;
     until("it has all of it", async || {
         has_mark(&cluster, 2, 1) && has_mark(&cluster, 2, 2)
     })
@@ -102,7 +107,7 @@ async fn voter_that_lost_its_disk_rejoins_under_a_new_id() {
     // The replacement votes: with node 3 down, it forms a quorum with node 1.
     cluster.stop(3).await;
     until("two of three go on", async || {
-        cluster.main(1).propose(marking(3)).await.is_ok()
+        cluster.main(1).propose(mark_proposal(3)).await.is_ok()
     })
     .await;
     cluster.stop(2).await;
@@ -113,50 +118,50 @@ async fn voter_that_lost_its_disk_rejoins_under_a_new_id() {
 #[tokio::test(flavor = "multi_thread")]
 async fn second_voter_cannot_be_replaced_until_the_first_replacement_completes() {
     let mut cluster = six(Mode::Sync).await;
-    cluster.main(1).propose(marking(1)).await.unwrap();
+    cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     let replaced = |id: u64| {
         let centre = if id < 4 { "east" } else { "west" };
         change(centre, &[(id + 1_000, address_of(&cluster, 1, id))], &[id])
     };
     let (second, third, fifth) = (replaced(2), replaced(3), replaced(5));
-    assert!(cluster.node(1).membership().goes_on_through(&third));
+    assert!(cluster.node(1).membership().keeps_quorum_during(&third));
     cluster.stop(2).await;
     cluster.lose_disk(2);
-    say(&cluster, 1, &second).await;
-    assert!(!cluster.node(1).membership().goes_on_through(&third));
+    submit_change(&cluster, 1, &second).await;
+    assert!(!cluster.node(1).membership().keeps_quorum_during(&third));
     assert!(
         !cluster
             .node(1)
             .membership()
-            .goes_on_through(&change("east", &[], &[3]))
+            .keeps_quorum_during(&change("east", &[], &[3]))
     );
     assert!(
-        cluster.node(1).membership().goes_on_through(&fifth),
+        cluster.node(1).membership().keeps_quorum_during(&fifth),
         "it does not vote"
     );
     cluster.start(2).await;
-    has_members(&cluster, &[1, 3, 1_002], &[4, 5, 6]).await;
+    wait_for_members(&cluster, &[1, 3, 1_002], &[4, 5, 6]).await;
     until("the third may go", async || {
-        cluster.node(1).membership().goes_on_through(&third)
+        cluster.node(1).membership().keeps_quorum_during(&third)
     })
     .await;
     let gone = change("east", &[], &[3]);
     assert!(
-        cluster.node(1).membership().goes_on_through(&gone),
+        cluster.node(1).membership().keeps_quorum_during(&gone),
         "nobody is waited for"
     );
     // A removed node may be switched off, yet it remains a voter until its successor becomes one.
-    let address = cluster.machine(7).await;
-    say(&cluster, 1, &change("east", &[(7, address)], &[3])).await;
+    let address = cluster.add_machine(7).await;
+    submit_change(&cluster, 1, &change("east", &[(7, address)], &[3])).await;
     let address = address_of(&cluster, 1, 1_002);
     let again = change("east", &[(2_002, address)], &[1_002]);
-    assert!(!cluster.node(1).membership().goes_on_through(&again));
+    assert!(!cluster.node(1).membership().keeps_quorum_during(&again));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_that_lost_its_disk_during_full_outage_cannot_reuse_its_id() {
     let mut cluster = six(Mode::Sync).await;
-    cluster.main(1).propose(marking(1)).await.unwrap();
+    cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     let others = [1, 2, 3, 4, 6];
     until("all have seen it", async || {
         let mut others = others.iter();
@@ -170,47 +175,47 @@ async fn node_that_lost_its_disk_during_full_outage_cannot_reuse_its_id() {
     for node in others {
         cluster.start(node).await;
     }
-    cluster.main(1).propose(marking(2)).await.unwrap();
-    let came = tokio::time::timeout(Duration::from_secs(3), cluster.start(5)).await;
-    assert!(came.is_err(), "nobody that runs now has heard it");
+    cluster.main(1).propose(mark_proposal(2)).await.unwrap();
+    let started = tokio::time::timeout(Duration::from_secs(3), cluster.start(5)).await;
+    assert!(started.is_err(), "nobody that runs now has heard it");
     let address = address_of(&cluster, 1, 5);
-    say(&cluster, 1, &change("west", &[(1_005, address)], &[5])).await;
+    submit_change(&cluster, 1, &change("west", &[(1_005, address)], &[5])).await;
     cluster.start(5).await;
     assert_eq!(cluster.node(5).id(), NodeId(1_005));
-    has_members(&cluster, &[1, 2, 3], &[4, 6, 1_005]).await;
+    wait_for_members(&cluster, &[1, 2, 3], &[4, 6, 1_005]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_with_empty_disk_does_not_start_while_peers_are_unreachable_i11() {
     let mut cluster = six(Mode::Sync).await;
-    cluster.main(1).propose(marking(1)).await.unwrap();
+    cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     cluster.stop(2).await;
     cluster.lose_disk(2);
     let others = [1, 3, 4, 5, 6];
     for id in others {
-        cluster.hinder(id, "Join", Hindrance::Stalls);
+        cluster.inject_fault(id, "Join", RpcFault::Stalls);
     }
-    let came = tokio::time::timeout(Duration::from_secs(3), cluster.start(2)).await;
-    assert!(came.is_err(), "nobody told it who it is");
+    let started = tokio::time::timeout(Duration::from_secs(3), cluster.start(2)).await;
+    assert!(started.is_err(), "nobody told it who it is");
     for id in others {
-        cluster.clear(id);
+        cluster.clear_faults(id);
     }
     let address = address_of(&cluster, 1, 2);
-    say(&cluster, 1, &change("east", &[(1_002, address)], &[2])).await;
+    submit_change(&cluster, 1, &change("east", &[(1_002, address)], &[2])).await;
     cluster.start(2).await;
     assert_eq!(cluster.node(2).id(), NodeId(1_002));
-    has_members(&cluster, &[1, 3, 1_002], &[4, 5, 6]).await;
+    wait_for_members(&cluster, &[1, 3, 1_002], &[4, 5, 6]).await;
 }
 
 /// The first node must start even if no peer responds, or no cluster could bootstrap.
 #[tokio::test(flavor = "multi_thread")]
 async fn first_node_does_not_vote_after_losing_its_disk_i11() {
     let mut cluster = six(Mode::Sync).await;
-    cluster.main(1).propose(marking(1)).await.unwrap();
+    cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     cluster.stop(1).await;
     cluster.lose_disk(1);
     for id in 2..=6 {
-        cluster.hinder(id, "Join", Hindrance::Stalls);
+        cluster.inject_fault(id, "Join", RpcFault::Stalls);
     }
     cluster.start(1).await;
     assert_eq!(cluster.node(1).id(), NodeId(1));
@@ -225,56 +230,56 @@ async fn first_node_does_not_vote_after_losing_its_disk_i11() {
     })
     .await;
     for id in 2..=6 {
-        cluster.clear(id);
+        cluster.clear_faults(id);
     }
     let address = address_of(&cluster, 2, 1);
-    say(&cluster, 2, &change("east", &[(1_001, address)], &[1])).await;
-    cluster.comes_back(1).await;
+    submit_change(&cluster, 2, &change("east", &[(1_001, address)], &[1])).await;
+    cluster.restart_as_replacement(1).await;
     assert_eq!(cluster.node(1).id(), NodeId(1_001));
-    has_members(&cluster, &[2, 3, 1_001], &[4, 5, 6]).await;
+    wait_for_members(&cluster, &[2, 3, 1_001], &[4, 5, 6]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_replaced_while_running_wipes_everything_except_its_audit() {
     let mut cluster = six(Mode::Strict).await;
-    cluster.main(1).propose(marking(1)).await.unwrap();
+    cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     let address = address_of(&cluster, 1, 5);
-    say(&cluster, 1, &change("west", &[(1_005, address)], &[5])).await;
-    cluster.comes_back(5).await;
+    submit_change(&cluster, 1, &change("west", &[(1_005, address)], &[5])).await;
+    cluster.restart_as_replacement(5).await;
     assert_eq!(cluster.node(5).id(), NodeId(1_005));
-    has_members(&cluster, &[1, 2, 3], &[4, 6, 1_005]).await;
+    wait_for_members(&cluster, &[1, 2, 3], &[4, 6, 1_005]).await;
     assert!(cluster.data(5).join("audit.5/main.e1").is_dir());
     // In `strict` mode with node 6 down, a write needs the replacement's acknowledgement.
     cluster.stop(6).await;
-    cluster.main(1).propose(marking(2)).await.unwrap();
+    cluster.main(1).propose(mark_proposal(2)).await.unwrap();
     until("it has it", async || has_mark(&cluster, 5, 2)).await;
-    cluster.agree().await;
+    cluster.assert_nodes_agree().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn added_node_joins_and_removed_nodes_leave_the_raft_group() {
     let mut cluster = six(Mode::Sync).await;
-    let address = cluster.machine(7).await;
-    say(&cluster, 1, &change("east", &[(7, address)], &[])).await;
+    let address = cluster.add_machine(7).await;
+    submit_change(&cluster, 1, &change("east", &[(7, address)], &[])).await;
     cluster.start(7).await;
-    has_members(&cluster, &[1, 2, 3, 7], &[4, 5, 6]).await;
-    cluster.main(7).propose(marking(1)).await.unwrap();
-    say(&cluster, 1, &change("east", &[], &[3])).await;
-    has_members(&cluster, &[1, 2, 7], &[4, 5, 6]).await;
-    say(&cluster, 1, &change("west", &[], &[6])).await;
-    has_members(&cluster, &[1, 2, 7], &[4, 5]).await;
+    wait_for_members(&cluster, &[1, 2, 3, 7], &[4, 5, 6]).await;
+    cluster.main(7).propose(mark_proposal(1)).await.unwrap();
+    submit_change(&cluster, 1, &change("east", &[], &[3])).await;
+    wait_for_members(&cluster, &[1, 2, 7], &[4, 5, 6]).await;
+    submit_change(&cluster, 1, &change("west", &[], &[6])).await;
+    wait_for_members(&cluster, &[1, 2, 7], &[4, 5]).await;
     cluster.stop(3).await;
     cluster.stop(6).await;
-    cluster.main(7).propose(marking(2)).await.unwrap();
-    cluster.agree().await;
+    cluster.main(7).propose(mark_proposal(2)).await.unwrap();
+    cluster.assert_nodes_agree().await;
 }
 
 /// Replaces node 6 with an empty machine that has not started, and waits until the west knows.
-async fn replaced_at_six(cluster: &mut Cluster) {
+async fn replace_node_6(cluster: &mut Cluster) {
     cluster.stop(6).await;
     cluster.lose_disk(6);
     let address = address_of(cluster, 1, 6);
-    say(cluster, 1, &change("west", &[(1_006, address)], &[6])).await;
+    submit_change(cluster, 1, &change("west", &[(1_006, address)], &[6])).await;
     until("the west knows", async || {
         let states = [4, 5].map(|id| cluster.main(id).state());
         let nodes = states.map(|state| state.secondary_nodes().any(|id| id == NodeId(1_006)));
@@ -287,44 +292,44 @@ async fn replaced_at_six(cluster: &mut Cluster) {
 
 /// Stops the east and promotes the west, expecting `frozen` nodes to freeze. Checks that node 6
 /// joins the new line once it is reachable.
-async fn the_west_goes_on(cluster: &mut Cluster, sealed: usize) {
+async fn promote_west(cluster: &mut Cluster, frozen: usize) {
     for id in 1..=3 {
         cluster.stop(id).await;
     }
     let west = [4, 5, 1_006].map(NodeId);
-    let found = seal_of(cluster, 4, west.to_vec()).await;
-    assert_eq!(found.len(), sealed, "nobody goes on from nothing");
-    let certificate = certified_for(cluster, 4, "west", &west, &found);
-    show(cluster, 4, &certificate).await;
-    serves(cluster, &[4, 5], 2).await;
-    cluster.clear(6);
-    serves(cluster, &[6], 2).await;
-    cluster.main(6).propose(marking(1)).await.unwrap();
-    cluster.agree().await;
+    let found = freeze_nodes(cluster, 4, west.to_vec()).await;
+    assert_eq!(found.len(), frozen, "nobody goes on from nothing");
+    let certificate = signed_order_for(cluster, 4, "west", &west, &found);
+    send_order(cluster, 4, &certificate).await;
+    wait_for_epoch(cluster, &[4, 5], 2).await;
+    cluster.clear_faults(6);
+    wait_for_epoch(cluster, &[6], 2).await;
+    cluster.main(6).propose(mark_proposal(1)).await.unwrap();
+    cluster.assert_nodes_agree().await;
 }
 
 /// The node has no state against which it could validate the promotion order.
 #[tokio::test(flavor = "multi_thread")]
 async fn node_with_an_empty_log_joins_the_new_line_after_promotion() {
     let mut cluster = six(Mode::Sync).await;
-    replaced_at_six(&mut cluster).await;
-    cluster.hinder(6, "Append", Hindrance::Refuses);
-    cluster.hinder(6, "InstallSnapshot", Hindrance::Refuses);
+    replace_node_6(&mut cluster).await;
+    cluster.inject_fault(6, "Append", RpcFault::Refuses);
+    cluster.inject_fault(6, "InstallSnapshot", RpcFault::Refuses);
     cluster.start(6).await;
     assert_eq!(cluster.node(6).id(), NodeId(1_006));
-    the_west_goes_on(&mut cluster, 2).await;
+    promote_west(&mut cluster, 2).await;
 }
 
 /// The node has only a snapshot from before the entry that added it.
 #[tokio::test(flavor = "multi_thread")]
 async fn node_missing_from_its_own_snapshot_joins_new_line_after_promotion() {
     let mut cluster = six(Mode::Sync).await;
-    let before = cluster.agree().await;
+    let before = cluster.assert_nodes_agree().await;
     for id in 1..=3 {
-        purged(&cluster.main(id), before.index).await;
+        snapshot_and_purge(&cluster.main(id), before.index).await;
     }
-    replaced_at_six(&mut cluster).await;
-    cluster.hinder(6, "InstallSnapshot", Hindrance::LeavesNoEntries);
+    replace_node_6(&mut cluster).await;
+    cluster.inject_fault(6, "InstallSnapshot", RpcFault::ThenStallsAppend);
     cluster.start(6).await;
     until("a snapshot has come", async || {
         cluster.main(6).state().founding().is_some()
@@ -332,10 +337,10 @@ async fn node_missing_from_its_own_snapshot_joins_new_line_after_promotion() {
     .await;
     let own = cluster.main(6).state();
     assert!(own.secondary_nodes().all(|id| id != NodeId(1_006)));
-    the_west_goes_on(&mut cluster, 3).await;
+    promote_west(&mut cluster, 3).await;
 }
 
-pub(crate) async fn found_tail(cluster: &Cluster, at: u64) -> Tail {
+pub(crate) async fn dropped_tail(cluster: &Cluster, at: u64) -> DroppedTail {
     let east = cluster.founding.primary.nodes.iter().map(|node| node.id);
     let mut tail = None;
     until("the old primary says what it has", async || {
@@ -350,7 +355,7 @@ pub(crate) async fn found_tail(cluster: &Cluster, at: u64) -> Tail {
 }
 
 /// Returns the participants that the stored log of a dropped tail adds.
-fn logged(cluster: &Cluster, id: u64, tail: &Tail) -> Vec<String> {
+fn participants_in_dropped_log(cluster: &Cluster, id: u64, tail: &DroppedTail) -> Vec<String> {
     let path = layout::dropped_log(cluster.data(id), &layout::dropped_name(tail));
     let log = export::read_log(&path).unwrap();
     assert_eq!(log.header().last, tail.last);
@@ -369,28 +374,28 @@ fn logged(cluster: &Cluster, id: u64, tail: &Tail) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn old_primary_is_reinstated_with_its_dropped_writes_archived_and_reported_i11() {
     let mut cluster = six(Mode::Sync).await;
-    cluster.main(1).propose(marking(1)).await.unwrap();
-    let found = seal(&cluster, 4).await;
+    cluster.main(1).propose(mark_proposal(1)).await.unwrap();
+    let found = freeze_west(&cluster, 4).await;
     // The west is frozen, so the east degrades to asynchronous replication and continues.
     for mark in 2..=4 {
-        let alone = cluster.main(1).propose(marking(mark)).await;
+        let alone = cluster.main(1).propose(mark_proposal(mark)).await;
         assert!(alone.is_ok(), "{alone:?}");
     }
-    let certificate = certified(&cluster, 4, &found);
-    show(&cluster, 4, &certificate).await;
-    serves(&cluster, &[4, 5, 6], 2).await;
-    cluster.main(5).propose(marking(5)).await.unwrap();
+    let certificate = signed_order(&cluster, 4, &found);
+    send_order(&cluster, 4, &certificate).await;
+    wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
+    cluster.main(5).propose(mark_proposal(5)).await.unwrap();
     until("the old primary has stopped", async || {
         (1..=3).all(|id| cluster.main(id).running().is_err())
     })
     .await;
 
-    let tail = found_tail(&cluster, 6).await;
+    let tail = dropped_tail(&cluster, 6).await;
     let west = ids(&[4, 5, 6]).into_iter().collect();
     let kept = cluster
         .node(6)
         .dropped_tails()
-        .have_tail_kept(&tail, west)
+        .replicate_tail(&tail, west)
         .await;
     assert_eq!(kept.len(), 3);
     let rows = cluster
@@ -400,15 +405,19 @@ async fn old_primary_is_reinstated_with_its_dropped_writes_archived_and_reported
         .await
         .unwrap();
     assert_eq!(u64::try_from(rows.len()).unwrap(), tail.records());
-    let told: Vec<&str> = rows
+    let reported: Vec<&str> = rows
         .iter()
         .filter_map(|row| row.participant.as_ref().map(|firm| firm.as_str()))
         .collect();
-    assert_eq!(told, ["MARK0002", "MARK0003", "MARK0004"]);
+    assert_eq!(reported, ["MARK0002", "MARK0003", "MARK0004"]);
     for id in 4..=6 {
-        assert_eq!(logged(&cluster, id, &tail), told, "node {id}");
+        assert_eq!(
+            participants_in_dropped_log(&cluster, id, &tail),
+            reported,
+            "node {id}"
+        );
     }
-    let other = Tail {
+    let other = DroppedTail {
         head: rows[0].head(),
         ..tail.clone()
     };
@@ -427,9 +436,9 @@ async fn old_primary_is_reinstated_with_its_dropped_writes_archived_and_reported
         tail: Some(Box::new(tail.clone())),
         ..change("east", &back, &[])
     };
-    say(&cluster, 4, &change).await;
+    submit_change(&cluster, 4, &change).await;
     for id in 1..=3 {
-        cluster.comes_back(id).await;
+        cluster.restart_as_replacement(id).await;
         assert_eq!(cluster.node(id).id(), NodeId(id + 1_000));
         assert!(
             cluster
@@ -438,7 +447,7 @@ async fn old_primary_is_reinstated_with_its_dropped_writes_archived_and_reported
                 .is_dir()
         );
     }
-    has_members(&cluster, &[4, 5, 6], &[1_001, 1_002, 1_003]).await;
+    wait_for_members(&cluster, &[4, 5, 6], &[1_001, 1_002, 1_003]).await;
     until("the east protects again", async || {
         let state = cluster.main(4).state();
         state.header().protection.degraded_since.is_none()
@@ -446,7 +455,7 @@ async fn old_primary_is_reinstated_with_its_dropped_writes_archived_and_reported
     .await;
     assert!(has_mark(&cluster, 1, 1) && has_mark(&cluster, 1, 5));
     assert!(!has_mark(&cluster, 1, 2), "what was dropped is nowhere");
-    cluster.agree().await;
+    cluster.assert_nodes_agree().await;
 
     // Switch the primary back to the east.
     let to = CentreName::parse("east").unwrap();
@@ -456,16 +465,16 @@ async fn old_primary_is_reinstated_with_its_dropped_writes_archived_and_reported
             to: to.clone(),
             reason: "a test".to_owned(),
         });
-        let done = main.propose(asked(&main, "op1", start)).await;
-        done.is_ok_and(|outcome| matches!(outcome.result, Came::Done(_)))
+        let done = main.propose(operator_proposal(&main, "op1", start)).await;
+        done.is_ok_and(|outcome| matches!(outcome.result, ApplyResult::Done(_)))
     })
     .await;
     until("the east is the primary", async || {
         (1..=6).all(|id| cluster.main(id).state().primary().unwrap().name == to)
     })
     .await;
-    cluster.main(2).propose(marking(6)).await.unwrap();
-    cluster.agree().await;
+    cluster.main(2).propose(mark_proposal(6)).await.unwrap();
+    cluster.assert_nodes_agree().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -476,9 +485,9 @@ async fn unfenced_primary_refuses_to_report_a_dropped_tail() {
         .dropped_tails()
         .find_tail(vec![NodeId(1), NodeId(2)])
         .await;
-    let told = found.unwrap_err().to_string();
+    let reported = found.unwrap_err().to_string();
     assert!(
-        told.contains("has not received the promotion order"),
-        "{told}"
+        reported.contains("has not received the promotion order"),
+        "{reported}"
     );
 }

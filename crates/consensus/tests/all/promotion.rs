@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use crate::harness::hindrance::Hindrance;
-use crate::harness::{Cluster, approved_by, asked, marking, purged, until};
+use crate::harness::fault::RpcFault;
+use crate::harness::{
+    Cluster, approved_by, mark_proposal, operator_proposal, snapshot_and_purge, until,
+};
 use consensus::Proposal;
-use consensus::cluster::failover::promotion::{Report, best};
-use domain::access::approval::{Act, LIFE_MS_MAX};
+use consensus::cluster::failover::promotion::{FreezeReport, best};
+use domain::access::approval::{Act, TTL_MS_MAX};
 use domain::access::policy::Policy;
-use domain::apply::outcome::Result as Came;
-use domain::topology::promotion::{Certificate, Loss, SealId, Terms};
+use domain::apply::outcome::Result as ApplyResult;
+use domain::topology::promotion::{FreezeId, Loss, PromotionOrder, Terms};
 use domain::topology::protection::{self, Mode};
 use domain::{Actor, CentreName, NodeId, ParticipantId};
 
@@ -19,13 +21,13 @@ pub(crate) async fn six(mode: Mode) -> Cluster {
 
 /// Starts a cluster of the given size, and waits until replication is not degraded.
 pub(crate) async fn running(east: u64, west: u64, mode: Mode) -> Cluster {
-    let mut cluster = Cluster::of(east, west).await;
+    let mut cluster = Cluster::with_nodes(east, west).await;
     cluster.founding.policy.protection = mode;
     cluster.founding.policy.degrade_after_ms = 1_000;
     for id in 1..=east + west {
         cluster.start(id).await;
     }
-    cluster.founded().await;
+    cluster.wait_bootstrapped().await;
     until("the secondary is relied on", async || {
         let main = cluster.main(1);
         main.read_index().await.is_ok() && main.state().header().protection.degraded_since.is_none()
@@ -40,23 +42,24 @@ fn west(cluster: &Cluster) -> impl Iterator<Item = NodeId> {
 }
 
 /// Freezes the west's running nodes through node `at`, and returns their reports.
-pub(crate) async fn seal(cluster: &Cluster, at: u64) -> BTreeMap<NodeId, Report> {
-    seal_of(cluster, at, west(cluster).collect()).await
+pub(crate) async fn freeze_west(cluster: &Cluster, at: u64) -> BTreeMap<NodeId, FreezeReport> {
+    freeze_nodes(cluster, at, west(cluster).collect()).await
 }
 
 /// Freezes those of `nodes` that are running, and returns their reports.
-pub(crate) async fn seal_of(
+pub(crate) async fn freeze_nodes(
     cluster: &Cluster,
     at: u64,
     nodes: Vec<NodeId>,
-) -> BTreeMap<NodeId, Report> {
+) -> BTreeMap<NodeId, FreezeReport> {
     let epoch = cluster.main(at).reference().epoch + 1;
-    let said = cluster
+    let results = cluster
         .node(at)
         .failover_client()
-        .collect_seals(nodes, epoch, SealId([u8::try_from(at).unwrap(); 16]))
+        .freeze_nodes(nodes, epoch, FreezeId([u8::try_from(at).unwrap(); 16]))
         .await;
-    said.into_iter()
+    results
+        .into_iter()
         .filter_map(|(node, report)| {
             let refused = |error: &_| eprintln!("node {node} was not frozen: {error}");
             Some((node, report.inspect_err(refused).ok()?))
@@ -65,38 +68,38 @@ pub(crate) async fn seal_of(
 }
 
 /// Builds the west's promotion order from the freeze reports, approved by two operators.
-pub(crate) fn certified(
+pub(crate) fn signed_order(
     cluster: &Cluster,
     at: u64,
-    found: &BTreeMap<NodeId, Report>,
-) -> Certificate {
+    reports: &BTreeMap<NodeId, FreezeReport>,
+) -> PromotionOrder {
     let nodes: Vec<NodeId> = west(cluster).collect();
-    certified_for(cluster, at, "west", &nodes, found)
+    signed_order_for(cluster, at, "west", &nodes, reports)
 }
 
 /// Builds a promotion order for any centre with these nodes.
-pub(crate) fn certified_for(
+pub(crate) fn signed_order_for(
     cluster: &Cluster,
     at: u64,
     centre: &str,
     nodes: &[NodeId],
-    found: &BTreeMap<NodeId, Report>,
-) -> Certificate {
-    let best = best(found.values()).unwrap();
-    let left_out = nodes.iter().filter(|node| !found.contains_key(node));
+    reports: &BTreeMap<NodeId, FreezeReport>,
+) -> PromotionOrder {
+    let best = best(reports.values()).unwrap();
+    let left_out = nodes.iter().filter(|node| !reports.contains_key(node));
     let terms = Terms {
         centre: CentreName::parse(centre).unwrap(),
         epoch: best.seal.epoch,
         boundary: best.last,
         genesis: best.digest,
-        voters: found
+        voters: reports
             .iter()
             .map(|(node, report)| (*node, report.seal.id))
             .collect(),
         left_out: left_out.copied().collect(),
         accepted_loss: Loss::Unknown,
         accepts_split_brain: true,
-        old: cluster.node(at).main_named(),
+        old: cluster.node(at).main_line_digest(),
         reason: "a test".to_owned(),
     };
     let act = Act::Promotion(Box::new(terms.clone()));
@@ -104,27 +107,27 @@ pub(crate) fn certified_for(
     let by = ["op1", "op2"].map(|name| {
         let (operator, mut approval) = approved_by(&main, name, &act);
         // Use the node's time, because an idle line's clock does not advance.
-        approval.statement.expires_at = cluster.node(at).time().plus(LIFE_MS_MAX / 2);
+        approval.statement.expires_at = cluster.node(at).time().plus(TTL_MS_MAX / 2);
         (operator, approval)
     });
-    Certificate {
+    PromotionOrder {
         terms,
         by: by.into_iter().collect(),
     }
 }
 
-pub(crate) async fn show(cluster: &Cluster, at: u64, certificate: &Certificate) {
-    for voter in certificate.terms.voters.keys() {
+pub(crate) async fn send_order(cluster: &Cluster, at: u64, order: &PromotionOrder) {
+    for voter in order.terms.voters.keys() {
         cluster
             .node(at)
             .failover_client()
-            .show_certificate(*voter, certificate)
+            .send_order(*voter, order)
             .await
             .unwrap();
     }
 }
 
-pub(crate) async fn serves(cluster: &Cluster, nodes: &[u64], epoch: u64) {
+pub(crate) async fn wait_for_epoch(cluster: &Cluster, nodes: &[u64], epoch: u64) {
     until("the new main line has begun", async || {
         nodes.iter().all(|id| {
             let main = cluster.main(*id);
@@ -143,18 +146,18 @@ pub(crate) fn has_mark(cluster: &Cluster, id: u64, mark: u64) -> bool {
 async fn protected_writes_survive_promotion_after_the_primary_is_lost() {
     let mut cluster = six(Mode::Strict).await;
     for mark in 1..=20 {
-        let done = cluster.main(2).propose(marking(mark)).await.unwrap();
-        assert!(matches!(done.result, Came::Done(_)));
+        let done = cluster.main(2).propose(mark_proposal(mark)).await.unwrap();
+        assert!(matches!(done.result, ApplyResult::Done(_)));
     }
     let generation = cluster.main(4).state().header().generation;
     for id in 1..=3 {
         cluster.stop(id).await;
     }
-    let found = seal(&cluster, 5).await;
-    assert_eq!(found.len(), 3);
-    let certificate = certified(&cluster, 5, &found);
-    show(&cluster, 5, &certificate).await;
-    serves(&cluster, &[4, 5, 6], 2).await;
+    let reports = freeze_west(&cluster, 5).await;
+    assert_eq!(reports.len(), 3);
+    let order = signed_order(&cluster, 5, &reports);
+    send_order(&cluster, 5, &order).await;
+    wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
     for mark in 1..=20 {
         assert!(has_mark(&cluster, 6, mark), "mark {mark} is lost");
     }
@@ -164,10 +167,10 @@ async fn protected_writes_survive_promotion_after_the_primary_is_lost() {
         state.header().generation > generation,
         "what is short-lived has ended"
     );
-    assert_eq!(state.certificate(), Some(&certificate));
+    assert_eq!(state.promotion_order(), Some(&order));
     assert!(state.header().protection.degraded_since.is_some());
-    let done = cluster.main(4).propose(marking(21)).await.unwrap();
-    assert!(matches!(done.result, Came::Done(_)), "{done:?}");
+    let done = cluster.main(4).propose(mark_proposal(21)).await.unwrap();
+    assert!(matches!(done.result, ApplyResult::Done(_)), "{done:?}");
     // A restarted node continues in the new epoch.
     cluster.stop(6).await;
     cluster.start(6).await;
@@ -176,25 +179,25 @@ async fn protected_writes_survive_promotion_after_the_primary_is_lost() {
     })
     .await;
     assert_eq!(cluster.main(6).reference().epoch, 2);
-    cluster.agree().await;
+    cluster.assert_nodes_agree().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn old_primary_stops_permanently_after_receiving_the_promotion_order() {
     let mut cluster = six(Mode::Sync).await;
-    cluster.main(1).propose(marking(1)).await.unwrap();
-    let found = seal(&cluster, 4).await;
+    cluster.main(1).propose(mark_proposal(1)).await.unwrap();
+    let reports = freeze_west(&cluster, 4).await;
     // The east briefly continues alone, because the frozen west ignores it.
-    let alone = cluster.main(1).propose(marking(2)).await;
+    let alone = cluster.main(1).propose(mark_proposal(2)).await;
     assert!(alone.is_ok(), "{alone:?}");
-    let certificate = certified(&cluster, 4, &found);
-    show(&cluster, 4, &certificate).await;
-    serves(&cluster, &[4, 5, 6], 2).await;
+    let order = signed_order(&cluster, 4, &reports);
+    send_order(&cluster, 4, &order).await;
+    wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
     until("the old primary has stopped", async || {
         (1..=3).all(|id| cluster.main(id).running().is_err())
     })
     .await;
-    assert!(cluster.main(1).propose(marking(3)).await.is_err());
+    assert!(cluster.main(1).propose(mark_proposal(3)).await.is_err());
     assert!(
         !has_mark(&cluster, 4, 2),
         "what it did alone is not of the new line"
@@ -205,35 +208,35 @@ async fn old_primary_stops_permanently_after_receiving_the_promotion_order() {
         cluster.main(1).running().is_err(),
         "a restart does not bring it back"
     );
-    assert!(cluster.main(5).propose(marking(4)).await.is_ok());
+    assert!(cluster.main(5).propose(mark_proposal(4)).await.is_ok());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn releasing_a_freeze_resumes_the_line_and_invalidates_the_promotion_order() {
     let cluster = six(Mode::Sync).await;
-    let found = seal(&cluster, 4).await;
-    let certificate = certified(&cluster, 4, &found);
-    for (node, report) in &found {
+    let reports = freeze_west(&cluster, 4).await;
+    let order = signed_order(&cluster, 4, &reports);
+    for (node, report) in &reports {
         cluster
             .node(4)
             .failover_client()
-            .ask_to_release(*node, report.seal.id)
+            .request_release(*node, report.seal.id)
             .await
             .unwrap();
     }
-    let done = cluster.main(1).propose(marking(1)).await.unwrap();
-    assert!(matches!(done.result, Came::Done(_)));
+    let done = cluster.main(1).propose(mark_proposal(1)).await.unwrap();
+    assert!(matches!(done.result, ApplyResult::Done(_)));
     until("the west follows again", async || {
         (4..=6).all(|id| has_mark(&cluster, id, 1))
     })
     .await;
     for node in 4..=6 {
-        let shown = cluster
+        let response = cluster
             .node(4)
             .failover_client()
-            .show_certificate(NodeId(node), &certificate)
+            .send_order(NodeId(node), &order)
             .await;
-        assert!(shown.is_err(), "what was answered since would be lost");
+        assert!(response.is_err(), "what was answered since would be lost");
     }
     assert_eq!(cluster.main(4).reference().epoch, 1);
 }
@@ -241,21 +244,21 @@ async fn releasing_a_freeze_resumes_the_line_and_invalidates_the_promotion_order
 #[tokio::test(flavor = "multi_thread")]
 async fn promotion_keeps_the_latest_write_and_a_lagging_node_joins_later() {
     let mut cluster = six(Mode::Sync).await;
-    cluster.main(1).propose(marking(1)).await.unwrap();
+    cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     // Node 6 misses the last write, and is down while the other two are frozen.
     cluster.stop(6).await;
-    cluster.main(1).propose(marking(2)).await.unwrap();
+    cluster.main(1).propose(mark_proposal(2)).await.unwrap();
     for id in 1..=3 {
         cluster.stop(id).await;
     }
-    let found = seal(&cluster, 4).await;
-    assert_eq!(found.len(), 2);
-    let certificate = certified(&cluster, 4, &found);
-    show(&cluster, 4, &certificate).await;
-    serves(&cluster, &[4, 5], 2).await;
+    let reports = freeze_west(&cluster, 4).await;
+    assert_eq!(reports.len(), 2);
+    let order = signed_order(&cluster, 4, &reports);
+    send_order(&cluster, 4, &order).await;
+    wait_for_epoch(&cluster, &[4, 5], 2).await;
     assert!(has_mark(&cluster, 4, 2));
     cluster.start(6).await;
-    serves(&cluster, &[6], 2).await;
+    wait_for_epoch(&cluster, &[6], 2).await;
     until("it votes", async || {
         cluster
             .main(4)
@@ -266,15 +269,15 @@ async fn promotion_keeps_the_latest_write_and_a_lagging_node_joins_later() {
     })
     .await;
     assert!(has_mark(&cluster, 6, 2));
-    cluster.agree().await;
+    cluster.assert_nodes_agree().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn old_primary_reports_degraded_even_if_that_entry_is_unapplied_i11() {
     let mut cluster = six(Mode::Sync).await;
     let leader = cluster.wait_leader().await;
-    let found = seal(&cluster, 4).await;
-    let certificate = certified(&cluster, 4, &found);
+    let reports = freeze_west(&cluster, 4).await;
+    let order = signed_order(&cluster, 4, &reports);
     for id in (1..=3).filter(|id| *id != leader) {
         cluster.stop(id).await;
     }
@@ -282,24 +285,24 @@ async fn old_primary_reports_degraded_even_if_that_entry_is_unapplied_i11() {
     // would degrade by itself, so the test proposes the degradation.
     let main = cluster.main(leader);
     let before = main.last_log_index().unwrap();
-    let gives_up = Proposal {
+    let degrade = Proposal {
         actor: Actor::Node(NodeId(leader)),
         request: None,
         command: domain::Command::Protection(protection::Command::Degrade),
     };
-    let alone = tokio::join!(main.propose(marking(1)), main.propose(gives_up));
+    let alone = tokio::join!(main.propose(mark_proposal(1)), main.propose(degrade));
     assert!(alone.0.is_err() && alone.1.is_err(), "{alone:?}");
     assert!(main.last_log_index() >= Some(before + 2));
     let applied = main.state();
     assert!(applied.header().protection.degraded_since.is_none());
     drop((applied, main));
     for _ in 0..2 {
-        let shown = cluster
+        let response = cluster
             .node(4)
             .failover_client()
-            .show_certificate(NodeId(leader), &certificate);
-        let shown = shown.await.unwrap();
-        assert!(shown.fenced && shown.degraded, "{shown:?}");
+            .send_order(NodeId(leader), &order);
+        let response = response.await.unwrap();
+        assert!(response.fenced && response.degraded, "{response:?}");
     }
 }
 
@@ -307,32 +310,36 @@ async fn old_primary_reports_degraded_even_if_that_entry_is_unapplied_i11() {
 async fn freeze_report_lists_entries_not_known_to_be_committed() {
     let mut cluster = six(Mode::Async).await;
     let leader = cluster.wait_leader().await;
-    cluster.main(leader).propose(marking(1)).await.unwrap();
-    cluster.agree().await;
+    cluster
+        .main(leader)
+        .propose(mark_proposal(1))
+        .await
+        .unwrap();
+    cluster.assert_nodes_agree().await;
     for id in (1..=3).filter(|id| *id != leader) {
         cluster.stop(id).await;
     }
     // The next entry reaches the west, but is never committed.
     let before = cluster.main(leader).last_log_index().unwrap();
-    let alone = cluster.main(leader).propose(marking(2)).await;
+    let alone = cluster.main(leader).propose(mark_proposal(2)).await;
     assert!(alone.is_err(), "{alone:?}");
     until("the west has it in its logs", async || {
         (4..=6).all(|id| cluster.main(id).last_log_index() > Some(before))
     })
     .await;
-    let found = seal(&cluster, 4).await;
-    for report in found.values() {
-        let told = report.uncommitted.iter();
-        let told: Vec<String> = told
+    let reports = freeze_west(&cluster, 4).await;
+    for report in reports.values() {
+        let reported = report.uncommitted.iter();
+        let reported: Vec<String> = reported
             .filter_map(|used| used.participant.as_ref().map(ToString::to_string))
             .collect();
-        assert_eq!(told, ["MARK0002"]);
+        assert_eq!(reported, ["MARK0002"]);
         assert_eq!(report.uncommitted_count, 1);
         assert!(report.applied < report.last);
     }
     cluster.stop(leader).await;
-    show(&cluster, 4, &certified(&cluster, 4, &found)).await;
-    serves(&cluster, &[4, 5, 6], 2).await;
+    send_order(&cluster, 4, &signed_order(&cluster, 4, &reports)).await;
+    wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
     assert!(has_mark(&cluster, 6, 2), "the tail is replayed");
 }
 
@@ -346,25 +353,27 @@ async fn freeze_report_ignores_an_uncommitted_change_to_a_stricter_mode_i11() {
         ..main.state().policy().clone()
     };
     let strict = domain::Command::SetPolicy { policy, seen: None };
-    let first = main.propose(asked(&main, "op1", strict.clone())).await;
+    let first = main
+        .propose(operator_proposal(&main, "op1", strict.clone()))
+        .await;
     assert!(first.is_ok(), "{first:?}");
-    cluster.agree().await;
+    cluster.assert_nodes_agree().await;
     let rest: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
     for id in &rest {
         cluster.stop(*id).await;
     }
     // The second approval reaches the west, but is never committed.
     let before = main.last_log_index().unwrap();
-    let alone = main.propose(asked(&main, "op2", strict)).await;
+    let alone = main.propose(operator_proposal(&main, "op2", strict)).await;
     assert!(alone.is_err(), "{alone:?}");
     drop(main);
     until("the west has it in its logs", async || {
         (4..=6).all(|id| cluster.main(id).last_log_index() > Some(before))
     })
     .await;
-    let found = seal(&cluster, 4).await;
+    let reports = freeze_west(&cluster, 4).await;
     cluster.stop(leader).await;
-    for report in found.values() {
+    for report in reports.values() {
         assert!(report.applied < report.last);
         assert_eq!(report.mode, Mode::Sync, "node {}", report.node);
     }
@@ -373,7 +382,11 @@ async fn freeze_report_ignores_an_uncommitted_change_to_a_stricter_mode_i11() {
         cluster.start(*id).await;
     }
     until("a change is answered", async || {
-        cluster.main(rest[0]).propose(marking(1)).await.is_ok()
+        cluster
+            .main(rest[0])
+            .propose(mark_proposal(1))
+            .await
+            .is_ok()
     })
     .await;
 }
@@ -382,8 +395,8 @@ async fn freeze_report_ignores_an_uncommitted_change_to_a_stricter_mode_i11() {
 async fn promotion_prefers_a_higher_term_to_a_longer_log() {
     let mut cluster = six(Mode::Async).await;
     let old = cluster.wait_leader().await;
-    cluster.main(old).propose(marking(1)).await.unwrap();
-    cluster.agree().await;
+    cluster.main(old).propose(mark_proposal(1)).await.unwrap();
+    cluster.assert_nodes_agree().await;
     let rest: Vec<u64> = (1..=3).filter(|id| *id != old).collect();
     for id in [rest[0], rest[1], 5, 6] {
         cluster.stop(id).await;
@@ -391,7 +404,7 @@ async fn promotion_prefers_a_higher_term_to_a_longer_log() {
     // The old leader's entries reach node 4, but are never committed.
     let before = cluster.main(old).last_log_index().unwrap();
     let line = cluster.main(old);
-    let alone = (100..140).map(|mark| line.propose(marking(mark)));
+    let alone = (100..140).map(|mark| line.propose(mark_proposal(mark)));
     let written = async {
         until("node 4 has it in its log", async || {
             cluster.main(4).last_log_index() >= Some(before + 40)
@@ -408,33 +421,33 @@ async fn promotion_prefers_a_higher_term_to_a_longer_log() {
         cluster.start(id).await;
     }
     until("a change is answered", async || {
-        cluster.main(5).propose(marking(2)).await.is_ok()
+        cluster.main(5).propose(mark_proposal(2)).await.is_ok()
     })
     .await;
-    cluster.agree().await;
+    cluster.assert_nodes_agree().await;
     for id in rest {
         cluster.stop(id).await;
     }
     cluster.start(4).await;
-    let found = seal(&cluster, 6).await;
-    assert_eq!(found.len(), 3);
-    let (long, short) = (found[&NodeId(4)].last, found[&NodeId(5)].last);
+    let reports = freeze_west(&cluster, 6).await;
+    assert_eq!(reports.len(), 3);
+    let (long, short) = (reports[&NodeId(4)].last, reports[&NodeId(5)].last);
     assert!(
         long.index > short.index && long.term < short.term,
         "{long} {short}"
     );
-    let chosen = best(found.values()).unwrap();
+    let chosen = best(reports.values()).unwrap();
     assert_eq!(
         chosen.last,
-        found[&NodeId(5)].last.max(found[&NodeId(6)].last)
+        reports[&NodeId(5)].last.max(reports[&NodeId(6)].last)
     );
-    show(&cluster, 6, &certified(&cluster, 6, &found)).await;
-    serves(&cluster, &[4, 5, 6], 2).await;
+    send_order(&cluster, 6, &signed_order(&cluster, 6, &reports)).await;
+    wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
     until("a change is answered", async || {
-        cluster.main(4).propose(marking(3)).await.is_ok()
+        cluster.main(4).propose(mark_proposal(3)).await.is_ok()
     })
     .await;
-    cluster.agree().await;
+    cluster.assert_nodes_agree().await;
     for id in 4..=6 {
         assert!(
             (1..=3).all(|mark| has_mark(&cluster, id, mark)),
@@ -450,19 +463,19 @@ async fn promotion_prefers_a_higher_term_to_a_longer_log() {
 #[tokio::test(flavor = "multi_thread")]
 async fn line_can_be_promoted_after_an_idle_hour() {
     let mut cluster = six(Mode::Sync).await;
-    cluster.main(1).propose(marking(1)).await.unwrap();
-    cluster.agree().await;
+    cluster.main(1).propose(mark_proposal(1)).await.unwrap();
+    cluster.assert_nodes_agree().await;
     for clock in cluster.clocks.values() {
         clock.set_offset_ms(3_600_000);
     }
     for id in 1..=3 {
         cluster.stop(id).await;
     }
-    let found = seal(&cluster, 4).await;
-    let certificate = certified(&cluster, 4, &found);
-    show(&cluster, 4, &certificate).await;
-    serves(&cluster, &[4, 5, 6], 2).await;
-    assert!(cluster.main(5).propose(marking(2)).await.is_ok());
+    let reports = freeze_west(&cluster, 4).await;
+    let order = signed_order(&cluster, 4, &reports);
+    send_order(&cluster, 4, &order).await;
+    wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
+    assert!(cluster.main(5).propose(mark_proposal(2)).await.is_ok());
     until("node 4 has both", async || {
         has_mark(&cluster, 4, 1) && has_mark(&cluster, 4, 2)
     })
@@ -474,47 +487,48 @@ async fn frozen_node_installs_no_snapshot_from_the_old_line() {
     let mut cluster = six(Mode::Sync).await;
     cluster.stop(6).await;
     for mark in 1..=3 {
-        cluster.main(1).propose(marking(mark)).await.unwrap();
+        cluster.main(1).propose(mark_proposal(mark)).await.unwrap();
     }
-    let upto = cluster.agree().await;
+    let upto = cluster.assert_nodes_agree().await;
     // Purge the entries on all other nodes, so that node 6 needs a snapshot.
     for id in 1..=5 {
-        purged(&cluster.main(id), upto.index).await;
+        snapshot_and_purge(&cluster.main(id), upto.index).await;
     }
     for method in ["Append", "InstallSnapshot"] {
-        cluster.hinder(6, method, Hindrance::Refuses);
+        cluster.inject_fault(6, method, RpcFault::Refuses);
     }
     cluster.start(6).await;
-    let told = async |cluster: &Cluster| {
-        let mut told = None;
+    let reported = async |cluster: &Cluster| {
+        let mut reported = None;
         until("node 6 says what it has", async || {
-            let found = seal_of(cluster, 4, vec![NodeId(6)]).await;
-            told = found.into_values().next();
-            told.is_some()
+            let reports = freeze_nodes(cluster, 4, vec![NodeId(6)]).await;
+            reported = reports.into_values().next();
+            reported.is_some()
         })
         .await;
-        told.map(|report| (report.seal, report.last, report.digest))
+        reported
+            .map(|report| (report.seal, report.last, report.digest))
             .unwrap()
     };
-    let before = told(&cluster).await;
+    let before = reported(&cluster).await;
     assert!(before.1 < upto);
-    cluster.clear(6);
-    cluster.hinder(6, "InstallSnapshot", Hindrance::StallsAfter(2));
+    cluster.clear_faults(6);
+    cluster.inject_fault(6, "InstallSnapshot", RpcFault::StallsAfter(2));
     until("the leader has sent it twice", async || {
-        let hindrances = cluster.hindrances[&6].lock().unwrap();
-        matches!(hindrances["InstallSnapshot"], Hindrance::StallsAfter(0))
+        let faults = cluster.faults[&6].lock().unwrap();
+        matches!(faults["InstallSnapshot"], RpcFault::StallsAfter(0))
     })
     .await;
     // Restart node 6, so that its report comes from its disk.
     cluster.stop(6).await;
     cluster.start(6).await;
-    assert_eq!(told(&cluster).await, before);
+    assert_eq!(reported(&cluster).await, before);
 
-    cluster.clear(6);
+    cluster.clear_faults(6);
     let released = cluster
         .node(4)
         .failover_client()
-        .ask_to_release_any(NodeId(6))
+        .request_release_any(NodeId(6))
         .await;
     assert!(released.unwrap());
     until("it has what it lacked", async || has_mark(&cluster, 6, 3)).await;
@@ -523,26 +537,26 @@ async fn frozen_node_installs_no_snapshot_from_the_old_line() {
 #[tokio::test(flavor = "multi_thread")]
 async fn promotion_order_with_expired_signatures_must_be_signed_again() {
     let mut cluster = six(Mode::Sync).await;
-    cluster.main(1).propose(marking(1)).await.unwrap();
+    cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     for id in 1..=3 {
         cluster.stop(id).await;
     }
-    let found = seal(&cluster, 4).await;
-    let late = certified(&cluster, 4, &found);
+    let reports = freeze_west(&cluster, 4).await;
+    let late = signed_order(&cluster, 4, &reports);
     for clock in cluster.clocks.values() {
-        clock.set_offset_ms(i64::try_from(LIFE_MS_MAX).unwrap());
+        clock.set_offset_ms(i64::try_from(TTL_MS_MAX).unwrap());
     }
     for node in 4..=6 {
-        let shown = cluster
+        let response = cluster
             .node(4)
             .failover_client()
-            .show_certificate(NodeId(node), &late)
+            .send_order(NodeId(node), &late)
             .await;
-        let why = shown.unwrap_err().to_string();
+        let why = response.unwrap_err().to_string();
         assert!(why.contains("sign it again"), "node {node}: {why}");
         assert_eq!(cluster.node(node).failover().standing().accepted, None);
     }
-    show(&cluster, 4, &certified(&cluster, 4, &found)).await;
-    serves(&cluster, &[4, 5, 6], 2).await;
+    send_order(&cluster, 4, &signed_order(&cluster, 4, &reports)).await;
+    wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
     assert!(has_mark(&cluster, 5, 1));
 }

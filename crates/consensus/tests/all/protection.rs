@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use crate::harness::hindrance::Hindrance;
-use crate::harness::{Cluster, asked, mark_of, marking, until};
+use crate::harness::fault::RpcFault;
+use crate::harness::{Cluster, last_mark, mark_proposal, operator_proposal, until};
 use consensus::Proposal;
 use consensus::replication::line::Error;
 use domain::access::policy::Policy;
-use domain::apply::outcome::Result as Came;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::apply::request;
 use domain::topology::protection::{Mode, Protection};
 use domain::{Command, Digest, Outcome, Rejection, RequestId};
@@ -23,9 +23,10 @@ async fn six(mode: Mode) -> Cluster {
     for id in 1..=6 {
         cluster.start(id).await;
     }
-    cluster.founded().await;
+    cluster.wait_bootstrapped().await;
     until("the secondary is relied on", async || {
-        cluster.main(1).read_index().await.is_ok() && promise(&cluster, 1).degraded_since.is_none()
+        cluster.main(1).read_index().await.is_ok()
+            && protection_state(&cluster, 1).degraded_since.is_none()
     })
     .await;
     cluster
@@ -39,11 +40,13 @@ async fn set_mode(cluster: &Cluster, mode: Mode) -> Result<Outcome, Error> {
         ..main.state().policy().clone()
     };
     let command = Command::SetPolicy { policy, seen: None };
-    let _first = main.propose(asked(&main, "op1", command.clone())).await;
-    main.propose(asked(&main, "op2", command)).await
+    let _first = main
+        .propose(operator_proposal(&main, "op1", command.clone()))
+        .await;
+    main.propose(operator_proposal(&main, "op2", command)).await
 }
 
-fn promise(cluster: &Cluster, node: u64) -> Protection {
+fn protection_state(cluster: &Cluster, node: u64) -> Protection {
     cluster.main(node).state().header().protection
 }
 
@@ -62,28 +65,32 @@ async fn bring_back(cluster: &mut Cluster) {
 async fn strict_mode_acknowledges_nothing_that_the_secondary_has_not_persisted() {
     let mut cluster = six(Mode::Strict).await;
     cluster.stop(6).await;
-    let with_two = cluster.main(2).propose(marking(1)).await;
-    assert!(matches!(with_two.unwrap().result, Came::Done(_)));
+    let with_two = cluster.main(2).propose(mark_proposal(1)).await;
+    assert!(matches!(with_two.unwrap().result, ApplyResult::Done(_)));
     cluster.stop(5).await;
     // The result is the same through the leader and through a follower.
     for node in 1..=2 {
-        let alone = cluster.main(node).propose(marking(2)).await;
+        let alone = cluster.main(node).propose(mark_proposal(2)).await;
         assert_eq!(alone.unwrap_err(), Error::OutcomeUnknown);
     }
     let leader = cluster.wait_leader().await;
-    assert_eq!(mark_of(&cluster.main(leader)), "mark 2", "it is committed");
+    assert_eq!(
+        last_mark(&cluster.main(leader)),
+        "mark 2",
+        "it is committed"
+    );
     // A read would reveal the unprotected write, so reads fail through every node.
     for node in 1..=3 {
         let read = cluster.main(node).read_index().await;
         assert_eq!(read.unwrap_err(), Error::SecondaryUnreachable);
     }
-    assert_eq!(promise(&cluster, leader).degraded_count, 0);
+    assert_eq!(protection_state(&cluster, leader).degraded_count, 0);
     cluster.start(5).await;
     until("answers go out again", async || {
         cluster.main(3).read_index().await.is_ok()
     })
     .await;
-    assert_eq!(mark_of(&cluster.main(3)), "mark 2");
+    assert_eq!(last_mark(&cluster.main(3)), "mark 2");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -92,19 +99,19 @@ async fn losing_leadership_while_waiting_for_the_secondary_returns_outcome_unkno
     cut_off(&mut cluster).await;
     let leader = cluster.wait_leader().await;
     let main = cluster.main(leader);
-    let asked = main.clone();
+    let proposer = main.clone();
     // The proposal has no request id, so it cannot be retried at the next leader.
-    let answer = tokio::spawn(async move { asked.propose(marking(1)).await });
-    until("it is committed", async || mark_of(&main) == "mark 1").await;
-    assert!(!answer.is_finished(), "it waits for the secondary");
+    let response = tokio::spawn(async move { proposer.propose(mark_proposal(1)).await });
+    until("it is committed", async || last_mark(&main) == "mark 1").await;
+    assert!(!response.is_finished(), "it waits for the secondary");
     main.group().leave().await;
     assert!(!main.is_leader());
-    let told = tokio::time::timeout(AT_ONCE, answer).await;
-    let told = told.expect("it is told at once").unwrap();
-    assert_eq!(told.unwrap_err(), Error::OutcomeUnknown);
+    let result = tokio::time::timeout(AT_ONCE, response).await;
+    let result = result.expect("it is told at once").unwrap();
+    assert_eq!(result.unwrap_err(), Error::OutcomeUnknown);
     bring_back(&mut cluster).await;
     until("the change stands", async || {
-        cluster.main(4).read_index().await.is_ok() && mark_of(&cluster.main(4)) == "mark 1"
+        cluster.main(4).read_index().await.is_ok() && last_mark(&cluster.main(4)) == "mark 1"
     })
     .await;
 }
@@ -112,14 +119,14 @@ async fn losing_leadership_while_waiting_for_the_secondary_returns_outcome_unkno
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_stops_tries_the_next_voter_if_the_first_refuses() {
     let cluster = six(Mode::Sync).await;
-    cluster.agree().await;
+    cluster.assert_nodes_agree().await;
     let leader = cluster.wait_leader().await;
     let others: Vec<u64> = (1..=3).filter(|node| *node != leader).collect();
     // Neither follower starts an election by itself. With equal logs, the higher id is tried first.
     for node in &others {
         cluster.node(*node).leave().await;
     }
-    cluster.hinder(others[1], "TransferLeader", Hindrance::Refuses);
+    cluster.inject_fault(others[1], "TransferLeader", RpcFault::Refuses);
     cluster.node(leader).leave().await;
     until("the other voter leads", async || {
         cluster.main(others[0]).is_leader()
@@ -131,8 +138,8 @@ async fn a_leader_that_stops_tries_the_next_voter_if_the_first_refuses() {
 #[tokio::test(flavor = "multi_thread")]
 async fn strict_mode_rejects_reads_while_an_up_to_date_secondary_is_unreachable_i12() {
     let mut cluster = six(Mode::Strict).await;
-    let written = cluster.main(2).propose(marking(1)).await;
-    assert!(matches!(written.unwrap().result, Came::Done(_)));
+    let written = cluster.main(2).propose(mark_proposal(1)).await;
+    assert!(matches!(written.unwrap().result, ApplyResult::Done(_)));
     cluster.stop(6).await;
     assert!(cluster.main(3).read_index().await.is_ok(), "two are enough");
     cluster.stop(5).await;
@@ -145,22 +152,22 @@ async fn strict_mode_rejects_reads_while_an_up_to_date_secondary_is_unreachable_
         cluster.main(3).read_index().await.is_ok()
     })
     .await;
-    assert_eq!(mark_of(&cluster.main(3)), "mark 1");
+    assert_eq!(last_mark(&cluster.main(3)), "mark 1");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn duplicate_rejection_waits_until_the_first_write_is_protected() {
     let mut cluster = six(Mode::Strict).await;
     cut_off(&mut cluster).await;
-    let first = cluster.main(1).propose(marking(1)).await;
+    let first = cluster.main(1).propose(mark_proposal(1)).await;
     assert_eq!(first.unwrap_err(), Error::OutcomeUnknown);
     // The rejection depends on the first write, and would imply that this write is safe.
-    let second = cluster.main(2).propose(marking(1)).await;
+    let second = cluster.main(2).propose(mark_proposal(1)).await;
     assert_eq!(second.unwrap_err(), Error::OutcomeUnknown);
     bring_back(&mut cluster).await;
     until("the rejection goes out", async || {
-        let third = cluster.main(2).propose(marking(1)).await;
-        third.is_ok_and(|outcome| outcome.result == Came::Rejected(Rejection::AlreadySo))
+        let third = cluster.main(2).propose(mark_proposal(1)).await;
+        third.is_ok_and(|outcome| outcome.result == ApplyResult::Rejected(Rejection::AlreadySo))
     })
     .await;
 }
@@ -179,14 +186,18 @@ async fn retried_request_waits_until_its_stored_response_is_protected() {
     let call = async |cluster: &Cluster, node: u64| {
         let proposal = Proposal {
             request: Some(key),
-            ..marking(1)
+            ..mark_proposal(1)
         };
         cluster.main(node).propose(proposal).await
     };
     let first = call(&cluster, 1).await;
     assert_eq!(first.unwrap_err(), Error::OutcomeUnknown);
     let leader = cluster.wait_leader().await;
-    assert_eq!(mark_of(&cluster.main(leader)), "mark 1", "it is committed");
+    assert_eq!(
+        last_mark(&cluster.main(leader)),
+        "mark 1",
+        "it is committed"
+    );
     // The stored response is part of the state, so it can be lost together with the write.
     let other = (1..=3).find(|node| *node != leader).unwrap();
     for node in [leader, other] {
@@ -194,31 +205,34 @@ async fn retried_request_waits_until_its_stored_response_is_protected() {
         assert_eq!(again.unwrap_err(), Error::OutcomeUnknown, "node {node}");
     }
     bring_back(&mut cluster).await;
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for node in [leader, other] {
         until("the stored answer goes out", async || {
             let again = call(&cluster, node).await;
             let again = again.ok();
-            answers.extend(again.clone());
+            responses.extend(again.clone());
             again.is_some()
         })
         .await;
     }
-    for answer in &answers {
-        assert!(matches!(answer.result, Came::Done(_)), "{answer:?}");
+    for response in &responses {
+        assert!(
+            matches!(response.result, ApplyResult::Done(_)),
+            "{response:?}"
+        );
     }
-    assert_eq!(answers[0].result, answers[1].result);
+    assert_eq!(responses[0].result, responses[1].result);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sync_mode_degrades_before_responding_without_the_secondary_and_recovers() {
     let mut cluster = six(Mode::Sync).await;
     // On a busy machine, the line may already have degraded during start-up.
-    let before = promise(&cluster, 2).degraded_count;
+    let before = protection_state(&cluster, 2).degraded_count;
     let degrade_after = Duration::from_millis(cluster.main(1).state().policy().degrade_after_ms);
     cut_off(&mut cluster).await;
     let began = Instant::now();
-    let asked = cluster.main(2).propose(marking(1)).await.unwrap();
+    let outcome = cluster.main(2).propose(mark_proposal(1)).await.unwrap();
     // The timeout runs from the last contact with the secondary, which may precede `began`.
     assert!(
         began.elapsed() >= degrade_after / 2,
@@ -226,13 +240,13 @@ async fn sync_mode_degrades_before_responding_without_the_secondary_and_recovers
         began.elapsed()
     );
     // The responding node's own state already shows that replication is degraded.
-    let known = promise(&cluster, 2);
+    let known = protection_state(&cluster, 2);
     assert!(known.degraded_since.is_some());
     assert_eq!(known.degraded_count, before + 1);
-    assert!(cluster.main(2).applied().borrow().unwrap() > asked.at);
+    assert!(cluster.main(2).applied().borrow().unwrap() > outcome.at);
 
     let began = Instant::now();
-    cluster.main(3).propose(marking(2)).await.unwrap();
+    cluster.main(3).propose(mark_proposal(2)).await.unwrap();
     assert!(began.elapsed() < AT_ONCE, "{:?}", began.elapsed());
 
     // A new leader reads the degraded state from the log, and does not wait for the timeout again.
@@ -241,19 +255,23 @@ async fn sync_mode_degrades_before_responding_without_the_secondary_and_recovers
     let second = cluster.wait_leader().await;
     cluster.main(second).read_index().await.unwrap();
     let began = Instant::now();
-    cluster.main(second).propose(marking(3)).await.unwrap();
+    cluster
+        .main(second)
+        .propose(mark_proposal(3))
+        .await
+        .unwrap();
     assert!(began.elapsed() < AT_ONCE, "{:?}", began.elapsed());
     cluster.start(first).await;
 
     bring_back(&mut cluster).await;
     until("the secondary is relied on again", async || {
-        (1..=6).all(|node| promise(&cluster, node).degraded_since.is_none())
+        (1..=6).all(|node| protection_state(&cluster, node).degraded_since.is_none())
     })
     .await;
-    let known = promise(&cluster, 4);
+    let known = protection_state(&cluster, 4);
     assert_eq!(known.degraded_count, before + 1);
     assert!(known.degraded_ms > 0);
-    cluster.agree().await;
+    cluster.assert_nodes_agree().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -261,12 +279,17 @@ async fn losing_one_secondary_node_does_not_degrade_replication() {
     let mut cluster = six(Mode::Sync).await;
     cluster.stop(4).await;
     for mark in 1..=3 {
-        let at = cluster.main(1).propose(marking(mark)).await.unwrap().at;
+        let at = cluster
+            .main(1)
+            .propose(mark_proposal(mark))
+            .await
+            .unwrap()
+            .at;
         until("two of three have it, and are relied on", async || {
             let leader = cluster.wait_leader().await;
             let persisted = cluster.main(leader).persisted_by_secondary();
             persisted.is_some_and(|persisted| persisted >= at.index)
-                && promise(&cluster, leader).degraded_since.is_none()
+                && protection_state(&cluster, leader).degraded_since.is_none()
         })
         .await;
     }
@@ -278,9 +301,9 @@ async fn async_mode_does_not_wait_for_the_secondary() {
     cut_off(&mut cluster).await;
     cluster.stop(4).await;
     let began = Instant::now();
-    cluster.main(2).propose(marking(1)).await.unwrap();
+    cluster.main(2).propose(mark_proposal(1)).await.unwrap();
     assert!(began.elapsed() < AT_ONCE, "{:?}", began.elapsed());
-    assert_eq!(promise(&cluster, 2).degraded_count, 0);
+    assert_eq!(protection_state(&cluster, 2).degraded_count, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -292,7 +315,7 @@ async fn leaving_strict_mode_takes_effect_only_after_the_secondary_persists_it()
     let leader = cluster.wait_leader().await;
     let state = cluster.main(leader).state();
     assert_eq!(state.policy().protection, Mode::Async, "it is committed");
-    let standing = promise(&cluster, leader);
+    let standing = protection_state(&cluster, leader);
     assert_eq!(
         standing.degraded_count, 0,
         "the secondary believes in strict"
@@ -304,6 +327,6 @@ async fn leaving_strict_mode_takes_effect_only_after_the_secondary_persists_it()
     .await;
     cut_off(&mut cluster).await;
     let began = Instant::now();
-    cluster.main(2).propose(marking(2)).await.unwrap();
+    cluster.main(2).propose(mark_proposal(2)).await.unwrap();
     assert!(began.elapsed() < AT_ONCE, "{:?}", began.elapsed());
 }

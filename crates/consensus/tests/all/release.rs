@@ -3,64 +3,69 @@
 
 use consensus::cluster::failover::promotion::{best, stopped};
 use domain::NodeId;
-use domain::topology::promotion::SealId;
+use domain::topology::promotion::FreezeId;
 use domain::topology::protection::Mode;
 use futures::FutureExt;
 
-use crate::harness::{marking, until};
-use crate::promotion::{certified, has_mark, seal, seal_of, serves, show, six};
+use crate::harness::{mark_proposal, until};
+use crate::promotion::{
+    freeze_nodes, freeze_west, has_mark, send_order, signed_order, six, wait_for_epoch,
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn promotion_after_a_released_attempt_reports_known_loss_and_no_conflict() {
     let mut cluster = six(Mode::Sync).await;
-    cluster.main(1).propose(marking(1)).await.unwrap();
+    cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     let east: Vec<NodeId> = (1..=3).map(NodeId).collect();
-    let found = seal(&cluster, 4).await;
-    let first = certified(&cluster, 4, &found);
+    let found = freeze_west(&cluster, 4).await;
+    let first = signed_order(&cluster, 4, &found);
     for node in &east {
-        let shown = cluster
+        let response = cluster
             .node(4)
             .failover_client()
-            .show_certificate(*node, &first)
+            .send_order(*node, &first)
             .await;
-        assert!(shown.unwrap().fenced);
+        assert!(response.unwrap().fenced);
     }
     for (node, report) in &found {
         let released = cluster
             .node(5)
             .failover_client()
-            .ask_to_release(*node, report.seal.id);
+            .request_release(*node, report.seal.id);
         released.await.unwrap();
     }
-    let shown = cluster
+    let response = cluster
         .node(4)
         .failover_client()
-        .show_certificate(NodeId(4), &first)
+        .send_order(NodeId(4), &first)
         .await;
-    assert!(shown.is_err(), "its promises were taken back");
+    assert!(response.is_err(), "its promises were taken back");
 
     // Node 3 is down, and receives the second promotion order late.
     cluster.stop(3).await;
-    let again = seal(&cluster, 5).await;
+    let again = freeze_west(&cluster, 5).await;
     assert_eq!(again.len(), 3);
-    let old = seal_of(&cluster, 5, east.clone()).await;
+    let old = freeze_nodes(&cluster, 5, east.clone()).await;
     assert_eq!(old.len(), 2, "what has stopped says what it has");
     let old: Vec<_> = old.values().collect();
     let new = best(again.values()).unwrap();
     let lost = stopped(&old, best(old.iter().copied()).unwrap(), new);
-    assert!(lost.beyond.is_some(), "what could be lost is known");
-    let second = certified(&cluster, 5, &again);
+    assert!(lost.extra_entries.is_some(), "what could be lost is known");
+    let second = signed_order(&cluster, 5, &again);
     for node in &east[..2] {
-        let shown = cluster
+        let response = cluster
             .node(5)
             .failover_client()
-            .show_certificate(*node, &second)
+            .send_order(*node, &second)
             .await;
-        assert!(shown.unwrap().fenced, "node {node} has stopped for it too");
+        assert!(
+            response.unwrap().fenced,
+            "node {node} has stopped for it too"
+        );
     }
-    show(&cluster, 5, &second).await;
-    serves(&cluster, &[4, 5, 6], 2).await;
-    cluster.main(6).propose(marking(2)).await.unwrap();
+    send_order(&cluster, 5, &second).await;
+    wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
+    cluster.main(6).propose(mark_proposal(2)).await.unwrap();
     cluster.start(3).await;
     until("the late one knows the line that began", async || {
         cluster.node(3).failover().standing().accepted.as_ref() == Some(&second)
@@ -78,50 +83,53 @@ async fn promotion_after_a_released_attempt_reports_known_loss_and_no_conflict()
 #[tokio::test(flavor = "multi_thread")]
 async fn old_primary_released_after_its_assessment_rejects_the_promotion_order_i11() {
     let cluster = six(Mode::Sync).await;
-    cluster.main(1).propose(marking(1)).await.unwrap();
+    cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     let east: Vec<NodeId> = (1..=3).map(NodeId).collect();
-    let found = seal(&cluster, 4).await;
-    let certificate = certified(&cluster, 4, &found);
-    let read = seal_of(&cluster, 4, east.clone()).await;
+    let found = freeze_west(&cluster, 4).await;
+    let order = signed_order(&cluster, 4, &found);
+    let read = freeze_nodes(&cluster, 4, east.clone()).await;
     assert_eq!(read.len(), 3);
     for node in &east {
         assert!(
             cluster
                 .node(1)
                 .failover_client()
-                .ask_to_release_any(*node)
+                .request_release_any(*node)
                 .await
                 .unwrap()
         );
     }
     until("it answers again, alone", async || {
-        cluster.main(1).propose(marking(2)).await.is_ok()
+        cluster.main(1).propose(mark_proposal(2)).await.is_ok()
     })
     .await;
-    let decider = cluster.node(4);
+    let coordinator = cluster.node(4);
     for (node, report) in &read {
         let seal = Some(report.seal.id);
-        let shown = decider
+        let response = coordinator
             .failover_client()
-            .show_unless_released(*node, &certificate, seal);
-        let why = shown.await.unwrap_err().to_string();
+            .send_order_if_frozen(*node, &order, seal);
+        let why = response.await.unwrap_err().to_string();
         assert!(why.contains("resumed since it was assessed"), "{why}");
     }
     assert!((1..=3).all(|id| cluster.main(id).running().is_ok()));
 
     // Frozen again, the old primary reports its writes since the release, and accepts the order.
-    let again = seal_of(&cluster, 5, east).await;
+    let again = freeze_nodes(&cluster, 5, east).await;
     let old: Vec<_> = again.values().collect();
     let new = best(found.values()).unwrap();
     let lost = stopped(&old, best(old.iter().copied()).unwrap(), new);
-    assert!(lost.gave_up && lost.beyond > Some(0), "{lost:?}");
+    assert!(
+        lost.had_degraded && lost.extra_entries > Some(0),
+        "{lost:?}"
+    );
     for (node, report) in &again {
         assert_ne!(report.seal, read[node].seal, "it is another promise");
         let seal = Some(report.seal.id);
-        let shown = decider
+        let response = coordinator
             .failover_client()
-            .show_unless_released(*node, &certificate, seal);
-        assert!(shown.await.unwrap().fenced, "node {node}");
+            .send_order_if_frozen(*node, &order, seal);
+        assert!(response.await.unwrap().fenced, "node {node}");
     }
 }
 
@@ -129,15 +137,15 @@ async fn old_primary_released_after_its_assessment_rejects_the_promotion_order_i
 async fn freeze_and_release_complete_even_if_the_caller_cancels() {
     let cluster = six(Mode::Sync).await;
     let node = cluster.node(4);
-    let id = SealId([7; 16]);
-    let given_up = node.failover().seal(2, id, None).now_or_never();
-    assert!(given_up.is_none(), "it waits for the disk");
+    let id = FreezeId([7; 16]);
+    let cancelled = node.failover().freeze(2, id, None).now_or_never();
+    assert!(cancelled.is_none(), "it waits for the disk");
     until("it stands still", async || {
         cluster.main(4).running().is_err()
     })
     .await;
-    let given_up = node.failover().release(id).now_or_never();
-    assert!(given_up.is_none(), "it waits for the disk");
+    let cancelled = node.failover().release(id).now_or_never();
+    assert!(cancelled.is_none(), "it waits for the disk");
     until("it goes on", async || cluster.main(4).running().is_ok()).await;
     assert!(!node.failover().standing().stops(1));
 }

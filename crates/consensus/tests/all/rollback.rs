@@ -8,9 +8,9 @@ use domain::NodeId;
 use domain::topology::protection::Mode;
 use tempfile::TempDir;
 
-use crate::harness::hindrance::Hindrance;
-use crate::harness::{Cluster, marking, until};
-use crate::nodes::{address_of, change, has_members, say};
+use crate::harness::fault::RpcFault;
+use crate::harness::{Cluster, mark_proposal, until};
+use crate::nodes::{address_of, change, submit_change, wait_for_members};
 use crate::promotion::{has_mark, six};
 
 fn copy_folder(from: &Path, to: &Path) {
@@ -42,7 +42,7 @@ async fn snapshot_then_write(cluster: &mut Cluster, id: u64) -> TempDir {
     cluster.start(id).await;
     for mark in 1..=20 {
         until("the mark is written", async || {
-            cluster.main(id).propose(marking(mark)).await.is_ok()
+            cluster.main(id).propose(mark_proposal(mark)).await.is_ok()
         })
         .await;
         until("the node has it", async || has_mark(cluster, id, mark)).await;
@@ -56,7 +56,7 @@ async fn start_on(cluster: &mut Cluster, id: u64, snapshot: &TempDir) {
     cluster.start(id).await;
 }
 
-async fn stops(cluster: &Cluster, id: u64) {
+async fn wait_for_rollback_stop(cluster: &Cluster, id: u64) {
     until("the node stops its line", async || {
         cluster.node(id).rolled_back().is_some() && cluster.main(id).running().is_err()
     })
@@ -70,7 +70,7 @@ async fn voter_and_learner_on_an_older_copy_stop_until_they_are_replaced() {
         let snapshot = snapshot_then_write(&mut cluster, id).await;
         stop(&mut cluster, id).await;
         start_on(&mut cluster, id, &snapshot).await;
-        stops(&cluster, id).await;
+        wait_for_rollback_stop(&cluster, id).await;
         stop(&mut cluster, id).await;
         let refused = Node::open(cluster.config(id)).await.unwrap_err();
         assert!(matches!(refused, Error::RolledBack(_)), "{refused}");
@@ -78,7 +78,7 @@ async fn voter_and_learner_on_an_older_copy_stop_until_they_are_replaced() {
         assert!(refused.to_string().contains(&advice), "{refused}");
 
         let address = address_of(&cluster, 1, id);
-        say(
+        submit_change(
             &cluster,
             1,
             &change(centre, &[(id + 1_000, address)], &[id]),
@@ -88,9 +88,9 @@ async fn voter_and_learner_on_an_older_copy_stop_until_they_are_replaced() {
         assert_eq!(cluster.node(id).id(), NodeId(id + 1_000));
         until("it catches up", async || has_mark(&cluster, id, 20)).await;
         let learners = [4, if id == 5 { 1_005 } else { 5 }, 6];
-        has_members(&cluster, &[1, 3, 1_002], &learners).await;
+        wait_for_members(&cluster, &[1, 3, 1_002], &learners).await;
     }
-    cluster.agree().await;
+    cluster.assert_nodes_agree().await;
 }
 
 /// Nodes 1 and 2 commit entries that node 3 lacks. After node 2's rollback, nodes 2 and 3 could
@@ -100,12 +100,12 @@ async fn voter_on_an_older_copy_elects_no_leader_that_lacks_committed_entries_i1
     let mut cluster = six(Mode::Sync).await;
     cluster.stop(3).await;
     let snapshot = snapshot_then_write(&mut cluster, 2).await;
-    cluster.node(4).monitor().hear().await;
+    cluster.node(4).monitor().poll_peers().await;
     let progress = cluster.data(4).join("peer-progress");
     // Node 4's second save after this point must include the progress that it has just polled.
     for mark in 21..=22 {
         let before = std::fs::read(&progress).ok();
-        cluster.main(2).propose(marking(mark)).await.unwrap();
+        cluster.main(2).propose(mark_proposal(mark)).await.unwrap();
         until("node 4 saves its peers' progress", async || {
             std::fs::read(&progress).ok() != before
         })
@@ -117,7 +117,7 @@ async fn voter_on_an_older_copy_elects_no_leader_that_lacks_committed_entries_i1
     cluster.start(4).await;
     cluster.start(3).await;
     start_on(&mut cluster, 2, &snapshot).await;
-    stops(&cluster, 2).await;
+    wait_for_rollback_stop(&cluster, 2).await;
     assert_eq!(cluster.leader(), None);
 
     cluster.start(1).await;
@@ -130,10 +130,10 @@ async fn voter_on_an_older_copy_elects_no_leader_that_lacks_committed_entries_i1
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_notices_lost_entries_that_no_status_report_covered() {
     let mut cluster = six(Mode::Sync).await;
-    cluster.hinder(6, "GetNodeStatus", Hindrance::Refuses);
+    cluster.inject_fault(6, "GetNodeStatus", RpcFault::Refuses);
     let snapshot = snapshot_then_write(&mut cluster, 6).await;
     stop(&mut cluster, 6).await;
     start_on(&mut cluster, 6, &snapshot).await;
-    stops(&cluster, 6).await;
-    cluster.main(1).propose(marking(21)).await.unwrap();
+    wait_for_rollback_stop(&cluster, 6).await;
+    cluster.main(1).propose(mark_proposal(21)).await.unwrap();
 }

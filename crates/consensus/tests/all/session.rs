@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::harness::drill::{Drill, at, id, who};
-use crate::harness::hindrance::Hindrance;
-use crate::harness::{asked, purged, until};
+use crate::harness::drill::{Drill, account_id, at, id};
+use crate::harness::fault::RpcFault;
+use crate::harness::{operator_proposal, snapshot_and_purge, until};
 use consensus::replication::line;
 use domain::directory::account;
-use domain::schedule::session::{Command, Phase, Reply, Whose};
+use domain::schedule::session::{AccessTarget, Command, Phase, Reply};
 use domain::topology::protection::Mode;
 use domain::{LineId, NodeId};
 #[tokio::test(flavor = "multi_thread")]
@@ -20,15 +20,15 @@ async fn saturday_drill_and_monday_follow_the_timetable() {
         drill.suspend_on_branch(number).await;
     }
     // The secondary keeps applying the main line during the session.
-    let main_during = drill.cluster.agree().await;
+    let main_during = drill.cluster.assert_nodes_agree().await;
     drill.roll_over().await;
     let state = drill.cluster.main(1).state();
     let sealed = state.plan(&id("S2")).unwrap().sealed.clone().unwrap();
     let evidence = sealed.evidence.unwrap();
     assert_eq!(evidence.must_repeat.len(), 3, "I5");
     assert_eq!(evidence.forgotten.values().sum::<u64>(), 3, "I5");
-    assert!(drill.cluster.agree().await > main_during);
-    drill.branch_is_gone().await;
+    assert!(drill.cluster.assert_nodes_agree().await > main_during);
+    drill.wait_for_branch_removal().await;
     drill.monday().await;
     // The branch's trail is complete in both centres.
     let mut whole = BTreeMap::new();
@@ -55,10 +55,10 @@ async fn evidence_covers_only_durable_audit_rows() {
     // Block the RPC, so that only this test requests the evidence.
     for node in 4..=6 {
         let method = "GetBranchEvidence";
-        drill.cluster.hinder(node, method, Hindrance::Refuses);
+        drill.cluster.inject_fault(node, method, RpcFault::Refuses);
     }
     drill.set_clocks(at(5));
-    drill.phase("S2", Phase::Closed).await;
+    drill.wait_for_phase("S2", Phase::Closed).await;
     let node = drill.cluster.node(5);
     let branch = node.branch().unwrap();
     until("the branch is closed", async || {
@@ -77,7 +77,9 @@ async fn evidence_covers_only_durable_audit_rows() {
 #[tokio::test(flavor = "multi_thread")]
 async fn audit_rows_are_copied_from_another_node_if_one_refuses() {
     let drill = Drill::running().await;
-    drill.cluster.hinder(4, "FetchAudit", Hindrance::Refuses);
+    drill
+        .cluster
+        .inject_fault(4, "FetchAudit", RpcFault::Refuses);
     drill.open_session_2().await;
     drill.serve_session_2().await;
     drill.suspend_on_branch(1).await;
@@ -94,7 +96,7 @@ async fn node_that_was_down_completes_its_branch_trail() {
     drill.cluster.stop(away).await;
     drill.suspend_on_branch(1).await;
     drill.roll_over().await;
-    drill.branch_is_gone().await;
+    drill.wait_for_branch_removal().await;
     drill.cluster.start(away).await;
     let node = drill.cluster.node(away);
     until("the node has the whole trail", async || {
@@ -110,7 +112,7 @@ async fn node_that_was_down_completes_its_branch_trail() {
         node.audit().has_audit(&branch, from, &head).await.unwrap()
     })
     .await;
-    drill.branch_is_gone().await;
+    drill.wait_for_branch_removal().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -119,8 +121,8 @@ async fn late_node_returns_evidence_only_after_filling_its_audit_gap() {
     drill.end_session_1().await;
     drill.cluster.stop(6).await;
     drill.approve_and_open().await;
-    drill.phase("S2", Phase::Open).await;
-    drill.branch_runs().await;
+    drill.wait_for_phase("S2", Phase::Open).await;
+    drill.wait_for_branch().await;
     drill.serve_session_2().await;
     for number in 1..=3 {
         drill.suspend_on_branch(number).await;
@@ -128,8 +130,10 @@ async fn late_node_returns_evidence_only_after_filling_its_audit_gap() {
     for node in [4, 5] {
         let branch = drill.cluster.node(node).branch().unwrap();
         let upto = branch.read_index().await.unwrap().index;
-        purged(&branch, upto).await;
-        drill.cluster.hinder(node, "FetchAudit", Hindrance::Refuses);
+        snapshot_and_purge(&branch, upto).await;
+        drill
+            .cluster
+            .inject_fault(node, "FetchAudit", RpcFault::Refuses);
     }
     drill.cluster.start(6).await;
     drill.set_clocks(at(5));
@@ -146,8 +150,8 @@ async fn late_node_returns_evidence_only_after_filling_its_audit_gap() {
         .unwrap_err()
         .to_string();
     assert!(refused.contains("are missing here"), "{refused}");
-    drill.cluster.clear(4);
-    drill.cluster.clear(5);
+    drill.cluster.clear_faults(4);
+    drill.cluster.clear_faults(5);
     until("node 6 has the evidence", async || {
         node.audit().branch_evidence(&branch).await.is_ok()
     })
@@ -171,8 +175,8 @@ async fn a_node_whose_branch_has_failed_still_follows_the_plan() {
             .cluster
             .node(1)
             .monitor()
-            .heard()
-            .from(NodeId(4))
+            .statuses()
+            .latest(NodeId(4))
             .unwrap();
         status.lines.iter().filter(|line| !line.running).count() == 1
     })
@@ -187,7 +191,7 @@ async fn a_node_whose_branch_has_failed_still_follows_the_plan() {
     .await;
     drill.suspend_on_branch(1).await;
     drill.roll_over().await;
-    drill.branch_is_gone().await;
+    drill.wait_for_branch_removal().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -201,7 +205,7 @@ async fn drill_continues_after_node_restarts_in_every_phase_i9() {
     for node in [4, 5, 6, 2] {
         drill.cluster.start(node).await;
     }
-    assert_eq!(drill.branch_runs().await, genesis);
+    assert_eq!(drill.wait_for_branch().await, genesis);
     drill.serve_session_2().await;
     drill.suspend_on_branch(1).await;
     for node in 1..=6 {
@@ -210,13 +214,13 @@ async fn drill_continues_after_node_restarts_in_every_phase_i9() {
     for node in 1..=6 {
         drill.cluster.start(node).await;
     }
-    drill.branch_runs().await;
+    drill.wait_for_branch().await;
     drill.roll_over().await;
     for node in [1, 5] {
         drill.cluster.stop(node).await;
         drill.cluster.start(node).await;
     }
-    drill.branch_is_gone().await;
+    drill.wait_for_branch_removal().await;
     drill.monday().await;
 }
 
@@ -227,14 +231,14 @@ async fn branch_closes_and_rolls_over_automatically_before_the_next_session() {
     drill.serve_session_2().await;
     drill.suspend_on_branch(2).await;
     drill.set_clocks(at(5));
-    drill.phase("S2", Phase::Closed).await;
+    drill.wait_for_phase("S2", Phase::Closed).await;
     // An hour before Monday opens.
     drill.set_clocks(at(37));
-    drill.phase("S2", Phase::RolledOver).await;
+    drill.wait_for_phase("S2", Phase::RolledOver).await;
     let state = drill.cluster.main(1).state();
     let held: Vec<_> = state.holds().map(|hold| hold.of.clone()).collect();
-    assert_eq!(held, [Whose::Account(who(2))]);
-    drill.branch_is_gone().await;
+    assert_eq!(held, [AccessTarget::Account(account_id(2))]);
+    drill.wait_for_branch_removal().await;
     drill.monday().await;
 }
 
@@ -248,23 +252,23 @@ async fn a_branch_stays_until_its_rollover_is_protected_i9() {
     drill.open_session_2().await;
     drill.serve_session_2().await;
     drill.suspend_on_branch(1).await;
-    let command = domain::Command::Session(drill.to_roll_over().await);
+    let command = domain::Command::Session(drill.close_and_prepare_rollover().await);
     for node in [4, 5] {
         drill.cluster.stop(node).await;
     }
     let main = drill.cluster.main(1);
-    let rolled = main.propose(asked(&main, "op1", command)).await;
+    let rolled = main.propose(operator_proposal(&main, "op1", command)).await;
     assert_eq!(rolled.unwrap_err(), line::Error::OutcomeUnknown);
     // Node 6 applies the rollover. It then has ample time to drop the branch, while the read waits
     // for the unreachable secondary.
-    drill.phase("S2", Phase::RolledOver).await;
+    drill.wait_for_phase("S2", Phase::RolledOver).await;
     let read = drill.cluster.main(6).read_index().await;
     assert_eq!(read.unwrap_err(), line::Error::SecondaryUnreachable);
     assert!(drill.cluster.node(6).branch().is_some(), "it stays");
     drill.cluster.start(4).await;
-    drill.branch_is_gone().await;
+    drill.wait_for_branch_removal().await;
     drill.cluster.start(5).await;
-    drill.branch_is_gone().await;
+    drill.wait_for_branch_removal().await;
     drill.monday().await;
 }
 
@@ -278,15 +282,15 @@ async fn late_node_starts_from_the_boundary() {
         .operator(
             "op1",
             domain::Command::Account(account::Command::Suspend {
-                account: who(4),
+                account: account_id(4),
                 token: None,
                 reason: "an emergency".into(),
             }),
         )
         .await;
     drill.cluster.start(6).await;
-    drill.phase("S2", Phase::Open).await;
-    drill.branch_runs().await;
+    drill.wait_for_phase("S2", Phase::Open).await;
+    drill.wait_for_branch().await;
     let own = drill.cluster.main(1).digests_at(boundary).unwrap().full;
     for node in 4..=6 {
         let branch = drill.cluster.node(node).branch().unwrap().reference().line;
@@ -303,13 +307,13 @@ async fn late_node_starts_branch_from_the_boundary_not_its_current_state_i1() {
     Box::pin(late_node_starts_from_the_boundary()).await;
 }
 
-async fn discarded() {
+async fn assert_branch_is_discarded() {
     let drill = Drill::running().await;
     drill.open_session_2().await;
     drill.serve_session_2().await;
     drill.suspend_on_branch(1).await;
     drill.roll_over().await;
-    drill.branch_is_gone().await;
+    drill.wait_for_branch_removal().await;
 }
 
 mod faults {
@@ -321,7 +325,7 @@ mod faults {
     #[ignore = "its process is of no use after it: scripts/check runs it"]
     fn planted_fault_skipping_boundary_wait_is_detected() {
         let fault = Fault::SkipBoundaryWait;
-        assert!(crate::harness::is_seen(
+        assert!(crate::harness::is_detected(
             fault,
             late_node_starts_from_the_boundary
         ));
@@ -330,7 +334,10 @@ mod faults {
     #[test]
     #[ignore = "its process is of no use after it: scripts/check runs it"]
     fn planted_fault_skipping_discard_is_detected() {
-        assert!(crate::harness::is_seen(Fault::SkipDiscard, discarded));
+        assert!(crate::harness::is_detected(
+            Fault::SkipDiscard,
+            assert_branch_is_discarded
+        ));
     }
 }
 
@@ -374,12 +381,12 @@ async fn abandoned_session_keeps_its_branch_until_the_evidence_is_attached() {
     for node in 4..=6 {
         drill.cluster.stop(node).await;
     }
-    drill.give_up().await;
+    drill.abandon_session_2().await;
     // The secondary restarts after all. The branch closes, and keeps its evidence.
     for node in 4..=6 {
         drill.cluster.start(node).await;
     }
-    drill.phase("S2", Phase::Abandoned).await;
+    drill.wait_for_phase("S2", Phase::Abandoned).await;
     let mut gathered = None;
     until("the evidence is in both centres", async || {
         gathered = drill
@@ -407,7 +414,7 @@ async fn abandoned_session_keeps_its_branch_until_the_evidence_is_attached() {
             gap_accepted: None,
         })
         .await;
-    drill.branch_is_gone().await;
+    drill.wait_for_branch_removal().await;
     drill.monday().await;
 }
 
@@ -418,6 +425,6 @@ async fn a_session_that_closed_before_it_was_confirmed_rolls_over() {
     drill.approve_and_open().await;
     // The session's end time arrives before the branch is confirmed.
     drill.roll_over().await;
-    drill.branch_is_gone().await;
+    drill.wait_for_branch_removal().await;
     drill.monday().await;
 }

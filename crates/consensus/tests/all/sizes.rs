@@ -1,26 +1,28 @@
 //! Small clusters: one node in each of two centres, and a single centre.
 
-use crate::crash::ends_at;
-use crate::harness::{Cluster, asked, marking, until};
-use crate::nodes::{address_of, change, found_tail, has_members, say};
-use crate::promotion::{certified, has_mark, running, seal, serves, show};
-use crate::switchover::start_to;
+use crate::crash::assert_converges;
+use crate::harness::{Cluster, mark_proposal, operator_proposal, until};
+use crate::nodes::{address_of, change, dropped_tail, submit_change, wait_for_members};
+use crate::promotion::{freeze_west, has_mark, running, send_order, signed_order, wait_for_epoch};
+use crate::switchover::switchover_command;
 use consensus::replication::line::Error;
-use domain::apply::outcome::Result as Came;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::topology::centre::nodes::Change;
 use domain::topology::protection::Mode;
 use domain::{NodeId, Rejection};
 
 async fn mark(cluster: &Cluster, at: u64, mark: u64) {
-    let done = cluster.main(at).propose(marking(mark)).await.unwrap();
-    assert!(matches!(done.result, Came::Done(_)), "{done:?}");
+    let done = cluster.main(at).propose(mark_proposal(mark)).await.unwrap();
+    assert!(matches!(done.result, ApplyResult::Done(_)), "{done:?}");
 }
 
 async fn switches_to(cluster: &Cluster, at: u64, to: &str) {
     until("the switchover begins", async || {
         let main = cluster.main(at);
-        let begun = main.propose(asked(&main, "op1", start_to(to))).await;
-        begun.is_ok_and(|outcome| matches!(outcome.result, Came::Done(_)))
+        let begun = main
+            .propose(operator_proposal(&main, "op1", switchover_command(to)))
+            .await;
+        begun.is_ok_and(|outcome| matches!(outcome.result, ApplyResult::Done(_)))
     })
     .await;
 }
@@ -35,16 +37,16 @@ async fn two_node_cluster_switches_over_in_both_directions() {
     let mut cluster = running(1, 1, Mode::Sync).await;
     mark(&cluster, 2, 1).await;
     switches_to(&cluster, 1, "west").await;
-    ends_at(&cluster, "west", &[2], &[1]).await;
+    assert_converges(&cluster, "west", &[2], &[1]).await;
     mark(&cluster, 1, 2).await;
     switches_to(&cluster, 2, "east").await;
-    ends_at(&cluster, "east", &[1], &[1, 2]).await;
+    assert_converges(&cluster, "east", &[1], &[1, 2]).await;
     // Each node resumes after a restart.
     for id in 1..=2 {
         cluster.stop(id).await;
         cluster.start(id).await;
     }
-    ends_at(&cluster, "east", &[1], &[1, 2]).await;
+    assert_converges(&cluster, "east", &[1], &[1, 2]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -53,7 +55,7 @@ async fn two_node_cluster_in_strict_mode_requires_the_secondary_node() {
     mark(&cluster, 1, 1).await;
     until("the other one has it", async || has_mark(&cluster, 2, 1)).await;
     cluster.stop(2).await;
-    let alone = cluster.main(1).propose(marking(2)).await;
+    let alone = cluster.main(1).propose(mark_proposal(2)).await;
     assert_eq!(alone.unwrap_err(), Error::OutcomeUnknown);
     let read = cluster.main(1).read_index().await;
     assert_eq!(read.unwrap_err(), Error::SecondaryUnreachable);
@@ -76,7 +78,7 @@ async fn two_node_cluster_degrades_without_the_secondary_and_recovers() {
         !degraded(&cluster, 1) && !degraded(&cluster, 2)
     })
     .await;
-    ends_at(&cluster, "east", &[1], &[1]).await;
+    assert_converges(&cluster, "east", &[1], &[1]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -84,32 +86,32 @@ async fn two_node_cluster_promotes_the_secondary_and_reinstates_the_old_primary(
     let mut cluster = running(1, 1, Mode::Sync).await;
     mark(&cluster, 1, 1).await;
     cluster.stop(1).await;
-    let found = seal(&cluster, 2).await;
-    show(&cluster, 2, &certified(&cluster, 2, &found)).await;
-    serves(&cluster, &[2], 2).await;
+    let found = freeze_west(&cluster, 2).await;
+    send_order(&cluster, 2, &signed_order(&cluster, 2, &found)).await;
+    wait_for_epoch(&cluster, &[2], 2).await;
     mark(&cluster, 2, 2).await;
     cluster.start(1).await;
     until("the old primary has stopped", async || {
         cluster.main(1).running().is_err()
     })
     .await;
-    let tail = found_tail(&cluster, 2).await;
+    let tail = dropped_tail(&cluster, 2).await;
     let kept = cluster
         .node(2)
         .dropped_tails()
-        .have_tail_kept(&tail, vec![NodeId(2)])
+        .replicate_tail(&tail, vec![NodeId(2)])
         .await;
     assert_eq!(kept.len(), 1);
     let back = Change {
         tail: Some(Box::new(tail)),
         ..change("east", &[(1_001, address_of(&cluster, 2, 1))], &[])
     };
-    say(&cluster, 2, &back).await;
-    cluster.comes_back(1).await;
-    has_members(&cluster, &[2], &[1_001]).await;
+    submit_change(&cluster, 2, &back).await;
+    cluster.restart_as_replacement(1).await;
+    wait_for_members(&cluster, &[2], &[1_001]).await;
     until("it is relied on", async || !degraded(&cluster, 2)).await;
     switches_to(&cluster, 2, "east").await;
-    ends_at(&cluster, "east", &[1_001], &[1, 2]).await;
+    assert_converges(&cluster, "east", &[1_001], &[1, 2]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -119,13 +121,15 @@ async fn single_centre_serves_in_every_mode_and_rejects_a_switchover() {
         mark(&cluster, 1, 1).await;
         assert!(!degraded(&cluster, 1));
         let main = cluster.main(1);
-        let nowhere = main.propose(asked(&main, "op1", start_to("west"))).await;
+        let nowhere = main
+            .propose(operator_proposal(&main, "op1", switchover_command("west")))
+            .await;
         let nowhere = nowhere.unwrap().result;
-        assert_eq!(nowhere, Came::Rejected(Rejection::NoSuchCentre));
+        assert_eq!(nowhere, ApplyResult::Rejected(Rejection::NoSuchCentre));
         drop(main);
         cluster.stop(1).await;
         cluster.start(1).await;
-        ends_at(&cluster, "east", &[1], &[1]).await;
+        assert_converges(&cluster, "east", &[1], &[1]).await;
     }
 }
 
@@ -138,12 +142,12 @@ async fn single_centre_of_three_survives_losing_a_node_and_replaces_it() {
     cluster.lose_disk(leader);
     let other = leader % 3 + 1;
     until("two of three go on", async || {
-        cluster.main(other).propose(marking(2)).await.is_ok()
+        cluster.main(other).propose(mark_proposal(2)).await.is_ok()
     })
     .await;
     let address = address_of(&cluster, other, leader);
     let next = leader + 1_000;
-    say(
+    submit_change(
         &cluster,
         other,
         &change("east", &[(next, address)], &[leader]),
@@ -153,6 +157,6 @@ async fn single_centre_of_three_survives_losing_a_node_and_replaces_it() {
     assert_eq!(cluster.node(leader).id(), NodeId(next));
     let mut voters: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
     voters.push(next);
-    has_members(&cluster, &voters, &[]).await;
-    ends_at(&cluster, "east", &voters, &[1, 2]).await;
+    wait_for_members(&cluster, &voters, &[]).await;
+    assert_converges(&cluster, "east", &voters, &[1, 2]).await;
 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::harness::{Cluster, asked, marking, until};
+use crate::harness::{Cluster, mark_proposal, operator_proposal, until};
 use consensus::Line;
-use domain::apply::outcome::Result as Came;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::topology::centre::Command;
 use domain::topology::protection::Mode;
 use domain::{CentreName, NodeId, ParticipantId};
@@ -16,7 +16,7 @@ fn centre(name: &str) -> CentreName {
     CentreName::parse(name).unwrap()
 }
 
-pub(crate) fn start_to(to: &str) -> domain::Command {
+pub(crate) fn switchover_command(to: &str) -> domain::Command {
     domain::Command::Centre(Command::SwitchStart {
         to: centre(to),
         reason: "a test".to_owned(),
@@ -28,7 +28,7 @@ fn primary_of(line: &Line) -> String {
     state.primary().unwrap().name.to_string()
 }
 
-pub(crate) fn is_at(line: &Line, name: &str, voters: &[u64]) -> bool {
+pub(crate) fn has_primary(line: &Line, name: &str, voters: &[u64]) -> bool {
     let state = line.state();
     let members = line.group().membership();
     let wanted: BTreeSet<NodeId> = voters.iter().map(|id| NodeId(*id)).collect();
@@ -45,7 +45,7 @@ async fn six(mode: Mode) -> Cluster {
     for id in 1..=6 {
         cluster.start(id).await;
     }
-    cluster.founded().await;
+    cluster.wait_bootstrapped().await;
     until("the secondary is relied on", async || {
         let main = cluster.main(1);
         main.read_index().await.is_ok() && main.state().header().protection.degraded_since.is_none()
@@ -71,8 +71,8 @@ impl Client {
             let mut mark = from;
             while !stopping.load(Ordering::SeqCst) {
                 let line = &lines[usize::try_from(mark).unwrap() % lines.len()];
-                if let Ok(outcome) = line.propose(marking(mark)).await
-                    && let Came::Done(_) = outcome.result
+                if let Ok(outcome) = line.propose(mark_proposal(mark)).await
+                    && let ApplyResult::Done(_) = outcome.result
                 {
                     acknowledged.push(mark);
                     longest = longest.max(last.elapsed());
@@ -107,12 +107,15 @@ async fn switchover_in_both_directions_loses_no_acknowledged_write() {
         })
         .await;
         let outcome = main
-            .propose(asked(&main, "op1", start_to(to)))
+            .propose(operator_proposal(&main, "op1", switchover_command(to)))
             .await
             .unwrap();
-        assert!(matches!(outcome.result, Came::Done(_)), "{outcome:?}");
+        assert!(
+            matches!(outcome.result, ApplyResult::Done(_)),
+            "{outcome:?}"
+        );
         until("the role has moved on every node", async || {
-            (1..=6).all(|id| is_at(&cluster.main(id), to, &voters))
+            (1..=6).all(|id| has_primary(&cluster.main(id), to, &voters))
         })
         .await;
         until("it is led from there", async || {
@@ -123,13 +126,13 @@ async fn switchover_in_both_directions_loses_no_acknowledged_write() {
         .await;
         // From here on, the former primary protects the writes.
         until("a change is answered", async || {
-            main.propose(marking(9_000)).await.is_ok()
+            main.propose(mark_proposal(9_000)).await.is_ok()
         })
         .await;
     }
     let (acknowledged, longest) = client.end().await;
     assert!(longest < Duration::from_secs(10), "{longest:?}");
-    cluster.agree().await;
+    cluster.assert_nodes_agree().await;
     let state = cluster.main(5).state();
     for mark in acknowledged {
         let id = ParticipantId::parse(&format!("MARK{mark:04}")).unwrap();
@@ -142,21 +145,23 @@ async fn next_leader_completes_a_switchover_after_the_leader_stops() {
     let mut cluster = six(Mode::Sync).await;
     let leader = cluster.wait_leader().await;
     let main = cluster.main(leader);
-    let outcome = main.propose(asked(&main, "op1", start_to("west"))).await;
-    assert!(matches!(outcome.unwrap().result, Came::Done(_)));
+    let outcome = main
+        .propose(operator_proposal(&main, "op1", switchover_command("west")))
+        .await;
+    assert!(matches!(outcome.unwrap().result, ApplyResult::Done(_)));
     // A `Line` handle keeps the data folder locked.
     drop(main);
     cluster.stop(leader).await;
     until("the role has moved", async || {
-        (4..=6).all(|id| is_at(&cluster.main(id), "west", &[4, 5, 6]))
+        (4..=6).all(|id| has_primary(&cluster.main(id), "west", &[4, 5, 6]))
     })
     .await;
     cluster.start(leader).await;
     until("who was away knows it too", async || {
-        is_at(&cluster.main(leader), "west", &[4, 5, 6])
+        has_primary(&cluster.main(leader), "west", &[4, 5, 6])
     })
     .await;
-    cluster.agree().await;
+    cluster.assert_nodes_agree().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -167,29 +172,31 @@ async fn switchover_to_a_lagging_centre_is_cancelled() {
     }
     let main = cluster.main(2);
     for mark in 1..=100 {
-        main.propose(marking(mark)).await.unwrap();
+        main.propose(mark_proposal(mark)).await.unwrap();
     }
-    let outcome = main.propose(asked(&main, "op1", start_to("west"))).await;
-    assert!(matches!(outcome.unwrap().result, Came::Done(_)));
+    let outcome = main
+        .propose(operator_proposal(&main, "op1", switchover_command("west")))
+        .await;
+    assert!(matches!(outcome.unwrap().result, ApplyResult::Done(_)));
     assert!(main.state().centres().unwrap().switch.is_some());
     until("it is given up", async || {
-        (1..=3).all(|id| is_at(&cluster.main(id), "east", &[1, 2, 3]))
+        (1..=3).all(|id| has_primary(&cluster.main(id), "east", &[1, 2, 3]))
     })
     .await;
-    main.propose(marking(101)).await.unwrap();
+    main.propose(mark_proposal(101)).await.unwrap();
     assert_eq!(primary_of(&main), "east");
     // The west is still the secondary, and catches up.
     for id in 5..=6 {
         cluster.start(id).await;
     }
-    cluster.agree().await;
+    cluster.assert_nodes_agree().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn switchover_completes_after_an_outage_during_the_joint_phase() {
     let mut cluster = six(Mode::Async).await;
     let main = cluster.main(2);
-    main.propose(marking(1)).await.unwrap();
+    main.propose(mark_proposal(1)).await.unwrap();
     until("the other centre has it all", async || {
         (4..=6).all(|id| {
             cluster
@@ -203,8 +210,10 @@ async fn switchover_completes_after_an_outage_during_the_joint_phase() {
     for id in 4..=6 {
         cluster.stop(id).await;
     }
-    let outcome = main.propose(asked(&main, "op1", start_to("west"))).await;
-    assert!(matches!(outcome.unwrap().result, Came::Done(_)));
+    let outcome = main
+        .propose(operator_proposal(&main, "op1", switchover_command("west")))
+        .await;
+    assert!(matches!(outcome.unwrap().result, ApplyResult::Done(_)));
     until("both centres must agree", async || {
         cluster
             .leader()
@@ -215,8 +224,8 @@ async fn switchover_completes_after_an_outage_during_the_joint_phase() {
         cluster.start(id).await;
     }
     until("the role has moved", async || {
-        (1..=6).all(|id| is_at(&cluster.main(id), "west", &[4, 5, 6]))
+        (1..=6).all(|id| has_primary(&cluster.main(id), "west", &[4, 5, 6]))
     })
     .await;
-    cluster.agree().await;
+    cluster.assert_nodes_agree().await;
 }

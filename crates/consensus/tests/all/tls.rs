@@ -1,6 +1,6 @@
 //! Mutual TLS between nodes: a peer's certificate must name the node expected at its address.
 
-use crate::harness::{Certificates, Cluster, marking, name_of, until};
+use crate::harness::{Certificates, Cluster, mark_proposal, name_of, until};
 use domain::NodeId;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -10,9 +10,9 @@ async fn a_line_runs_over_mutual_tls() {
     for id in 1..=6 {
         cluster.start(id).await;
     }
-    cluster.founded().await;
-    cluster.main(5).propose(marking(1)).await.unwrap();
-    cluster.agree().await;
+    cluster.wait_bootstrapped().await;
+    cluster.main(5).propose(mark_proposal(1)).await.unwrap();
+    cluster.assert_nodes_agree().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -25,11 +25,28 @@ async fn peers_reject_a_node_whose_certificate_names_another_node() {
         cluster.start(id).await;
     }
     until("the others have met", async || {
-        cluster.node(1).monitor().heard().from(NodeId(3)).is_some()
-            && cluster.node(4).monitor().heard().from(NodeId(3)).is_some()
+        cluster
+            .node(1)
+            .monitor()
+            .statuses()
+            .latest(NodeId(3))
+            .is_some()
+            && cluster
+                .node(4)
+                .monitor()
+                .statuses()
+                .latest(NodeId(3))
+                .is_some()
     })
     .await;
     for id in [1, 3, 4] {
-        assert!(cluster.node(id).monitor().heard().from(NodeId(2)).is_none());
+        assert!(
+            cluster
+                .node(id)
+                .monitor()
+                .statuses()
+                .latest(NodeId(2))
+                .is_none()
+        );
     }
 }

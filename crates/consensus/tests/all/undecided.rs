@@ -7,19 +7,19 @@ use domain::schedule::session::{Command, Phase};
 use domain::{Digest, NodeId};
 
 use crate::harness::drill::{Drill, id};
-use crate::harness::hindrance::Hindrance;
-use crate::harness::{asked, marking, purged, until};
+use crate::harness::fault::RpcFault;
+use crate::harness::{mark_proposal, operator_proposal, snapshot_and_purge, until};
 use crate::unplanned::{approved, order, primary_off, primary_on};
 
 /// Stops the primary, and interrupts an unplanned opening. With `Refuses`, only node 4 accepts the
 /// order; with `LosesResponse`, all do. Returns the primary's node that stopped last.
-pub(crate) async fn cut_short(drill: &mut Drill, others: Hindrance) -> u64 {
+pub(crate) async fn interrupt_unplanned_open(drill: &mut Drill, others: RpcFault) -> u64 {
     let last = primary_off(drill).await;
     for node in 5..=6 {
-        drill.cluster.hinder(node, "AcceptUnplanned", others);
+        drill.cluster.inject_fault(node, "AcceptUnplanned", others);
     }
     order(drill, 4).await.unwrap_err();
-    (5..=6).for_each(|node| drill.cluster.clear(node));
+    (5..=6).for_each(|node| drill.cluster.clear_faults(node));
     last
 }
 
@@ -27,7 +27,9 @@ pub(crate) async fn cut_short(drill: &mut Drill, others: Hindrance) -> u64 {
 async fn opened_and_purged(drill: &Drill, nodes: &[u64]) -> Digest {
     let leader = drill.cluster.main(drill.cluster.wait_leader().await);
     let open = domain::Command::Session(Command::Open { session: id("S2") });
-    let opened = leader.propose(asked(&leader, "op1", open)).await;
+    let opened = leader
+        .propose(operator_proposal(&leader, "op1", open))
+        .await;
     let boundary = opened.unwrap().at;
     for node in nodes {
         let main = drill.cluster.main(*node);
@@ -35,16 +37,16 @@ async fn opened_and_purged(drill: &Drill, nodes: &[u64]) -> Digest {
             main.digests_at(boundary).is_some()
         })
         .await;
-        purged(&main, boundary.index).await;
+        snapshot_and_purge(&main, boundary.index).await;
     }
     leader.digests_at(boundary).unwrap().full
 }
 
 /// Blocks replication to the secondary from its next connection on. Status polls still work.
-fn take_no_log(drill: &Drill) {
+fn block_replication(drill: &Drill) {
     for node in 4..=6 {
         for method in ["Append", "InstallSnapshot"] {
-            drill.cluster.hinder(node, method, Hindrance::Refuses);
+            drill.cluster.inject_fault(node, method, RpcFault::Refuses);
         }
     }
 }
@@ -52,20 +54,20 @@ fn take_no_log(drill: &Drill) {
 #[tokio::test(flavor = "multi_thread")]
 async fn open_order_without_a_majority_is_superseded_by_later_main_line_writes_i3() {
     let mut drill = approved().await;
-    let last = cut_short(&mut drill, Hindrance::Refuses).await;
+    let last = interrupt_unplanned_open(&mut drill, RpcFault::Refuses).await;
     primary_on(&mut drill, last).await;
-    let change = drill.operator("op1", marking(1).command).await.at;
-    drill.cluster.agree().await;
+    let change = drill.operator("op1", mark_proposal(1).command).await.at;
+    drill.cluster.assert_nodes_agree().await;
     primary_off(&mut drill).await;
     let opened = order(&drill, 4).await.unwrap();
     assert!(change <= opened.boundary, "{change} is not in the branch");
-    assert_eq!(drill.branch_runs().await, opened.genesis);
+    assert_eq!(drill.wait_for_branch().await, opened.genesis);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rebuilt_genesis_replaces_that_of_an_interrupted_unplanned_open_i9() {
     let mut drill = approved().await;
-    let last = cut_short(&mut drill, Hindrance::Unheard).await;
+    let last = interrupt_unplanned_open(&mut drill, RpcFault::LosesResponse).await;
     // A file blocks the `genesis` folder's path, so node 4 cannot write the next genesis.
     let folder = drill.cluster.data(4).join("genesis");
     let aside = folder.with_extension("aside");
@@ -89,8 +91,8 @@ async fn rebuilt_genesis_replaces_that_of_an_interrupted_unplanned_open_i9() {
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_without_the_boundary_digest_confirms_no_stale_genesis_i1() {
     let mut drill = approved().await;
-    let last = cut_short(&mut drill, Hindrance::Unheard).await;
-    take_no_log(&drill);
+    let last = interrupt_unplanned_open(&mut drill, RpcFault::LosesResponse).await;
+    block_replication(&drill);
     primary_on(&mut drill, last).await;
     let genesis = opened_and_purged(&drill, &[1, 2, 3]).await;
     // A restart discards the in-memory digests of the purged entries.
@@ -98,15 +100,15 @@ async fn leader_without_the_boundary_digest_confirms_no_stale_genesis_i1() {
     primary_on(&mut drill, last).await;
     let leader = drill.cluster.node(drill.cluster.wait_leader().await);
     until("the leader has heard what the secondary has", async || {
-        (4..=6).all(|node| leader.monitor().heard().from(NodeId(node)).is_some())
+        (4..=6).all(|node| leader.monitor().statuses().latest(NodeId(node)).is_some())
     })
     .await;
-    (4..=6).for_each(|node| drill.cluster.clear(node));
-    drill.phase("S2", Phase::Open).await;
+    (4..=6).for_each(|node| drill.cluster.clear_faults(node));
+    drill.wait_for_phase("S2", Phase::Open).await;
     let state = leader.main().state();
     let boundary = state.plan(&id("S2")).unwrap().boundary.unwrap();
     assert_eq!(boundary.digest, Some(genesis));
-    assert_eq!(drill.branch_runs().await, genesis);
+    assert_eq!(drill.wait_for_branch().await, genesis);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -119,6 +121,6 @@ async fn secondary_fetches_the_genesis_if_a_snapshot_skips_the_boundary_i9() {
     for node in 4..=6 {
         drill.cluster.start(node).await;
     }
-    assert_eq!(drill.branch_runs().await, genesis);
-    drill.phase("S2", Phase::Open).await;
+    assert_eq!(drill.wait_for_branch().await, genesis);
+    drill.wait_for_phase("S2", Phase::Open).await;
 }

@@ -8,12 +8,12 @@ use domain::schedule::calendar::{Calendar, Timetable};
 use domain::schedule::session::unplanned::BoundaryOutcome;
 use domain::schedule::session::{Command, Phase};
 
-use crate::disaster::{primary_lost, promote, sealed, to_repeat};
-use crate::harness::drill::{Drill, TIMETABLE, at, id, who};
-use crate::harness::hindrance::Hindrance;
-use crate::harness::{marking, purged, until};
-use crate::nodes::{address_of, change, ids, say};
-use crate::switchover::{is_at, start_to};
+use crate::disaster::{finalised, must_repeat_accounts, promote, stop_primary};
+use crate::harness::drill::{Drill, TIMETABLE, account_id, at, id};
+use crate::harness::fault::RpcFault;
+use crate::harness::{mark_proposal, snapshot_and_purge, until};
+use crate::nodes::{address_of, change, ids, submit_change};
+use crate::switchover::{has_primary, switchover_command};
 use crate::unplanned::{adopted, approved, leader_leaves_a_tail, order, primary_off, primary_on};
 
 const SESSION_3: &str = r#"
@@ -30,25 +30,25 @@ fn mute(drill: &Drill) {
     for node in 4..=6 {
         drill
             .cluster
-            .hinder(node, "GetNodeStatus", Hindrance::Refuses);
+            .inject_fault(node, "GetNodeStatus", RpcFault::Refuses);
     }
 }
 
 fn unmute(drill: &Drill) {
-    (4..=6).for_each(|node| drill.cluster.clear(node));
+    (4..=6).for_each(|node| drill.cluster.clear_faults(node));
 }
 
-async fn somebody_is_suspended(drill: &Drill) {
-    drill.branch_runs().await;
+async fn serve_and_suspend_account(drill: &Drill) {
+    drill.wait_for_branch().await;
     drill.serve_session_2().await;
     drill.suspend_on_branch(1).await;
 }
 
 /// Opens session 2 without the primary, and then restarts the primary without informing it.
-async fn not_taken_over(drill: &mut Drill) {
+async fn open_unknown_to_primary(drill: &mut Drill) {
     let last = primary_off(drill).await;
     order(drill, 4).await.unwrap();
-    somebody_is_suspended(drill).await;
+    serve_and_suspend_account(drill).await;
     mute(drill);
     primary_on(drill, last).await;
     until("the secondary protects the main line", async || {
@@ -59,33 +59,33 @@ async fn not_taken_over(drill: &mut Drill) {
 }
 
 /// The primary opens session 3, and only then learns of session 2, which has already ended.
-async fn two_stand() -> Drill {
+async fn two_pending_sessions() -> Drill {
     let mut drill = Drill::begin().await;
     let timetable = Timetable::parse(&format!("{TIMETABLE}{SESSION_3}")).unwrap();
     drill.cluster.founding.calendar = Calendar::new(timetable, BTreeSet::new());
     let mut drill = drill.started().await;
     drill.end_session_1().await;
     drill.approve().await;
-    drill.cluster.agree().await;
-    not_taken_over(&mut drill).await;
+    drill.cluster.assert_nodes_agree().await;
+    open_unknown_to_primary(&mut drill).await;
     drill.set_clocks(at(5).plus(60_000));
-    drill.branch_has_ended().await;
+    drill.wait_for_branch_end().await;
     // Approvals use the line's clock, so advance it with a write.
-    drill.operator("op1", marking(1).command).await;
-    drill.cluster.agree().await;
+    drill.operator("op1", mark_proposal(1).command).await;
+    drill.cluster.assert_nodes_agree().await;
     drill.approve_session("S3").await;
     drill.plan(Command::Open { session: id("S3") }).await;
     unmute(&drill);
-    drill.phase("S2", Phase::Closed).await;
+    drill.wait_for_phase("S2", Phase::Closed).await;
     drill
 }
 
 /// Opens session 2 as planned, but keeps the primary from learning that its branch has begun.
-async fn not_confirmed() -> Drill {
+async fn unconfirmed_drill() -> Drill {
     let drill = approved().await;
     mute(&drill);
     drill.plan(Command::Open { session: id("S2") }).await;
-    somebody_is_suspended(&drill).await;
+    serve_and_suspend_account(&drill).await;
     assert!(
         drill
             .cluster
@@ -93,7 +93,7 @@ async fn not_confirmed() -> Drill {
             .state()
             .plan(&id("S2"))
             .unwrap()
-            .gives_way()
+            .is_replaceable_by_order()
     );
     drill
 }
@@ -101,35 +101,41 @@ async fn not_confirmed() -> Drill {
 #[tokio::test(flavor = "multi_thread")]
 async fn switchover_during_unreported_unplanned_session_drops_its_branch_and_monday_opens() {
     let mut drill = approved().await;
-    not_taken_over(&mut drill).await;
-    drill.operator("op1", start_to("west")).await;
+    open_unknown_to_primary(&mut drill).await;
+    drill.operator("op1", switchover_command("west")).await;
     unmute(&drill);
     until("the role has moved", async || {
-        is_at(&drill.cluster.main(4), "west", &[4, 5, 6])
+        has_primary(&drill.cluster.main(4), "west", &[4, 5, 6])
     })
     .await;
     adopted(&drill).await;
-    assert_eq!(to_repeat(&sealed(&drill).await), [who(1)]);
-    drill.branch_is_gone().await;
+    assert_eq!(
+        must_repeat_accounts(&finalised(&drill).await),
+        [account_id(1)]
+    );
+    drill.wait_for_branch_removal().await;
     drill.monday().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn session_opened_during_unreported_session_begins_after_that_session_rolls_over() {
-    let drill = two_stand().await;
-    drill.plan(drill.rollover_of("S2").await).await;
+    let drill = two_pending_sessions().await;
+    drill.plan(drill.rollover_command("S2").await).await;
     drill.set_clocks(at(6));
-    drill.phase("S3", Phase::Closed).await;
-    drill.plan(drill.rollover_of("S3").await).await;
+    drill.wait_for_phase("S3", Phase::Closed).await;
+    drill.plan(drill.rollover_command("S3").await).await;
     drill.monday().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn promotion_that_drops_two_branches_finalises_the_branch_that_served() {
-    let mut drill = two_stand().await;
-    primary_lost(&mut drill).await;
+    let mut drill = two_pending_sessions().await;
+    stop_primary(&mut drill).await;
     promote(&drill).await;
-    assert_eq!(to_repeat(&sealed(&drill).await), [who(1)]);
+    assert_eq!(
+        must_repeat_accounts(&finalised(&drill).await),
+        [account_id(1)]
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -141,12 +147,17 @@ async fn unplanned_boundary_is_found_on_the_main_line_even_after_a_purge() {
     mute(&drill);
     primary_on(&mut drill, leader).await;
     until("the main line goes on", async || {
-        drill.cluster.main(leader).propose(marking(8)).await.is_ok()
+        drill
+            .cluster
+            .main(leader)
+            .propose(mark_proposal(8))
+            .await
+            .is_ok()
     })
     .await;
-    let end = drill.cluster.agree().await;
+    let end = drill.cluster.assert_nodes_agree().await;
     for node in 1..=3 {
-        purged(&drill.cluster.main(node), end.index).await;
+        snapshot_and_purge(&drill.cluster.main(node), end.index).await;
     }
     // A restart discards the in-memory digests of the latest entries.
     let last = primary_off(&mut drill).await;
@@ -160,30 +171,30 @@ async fn unplanned_boundary_is_found_on_the_main_line_even_after_a_purge() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn branch_abandoned_before_confirmation_is_kept_until_its_evidence_is_attached() {
-    let drill = not_confirmed().await;
-    drill.give_up().await;
-    drill.phase("S2", Phase::Abandoned).await;
+    let drill = unconfirmed_drill().await;
+    drill.abandon_session_2().await;
+    drill.wait_for_phase("S2", Phase::Abandoned).await;
     unmute(&drill);
-    let attach = drill.rollover_of("S2").await;
+    let attach = drill.rollover_command("S2").await;
     assert!(
-        matches!(&attach, Command::RollOver { evidence, .. } if to_repeat(evidence) == [who(1)])
+        matches!(&attach, Command::RollOver { evidence, .. } if must_repeat_accounts(evidence) == [account_id(1)])
     );
     drill.plan(attach).await;
-    drill.branch_is_gone().await;
+    drill.wait_for_branch_removal().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unconfirmed_branch_is_finalised_even_if_only_one_node_has_its_genesis() {
-    let mut drill = not_confirmed().await;
+    let mut drill = unconfirmed_drill().await;
     until("the genesis is in files", async || {
         (4..=6).all(|node| !drill.cluster.node(node).branches().geneses().is_empty())
     })
     .await;
-    primary_lost(&mut drill).await;
+    stop_primary(&mut drill).await;
     for node in [5, 6] {
         let main = drill.cluster.main(node);
         let applied = main.applied().borrow().unwrap();
-        purged(&main, applied.index).await;
+        snapshot_and_purge(&main, applied.index).await;
         drop(main);
         drill.cluster.stop(node).await;
         std::fs::remove_file(genesis::path(drill.cluster.data(node), &id("S2"))).unwrap();
@@ -193,7 +204,10 @@ async fn unconfirmed_branch_is_finalised_even_if_only_one_node_has_its_genesis()
         drill.cluster.start(node).await;
     }
     promote(&drill).await;
-    assert_eq!(to_repeat(&sealed(&drill).await), [who(1)]);
+    assert_eq!(
+        must_repeat_accounts(&finalised(&drill).await),
+        [account_id(1)]
+    );
 }
 
 /// Nodes 4 and 6 hold the branch's writes, and the primary replaces node 6. The replacement and
@@ -202,13 +216,13 @@ async fn unconfirmed_branch_is_finalised_even_if_only_one_node_has_its_genesis()
 async fn node_replaced_during_unplanned_open_does_not_recreate_branch_group_i11() {
     let mut drill = approved().await;
     drill.cluster.stop(5).await;
-    not_taken_over(&mut drill).await;
+    open_unknown_to_primary(&mut drill).await;
     // Approvals use the line's clock, so advance it with a write.
-    drill.operator("op1", marking(1).command).await;
-    drill.cluster.agree().await;
+    drill.operator("op1", mark_proposal(1).command).await;
+    drill.cluster.assert_nodes_agree().await;
     let next = [(1_006, address_of(&drill.cluster, 1, 6))];
-    say(&drill.cluster, 1, &change("west", &next, &[6])).await;
-    drill.cluster.comes_back(6).await;
+    submit_change(&drill.cluster, 1, &change("west", &next, &[6])).await;
+    drill.cluster.restart_as_replacement(6).await;
     unmute(&drill);
     adopted(&drill).await;
     until("the new node has the genesis", async || {
@@ -236,10 +250,10 @@ async fn node_replaced_during_unplanned_open_does_not_recreate_branch_group_i11(
     assert_eq!(voters(6), Some(ids(&[])));
 
     drill.cluster.start(4).await;
-    let rollover = drill.to_roll_over().await;
+    let rollover = drill.close_and_prepare_rollover().await;
     assert!(
-        matches!(&rollover, Command::RollOver { evidence, .. } if to_repeat(evidence) == [who(1)])
+        matches!(&rollover, Command::RollOver { evidence, .. } if must_repeat_accounts(evidence) == [account_id(1)])
     );
     drill.plan(rollover).await;
-    drill.branch_is_gone().await;
+    drill.wait_for_branch_removal().await;
 }

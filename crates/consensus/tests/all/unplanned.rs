@@ -4,22 +4,22 @@
 use consensus::cluster::session::unplanned::OpenRequest;
 use domain::schedule::session::Phase;
 use domain::schedule::session::unplanned::{BoundaryOutcome, Order, Unplanned};
-use domain::topology::promotion::SealId;
+use domain::topology::promotion::FreezeId;
 use domain::{Actor, OperatorId, audit};
 
 use crate::harness::drill::{Drill, at, id};
-use crate::harness::hindrance::Hindrance;
-use crate::harness::{marking, until};
+use crate::harness::fault::RpcFault;
+use crate::harness::{mark_proposal, until};
 
 async fn order_by(name: &str, drill: &Drill, node: u64) -> Result<Order, String> {
-    let asked = drill.cluster.node(node);
-    let wanted = OpenRequest {
+    let target = drill.cluster.node(node);
+    let request = OpenRequest {
         session: id("S2"),
         by: Actor::Operator(OperatorId::parse(name).unwrap()),
         reason: "the primary is dark".to_owned(),
-        at: asked.time(),
+        at: target.time(),
     };
-    let opened = Box::pin(asked.unplanned().open_unplanned(&wanted)).await;
+    let opened = Box::pin(target.unplanned().open_unplanned(&request)).await;
     opened.map_err(|error| error.to_string())
 }
 
@@ -35,22 +35,22 @@ async fn order_at_once(drill: &Drill, nodes: [u64; 2]) -> Order {
         order_by("op1", drill, nodes[0]),
         order_by("op2", drill, nodes[1])
     );
-    let said = [first, second];
-    let mut stands = None;
-    for said in &said {
-        match said {
-            Ok(order) => assert_eq!(*stands.get_or_insert(order), order, "one order"),
-            Err(told) => {
-                let is_told = told.contains("try again") || told.contains("is open already");
-                assert!(is_told, "{told}");
+    let results = [first, second];
+    let mut winner = None;
+    for results in &results {
+        match results {
+            Ok(order) => assert_eq!(*winner.get_or_insert(order), order, "one order"),
+            Err(error) => {
+                let is_expected = error.contains("try again") || error.contains("is open already");
+                assert!(is_expected, "{error}");
             }
         }
     }
-    let stands = stands.unwrap_or_else(|| panic!("one of them: {said:?}"));
+    let winner = winner.unwrap_or_else(|| panic!("one of them: {results:?}"));
     for node in nodes {
-        assert_eq!(order(drill, node).await.as_ref(), Ok(stands), "asked again");
+        assert_eq!(order(drill, node).await.as_ref(), Ok(winner), "asked again");
     }
-    stands.clone()
+    winner.clone()
 }
 
 /// Returns a drill in which all nodes have closed session 1 and approved session 2.
@@ -58,7 +58,7 @@ pub(crate) async fn approved() -> Drill {
     let drill = Drill::running().await;
     drill.end_session_1().await;
     drill.approve().await;
-    drill.cluster.agree().await;
+    drill.cluster.assert_nodes_agree().await;
     drill
 }
 
@@ -70,7 +70,7 @@ pub(crate) async fn primary_off(drill: &mut Drill) -> u64 {
         drill.cluster.stop(node).await;
     }
     drill.cluster.stop(leader).await;
-    silent(drill).await;
+    wait_until_primary_unreachable(drill).await;
     leader
 }
 
@@ -82,14 +82,14 @@ pub(crate) async fn leader_leaves_a_tail(drill: &mut Drill) -> u64 {
     }
     let main = drill.cluster.main(leader);
     let last = main.last_log_index();
-    let asking = tokio::spawn(async move { main.propose(marking(7)).await });
+    let proposing = tokio::spawn(async move { main.propose(mark_proposal(7)).await });
     until("the secondary has what is not committed", async || {
         (4..=6).all(|node| drill.cluster.main(node).last_log_index() > last)
     })
     .await;
     drill.cluster.stop(leader).await;
-    let _unknown = asking.await;
-    silent(drill).await;
+    let _unknown = proposing.await;
+    wait_until_primary_unreachable(drill).await;
     leader
 }
 
@@ -103,11 +103,11 @@ pub(crate) async fn primary_on(drill: &mut Drill, last: u64) {
     drill.cluster.start(rest[1]).await;
 }
 
-pub(crate) async fn silent(drill: &Drill) {
+pub(crate) async fn wait_until_primary_unreachable(drill: &Drill) {
     until("the primary is heard no more", async || {
         (4..=6).all(|node| {
             let running = drill.cluster.running.get(&node);
-            running.is_none_or(|running| !running.node.monitor().primary_heard().1)
+            running.is_none_or(|running| !running.node.monitor().reachable_primary_nodes().1)
         })
     })
     .await;
@@ -134,7 +134,7 @@ async fn r41_session_opened_without_primary_is_adopted_and_rolled_over_later() {
     let before = drill.cluster.main(4).state().digests();
     let last = primary_off(&mut drill).await;
     let order = order(&drill, 5).await.unwrap();
-    assert_eq!(drill.branch_runs().await, order.genesis, "I1");
+    assert_eq!(drill.wait_for_branch().await, order.genesis, "I1");
     assert_eq!(order.genesis, before.full, "I1");
     assert_eq!(order.by.to_string(), "operator/op1");
     drill.serve_session_2().await;
@@ -157,23 +157,23 @@ async fn r41_session_opened_without_primary_is_adopted_and_rolled_over_later() {
     // A restarted node resumes the branch.
     drill.cluster.stop(6).await;
     drill.cluster.start(6).await;
-    assert_eq!(drill.branch_runs().await, order.genesis);
+    assert_eq!(drill.wait_for_branch().await, order.genesis);
 
     primary_on(&mut drill, last).await;
     let taken = adopted(&drill).await;
     assert_eq!(taken.order, order);
     assert_eq!(taken.found, Some(BoundaryOutcome::OnMainLine));
-    drill.phase("S2", Phase::Open).await;
+    drill.wait_for_phase("S2", Phase::Open).await;
     let fence = drill.cluster.main(1).state().header().fence.clone();
     assert_eq!(fence, Some(id("S2")), "one centre serves (R18)");
     drill.roll_over().await;
     let state = drill.cluster.main(1).state();
     let plan = state.plan(&id("S2")).unwrap();
-    let sealed = plan.sealed.clone().unwrap().evidence.unwrap();
-    assert_eq!(sealed.must_repeat.len(), 1, "I5");
-    assert_eq!(sealed.boundary, order.boundary);
+    let evidence = plan.sealed.clone().unwrap().evidence.unwrap();
+    assert_eq!(evidence.must_repeat.len(), 1, "I5");
+    assert_eq!(evidence.boundary, order.boundary);
     assert!(plan.unplanned.is_some(), "the evidence says how it opened");
-    drill.branch_is_gone().await;
+    drill.wait_for_branch_removal().await;
     drill.monday().await;
 }
 
@@ -182,18 +182,18 @@ async fn r41_concurrent_opens_start_one_session_that_closes_without_the_primary(
     let mut drill = approved().await;
     let last = primary_off(&mut drill).await;
     let order = order_at_once(&drill, [4, 6]).await;
-    drill.branch_runs().await;
+    drill.wait_for_branch().await;
     drill.serve_session_2().await;
     drill.suspend_on_branch(1).await;
     drill.set_clocks(at(5));
-    drill.branch_has_ended().await;
+    drill.wait_for_branch_end().await;
     primary_on(&mut drill, last).await;
     assert_eq!(adopted(&drill).await.order, order);
-    drill.phase("S2", Phase::Closed).await;
-    let command = drill.rollover_of("S2").await;
+    drill.wait_for_phase("S2", Phase::Closed).await;
+    let command = drill.rollover_command("S2").await;
     drill.plan(command).await;
-    drill.phase("S2", Phase::RolledOver).await;
-    drill.branch_is_gone().await;
+    drill.wait_for_phase("S2", Phase::RolledOver).await;
+    drill.wait_for_branch_removal().await;
     drill.monday().await;
 }
 
@@ -201,9 +201,9 @@ async fn r41_concurrent_opens_start_one_session_that_closes_without_the_primary(
 async fn unplanned_open_is_rejected_if_primary_reachable_unapproved_or_node_frozen() {
     let mut drill = Drill::running().await;
     drill.set_clocks(at(0));
-    drill.phase("S1", Phase::Open).await;
-    let heard = order(&drill, 4).await.unwrap_err();
-    assert!(heard.contains("of the primary"), "{heard}");
+    drill.wait_for_phase("S1", Phase::Open).await;
+    let reachable = order(&drill, 4).await.unwrap_err();
+    assert!(reachable.contains("of the primary"), "{reachable}");
     primary_off(&mut drill).await;
     let early = order(&drill, 4).await.unwrap_err();
     assert!(early.contains("EarlierSessionOpen"), "{early}");
@@ -218,8 +218,8 @@ async fn unplanned_open_is_rejected_if_primary_reachable_unapproved_or_node_froz
         .cluster
         .node(4)
         .failover_client()
-        .collect_seals(nodes, 2, SealId([1; 16]));
-    assert!(sealed.await.iter().all(|(_, said)| said.is_ok()));
+        .freeze_nodes(nodes, 2, FreezeId([1; 16]));
+    assert!(sealed.await.iter().all(|(_, result)| result.is_ok()));
     let sealed = order(&drill, 6).await.unwrap_err();
     assert!(sealed.contains("frozen"), "{sealed}");
     assert!((4..=6).all(|node| drill.cluster.node(node).order_store().orders().is_empty()));
@@ -233,7 +233,7 @@ async fn i9_interrupted_unplanned_open_resumes_with_the_original_order() {
     for node in 5..=6 {
         drill
             .cluster
-            .hinder(node, "AcceptUnplanned", Hindrance::Refuses);
+            .inject_fault(node, "AcceptUnplanned", RpcFault::Refuses);
     }
     let cut = order(&drill, 4).await.unwrap_err();
     assert!(cut.contains("a majority is needed"), "{cut}");
@@ -242,13 +242,13 @@ async fn i9_interrupted_unplanned_open_resumes_with_the_original_order() {
     drill.cluster.stop(4).await;
     drill.cluster.start(4).await;
     for node in [4, 6] {
-        drill.cluster.clear(node);
+        drill.cluster.clear_faults(node);
         drill
             .cluster
-            .hinder(node, "DecideUnplanned", Hindrance::Refuses);
+            .inject_fault(node, "DecideUnplanned", RpcFault::Refuses);
     }
-    drill.cluster.clear(5);
-    silent(&drill).await;
+    drill.cluster.clear_faults(5);
+    wait_until_primary_unreachable(&drill).await;
     let first = drill.cluster.node(6).time();
     drill.set_clocks(at(3));
     let mut opened = Err(String::new());
@@ -260,7 +260,7 @@ async fn i9_interrupted_unplanned_open_resumes_with_the_original_order() {
     let opened = opened.unwrap();
     assert!(opened.at <= first, "it is the order that was begun");
     // Nodes that missed the decision learn it from a peer.
-    assert_eq!(drill.branch_runs().await, opened.genesis);
+    assert_eq!(drill.wait_for_branch().await, opened.genesis);
     assert!((4..=6).all(|node| {
         drill
             .cluster
@@ -280,7 +280,7 @@ async fn entries_overwritten_by_the_returning_main_line_are_listed_as_lost() {
     let order = order_at_once(&drill, [4, 4]).await;
     assert!(order.committed < order.boundary);
     assert!(order.used_count > 0, "{order:?}");
-    assert_eq!(drill.branch_runs().await, order.genesis);
+    assert_eq!(drill.wait_for_branch().await, order.genesis);
     drill.serve_session_2().await;
     drill.suspend_on_branch(2).await;
 
@@ -298,6 +298,6 @@ async fn entries_overwritten_by_the_returning_main_line_are_listed_as_lost() {
     );
     drill.cluster.start(leader).await;
     drill.roll_over().await;
-    drill.branch_is_gone().await;
+    drill.wait_for_branch_removal().await;
     drill.monday().await;
 }

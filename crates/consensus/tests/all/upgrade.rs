@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use crate::harness::{Cluster, marking, until};
+use crate::harness::{Cluster, mark_proposal, until};
 use crate::promotion::{has_mark, six};
 use consensus::Node;
 use consensus::replication::transport::versions::Versions;
@@ -13,7 +13,7 @@ use proto::peer::v1::GetNodeStatusRequest;
 use tonic::Code;
 
 /// A newer version, with one more peer protocol and a higher rules version.
-fn later() -> Versions {
+fn newer_version() -> Versions {
     Versions {
         protocols: 1..=2,
         rules: RULES_VERSION + 1,
@@ -26,7 +26,7 @@ fn rules(cluster: &Cluster, at: u64) -> u32 {
 
 /// Writes marks in a loop at node `at`, with retries. Returns a stop flag and the acknowledged
 /// count.
-fn changes(cluster: &Cluster, at: u64) -> (Arc<AtomicBool>, Arc<AtomicU64>) {
+fn start_writer(cluster: &Cluster, at: u64) -> (Arc<AtomicBool>, Arc<AtomicU64>) {
     let (ended, done) = (
         Arc::new(AtomicBool::new(false)),
         Arc::new(AtomicU64::new(0)),
@@ -35,7 +35,7 @@ fn changes(cluster: &Cluster, at: u64) -> (Arc<AtomicBool>, Arc<AtomicU64>) {
     tokio::spawn(async move {
         while !until.load(Ordering::SeqCst) {
             let mark = count.load(Ordering::SeqCst) + 1;
-            if main.propose(marking(mark)).await.is_ok() {
+            if main.propose(mark_proposal(mark)).await.is_ok() {
                 count.store(mark, Ordering::SeqCst);
             }
         }
@@ -46,12 +46,12 @@ fn changes(cluster: &Cluster, at: u64) -> (Arc<AtomicBool>, Arc<AtomicU64>) {
 #[tokio::test(flavor = "multi_thread")]
 async fn rolling_upgrade_raises_the_rules_version_after_the_last_node_r55() {
     let mut cluster = six(Mode::Sync).await;
-    let (ended, done) = changes(&cluster, 6);
+    let (ended, done) = start_writer(&cluster, 6);
     // Upgrade the secondary first, except node 6, which serves the client and comes last.
     for node in [4, 5, 1, 2, 3] {
         let before = done.load(Ordering::SeqCst);
         cluster.stop(node).await;
-        cluster.versions.insert(node, later());
+        cluster.versions.insert(node, newer_version());
         cluster.start(node).await;
         until("changes are answered, and the node follows", async || {
             let mark = done.load(Ordering::SeqCst);
@@ -67,7 +67,7 @@ async fn rolling_upgrade_raises_the_rules_version_after_the_last_node_r55() {
     ended.store(true, Ordering::SeqCst);
     let last = done.load(Ordering::SeqCst);
     cluster.stop(6).await;
-    cluster.versions.insert(6, later());
+    cluster.versions.insert(6, newer_version());
     cluster.start(6).await;
     until("the rules are raised on all nodes", async || {
         (1..=6).all(|node| rules(&cluster, node) == RULES_VERSION + 1)
@@ -75,7 +75,7 @@ async fn rolling_upgrade_raises_the_rules_version_after_the_last_node_r55() {
     .await;
     let all = (1..=last).all(|mark| (1..=6).all(|node| has_mark(&cluster, node, mark)));
     assert!(all, "every change that was answered is there");
-    cluster.agree().await;
+    cluster.assert_nodes_agree().await;
 
     // A downgrade is rejected with a clear message, and the other nodes continue.
     cluster.stop(5).await;
@@ -85,8 +85,12 @@ async fn rolling_upgrade_raises_the_rules_version_after_the_last_node_r55() {
         refused.to_string().contains("restart with that version")
     })
     .await;
-    cluster.main(1).propose(marking(last + 10)).await.unwrap();
-    cluster.versions.insert(5, later());
+    cluster
+        .main(1)
+        .propose(mark_proposal(last + 10))
+        .await
+        .unwrap();
+    cluster.versions.insert(5, newer_version());
     cluster.start(5).await;
     until("the later program has it all", async || {
         has_mark(&cluster, 5, last + 10)
@@ -106,22 +110,26 @@ async fn node_without_a_common_protocol_is_rejected_while_the_others_continue() 
         },
     );
     cluster.start(5).await;
-    let asked = GetNodeStatusRequest {
+    let request = GetNodeStatusRequest {
         cluster: cluster.founding.cluster.0.to_vec().into(),
     };
     for (from, to) in [(1, 5), (5, 1)] {
         let peers = cluster.node(from).peers();
         let mut client = peers.client(domain::NodeId(to)).unwrap();
-        let refused = client.get_node_status(asked.clone()).await.unwrap_err();
+        let refused = client.get_node_status(request.clone()).await.unwrap_err();
         assert_eq!(refused.code(), Code::FailedPrecondition, "{refused}");
         assert!(refused.message().contains("peer protocols"), "{refused}");
     }
     until("the nodes know why they do not talk", async || {
-        let why = cluster.node(1).monitor().heard().refusal(domain::NodeId(5));
+        let why = cluster
+            .node(1)
+            .monitor()
+            .statuses()
+            .refusal(domain::NodeId(5));
         why.is_some_and(|why| why.contains("peer protocols"))
     })
     .await;
-    cluster.main(1).propose(marking(1)).await.unwrap();
+    cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     assert!(!has_mark(&cluster, 5, 1));
     cluster.stop(5).await;
     cluster.versions.remove(&5);
@@ -131,7 +139,7 @@ async fn node_without_a_common_protocol_is_rejected_while_the_others_continue() 
         cluster
             .node(1)
             .monitor()
-            .heard()
+            .statuses()
             .refusal(domain::NodeId(5))
             .is_none()
     })
@@ -148,7 +156,11 @@ async fn leader_transfers_leadership_before_it_stops() {
         !cluster.main(leader).is_leader(),
         "it waits for a successor"
     );
-    cluster.main(leader).propose(marking(1)).await.unwrap();
+    cluster
+        .main(leader)
+        .propose(mark_proposal(1))
+        .await
+        .unwrap();
     let successor = cluster.wait_leader().await;
     assert_ne!(successor, leader);
     assert_eq!(

@@ -9,7 +9,7 @@ use webpki::EndEntityCert;
 
 use domain::UnixMs;
 use domain::access::approval::{
-    Approval, CERTIFICATE_BYTES_MAX, LIFE_MS_MAX, SIGNATURE_BYTES_MAX, Statement,
+    Approval, CERTIFICATE_BYTES_MAX, SIGNATURE_BYTES_MAX, Statement, TTL_MS_MAX,
 };
 use domain::apply::rules;
 use domain::topology::cluster::KeyPin;
@@ -56,7 +56,7 @@ pub enum Error {
     #[error("the approval has expired: approve again")]
     Expired,
     /// The approval's expiry is too far in the future.
-    #[error("an approval may be valid for at most {} minutes", LIFE_MS_MAX / 60_000)]
+    #[error("an approval may be valid for at most {} minutes", TTL_MS_MAX / 60_000)]
     TooLong,
     /// The signature does not match the statement.
     #[error(
@@ -112,20 +112,20 @@ pub fn verify(registered: KeyPin, approval: &Approval, now: UnixMs) -> Result<()
     if now >= statement.expires_at {
         return Err(Error::Expired);
     }
-    if statement.expires_at.since(now) > LIFE_MS_MAX {
+    if statement.expires_at.since(now) > TTL_MS_MAX {
         return Err(Error::TooLong);
     }
     if approval.key != registered {
         return Err(Error::OtherKey);
     }
-    check(approval)
+    verify_signature(approval)
 }
 
 /// Verifies only the signature, against the key that the approval names. Ignores expiry.
 ///
 /// # Errors
 /// [`Error`] for the first check that fails.
-pub fn check(approval: &Approval) -> Result<(), Error> {
+pub fn verify_signature(approval: &Approval) -> Result<(), Error> {
     let certificate = approval.certificate.as_slice();
     if certificate.len() > CERTIFICATE_BYTES_MAX {
         return Err(certificate::Error::Unreadable.into());
@@ -162,14 +162,14 @@ pub fn check(approval: &Approval) -> Result<(), Error> {
 )]
 mod tests {
     use super::*;
-    use crate::pki::authority::{Authority, Issued, Validity};
+    use crate::pki::authority::{Authority, IssuedCertificate, Validity};
     use crate::pki::certificate::{Holder, Identity};
     use domain::Digest;
     use domain::primitives::id::{ClusterId, OperatorId};
 
     const NOW: UnixMs = UnixMs(1_686_391_200_000);
 
-    fn operator(id: &str) -> Issued {
+    fn operator(id: &str) -> IssuedCertificate {
         let validity = Validity {
             not_before: UnixMs(1_577_836_800_000),
             not_after: UnixMs(2_208_988_800_000),
@@ -191,11 +191,11 @@ mod tests {
             act: "session.open".to_owned(),
             arguments: Digest([3; 32]),
             index: 41,
-            expires_at: NOW.plus(LIFE_MS_MAX),
+            expires_at: NOW.plus(TTL_MS_MAX),
         }
     }
 
-    fn signed(operator: &Issued, statement: &Statement) -> Approval {
+    fn signed(operator: &IssuedCertificate, statement: &Statement) -> Approval {
         let statement = statement.clone();
         sign(&operator.key_pem, &operator.certificate_pem, statement).unwrap()
     }
@@ -206,14 +206,14 @@ mod tests {
         let approval = signed(&li, &statement());
         assert_eq!(verify(li.key, &approval, NOW), Ok(()));
         assert_eq!(verify(chan.key, &approval, NOW), Err(Error::OtherKey));
-        let said = Approval {
+        let relabelled = Approval {
             key: chan.key,
             ..approval
         };
-        assert_eq!(verify(chan.key, &said, NOW), Err(Error::OtherKey));
+        assert_eq!(verify(chan.key, &relabelled, NOW), Err(Error::OtherKey));
         let forged = Approval {
             certificate: chan.certificate.to_vec(),
-            ..said
+            ..relabelled
         };
         assert_eq!(verify(chan.key, &forged, NOW), Err(Error::Signature));
     }

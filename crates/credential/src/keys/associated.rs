@@ -3,7 +3,7 @@
 //! A value copied to another row fails to decrypt. The line is not included, because a branch must
 //! decrypt the rows that it inherits from the main line.
 
-use domain::access::keys::Place;
+use domain::access::keys::SecretLocation;
 use domain::auth::factor::Method;
 use domain::primitives::id::{AccountId, LoginId, ProcedureId};
 
@@ -13,7 +13,7 @@ const PURPOSE: &str = "tidemark sealed row v1";
 
 /// Associated data that identifies a row. Each kind of row has its own constructor.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Associated(Vec<u8>);
+pub struct AssociatedData(Vec<u8>);
 
 /// One of the two halves of an activation code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub enum ActivationHalf {
     Spoken,
 }
 
-impl Associated {
+impl AssociatedData {
     /// For one of an account's password hashes.
     #[must_use]
     pub fn verifier(account: &AccountId, method: Method) -> Self {
@@ -65,17 +65,23 @@ impl Associated {
 
     /// For the encrypted value stored at `place`.
     #[must_use]
-    pub fn of(place: &Place) -> Self {
+    pub fn for_place(place: &SecretLocation) -> Self {
         match place {
-            Place::Verifier { account, method } => Self::verifier(account, *method),
-            Place::AskedFor { account, .. } => Self::verifier(account, Method::Smartcard),
-            Place::Seed { account } | Place::ProcedureSeed { account, .. } => Self::seed(account),
-            Place::MailedHalf { account } => Self::activation(account, ActivationHalf::Mailed),
-            Place::IssuedHalf { account } => Self::activation(account, ActivationHalf::Spoken),
-            Place::ProcedureCode { procedure, account } => {
+            SecretLocation::Verifier { account, method } => Self::verifier(account, *method),
+            SecretLocation::AskedFor { account, .. } => Self::verifier(account, Method::Smartcard),
+            SecretLocation::Seed { account } | SecretLocation::ProcedureSeed { account, .. } => {
+                Self::seed(account)
+            }
+            SecretLocation::MailedHalf { account } => {
+                Self::activation(account, ActivationHalf::Mailed)
+            }
+            SecretLocation::IssuedHalf { account } => {
+                Self::activation(account, ActivationHalf::Spoken)
+            }
+            SecretLocation::ProcedureCode { procedure, account } => {
                 Self::procedure_code(account, *procedure)
             }
-            Place::LoginCode { login, account } => Self::login_code(account, *login),
+            SecretLocation::LoginCode { login, account } => Self::login_code(account, *login),
         }
     }
 
@@ -124,16 +130,16 @@ mod tests {
         let one = AccountId::parse("C001USER1").unwrap();
         let other = AccountId::parse("C001USER2").unwrap();
         let names = [
-            Associated::verifier(&one, Method::Otp),
-            Associated::verifier(&one, Method::Smartcard),
-            Associated::verifier(&other, Method::Otp),
-            Associated::seed(&one),
-            Associated::seed(&other),
-            Associated::login_code(&one, LoginId([1; 16])),
-            Associated::login_code(&one, LoginId([2; 16])),
-            Associated::procedure_code(&one, ProcedureId([1; 16])),
-            Associated::activation(&one, ActivationHalf::Mailed),
-            Associated::activation(&one, ActivationHalf::Spoken),
+            AssociatedData::verifier(&one, Method::Otp),
+            AssociatedData::verifier(&one, Method::Smartcard),
+            AssociatedData::verifier(&other, Method::Otp),
+            AssociatedData::seed(&one),
+            AssociatedData::seed(&other),
+            AssociatedData::login_code(&one, LoginId([1; 16])),
+            AssociatedData::login_code(&one, LoginId([2; 16])),
+            AssociatedData::procedure_code(&one, ProcedureId([1; 16])),
+            AssociatedData::activation(&one, ActivationHalf::Mailed),
+            AssociatedData::activation(&one, ActivationHalf::Spoken),
         ];
         for (index, name) in names.iter().enumerate() {
             let again = names.iter().position(|n| n == name);

@@ -31,7 +31,7 @@ impl Attestation {
     #[must_use]
     pub fn signed_by(&self, key: &PublicKey) -> bool {
         let signature = HEXLOWER.decode(self.signature.as_bytes());
-        signature.is_ok_and(|signature| key.accepts(&signed_bytes(&self.text), &signature))
+        signature.is_ok_and(|signature| key.verifies(&signed_bytes(&self.text), &signature))
     }
 }
 

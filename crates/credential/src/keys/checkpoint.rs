@@ -56,7 +56,7 @@ impl Trail {
         }
     }
 
-    fn state(&self, statement: Statement) -> Statement {
+    fn append_to(&self, statement: Statement) -> Statement {
         match self {
             Self::Reads { cluster, node } => {
                 statement.text("reads").bytes(&cluster.0).number(node.0)
@@ -108,7 +108,7 @@ pub struct CheckpointBody {
 impl CheckpointBody {
     fn to_bytes(&self, key: u32) -> Vec<u8> {
         let statement = Statement::new(PURPOSE).number(u64::from(key));
-        let statement = self.trail.state(statement);
+        let statement = self.trail.append_to(statement);
         let statement = match self.claim {
             Claim::End => statement.text("end"),
             Claim::Export { first } => statement.text("export").number(first),
@@ -149,7 +149,7 @@ pub struct PublicKey(#[serde(with = "serde_bytes")] pub [u8; PUBLIC_KEY_BYTES]);
 
 impl PublicKey {
     /// Whether this key signed the bytes of a labelled statement.
-    pub(crate) fn accepts(&self, statement: &[u8], signature: &[u8]) -> bool {
+    pub(crate) fn verifies(&self, statement: &[u8], signature: &[u8]) -> bool {
         let key = UnparsedPublicKey::new(&ED25519, self.0);
         key.verify(statement, signature).is_ok()
     }
@@ -221,7 +221,7 @@ mod tests {
     use crate::keys::keyring::Keyring;
 
     fn keyring(seed: u64) -> Keyring {
-        let file = key_file::found(UnixMs(1_686_391_200_000), &SeededEntropy::new(seed));
+        let file = key_file::generate(UnixMs(1_686_391_200_000), &SeededEntropy::new(seed));
         Keyring::parse(&file).ok().unwrap()
     }
 

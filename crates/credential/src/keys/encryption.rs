@@ -8,7 +8,7 @@ use zeroize::Zeroizing;
 use domain::auth::factor::Sealed;
 
 use crate::entropy::Entropy;
-use crate::keys::associated::Associated;
+use crate::keys::associated::AssociatedData;
 use crate::keys::keyring::Keyring;
 
 /// The longest plaintext. Password hashes, seeds and codes are far shorter.
@@ -43,20 +43,20 @@ impl Keyring {
     pub fn encrypt(
         &self,
         plaintext: &[u8],
-        associated: &Associated,
+        associated: &AssociatedData,
         entropy: &dyn Entropy,
     ) -> Result<Sealed, Error> {
         if plaintext.len() > PLAINTEXT_BYTES_MAX {
             return Err(Error::TooLong);
         }
-        let id = self.sealing_key();
+        let id = self.encryption_key_id();
         let key = self.get(id).ok_or(Error::Key { key: id })?;
         let mut nonce = [0; NONCE_LEN];
         entropy.fill(&mut nonce);
         // Reserve room for the tag: a reallocation would leave plaintext in freed memory.
         let mut bytes = Vec::with_capacity(plaintext.len().saturating_add(TAG_BYTES));
         bytes.extend_from_slice(plaintext);
-        key.seal
+        key.cipher
             .seal_in_place_append_tag(
                 Nonce::assume_unique_for_key(nonce),
                 Aad::from(associated.as_bytes()),
@@ -77,16 +77,16 @@ impl Keyring {
     pub fn decrypt(
         &self,
         sealed: &Sealed,
-        associated: &Associated,
+        associated: &AssociatedData,
     ) -> Result<Zeroizing<Vec<u8>>, Error> {
         let id = sealed.key;
         let key = self
             .get(id)
-            .filter(|key| key.seals())
+            .filter(|key| key.is_encryption_key())
             .ok_or(Error::Key { key: id })?;
         let mut bytes = Zeroizing::new(sealed.bytes.clone());
         let length = key
-            .seal
+            .cipher
             .open_in_place(
                 Nonce::assume_unique_for_key(sealed.nonce),
                 Aad::from(associated.as_bytes()),
@@ -105,10 +105,10 @@ impl Keyring {
     pub fn reencrypt(
         &self,
         sealed: &Sealed,
-        associated: &Associated,
+        associated: &AssociatedData,
         entropy: &dyn Entropy,
     ) -> Result<Option<Sealed>, Error> {
-        if sealed.key == self.sealing_key() {
+        if sealed.key == self.encryption_key_id() {
             return Ok(None);
         }
         let plaintext = self.decrypt(sealed, associated)?;
@@ -127,13 +127,13 @@ impl Keyring {
 mod tests {
     use super::*;
     use crate::entropy::SeededEntropy;
-    use crate::keys::key_file::{Purpose, add, found};
+    use crate::keys::key_file::{Purpose, add, generate};
     use domain::UnixMs;
     use domain::auth::factor::Method;
     use domain::primitives::id::AccountId;
 
     fn keyring(seed: u64) -> Keyring {
-        let text = found(UnixMs(0), &SeededEntropy::new(seed));
+        let text = generate(UnixMs(0), &SeededEntropy::new(seed));
         Keyring::parse(&text).ok().unwrap()
     }
 
@@ -141,8 +141,8 @@ mod tests {
         AccountId::parse(id).unwrap()
     }
 
-    fn row() -> Associated {
-        Associated::verifier(&account("C001USER1"), Method::Otp)
+    fn row() -> AssociatedData {
+        AssociatedData::verifier(&account("C001USER1"), Method::Otp)
     }
 
     #[test]
@@ -153,9 +153,9 @@ mod tests {
             .unwrap();
         assert_eq!(*keyring.decrypt(&sealed, &row()).unwrap(), b"secret");
         for other in [
-            Associated::verifier(&account("C001USER2"), Method::Otp),
-            Associated::verifier(&account("C001USER1"), Method::Smartcard),
-            Associated::seed(&account("C001USER1")),
+            AssociatedData::verifier(&account("C001USER2"), Method::Otp),
+            AssociatedData::verifier(&account("C001USER1"), Method::Smartcard),
+            AssociatedData::seed(&account("C001USER1")),
         ] {
             assert_eq!(
                 keyring.decrypt(&sealed, &other),
@@ -226,7 +226,7 @@ mod tests {
     #[test]
     fn s39_value_is_reencrypted_after_key_rotation() {
         let entropy = SeededEntropy::new(2);
-        let mut text = found(UnixMs(0), &entropy);
+        let mut text = generate(UnixMs(0), &entropy);
         add(&mut text, 3, UnixMs(0), Purpose::Seal, &entropy);
         let keyring = Keyring::parse(&text).ok().unwrap();
         let old = keyring.encrypt(b"secret", &row(), &entropy).unwrap();

@@ -54,7 +54,7 @@ pub enum Malformed {
 
 /// Generates the key file for a new cluster, with one key per purpose. All nodes get this file.
 #[must_use]
-pub fn found(created: UnixMs, entropy: &dyn Entropy) -> Zeroizing<String> {
+pub fn generate(created: UnixMs, entropy: &dyn Entropy) -> Zeroizing<String> {
     let mut text = Zeroizing::new(String::with_capacity(1024));
     text.push_str(
         "# This cluster's keys. With this file and a copy of the store, anyone can decrypt\n",
@@ -165,7 +165,7 @@ mod tests {
     use crate::keys::keyring::Keyring;
 
     fn file(seed: u64) -> Zeroizing<String> {
-        found(UnixMs(1_686_391_200_000), &SeededEntropy::new(seed))
+        generate(UnixMs(1_686_391_200_000), &SeededEntropy::new(seed))
     }
 
     fn refusal(text: &str) -> Malformed {

@@ -58,7 +58,7 @@ pub enum Error {
 pub(crate) struct Key {
     purpose: Purpose,
     created: UnixMs,
-    pub(crate) seal: aead::LessSafeKey,
+    pub(crate) cipher: aead::LessSafeKey,
     digest: hmac::Key,
     proof: hmac::Key,
     signer: Signer,
@@ -80,7 +80,7 @@ pub use domain::topology::cluster::KeyProof as Proof;
 
 /// A digest that only holders of the key file can compute.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Keyed {
+pub struct KeyedDigest {
     /// The id of the key that made the digest.
     pub key: u32,
     /// The digest.
@@ -118,14 +118,17 @@ impl Keyring {
     ///
     /// # Errors
     /// The first [`Error::Missing`] or [`Error::Changed`]. All other keys are still updated.
-    pub fn renew(&self, file: Self, needed: impl Fn(u32) -> bool) -> Result<(), Error> {
+    pub fn reload(&self, file: Self, needed: impl Fn(u32) -> bool) -> Result<(), Error> {
         let found = file
             .keys
             .into_inner()
             .unwrap_or_else(PoisonError::into_inner);
         let mut keys = self.keys.write().unwrap_or_else(PoisonError::into_inner);
         let mut wrong = None;
-        let used = [self.sealing_key(), self.digesting.load(Ordering::Acquire)];
+        let used = [
+            self.encryption_key_id(),
+            self.digesting.load(Ordering::Acquire),
+        ];
         keys.retain(|id, _| {
             let gone = !found.contains_key(id);
             let kept = needed(*id) || used.contains(id);
@@ -153,7 +156,7 @@ impl Keyring {
     ///
     /// # Errors
     /// [`Error::Missing`] if this node lacks one of the keys. The other is still activated.
-    pub fn follow(
+    pub fn set_active_keys(
         &self,
         sealing: Option<u32>,
         mut digesting: Vec<(UnixMs, u32)>,
@@ -199,7 +202,7 @@ impl Keyring {
 
     /// The id of the key that encrypts new values.
     #[must_use]
-    pub fn sealing_key(&self) -> u32 {
+    pub fn encryption_key_id(&self) -> u32 {
         self.sealing.load(Ordering::Acquire)
     }
 
@@ -227,7 +230,7 @@ impl Keyring {
 
     /// Verifies a node's proof of a key. Returns `None` if this node lacks the key.
     #[must_use]
-    pub fn node_proof_fits(
+    pub fn verify_node_proof(
         &self,
         cluster: ClusterId,
         id: u32,
@@ -257,14 +260,14 @@ impl Keyring {
     /// Computes a keyed digest, for example of an unknown user id, which is often a mistyped
     /// password. `context` provides domain separation.
     #[must_use]
-    pub fn digest(&self, context: &str, value: &[u8]) -> Keyed {
+    pub fn digest(&self, context: &str, value: &[u8]) -> KeyedDigest {
         self.digest_by(self.digesting.load(Ordering::Acquire), context, value)
     }
 
     /// Like `digest`, but uses the key that was active at time `at`. A retried call then has the
     /// same digest on every node, even across a key rotation.
     #[must_use]
-    pub fn digest_at(&self, at: UnixMs, context: &str, value: &[u8]) -> Keyed {
+    pub fn digest_at(&self, at: UnixMs, context: &str, value: &[u8]) -> KeyedDigest {
         let schedule = self.schedule.read().unwrap_or_else(PoisonError::into_inner);
         let then = schedule.iter().rev().find(|(from, _)| *from <= at);
         let key = match then {
@@ -277,7 +280,7 @@ impl Keyring {
 
     /// Returns the value's digest under each inactive key of the schedule, newest first.
     #[must_use]
-    pub fn former_digests(&self, context: &str, value: &[u8]) -> Vec<Keyed> {
+    pub fn former_digests(&self, context: &str, value: &[u8]) -> Vec<KeyedDigest> {
         let schedule = self.schedule.read().unwrap_or_else(PoisonError::into_inner);
         let keys: Vec<u32> = schedule.iter().rev().map(|(_, key)| *key).collect();
         drop(schedule);
@@ -288,19 +291,19 @@ impl Keyring {
             .collect()
     }
 
-    fn digest_by(&self, key: u32, context: &str, value: &[u8]) -> Keyed {
+    fn digest_by(&self, key: u32, context: &str, value: &[u8]) -> KeyedDigest {
         let digest = match self.get(key) {
             Some(found) => found.code(context, value),
             // Unreachable: `parse`, `use_key` and `reload` keep the active key loaded.
             None => Digest::ZERO,
         };
-        Keyed { key, digest }
+        KeyedDigest { key, digest }
     }
 
     /// Whether `keyed` is the digest of `value`, compared in constant time. Works for older keys
     /// too. Returns `None` if the key is no longer loaded.
     #[must_use]
-    pub fn digest_fits(&self, keyed: &Keyed, context: &str, value: &[u8]) -> Option<bool> {
+    pub fn verify_digest(&self, keyed: &KeyedDigest, context: &str, value: &[u8]) -> Option<bool> {
         let key = self.get(keyed.key)?;
         let statement = digest_statement(context, value);
         Some(hmac::verify(&key.digest, &statement, &keyed.digest.0).is_ok())
@@ -309,15 +312,15 @@ impl Keyring {
     /// Signs an audit checkpoint. Returns `None` if the active key is not loaded, which `parse` and
     /// `use_key` prevent.
     #[must_use]
-    pub fn sign_checkpoint(&self, seen: CheckpointBody) -> Option<Checkpoint> {
+    pub fn sign_checkpoint(&self, body: CheckpointBody) -> Option<Checkpoint> {
         let id = self.digesting.load(Ordering::Acquire);
-        Some(self.get(id)?.signer.sign(id, seen))
+        Some(self.get(id)?.signer.sign(id, body))
     }
 
     /// The public keys that verify checkpoints, one for each loaded digest key.
     pub fn checkpoint_keys(&self) -> impl Iterator<Item = (u32, PublicKey)> + use<> {
         let held = self.held().into_iter();
-        let digesting = held.filter(|(_, key)| !key.seals());
+        let digesting = held.filter(|(_, key)| !key.is_encryption_key());
         digesting.map(|(id, key)| (id, key.signer.public()))
     }
 
@@ -340,7 +343,7 @@ impl Key {
         // The secret is already uniformly random. HKDF only separates the subkeys.
         let root =
             hkdf::Salt::new(hkdf::HKDF_SHA256, b"tidemark key file v1").extract(secret.as_ref());
-        let seal: aead::UnboundKey = root
+        let cipher: aead::UnboundKey = root
             .expand(&[b"seal"], &aead::AES_256_GCM)
             .map_err(|_| broken())?
             .into();
@@ -362,7 +365,7 @@ impl Key {
         Ok(Self {
             purpose: row.purpose,
             created: UnixMs(row.created_ms),
-            seal: aead::LessSafeKey::new(seal),
+            cipher: aead::LessSafeKey::new(cipher),
             digest: mac(b"digest")?,
             proof: mac(b"proof")?,
             signer,
@@ -371,7 +374,7 @@ impl Key {
     }
 
     /// Derives a backup file's key from its salt. Returns `None` if the derivation fails.
-    pub(crate) fn of_backup(&self, salt: &[u8]) -> Option<aead::LessSafeKey> {
+    pub(crate) fn backup_file_key(&self, salt: &[u8]) -> Option<aead::LessSafeKey> {
         let context = [b"file".as_slice(), salt];
         let key = self.backup.expand(&context, &aead::AES_256_GCM).ok()?;
         Some(aead::LessSafeKey::new(aead::UnboundKey::from(key)))
@@ -383,7 +386,7 @@ impl Key {
     }
 
     fn prove(&self, cluster: ClusterId, id: u32) -> Proof {
-        let signs = !self.seals();
+        let signs = !self.is_encryption_key();
         Proof {
             id,
             purpose: self.purpose,
@@ -392,7 +395,7 @@ impl Key {
         }
     }
 
-    pub(crate) fn seals(&self) -> bool {
+    pub(crate) fn is_encryption_key(&self) -> bool {
         match self.purpose {
             Purpose::Seal => true,
             Purpose::Digest => false,
@@ -439,12 +442,12 @@ fn proof_statement(cluster: ClusterId, id: u32, key: &Key) -> Vec<u8> {
 mod tests {
     use super::*;
     use crate::entropy::SeededEntropy;
-    use crate::keys::key_file::{add, found};
+    use crate::keys::key_file::{add, generate};
 
     const CLUSTER: ClusterId = ClusterId([7; 16]);
 
     fn file(seed: u64) -> Zeroizing<String> {
-        found(UnixMs(1_686_391_200_000), &SeededEntropy::new(seed))
+        generate(UnixMs(1_686_391_200_000), &SeededEntropy::new(seed))
     }
 
     fn keyring(text: &str) -> Keyring {
@@ -459,7 +462,7 @@ mod tests {
             keyring.keys().collect::<Vec<_>>(),
             [(1, Purpose::Seal, made), (2, Purpose::Digest, made)]
         );
-        assert_eq!(keyring.sealing_key(), 1);
+        assert_eq!(keyring.encryption_key_id(), 1);
     }
 
     #[test]
@@ -499,11 +502,11 @@ mod tests {
             &SeededEntropy::new(3),
         );
         let keyring = keyring(&text);
-        assert_eq!(keyring.sealing_key(), 1);
+        assert_eq!(keyring.encryption_key_id(), 1);
         assert_eq!(keyring.use_key(3), Ok(()));
-        assert_eq!(keyring.sealing_key(), 3);
+        assert_eq!(keyring.encryption_key_id(), 3);
         assert_eq!(keyring.use_key(4), Err(Error::Missing { id: 4 }));
-        assert_eq!(keyring.sealing_key(), 3);
+        assert_eq!(keyring.encryption_key_id(), 3);
     }
 
     fn with_third(seed: u64, purpose: Purpose) -> Zeroizing<String> {
@@ -517,15 +520,16 @@ mod tests {
         let (ours, theirs) = (keyring(&file(1)), keyring(&file(2)));
         let (one, two) = (NodeId(1), NodeId(2));
         let code = ours.node_proof(CLUSTER, 1, one).unwrap();
-        let fits = |of: &Keyring, key, node| of.node_proof_fits(CLUSTER, key, node, &code);
+        let fits =
+            |keyring: &Keyring, key, node| keyring.verify_node_proof(CLUSTER, key, node, &code);
         assert_eq!(fits(&ours, 1, one), Some(true));
         assert_eq!(fits(&ours, 1, two), Some(false));
         assert_eq!(fits(&ours, 2, one), Some(false));
         assert_eq!(fits(&theirs, 1, one), Some(false));
         assert_eq!(fits(&ours, 3, one), None);
         // The public proof in the replicated state is not valid as a node's proof.
-        let told = ours.proof(CLUSTER, 1).unwrap().code;
-        let copied = ours.node_proof_fits(CLUSTER, 1, one, &told);
+        let public_proof = ours.proof(CLUSTER, 1).unwrap().code;
+        let copied = ours.verify_node_proof(CLUSTER, 1, one, &public_proof);
         assert_eq!(copied, Some(false));
         assert_eq!(ours.node_proof(CLUSTER, 3, one), None);
     }
@@ -534,7 +538,7 @@ mod tests {
     fn reload_adds_and_drops_keys_but_keeps_needed_ones() {
         let held = keyring(&file(1));
         let needed = |id| id <= 2;
-        let read = |text: &str| held.renew(keyring(text), needed);
+        let read = |text: &str| held.reload(keyring(text), needed);
         assert_eq!(read(&with_third(1, Purpose::Seal)), Ok(()));
         assert_eq!(held.keys().count(), 3);
         // Key 3 has left the file and is not needed, so it is dropped.
@@ -554,11 +558,13 @@ mod tests {
         let at = |ms| held.digest_at(UnixMs(ms), "request", b"body").key;
         assert_eq!(at(50), 2);
         let schedule = vec![(UnixMs(0), 2), (UnixMs(100), 3)];
-        held.follow(Some(1), schedule.clone(), UnixMs(99)).unwrap();
+        held.set_active_keys(Some(1), schedule.clone(), UnixMs(99))
+            .unwrap();
         assert_eq!((at(99), at(100)), (2, 3));
         // Key 3 is scheduled, but is not active before its time.
         assert_eq!(held.digest("user id", b"x").key, 2);
-        held.follow(Some(1), schedule, UnixMs(100)).unwrap();
+        held.set_active_keys(Some(1), schedule, UnixMs(100))
+            .unwrap();
         assert_eq!(held.digest("user id", b"x").key, 3);
         assert_eq!((at(99), at(100)), (2, 3));
         let former = held.former_digests("user id", b"x");
@@ -566,7 +572,7 @@ mod tests {
             former.iter().map(|keyed| keyed.key).collect::<Vec<_>>(),
             [2]
         );
-        let lacking = held.follow(Some(7), Vec::new(), UnixMs(0));
+        let lacking = held.set_active_keys(Some(7), Vec::new(), UnixMs(0));
         assert_eq!(lacking, Err(Error::Missing { id: 7 }));
     }
 
@@ -578,12 +584,15 @@ mod tests {
         assert_ne!(digest, ours.digest("address", b"hunter2"));
         assert_ne!(digest, ours.digest("user id", b"hunter3"));
         assert_ne!(digest, theirs.digest("user id", b"hunter2"));
-        assert_eq!(ours.digest_fits(&digest, "user id", b"hunter2"), Some(true));
         assert_eq!(
-            ours.digest_fits(&digest, "user id", b"hunter3"),
+            ours.verify_digest(&digest, "user id", b"hunter2"),
+            Some(true)
+        );
+        assert_eq!(
+            ours.verify_digest(&digest, "user id", b"hunter3"),
             Some(false)
         );
-        let unknown = Keyed { key: 9, ..digest };
-        assert_eq!(ours.digest_fits(&unknown, "user id", b"hunter2"), None);
+        let unknown = KeyedDigest { key: 9, ..digest };
+        assert_eq!(ours.verify_digest(&unknown, "user id", b"hunter2"), None);
     }
 }

@@ -34,7 +34,7 @@ impl Code {
     /// Generates a code of [`CODE_DIGITS`] uniformly random digits (S10).
     #[must_use]
     pub fn random(entropy: &dyn Entropy) -> Self {
-        Self(drawn(b"0123456789", CODE_DIGITS, entropy))
+        Self(random_symbols(b"0123456789", CODE_DIGITS, entropy))
     }
 
     /// Parses typed input. Ignores white space and hyphens, and accepts full-width digits.
@@ -95,7 +95,7 @@ impl Half {
     /// Generates a random half.
     #[must_use]
     pub fn random(entropy: &dyn Entropy) -> Self {
-        Self(drawn(CROCKFORD, HALF_SYMBOLS, entropy))
+        Self(random_symbols(CROCKFORD, HALF_SYMBOLS, entropy))
     }
 
     /// Parses typed input. Ignores case, spaces and hyphens, and reads O as 0, and I and L as 1.
@@ -156,7 +156,7 @@ impl Half {
     }
 }
 
-fn drawn(alphabet: &[u8], length: usize, entropy: &dyn Entropy) -> Zeroizing<String> {
+fn random_symbols(alphabet: &[u8], length: usize, entropy: &dyn Entropy) -> Zeroizing<String> {
     let bound = u32::try_from(alphabet.len()).unwrap_or(0);
     let mut text = Zeroizing::new(String::with_capacity(length));
     while text.len() < length {
@@ -197,15 +197,18 @@ mod tests {
     #[test]
     fn s10_code_has_eight_uniformly_random_digits() {
         let entropy = SeededEntropy::new(3);
-        let mut seen = [0_u32; 10];
+        let mut counts = [0_u32; 10];
         for _ in 0..2_000 {
             let code = Code::random(&entropy);
             assert_eq!(code.text().len(), CODE_DIGITS);
             for digit in code.text().bytes() {
-                seen[usize::from(digit - b'0')] += 1;
+                counts[usize::from(digit - b'0')] += 1;
             }
         }
-        assert!(seen.iter().all(|n| (1_400..1_800).contains(n)), "{seen:?}");
+        assert!(
+            counts.iter().all(|n| (1_400..1_800).contains(n)),
+            "{counts:?}"
+        );
     }
 
     #[test]
@@ -276,12 +279,12 @@ mod tests {
         let half = Half::parse("0123456789").ok().unwrap();
         assert!(Half::parse("oI23 4-56789").ok().unwrap().matches(&half));
         assert!(Half::parse("Ol23456789").ok().unwrap().matches(&half));
-        let drawn = Half::random(&SeededEntropy::new(4));
+        let random_symbols = Half::random(&SeededEntropy::new(4));
         assert!(
-            Half::parse(&drawn.text().to_lowercase())
+            Half::parse(&random_symbols.text().to_lowercase())
                 .ok()
                 .unwrap()
-                .matches(&drawn)
+                .matches(&random_symbols)
         );
         for wire in ["", "012345678", "01234567890", "U123456789", "é123456789"] {
             assert!(Half::parse(wire).is_err(), "{wire}");

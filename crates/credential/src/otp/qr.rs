@@ -15,17 +15,18 @@ const MARGIN: usize = 4;
 /// The content is empty or too long for a QR code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a QR code holds 1 to {CONTENT_BYTES_MAX} bytes")]
-pub struct Unfit;
+pub struct InvalidQrContent;
 
 /// Renders a QR code, black on opaque white. Each run of dark modules is one rectangle.
 ///
 /// # Errors
 /// `InvalidQrContent` if the content is empty or too long.
-pub fn svg(content: &str) -> Result<Zeroizing<String>, Unfit> {
+pub fn svg(content: &str) -> Result<Zeroizing<String>, InvalidQrContent> {
     if content.is_empty() || content.len() > CONTENT_BYTES_MAX {
-        return Err(Unfit);
+        return Err(InvalidQrContent);
     }
-    let code = QrCode::with_error_correction_level(content, EcLevel::M).map_err(|_| Unfit)?;
+    let code =
+        QrCode::with_error_correction_level(content, EcLevel::M).map_err(|_| InvalidQrContent)?;
     let width = code.width();
     let side = width.saturating_add(2 * MARGIN);
     // Reserve the capacity first: a reallocation would leave copies of the secret in freed memory.
@@ -86,8 +87,8 @@ mod tests {
             }
         };
         let pixels = side * SCALE;
-        let mut seen = rqrr::PreparedImage::prepare_from_greyscale(pixels, pixels, shade);
-        let grids = seen.detect_grids();
+        let mut image = rqrr::PreparedImage::prepare_from_greyscale(pixels, pixels, shade);
+        let grids = image.detect_grids();
         assert_eq!(grids.len(), 1);
         grids[0].decode().unwrap().1
     }
@@ -127,7 +128,7 @@ mod tests {
         for bad in ["href", "script", "url(", "<image", "<text", "<!"] {
             assert!(!drawn.contains(bad), "{bad}");
         }
-        assert_eq!(svg(&format!("{longest}x")).err(), Some(Unfit));
-        assert_eq!(svg("").err(), Some(Unfit));
+        assert_eq!(svg(&format!("{longest}x")).err(), Some(InvalidQrContent));
+        assert_eq!(svg("").err(), Some(InvalidQrContent));
     }
 }

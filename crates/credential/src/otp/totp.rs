@@ -102,7 +102,7 @@ pub enum Error {
 /// # Errors
 /// [`Error::Seed`] if the library rejects the seed.
 pub fn code(seed: &Seed, parameters: Parameters, step: u64) -> Result<Code, Error> {
-    shown(&hotp(seed, parameters)?, step)
+    code_at(&hotp(seed, parameters)?, step)
 }
 
 /// Returns the time step that produced `given`: the current step or one of the `lookback` before
@@ -122,7 +122,7 @@ pub fn matched_step(
     let oldest = current.saturating_sub(lookback);
     let mut matched = None;
     for step in oldest..=current {
-        if shown(&hotp, step)?.matches(given) {
+        if code_at(&hotp, step)?.matches(given) {
             matched = Some(step);
         }
     }
@@ -189,7 +189,7 @@ fn hotp(seed: &Seed, parameters: Parameters) -> Result<Totp, Error> {
         .map_err(|_| Error::Seed)
 }
 
-fn shown(hotp: &Totp, counter: u64) -> Result<Code, Error> {
+fn code_at(hotp: &Totp, counter: u64) -> Result<Code, Error> {
     let text = Zeroizing::new(hotp.generate(counter).to_string());
     Code::parse(&text).map_err(|_| Error::Seed)
 }
@@ -235,8 +235,8 @@ mod tests {
                 algorithm,
                 digits: Digits::Eight,
             };
-            let shown = code(&rfc_seed(algorithm), parameters, at_s / 30).unwrap();
-            assert_eq!(shown.text(), expected, "{algorithm:?} at {at_s}");
+            let actual = code(&rfc_seed(algorithm), parameters, at_s / 30).unwrap();
+            assert_eq!(actual.text(), expected, "{algorithm:?} at {at_s}");
         }
     }
 
@@ -247,8 +247,8 @@ mod tests {
             "399871", "520489",
         ];
         for (counter, expected) in (0..).zip(expected) {
-            let shown = code(&rfc_seed(Algorithm::Sha1), SIX, counter).unwrap();
-            assert_eq!(shown.text(), expected, "counter {counter}");
+            let code_at = code(&rfc_seed(Algorithm::Sha1), SIX, counter).unwrap();
+            assert_eq!(code_at.text(), expected, "counter {counter}");
         }
     }
 

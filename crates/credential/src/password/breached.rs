@@ -73,7 +73,7 @@ pub struct PasswordSha1([u8; HASH_BYTES]);
 impl PasswordSha1 {
     /// Hashes the normalised password (NFKC, S16).
     #[must_use]
-    pub fn of(password: &Password) -> Self {
+    pub fn from_password(password: &Password) -> Self {
         let bytes = password.text().as_bytes();
         let hash = digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, bytes);
         let mut wanted = [0; HASH_BYTES];
@@ -99,13 +99,13 @@ struct Line {
 
 /// An open breached-password list.
 #[derive(Debug)]
-pub struct Breached {
+pub struct BreachedPasswords {
     file: File,
     bytes: u64,
     path: PathBuf,
 }
 
-impl Breached {
+impl BreachedPasswords {
     /// Opens a list, and checks that a sample of its lines are sorted hashes. Does blocking I/O.
     ///
     /// # Errors
@@ -116,20 +116,20 @@ impl Breached {
             source,
         };
         let file = File::open(path).map_err(failed)?;
-        let about = file.metadata().map_err(failed)?;
+        let metadata = file.metadata().map_err(failed)?;
         let path = path.to_owned();
-        if !about.is_file() || about.len() == 0 {
+        if !metadata.is_file() || metadata.len() == 0 {
             return Err(Error::Empty { path });
         }
-        if about.permissions().mode() & WRITABLE_BY_OTHERS != 0 {
+        if metadata.permissions().mode() & WRITABLE_BY_OTHERS != 0 {
             return Err(Error::Writable { path });
         }
         let list = Self {
             file,
-            bytes: about.len(),
+            bytes: metadata.len(),
             path,
         };
-        list.look_through()?;
+        list.validate_sample()?;
         Ok(list)
     }
 
@@ -137,7 +137,7 @@ impl Breached {
     ///
     /// # Errors
     /// [`Error`] if the file has become unreadable or malformed since it was opened.
-    pub fn holds(&self, wanted: &PasswordSha1) -> Result<bool, Error> {
+    pub fn contains(&self, wanted: &PasswordSha1) -> Result<bool, Error> {
         // Invariant: a matching line, if there is one, starts in `from..to`.
         let (mut from, mut to) = (0, self.bytes);
         while from < to {
@@ -156,7 +156,7 @@ impl Breached {
     }
 
     /// Checks the format and order of evenly spaced lines, starting with the first.
-    fn look_through(&self) -> Result<(), Error> {
+    fn validate_sample(&self) -> Result<(), Error> {
         let mut last: Option<Line> = None;
         let step = (self.bytes / SAMPLES).max(1);
         let mut at = 0;
@@ -197,7 +197,7 @@ impl Breached {
         let end = read.iter().position(|byte| *byte == b'\n');
         let text = end.map_or(Some(read.as_slice()), |end| read.get(..end));
         let hash = text
-            .and_then(hash_of)
+            .and_then(parse_hash)
             .ok_or_else(|| self.malformed(begins))?;
         let length = end.map_or(read.len(), |end| end.saturating_add(1));
         Ok(Some(Line {
@@ -238,7 +238,7 @@ impl Breached {
 }
 
 /// Parses a line's hash. Returns `None` if any part of the line is malformed.
-fn hash_of(line: &[u8]) -> Option<[u8; HASH_BYTES]> {
+fn parse_hash(line: &[u8]) -> Option<[u8; HASH_BYTES]> {
     let line = line.strip_suffix(b"\r").unwrap_or(line);
     let (digits, rest) = line.split_at_checked(HASH_DIGITS)?;
     let count = match rest.split_first() {
@@ -271,11 +271,11 @@ mod tests {
     }
 
     fn hex(text: &str) -> String {
-        data_encoding::HEXUPPER.encode(&PasswordSha1::of(&password(text)).0)
+        data_encoding::HEXUPPER.encode(&PasswordSha1::from_password(&password(text)).0)
     }
 
     /// Writes a temporary file that only its owner can modify.
-    fn written(name: &str, text: &str) -> PathBuf {
+    fn write_file(name: &str, text: &str) -> PathBuf {
         let folder = std::env::temp_dir().join(format!("tidemark-breached-{}", std::process::id()));
         std::fs::create_dir_all(&folder).unwrap();
         let path = folder.join(name);
@@ -301,12 +301,12 @@ mod tests {
             ("counted", ":17\r\n"),
             ("long", ":12345678901\n"),
         ] {
-            let opened = Breached::open(&written(name, &list(&hashes, end))).unwrap();
+            let opened = BreachedPasswords::open(&write_file(name, &list(&hashes, end))).unwrap();
             for n in 0..3_000 {
-                let stolen = PasswordSha1::of(&password(&format!("stolen-{n}")));
-                assert!(opened.holds(&stolen).unwrap(), "{name} {n}");
-                let own = PasswordSha1::of(&password(&format!("own-{n}")));
-                assert!(!opened.holds(&own).unwrap(), "{name} {n}");
+                let stolen = PasswordSha1::from_password(&password(&format!("stolen-{n}")));
+                assert!(opened.contains(&stolen).unwrap(), "{name} {n}");
+                let own = PasswordSha1::from_password(&password(&format!("own-{n}")));
+                assert!(!opened.contains(&own).unwrap(), "{name} {n}");
             }
         }
     }
@@ -319,12 +319,16 @@ mod tests {
                 .map(|n| format!("{}{}", hex(&format!("p{n}")), ends[n % 3]))
                 .collect();
             let text = list(&hashes, "\n");
-            let opened = Breached::open(&written("some", text.trim_end())).unwrap();
+            let opened = BreachedPasswords::open(&write_file("some", text.trim_end())).unwrap();
             for n in 0..count {
-                let stolen = PasswordSha1::of(&password(&format!("p{n}")));
-                assert!(opened.holds(&stolen).unwrap(), "{n} of {count}");
+                let stolen = PasswordSha1::from_password(&password(&format!("p{n}")));
+                assert!(opened.contains(&stolen).unwrap(), "{n} of {count}");
             }
-            assert!(!opened.holds(&PasswordSha1::of(&password("q"))).unwrap());
+            assert!(
+                !opened
+                    .contains(&PasswordSha1::from_password(&password("q")))
+                    .unwrap()
+            );
         }
     }
 
@@ -332,16 +336,18 @@ mod tests {
     fn s18_a_list_is_searched_for_the_normalised_password() {
         // The SHA-1 of `password`, as it appears in the Pwned Passwords download.
         let text = "5BAA61E4C9B93F3F0682250B6CF8331B7EE68FD8:9545824\n";
-        let opened = Breached::open(&written("one", text)).unwrap();
+        let opened = BreachedPasswords::open(&write_file("one", text)).unwrap();
         for typed in ["password", "ｐａｓｓｗｏｒｄ"] {
             assert!(
-                opened.holds(&PasswordSha1::of(&password(typed))).unwrap(),
+                opened
+                    .contains(&PasswordSha1::from_password(&password(typed)))
+                    .unwrap(),
                 "{typed}"
             );
         }
         assert!(
             !opened
-                .holds(&PasswordSha1::of(&password("Password")))
+                .contains(&PasswordSha1::from_password(&password("Password")))
                 .unwrap()
         );
     }
@@ -351,7 +357,7 @@ mod tests {
         let hashes: Vec<String> = (0..100).map(|n| hex(&format!("{n}"))).collect();
         let sorted = list(&hashes, "\n");
         let backwards: Vec<&str> = sorted.lines().rev().collect();
-        for (name, text, told) in [
+        for (name, text, expected) in [
             ("empty", String::new(), "is empty"),
             (
                 "words",
@@ -379,25 +385,29 @@ mod tests {
                 "byte 41: the lines must be sorted",
             ),
         ] {
-            let refused = Breached::open(&written(name, &text))
+            let refused = BreachedPasswords::open(&write_file(name, &text))
                 .unwrap_err()
                 .to_string();
-            assert!(refused.contains(told), "{name}: {refused}");
+            assert!(refused.contains(expected), "{name}: {refused}");
         }
-        let path = written("open", &sorted);
+        let path = write_file("open", &sorted);
         std::fs::set_permissions(&path, Permissions::from_mode(0o664)).unwrap();
-        let refused = Breached::open(&path).unwrap_err();
+        let refused = BreachedPasswords::open(&path).unwrap_err();
         assert!(matches!(refused, Error::Writable { .. }), "{refused}");
-        let refused = Breached::open(Path::new("/nowhere/list")).unwrap_err();
+        let refused = BreachedPasswords::open(Path::new("/nowhere/list")).unwrap_err();
         assert!(matches!(refused, Error::Read { .. }), "{refused}");
     }
 
     #[test]
     fn lookup_fails_if_the_list_is_overwritten_while_open() {
         let hashes: Vec<String> = (0..100).map(|n| hex(&format!("{n}"))).collect();
-        let path = written("cut", &list(&hashes, "\n"));
-        let opened = Breached::open(&path).unwrap();
+        let path = write_file("cut", &list(&hashes, "\n"));
+        let opened = BreachedPasswords::open(&path).unwrap();
         std::fs::write(&path, "no hash at all\n".repeat(400)).unwrap();
-        assert!(opened.holds(&PasswordSha1::of(&password("7"))).is_err());
+        assert!(
+            opened
+                .contains(&PasswordSha1::from_password(&password("7")))
+                .is_err()
+        );
     }
 }

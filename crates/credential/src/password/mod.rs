@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 
 use crate::entropy::Entropy;
 use crate::password::foreign::{ForeignHash, HashError};
-use crate::password::phc::{HASH_BYTES, Params, Parts, SALT_BYTES};
+use crate::password::phc::{HASH_BYTES, NativeHash, Params, SALT_BYTES};
 use crate::secret::Password;
 
 /// An error while hashing. A wrong password is not an error; it gives [`Verdict::Wrong`].
@@ -49,7 +49,7 @@ pub struct Verifier {
 }
 
 enum ParsedHash {
-    Native(Parts),
+    Native(NativeHash),
     Foreign(ForeignHash),
 }
 
@@ -59,7 +59,7 @@ impl Verifier {
     /// # Errors
     /// [`HashError`] if its form is not supported, or it exceeds the limits in [`crate::password::foreign`].
     pub fn parse(text: &str) -> Result<Self, HashError> {
-        let hash = match Parts::parse(text) {
+        let hash = match NativeHash::parse(text) {
             Some(parts) => ParsedHash::Native(parts),
             None => ParsedHash::Foreign(ForeignHash::parse(text)?),
         };
@@ -87,7 +87,7 @@ impl Verifier {
         entropy: &dyn Entropy,
         memory: &mut Memory,
     ) -> Result<Self, Error> {
-        hash(&Password::nobodys(entropy), params, entropy, memory)
+        hash(&Password::random(entropy), params, entropy, memory)
     }
 
     /// The hash's text form, for encryption.
@@ -203,7 +203,7 @@ pub fn hash(
 ) -> Result<Verifier, Error> {
     let mut salt = vec![0; SALT_BYTES];
     entropy.fill(&mut salt);
-    let mut parts = Parts {
+    let mut parts = NativeHash {
         params,
         salt,
         hash: Zeroizing::new(vec![0; HASH_BYTES]),
@@ -243,8 +243,12 @@ pub fn verify(
 ///
 /// # Errors
 /// [`Error`] if the memory cannot be allocated.
-pub fn spend(password: &Password, params: Params, memory: &mut Memory) -> Result<(), Error> {
-    let parts = Parts {
+pub fn hash_for_padding(
+    password: &Password,
+    params: Params,
+    memory: &mut Memory,
+) -> Result<(), Error> {
+    let parts = NativeHash {
         params,
         salt: vec![0; SALT_BYTES],
         hash: Zeroizing::new(vec![0; HASH_BYTES]),
@@ -258,10 +262,10 @@ pub fn spend(password: &Password, params: Params, memory: &mut Memory) -> Result
 
 fn derive(
     password: &[u8],
-    parts: &Parts,
+    parts: &NativeHash,
     memory: &mut Memory,
 ) -> Result<Zeroizing<Vec<u8>>, Error> {
-    let Parts { params, salt, hash } = parts;
+    let NativeHash { params, salt, hash } = parts;
     let cost = argon2::Params::new(
         params.memory_kib(),
         params.passes(),
@@ -328,7 +332,7 @@ mod tests {
                 .unwrap()
         };
         let (one, two) = (made(), made());
-        let [one, two] = [one, two].map(|made| Parts::parse(&made.text).unwrap());
+        let [one, two] = [one, two].map(|made| NativeHash::parse(&made.text).unwrap());
         assert_eq!(one.salt.len() * 8, 128);
         assert_ne!(one.salt, two.salt);
         assert_ne!(one.hash, two.hash);

@@ -115,13 +115,13 @@ impl Params {
 }
 
 /// The fields of a native Argon2id hash.
-pub(crate) struct Parts {
+pub(crate) struct NativeHash {
     pub(crate) params: Params,
     pub(crate) salt: Vec<u8>,
     pub(crate) hash: Zeroizing<Vec<u8>>,
 }
 
-impl Parts {
+impl NativeHash {
     /// Parses a native hash; `None` for any other text. `phc` limits the salt to 8 to 48 bytes.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let parsed = PasswordHash::new(text).ok()?;
@@ -175,13 +175,13 @@ mod tests {
 
     #[track_caller]
     fn assert_refused(text: &str) {
-        assert!(Parts::parse(text).is_none(), "{text}");
+        assert!(NativeHash::parse(text).is_none(), "{text}");
     }
 
     #[test]
     fn s21_a_verifier_reads_and_writes_as_a_phc_string() {
         let text = format!("$argon2id$v=19$m=19456,t=2,p=1${SALT}${HASH}");
-        let parts = Parts::parse(&text).unwrap();
+        let parts = NativeHash::parse(&text).unwrap();
         assert_eq!(parts.params, Params::STANDARD);
         assert_eq!(*parts.text(), text);
     }
@@ -218,7 +218,7 @@ mod tests {
             "m=64,t=1,p=8",
             "m=8,t=1,p=1",
         ] {
-            let own = Parts::parse(&with(cheaper)).unwrap().params;
+            let own = NativeHash::parse(&with(cheaper)).unwrap().params;
             let missing = Params::STANDARD.padding_after(own.work_kib());
             let spent = own.work_kib() + missing.map_or(0, |missing| missing.work_kib());
             let short = Params::STANDARD.work_kib() - spent;
@@ -268,7 +268,7 @@ mod tests {
         for (salt, hash) in (0..70).flat_map(|length| [(length, 32), (16, length)]) {
             let text = format!("$argon2id$v=19$m=8,t=1,p=1${}${}", zeros(salt), zeros(hash));
             let is_valid = (8..=48).contains(&salt) && (16..=64).contains(&hash);
-            assert_eq!(Parts::parse(&text).is_some(), is_valid, "{text}");
+            assert_eq!(NativeHash::parse(&text).is_some(), is_valid, "{text}");
         }
     }
 }

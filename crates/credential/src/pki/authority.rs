@@ -65,7 +65,7 @@ pub struct Validity {
 }
 
 /// A newly issued certificate with its private key.
-pub struct Issued {
+pub struct IssuedCertificate {
     /// The certificate.
     pub certificate: CertificateDer<'static>,
     /// The certificate as PEM.
@@ -136,25 +136,29 @@ impl Authority {
     ///
     /// # Errors
     /// [`Error`].
-    pub fn create_below(&self, name: &str, validity: Validity) -> Result<Self, Error> {
+    pub fn create_intermediate(&self, name: &str, validity: Validity) -> Result<Self, Error> {
         let params = authority_params(name, validity, BasicConstraints::Unconstrained)?;
         let key = PrivateKey::generate()?;
         let certificate = params.signed_by(&key, &self.issuer)?;
         let chain_pem = format!("{}{}", certificate.pem(), self.chain_pem);
         Ok(Self {
             chain_pem,
-            ..Self::of(&certificate, params, key)
+            ..Self::from_parts(&certificate, params, key)
         })
     }
 
-    fn self_signed(name: &str, validity: Validity, below: BasicConstraints) -> Result<Self, Error> {
-        let params = authority_params(name, validity, below)?;
+    fn self_signed(
+        name: &str,
+        validity: Validity,
+        constraints: BasicConstraints,
+    ) -> Result<Self, Error> {
+        let params = authority_params(name, validity, constraints)?;
         let key = PrivateKey::generate()?;
         let certificate = params.self_signed(&key)?;
-        Ok(Self::of(&certificate, params, key))
+        Ok(Self::from_parts(&certificate, params, key))
     }
 
-    fn of(certificate: &Certificate, params: CertificateParams, key: PrivateKey) -> Self {
+    fn from_parts(certificate: &Certificate, params: CertificateParams, key: PrivateKey) -> Self {
         Self {
             certificate: certificate.der().clone(),
             certificate_pem: certificate.pem(),
@@ -221,7 +225,7 @@ impl Authority {
         names: &[&str],
         addresses: &[IpAddr],
         validity: Validity,
-    ) -> Result<Issued, Error> {
+    ) -> Result<IssuedCertificate, Error> {
         let subject = Subject {
             names: names.iter().map(|name| (*name).to_owned()).collect(),
             addresses: addresses.to_vec(),
@@ -234,7 +238,11 @@ impl Authority {
     ///
     /// # Errors
     /// [`Error`].
-    pub fn issue_client(&self, identity: &Identity, validity: Validity) -> Result<Issued, Error> {
+    pub fn issue_client(
+        &self,
+        identity: &Identity,
+        validity: Validity,
+    ) -> Result<IssuedCertificate, Error> {
         let subject = Subject::new(Some(identity.cluster), identity.holder.clone());
         self.issue(&valid_for(subject.params()?, validity)?)
     }
@@ -266,7 +274,7 @@ impl Authority {
         number: &CardNumber,
         name: &str,
         validity: Validity,
-    ) -> Result<Issued, Error> {
+    ) -> Result<IssuedCertificate, Error> {
         let mut params = params(name, validity)?;
         params.distinguished_name.push(
             DnType::CustomDnType(SERIAL_NUMBER_OID.to_vec()),
@@ -305,10 +313,10 @@ impl Authority {
         Ok(list.signed_by(&self.issuer)?.pem()?)
     }
 
-    pub(crate) fn issue(&self, params: &CertificateParams) -> Result<Issued, Error> {
+    pub(crate) fn issue(&self, params: &CertificateParams) -> Result<IssuedCertificate, Error> {
         let key = PrivateKey::generate()?;
         let certificate = params.signed_by(&key, &self.issuer)?;
-        Ok(Issued {
+        Ok(IssuedCertificate {
             key: certificate::spki_fingerprint(certificate.der())?,
             certificate_pem: certificate.pem(),
             certificate: certificate.der().clone(),
@@ -320,10 +328,10 @@ impl Authority {
 fn authority_params(
     name: &str,
     validity: Validity,
-    below: BasicConstraints,
+    constraints: BasicConstraints,
 ) -> Result<CertificateParams, Error> {
     let mut params = params(name, validity)?;
-    params.is_ca = IsCa::Ca(below);
+    params.is_ca = IsCa::Ca(constraints);
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     Ok(params)
 }
@@ -378,7 +386,7 @@ mod tests {
     const CLUSTER: ClusterId = ClusterId([7; 16]);
 
     fn verified(
-        issued: &Issued,
+        issued: &IssuedCertificate,
         anchor: &Authority,
         usage: KeyUsage,
         at_s: u64,

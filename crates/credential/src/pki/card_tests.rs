@@ -4,7 +4,7 @@ use rcgen::{DnType, ExtendedKeyUsagePurpose, KeyUsagePurpose};
 
 use super::*;
 use crate::pki::authority::{self, SERIAL_NUMBER_OID};
-use crate::pki::card::{self, Anchors, Proved, verify};
+use crate::pki::card::{self, Anchors, VerifiedCard, verify};
 use crate::pki::revocation;
 use domain::auth::portal::Portal;
 use domain::auth::revocation::Certificate;
@@ -41,7 +41,7 @@ fn fixture() -> Fixture {
 }
 
 impl Fixture {
-    fn verify(&self, challenge: &Challenge, signature: &[u8]) -> Result<Proved, card::Error> {
+    fn verify(&self, challenge: &Challenge, signature: &[u8]) -> Result<VerifiedCard, card::Error> {
         self.verify_at(challenge, signature, NOW)
     }
 
@@ -50,7 +50,7 @@ impl Fixture {
         challenge: &Challenge,
         signature: &[u8],
         now: UnixMs,
-    ) -> Result<Proved, card::Error> {
+    ) -> Result<VerifiedCard, card::Error> {
         verify(&self.anchors, self.card.chain(), challenge, signature, now)
     }
 
@@ -181,8 +181,12 @@ fn s36_ca_certificate_in_the_presented_chain_is_not_trusted() {
 #[test]
 fn card_verifies_through_intermediates_that_each_have_a_revocation_list_s36() {
     let root = Authority::create_root("test root CA", VALIDITY).unwrap();
-    let middle = root.create_below("test middle CA", VALIDITY).unwrap();
-    let issuing = middle.create_below("test card CA", VALIDITY).unwrap();
+    let middle = root
+        .create_intermediate("test middle CA", VALIDITY)
+        .unwrap();
+    let issuing = middle
+        .create_intermediate("test card CA", VALIDITY)
+        .unwrap();
     let anchors = Anchors::from_pem(root.certificate_pem()).unwrap();
     let number = CardNumber::parse("SC-0001").unwrap();
     let card = SoftwareCard::issue(&issuing, &number, "Wong Tai", VALIDITY);
@@ -269,12 +273,12 @@ fn card_and_its_revocation_list_have_the_same_issuer_and_serial_s36() {
     let revoked = [proved.chain[0].serial.clone()];
     let list = ours.authority.revoke(1, &revoked, VALIDITY).unwrap();
     let list = revocation::read(list.as_bytes(), ours.authority.certificate_pem()).unwrap();
-    let of_list = Certificate {
+    let from_list = Certificate {
         issuer: list.issuer.id,
         serial: list.serials[0].clone(),
         coverage: proved.chain[0].coverage.clone(),
     };
-    assert_eq!(proved.chain, [of_list]);
+    assert_eq!(proved.chain, [from_list]);
     assert!(ours.anchors.has(list.issuer.id));
     // A CA with the same name but a different key is a different issuer.
     assert_eq!(theirs.anchors.issuers()[0].name, list.issuer.name);

@@ -65,7 +65,10 @@ fn every_supported_key_requests_a_certificate_and_signs_approvals() {
         };
         assert_eq!(approval::rules_needed(&signed.certificate), Ok(needed));
         signed.statement.index += 1;
-        assert_eq!(approval::check(&signed), Err(approval::Error::Signature));
+        assert_eq!(
+            approval::verify_signature(&signed),
+            Err(approval::Error::Signature)
+        );
     }
 }
 

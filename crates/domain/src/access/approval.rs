@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::access::policy::Policy;
-use crate::access::registration::{self, Holder, Registering};
+use crate::access::registration::{self, CallerId, RegistrationTerms};
 use crate::access::script;
 use crate::apply::Context;
 use crate::apply::envelope::{Actor, Command};
@@ -31,7 +31,7 @@ use crate::topology::cluster::KeyPin;
 use crate::topology::promotion;
 
 /// Maximum lifetime of an approval: 30 minutes (accounts.md, "Administration").
-pub const LIFE_MS_MAX: u64 = 30 * 60 * 1_000;
+pub const TTL_MS_MAX: u64 = 30 * 60 * 1_000;
 /// Maximum size of the X.509 certificate in an approval.
 pub const CERTIFICATE_BYTES_MAX: usize = 4 * 1_024;
 /// Maximum size of a signature, enough for 4,096-bit RSA.
@@ -99,9 +99,9 @@ pub enum Act {
     /// Imports participants and accounts from files, identified by the digests of their rows.
     Import(Box<import::Terms>),
     /// Registers a caller and its key.
-    Register(Registering),
+    Register(RegistrationTerms),
     /// Deletes a retired caller, so that its id can never be used again.
-    DeleteCaller(Holder),
+    DeleteCaller(CallerId),
     /// Grants operations to a script.
     Grant(Box<script::Terms>),
     /// Promotes a centre, which starts a new main line.
@@ -150,14 +150,14 @@ impl Act {
                     ("request", id.to_string()),
                     ("content", content.to_string()),
                 ];
-                arguments.extend(verifier.map(|of| ("card verifier", of.to_string())));
+                arguments.extend(verifier.map(|digest| ("card verifier", digest.to_string())));
                 arguments
             }
             Self::Policy(policy, seen) => vec![
                 ("policy", policy.digest().to_string()),
                 (
                     "in place of",
-                    seen.map(|of| of.to_string()).unwrap_or_default(),
+                    seen.map(|digest| digest.to_string()).unwrap_or_default(),
                 ),
             ],
             Self::Import(terms) => terms.arguments(),
@@ -202,7 +202,7 @@ impl Act {
 
     /// Returns the operation that `command` approves, or `None` if it is not an approval.
     #[must_use]
-    pub fn of(state: &State, command: &Command) -> Option<Self> {
+    pub fn from_command(state: &State, command: &Command) -> Option<Self> {
         match command {
             Command::Session(session::Command::Approve { act, plan }) => {
                 Some(Self::Session(act.clone(), *plan))
@@ -234,7 +234,7 @@ impl Act {
             Command::Centre(centre::Command::ChangeNodes { change, .. }) => {
                 Some(Self::Nodes(change.clone()))
             }
-            Command::Signed(signed) => Self::of(state, &signed.command),
+            Command::Signed(signed) => Self::from_command(state, &signed.command),
             Command::Cluster(_)
             | Command::Session(_)
             | Command::SetCalendar(_)
@@ -286,12 +286,12 @@ pub fn is_recorded_as(kind: Kind, act: &str) -> Option<bool> {
     if kind == Kind::ActApproved {
         return Some(own.all(|(_, acts)| !acts.contains(&act)));
     }
-    own.find(|(of, _)| *of == kind)
+    own.find(|(listed, _)| *listed == kind)
         .map(|(_, acts)| acts.contains(&act))
 }
 
 /// Maps the audit kinds that record an execution to the operations that authorise it (S34).
-const CARRIED_OUT_AS: [(Kind, &[&str]); 15] = [
+const EXECUTED_AS: [(Kind, &[&str]); 15] = [
     (Kind::PolicySet, &["policy.set"]),
     (Kind::AccountsImported, &["account.import"]),
     (Kind::CallerRegistered, &["registration.register"]),
@@ -323,17 +323,17 @@ const CARRIED_OUT_AS: [(Kind, &[&str]); 15] = [
 
 /// Whether an audit record of `kind` can record the execution of the operation named `act`.
 #[must_use]
-pub fn is_carried_out_as(kind: Kind, act: &str) -> bool {
-    let mut own = CARRIED_OUT_AS.iter();
-    own.any(|(of, acts)| *of == kind && acts.contains(&act))
+pub fn is_executed_as(kind: Kind, act: &str) -> bool {
+    let mut own = EXECUTED_AS.iter();
+    own.any(|(listed, acts)| *listed == kind && acts.contains(&act))
 }
 
 /// Whether the audit record is for an operation that needs several operators' approval. Three cases
 /// need none of their own: one account's login method (one person or a change request decides), a
 /// planned branch's start (the boundary is approved), and a session abandoned by a promotion.
 #[must_use]
-pub fn takes_approvals(row: &Row) -> bool {
-    let listed = CARRIED_OUT_AS.iter().any(|(kind, _)| *kind == row.kind);
+pub fn requires_approvals(row: &Row) -> bool {
+    let listed = EXECUTED_AS.iter().any(|(kind, _)| *kind == row.kind);
     let excepted = (row.kind == Kind::MethodsSet && row.account.is_some())
         || row.kind == Kind::BranchStarted
         || (row.kind == Kind::SessionAbandoned && !row.actor.starts_with("operator/"));
@@ -348,8 +348,12 @@ fn migration_arguments(change: &migration::Change) -> Vec<(&'static str, String)
             vec![("date", date.to_string()), ("reference", reference.clone())]
         }
         Change::Withdraw => Vec::new(),
-        Change::Switch { of, method, switch } => {
-            let of = match of {
+        Change::Switch {
+            of: subject,
+            method,
+            switch,
+        } => {
+            let subject = match subject {
                 Subject::Service => "service".to_owned(),
                 Subject::Participant(id) => format!("participant/{id}"),
             };
@@ -364,7 +368,7 @@ fn migration_arguments(change: &migration::Change) -> Vec<(&'static str, String)
                 Switch::OnFrom(UnixMs(at)) => format!("on from {at}"),
             };
             vec![
-                ("of", of),
+                ("of", subject),
                 ("method", method.to_owned()),
                 ("switch", switch),
             ]
@@ -373,22 +377,22 @@ fn migration_arguments(change: &migration::Change) -> Vec<(&'static str, String)
 }
 
 /// Signed approvals, keyed by the operator who gave them.
-pub type By = BTreeMap<OperatorId, Approval>;
+pub type ApprovalMap = BTreeMap<OperatorId, Approval>;
 
 /// An operation that is waiting for more approvals.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Pending {
+pub struct PendingApproval {
     /// The target of the operation. Only one operation can be pending per target.
     pub about: String,
     /// The operation being approved.
     pub act: Act,
     /// The approvals so far.
-    pub by: By,
+    pub by: ApprovalMap,
     /// When the pending operation expires.
     pub ends_at: UnixMs,
 }
 
-impl Record for Pending {
+impl Record for PendingApproval {
     type Key = String;
     const TABLE: &'static str = "pending act";
     fn key(&self) -> String {
@@ -396,14 +400,14 @@ impl Record for Pending {
     }
 }
 
-impl Expires for Pending {
+impl Expires for PendingApproval {
     fn expires(&self) -> UnixMs {
         self.ends_at
     }
 }
 
 /// Returns the calling operator and their approval, if it matches `act` and is valid now.
-pub(crate) fn given(
+pub(crate) fn current_approval(
     state: &State,
     context: &Context<'_>,
     act: &Act,
@@ -419,10 +423,10 @@ pub(crate) fn given(
     if context.now >= statement.expires_at {
         return Err(Rejection::ApprovalExpired);
     }
-    if statement.expires_at.since(context.now) > LIFE_MS_MAX {
+    if statement.expires_at.since(context.now) > TTL_MS_MAX {
         return Err(Rejection::ApprovalTooLong);
     }
-    fits(state, operator, approval, act, state.header.epoch)?;
+    check_matches(state, operator, approval, act, state.header.epoch)?;
     if !was_seen(state, context, statement.index) {
         return Err(Rejection::ApprovalDiffers);
     }
@@ -430,7 +434,7 @@ pub(crate) fn given(
 }
 
 /// Checks that `approval` is this operator's, for `act`, this cluster and `epoch`. Ignores expiry.
-pub(crate) fn fits(
+pub(crate) fn check_matches(
     state: &State,
     operator: &OperatorId,
     approval: &Approval,
@@ -447,12 +451,12 @@ pub(crate) fn fits(
     };
     let bounded = approval.certificate.len() <= CERTIFICATE_BYTES_MAX
         && approval.signature.len() <= signature_bytes_max;
-    let fits = bounded
+    let is_match = bounded
         && Some(statement.cluster) == state.cluster()
         && statement.epoch == epoch
         && statement.act == act.name()
         && statement.arguments == act.digest();
-    fits.then_some(()).ok_or(Rejection::ApprovalDiffers)
+    is_match.then_some(()).ok_or(Rejection::ApprovalDiffers)
 }
 
 /// Whether the operator can have seen `index`, which may be that of an entry without a command. On
@@ -466,13 +470,13 @@ fn was_seen(state: &State, context: &Context<'_>, index: u64) -> bool {
 
 fn is_key_of(state: &State, operator: &OperatorId, approval: &Approval) -> bool {
     state
-        .registered(&Holder::Operator(operator.clone()))
+        .registered(&CallerId::Operator(operator.clone()))
         .is_some_and(|registered| registered.key == approval.key)
 }
 
 /// Returns the approvals that are still valid: not expired, from this epoch, and signed with a key
 /// under which the operator is still registered.
-pub(crate) fn counted(state: &State, now: UnixMs, by: &By) -> By {
+pub(crate) fn still_valid(state: &State, now: UnixMs, by: &ApprovalMap) -> ApprovalMap {
     by.iter()
         .filter(|(operator, approval)| {
             now < approval.statement.expires_at
@@ -484,9 +488,9 @@ pub(crate) fn counted(state: &State, now: UnixMs, by: &By) -> By {
 }
 
 /// An operation's approval count after an approval was added.
-pub(crate) struct Counted {
+pub(crate) struct ApprovalProgress {
     /// All valid approvals, including the new one.
-    pub(crate) by: By,
+    pub(crate) by: ApprovalMap,
     /// The number of valid approvals.
     pub(crate) have: u32,
     /// The number of approvals that the policy requires.
@@ -497,19 +501,19 @@ pub(crate) struct Counted {
 
 /// Records an approval of `act`. Once there are enough, removes the pending entry, and the caller
 /// executes the operation. Approving a different operation on the same target restarts the count.
-pub(crate) fn note(
+pub(crate) fn record_approval(
     state: &mut State,
     context: &Context<'_>,
     about: String,
     act: Act,
-) -> Result<Counted, Rejection> {
-    let (operator, approval) = given(state, context, &act)?;
-    let named = act.digest();
+) -> Result<ApprovalProgress, Rejection> {
+    let (operator, approval) = current_approval(state, context, &act)?;
+    let act_digest = act.digest();
     let now = context.now;
     let waiting = state.pending.get(&about, now);
     let mut by = waiting
         .filter(|waiting| waiting.act == act)
-        .map(|waiting| counted(state, now, &waiting.by))
+        .map(|waiting| still_valid(state, now, &waiting.by))
         .unwrap_or_default();
     if waiting.is_none() && state.pending.len() >= PENDING_MAX {
         return Err(Rejection::TooMany);
@@ -518,19 +522,19 @@ pub(crate) fn note(
     let have = u32::try_from(by.len()).unwrap_or(u32::MAX);
     let need = state.policy.approvals;
     if have < need {
-        state.pending.set(Pending {
+        state.pending.set(PendingApproval {
             about,
             act,
             by: by.clone(),
-            ends_at: now.plus(LIFE_MS_MAX),
+            ends_at: now.plus(TTL_MS_MAX),
         });
     } else {
         state.pending.remove(&about);
     }
-    Ok(Counted {
+    Ok(ApprovalProgress {
         by,
         have,
         need,
-        act: named,
+        act: act_digest,
     })
 }

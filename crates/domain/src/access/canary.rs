@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
-use crate::access::script::{self, Deed, Grant};
+use crate::access::script::{self, Grant, ScriptOperation};
 use crate::apply::envelope::{Actor, Command};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
@@ -58,7 +58,7 @@ pub fn is_enabled(state: &State) -> bool {
 /// # Errors
 /// The reason why the script has no valid grant.
 pub fn grant<'a>(state: &'a State, now: UnixMs, script: &ScriptId) -> Result<&'a Grant, Rejection> {
-    script::granted(state, now, script, None, Deed::Canary)
+    script::granted(state, now, script, None, ScriptOperation::Canary)
 }
 
 /// Returns the token with this hash, if it is live and belongs to a canary.
@@ -78,7 +78,7 @@ pub(crate) fn needs_rules_v3(command: &Command) -> bool {
         };
     }
     if let Command::Script(script::Command::Grant { terms, .. }) = command {
-        return terms.deeds.contains(&Deed::Canary);
+        return terms.deeds.contains(&ScriptOperation::Canary);
     }
     matches!(
         command,
@@ -190,11 +190,11 @@ pub(crate) fn reset(
         }
     };
     account.revoke_otp();
-    let event = Event::of(kind, &account).detail("canary reset");
-    state.short.tokens.end_of(id);
+    let event = Event::for_account(kind, &account).detail("canary reset");
+    state.short_lived.tokens.end_for_account(id);
     state.put_account(account);
     let ends_at = context.now.plus(state.policy.activation_life_ms);
-    state.short.activations.set(Activation {
+    state.short_lived.activations.set(Activation {
         mailed: Some(mailed.clone()),
         mailed_ends: ends_at,
         issued: Some(issued.clone()),

@@ -103,17 +103,17 @@ fn is_zero(value: &u64) -> bool {
 
 /// The support contact shown to users, in both languages (R11, R12).
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Support {
+pub struct SupportText {
     /// The English text.
     pub english: String,
     /// The Traditional Chinese text.
     pub chinese: String,
 }
 
-impl Support {
+impl SupportText {
     /// Returns the text that is shown until operators configure a contact.
     #[must_use]
-    pub fn unsaid() -> Self {
+    pub fn fallback() -> Self {
         Self {
             english: "your administrator, or the hotline of the clearing house".into(),
             chinese: "你的管理員，或結算所熱線".into(),
@@ -150,7 +150,7 @@ impl Default for Policy {
             revocation_list_required: false,
             protection: Mode::default(),
             degrade_after_ms: degrade_after_ms(),
-            support_contact: Support::unsaid().english,
+            support_contact: SupportText::fallback().english,
             support_contact_zh_hant: String::new(),
             totp_early_ms: 0,
             institution: None,
@@ -198,14 +198,14 @@ impl Policy {
     /// Returns the support contact. A custom contact without a Chinese text is shown in English in
     /// both languages, because a hotline number needs no translation.
     #[must_use]
-    pub fn support(&self) -> Support {
-        let unsaid = Support::unsaid();
+    pub fn support(&self) -> SupportText {
+        let fallback = SupportText::fallback();
         let chinese = match self.support_contact_zh_hant.as_str() {
-            "" if self.support_contact == unsaid.english => unsaid.chinese,
+            "" if self.support_contact == fallback.english => fallback.chinese,
             "" => self.support_contact.clone(),
-            said => said.to_owned(),
+            custom => custom.to_owned(),
         };
-        Support {
+        SupportText {
             english: self.support_contact.clone(),
             chinese,
         }
@@ -312,9 +312,9 @@ impl Policy {
             self.institution().problems().is_empty(),
             "the [institution] table is invalid",
         );
-        let said = [&self.support_contact, &self.support_contact_zh_hant];
+        let contacts = [&self.support_contact, &self.support_contact_zh_hant];
         check(
-            said.iter().all(|text| !text.contains(char::is_control)),
+            contacts.iter().all(|text| !text.contains(char::is_control)),
             "support_contact and support_contact_zh_hant must be one line each",
         );
         problems

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::access::registration::{Holder, reason_fits};
+use crate::access::registration::{CallerId, validate_reason};
 use crate::access::{approval, canary};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
@@ -36,7 +36,7 @@ pub const KEPT_MS: u64 = 30 * 24 * 3_600_000;
 
 /// An operation that a grant can allow a script to run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Deed {
+pub enum ScriptOperation {
     /// Opening the session.
     Open,
     /// Closing the session.
@@ -51,7 +51,7 @@ pub enum Deed {
     Canary,
 }
 
-impl Deed {
+impl ScriptOperation {
     /// Returns the operation's stable name.
     #[must_use]
     pub fn name(self) -> &'static str {
@@ -76,7 +76,7 @@ pub struct Terms {
     /// The digest of the session's plan.
     pub plan: Digest,
     /// The operations that the script may run.
-    pub deeds: BTreeSet<Deed>,
+    pub deeds: BTreeSet<ScriptOperation>,
     /// The start of the grant's time window.
     pub from: UnixMs,
     /// The end of the grant's time window (exclusive).
@@ -130,7 +130,7 @@ pub struct Grant {
     /// The approved terms.
     pub terms: Terms,
     /// The operators' signed approvals.
-    pub approvals: approval::By,
+    pub approvals: approval::ApprovalMap,
     /// When the grant was approved.
     pub granted_at: UnixMs,
     /// The number of runs used so far.
@@ -175,7 +175,7 @@ pub enum Command {
         /// The session that the operation applies to.
         session: SessionId,
         /// The operation being run.
-        deed: Deed,
+        deed: ScriptOperation,
     },
     /// Creates or resets a canary account, ready for an initiation.
     ResetCanary {
@@ -236,19 +236,19 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
 
 fn grant(state: &mut State, context: &Context<'_>, terms: &Terms, reason: &str) -> Effect {
     let id = terms.id();
-    let said = format!(
+    let detail = format!(
         "{} for {}, grant {id}: {reason}",
         terms.script, terms.session
     );
-    let event = Event::new(Kind::ScriptGrantApproved).detail(said.clone());
-    let judged = may_set(state, context)
-        .and_then(|()| reason_fits(reason))
-        .and_then(|()| judge(state, context.now, terms));
-    if let Err(rejection) = judged {
+    let event = Event::new(Kind::ScriptGrantApproved).detail(detail.clone());
+    let validated = may_set(state, context)
+        .and_then(|()| validate_reason(reason))
+        .and_then(|()| validate_terms(state, context.now, terms));
+    if let Err(rejection) = validated {
         return Effect::rejected(rejection, event);
     }
     let act = approval::Act::Grant(Box::new(terms.clone()));
-    let counted = match approval::note(state, context, format!("grant {id}"), act) {
+    let counted = match approval::record_approval(state, context, format!("grant {id}"), act) {
         Ok(counted) => counted,
         Err(rejection) => return Effect::rejected(rejection, event),
     };
@@ -266,20 +266,20 @@ fn grant(state: &mut State, context: &Context<'_>, terms: &Terms, reason: &str) 
             withdrawn: None,
         });
         let done = Event::new(Kind::ScriptGranted)
-            .detail(said)
+            .detail(detail)
             .approved(counted.act);
         effect.events.push(done);
     }
     effect
 }
 
-fn judge(state: &State, now: UnixMs, terms: &Terms) -> Result<(), Rejection> {
+fn validate_terms(state: &State, now: UnixMs, terms: &Terms) -> Result<(), Rejection> {
     let problems = terms.problems(now);
     if !problems.is_empty() {
         return Err(Rejection::BadValues(problems));
     }
     state
-        .registered(&Holder::Script(terms.script.clone()))
+        .registered(&CallerId::Script(terms.script.clone()))
         .ok_or(Rejection::NoSuchCaller)?;
     let session = planned(state, &terms.session)?;
     if Plan::digest_of(&session) != terms.plan {
@@ -312,11 +312,11 @@ pub fn is_planned_as(state: &State, terms: &Terms) -> bool {
 /// Withdraws a grant. A paused main line accepts this too, because it only removes access.
 fn withdraw(state: &mut State, context: &Context<'_>, id: &Digest, reason: &str) -> Effect {
     let event = Event::new(Kind::ScriptGrantWithdrawn).detail(format!("grant {id}: {reason}"));
-    let judged = session::operator(context).and_then(|operator| {
+    let validated = session::operator(context).and_then(|operator| {
         if state.header.line != LineId::Main {
             return Err(Rejection::MainLineOnly);
         }
-        reason_fits(reason)?;
+        validate_reason(reason)?;
         let about = format!("grant {id}");
         let waiting = state.pending.get(&about, context.now).is_some();
         match state.grants.get(id, context.now) {
@@ -326,7 +326,7 @@ fn withdraw(state: &mut State, context: &Context<'_>, id: &Digest, reason: &str)
             None => Err(Rejection::NotGranted),
         }
     });
-    let (operator, about) = match judged {
+    let (operator, about) = match validated {
         Ok(found) => found,
         Err(rejection) => return Effect::rejected(rejection, event),
     };
@@ -348,7 +348,7 @@ pub(crate) fn granted<'a>(
     now: UnixMs,
     script: &ScriptId,
     session: Option<&SessionId>,
-    deed: Deed,
+    deed: ScriptOperation,
 ) -> Result<&'a Grant, Rejection> {
     let mut refused = Rejection::NotGranted;
     let mut found: Option<&Grant> = None;
@@ -359,7 +359,7 @@ pub(crate) fn granted<'a>(
             && grant.withdrawn.is_none()
     });
     for grant in own {
-        match holds(state, now, grant, deed) {
+        match check_grant_valid(state, now, grant, deed) {
             Ok(()) if found.is_none_or(|other| grant.terms.until < other.terms.until) => {
                 found = Some(grant);
             }
@@ -370,7 +370,12 @@ pub(crate) fn granted<'a>(
     found.ok_or(refused)
 }
 
-fn holds(state: &State, now: UnixMs, grant: &Grant, deed: Deed) -> Result<(), Rejection> {
+fn check_grant_valid(
+    state: &State,
+    now: UnixMs,
+    grant: &Grant,
+    deed: ScriptOperation,
+) -> Result<(), Rejection> {
     let terms = &grant.terms;
     if now < terms.from || terms.until <= now {
         return Err(Rejection::OutsideWindow {
@@ -382,18 +387,18 @@ fn holds(state: &State, now: UnixMs, grant: &Grant, deed: Deed) -> Result<(), Re
         return Err(Rejection::PlanDiffers);
     }
     // Canary checks need no run: the final ones come after the rollover has used the last run.
-    if grant.used >= terms.runs && deed != Deed::Canary {
+    if grant.used >= terms.runs && deed != ScriptOperation::Canary {
         return Err(Rejection::RunsUsed { runs: terms.runs });
     }
     Ok(())
 }
 
 /// If the actor is a script, checks that it has a valid grant for the operation.
-pub(crate) fn may(
+pub(crate) fn check_granted(
     state: &State,
     context: &Context<'_>,
     session: Option<&SessionId>,
-    deed: Deed,
+    deed: ScriptOperation,
 ) -> Result<(), Rejection> {
     match context.actor {
         Actor::Script(script) => granted(state, context.now, script, session, deed).map(|_| ()),
@@ -402,12 +407,12 @@ pub(crate) fn may(
 }
 
 /// If the actor is a script, uses up one run of its grant.
-pub(crate) fn count(
+pub(crate) fn use_run(
     state: &mut State,
     actor: &Actor,
     at: UnixMs,
     session: Option<&SessionId>,
-    deed: Deed,
+    deed: ScriptOperation,
 ) {
     let Actor::Script(script) = actor else {
         return;
@@ -420,20 +425,25 @@ pub(crate) fn count(
     }
 }
 
-fn run(state: &mut State, context: &Context<'_>, session: &SessionId, deed: Deed) -> Effect {
+fn run(
+    state: &mut State,
+    context: &Context<'_>,
+    session: &SessionId,
+    deed: ScriptOperation,
+) -> Effect {
     let event = Event::new(Kind::ScriptRun).detail(format!("{session}: {}", deed.name()));
-    let judged = match context.actor {
+    let validated = match context.actor {
         Actor::Script(_) if state.header.line == LineId::Main => {
-            may(state, context, Some(session), deed)
+            check_granted(state, context, Some(session), deed)
         }
         Actor::Script(_) => Err(Rejection::MainLineOnly),
         Actor::Operator(_) | Actor::FrontEnd(_) | Actor::BackEnd(_) | Actor::Node(_) => {
             Err(Rejection::NotAllowed)
         }
     };
-    if let Err(rejection) = judged {
+    if let Err(rejection) = validated {
         return Effect::rejected(rejection, event);
     }
-    count(state, context.actor, context.now, Some(session), deed);
+    use_run(state, context.actor, context.now, Some(session), deed);
     Effect::done(Answer::Nothing, event)
 }

@@ -12,7 +12,7 @@ use crate::access::approval::Approval;
 use crate::access::{keys, registration, script};
 use crate::apply::envelope::{Actor, Command, Envelope};
 use crate::apply::outcome::{Answer, Outcome, Rejection};
-use crate::apply::request::{Answered, RequestLookup, RequestStatus};
+use crate::apply::request::{ExecutedRequest, RequestLookup, RequestStatus};
 use crate::audit::{self, Event, Kind, Verdict};
 use crate::auth::token::TokenId;
 use crate::auth::{change, initiation, login, token};
@@ -29,7 +29,7 @@ use crate::topology::{centre, cluster};
 use crate::topology::{promotion, protection};
 
 /// Maximum number of expired records that one entry removes from each table.
-const REMOVALS_AN_ENTRY: usize = 64;
+const REMOVALS_PER_ENTRY: usize = 64;
 
 /// The result of applying a log entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,18 +67,18 @@ pub(crate) struct Effect {
 }
 
 impl Effect {
-    pub(crate) fn done(answer: Answer, event: Event) -> Self {
+    pub(crate) fn done(response: Answer, event: Event) -> Self {
         Self {
-            result: outcome::Result::Done(answer),
+            result: outcome::Result::Done(response),
             events: vec![event],
             token: None,
             holds_secret: false,
         }
     }
 
-    pub(crate) fn failed(answer: Answer, event: Event) -> Self {
+    pub(crate) fn failed(response: Answer, event: Event) -> Self {
         Self {
-            result: outcome::Result::FailedAttempt(answer),
+            result: outcome::Result::FailedAttempt(response),
             events: vec![event],
             token: None,
             holds_secret: false,
@@ -120,7 +120,7 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
     if state.founding.is_none() && !matches!(envelope.command, Command::Cluster(_)) {
         return unapplied(state, Rejection::NotFounded);
     }
-    if !meant_for(state, line, envelope) && !planted::is(planted::Fault::LeakFromBranch) {
+    if !is_for_line(state, line, envelope) && !planted::is(planted::Fault::LeakFromBranch) {
         return unapplied(state, Rejection::LineChanged);
     }
     let clock = state.header.clock;
@@ -148,16 +148,16 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
     } else {
         state.header.clock = now;
         // Never lower `requests_from`: a longer TTL must not cover records already dropped.
-        let forgotten = now.minus(state.policy.request_life_ms);
-        state.header.requests_from = state.header.requests_from.max(forgotten);
+        let expired_before = now.minus(state.policy.request_life_ms);
+        state.header.requests_from = state.header.requests_from.max(expired_before);
         remove_ended(state, now);
-        let effect = answer(state, line, &context, envelope, command);
+        let effect = execute(state, line, &context, envelope, command);
         state.erase_some();
         effect
     };
     state
         .outbox
-        .stamp(at, state.header.clock, &state.calendar.zone);
+        .enqueue_staged(at, state.header.clock, &state.calendar.zone);
     state.header.applied = at;
     let audit = record(state, &context, effect.result.clone(), effect.events);
     let outcome = Outcome {
@@ -166,7 +166,7 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
         result: effect.result,
     };
     if !jumps {
-        note_request(
+        record_request(
             state,
             line,
             envelope,
@@ -201,7 +201,7 @@ fn restores(envelope: &Envelope) -> bool {
 }
 
 /// Whether both the envelope and the state belong to `line`.
-fn meant_for(state: &State, line: &LineId, envelope: &Envelope) -> bool {
+fn is_for_line(state: &State, line: &LineId, envelope: &Envelope) -> bool {
     let is_genesis = state.header.line == LineId::Main && *line != LineId::Main;
     envelope.line == *line
         && (state.header.line == *line || (is_genesis && starts_branch(envelope)))
@@ -247,7 +247,7 @@ fn may_jump(state: &State, envelope: &Envelope) -> bool {
 }
 
 /// Returns the stored result for a retried request. Otherwise checks and dispatches the command.
-fn answer(
+fn execute(
     state: &mut State,
     line: &LineId,
     context: &Context<'_>,
@@ -268,7 +268,7 @@ fn answer(
             RequestStatus::Refused(rejection) => {
                 return Effect::rejected(rejection, Event::new(kind));
             }
-            RequestStatus::Answered(record) => {
+            RequestStatus::ExecutedRequest(record) => {
                 let event = Event::new(Kind::Repeated).detail(&*record.method.0);
                 let unseen = record.token;
                 let result = record.outcome.result.clone();
@@ -276,7 +276,7 @@ fn answer(
                 if secret && matches!(result, outcome::Result::Done(_)) {
                     // A retry means that the caller never received the token, so end it.
                     if let Some(unseen) = unseen {
-                        state.short.tokens.end(&unseen);
+                        state.short_lived.tokens.end(&unseen);
                     }
                     return Effect::rejected(Rejection::AlreadyDone, event);
                 }
@@ -292,11 +292,11 @@ fn answer(
     if let Err(rejection) = state.require_rules(command.rules_needed()) {
         return Effect::rejected(rejection, Event::new(kind_of(command)));
     }
-    if let Some(key) = keys::retired_in(state, command) {
+    if let Some(key) = keys::retired_key_in(state, command) {
         let event = Event::new(kind_of(command));
         return Effect::rejected(Rejection::KeyRetired { key }, event);
     }
-    if let Err(rejection) = registration::may_ask(state, context.actor, command) {
+    if let Err(rejection) = registration::check_caller_allowed(state, context.actor, command) {
         return Effect::rejected(rejection, Event::new(kind_of(command)));
     }
     match command {
@@ -328,21 +328,21 @@ fn answer(
 }
 
 fn remove_ended(state: &mut State, now: UnixMs) {
-    let short = &mut state.short;
-    short.tokens.remove_ended(now, REMOVALS_AN_ENTRY);
-    short.logins.remove_ended(now, REMOVALS_AN_ENTRY);
-    short.activations.remove_ended(now, REMOVALS_AN_ENTRY);
-    short.procedures.remove_ended(now, REMOVALS_AN_ENTRY);
-    state.change_requests.remove_ended(now, REMOVALS_AN_ENTRY);
-    state.reviews.remove_ended(now, REMOVALS_AN_ENTRY);
-    state.proposals.remove_ended(now, REMOVALS_AN_ENTRY);
-    state.pending.remove_ended(now, REMOVALS_AN_ENTRY);
-    state.grants.remove_ended(now, REMOVALS_AN_ENTRY);
-    state.outbox.remove_ended(now, REMOVALS_AN_ENTRY);
-    state.unknown.remove_ended(now, REMOVALS_AN_ENTRY);
+    let short = &mut state.short_lived;
+    short.tokens.remove_ended(now, REMOVALS_PER_ENTRY);
+    short.logins.remove_ended(now, REMOVALS_PER_ENTRY);
+    short.activations.remove_ended(now, REMOVALS_PER_ENTRY);
+    short.procedures.remove_ended(now, REMOVALS_PER_ENTRY);
+    state.change_requests.remove_ended(now, REMOVALS_PER_ENTRY);
+    state.reviews.remove_ended(now, REMOVALS_PER_ENTRY);
+    state.proposals.remove_ended(now, REMOVALS_PER_ENTRY);
+    state.pending.remove_ended(now, REMOVALS_PER_ENTRY);
+    state.grants.remove_ended(now, REMOVALS_PER_ENTRY);
+    state.outbox.remove_ended(now, REMOVALS_PER_ENTRY);
+    state.unknown.remove_ended(now, REMOVALS_PER_ENTRY);
     state
         .requests
-        .remove_ended(&state.header, REMOVALS_AN_ENTRY);
+        .remove_ended(&state.header, REMOVALS_PER_ENTRY);
 }
 
 /// Converts the events to audit records and appends them to the hash chain.
@@ -389,7 +389,7 @@ fn record(
     rows
 }
 
-fn note_request(
+fn record_request(
     state: &mut State,
     line: &LineId,
     envelope: &Envelope,
@@ -418,7 +418,7 @@ fn note_request(
         | outcome::Result::Done(_)
         | outcome::Result::FailedAttempt(_) => false,
     };
-    let answered = Answered {
+    let answered = ExecutedRequest {
         caller,
         id: key.id,
         method: envelope.command.method().into(),
@@ -436,7 +436,7 @@ fn note_request(
     };
     if !refused {
         let limits = planted::request_limits();
-        state.requests.note(&state.header, answered, limits);
+        state.requests.insert(&state.header, answered, limits);
     }
 }
 
@@ -472,6 +472,6 @@ fn kind_of(command: &Command) -> Kind {
 }
 
 /// Formats the keyed digest of an unknown user id for the audit trail.
-pub(crate) fn shown(id: &Digest) -> String {
+pub(crate) fn unknown_id_label(id: &Digest) -> String {
     format!("unknown user id {id}")
 }

@@ -50,7 +50,7 @@ pub enum Answer {
     /// The factors were right, but the login is not allowed. The one-time code is used up.
     Refused(Box<Rejection>),
     /// A token was issued.
-    TokenIssued(Box<Issued>),
+    TokenIssued(Box<IssuedToken>),
     /// An activation request was recorded.
     ActivationNoted {
         /// Whether the server should mail the activation code. Never revealed to the caller.
@@ -120,7 +120,7 @@ pub enum Answer {
 
 /// The details of a successful login, without the token itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Issued {
+pub struct IssuedToken {
     /// The account that logged in.
     pub account: AccountId,
     /// The account's participant.
@@ -134,7 +134,7 @@ pub struct Issued {
     /// The channel of the one-time password, if one was used (S40).
     pub channel: Option<ChannelKind>,
     /// Whether the business functions behind the portal are open (R27).
-    pub functions: Functions,
+    pub functions: BusinessFunctions,
     /// Whether changes made with this token survive rollover.
     pub carry: Carry,
     /// Whether the account has yet to initiate 2FA.
@@ -147,7 +147,7 @@ pub struct Issued {
 
 /// Whether business functions are available after a login.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Functions {
+pub enum BusinessFunctions {
     /// Business functions are available.
     Open,
     /// "Function not available" is shown, and the connectivity test is complete (R27).

@@ -62,7 +62,7 @@ impl From<&'static str> for MethodName {
 
 /// The deduplication record of an executed request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Answered {
+pub struct ExecutedRequest {
     /// The caller's name.
     pub caller: Arc<str>,
     /// The request id.
@@ -87,7 +87,7 @@ pub struct Answered {
 /// key must not allocate, because the maps copy whole nodes of keys.
 type RecordKey = (Arc<str>, RequestId, MethodName);
 
-impl Record for Answered {
+impl Record for ExecutedRequest {
     type Key = RecordKey;
     const TABLE: &'static str = "request";
     fn key(&self) -> RecordKey {
@@ -95,7 +95,7 @@ impl Record for Answered {
     }
 }
 
-impl Expires for Answered {
+impl Expires for ExecutedRequest {
     fn expires(&self) -> UnixMs {
         self.ends_at
     }
@@ -126,7 +126,7 @@ impl Expires for RequestFloor {
 /// The records of recent requests.
 #[derive(Debug, Clone, Default)]
 pub struct Requests {
-    records: Expiring<Answered>,
+    records: Expiring<ExecutedRequest>,
     floors: Expiring<RequestFloor>,
     counts: OrdMap<Arc<str>, usize>,
 }
@@ -136,7 +136,7 @@ pub(crate) enum RequestStatus<'a> {
     /// The request has not been seen before.
     New,
     /// The request was already executed.
-    Answered(&'a Answered),
+    ExecutedRequest(&'a ExecutedRequest),
     /// The request must not be executed.
     Refused(Rejection),
 }
@@ -154,7 +154,7 @@ fn evicts(header: &Header) -> bool {
 }
 
 impl Requests {
-    pub(crate) fn records(&self) -> &Expiring<Answered> {
+    pub(crate) fn records(&self) -> &Expiring<ExecutedRequest> {
         &self.records
     }
 
@@ -166,9 +166,9 @@ impl Requests {
         [self.records.hash(), self.floors.hash()]
     }
 
-    pub(crate) fn look_up(&self, header: &Header, asked: &RequestLookup<'_>) -> RequestStatus<'_> {
+    pub(crate) fn look_up(&self, header: &Header, lookup: &RequestLookup<'_>) -> RequestStatus<'_> {
         let any_line = planted::is(Fault::AnyLine);
-        let key = (asked.caller.clone(), asked.key.id, asked.method.into());
+        let key = (lookup.caller.clone(), lookup.key.id, lookup.method.into());
         // An expired record raises the floor only when it is removed, so it counts until then.
         let as_of = if evicts(header) {
             UnixMs(0)
@@ -176,17 +176,17 @@ impl Requests {
             header.clock
         };
         if let Some(record) = self.records.get(&key, as_of) {
-            return if record.body != asked.key.body {
+            return if record.body != lookup.key.body {
                 RequestStatus::Refused(Rejection::RequestBodyDiffers)
-            } else if record.line != *asked.line && !any_line {
+            } else if record.line != *lookup.line && !any_line {
                 RequestStatus::Refused(Rejection::LineChanged)
             } else {
-                RequestStatus::Answered(record)
+                RequestStatus::ExecutedRequest(record)
             };
         }
-        let refused = match asked.key.id.minted_at() {
+        let refused = match lookup.key.id.minted_at() {
             None => Some(Rejection::RequestIdMalformed),
-            Some(minted) if minted <= self.floor(header, asked.caller) => {
+            Some(minted) if minted <= self.floor(header, lookup.caller) => {
                 Some(Rejection::RequestTooOld)
             }
             Some(minted) if minted.since(header.clock) > AHEAD_MS_MAX => {
@@ -196,7 +196,7 @@ impl Requests {
             Some(minted) if minted < header.line_since && !any_line => Some(Rejection::LineChanged),
             Some(_) if evicts(header) => None,
             Some(_) => (self.records.len() >= LIMITS.total
-                || self.count(asked.caller) >= LIMITS.per_caller)
+                || self.count(lookup.caller) >= LIMITS.per_caller)
                 .then_some(Rejection::TooMany),
         };
         refused.map_or(RequestStatus::New, RequestStatus::Refused)
@@ -213,13 +213,18 @@ impl Requests {
     }
 
     /// Stores the record unless the request already has one, and evicts another if over a limit.
-    pub(crate) fn note(&mut self, header: &Header, record: Answered, limits: RecordLimits) {
+    pub(crate) fn insert(
+        &mut self,
+        header: &Header,
+        record: ExecutedRequest,
+        limits: RecordLimits,
+    ) {
         if self.records.get(&record.key(), UnixMs(0)).is_some() {
             return;
         }
         let caller = record.caller.clone();
         self.restore(record);
-        let loser = if !evicts(header) {
+        let evict_from = if !evicts(header) {
             None
         } else if self.count(&caller) > limits.per_caller {
             Some(caller)
@@ -230,16 +235,16 @@ impl Requests {
         } else {
             None
         };
-        let oldest = loser.and_then(|caller| {
+        let oldest = evict_from.and_then(|caller| {
             let first = (caller, RequestId([0; 16]), "".into());
             self.records.iter_from(&first).next().map(Record::key)
         });
         if let Some(evicted) = oldest.and_then(|key| self.records.remove(&key)) {
-            self.removed(header, &evicted);
+            self.on_removed(header, &evicted);
         }
     }
 
-    pub(crate) fn restore(&mut self, mut record: Answered) {
+    pub(crate) fn restore(&mut self, mut record: ExecutedRequest) {
         // All records of a caller share one copy of its name.
         if let Some((caller, _)) = self.counts.get_key_value(&record.caller) {
             record.caller = caller.clone();
@@ -254,7 +259,7 @@ impl Requests {
 
     pub(crate) fn remove_ended(&mut self, header: &Header, limit: usize) {
         for record in self.records.remove_ended(header.clock, limit) {
-            self.removed(header, &record);
+            self.on_removed(header, &record);
         }
         self.floors.remove_ended(header.requests_from, limit);
     }
@@ -278,7 +283,7 @@ impl Requests {
     }
 
     /// Updates the count for a removed record, and raises the floor to reject its id.
-    fn removed(&mut self, header: &Header, record: &Answered) {
+    fn on_removed(&mut self, header: &Header, record: &ExecutedRequest) {
         let caller = record.caller.clone();
         match self.count(&caller).saturating_sub(1) {
             0 => self.counts.remove(&caller),
@@ -300,8 +305,8 @@ mod tests {
     use crate::apply::outcome::{self, Answer};
     use crate::state::State;
 
-    fn record(caller: &str, minted: u8) -> Answered {
-        Answered {
+    fn record(caller: &str, minted: u8) -> ExecutedRequest {
+        ExecutedRequest {
             caller: caller.into(),
             id: RequestId([0, 0, 0, 0, 0, minted, 0x70, 0, 0x80, 0, 0, 0, 0, 0, 0, 0]),
             method: "Suspend".into(),
@@ -329,12 +334,12 @@ mod tests {
             total: 10,
         };
         let mut requests = Requests::default();
-        requests.note(&header, record("quiet", 1), limits);
+        requests.insert(&header, record("quiet", 1), limits);
         for minted in 2..100 {
             let caller = if minted % 2 == 0 { "busy-a" } else { "busy-b" };
-            requests.note(&header, record(caller, minted), limits);
+            requests.insert(&header, record(caller, minted), limits);
         }
-        requests.note(&header, record("quiet", 2), limits);
+        requests.insert(&header, record("quiet", 2), limits);
         let counts = ["busy-a", "busy-b", "quiet"].map(|caller| requests.count(caller));
         assert_eq!(counts, [4, 4, 2]);
         let floors =

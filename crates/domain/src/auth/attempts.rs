@@ -27,7 +27,7 @@ pub const KNOWN_MAX: usize = 8;
 
 /// The failure counter of one known address, or of all unknown addresses together.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Count {
+pub struct FailureCounter {
     /// Failures since the last success, or since the counter was last reset.
     pub failures: u32,
     /// The time of the last failure.
@@ -36,7 +36,7 @@ pub struct Count {
     pub wait_until: UnixMs,
 }
 
-impl Count {
+impl FailureCounter {
     fn fail(&mut self, now: UnixMs) {
         if now.since(self.failed_at) >= FORGOTTEN_AFTER_MS {
             self.failures = 0;
@@ -58,14 +58,14 @@ pub struct KnownAddress {
     /// The time of the last successful login.
     pub succeeded_at: UnixMs,
     /// The failures from this address since then.
-    pub count: Count,
+    pub count: FailureCounter,
 }
 
 /// The failure counters of one password.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attempts {
     /// The counter that all unknown addresses share.
-    pub strangers: Count,
+    pub strangers: FailureCounter,
     /// The counters of known addresses.
     pub known: BTreeMap<IpAddr, KnownAddress>,
     /// Failures from any address since the last success.
@@ -99,8 +99,8 @@ impl Attempts {
 
     /// Whether all failure counters are zero.
     #[must_use]
-    pub fn clear(&self) -> bool {
-        let none = Count::default();
+    pub fn is_clear(&self) -> bool {
+        let none = FailureCounter::default();
         self.consecutive == 0
             && self.strangers == none
             && self.known.values().all(|known| known.count == none)
@@ -110,9 +110,9 @@ impl Attempts {
     pub fn unlock(&mut self, now: UnixMs) {
         self.unlocked_at = Some(now);
         self.consecutive = 0;
-        self.strangers = Count::default();
+        self.strangers = FailureCounter::default();
         for known in self.known.values_mut() {
-            known.count = Count::default();
+            known.count = FailureCounter::default();
         }
     }
 
@@ -151,12 +151,12 @@ impl Attempts {
     pub fn succeed(&mut self, address: Option<IpAddr>, now: UnixMs) {
         self.consecutive = 0;
         if self.known(address, now).is_none() {
-            self.strangers = Count::default();
+            self.strangers = FailureCounter::default();
         }
         let Some(address) = address else { return };
         let fresh = KnownAddress {
             succeeded_at: now,
-            count: Count::default(),
+            count: FailureCounter::default(),
         };
         if !self.known.contains_key(&address) && self.known.len() >= KNOWN_MAX {
             let oldest = self
@@ -177,10 +177,10 @@ impl Attempts {
 mod tests {
     use super::*;
 
-    fn desk() -> Option<IpAddr> {
+    fn usual_address() -> Option<IpAddr> {
         Some("192.0.2.1".parse().unwrap())
     }
-    fn stranger() -> Option<IpAddr> {
+    fn unknown_address() -> Option<IpAddr> {
         Some("198.51.100.9".parse().unwrap())
     }
 
@@ -190,8 +190,12 @@ mod tests {
         let now = UnixMs(0);
         let mut waits = Vec::new();
         for _ in 0..16 {
-            attempts.fail(desk(), now);
-            waits.push(attempts.wait_until(desk(), now).map_or(0, |t| t.0 / 60_000));
+            attempts.fail(usual_address(), now);
+            waits.push(
+                attempts
+                    .wait_until(usual_address(), now)
+                    .map_or(0, |t| t.0 / 60_000),
+            );
         }
         assert_eq!(waits[..9], [0; 9]);
         assert_eq!(waits[9..], [1, 2, 4, 8, 15, 15, 15]);
@@ -200,28 +204,28 @@ mod tests {
     #[test]
     fn failures_from_unknown_addresses_do_not_throttle_known_address_s13() {
         let mut attempts = Attempts::default();
-        attempts.succeed(desk(), UnixMs(0));
+        attempts.succeed(usual_address(), UnixMs(0));
         for _ in 0..30 {
-            attempts.fail(stranger(), UnixMs(1));
+            attempts.fail(unknown_address(), UnixMs(1));
         }
-        assert!(attempts.wait_until(stranger(), UnixMs(1)).is_some());
-        assert_eq!(attempts.wait_until(desk(), UnixMs(1)), None);
+        assert!(attempts.wait_until(unknown_address(), UnixMs(1)).is_some());
+        assert_eq!(attempts.wait_until(usual_address(), UnixMs(1)), None);
         // After 30 days, the address is unknown again.
         let later = UnixMs(KNOWN_FOR_MS);
         for _ in 0..30 {
-            attempts.fail(stranger(), later);
+            attempts.fail(unknown_address(), later);
         }
-        assert!(attempts.wait_until(desk(), later).is_some());
+        assert!(attempts.wait_until(usual_address(), later).is_some());
     }
 
     #[test]
     fn password_locks_after_100_consecutive_failures_s12() {
         let mut attempts = Attempts::default();
         for _ in 0..CONSECUTIVE_FAILURES_MAX - 1 {
-            attempts.fail(stranger(), UnixMs(0));
+            attempts.fail(unknown_address(), UnixMs(0));
         }
         assert!(!attempts.locked());
-        attempts.fail(desk(), UnixMs(0));
+        attempts.fail(usual_address(), UnixMs(0));
         assert!(attempts.locked());
     }
 }

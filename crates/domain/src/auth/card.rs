@@ -84,15 +84,15 @@ pub enum CardRejection {
 pub fn check_holder(
     state: &State,
     account: &Account,
-    shown: Option<&CardProof>,
+    presented: Option<&CardProof>,
 ) -> Result<(), CardRejection> {
-    let shown = shown.ok_or(CardRejection::NoProof)?;
-    revocation::check_chain(state, &shown.chain)?;
+    let presented = presented.ok_or(CardRejection::NoProof)?;
+    revocation::check_chain(state, &presented.chain)?;
     let own = account.card.as_ref();
-    if own.is_some_and(|card| card.number == shown.number) {
+    if own.is_some_and(|card| card.number == presented.number) {
         return Ok(());
     }
-    Err(match state.account_of_card(&shown.number) {
+    Err(match state.account_of_card(&presented.number) {
         Some(_) => CardRejection::OtherAccount,
         None => CardRejection::NotRegistered,
     })
@@ -105,11 +105,11 @@ pub fn check_holder(
 pub fn check(
     state: &State,
     account: &Account,
-    shown: Option<&CardProof>,
+    presented: Option<&CardProof>,
     now: UnixMs,
 ) -> Result<(), CardRejection> {
-    check_holder(state, account, shown)?;
-    match revocation::overdue(state, shown, now) {
+    check_holder(state, account, presented)?;
+    match revocation::overdue(state, presented, now) {
         Some(_) => Err(CardRejection::RevocationListOverdue),
         None => Ok(()),
     }
@@ -125,9 +125,10 @@ pub(crate) fn with_reason(state: &State, event: Event, reason: Option<CardReject
 
 /// Whether a command holds card data that release 0.1.0 would refuse to decode, or would ignore.
 pub(crate) fn needs_rules_v2(command: &Command) -> bool {
-    let in_proof = |shown: &Option<CardProof>| {
-        shown.as_ref().is_some_and(|shown| {
-            shown.number.needs_rules_v2() || shown.chain.iter().any(|one| one.coverage.is_some())
+    let in_proof = |presented: &Option<CardProof>| {
+        presented.as_ref().is_some_and(|presented| {
+            presented.number.needs_rules_v2()
+                || presented.chain.iter().any(|one| one.coverage.is_some())
         })
     };
     let in_account = |account: &Imported| {
@@ -145,17 +146,17 @@ pub(crate) fn needs_rules_v2(command: &Command) -> bool {
                 || act.new_account().is_some_and(in_account)
         }
         Command::Login(login::Command::Verify {
-            proof: Proof::Card(shown),
+            proof: Proof::Card(presented),
             ..
         })
         | Command::Initiation(initiation::Command::Begin {
-            second: SecondProof::CardSignature(shown),
+            second: SecondProof::CardSignature(presented),
             ..
         })
         | Command::Change(change::Command::VerifyStepUp {
-            proof: StepUpProof::Card(shown),
+            proof: StepUpProof::Card(presented),
             ..
-        }) => in_proof(shown),
+        }) => in_proof(presented),
         Command::Login(login::Command::Verify {
             proof: Proof::RejectedCard(_),
             ..

@@ -85,7 +85,7 @@ pub enum Verdict {
 impl Verdict {
     /// Whether the check succeeded against this version of the password.
     #[must_use]
-    pub fn fits(self, password: &Password) -> bool {
+    pub fn matches(self, password: &Password) -> bool {
         self == Self::Right {
             version: password.version,
         }
@@ -203,7 +203,7 @@ impl NewChannel {
     ///
     /// The confirming TOTP step counts as used, so it cannot also serve for the first login (S9).
     #[must_use]
-    pub fn confirmed(&self, proof: CodeProof, steps: Steps) -> Option<Channel> {
+    pub fn confirmed(&self, proof: CodeProof, steps: TotpWindow) -> Option<Channel> {
         match (self, proof) {
             (Self::Authenticator { seed }, CodeProof::Step(Some(step))) if steps.admit(step, 0) => {
                 Some(Channel::Authenticator {
@@ -219,7 +219,7 @@ impl NewChannel {
 
 /// The range of TOTP steps that can be accepted now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Steps {
+pub struct TotpWindow {
     /// The line's TOTP floor. Steps at or below it are rejected.
     pub floor: u64,
     /// The earliest step. It allows for the server's one-step tolerance and for replication delay.
@@ -228,7 +228,7 @@ pub struct Steps {
     pub last: u64,
 }
 
-impl Steps {
+impl TotpWindow {
     /// Whether `step` is in range and later than `last_step`, the last one accepted (S5).
     #[must_use]
     pub fn admit(self, step: u64, last_step: u64) -> bool {

@@ -19,7 +19,7 @@ use crate::primitives::time::UnixMs;
 use crate::state::State;
 
 /// Maximum number of live tokens per account. One more login ends the oldest token.
-pub const TOKENS_AN_ACCOUNT_MAX: usize = 16;
+pub const TOKENS_PER_ACCOUNT_MAX: usize = 16;
 /// Maximum number of live tokens on a line.
 pub const TOKENS_MAX: usize = 1_000_000;
 /// The number of recent token endings that the state keeps for watchers.
@@ -158,17 +158,19 @@ impl Tokens {
     /// Returns the token with this hash, if it is live.
     #[must_use]
     pub fn get(&self, id: &TokenId, now: UnixMs) -> Option<&Token> {
-        self.live.get(id, now).filter(|token| self.counts(token))
+        self.live
+            .get(id, now)
+            .filter(|token| self.is_current(token))
     }
 
     /// Whether the token was issued after its participant's tokens were last ended.
-    fn counts(&self, token: &Token) -> bool {
+    fn is_current(&self, token: &Token) -> bool {
         let endings = self.endings_of.get(&token.participant);
         token.endings == endings.copied().unwrap_or_default()
     }
 
     /// The account's live tokens, oldest first.
-    pub fn of<'a>(
+    pub fn for_account<'a>(
         &'a self,
         account: &'a AccountId,
         now: UnixMs,
@@ -231,7 +233,7 @@ impl Tokens {
     }
 
     /// Returns the ids of the account's stored tokens, oldest first, even those no longer valid.
-    fn kept_of(&self, account: &AccountId) -> Vec<TokenId> {
+    fn stored_ids(&self, account: &AccountId) -> Vec<TokenId> {
         self.by_account
             .range((account.clone(), UnixMs(0), Digest::ZERO)..)
             .take_while(|(owner, _, _)| owner == account)
@@ -240,8 +242,8 @@ impl Tokens {
     }
 
     pub(crate) fn issue(&mut self, token: Token) {
-        let owned = self.kept_of(&token.account);
-        let surplus = (owned.len() + 1).saturating_sub(TOKENS_AN_ACCOUNT_MAX);
+        let owned = self.stored_ids(&token.account);
+        let surplus = (owned.len() + 1).saturating_sub(TOKENS_PER_ACCOUNT_MAX);
         for id in owned.iter().take(surplus) {
             self.end(id);
         }
@@ -276,16 +278,16 @@ impl Tokens {
     }
 
     /// Ends all of the account's tokens, and returns their number.
-    pub(crate) fn end_of(&mut self, account: &AccountId) -> u32 {
-        let live = self.of(account, UnixMs(0)).count();
-        for id in &self.kept_of(account) {
+    pub(crate) fn end_for_account(&mut self, account: &AccountId) -> u32 {
+        let live = self.for_account(account, UnixMs(0)).count();
+        for id in &self.stored_ids(account) {
             self.end(id);
         }
         u32::try_from(live).unwrap_or(u32::MAX)
     }
 
     /// Ends all tokens that the front end obtained, and returns their number.
-    pub(crate) fn end_at(&mut self, front_end: &FrontEndId) -> u32 {
+    pub(crate) fn end_for_front_end(&mut self, front_end: &FrontEndId) -> u32 {
         self.end_where(|token| token.front_end == *front_end)
     }
 
@@ -343,7 +345,7 @@ pub enum Command {
         /// The caller's token.
         token: TokenId,
         /// The tokens to end.
-        which: Which,
+        which: LogoutScope,
     },
     /// Records activity, which extends the token's idle timeout (S31).
     Touch {
@@ -354,7 +356,7 @@ pub enum Command {
 
 /// The tokens that a logout ends.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Which {
+pub enum LogoutScope {
     /// The caller's token.
     This,
     /// All tokens of the account.
@@ -376,13 +378,13 @@ impl Command {
 ///
 /// # Errors
 /// `TokenEnded`, even if the token is live but belongs to another front end.
-pub(crate) fn shown<'a>(
+pub(crate) fn presented<'a>(
     state: &'a State,
     context: &Context<'_>,
     id: &TokenId,
 ) -> Result<&'a Token, Rejection> {
     state
-        .short
+        .short_lived
         .tokens
         .get(id, context.now)
         .filter(|token| match context.actor {
@@ -399,16 +401,16 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
     }
 }
 
-fn end(state: &mut State, context: &Context<'_>, id: &TokenId, which: &Which) -> Effect {
-    let token = match shown(state, context, id) {
+fn end(state: &mut State, context: &Context<'_>, id: &TokenId, which: &LogoutScope) -> Effect {
+    let token = match presented(state, context, id) {
         Ok(token) => token.clone(),
         Err(rejection) => return Effect::rejected(rejection, Event::new(Kind::LoggedOut)),
     };
-    let tokens = &mut state.short.tokens;
+    let tokens = &mut state.short_lived.tokens;
     let count = match which {
-        Which::This => u32::from(tokens.end(&token.id)),
-        Which::All => tokens.end_of(&token.account),
-        Which::One(other) => {
+        LogoutScope::This => u32::from(tokens.end(&token.id)),
+        LogoutScope::All => tokens.end_for_account(&token.account),
+        LogoutScope::One(other) => {
             let own = tokens
                 .get(other, context.now)
                 .is_some_and(|other| other.account == token.account);
@@ -428,11 +430,11 @@ fn touch(state: &mut State, context: &Context<'_>, id: &TokenId) -> Effect {
     let event = Event::new(Kind::TokenTouched);
     let found = match context.actor {
         Actor::BackEnd(_) => state
-            .short
+            .short_lived
             .tokens
             .get(id, context.now)
             .ok_or(Rejection::TokenEnded),
-        Actor::FrontEnd(_) => shown(state, context, id),
+        Actor::FrontEnd(_) => presented(state, context, id),
         Actor::Operator(_) | Actor::Node(_) | Actor::Script(_) => Err(Rejection::NotAllowed),
     };
     let token = match found {
@@ -445,7 +447,10 @@ fn touch(state: &mut State, context: &Context<'_>, id: &TokenId) -> Effect {
     if context.now.since(noted_at) < ACTIVITY_MS_MIN {
         return Effect::rejected(Rejection::AlreadySo, event);
     }
-    state.short.tokens.touch(id, context.now.plus(idle_ms));
+    state
+        .short_lived
+        .tokens
+        .touch(id, context.now.plus(idle_ms));
     let mut event = event.by(&account);
     event.account = Some(account);
     Effect::done(Answer::Nothing, event)

@@ -8,18 +8,18 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::access::registration::reason_fits;
+use crate::access::registration::validate_reason;
 use crate::access::{approval, canary};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
-use crate::audit::{Event, Kind, Repeat};
+use crate::audit::{Event, Kind, RepeatReason};
 use crate::directory::account::{Account, By, Status, review};
 use crate::line::Carry;
 use crate::primitives::digest::Digest;
 use crate::primitives::encoding;
 use crate::primitives::id::ParticipantId;
 use crate::primitives::table::Record;
-use crate::schedule::session::{self, Whose};
+use crate::schedule::session::{self, AccessTarget};
 use crate::state::State;
 use crate::topology::cluster;
 
@@ -180,15 +180,15 @@ impl Command {
 
 /// Whether the account's participant allows logins: it is active and has no hold.
 #[must_use]
-pub fn lets_in(state: &State, account: &Account) -> bool {
-    let held = Whose::Participant(account.participant.clone());
+pub fn allows_login(state: &State, account: &Account) -> bool {
+    let hold_key = AccessTarget::Participant(account.participant.clone());
     let firm = state.participants.get(&account.participant);
-    firm.is_none_or(Participant::active) && state.holds.get(&held).is_none()
+    firm.is_none_or(Participant::active) && state.holds.get(&hold_key).is_none()
 }
 
 /// Returns a rejection if the participant blocks logins. Report it only after a factor is verified.
 pub(crate) fn refusal(state: &State, account: &Account) -> Option<Rejection> {
-    (!lets_in(state, account)).then_some(Rejection::ParticipantSuspended)
+    (!allows_login(state, account)).then_some(Rejection::ParticipantSuspended)
 }
 
 pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command) -> Effect {
@@ -204,13 +204,16 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
         Command::Say { act, reason } => {
             event.participant = Some(act.participant.clone());
             let event = event.detail(format!("{}: {reason}", act.name()));
-            say(state, context, act, reason, event)
+            approve(state, context, act, reason, event)
         }
     }
 }
 
 /// Returns the participant, unless it is unknown or deleted.
-fn found<'a>(state: &'a State, id: &ParticipantId) -> Result<&'a Participant, Rejection> {
+fn find_participant<'a>(
+    state: &'a State,
+    id: &ParticipantId,
+) -> Result<&'a Participant, Rejection> {
     state.firm(id).ok_or(Rejection::OtherParticipant)
 }
 
@@ -222,19 +225,19 @@ fn suspend(
     reason: &str,
     event: Event,
 ) -> Effect {
-    let judged = session::operator(context).and_then(|operator| {
-        reason_fits(reason)?;
+    let checked = session::operator(context).and_then(|operator| {
+        validate_reason(reason)?;
         if id.is_canary() && state.participant(id).is_none() {
             return Err(Rejection::AlreadySo);
         }
-        let firm = found(state, id)?;
+        let firm = find_participant(state, id)?;
         match firm.active() {
             true => Ok((operator.clone(), firm.clone())),
             false => Err(Rejection::AlreadySo),
         }
     });
-    let (operator, mut firm) = match judged {
-        Ok(judged) => judged,
+    let (operator, mut firm) = match checked {
+        Ok(checked) => checked,
         Err(rejection) => return Effect::rejected(rejection, event),
     };
     let by = By::Operator(operator);
@@ -245,22 +248,23 @@ fn suspend(
     firm.endings = firm.endings.saturating_add(1);
     state.put_participant(firm);
     let carry = state.header.line.carry();
-    let repeat = (carry == Carry::DiscardedAtRollover).then_some(Repeat::ParticipantSuspension);
+    let repeat =
+        (carry == Carry::DiscardedAtRollover).then_some(RepeatReason::ParticipantSuspension);
     let effect = Effect::done(Answer::Changed { carry }, event.repeat(repeat));
     if id.is_canary() {
         // No person lost access, so there is nothing to review.
         return effect;
     }
-    review::note(state, context, &by, effect)
+    review::add_for_review(state, context, &by, effect)
 }
 
 /// Checks that the operation is possible in the current state, and returns its participant.
-fn judge(state: &State, act: &Act) -> Result<Participant, Rejection> {
+fn validate(state: &State, act: &Act) -> Result<Participant, Rejection> {
     if *act == canary::enabling() && state.participant(&act.participant).is_none() {
         let title = "Canary accounts".to_owned();
         return Ok(Participant::new(act.participant.clone(), title));
     }
-    let firm = found(state, &act.participant)?;
+    let firm = find_participant(state, &act.participant)?;
     if act.seen.is_some_and(|seen| seen != firm.etag()) {
         return Err(Rejection::ChangedSince);
     }
@@ -271,17 +275,23 @@ fn judge(state: &State, act: &Act) -> Result<Participant, Rejection> {
 }
 
 /// Records an operator's approval, and applies the operation once there are enough.
-fn say(state: &mut State, context: &Context<'_>, act: &Act, reason: &str, event: Event) -> Effect {
-    let judged = cluster::may_set(state, context)
-        .and_then(|()| reason_fits(reason))
-        .and_then(|()| judge(state, act))
+fn approve(
+    state: &mut State,
+    context: &Context<'_>,
+    act: &Act,
+    reason: &str,
+    event: Event,
+) -> Effect {
+    let checked = cluster::may_set(state, context)
+        .and_then(|()| validate_reason(reason))
+        .and_then(|()| validate(state, act))
         .and_then(|firm| Ok((firm, session::operator(context)?.clone())));
-    let (mut firm, operator) = match judged {
-        Ok(judged) => judged,
+    let (mut firm, operator) = match checked {
+        Ok(checked) => checked,
         Err(rejection) => return Effect::rejected(rejection, event),
     };
     let about = format!("participant {}", act.participant);
-    let noted = approval::note(
+    let noted = approval::record_approval(
         state,
         context,
         about,

@@ -46,7 +46,7 @@ impl InitiationCheck {
         for id in self.initiated {
             let account = state.account(&id);
             // Deleting a participant leaves no record for each of its accounts.
-            if account.is_some_and(|account| state.gone(account)) {
+            if account.is_some_and(|account| state.is_deleted(account)) {
                 continue;
             }
             let found = account.is_some_and(|account| account.otp.is_some());
@@ -95,7 +95,7 @@ impl DiscardCheck {
         let mut result = ChangedAccounts::default();
         for account in closed.accounts() {
             let before = genesis.account(&account.id);
-            if before.is_some_and(|before| lasting(before) == lasting(account)) {
+            if before.is_some_and(|before| stable_fields(before) == stable_fields(account)) {
                 continue;
             }
             result.changed += 1;
@@ -112,7 +112,7 @@ impl DiscardCheck {
 
 /// Returns the parts of an account that only a listed change may alter. A login can alter the
 /// others: failure counters, the last code used, and a rehashed verifier.
-fn lasting(account: &Account) -> impl PartialEq + '_ {
+fn stable_fields(account: &Account) -> impl PartialEq + '_ {
     let card = account.card.as_deref();
     let otp = account.otp.as_deref();
     (

@@ -5,7 +5,7 @@ pub mod statement;
 
 use serde::{Deserialize, Serialize};
 
-use crate::access::script::{self, Deed};
+use crate::access::script::{self, ScriptOperation};
 use crate::apply::envelope::{Actor, Command};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
@@ -176,7 +176,7 @@ fn authorised_until(
             result.session.as_ref() == Some(&grant.terms.session)
         }
         DrillKind::FailoverAndReturn => {
-            grant.terms.deeds.contains(&Deed::SwitchOver) && grant.used > 0
+            grant.terms.deeds.contains(&ScriptOperation::SwitchOver) && grant.used > 0
         }
     };
     let own = state

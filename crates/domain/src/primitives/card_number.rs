@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::primitives::id::{self, NAME_BYTES_MAX};
-use crate::primitives::text::misleads;
+use crate::primitives::text::is_misleading;
 
 /// Maximum length of a certificate's serial number (RFC 5280 §4.1.2.2 allows 20 bytes).
 pub const SERIAL_BYTES_MAX: usize = 32;
@@ -68,7 +68,7 @@ fn is_upn(text: &str) -> bool {
     let part = |part: &str, punctuation: &str| {
         let allowed = |letter: char| match letter.is_ascii() {
             true => letter.is_ascii_alphanumeric() || punctuation.contains(letter),
-            false => !letter.is_whitespace() && !misleads(letter),
+            false => !letter.is_whitespace() && !is_misleading(letter),
         };
         !part.is_empty() && part.chars().all(allowed)
     };

@@ -42,9 +42,9 @@ pub(crate) fn well_formed(text: &str) -> bool {
 }
 
 /// Parses an identifier from a borrowed string, to avoid a copy. A state has millions of them.
-struct Text<T>(fn(&str) -> Result<T, Malformed>);
+struct IdVisitor<T>(fn(&str) -> Result<T, Malformed>);
 
-impl<T> Visitor<'_> for Text<T> {
+impl<T> Visitor<'_> for IdVisitor<T> {
     type Value = T;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -114,7 +114,7 @@ macro_rules! name {
 
         impl<'de> Deserialize<'de> for $name {
             fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-                from.deserialize_str(Text(Self::from_stored))
+                from.deserialize_str(IdVisitor(Self::from_stored))
             }
         }
 
@@ -216,19 +216,19 @@ impl AccountId {
 pub struct NodeId(pub u64);
 
 /// The number of node slots, including the unused slot 0.
-pub const PLACES: u64 = 1_000;
+pub const NODE_SLOTS: u64 = 1_000;
 
 impl NodeId {
     /// Returns the node's slot, which is the id used in certificates and configuration files.
     #[must_use]
-    pub fn place(self) -> Self {
-        Self(self.0 % PLACES)
+    pub fn slot(self) -> Self {
+        Self(self.0 % NODE_SLOTS)
     }
 
     /// Returns the id of the next incarnation in the same slot.
     #[must_use]
-    pub fn next_life(self) -> Self {
-        Self(self.0.saturating_add(PLACES))
+    pub fn next_incarnation(self) -> Self {
+        Self(self.0.saturating_add(NODE_SLOTS))
     }
 }
 

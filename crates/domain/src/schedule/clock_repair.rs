@@ -69,7 +69,7 @@ impl ClockRepair {
     /// Scans all accounts, and rewrites only those that were used while the clock was wrong.
     fn repair_accounts(&self, state: &mut State, ahead_ms: u64) {
         let floor = state.header.totp_floor;
-        let first = state.steps(self.wrong_from).first.max(floor + 1);
+        let first = state.totp_window(self.wrong_from).first.max(floor + 1);
         let affected = |account: &&Account| {
             let mut attempts = account.attempts.values();
             attempts.any(|attempts| attempts.failed_after(self.to))

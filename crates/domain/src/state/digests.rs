@@ -19,13 +19,13 @@ pub struct Digests {
 /// The inputs of a state's digests. They are cheap to capture after every entry, so that the
 /// digests are computed only on demand.
 #[derive(Debug, Clone)]
-pub struct Undigested {
+pub struct DigestInputs {
     account: [SetHash; 4],
     rest: [SetHash; 20],
     header: Header,
     founding: Digest,
     centres: Digest,
-    certificate: Digest,
+    promotion_order: Digest,
     policy: Digest,
     calendar: Digest,
     migration: Digest,
@@ -43,9 +43,9 @@ fn sum(hashes: &[SetHash]) -> Digest {
     sum.digest()
 }
 
-impl Undigested {
+impl DigestInputs {
     pub(super) fn from_state(state: &State) -> Self {
-        let [notices, told] = state.outbox.hashes();
+        let [notices, notified] = state.outbox.hashes();
         let [requests, request_floors] = state.requests.hashes();
         let account = [
             state.participants.hash(),
@@ -55,7 +55,7 @@ impl Undigested {
         ];
         let rest = [
             notices,
-            told,
+            notified,
             state.reviews.hash(),
             state.plans.hash(),
             state.keys.hash(),
@@ -69,28 +69,28 @@ impl Undigested {
             state.unknown.hash(),
             requests,
             request_floors,
-            state.short.tokens.live().hash(),
-            state.short.logins.hash(),
-            state.short.activations.hash(),
-            state.short.procedures.hash(),
-            state.short.mailed.hash(),
+            state.short_lived.tokens.live().hash(),
+            state.short_lived.logins.hash(),
+            state.short_lived.activations.hash(),
+            state.short_lived.procedures.hash(),
+            state.short_lived.mailed.hash(),
         ];
         let founding = state.founding.as_ref().map(|held| held.digest);
         let centres = state.centres.as_ref().map(|held| held.digest);
-        let certificate = state.certificate.as_ref().map(|held| held.digest);
+        let promotion_order = state.promotion_order.as_ref().map(|held| held.digest);
         Self {
             account: account.map(Clone::clone),
             rest: rest.map(Clone::clone),
             header: state.header.clone(),
             founding: founding.unwrap_or(Digest::ZERO),
             centres: centres.unwrap_or(Digest::ZERO),
-            certificate: certificate.unwrap_or(Digest::ZERO),
+            promotion_order: promotion_order.unwrap_or(Digest::ZERO),
             policy: state.policy.digest,
             calendar: state.calendar.digest,
             migration: state.migration.digest,
             revocations: (!state.revocations.is_empty()).then(|| state.revocations.hash().clone()),
-            tokens_ended: state.short.tokens.ended(),
-            endings: state.short.tokens.endings_hash(),
+            tokens_ended: state.short_lived.tokens.ended(),
+            endings: state.short_lived.tokens.endings_hash(),
             notices: state.outbox.counts(),
         }
     }
@@ -111,7 +111,7 @@ impl Undigested {
                 &encoding::encode(&self.header),
                 &self.founding.0,
                 &self.centres.0,
-                &self.certificate.0,
+                &self.promotion_order.0,
                 &self.policy.0,
                 &self.calendar.0,
                 &self.migration.0,

@@ -9,24 +9,24 @@ mod digests;
 mod queries;
 mod rows;
 
-pub use digests::{Digests, Undigested};
-pub use queries::ERASED_AN_ENTRY;
+pub use digests::{DigestInputs, Digests};
+pub use queries::ERASED_PER_ENTRY;
 pub use rows::{Damaged, Row};
 
-use crate::access::approval::Pending;
+use crate::access::approval::PendingApproval;
 use crate::access::keys::Key;
 use crate::access::policy::Policy;
-use crate::access::registration::{Holder, Registration};
+use crate::access::registration::{CallerId, Registration};
 use crate::access::script::Grant;
 use crate::apply::outcome::Rejection;
 use crate::apply::request::Requests;
 use crate::apply::rules;
 use crate::audit;
 use crate::auth::change::Procedure;
-use crate::auth::factor::Steps;
+use crate::auth::factor::TotpWindow;
 use crate::auth::initiation::Activation;
-use crate::auth::login::{Login, Mailed, Unknown, UnknownId};
-use crate::auth::migration::{Migration, Proposal, Terms};
+use crate::auth::login::{Login, MailCounter, Unknown, UnknownId};
+use crate::auth::migration::{Migration, ParticipantTerms, Proposal};
 use crate::auth::revocation;
 use crate::auth::token::Tokens;
 use crate::auth::totp;
@@ -46,7 +46,7 @@ use crate::schedule::calendar::{Calendar, Day};
 use crate::schedule::session::{Approvals, Hold, Plan};
 use crate::topology::centre::Centres;
 use crate::topology::cluster::Founding;
-use crate::topology::promotion::Certificate;
+use crate::topology::promotion::PromotionOrder;
 use crate::topology::protection::Protection;
 
 /// The newest rules version in this binary. The leader raises a line to it once all nodes have it.
@@ -96,15 +96,15 @@ pub struct Header {
 /// All single-use and short-lived records. They are outside the account digest, and all end when
 /// service moves to another line.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Short {
+pub(crate) struct ShortLived {
     pub(crate) tokens: Tokens,
     pub(crate) logins: Expiring<Login>,
     pub(crate) activations: Expiring<Activation>,
     pub(crate) procedures: Expiring<Procedure>,
-    pub(crate) mailed: Expiring<Mailed>,
+    pub(crate) mailed: Expiring<MailCounter>,
 }
 
-impl Short {
+impl ShortLived {
     pub(crate) fn end_all(&mut self) {
         self.tokens.end_all();
         self.logins = Expiring::default();
@@ -143,7 +143,7 @@ pub struct State {
     pub(crate) header: Header,
     pub(crate) founding: Option<Digested<Founding>>,
     pub(crate) centres: Option<Digested<Centres>>,
-    pub(crate) certificate: Option<Digested<Certificate>>,
+    pub(crate) promotion_order: Option<Digested<PromotionOrder>>,
     pub(crate) policy: Digested<Policy>,
     pub(crate) calendar: Digested<Calendar>,
     pub(crate) participants: Table<Participant>,
@@ -157,12 +157,12 @@ pub struct State {
     pub(crate) change_requests: ChangeRequests,
     pub(crate) reviews: Expiring<Review>,
     pub(crate) migration: Digested<Migration>,
-    pub(crate) terms: Table<Terms>,
+    pub(crate) terms: Table<ParticipantTerms>,
     pub(crate) proposals: Expiring<Proposal>,
-    pub(crate) pending: Expiring<Pending>,
+    pub(crate) pending: Expiring<PendingApproval>,
     pub(crate) registrations: Table<Registration>,
     pub(crate) grants: Expiring<Grant>,
-    pub(crate) revocations: Table<revocation::Kept>,
+    pub(crate) revocations: Table<revocation::StoredList>,
     pub(crate) keys: Table<Key>,
     pub(crate) plans: Table<Plan>,
     pub(crate) approvals: Table<Approvals>,
@@ -171,7 +171,7 @@ pub struct State {
     pub(crate) unknown: Expiring<Unknown>,
     pub(crate) requests: Requests,
     pub(crate) outbox: Outbox,
-    pub(crate) short: Short,
+    pub(crate) short_lived: ShortLived,
 }
 
 impl Default for State {
@@ -206,7 +206,7 @@ impl State {
             },
             founding: None,
             centres: None,
-            certificate: None,
+            promotion_order: None,
             policy: Digested::new(Policy::default()),
             calendar: Digested::new(Calendar::default()),
             participants: Table::default(),
@@ -232,7 +232,7 @@ impl State {
             unknown: Expiring::default(),
             requests: Requests::default(),
             outbox: Outbox::default(),
-            short: Short::default(),
+            short_lived: ShortLived::default(),
         }
     }
 
@@ -299,7 +299,7 @@ impl State {
     /// The number of rows in the tables that dominate the size of a snapshot.
     #[must_use]
     pub fn bulk_rows(&self) -> usize {
-        self.accounts.len() + self.requests.records().len() + self.short.tokens.live().len()
+        self.accounts.len() + self.requests.records().len() + self.short_lived.tokens.live().len()
     }
 
     /// Iterates over the participant's accounts that are not deleted, starting at the id `from`.
@@ -334,7 +334,7 @@ impl State {
 
     /// Returns the participant's login method settings and enrolments; `None` means the defaults.
     #[must_use]
-    pub fn terms(&self, participant: &ParticipantId) -> Option<&Terms> {
+    pub fn terms(&self, participant: &ParticipantId) -> Option<&ParticipantTerms> {
         self.terms.get(participant)
     }
 
@@ -345,7 +345,7 @@ impl State {
     }
 
     /// Iterates over operations waiting for more approvals, such as policy changes and grants.
-    pub fn pending(&self, now: UnixMs) -> impl Iterator<Item = &Pending> {
+    pub fn pending(&self, now: UnixMs) -> impl Iterator<Item = &PendingApproval> {
         let pending = self.pending.iter();
         pending.filter(move |pending| now < pending.ends_at)
     }
@@ -357,7 +357,7 @@ impl State {
 
     /// The caller, if it is registered and not retired.
     #[must_use]
-    pub fn registered(&self, holder: &Holder) -> Option<&Registration> {
+    pub fn registered(&self, holder: &CallerId) -> Option<&Registration> {
         let known = self.registrations.get(holder)?;
         known.retired.is_none().then_some(known)
     }
@@ -365,7 +365,7 @@ impl State {
     /// The operators that are registered now.
     pub fn operators(&self) -> impl Iterator<Item = &Registration> {
         let live = self.registrations().filter(|known| known.retired.is_none());
-        live.filter(|known| matches!(known.holder, Holder::Operator(_)))
+        live.filter(|known| matches!(known.holder, CallerId::Operator(_)))
     }
 
     /// Iterates over script grants, including recently expired and withdrawn ones.
@@ -381,7 +381,7 @@ impl State {
     /// Returns one of this authority's revocation lists: the complete list, if it has one.
     #[must_use]
     pub fn revocation_list(&self, issuer: &revocation::IssuerId) -> Option<&revocation::List> {
-        revocation::of_issuer(self, *issuer).next()
+        revocation::issuer_lists(self, *issuer).next()
     }
 
     /// Returns the session's plan, if the session has been opened.
@@ -409,19 +409,19 @@ impl State {
     /// The live tokens.
     #[must_use]
     pub fn tokens(&self) -> &Tokens {
-        &self.short.tokens
+        &self.short_lived.tokens
     }
 
     /// Returns the login with this id, if it is in progress.
     #[must_use]
     pub fn login(&self, id: &crate::primitives::id::LoginId, now: UnixMs) -> Option<&Login> {
-        self.short.logins.get(id, now)
+        self.short_lived.logins.get(id, now)
     }
 
     /// The account's activation codes.
     #[must_use]
     pub fn activation(&self, account: &AccountId, now: UnixMs) -> Option<&Activation> {
-        self.short.activations.get(account, now)
+        self.short_lived.activations.get(account, now)
     }
 
     /// Returns the procedure with this id, if it is in progress.
@@ -431,7 +431,7 @@ impl State {
         id: &crate::primitives::id::ProcedureId,
         now: UnixMs,
     ) -> Option<&Procedure> {
-        self.short.procedures.get(id, now)
+        self.short_lived.procedures.get(id, now)
     }
 
     /// Returns the notices that are waiting to be mailed.
@@ -491,9 +491,9 @@ impl State {
     }
 
     /// The TOTP steps that can be accepted at `now`.
-    pub(crate) fn steps(&self, now: UnixMs) -> Steps {
+    pub(crate) fn totp_window(&self, now: UnixMs) -> TotpWindow {
         let skew_ms = self.policy.clock_skew_ms;
-        Steps {
+        TotpWindow {
             floor: self.header.totp_floor,
             first: totp::step(now.minus(skew_ms)).saturating_sub(totp::STEPS_BACK),
             last: self.policy.latest_totp_step(now),
@@ -511,23 +511,23 @@ impl State {
     pub(crate) fn put_account(&mut self, account: Account) {
         let id = account.id.clone();
         let former = self.accounts.set(account);
-        let Some(now) = self.accounts.get(&id) else {
+        let Some(stored) = self.accounts.get(&id) else {
             return;
         };
         // Write the indexes only if they change, which is rare, to keep entries fast.
-        let is_found = !now.deleted();
-        if former.as_ref().is_some_and(|former| !former.deleted()) != is_found {
-            let place = (now.participant.clone(), id.clone());
-            let admins = (now.class == Class::DelegatedAdmin).then_some(&mut self.admins);
+        let is_indexed = !stored.deleted();
+        if former.as_ref().is_some_and(|former| !former.deleted()) != is_indexed {
+            let index_key = (stored.participant.clone(), id.clone());
+            let admins = (stored.class == Class::DelegatedAdmin).then_some(&mut self.admins);
             for index in admins.into_iter().chain([&mut self.by_participant]) {
-                match is_found {
-                    true => index.insert(place.clone()),
-                    false => index.remove(&place),
+                match is_indexed {
+                    true => index.insert(index_key.clone()),
+                    false => index.remove(&index_key),
                 };
             }
         }
         let card = |account: &Account| account.card.as_ref().map(|card| card.number.clone());
-        let (had, has) = (former.as_deref().and_then(card), card(now));
+        let (had, has) = (former.as_deref().and_then(card), card(stored));
         if had != has {
             if let Some(had) = had {
                 self.by_card.remove(&had);
@@ -537,7 +537,7 @@ impl State {
             }
         }
         if let Some(former) = &former {
-            self.outbox.note_change(former, now);
+            self.outbox.note_change(former, stored);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Queries on the state that combine several records, and the upkeep of participants.
 
-use super::{Digests, State, Undigested};
-use crate::access::keys::{Key, Place, Purpose, Stage, values_by};
+use super::{DigestInputs, Digests, State};
+use crate::access::keys::{Key, Purpose, SecretLocation, Stage, encrypted_values};
 use crate::directory::account::review::Review;
 use crate::directory::account::{Account, By, Status};
 use crate::directory::notice::REMINDERS_ROOM;
@@ -10,27 +10,27 @@ use crate::line::LineId;
 use crate::primitives::id::{AccountId, ParticipantId};
 use crate::primitives::table::Expires as _;
 use crate::schedule::clock_repair::TOLERANCE_MS;
+use crate::schedule::session::AccessTarget;
 use crate::schedule::session::Plan;
-use crate::schedule::session::Whose;
 use crate::topology::centre::Centres;
 use crate::topology::cluster::Centre;
-use crate::topology::promotion::Certificate;
+use crate::topology::promotion::PromotionOrder;
 use crate::{CentreName, NodeId, Rejection, SessionId, UnixMs};
 
 /// Maximum number of deleted participants' accounts that one entry erases.
-pub const ERASED_AN_ENTRY: usize = 64;
+pub const ERASED_PER_ENTRY: usize = 64;
 
 impl State {
     /// The digests of the state.
     #[must_use]
     pub fn digests(&self) -> Digests {
-        self.undigested().digests()
+        self.digest_inputs().digests()
     }
 
     /// Captures the inputs of the state's digests, without computing them.
     #[must_use]
-    pub fn undigested(&self) -> Undigested {
-        Undigested::from_state(self)
+    pub fn digest_inputs(&self) -> DigestInputs {
+        DigestInputs::from_state(self)
     }
 
     /// The keys, by id.
@@ -64,8 +64,8 @@ impl State {
 
     /// Counts the values in this line's state that are encrypted under the key.
     #[must_use]
-    pub fn values_sealed_by(&self, key: u32) -> u64 {
-        values_by(self, |by| by == key)
+    pub fn values_encrypted_by(&self, key: u32) -> u64 {
+        encrypted_values(self, |by| by == key)
             .count()
             .try_into()
             .unwrap_or(u64::MAX)
@@ -75,22 +75,23 @@ impl State {
     pub fn to_reseal(
         &self,
         key: u32,
-    ) -> impl Iterator<Item = (Place, &crate::auth::factor::Sealed)> + '_ {
-        values_by(self, move |by| by != key)
+    ) -> impl Iterator<Item = (SecretLocation, &crate::auth::factor::Sealed)> + '_ {
+        encrypted_values(self, move |by| by != key)
     }
 
     /// Returns the session whose branch the secondary should run; it runs one at a time. A session
     /// opened without the primary has priority until its rollover. Otherwise the result is the
     /// session for which this line is paused.
     #[must_use]
-    pub fn standing_branch(&self) -> Option<&SessionId> {
+    pub fn active_branch(&self) -> Option<&SessionId> {
         let unplanned = self.unplanned().next().map(|plan| &plan.session.id);
         unplanned.or(self.header.fence.as_ref())
     }
 
     /// The plans that were opened without the primary and are not rolled over yet.
     pub fn unplanned(&self) -> impl Iterator<Item = &Plan> {
-        self.plans().filter(|plan| plan.is_unplanned_and_stands())
+        self.plans()
+            .filter(|plan| plan.is_unplanned_and_unfinished())
     }
 
     /// Returns the centres, or `None` before bootstrap.
@@ -139,8 +140,8 @@ impl State {
 
     /// Returns the promotion order that started this main line; `None` in the first epoch.
     #[must_use]
-    pub fn certificate(&self) -> Option<&Certificate> {
-        self.certificate.as_deref()
+    pub fn promotion_order(&self) -> Option<&PromotionOrder> {
+        self.promotion_order.as_deref()
     }
 
     /// Whether this line applies entries by `version` or a later one.
@@ -180,7 +181,7 @@ impl State {
 
     /// Whether the account or its participant is deleted.
     #[must_use]
-    pub fn gone(&self, account: &Account) -> bool {
+    pub fn is_deleted(&self, account: &Account) -> bool {
         let firm = self.participants.get(&account.participant);
         account.deleted() || firm.is_some_and(Participant::deleted)
     }
@@ -193,16 +194,16 @@ impl State {
         }
         let former = self.participants.set(firm);
         if former.map_or(0, |former| former.endings) != endings {
-            self.short.tokens.end_participant(&id, endings);
+            self.short_lived.tokens.end_participant(&id, endings);
         }
     }
 
     /// Whether the participant has an active delegated administrator who is not in `excluded`.
-    pub(crate) fn has_admin(&self, firm: &ParticipantId, beside: &[By]) -> bool {
+    pub(crate) fn has_admin(&self, firm: &ParticipantId, excluded: &[By]) -> bool {
         self.admins
             .range((firm.clone(), AccountId::first())..)
             .take_while(|(owner, _)| owner == firm)
-            .filter(|(_, id)| !beside.contains(&By::Account(id.clone())))
+            .filter(|(_, id)| !excluded.contains(&By::Account(id.clone())))
             .any(|(_, id)| self.accounts.get(id).is_some_and(Account::active))
     }
 
@@ -211,7 +212,7 @@ impl State {
     }
 
     /// Rebuilds the set of deleted participants that still have accounts, after loading a snapshot.
-    pub(super) fn find_erasing(&mut self) {
+    pub(super) fn rebuild_erasing(&mut self) {
         let deleted = self.participants.iter().filter(|firm| firm.deleted());
         let left = deleted.filter(|firm| self.has_accounts(&firm.id));
         self.erasing = left.map(|firm| firm.id.clone()).collect();
@@ -219,7 +220,9 @@ impl State {
 
     /// Restores a participant from a snapshot. Token endings are restored from their own rows.
     pub(super) fn restore_participant(&mut self, firm: Participant) {
-        self.short.tokens.set_endings_of(&firm.id, firm.endings);
+        self.short_lived
+            .tokens
+            .set_endings_of(&firm.id, firm.endings);
         self.participants.set(firm);
     }
 
@@ -237,12 +240,13 @@ impl State {
             return;
         };
         let first = AccountId::first();
-        let left = self.accounts_of(&id, &first).take(ERASED_AN_ENTRY);
+        let left = self.accounts_of(&id, &first).take(ERASED_PER_ENTRY);
         let left: Vec<Account> = left.cloned().collect();
         for mut account in left {
             account.delete(at, by.clone());
-            self.short.activations.remove(&account.id);
-            self.holds.remove(&Whose::Account(account.id.clone()));
+            self.short_lived.activations.remove(&account.id);
+            self.holds
+                .remove(&AccessTarget::Account(account.id.clone()));
             self.put_account(account);
         }
         if !self.has_accounts(&id) {

@@ -3,16 +3,16 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Digested, Header, RULES_VERSION, State};
-use crate::access::approval::Pending;
+use crate::access::approval::PendingApproval;
 use crate::access::keys::Key;
 use crate::access::policy::Policy;
 use crate::access::registration::Registration;
 use crate::access::script::Grant;
-use crate::apply::request::{Answered, RequestFloor};
+use crate::apply::request::{ExecutedRequest, RequestFloor};
 use crate::auth::change::Procedure;
 use crate::auth::initiation::Activation;
-use crate::auth::login::{Login, Mailed, Unknown};
-use crate::auth::migration::{Migration, Proposal, Terms};
+use crate::auth::login::{Login, MailCounter, Unknown};
+use crate::auth::migration::{Migration, ParticipantTerms, Proposal};
 use crate::auth::revocation;
 use crate::auth::token::{Endings, Token};
 use crate::directory::account::Account;
@@ -25,7 +25,7 @@ use crate::schedule::calendar::Calendar;
 use crate::schedule::session::{Approvals, Hold, Plan};
 use crate::topology::centre::Centres;
 use crate::topology::cluster::Founding;
-use crate::topology::promotion::Certificate;
+use crate::topology::promotion::PromotionOrder;
 
 /// One record of a state, as stored in snapshots and genesis files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,7 +37,7 @@ pub enum Row {
     /// The current centres and their nodes.
     Centres(Box<Centres>),
     /// The promotion order that started this main line.
-    Certificate(Box<Certificate>),
+    Certificate(Box<PromotionOrder>),
     /// The policy.
     Policy(Policy),
     /// The calendar.
@@ -51,11 +51,11 @@ pub enum Row {
     /// The service-wide go-live and login method settings.
     Migration(Migration),
     /// A participant's login method settings and enrolments.
-    Terms(Terms),
+    Terms(ParticipantTerms),
     /// A migration change that is waiting for more approvals.
     Proposal(Box<Proposal>),
     /// A smartcard revocation list.
-    Revocations(Box<revocation::Kept>),
+    Revocations(Box<revocation::StoredList>),
     /// A session's plan.
     Plan(Box<Plan>),
     /// The approvals of a session operation.
@@ -65,7 +65,7 @@ pub enum Row {
     /// The failures of an unknown user id.
     Unknown(Unknown),
     /// The deduplication record of an executed request.
-    Request(Box<Answered>),
+    Request(Box<ExecutedRequest>),
     /// A live token.
     Token(Box<Token>),
     /// The recent token endings.
@@ -77,7 +77,7 @@ pub enum Row {
     /// A procedure in progress.
     Procedure(Box<Procedure>),
     /// The rate-limit counter for codes mailed to an account.
-    Mailed(Mailed),
+    Mailed(MailCounter),
     /// A notice that is waiting to be mailed.
     Notice(Box<Notice>),
     /// The count of notices recently sent to a person.
@@ -85,7 +85,7 @@ pub enum Row {
     /// The notice queue's counters.
     NoticeCounts(Counts),
     /// An operation that is waiting for more approvals.
-    Pending(Box<Pending>),
+    Pending(Box<PendingApproval>),
     /// A caller's registration.
     Registration(Box<Registration>),
     /// A script's grant.
@@ -126,11 +126,11 @@ impl State {
                     .map(|founding| Row::Founding(Box::new(founding.clone()))),
             )
             .chain(boxed(self.centres().into_iter(), Row::Centres))
-            .chain(boxed(self.certificate().into_iter(), Row::Certificate))
+            .chain(boxed(self.promotion_order().into_iter(), Row::Certificate))
             .chain([
                 Row::Policy(Policy::clone(&self.policy)),
                 Row::Calendar(Box::new(Calendar::clone(&self.calendar))),
-                Row::Endings(self.short.tokens.endings()),
+                Row::Endings(self.short_lived.tokens.endings()),
                 Row::Migration(Migration::clone(&self.migration)),
             ])
             .chain(self.participants.iter().cloned().map(Row::Participant))
@@ -146,14 +146,14 @@ impl State {
             .chain(self.unknown.iter().cloned().map(Row::Unknown))
             .chain(boxed(self.requests.records().iter(), Row::Request))
             .chain(self.requests.floors().cloned().map(Row::RequestFloor))
-            .chain(boxed(self.short.tokens.live().iter(), Row::Token))
-            .chain(boxed(self.short.logins.iter(), Row::Login))
-            .chain(boxed(self.short.activations.iter(), Row::Activation))
-            .chain(boxed(self.short.procedures.iter(), Row::Procedure))
-            .chain(self.short.mailed.iter().cloned().map(Row::Mailed))
+            .chain(boxed(self.short_lived.tokens.live().iter(), Row::Token))
+            .chain(boxed(self.short_lived.logins.iter(), Row::Login))
+            .chain(boxed(self.short_lived.activations.iter(), Row::Activation))
+            .chain(boxed(self.short_lived.procedures.iter(), Row::Procedure))
+            .chain(self.short_lived.mailed.iter().cloned().map(Row::Mailed))
             .chain([Row::NoticeCounts(self.outbox.counts())])
             .chain(boxed(self.outbox.iter(), Row::Notice))
-            .chain(self.outbox.told().cloned().map(Row::Told))
+            .chain(self.outbox.history().cloned().map(Row::Told))
             .chain(boxed(self.pending.iter(), Row::Pending))
             .chain(boxed(self.registrations.iter(), Row::Registration))
             .chain(boxed(self.grants.iter(), Row::Grant))
@@ -173,8 +173,8 @@ impl State {
                 Row::Header(found) => header = Some(found),
                 Row::Founding(founding) => state.founding = Some(Digested::new(*founding)),
                 Row::Centres(centres) => state.centres = Some(Digested::new(*centres)),
-                Row::Certificate(certificate) => {
-                    state.certificate = Some(Digested::new(*certificate));
+                Row::Certificate(order) => {
+                    state.promotion_order = Some(Digested::new(*order));
                 }
                 Row::Policy(policy) => state.policy = Digested::new(policy),
                 Row::Calendar(calendar) => state.calendar = Digested::new(*calendar),
@@ -184,22 +184,22 @@ impl State {
                 Row::Migration(migration) => state.migration = Digested::new(migration),
                 Row::Terms(terms) => drop(state.terms.set(terms)),
                 Row::Proposal(proposal) => state.proposals.set(*proposal),
-                Row::Revocations(kept) => drop(state.revocations.set(*kept)),
+                Row::Revocations(list) => drop(state.revocations.set(*list)),
                 Row::Plan(plan) => drop(state.plans.set(*plan)),
                 Row::Key(key) => drop(state.keys.set(*key)),
                 Row::Approvals(approvals) => drop(state.approvals.set(approvals)),
                 Row::Hold(hold) => drop(state.holds.set(hold)),
                 Row::Unknown(unknown) => state.unknown.set(unknown),
-                Row::Request(answered) => state.requests.restore(*answered),
+                Row::Request(request) => state.requests.restore(*request),
                 Row::RequestFloor(floor) => state.requests.restore_floor(floor),
-                Row::Token(token) => state.short.tokens.issue(*token),
-                Row::Endings(endings) => state.short.tokens.set_endings(endings),
-                Row::Login(login) => state.short.logins.set(*login),
-                Row::Activation(activation) => state.short.activations.set(*activation),
-                Row::Procedure(procedure) => state.short.procedures.set(*procedure),
-                Row::Mailed(mailed) => state.short.mailed.set(mailed),
+                Row::Token(token) => state.short_lived.tokens.issue(*token),
+                Row::Endings(endings) => state.short_lived.tokens.set_endings(endings),
+                Row::Login(login) => state.short_lived.logins.set(*login),
+                Row::Activation(activation) => state.short_lived.activations.set(*activation),
+                Row::Procedure(procedure) => state.short_lived.procedures.set(*procedure),
+                Row::Mailed(mailed) => state.short_lived.mailed.set(mailed),
                 Row::Notice(notice) => state.outbox.restore(*notice),
-                Row::Told(told) => state.outbox.restore_told(told),
+                Row::Told(history) => state.outbox.restore_history(history),
                 Row::NoticeCounts(counts) => state.outbox.set_counts(counts),
                 Row::Pending(pending) => state.pending.set(*pending),
                 Row::Registration(known) => drop(state.registrations.set(*known)),
@@ -215,7 +215,7 @@ impl State {
             });
         }
         state.header = header;
-        state.find_erasing();
+        state.rebuild_erasing();
         Ok(state)
     }
 }

@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::access::keys::Stage;
-use crate::access::registration::{self, reason_fits};
+use crate::access::registration::{self, validate_reason};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::request::Requests;
 use crate::apply::{Context, Effect};
@@ -66,13 +66,13 @@ impl Backup {
     /// Builds the metadata for a backup of `state`, encrypted with `encryption_key`. Returns `None`
     /// before the cluster is initialised.
     #[must_use]
-    pub fn of(state: &State, taken: Taken, seal: u32) -> Option<Self> {
+    pub fn from_state(state: &State, origin: BackupOrigin, encryption_key: u32) -> Option<Self> {
         let founding = state.founding()?;
         let needed = state.keys().filter(|key| key.needed()).map(|key| key.id);
-        let mut keys = vec![seal];
-        keys.extend(needed.filter(|id| *id != seal));
+        let mut keys = vec![encryption_key];
+        keys.extend(needed.filter(|id| *id != encryption_key));
         Some(Self {
-            id: taken.id,
+            id: origin.id,
             cluster: founding.cluster,
             title: founding.title.clone(),
             epoch: state.header().epoch,
@@ -81,9 +81,9 @@ impl Backup {
             digests: state.digests(),
             audit: state.header().audit,
             accounts: u64::try_from(state.accounts_count()).unwrap_or(u64::MAX),
-            taken_at: taken.at,
-            node: taken.node,
-            by: taken.by,
+            taken_at: origin.at,
+            node: origin.node,
+            by: origin.by,
             keys,
         })
     }
@@ -91,7 +91,7 @@ impl Backup {
 
 /// The id, time, node and operator of a new backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Taken {
+pub struct BackupOrigin {
     /// The backup's id.
     pub id: BackupId,
     /// The time of the backup.
@@ -125,18 +125,23 @@ pub fn base(backup: &State) -> State {
     let mut base = backup.clone();
     base.founding = None;
     base.centres = None;
-    base.certificate = None;
+    base.promotion_order = None;
     base.header.epoch = 1;
     base
 }
 
 /// Records a backup in the audit trail. The backup file includes this entry.
-pub(crate) fn note(state: &State, context: &Context<'_>, id: BackupId, reason: &str) -> Effect {
+pub(crate) fn record_backup(
+    state: &State,
+    context: &Context<'_>,
+    id: BackupId,
+    reason: &str,
+) -> Effect {
     let event = Event::new(Kind::BackupTaken).detail(format!("{id}: {reason}"));
     let allowed = session::operator(context).and_then(|_| {
         // Only the main line is backed up: a branch is temporary.
         if state.header.line == LineId::Main {
-            reason_fits(reason)
+            validate_reason(reason)
         } else {
             Err(Rejection::MainLineOnly)
         }
@@ -161,7 +166,7 @@ pub(crate) fn check(
     if context.genesis != Some(restored.base) {
         return Err(Rejection::EvidenceDiffers);
     }
-    if let Some(holder) = registration::used_up(state, founding) {
+    if let Some(holder) = registration::find_deleted_caller(state, founding) {
         let problem = format!("{holder} was deleted before the backup: its id is nobody's again");
         return Err(Rejection::BadValues(vec![problem]));
     }
@@ -218,9 +223,9 @@ pub(crate) fn begin(
     state.proposals = Expiring::default();
     state.approvals = Table::default();
     state.grants = Expiring::default();
-    registration::forget(state);
-    registration::found(state, founding, context.now);
-    prove_anew(state, founding);
+    registration::retain_only_deleted(state);
+    registration::register_initial_callers(state, founding, context.now);
+    replace_key_proofs(state, founding);
     // The log restarts at 0, so queued notices need ids that cannot collide with new ones.
     state.outbox.rename(context.at);
     effect
@@ -243,7 +248,7 @@ fn end_sessions(state: &mut State, context: &Context<'_>) -> Vec<Event> {
         let id = plan.session.id.clone();
         if plan.boundary.is_some() {
             let why = "open in the backup that this cluster began with; its branch is in none";
-            session::give_up(state, context, plan, why);
+            session::close_and_abandon(state, context, plan, why);
             events.push(Event::new(Kind::SessionAbandoned).detail(format!("{id}: {why}")));
         } else if !plan.session.holds(context.now) {
             state.plans.change(&id, |plan| {
@@ -259,7 +264,7 @@ fn end_sessions(state: &mut State, context: &Context<'_>) -> Vec<Event> {
 }
 
 /// Replaces the key proofs, which are bound to the cluster's id. The keys stay the same.
-fn prove_anew(state: &mut State, founding: &Founding) {
+fn replace_key_proofs(state: &mut State, founding: &Founding) {
     let known: Vec<u32> = state.keys().map(|key| key.id).collect();
     for id in known {
         let proof = proof(founding, id).copied();

@@ -18,7 +18,7 @@ use crate::auth::portal::Portal;
 use crate::line::LineId;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::{
-    BackEndId, CentreName, ClusterId, FrontEndId, NodeId, OperatorId, PLACES,
+    BackEndId, CentreName, ClusterId, FrontEndId, NODE_SLOTS, NodeId, OperatorId,
 };
 use crate::primitives::time::UnixMs;
 use crate::schedule::calendar::Calendar;
@@ -157,8 +157,8 @@ impl Founding {
         if nodes.iter().collect::<BTreeSet<_>>().len() != nodes.len() {
             problems.push("two nodes have one id".to_owned());
         }
-        if nodes.iter().any(|id| !(1..PLACES).contains(&id.0)) {
-            problems.push(format!("a node's id is between 1 and {}", PLACES - 1));
+        if nodes.iter().any(|id| !(1..NODE_SLOTS).contains(&id.0)) {
+            problems.push(format!("a node's id is between 1 and {}", NODE_SLOTS - 1));
         }
         if self.rules_version > Some(RULES_VERSION) {
             problems.push("the record was written by a newer tidemark version".to_owned());
@@ -200,15 +200,15 @@ impl Founding {
             .weekly
             .iter()
             .map(|rule| (&rule.id, rule.centre.as_ref()));
-        let strangers = sessions.chain(rules).filter_map(|(id, centre)| {
+        let unknown_centres = sessions.chain(rules).filter_map(|(id, centre)| {
             let centre = centre.filter(|centre| unknown(centre))?;
             Some(format!("{id}: there is no centre {centre}"))
         });
-        let wrong = calendar.problems();
-        wrong
+        let calendar_problems = calendar.problems();
+        calendar_problems
             .iter()
             .map(ToString::to_string)
-            .chain(strangers)
+            .chain(unknown_centres)
             .collect()
     }
 
@@ -253,9 +253,9 @@ pub enum Command {
 
 pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command) -> Effect {
     match command {
-        Command::Found(founding) => found(state, context, founding),
+        Command::Found(founding) => initialise(state, context, founding),
         Command::AdvanceClock { to, offset_ms } => advance(state, context, *to, *offset_ms),
-        Command::BackUp { id, reason } => backup::note(state, context, *id, reason),
+        Command::BackUp { id, reason } => backup::record_backup(state, context, *id, reason),
         Command::RaiseRules { to } => raise_rules(state, context, *to),
         Command::RepairClock(repair) => repair.apply(state, context),
     }
@@ -277,7 +277,7 @@ fn raise_rules(state: &mut State, context: &Context<'_>, to: u32) -> Effect {
     Effect::done(Answer::Nothing, event)
 }
 
-fn found(state: &mut State, context: &Context<'_>, founding: &Founding) -> Effect {
+fn initialise(state: &mut State, context: &Context<'_>, founding: &Founding) -> Effect {
     let event = Event::new(Kind::Founded);
     if state.founding.is_some() {
         return Effect::rejected(Rejection::AlreadyFounded, event);
@@ -296,7 +296,7 @@ fn found(state: &mut State, context: &Context<'_>, founding: &Founding) -> Effec
     let rules = founding.rules_version.unwrap_or(rules::V1);
     state.header.rules_version = state.header.rules_version.max(rules);
     state.header.clock_offset_ms = founding.clock_offset_ms;
-    state.centres = Some(Digested::new(Centres::founded(founding)));
+    state.centres = Some(Digested::new(Centres::initial(founding)));
     state.founding = Some(Digested::new(founding.clone()));
     // The rest of the state comes from the backup.
     if let Some(restored) = &founding.restored {
@@ -304,8 +304,8 @@ fn found(state: &mut State, context: &Context<'_>, founding: &Founding) -> Effec
     }
     state.policy = Digested::new(founding.policy.clone());
     state.calendar = Digested::new(founding.calendar.clone());
-    state.keys = keys::founded(&founding.keys, context.now);
-    registration::found(state, founding, context.now);
+    state.keys = keys::initial_keys(&founding.keys, context.now);
+    registration::register_initial_callers(state, founding, context.now);
     Effect::done(Answer::Nothing, event.detail(founding.title.clone()))
 }
 
@@ -348,7 +348,7 @@ pub(crate) fn set_policy(
     state: &mut State,
     context: &Context<'_>,
     policy: &Policy,
-    seen: Option<&Digest>,
+    expected: Option<&Digest>,
 ) -> Effect {
     let event = Event::new(Kind::PolicySet);
     if let Err(rejection) = may_set(state, context) {
@@ -363,11 +363,11 @@ pub(crate) fn set_policy(
         return Effect::rejected(rejection, event);
     }
     // Check in log order: before the proposal, two concurrent callers could both pass.
-    if seen.is_some_and(|seen| *seen != state.policy.digest()) {
+    if expected.is_some_and(|expected| *expected != state.policy.digest()) {
         return Effect::rejected(Rejection::ChangedSince, event);
     }
-    let act = approval::Act::Policy(Box::new(policy.clone()), seen.copied());
-    let counted = match approval::note(state, context, "policy".to_owned(), act) {
+    let act = approval::Act::Policy(Box::new(policy.clone()), expected.copied());
+    let counted = match approval::record_approval(state, context, "policy".to_owned(), act) {
         Ok(counted) => counted,
         Err(rejection) => return Effect::rejected(rejection, Event::new(Kind::ActApproved)),
     };

@@ -9,8 +9,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::access::approval::{self, Act, By};
-use crate::access::registration::reason_fits;
+use crate::access::approval::{self, Act, ApprovalMap};
+use crate::access::registration::validate_reason;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
@@ -22,31 +22,31 @@ use crate::primitives::id::{CentreName, NodeId};
 use crate::primitives::time::UnixMs;
 use crate::schedule::session::{self, Plan};
 use crate::state::{Digested, State};
-use crate::topology::centre::{self, Centres, Retired};
+use crate::topology::centre::{self, Centres, RetiredNode};
 use crate::topology::cluster::Centre;
 use crate::topology::protection::{self, Mode, Protection};
 
 /// Identifies one freeze of a node. A node that is released and frozen again gets a new id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct SealId(#[serde(with = "serde_bytes")] pub [u8; 16]);
+pub struct FreezeId(#[serde(with = "serde_bytes")] pub [u8; 16]);
 
-impl fmt::Display for SealId {
+impl fmt::Display for FreezeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
     }
 }
 
-impl std::str::FromStr for SealId {
-    type Err = NotASeal;
+impl std::str::FromStr for FreezeId {
+    type Err = InvalidFreezeId;
 
-    fn from_str(text: &str) -> Result<Self, NotASeal> {
+    fn from_str(text: &str) -> Result<Self, InvalidFreezeId> {
         let mut bytes = [0; 16];
         if text.len() != 32 || !text.is_ascii() {
-            return Err(NotASeal);
+            return Err(InvalidFreezeId);
         }
         for (byte, pair) in bytes.iter_mut().zip(text.as_bytes().chunks(2)) {
-            let pair = std::str::from_utf8(pair).map_err(|_| NotASeal)?;
-            *byte = u8::from_str_radix(pair, 16).map_err(|_| NotASeal)?;
+            let pair = std::str::from_utf8(pair).map_err(|_| InvalidFreezeId)?;
+            *byte = u8::from_str_radix(pair, 16).map_err(|_| InvalidFreezeId)?;
         }
         Ok(Self(bytes))
     }
@@ -55,7 +55,7 @@ impl std::str::FromStr for SealId {
 /// The text is not 32 hexadecimal digits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a freeze id is 32 hexadecimal digits")]
-pub struct NotASeal;
+pub struct InvalidFreezeId;
 
 /// The acknowledged writes of the old main line that a promotion loses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -103,7 +103,7 @@ pub struct Terms {
     /// The full digest of the state at the boundary, from which the new line starts.
     pub genesis: Digest,
     /// The new line's voters, each with the id of its freeze.
-    pub voters: BTreeMap<NodeId, SealId>,
+    pub voters: BTreeMap<NodeId, FreezeId>,
     /// The centre's nodes that were not frozen.
     pub left_out: BTreeSet<NodeId>,
     /// The data loss that the operators accept.
@@ -184,11 +184,11 @@ impl Terms {
 
 /// A promotion's terms with the operators' signatures.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Certificate {
+pub struct PromotionOrder {
     /// The terms.
     pub terms: Terms,
     /// The operators' signed approvals.
-    pub by: By,
+    pub by: ApprovalMap,
 }
 
 /// The facts from which a promotion's data loss is assessed.
@@ -197,25 +197,25 @@ pub struct LossEvidence {
     /// The number of nodes at the centre being promoted.
     pub nodes: usize,
     /// The number of those nodes that are frozen.
-    pub sealed: usize,
+    pub frozen: usize,
     /// The replication mode, according to the most advanced node's state.
     pub mode: Mode,
     /// Whether replication is degraded in that state.
     pub degraded: bool,
     /// The old primary's report, or `None` unless a majority of its nodes is fenced.
-    pub stopped: Option<Stopped>,
+    pub stopped: Option<FencedPrimaryReport>,
     /// Whether two lines started in the old epoch. The other line's writes are missing here.
     pub contested: bool,
 }
 
 /// The report from a fenced majority of the old primary's nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Stopped {
+pub struct FencedPrimaryReport {
     /// Whether replication degraded after the secondary's last entry.
-    pub gave_up: bool,
+    pub had_degraded: bool,
     /// The maximum number of their entries that the new line lacks, or `None` if the logs cannot be
     /// compared.
-    pub beyond: Option<u64>,
+    pub extra_entries: Option<u64>,
 }
 
 impl LossEvidence {
@@ -228,21 +228,21 @@ impl LossEvidence {
                 "two main lines started in this epoch, and the other one also acknowledged writes",
             );
         }
-        let (loss, why) = self.nothing_or_unknown();
+        let (loss, why) = self.zero_or_unknown_loss();
         // Any majority of the old primary's nodes has every committed entry.
-        match (loss, self.stopped.and_then(|stopped| stopped.beyond)) {
+        match (loss, self.stopped.and_then(|stopped| stopped.extra_entries)) {
             (Loss::Unknown, Some(entries)) => (Loss::AtMost(entries), why),
             (loss, _) => (loss, why),
         }
     }
 
-    fn nothing_or_unknown(&self) -> (Loss, &'static str) {
+    fn zero_or_unknown_loss(&self) -> (Loss, &'static str) {
         // With fewer frozen nodes, a quorum of the others may hold a write that no frozen node has.
         let enough = self
             .nodes
             .saturating_sub(protection::quorum(self.nodes))
             .saturating_add(1);
-        if self.sealed < enough {
+        if self.frozen < enough {
             return (
                 Loss::Unknown,
                 "too few of this centre's nodes are available: the others may hold acknowledged \
@@ -255,7 +255,7 @@ impl LossEvidence {
                 "replication was degraded: writes were acknowledged without this centre",
             );
         }
-        match (self.mode, self.stopped.map(|stopped| stopped.gave_up)) {
+        match (self.mode, self.stopped.map(|stopped| stopped.had_degraded)) {
             (Mode::Async, _) => (
                 Loss::Unknown,
                 "the replication mode is async: writes are acknowledged without waiting for this \
@@ -316,7 +316,7 @@ fn may_follow(state: &State, terms: &Terms) -> Result<(), Rejection> {
         problems.push("no node is sealed".to_owned());
     }
     if problems.is_empty() {
-        reason_fits(&terms.reason)
+        validate_reason(&terms.reason)
     } else {
         Err(Rejection::BadValues(problems))
     }
@@ -327,9 +327,9 @@ fn may_follow(state: &State, terms: &Terms) -> Result<(), Rejection> {
 ///
 /// # Errors
 /// `BadValues`, `ApprovalDiffers`, `ApprovalOtherKey`, `NotApproved`.
-pub fn is_certified(state: &State, certificate: &Certificate) -> Result<(), Rejection> {
+pub fn check_order(state: &State, certificate: &PromotionOrder) -> Result<(), Rejection> {
     may_follow(state, &certificate.terms)?;
-    is_signed(state, certificate, state.header.epoch)
+    check_approvals(state, certificate, state.header.epoch)
 }
 
 /// Checks that enough known operators approved an order that is more than one epoch ahead. A node
@@ -337,20 +337,27 @@ pub fn is_certified(state: &State, certificate: &Certificate) -> Result<(), Reje
 ///
 /// # Errors
 /// As `check_order`.
-pub fn is_overtaken(state: &State, certificate: &Certificate) -> Result<(), Rejection> {
+pub fn check_order_from_later_epoch(
+    state: &State,
+    certificate: &PromotionOrder,
+) -> Result<(), Rejection> {
     let epoch = certificate.terms.epoch;
     let Some(before) = epoch.checked_sub(1).filter(|at| *at > state.header.epoch) else {
         let problem = format!("epoch {epoch} is not beyond the next one");
         return Err(Rejection::BadValues(vec![problem]));
     };
-    is_signed(state, certificate, before)
+    check_approvals(state, certificate, before)
 }
 
 /// Checks that enough operators approved the order during `epoch`.
-fn is_signed(state: &State, certificate: &Certificate, epoch: u64) -> Result<(), Rejection> {
+fn check_approvals(
+    state: &State,
+    certificate: &PromotionOrder,
+    epoch: u64,
+) -> Result<(), Rejection> {
     let act = Act::Promotion(Box::new(certificate.terms.clone()));
     for (operator, approval) in &certificate.by {
-        approval::fits(state, operator, approval, &act, epoch)?;
+        approval::check_matches(state, operator, approval, &act, epoch)?;
     }
     let have = u32::try_from(certificate.by.len()).unwrap_or(u32::MAX);
     let need = state.policy.approvals;
@@ -364,14 +371,14 @@ fn is_signed(state: &State, certificate: &Certificate, epoch: u64) -> Result<(),
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Begin {
     /// The promotion order.
-    pub certificate: Certificate,
+    pub certificate: PromotionOrder,
 }
 
 /// Applies the new line's first entry to the state inherited from the old line.
 pub(crate) fn begin(state: &mut State, context: &Context<'_>, begin: &Begin) -> Effect {
     let event = Event::new(Kind::Promoted);
     match may_begin(state, context, &begin.certificate) {
-        Ok(centres) => carry_out(state, context, &begin.certificate, centres),
+        Ok(centres) => apply_promotion(state, context, &begin.certificate, centres),
         Err(rejection) => Effect::rejected(rejection, event),
     }
 }
@@ -379,7 +386,7 @@ pub(crate) fn begin(state: &mut State, context: &Context<'_>, begin: &Begin) -> 
 fn may_begin(
     state: &State,
     context: &Context<'_>,
-    certificate: &Certificate,
+    certificate: &PromotionOrder,
 ) -> Result<Centres, Rejection> {
     if !matches!(context.actor, Actor::Node(_)) {
         return Err(Rejection::NotAllowed);
@@ -387,11 +394,11 @@ fn may_begin(
     if state.header.line != LineId::Main {
         return Err(Rejection::MainLineOnly);
     }
-    if state.certificate() == Some(certificate) {
+    if state.promotion_order() == Some(certificate) {
         return Err(Rejection::AlreadySo);
     }
     may_promote(state, &certificate.terms)?;
-    is_certified(state, certificate)?;
+    check_order(state, certificate)?;
     if context.genesis != Some(certificate.terms.genesis) {
         return Err(Rejection::EvidenceDiffers);
     }
@@ -416,11 +423,11 @@ fn after(centres: &Centres, terms: &Terms) -> Option<Centres> {
             !stays
         });
         retired.extend(gone.map(|node| {
-            let was = Retired {
+            let retired_node = RetiredNode {
                 centre: centre.name.clone(),
                 address: node.address.clone(),
             };
-            (node.id, was)
+            (node.id, retired_node)
         }));
     }
     let mut after = Centres {
@@ -437,26 +444,26 @@ fn after(centres: &Centres, terms: &Terms) -> Option<Centres> {
         timetable_of: centres.timetable_of.clone(),
     };
     if centres.primary.name != after.primary.name {
-        after.role_came_from(&centres.primary.name);
+        after.record_role_move(&centres.primary.name);
     }
     Some(after)
 }
 
-fn standing(state: &State) -> Option<Plan> {
-    let session = state.standing_branch()?;
+fn unfinished_branch_plan(state: &State) -> Option<Plan> {
+    let session = state.active_branch()?;
     state.plan(session).cloned()
 }
 
-fn carry_out(
+fn apply_promotion(
     state: &mut State,
     context: &Context<'_>,
-    certificate: &Certificate,
+    certificate: &PromotionOrder,
     centres: Centres,
 ) -> Effect {
     let terms = &certificate.terms;
     let moved = match state.primary().map(|former| former.name.clone()) {
         Some(former) if former != terms.centre => {
-            centre::business_follows(state, &former, &terms.centre, context.now)
+            centre::move_business_sessions(state, &former, &terms.centre, context.now)
         }
         Some(_) | None => String::new(),
     };
@@ -476,7 +483,7 @@ fn carry_out(
         .detail(detail)
         .approved_by(act, &certificate.by);
     let mut effect = Effect::done(Answer::Nothing, event);
-    while let Some(plan) = standing(state) {
+    while let Some(plan) = unfinished_branch_plan(state) {
         let id = &plan.session.id;
         let event =
             Event::new(Kind::SessionAbandoned).detail(format!("{id}: {}", session::DROPPED));
@@ -500,7 +507,7 @@ fn carry_out(
         sync_until: 0,
     };
     state.centres = Some(Digested::new(centres));
-    state.certificate = Some(Digested::new(certificate.clone()));
+    state.promotion_order = Some(Digested::new(certificate.clone()));
     // The log restarts at 0, so queued notices need ids that cannot collide with new ones.
     state.outbox.rename(context.at);
     effect
@@ -508,7 +515,7 @@ fn carry_out(
 
 /// Returns the order's expiry time: the earliest expiry of its approvals.
 #[must_use]
-pub fn ends_at(certificate: &Certificate) -> UnixMs {
+pub fn ends_at(certificate: &PromotionOrder) -> UnixMs {
     let ends = certificate.by.values().map(|one| one.statement.expires_at);
     ends.min().unwrap_or_default()
 }

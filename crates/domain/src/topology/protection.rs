@@ -78,8 +78,8 @@ impl Protection {
     /// Returns the total degraded time, including the current period.
     #[must_use]
     pub fn degraded_ms_at(&self, now: UnixMs) -> u64 {
-        let spell = self.degraded_since.map_or(0, |since| now.since(since));
-        self.degraded_ms.saturating_add(spell)
+        let period_ms = self.degraded_since.map_or(0, |since| now.since(since));
+        self.degraded_ms.saturating_add(period_ms)
     }
 
     /// Records that the entry at `index` changes the replication mode.
@@ -149,10 +149,10 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: Command) 
             Effect::done(Answer::Nothing, event)
         }
         (Command::Recover, Some(since)) => {
-            let spell = context.now.since(since);
+            let period_ms = context.now.since(since);
             protection.degraded_since = None;
-            protection.degraded_ms = protection.degraded_ms.saturating_add(spell);
-            let seconds = spell / 1_000;
+            protection.degraded_ms = protection.degraded_ms.saturating_add(period_ms);
+            let seconds = period_ms / 1_000;
             Effect::done(
                 Answer::Nothing,
                 event.detail(format!("after {seconds} s without the secondary")),

@@ -21,19 +21,19 @@ use domain::{Digest, State};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestCaseResult};
 
-mod happened;
-mod never;
+mod coverage;
+mod invariants;
 mod step;
 
-use happened::Happened;
-use step::{Admins, Known, Step, carry_out};
+use coverage::Coverage;
+use step::{Admins, ReferenceModel, Step, run_step};
 
 /// The accounts under test: users with and without a card or e-mail address, a delegated
 /// administrator, and `AU5`, which does not exist at the start.
 const PEOPLE: [&str; 6] = ["AU1", "AU2", "AU3", "AU4", "BD2", "AU5"];
 const PASSWORDS: [&str; 3] = ["friday", "first", "second"];
 /// Passwords that are set on the branch. The last two are never used on the main line.
-const THROWN_AWAY: [&str; 3] = ["first", "on the branch", "there too"];
+const BRANCH_PASSWORDS: [&str; 3] = ["first", "on the branch", "there too"];
 
 /// Whether the stage diagram in docs/accounts.md allows this transition.
 fn leads_to(from: Stage, to: Stage) -> bool {
@@ -57,7 +57,7 @@ fn leads_to(from: Stage, to: Stage) -> bool {
 }
 
 /// Checks that each account made a valid stage transition and kept its firm and class (R50).
-fn stages_lead_on(before: &State, world: &World) -> TestCaseResult {
+fn check_stage_transitions(before: &State, world: &World) -> TestCaseResult {
     for account in world.state.accounts().filter(|account| !account.deleted()) {
         let to = account.stage();
         let Some(was) = before.account(&account.id) else {
@@ -74,26 +74,26 @@ fn stages_lead_on(before: &State, world: &World) -> TestCaseResult {
 }
 
 /// Runs steps on one line, and checks the invariants after each step.
-fn lives(
+fn run_steps(
     world: &mut World,
-    known: &mut Known,
+    model: &mut ReferenceModel,
     (steps, passwords): (&[Step], &[&'static str]),
-    happened: &Happened,
+    coverage: &Coverage,
 ) -> TestCaseResult {
     let mut admins = Admins::log_in(world);
     for step in steps {
-        admins = admins.still(world);
+        admins = admins.refresh(world);
         let who = step.who();
         let before = world.state.clone();
-        carry_out(world, known, &admins, (*step, passwords), happened);
-        stages_lead_on(&before, world)?;
-        never::contradicting_look_ups(world)?;
-        never::an_ended_token(world, known, happened)?;
-        never::anybody_of_a_shut_firm(world, &admins, happened)?;
-        never::another_firms_administrator(world, &admins, who, happened)?;
-        never::a_maker_who_approves(world, &admins, who, happened)?;
-        never::the_mailed_code_alone(world, who, happened)?;
-        never::an_ended_login(world, known, happened)?;
+        run_step(world, model, &admins, (*step, passwords), coverage);
+        check_stage_transitions(&before, world)?;
+        invariants::indexes_match_accounts(world)?;
+        invariants::ended_tokens_stay_invalid(world, model, coverage)?;
+        invariants::inactive_firm_has_no_access(world, &admins, coverage)?;
+        invariants::outsiders_are_rejected(world, &admins, who, coverage)?;
+        invariants::maker_cannot_approve(world, &admins, who, coverage)?;
+        invariants::one_code_is_not_enough(world, who, coverage)?;
+        invariants::stale_logins_fail(world, model, coverage)?;
     }
     Ok(())
 }
@@ -116,30 +116,30 @@ fn histories() -> impl Strategy<Value = History> {
     })
 }
 
-fn check(history: &History, happened: &Happened) -> TestCaseResult {
+fn check(history: &History, coverage: &Coverage) -> TestCaseResult {
     let mut main = World::in_session_1();
-    let mut known = Known::of(&main);
+    let mut model = ReferenceModel::from_world(&main);
     let first: &[&str] = &PASSWORDS;
-    lives(&mut main, &mut known, (&history.session_1, first), happened)?;
-    let passwords = [&PASSWORDS[..], &THROWN_AWAY[..]].concat();
-    never::an_ended_password(&main, &known, &passwords, happened)?;
+    run_steps(&mut main, &mut model, (&history.session_1, first), coverage)?;
+    let passwords = [&PASSWORDS[..], &BRANCH_PASSWORDS[..]].concat();
+    invariants::old_passwords_fail(&main, &model, &passwords, coverage)?;
 
     main.close("S1", SATURDAY_2000);
     main.open_session_2(SATURDAY_2000.plus(MINUTE));
     let mut branch = main.branch();
     main.at(SATURDAY_2200);
     // Logins and set-ups that began in session 1 are invalid on the branch.
-    never::what_another_line_began(&branch, &known, happened)?;
-    let mut there = known.clone();
-    there.begun.clear();
-    let on_branch: &[&str] = &THROWN_AWAY;
-    lives(
+    invariants::other_line_procedures_fail(&branch, &model, coverage)?;
+    let mut branch_model = model.clone();
+    branch_model.begun.clear();
+    let on_branch: &[&str] = &BRANCH_PASSWORDS;
+    run_steps(
         &mut branch,
-        &mut there,
+        &mut branch_model,
         (&history.session_2, on_branch),
-        happened,
+        coverage,
     )?;
-    never::an_ended_password(&branch, &there, &passwords, happened)?;
+    invariants::old_passwords_fail(&branch, &branch_model, &passwords, coverage)?;
     branch.close("S2", SATURDAY_2300);
     let evidence = branch.evidence();
     main.close("S2", SATURDAY_2300);
@@ -148,11 +148,11 @@ fn check(history: &History, happened: &Happened) -> TestCaseResult {
     main.start("day-2023-06-12", MONDAY_0800);
 
     // On Monday, credentials from the boundary work and those from the branch do not.
-    never::an_ended_password(&main, &known, &passwords, happened)?;
-    never::what_another_line_began(&main, &known, happened)?;
-    never::what_another_line_began(&main, &there, happened)?;
+    invariants::old_passwords_fail(&main, &model, &passwords, coverage)?;
+    invariants::other_line_procedures_fail(&main, &model, coverage)?;
+    invariants::other_line_procedures_fail(&main, &branch_model, coverage)?;
     let tokens: Vec<Digest> = [&main.tokens[..], &branch.tokens[..]].concat();
-    never::a_token_of_saturday(&main, &tokens, happened)
+    invariants::saturday_tokens_fail(&main, &tokens, coverage)
 }
 
 fn config() -> Config {
@@ -169,14 +169,14 @@ fn config() -> Config {
 
 #[test]
 fn no_sequence_grants_unauthorised_access_or_skips_a_stage_r9_r10_s24_s34_i6() {
-    let happened = Happened::default();
-    let ran = runner(config()).run(&histories(), |history| check(&history, &happened));
+    let coverage = Coverage::default();
+    let ran = runner(config()).run(&histories(), |history| check(&history, &coverage));
     if let Err(failure) = ran {
         panic!("{failure}");
     }
-    println!("{} lives: {happened:?}", config().cases);
-    let too_seldom = happened.too_seldom(u64::from(config().cases));
-    assert!(too_seldom.is_empty(), "{too_seldom:?} of {happened:?}");
+    println!("{} lives: {coverage:?}", config().cases);
+    let too_rare = coverage.too_rare(u64::from(config().cases));
+    assert!(too_rare.is_empty(), "{too_rare:?} of {coverage:?}");
 }
 
 /// The landing options of the account's class: card first, then OTP.
@@ -191,4 +191,4 @@ fn options(world: &World, who: &str) -> [domain::auth::portal::LandingOption; 2]
 }
 
 /// An account id and a login method, which together identify a password.
-type Place = (String, Method);
+type PasswordKey = (String, Method);

@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 
 use crate::world::*;
 use domain::access::approval::{Act, Approval, Signed};
-use domain::access::registration::{self, Holder, Registering};
-use domain::access::script::{self, Deed, Terms};
-use domain::apply::outcome::Result as Came;
+use domain::access::registration::{self, CallerId, RegistrationTerms};
+use domain::access::script::{self, ScriptOperation, Terms};
+use domain::apply::outcome::Result as ApplyResult;
 use domain::auth::portal::{LandingOption, Portal};
 use domain::schedule::session::{self, Plan};
 use domain::topology::cluster::KeyPin;
 use domain::{Actor, Answer, Command, Digest, Rejection, ScriptId, State, UnixMs};
 
-pub(crate) fn planned(world: &World) -> Digest {
+pub(crate) fn plan_digest(world: &World) -> Digest {
     let primary = domain::CentreName::parse("east").unwrap();
     let session = world.state.calendar().session(&session("S2"), &primary);
     Plan::digest_of(&session.unwrap())
@@ -21,7 +21,7 @@ pub(crate) fn planned(world: &World) -> Digest {
 fn approve_opening(world: &World) -> Command {
     Command::Session(session::Command::Approve {
         act: session::Act::Open(session("S2")),
-        plan: planned(world),
+        plan: plan_digest(world),
     })
 }
 
@@ -32,9 +32,14 @@ pub(crate) fn open() -> Command {
 }
 
 /// Submits the command as operator `who`, with the given approval attached.
-fn with(world: &mut World, who: &str, command: Command, approval: Approval) -> Came {
+fn submit_signed(
+    world: &mut World,
+    who: &str,
+    command: Command,
+    approval: Approval,
+) -> ApplyResult {
     let signed = Command::Signed(Box::new(Signed { approval, command }));
-    world.ask(&operator(who), signed).result
+    world.submit(&operator(who), signed).result
 }
 
 /// A world in which session 1 has closed.
@@ -45,7 +50,7 @@ pub(crate) fn evening() -> World {
 }
 
 fn opening(world: &World) -> Act {
-    Act::Session(session::Act::Open(session("S2")), planned(world))
+    Act::Session(session::Act::Open(session("S2")), plan_digest(world))
 }
 
 #[test]
@@ -54,7 +59,8 @@ fn rsa_sized_signature_is_rejected_only_under_rules_version_1() {
         let mut approval = world.approval("ann", &opening(&world));
         approval.signature = vec![1; 512];
         let command = approve_opening(&world);
-        let Came::Rejected(rejection) = with(&mut world, "ann", command, approval) else {
+        let ApplyResult::Rejected(rejection) = submit_signed(&mut world, "ann", command, approval)
+        else {
             return None;
         };
         Some(rejection)
@@ -103,13 +109,13 @@ fn s34_invalid_approval_is_rejected_and_not_counted() {
         let mut wrong = right.clone();
         change(&mut wrong);
         let command = approve_opening(&world);
-        let came = with(&mut world, "ann", command, wrong);
-        assert_eq!(came, Came::Rejected(rejection));
+        let result = submit_signed(&mut world, "ann", command, wrong);
+        assert_eq!(result, ApplyResult::Rejected(rejection));
     }
     // Ann's approval is invalid for Ben, who has a different key.
     let command = approve_opening(&world);
-    let came = with(&mut world, "ben", command, right);
-    assert_eq!(came, Came::Rejected(Rejection::ApprovalOtherKey));
+    let result = submit_signed(&mut world, "ben", command, right);
+    assert_eq!(result, ApplyResult::Rejected(Rejection::ApprovalOtherKey));
     assert!(
         world
             .state
@@ -123,16 +129,16 @@ fn s34_invalid_approval_is_rejected_and_not_counted() {
 #[test]
 fn s34_approval_is_invalid_for_another_session_or_operation() {
     let mut world = evening();
-    let other = Act::Session(session::Act::Open(session("S3")), planned(&world));
+    let other = Act::Session(session::Act::Open(session("S3")), plan_digest(&world));
     let approval = world.approval("ann", &other);
     let command = approve_opening(&world);
-    let came = with(&mut world, "ann", command, approval);
-    assert_eq!(came, Came::Rejected(Rejection::ApprovalDiffers));
-    let abandon = Act::Session(session::Act::Abandon(session("S2")), planned(&world));
+    let result = submit_signed(&mut world, "ann", command, approval);
+    assert_eq!(result, ApplyResult::Rejected(Rejection::ApprovalDiffers));
+    let abandon = Act::Session(session::Act::Abandon(session("S2")), plan_digest(&world));
     let approval = world.approval("ann", &abandon);
     let command = approve_opening(&world);
-    let came = with(&mut world, "ann", command, approval);
-    assert_eq!(came, Came::Rejected(Rejection::ApprovalDiffers));
+    let result = submit_signed(&mut world, "ann", command, approval);
+    assert_eq!(result, ApplyResult::Rejected(Rejection::ApprovalDiffers));
 }
 
 #[test]
@@ -142,8 +148,8 @@ fn s34_approval_that_expired_before_the_operation_does_not_count() {
     let mut short = world.approval("ann", &opening(&world));
     short.statement.expires_at = world.now.plus(MINUTE);
     assert!(matches!(
-        with(&mut world, "ann", command.clone(), short),
-        Came::Done(_)
+        submit_signed(&mut world, "ann", command.clone(), short),
+        ApplyResult::Done(_)
     ));
     world.done(&operator("ben"), command.clone());
     world.at(world.now.plus(MINUTE));
@@ -169,8 +175,11 @@ fn s34_unsigned_approval_is_rejected() {
     };
     let at = world.next_log_id();
     let line = world.line.clone();
-    let came = domain::apply(&mut world.state, &line, at, &unsigned).outcome;
-    assert_eq!(came.result, Came::Rejected(Rejection::ApprovalUnsigned));
+    let result = domain::apply(&mut world.state, &line, at, &unsigned).outcome;
+    assert_eq!(
+        result.result,
+        ApplyResult::Rejected(Rejection::ApprovalUnsigned)
+    );
 }
 
 #[test]
@@ -206,13 +215,13 @@ pub(crate) fn script_actor() -> Actor {
     Actor::Script(script_id())
 }
 
-pub(crate) fn script_holder() -> Holder {
-    Holder::Script(script_id())
+pub(crate) fn script_holder() -> CallerId {
+    CallerId::Script(script_id())
 }
 
-fn register(holder: Holder, key: u8, portals: &[Portal]) -> Command {
+fn register(holder: CallerId, key: u8, portals: &[Portal]) -> Command {
     Command::Registration(registration::Command::Register {
-        registering: Registering {
+        registering: RegistrationTerms {
             holder,
             key: KeyPin([key; 32]),
             portals: portals.to_vec(),
@@ -221,21 +230,21 @@ fn register(holder: Holder, key: u8, portals: &[Portal]) -> Command {
     })
 }
 
-pub(crate) fn retire(holder: Holder) -> Command {
+pub(crate) fn retire(holder: CallerId) -> Command {
     Command::Registration(registration::Command::Retire {
         holder,
         reason: "test".to_owned(),
     })
 }
 
-pub(crate) fn registered(world: &mut World, holder: Holder, key: u8, portals: &[Portal]) {
+pub(crate) fn registered(world: &mut World, holder: CallerId, key: u8, portals: &[Portal]) {
     for who in ["ann", "ben"] {
         world.done(&operator(who), register(holder.clone(), key, portals));
     }
 }
 
-fn operator_holder(name: &str) -> Holder {
-    Holder::Operator(domain::OperatorId::parse(name).unwrap())
+fn operator_holder(name: &str) -> CallerId {
+    CallerId::Operator(domain::OperatorId::parse(name).unwrap())
 }
 
 #[test]
@@ -262,7 +271,7 @@ fn registration_needs_two_operators_and_an_unused_key_s34() {
     }
     let again = world.rejected(&operator("ann"), register(cat, 60, &[]));
     assert_eq!(again, Rejection::AlreadySo);
-    let web = Holder::FrontEnd(domain::FrontEndId::parse("web-9").unwrap());
+    let web = CallerId::FrontEnd(domain::FrontEndId::parse("web-9").unwrap());
     let none = world.rejected(&operator("ann"), register(web, 70, &[]));
     assert!(matches!(none, Rejection::BadValues(_)));
 }
@@ -290,7 +299,7 @@ fn retiring_an_operator_is_immediate_but_two_must_remain() {
     );
 }
 
-pub(crate) fn delete(holder: Holder) -> Command {
+pub(crate) fn delete(holder: CallerId) -> Command {
     Command::Registration(registration::Command::Delete {
         holder,
         reason: "has left".to_owned(),
@@ -304,8 +313,8 @@ fn operator_can_register_again_only_with_same_key_and_if_not_deleted() {
     let dan = operator_holder("dan");
     let key = world.state.registered(&dan).unwrap().key.0[0];
     let email = domain::directory::change_request::Act::SetEmail("new@example.com".to_owned());
-    let (asked, made) = world.make(&operator("dan"), None, "AD1", email);
-    assert!(matches!(made.result, Came::Done(_)), "{made:?}");
+    let (request, made) = world.make(&operator("dan"), None, "AD1", email);
+    assert!(matches!(made.result, ApplyResult::Done(_)), "{made:?}");
     let may_still = world.rejected(&ann, delete(dan.clone()));
     assert_eq!(may_still, Rejection::CallerNotRetired);
 
@@ -316,8 +325,11 @@ fn operator_can_register_again_only_with_same_key_and_if_not_deleted() {
     registered(&mut world, dan.clone(), key, &[]);
     assert!(world.state.registered(&dan).is_some());
     // A request that Dan made before he was retired stays invalid.
-    let approved = world.approve_change(&operator("ben"), None, asked);
-    assert_eq!(approved.result, Came::Rejected(Rejection::MakerNotActive));
+    let approved = world.approve_change(&operator("ben"), None, request);
+    assert_eq!(
+        approved.result,
+        ApplyResult::Rejected(Rejection::MakerNotActive)
+    );
 
     world.done(&ann, retire(dan.clone()));
     let one = world.done(&ann, delete(dan.clone()));
@@ -340,7 +352,7 @@ fn operator_can_register_again_only_with_same_key_and_if_not_deleted() {
     let nobody = world.rejected(&ann, delete(operator_holder("eve")));
     assert_eq!(nobody, Rejection::NoSuchCaller);
     // Unlike an operator, a front end may register again with a new key.
-    let web = Holder::FrontEnd(domain::FrontEndId::parse("web").unwrap());
+    let web = CallerId::FrontEnd(domain::FrontEndId::parse("web").unwrap());
     world.done(&ann, retire(web.clone()));
     registered(&mut world, web.clone(), 70, &[Portal::Ccms]);
     assert!(world.state.registered(&web).is_some());
@@ -351,20 +363,27 @@ fn retiring_a_front_end_ends_its_tokens_and_blocks_its_logins_s32() {
     let mut world = World::in_session_1();
     world.login("AU1", LandingOption::SmartcardOnlineAndReports, "friday");
     let token = world.tokens[0];
-    let web = Holder::FrontEnd(domain::FrontEndId::parse("web").unwrap());
+    let web = CallerId::FrontEnd(domain::FrontEndId::parse("web").unwrap());
     let ended = world.done(&operator("ann"), retire(web));
     assert_eq!(ended, Answer::TokensEnded { count: 1 });
     assert!(world.state.tokens().get(&token, world.now).is_none());
     let refused = world.login("AU1", LandingOption::SmartcardOnlineAndReports, "friday");
-    assert_eq!(refused.result, Came::Rejected(Rejection::CallerRetired));
+    assert_eq!(
+        refused.result,
+        ApplyResult::Rejected(Rejection::CallerRetired)
+    );
 }
 
 pub(crate) fn terms(world: &World) -> Terms {
     Terms {
         script: script_id(),
         session: session("S2"),
-        plan: planned(world),
-        deeds: BTreeSet::from([Deed::Open, Deed::Close, Deed::RollOver]),
+        plan: plan_digest(world),
+        deeds: BTreeSet::from([
+            ScriptOperation::Open,
+            ScriptOperation::Close,
+            ScriptOperation::RollOver,
+        ]),
         from: SATURDAY_2000,
         until: SATURDAY_2300.plus(HOUR),
         runs: 3,
@@ -443,7 +462,7 @@ fn script_cannot_roll_over_a_branch_with_must_repeat_items() {
     branch.close("S2", SATURDAY_2300);
     world.close("S2", SATURDAY_2300);
     let evidence = branch.evidence();
-    let ask = |replies, gap: Option<&str>| {
+    let roll_over = |replies, gap: Option<&str>| {
         Command::Session(session::Command::RollOver {
             session: session("S2"),
             evidence: Box::new(evidence.clone()),
@@ -451,11 +470,11 @@ fn script_cannot_roll_over_a_branch_with_must_repeat_items() {
             gap_accepted: gap.map(str::to_owned),
         })
     };
-    let silent = world.rejected(&script_actor(), ask(Default::default(), None));
+    let silent = world.rejected(&script_actor(), roll_over(Default::default(), None));
     assert!(matches!(silent, Rejection::Unanswered(_)), "{silent:?}");
     for answered in [
-        ask(waive(&evidence), None),
-        ask(Default::default(), Some("why")),
+        roll_over(waive(&evidence), None),
+        roll_over(Default::default(), Some("why")),
     ] {
         let refused = world.rejected(&script_actor(), answered);
         assert_eq!(refused, Rejection::ScriptMayNot);
@@ -495,7 +514,7 @@ fn script_is_limited_to_the_granted_window_runs_and_plan() {
     // An operation that the grant does not include.
     let mut world = scripted();
     let mut opens = terms(&world);
-    opens.deeds = BTreeSet::from([Deed::Open]);
+    opens.deeds = BTreeSet::from([ScriptOperation::Open]);
     granted(&mut world, &opens);
     world.done(&script_actor(), open());
     assert_eq!(
@@ -538,7 +557,7 @@ fn script_cannot_send_administrative_commands() {
     let terms = terms(&world);
     granted(&mut world, &terms);
     let policy = domain::access::policy::Policy::default();
-    let digest = planned(&world);
+    let digest = plan_digest(&world);
     let others = [
         Command::SetPolicy { policy, seen: None },
         Command::SetCalendar(Box::new(calendar())),

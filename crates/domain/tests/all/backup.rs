@@ -3,13 +3,13 @@
 
 use crate::world::*;
 use domain::access::keys::{Purpose, Stage};
-use domain::access::registration::Holder;
-use domain::apply::outcome::Result as Came;
+use domain::access::registration::CallerId;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::audit::Kind;
 use domain::auth::portal::LandingOption;
 use domain::auth::totp;
 use domain::schedule::session::Phase;
-use domain::topology::backup::{self, Backup, BackupId, Restored, Taken};
+use domain::topology::backup::{self, Backup, BackupId, BackupOrigin, Restored};
 use domain::topology::cluster::{self, Founding, KeyPin, KeyProof, Operator};
 use domain::{
     ClusterId, Command, Digest, Envelope, LineId, LogId, NodeId, Rejection, State, UnixMs, apply,
@@ -17,24 +17,24 @@ use domain::{
 
 const SIX_DAYS: u64 = 6 * 24 * HOUR;
 
-fn take(world: &mut World) -> Backup {
+fn take_backup(world: &mut World) -> Backup {
     let id = BackupId(world.next_id());
     let command = Command::Cluster(cluster::Command::BackUp {
         id,
         reason: "nightly".into(),
     });
     world.done(&operator("ann"), command);
-    let taken = Taken {
+    let taken = BackupOrigin {
         id,
         at: world.now,
         node: NodeId(2),
         by: domain::OperatorId::parse("ann").unwrap(),
     };
-    Backup::of(&world.state, taken, 1).unwrap()
+    Backup::from_state(&world.state, taken, 1).unwrap()
 }
 
 /// The bootstrap record of a cluster that is restored from the backup.
-fn record(backup: &Backup, state: &State) -> Founding {
+fn restore_record(backup: &Backup, state: &State) -> Founding {
     let mut founding = founding();
     founding.cluster = ClusterId([1; 16]);
     founding.operators = ["ann", "cat"]
@@ -54,7 +54,7 @@ fn record(backup: &Backup, state: &State) -> Founding {
 }
 
 /// Applies the first log entry of the new cluster.
-fn begin(founding: Founding, base: State, at: UnixMs) -> (State, domain::Applied) {
+fn bootstrap(founding: Founding, base: State, at: UnixMs) -> (State, domain::Applied) {
     let mut state = base;
     let envelope = Envelope {
         at,
@@ -73,11 +73,11 @@ fn begin(founding: Founding, base: State, at: UnixMs) -> (State, domain::Applied
 }
 
 fn restored(world: &mut World, at: UnixMs) -> (State, domain::Applied) {
-    let backup = take(world);
-    let founding = record(&backup, &world.state);
-    let (state, applied) = begin(founding, backup::base(&world.state), at);
+    let backup = take_backup(world);
+    let founding = restore_record(&backup, &world.state);
+    let (state, applied) = bootstrap(founding, backup::base(&world.state), at);
     assert!(
-        matches!(applied.outcome.result, Came::Done(_)),
+        matches!(applied.outcome.result, ApplyResult::Done(_)),
         "{applied:?}"
     );
     (state, applied)
@@ -146,7 +146,7 @@ fn restored_cluster_has_only_the_callers_of_its_bootstrap_record() {
         .registrations()
         .map(|known| known.holder.to_string())
         .collect();
-    let ann = Holder::Operator(domain::OperatorId::parse("ann").unwrap());
+    let ann = CallerId::Operator(domain::OperatorId::parse("ann").unwrap());
     assert_eq!(holders.len(), 3, "{holders:?}");
     // Same operator name, different key.
     assert_ne!(
@@ -160,7 +160,7 @@ fn restored_cluster_has_only_the_callers_of_its_bootstrap_record() {
 #[test]
 fn deleted_operator_stays_deleted_after_restore() {
     let mut world = World::in_session_1();
-    let holder = |name| Holder::Operator(domain::OperatorId::parse(name).unwrap());
+    let holder = |name| CallerId::Operator(domain::OperatorId::parse(name).unwrap());
     world.done(&operator("ann"), crate::approval::retire(holder("dan")));
     for who in ["ann", "ben"] {
         world.done(&operator(who), crate::approval::delete(holder("dan")));
@@ -171,13 +171,13 @@ fn deleted_operator_stays_deleted_after_restore() {
     let dan = all.find(|known| known.holder == holder("dan")).unwrap();
     assert!(dan.deleted.is_some() && state.registered(&dan.holder).is_none());
     // The new cluster's bootstrap record cannot reuse the deleted id either.
-    let backup = take(&mut world);
-    let mut founding = record(&backup, &world.state);
+    let backup = take_backup(&mut world);
+    let mut founding = restore_record(&backup, &world.state);
     founding.operators[1].id = domain::OperatorId::parse("dan").unwrap();
-    let (_, applied) = begin(founding, backup::base(&world.state), at);
+    let (_, applied) = bootstrap(founding, backup::base(&world.state), at);
     let refused = applied.outcome.result;
     assert!(
-        matches!(refused, Came::Rejected(Rejection::BadValues(_))),
+        matches!(refused, ApplyResult::Rejected(Rejection::BadValues(_))),
         "{refused:?}"
     );
 }
@@ -233,21 +233,21 @@ fn restore_needs_a_new_proof_for_every_key() {
     founding.keys = vec![key(1, Purpose::Seal, 1), key(2, Purpose::Digest, 2)];
     let found = Command::Cluster(cluster::Command::Found(Box::new(founding)));
     world.done(&node(), found);
-    let backup = take(&mut world);
+    let backup = take_backup(&mut world);
     assert_eq!(backup.keys, [1, 2]);
     let base = backup::base(&world.state);
-    let mut lacking = record(&backup, &world.state);
+    let mut lacking = restore_record(&backup, &world.state);
     lacking.keys = vec![key(1, Purpose::Seal, 9)];
-    let (_, applied) = begin(lacking.clone(), base.clone(), world.now);
+    let (_, applied) = bootstrap(lacking.clone(), base.clone(), world.now);
     let refused = matches!(
         &applied.outcome.result,
-        Came::Rejected(Rejection::BadValues(problems)) if problems[0].contains("key 2")
+        ApplyResult::Rejected(Rejection::BadValues(problems)) if problems[0].contains("key 2")
     );
     assert!(refused, "{applied:?}");
     lacking.keys.push(key(2, Purpose::Digest, 8));
-    let (state, applied) = begin(lacking, base, world.now);
+    let (state, applied) = bootstrap(lacking, base, world.now);
     assert!(
-        matches!(applied.outcome.result, Came::Done(_)),
+        matches!(applied.outcome.result, ApplyResult::Done(_)),
         "{applied:?}"
     );
     let codes: Vec<_> = state
@@ -264,26 +264,26 @@ fn restore_needs_a_new_proof_for_every_key() {
 #[test]
 fn restore_needs_the_matching_base_state_and_applies_only_once() {
     let mut world = World::in_session_1();
-    let backup = take(&mut world);
-    let founding = record(&backup, &world.state);
+    let backup = take_backup(&mut world);
+    let founding = restore_record(&backup, &world.state);
     let base = backup::base(&world.state);
-    let evidence = Came::Rejected(Rejection::EvidenceDiffers);
+    let evidence = ApplyResult::Rejected(Rejection::EvidenceDiffers);
 
-    let (_, applied) = begin(founding.clone(), State::unfounded(), world.now);
+    let (_, applied) = bootstrap(founding.clone(), State::unfounded(), world.now);
     assert_eq!(applied.outcome.result, evidence);
     let mut others = founding.clone();
     others.restored.as_mut().unwrap().base = Digest::ZERO;
-    let (_, applied) = begin(others, base.clone(), world.now);
+    let (_, applied) = bootstrap(others, base.clone(), world.now);
     assert_eq!(applied.outcome.result, evidence);
     // The backup's state cannot be bootstrapped as a new, empty cluster.
     let mut plain = founding.clone();
     plain.restored = None;
-    let (_, applied) = begin(plain, base.clone(), world.now);
+    let (_, applied) = bootstrap(plain, base.clone(), world.now);
     assert_eq!(applied.outcome.result, evidence);
 
-    let (state, _) = begin(founding.clone(), base, world.now);
-    let (_, applied) = begin(founding, state, world.now);
-    let again = Came::Rejected(Rejection::AlreadyFounded);
+    let (state, _) = bootstrap(founding.clone(), base, world.now);
+    let (_, applied) = bootstrap(founding, state, world.now);
+    let again = ApplyResult::Rejected(Rejection::AlreadyFounded);
     assert_eq!(applied.outcome.result, again);
 }
 

@@ -50,7 +50,7 @@ fn tuesday(calendar: &Calendar) -> Vec<String> {
     shown.collect()
 }
 
-fn finds(calendar: &Calendar, code: &str) -> bool {
+fn has_finding(calendar: &Calendar, code: &str) -> bool {
     let findings = calendar.lint(MONDAY_0800, &east());
     findings.iter().any(|finding| finding.code == code)
 }
@@ -62,10 +62,13 @@ fn drill_day_keeps_its_business_session_unless_business_is_false() {
         tuesday(&evening),
         ["day-2023-06-13 08:00–20:00", "drill 21:00–22:00"]
     );
-    assert!(!finds(&evening, "NO_BUSINESS_SESSION") && !finds(&evening, "BUSINESS_HOURS_CUT"));
+    assert!(
+        !has_finding(&evening, "NO_BUSINESS_SESSION")
+            && !has_finding(&evening, "BUSINESS_HOURS_CUT")
+    );
     let closed = with_drill("business = false", "21:00", "22:00");
     assert_eq!(tuesday(&closed), ["drill 21:00–22:00"]);
-    assert!(finds(&closed, "NO_BUSINESS_SESSION"));
+    assert!(has_finding(&closed, "NO_BUSINESS_SESSION"));
 }
 
 #[test]
@@ -79,7 +82,7 @@ fn drill_within_business_hours_splits_the_business_session() {
             "day-2023-06-13.2 13:00–20:00"
         ]
     );
-    assert!(finds(&midday, "BUSINESS_HOURS_CUT"));
+    assert!(has_finding(&midday, "BUSINESS_HOURS_CUT"));
     let resumes = midday.business_after(&midday.timetable[0], &east());
     assert_eq!(resumes.unwrap().opens, midday.timetable[0].closes);
 }
@@ -97,7 +100,7 @@ fn weekly_rule_applies_to_the_weekend_days_that_it_lists() {
     // Release 0.1.0 stored calendars without this flag.
     calendar.weekend_rules = false;
     assert!(calendar.sessions_on(saturday, &east()).is_empty());
-    assert!(finds(&calendar, "WEEKEND_IGNORED"));
+    assert!(has_finding(&calendar, "WEEKEND_IGNORED"));
 }
 
 #[test]

@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use crate::approval::{grant, granted, open, script_actor, scripted, terms};
 use crate::world::*;
 use domain::access::canary;
-use domain::access::script::{self, Deed, Terms};
-use domain::apply::outcome::Result as Came;
+use domain::access::script::{self, ScriptOperation, Terms};
+use domain::apply::outcome::Result as ApplyResult;
 use domain::apply::rules;
 use domain::audit::Kind;
 use domain::auth::factor::{CodeProof, Method, NewChannel, Verdict};
 use domain::auth::login::{self, Proof, Subject};
 use domain::auth::portal::LandingOption;
-use domain::auth::token::{TOKENS_AN_ACCOUNT_MAX, TokenId};
+use domain::auth::token::{TOKENS_PER_ACCOUNT_MAX, TokenId};
 use domain::auth::{change, initiation, migration, totp};
 use domain::directory::participant;
 use domain::schedule::calendar::{Calendar, Timetable};
@@ -49,7 +49,7 @@ fn enabled() -> World {
 /// Grant terms with one run, which opening the session uses up.
 fn canary_terms(world: &World) -> Terms {
     Terms {
-        deeds: BTreeSet::from([Deed::Open, Deed::Canary]),
+        deeds: BTreeSet::from([ScriptOperation::Open, ScriptOperation::Canary]),
         runs: 1,
         ..terms(world)
     }
@@ -83,7 +83,7 @@ fn begin_initiation(procedure: ProcedureId, account: &AccountId) -> Command {
         serial: 0,
         code_matched: true,
         second: initiation::SecondProof::IssuedHalf { matched: true },
-        setting: initiation::Setting::Channel(NewChannel::Authenticator {
+        setting: initiation::SetUpTarget::Channel(NewChannel::Authenticator {
             seed: sealed("seed"),
         }),
     })
@@ -139,9 +139,9 @@ fn log_in_now(world: &mut World, password: &str) -> (Outcome, TokenId) {
     let login = LoginId(world.next_id());
     let token = Digest::of("canary token", &[&login.0]);
     let begin = begin_login(login, Subject::Known(first()), verdict(world, password));
-    world.ask(&script_actor(), begin);
+    world.submit(&script_actor(), begin);
     let verify = verify(world, login, token);
-    (world.ask(&script_actor(), verify), token)
+    (world.submit(&script_actor(), verify), token)
 }
 
 /// Logs in with a fresh code.
@@ -256,7 +256,7 @@ fn canary_logs_in_between_sessions_and_people_do_not() {
     let person = world.login("AU1", LandingOption::SmartcardOnlineAndReports, "friday");
     assert!(matches!(
         person.result,
-        Came::Rejected(Rejection::SessionClosed { .. })
+        ApplyResult::Rejected(Rejection::SessionClosed { .. })
     ));
 }
 
@@ -351,7 +351,7 @@ fn script_and_front_end_cannot_reach_each_others_accounts() {
     let (login, _) = world.open_login("AU1", LandingOption::OtpOnline, "any", None);
     let hijack = verify(&world, login, Digest::ZERO);
     assert_eq!(refusal(&mut world, hijack), Rejection::ProcedureEnded);
-    world.ask_activation("AU2");
+    world.request_activation("AU2");
     let begin = Command::Initiation(initiation::Command::Begin {
         procedure,
         subject: world.subject("AU2"),
@@ -363,7 +363,7 @@ fn script_and_front_end_cannot_reach_each_others_accounts() {
             Method::Smartcard,
             "friday",
         )),
-        setting: initiation::Setting::Channel(NewChannel::Authenticator {
+        setting: initiation::SetUpTarget::Channel(NewChannel::Authenticator {
             seed: sealed("seed"),
         }),
     });
@@ -390,12 +390,23 @@ fn repeated_drills_do_not_grow_the_state() {
         for account in canary::account_ids() {
             initiate(&mut world, &account);
         }
-        assert_eq!(world.state.tokens().of(&first(), world.now).count(), 0);
+        assert_eq!(
+            world
+                .state
+                .tokens()
+                .for_account(&first(), world.now)
+                .count(),
+            0
+        );
         for _ in 0..20 {
             log_in(&mut world, "old").unwrap();
         }
-        let tokens = world.state.tokens().of(&first(), world.now).count();
-        assert!((1..=TOKENS_AN_ACCOUNT_MAX).contains(&tokens), "{tokens}");
+        let tokens = world
+            .state
+            .tokens()
+            .for_account(&first(), world.now)
+            .count();
+        assert!((1..=TOKENS_PER_ACCOUNT_MAX).contains(&tokens), "{tokens}");
         let canaries = world.state.accounts_count() - people;
         assert_eq!(canaries, usize::from(canary::ACCOUNTS));
     }

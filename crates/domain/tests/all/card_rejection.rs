@@ -1,12 +1,12 @@
 //! Audit records of rejected cards, and the four formats of a card number.
 
 use crate::world::*;
-use domain::apply::outcome::Result as Came;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::apply::rules;
 use domain::auth::card::CardRejection;
 use domain::auth::change::{self, StepUpProof};
 use domain::auth::factor::{CardProof, NewChannel};
-use domain::auth::initiation::{self, SecondProof, Setting};
+use domain::auth::initiation::{self, SecondProof, SetUpTarget};
 use domain::auth::login::Proof;
 use domain::auth::portal::LandingOption::SmartcardOnlineAndReports as Card;
 use domain::directory::change_request::Act;
@@ -21,7 +21,7 @@ fn log_in(world: &mut World, card: Verdict) -> Outcome {
 }
 
 fn initiate(world: &mut World, card: Verdict) -> Outcome {
-    world.ask_activation("AU1");
+    world.request_activation("AU1");
     let begin = initiation::Command::Begin {
         procedure: ProcedureId(world.next_id()),
         subject: world.subject("AU1"),
@@ -31,11 +31,11 @@ fn initiate(world: &mut World, card: Verdict) -> Outcome {
         second: card.map_or_else(SecondProof::RejectedCard, |card| {
             SecondProof::CardSignature(Some(card))
         }),
-        setting: Setting::Channel(NewChannel::Authenticator {
+        setting: SetUpTarget::Channel(NewChannel::Authenticator {
             seed: sealed("seed"),
         }),
     };
-    world.ask(&front(), Command::Initiation(begin))
+    world.submit(&front(), Command::Initiation(begin))
 }
 
 fn step_up(world: &mut World, card: Verdict) -> Outcome {
@@ -57,11 +57,11 @@ fn step_up(world: &mut World, card: Verdict) -> Outcome {
         token,
         proof,
     };
-    world.ask(&front(), Command::Change(verify))
+    world.submit(&front(), Command::Change(verify))
 }
 
 const USES: [fn(&mut World, Verdict) -> Outcome; 3] = [log_in, initiate, step_up];
-const REJECTED: Came = Came::FailedAttempt(Answer::CredentialsRejected);
+const REJECTED: ApplyResult = ApplyResult::FailedAttempt(Answer::CredentialsRejected);
 
 fn last_detail(world: &World) -> Option<&str> {
     world.rows.last().unwrap().detail.as_deref()
@@ -73,21 +73,24 @@ fn card_rejection_reason_is_audited_but_hidden_from_the_caller_s23() {
         for (card, reason) in [
             (Err(CardRejection::Expired), "the certificate has expired"),
             (
-                Ok(shown("CARD-AU1", &[(1, 7)])),
+                Ok(card_proof("CARD-AU1", &[(1, 7)])),
                 "the certificate is revoked",
             ),
             (
-                Ok(shown("CARD-AU1", &[(2, 7), (1, 7)])),
+                Ok(card_proof("CARD-AU1", &[(2, 7), (1, 7)])),
                 "an intermediate certificate is revoked",
             ),
-            (Ok(shown("CARD-AU2", &[])), "it is another account's card"),
             (
-                Ok(shown("CARD-X", &[])),
+                Ok(card_proof("CARD-AU2", &[])),
+                "it is another account's card",
+            ),
+            (
+                Ok(card_proof("CARD-X", &[])),
                 "the card is not registered to any account",
             ),
         ] {
             let mut world = World::in_session_1();
-            let list = Box::new(revoking(1, 1, world.now, &[7]));
+            let list = Box::new(revocation_list(1, 1, world.now, &[7]));
             world.done(&operator("ann"), Command::SetRevocationList(list));
             assert_eq!(present(&mut world, card).result, REJECTED);
             assert_eq!(
@@ -111,15 +114,15 @@ fn the_reason_does_not_reveal_the_password_to_someone_without_the_card() {
 
 #[test]
 fn rules_1_records_no_reason_and_refuses_what_release_0_1_0_cannot_decode() {
-    let incomplete = Came::Rejected(Rejection::UpgradeIncomplete { needed: rules::V2 });
+    let incomplete = ApplyResult::Rejected(Rejection::UpgradeIncomplete { needed: rules::V2 });
     for present in USES {
         let mut world = World::in_session_1().under_rules_1();
         assert_eq!(
-            present(&mut world, Ok(shown("CARD-AU2", &[]))).result,
+            present(&mut world, Ok(card_proof("CARD-AU2", &[]))).result,
             REJECTED
         );
         assert_eq!(last_detail(&world), None);
-        for card in [Err(CardRejection::Expired), Ok(shown("ida@bank", &[]))] {
+        for card in [Err(CardRejection::Expired), Ok(card_proof("ida@bank", &[]))] {
             assert_eq!(present(&mut world, card).result, incomplete);
         }
     }
@@ -139,7 +142,7 @@ fn rules_1_records_no_reason_and_refuses_what_release_0_1_0_cannot_decode() {
 fn a_card_registered_by_its_upn_logs_in() {
     let mut world = World::in_session_1();
     let (number, password) = ("Ida@Bank.example".parse().unwrap(), sealed("monday"));
-    world.given("AU3", Act::RegisterCard { number, password });
+    world.apply_change("AU3", Act::RegisterCard { number, password });
     assert!(issued(&world.login_with(
         "AU3",
         "ida@bank.EXAMPLE",

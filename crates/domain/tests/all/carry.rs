@@ -10,7 +10,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use crate::world::*;
-use domain::apply::outcome::Result as Came;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::apply::{apply, planted};
 use domain::audit::{Kind, Row, Verdict};
 use domain::auth::change::Reason;
@@ -48,7 +48,7 @@ fn steps(most: usize) -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 0..most)
 }
 
-fn carry_out(world: &mut World, step: Step) -> Came {
+fn run_step(world: &mut World, step: Step) -> ApplyResult {
     let who = PEOPLE[usize::from(step.who)];
     let password = PASSWORDS[usize::from(step.how)];
     let is_da = who.contains('D');
@@ -75,7 +75,7 @@ fn carry_out(world: &mut World, step: Step) -> Came {
         8 => world.suspend(&front(), Some(latest), who),
         9 => world.suspend(&operator("ann"), None, who),
         10 => world.revoke_otp(who),
-        11 => world.end(latest),
+        11 => world.end_token(latest),
         // Logins and change requests, so that a firm's two administrators can grant access.
         13 => world.login(who, by_card, "friday"),
         14..=16 => {
@@ -96,7 +96,7 @@ fn carry_out(world: &mut World, step: Step) -> Came {
             let open = world.state.change_requests().iter();
             let open = open.filter(|request| request.open(world.now)).last();
             let Some(request) = open.cloned() else {
-                return world.end(Digest::ZERO).result;
+                return world.end_token(Digest::ZERO).result;
             };
             let (checker, token) = match request.class {
                 Class::DelegatedAdmin => (operator("ben"), None),
@@ -111,8 +111,8 @@ fn carry_out(world: &mut World, step: Step) -> Came {
                 (1, 0..10) => ParticipantChange::Delete,
                 (_, _) => ParticipantChange::Resume,
             };
-            world.say_of_firm("ann", firm, wanted);
-            world.say_of_firm("ben", firm, wanted)
+            world.approve_firm_change("ann", firm, wanted);
+            world.approve_firm_change("ben", firm, wanted)
         }
         // A login at the administrators' portal (wrong for users), or without a second factor.
         12 => world.login(who, LandingOption::SmartcardSecurity, "friday"),
@@ -125,7 +125,7 @@ fn carry_out(world: &mut World, step: Step) -> Came {
 }
 
 /// An emergency operation by an operator on the main line, while the branch is open.
-fn emergency(world: &mut World, step: Step) -> Came {
+fn emergency(world: &mut World, step: Step) -> ApplyResult {
     let who = PEOPLE[usize::from(step.who)];
     match step.what % 3 {
         0 => world.suspend(&operator("ben"), None, who).result,
@@ -154,16 +154,16 @@ fn histories() -> impl Strategy<Value = History> {
 }
 
 /// The result of running a history.
-struct Told {
+struct RunResult {
     main: World,
-    monday: Vec<Came>,
+    monday: Vec<ApplyResult>,
     branch: Option<(World, Evidence)>,
 }
 
-fn play(history: &History, with_branch: bool) -> Told {
+fn play(history: &History, with_branch: bool) -> RunResult {
     let mut main = World::in_session_1();
     for step in &history.session_1 {
-        carry_out(&mut main, *step);
+        run_step(&mut main, *step);
     }
     main.close("S1", SATURDAY_2000);
     main.open_session_2(SATURDAY_2000.plus(MINUTE));
@@ -172,7 +172,7 @@ fn play(history: &History, with_branch: bool) -> Told {
     main.at(SATURDAY_2200);
     if with_branch {
         for step in &history.session_2 {
-            carry_out(&mut branch, *step);
+            run_step(&mut branch, *step);
             if planted::is(planted::Fault::LeakFromBranch)
                 && let Some((_, envelope)) = branch.log.last().cloned()
             {
@@ -195,16 +195,19 @@ fn play(history: &History, with_branch: bool) -> Told {
     }
     main.close("S2", SATURDAY_2300);
     let outcome = main.roll_over(evidence.clone(), waive(&evidence));
-    assert!(matches!(outcome.result, Came::Done(_)), "{outcome:?}");
+    assert!(
+        matches!(outcome.result, ApplyResult::Done(_)),
+        "{outcome:?}"
+    );
     main.start("day-2023-06-12", MONDAY_0800);
     // Do not use Saturday's tokens on Monday.
     main.tokens.clear();
     let monday = history
         .monday
         .iter()
-        .map(|step| carry_out(&mut main, *step))
+        .map(|step| run_step(&mut main, *step))
         .collect();
-    Told {
+    RunResult {
         main,
         monday,
         branch: with_branch.then_some((branch, evidence)),
@@ -225,14 +228,14 @@ fn config() -> Config {
 
 /// Event counts across all histories, so that the test cannot pass because nothing happened.
 #[derive(Debug, Default)]
-struct Happened {
+struct Coverage {
     carried: Cell<u64>,
     forgotten: Cell<u64>,
     logins_on_monday: Cell<u64>,
     emergencies: Cell<u64>,
 }
 
-impl Happened {
+impl Coverage {
     fn note(&self, main: &World, branch: &World) {
         let count = |rows: &[Row], from: UnixMs, what: &dyn Fn(&Row) -> bool| {
             let found = rows.iter().filter(|row| row.at >= from && what(row));
@@ -256,7 +259,7 @@ impl Happened {
     }
 }
 
-fn check(history: &History, happened: &Happened) -> TestCaseResult {
+fn check(history: &History, coverage: &Coverage) -> TestCaseResult {
     let with = play(history, true);
     let without = play(history, false);
     // I10: a run without the branch's operations ends with the same accounts and the same responses
@@ -267,7 +270,7 @@ fn check(history: &History, happened: &Happened) -> TestCaseResult {
     );
     prop_assert_eq!(&with.monday, &without.monday);
     let (branch, evidence) = with.branch.unwrap();
-    happened.note(&with.main, &branch);
+    coverage.note(&with.main, &branch);
     // I5: the evidence counts every change that the branch discards.
     let changes = branch.rows.iter().filter(|row| row.is_change()).count() as u64;
     prop_assert_eq!(evidence.forgotten.values().sum::<u64>(), changes);
@@ -319,27 +322,27 @@ fn replay(world: &World, snapshot_at: usize) -> State {
     state
 }
 
-fn holds() -> Result<(), String> {
-    let happened = Happened::default();
+fn check_all_histories() -> Result<(), String> {
+    let coverage = Coverage::default();
     runner(config())
-        .run(&histories(), |history| check(&history, &happened))
+        .run(&histories(), |history| check(&history, &coverage))
         .map_err(|failure| failure.to_string())?;
     let cases = u64::from(config().cases);
-    println!("{cases} histories: {happened:?}");
-    let enough = happened.carried.get() > cases / 2
-        && happened.forgotten.get() > cases / 2
-        && happened.logins_on_monday.get() > cases / 10
-        && happened.emergencies.get() > cases / 10;
+    println!("{cases} histories: {coverage:?}");
+    let enough = coverage.carried.get() > cases / 2
+        && coverage.forgotten.get() > cases / 2
+        && coverage.logins_on_monday.get() > cases / 10
+        && coverage.emergencies.get() > cases / 10;
     if enough {
         Ok(())
     } else {
-        Err(format!("too little happened: {happened:?}"))
+        Err(format!("too little happened: {coverage:?}"))
     }
 }
 
 #[test]
 fn branch_changes_are_discarded_and_main_line_changes_stay_i1_i4_i5_i7_i10() {
-    if let Err(failure) = holds() {
+    if let Err(failure) = check_all_histories() {
         panic!("{failure}");
     }
 }
@@ -348,9 +351,9 @@ mod faults {
     use super::*;
 
     // An injected fault is global to the process, so each test needs its own process (nextest).
-    fn is_seen(fault: planted::Fault) {
+    fn assert_detected(fault: planted::Fault) {
         planted::plant(Some(fault));
-        let seen = std::panic::catch_unwind(holds);
+        let seen = std::panic::catch_unwind(check_all_histories);
         assert!(
             !matches!(seen, Ok(Ok(()))),
             "{fault:?} went unseen in {} histories",
@@ -361,7 +364,7 @@ mod faults {
     #[test]
     #[ignore = "its process is of no use after it: scripts/check runs it"]
     fn command_leaked_from_branch_to_main_line_is_detected() {
-        is_seen(planted::Fault::LeakFromBranch);
+        assert_detected(planted::Fault::LeakFromBranch);
     }
 }
 
@@ -387,7 +390,7 @@ fn rollover_is_idempotent_i8() {
     let again = main.roll_over(evidence.clone(), BTreeMap::new());
     assert_eq!(
         again.result,
-        Came::Rejected(domain::Rejection::AlreadySo),
+        ApplyResult::Rejected(domain::Rejection::AlreadySo),
         "{again:?}"
     );
     let twice = (

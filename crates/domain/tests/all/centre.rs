@@ -8,7 +8,9 @@ use domain::schedule::session::Phase;
 use domain::topology::centre::Command;
 use domain::topology::centre::nodes::Change;
 use domain::topology::cluster::Node;
-use domain::topology::promotion::{Begin, Certificate, Loss, LossEvidence, SealId, Stopped, Terms};
+use domain::topology::promotion::{
+    Begin, FencedPrimaryReport, FreezeId, Loss, LossEvidence, PromotionOrder, Terms,
+};
 use domain::topology::protection;
 use domain::topology::protection::Mode;
 use domain::{Answer, CentreName, LogId, NodeId, OperatorId, Rejection};
@@ -28,7 +30,7 @@ fn done(to: &str) -> domain::Command {
     domain::Command::Centre(Command::SwitchDone { to: centre(to) })
 }
 
-fn given_up(to: &str) -> domain::Command {
+fn abort(to: &str) -> domain::Command {
     domain::Command::Centre(Command::SwitchGivenUp { to: centre(to) })
 }
 
@@ -63,7 +65,7 @@ fn logins_are_rejected_while_a_switchover_is_in_progress() {
 fn aborted_switchover_keeps_the_primary_and_resumes_service() {
     let mut world = World::in_session_1();
     world.done(&operator("ann"), start("west"));
-    world.done(&node(), given_up("west"));
+    world.done(&node(), abort("west"));
     assert_eq!(primary(&world), "east");
     let protecting: Vec<NodeId> = world.state.secondary_nodes().collect();
     assert_eq!(protecting, [4, 5, 6].map(NodeId));
@@ -112,7 +114,7 @@ pub(crate) fn terms(world: &World) -> Terms {
         epoch: world.state.header().epoch + 1,
         boundary: world.state.header().applied,
         genesis: world.state.digests().full,
-        voters: BTreeMap::from([4, 5].map(|id| (NodeId(id), SealId([7; 16])))),
+        voters: BTreeMap::from([4, 5].map(|id| (NodeId(id), FreezeId([7; 16])))),
         left_out: BTreeSet::from([NodeId(6)]),
         accepted_loss: Loss::Unknown,
         accepts_split_brain: false,
@@ -121,19 +123,19 @@ pub(crate) fn terms(world: &World) -> Terms {
     }
 }
 
-pub(crate) fn certified(world: &World, terms: Terms, who: &[&str]) -> Certificate {
+pub(crate) fn signed_order(world: &World, terms: Terms, who: &[&str]) -> PromotionOrder {
     let act = Act::Promotion(Box::new(terms.clone()));
     let by = who
         .iter()
         .map(|name| (OperatorId::parse(name).unwrap(), world.approval(name, &act)));
-    Certificate {
+    PromotionOrder {
         by: by.collect(),
         terms,
     }
 }
 
-pub(crate) fn begin(certificate: Certificate) -> domain::Command {
-    domain::Command::Promote(Box::new(Begin { certificate }))
+pub(crate) fn begin(order: PromotionOrder) -> domain::Command {
+    domain::Command::Promote(Box::new(Begin { certificate: order }))
 }
 
 #[test]
@@ -145,11 +147,8 @@ fn promotion_moves_the_primary_invalidates_tokens_and_abandons_the_branch() {
         let header = world.state.header();
         (header.generation, header.totp_floor)
     };
-    let certificate = certified(&world, terms(&world), &["ann", "ben"]);
-    assert_eq!(
-        world.done(&node(), begin(certificate.clone())),
-        Answer::Nothing
-    );
+    let order = signed_order(&world, terms(&world), &["ann", "ben"]);
+    assert_eq!(world.done(&node(), begin(order.clone())), Answer::Nothing);
     let state = &world.state;
     let header = state.header();
     assert_eq!(header.epoch, 2);
@@ -157,7 +156,7 @@ fn promotion_moves_the_primary_invalidates_tokens_and_abandons_the_branch() {
     assert!(header.totp_floor > floor);
     assert!(header.fence.is_none());
     assert_eq!(state.plan(&session("S2")).unwrap().phase, Phase::Abandoned);
-    assert_eq!(state.certificate(), Some(&certificate));
+    assert_eq!(state.promotion_order(), Some(&order));
     assert_eq!(header.line_since, world.now);
     assert!(header.protection.degraded_since.is_some());
     let centres = state.centres().unwrap();
@@ -170,7 +169,7 @@ fn promotion_moves_the_primary_invalidates_tokens_and_abandons_the_branch() {
     let retired: Vec<u64> = centres.retired.keys().map(|id| id.0).collect();
     assert_eq!(retired, [1, 2, 3]);
     assert_eq!(state.secondary_nodes().count(), 0);
-    let again = world.rejected(&node(), begin(certificate));
+    let again = world.rejected(&node(), begin(order));
     assert_eq!(again, Rejection::AlreadySo);
 }
 
@@ -178,12 +177,12 @@ fn promotion_moves_the_primary_invalidates_tokens_and_abandons_the_branch() {
 fn promoting_a_single_node_retires_all_other_nodes() {
     let mut world = World::in_session_1();
     let alone = Terms {
-        voters: BTreeMap::from([(NodeId(5), SealId([7; 16]))]),
+        voters: BTreeMap::from([(NodeId(5), FreezeId([7; 16]))]),
         left_out: BTreeSet::from([4, 6].map(NodeId)),
         ..terms(&world)
     };
-    let certificate = certified(&world, alone, &["ann", "ben"]);
-    world.done(&node(), begin(certificate));
+    let order = signed_order(&world, alone, &["ann", "ben"]);
+    world.done(&node(), begin(order));
     let centres = world.state.centres().unwrap();
     assert_eq!(centres.primary.nodes.len(), 1);
     let retired: Vec<u64> = centres.retired.keys().map(|id| id.0).collect();
@@ -194,29 +193,29 @@ fn promoting_a_single_node_retires_all_other_nodes() {
 fn invalid_promotion_order_is_rejected_and_changes_nothing_s34() {
     let world = World::in_session_1();
     let right = terms(&world);
-    let refused = |certificate: Certificate, who| {
+    let refused = |order: PromotionOrder, who| {
         let mut world = world.clone();
         let before = world.state.digests().account;
-        let refused = world.rejected(&who, begin(certificate));
+        let refused = world.rejected(&who, begin(order));
         assert_eq!(world.state.header().epoch, 1);
         assert_eq!(world.state.digests().account, before);
         refused
     };
     let both = ["ann", "ben"];
-    let one = certified(&world, right.clone(), &["ann"]);
+    let one = signed_order(&world, right.clone(), &["ann"]);
     let too_few = Rejection::NotApproved { have: 1, need: 2 };
     assert_eq!(refused(one, node()), too_few);
-    let by_a_person = certified(&world, right.clone(), &both);
+    let by_a_person = signed_order(&world, right.clone(), &both);
     assert_eq!(refused(by_a_person, operator("ann")), Rejection::NotAllowed);
     // The signatures are for different terms.
-    let mut moved = certified(&world, right.clone(), &both);
+    let mut moved = signed_order(&world, right.clone(), &both);
     moved.terms.accepted_loss = Loss::None;
     assert_eq!(refused(moved, node()), Rejection::ApprovalDiffers);
     let elsewhere = Terms {
         genesis: domain::Digest::ZERO,
         ..right.clone()
     };
-    let elsewhere = certified(&world, elsewhere, &both);
+    let elsewhere = signed_order(&world, elsewhere, &both);
     assert_eq!(refused(elsewhere, node()), Rejection::EvidenceDiffers);
     type Change = fn(&mut Terms);
     let wrong: [Change; 4] = [
@@ -228,8 +227,8 @@ fn invalid_promotion_order_is_rejected_and_changes_nothing_s34() {
     for change in wrong {
         let mut changed = right.clone();
         change(&mut changed);
-        let certificate = certified(&world, changed, &both);
-        let refused = refused(certificate, node());
+        let order = signed_order(&world, changed, &both);
+        let refused = refused(order, node());
         assert!(matches!(refused, Rejection::BadValues(_)), "{refused:?}");
     }
 }
@@ -238,7 +237,7 @@ fn invalid_promotion_order_is_rejected_and_changes_nothing_s34() {
 fn zero_loss_is_reported_only_if_no_acknowledged_write_can_be_missing_i11() {
     let found = LossEvidence {
         nodes: 3,
-        sealed: 2,
+        frozen: 2,
         mode: Mode::Strict,
         degraded: false,
         stopped: None,
@@ -246,7 +245,12 @@ fn zero_loss_is_reported_only_if_no_acknowledged_write_can_be_missing_i11() {
     };
     let loss = |found: LossEvidence| found.claim().0;
     assert_eq!(loss(found.clone()), Loss::None);
-    let stopped = |gave_up, beyond| Some(Stopped { gave_up, beyond });
+    let stopped = |gave_up, beyond| {
+        Some(FencedPrimaryReport {
+            had_degraded: gave_up,
+            extra_entries: beyond,
+        })
+    };
     let sync = |stopped| LossEvidence {
         mode: Mode::Sync,
         stopped,
@@ -264,7 +268,7 @@ fn zero_loss_is_reported_only_if_no_acknowledged_write_can_be_missing_i11() {
     };
     assert_eq!(loss(two_lines), Loss::Unknown);
     let too_few = LossEvidence {
-        sealed: 1,
+        frozen: 1,
         ..found.clone()
     };
     // The one frozen learner of three may be the one that lacks an acknowledged entry.
@@ -283,17 +287,17 @@ fn zero_loss_is_reported_only_if_no_acknowledged_write_can_be_missing_i11() {
     let (one, five) = (
         LossEvidence {
             nodes: 1,
-            sealed: 1,
+            frozen: 1,
             ..found.clone()
         },
         LossEvidence {
             nodes: 5,
-            sealed: 3,
+            frozen: 3,
             ..found.clone()
         },
     );
     assert_eq!((loss(one), loss(five.clone())), (Loss::None, Loss::None));
-    assert_eq!(loss(LossEvidence { sealed: 2, ..five }), Loss::Unknown);
+    assert_eq!(loss(LossEvidence { frozen: 2, ..five }), Loss::Unknown);
 }
 
 #[test]
@@ -325,10 +329,10 @@ fn log_ids_are_ordered_by_term_and_leader_before_index() {
 #[test]
 fn started_promotion_excludes_others_that_need_its_voters() {
     let world = World::in_session_1();
-    let of = |voters: &[u64]| Terms {
+    let terms_for = |voters: &[u64]| Terms {
         voters: voters
             .iter()
-            .map(|id| (NodeId(*id), SealId([1; 16])))
+            .map(|id| (NodeId(*id), FreezeId([1; 16])))
             .collect(),
         reason: format!("{voters:?}"),
         ..terms(&world)
@@ -341,8 +345,11 @@ fn started_promotion_excludes_others_that_need_its_voters() {
         (&[4], &[4, 5, 6]),
         (&[4, 5, 6], &[4]),
     ] {
-        assert!(!of(began).excludes(&of(other)), "{began:?} {other:?}");
-        assert_ne!(of(began).line(), of(other).line());
+        assert!(
+            !terms_for(began).excludes(&terms_for(other)),
+            "{began:?} {other:?}"
+        );
+        assert_ne!(terms_for(began).line(), terms_for(other).line());
     }
     // Any quorum that started the first line includes a node that the second needs.
     for (began, other) in [
@@ -351,21 +358,24 @@ fn started_promotion_excludes_others_that_need_its_voters() {
         (&[4, 5], &[5, 6]),
         (&[4, 5, 6], &[4, 5, 6]),
     ] {
-        assert!(of(began).excludes(&of(other)), "{began:?} {other:?}");
+        assert!(
+            terms_for(began).excludes(&terms_for(other)),
+            "{began:?} {other:?}"
+        );
     }
 }
 
 #[test]
 fn promotion_terms_replace_earlier_ones_that_can_no_longer_reach_quorum() {
     let world = World::in_session_1();
-    let of = |voters: &[(u64, u8)]| Terms {
+    let terms_for = |voters: &[(u64, u8)]| Terms {
         voters: voters
             .iter()
-            .map(|(id, seal)| (NodeId(*id), SealId([*seal; 16])))
+            .map(|(id, seal)| (NodeId(*id), FreezeId([*seal; 16])))
             .collect(),
         ..terms(&world)
     };
-    let first = of(&[(4, 1), (5, 1), (6, 1)]);
+    let first = terms_for(&[(4, 1), (5, 1), (6, 1)]);
     for (later, replaces) in [
         (&[(4, 2), (5, 2), (6, 2)][..], true),
         // Node 4 may have accepted the first terms, but cannot start a line alone.
@@ -374,7 +384,7 @@ fn promotion_terms_replace_earlier_ones_that_can_no_longer_reach_quorum() {
         (&[(6, 2)], false),
         (&[(1, 2), (2, 2), (3, 2)], false),
     ] {
-        assert_eq!(of(later).replaces(&first), replaces, "{later:?}");
+        assert_eq!(terms_for(later).replaces(&first), replaces, "{later:?}");
     }
 }
 
@@ -395,7 +405,7 @@ fn nodes(add: &[u64], remove: &[u64]) -> Change {
     }
 }
 
-fn changing(change: &Change) -> domain::Command {
+fn change_nodes(change: &Change) -> domain::Command {
     domain::Command::Centre(Command::ChangeNodes {
         change: Box::new(change.clone()),
         reason: "a disk is lost".to_owned(),
@@ -406,7 +416,7 @@ fn changing(change: &Change) -> domain::Command {
 fn two_operators_replace_a_node_with_its_next_incarnation_s34() {
     let mut world = World::in_session_1();
     let change = nodes(&[1_005], &[5]);
-    world.done(&operator("ann"), changing(&change));
+    world.done(&operator("ann"), change_nodes(&change));
     let west = |world: &World| -> Vec<u64> {
         let nodes = world.state.nodes_of(&centre("west"));
         nodes.map(|id| id.0).collect()
@@ -416,19 +426,19 @@ fn two_operators_replace_a_node_with_its_next_incarnation_s34() {
         [4, 5, 6],
         "one operator alone changes nothing"
     );
-    world.done(&operator("ann"), changing(&change));
+    world.done(&operator("ann"), change_nodes(&change));
     assert_eq!(west(&world), [4, 5, 6], "nor one twice");
-    world.done(&operator("ben"), changing(&change));
+    world.done(&operator("ben"), change_nodes(&change));
     assert_eq!(west(&world), [4, 6, 1_005]);
     let centres = world.state.centres().unwrap();
-    assert_eq!(centres.at_place(NodeId(5)).unwrap().id, NodeId(1_005));
-    assert_eq!(centres.next_at(NodeId(5)), NodeId(2_005));
+    assert_eq!(centres.node_in_slot(NodeId(5)).unwrap().id, NodeId(1_005));
+    assert_eq!(centres.next_id_in_slot(NodeId(5)), NodeId(2_005));
     assert!(centres.retired.contains_key(&NodeId(5)));
 
     // Until both node sets have the entry, both count for protection and other changes must wait.
     let former = centres.former.clone().unwrap();
     assert_eq!(former.nodes, BTreeSet::from([4, 5, 6].map(NodeId)));
-    let refused = world.rejected(&operator("ann"), changing(&nodes(&[7], &[])));
+    let refused = world.rejected(&operator("ann"), change_nodes(&nodes(&[7], &[])));
     assert_eq!(refused, Rejection::TooMany);
     let refused = world.rejected(&operator("ann"), start("west"));
     assert_eq!(refused, Rejection::TooMany);
@@ -439,7 +449,7 @@ fn two_operators_replace_a_node_with_its_next_incarnation_s34() {
     assert_eq!(refused, Rejection::NotAllowed);
     world.done(&node(), settled(former.until));
     assert!(world.state.centres().unwrap().former.is_none());
-    world.done(&operator("ann"), changing(&nodes(&[7], &[])));
+    world.done(&operator("ann"), change_nodes(&nodes(&[7], &[])));
 }
 
 /// The quorum check runs before the proposal, so it holds only for the nodes at that time.
@@ -455,12 +465,12 @@ fn node_change_approved_before_another_node_change_is_rejected_i11() {
         let act = Act::Nodes(Box::new(third.clone()));
         domain::Command::Signed(Box::new(Signed {
             approval: world.approval(who, &act),
-            command: changing(&third),
+            command: change_nodes(&third),
         }))
     };
     let early = ["ann", "ben"].map(|who| (operator(who), signed(&world, who)));
     for who in ["ann", "ben"] {
-        world.done(&operator(who), changing(&second));
+        world.done(&operator(who), change_nodes(&second));
     }
     for (who, approved) in early {
         assert_eq!(world.rejected(&who, approved), Rejection::TooMany);
@@ -472,8 +482,8 @@ fn node_change_approved_before_another_node_change_is_rejected_i11() {
     assert_eq!(east(&world), [1, 3, 1_002]);
     // Approvals that are signed after the other change are accepted.
     for who in ["ann", "ben"] {
-        let anew = signed(&world, who);
-        world.done(&operator(who), anew);
+        let fresh = signed(&world, who);
+        world.done(&operator(who), fresh);
     }
     assert_eq!(east(&world), [1, 1_002, 1_003]);
 }
@@ -499,12 +509,12 @@ fn invalid_node_change_is_rejected_with_its_reason() {
         ),
         (elsewhere, "\"somewhere\" is no host and port"),
     ] {
-        let refused = world.rejected(&operator("ann"), changing(&change));
+        let refused = world.rejected(&operator("ann"), change_nodes(&change));
         let Rejection::BadValues(problems) = refused else {
             panic!("{change:?}: {refused:?}");
         };
         assert!(
-            problems.iter().any(|told| told == why),
+            problems.iter().any(|problem| problem == why),
             "{problems:?}: {why}"
         );
     }
@@ -512,27 +522,27 @@ fn invalid_node_change_is_rejected_with_its_reason() {
         centre: centre("north"),
         ..nodes(&[7], &[])
     };
-    let refused = world.rejected(&operator("ann"), changing(&elsewhere));
+    let refused = world.rejected(&operator("ann"), change_nodes(&elsewhere));
     assert_eq!(refused, Rejection::NoSuchCentre);
     let (mut main, _branch) = drill();
-    let refused = main.rejected(&operator("ann"), changing(&nodes(&[7], &[])));
+    let refused = main.rejected(&operator("ann"), change_nodes(&nodes(&[7], &[])));
     assert!(matches!(refused, Rejection::BranchOpen { .. }));
 }
 
 #[test]
 fn old_primary_rejoins_only_with_new_node_ids() {
     let mut world = World::in_session_1();
-    let certificate = certified(&world, terms(&world), &["ann", "ben"]);
-    world.done(&node(), begin(certificate));
+    let order = signed_order(&world, terms(&world), &["ann", "ben"]);
+    world.done(&node(), begin(order));
     let back = |ids: &[u64]| Change {
         centre: centre("east"),
         ..nodes(ids, &[])
     };
-    let again = world.rejected(&operator("ann"), changing(&back(&[1, 2, 3])));
+    let again = world.rejected(&operator("ann"), change_nodes(&back(&[1, 2, 3])));
     assert!(matches!(again, Rejection::BadValues(_)), "{again:?}");
     let change = back(&[1_001, 1_002, 1_003]);
-    world.done(&operator("ann"), changing(&change));
-    world.done(&operator("ben"), changing(&change));
+    world.done(&operator("ann"), change_nodes(&change));
+    world.done(&operator("ben"), change_nodes(&change));
     let protecting: Vec<u64> = world.state.secondary_nodes().map(|id| id.0).collect();
     assert_eq!(protecting, [1_001, 1_002, 1_003]);
     // Replication was degraded, so there is no former set of secondary nodes to wait for.

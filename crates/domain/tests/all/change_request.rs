@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 
 use crate::world::*;
-use domain::apply::outcome::Result as Came;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::audit::Kind;
 use domain::auth::factor::Method;
 use domain::auth::portal::LandingOption;
@@ -16,7 +16,7 @@ use domain::{Actor, Answer, CardNumber, Carry, ChangeRequestId, Command, Digest,
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestCaseResult};
 
-pub(crate) const CARRIED: Came = Came::Done(Answer::Changed {
+pub(crate) const CARRIED: ApplyResult = ApplyResult::Done(Answer::Changed {
     carry: Carry::CarriedForward,
 });
 
@@ -37,7 +37,7 @@ fn new_user(firm: &str, name: &str) -> Act {
 
 pub(crate) fn refused(outcome: &domain::Outcome) -> Rejection {
     match &outcome.result {
-        Came::Rejected(rejection) => rejection.clone(),
+        ApplyResult::Rejected(rejection) => rejection.clone(),
         other => panic!("{other:?}"),
     }
 }
@@ -216,7 +216,7 @@ fn a_deleted_account_leaves_a_tombstone_and_its_id_is_not_used_again() {
     let login = world.login("AU1", LandingOption::SmartcardOnlineAndReports, "friday");
     assert_eq!(
         login.result,
-        Came::FailedAttempt(Answer::CredentialsRejected)
+        ApplyResult::FailedAttempt(Answer::CredentialsRejected)
     );
     for act in [
         new_user("A", "AU1"),
@@ -291,7 +291,7 @@ fn email_change_temporarily_blocks_codes_and_resets_by_the_same_admins() {
     let begun = world.begin_login("AU1", LandingOption::OtpOnline, "first");
     assert!(matches!(
         begun.result,
-        Came::Done(Answer::LoginOpened {
+        ApplyResult::Done(Answer::LoginOpened {
             send_code: false,
             ..
         })
@@ -345,7 +345,7 @@ fn branch_accepts_change_requests_from_administrators_but_not_operators_r47() {
     let maker = branch.card_token("AD1");
     let checker = branch.card_token("AD2");
     let (request, made) = branch.make(&front(), Some(maker), "AU5", new_user("A", "AU5"));
-    let gone = Came::Done(Answer::Changed {
+    let gone = ApplyResult::Done(Answer::Changed {
         carry: Carry::DiscardedAtRollover,
     });
     assert_eq!(made.result, gone);
@@ -394,7 +394,7 @@ fn only_operators_create_and_rename_firms() {
 
 /// One random operation.
 #[derive(Debug, Clone, Copy)]
-struct Try {
+struct Step {
     what: u8,
     who: u8,
     by: u8,
@@ -402,7 +402,7 @@ struct Try {
 
 const PEOPLE: [&str; 6] = ["AU1", "AU3", "AD1", "AD2", "BU1", "BD1"];
 
-fn attempt(world: &mut World, tokens: &[Digest; 4], step: Try) {
+fn attempt(world: &mut World, tokens: &[Digest; 4], step: Step) {
     let who = PEOPLE[usize::from(step.who) % PEOPLE.len()];
     let (actor, token): (Actor, _) = match step.by % 6 {
         4 => (operator("ann"), None),
@@ -434,7 +434,7 @@ fn attempt(world: &mut World, tokens: &[Digest; 4], step: Try) {
                 from: None,
                 reason: "cards returned".into(),
             };
-            world.ask(&actor, Command::Account(off));
+            world.submit(&actor, Command::Account(off));
             Act::AllowMethod(Method::Smartcard)
         }
         10 => {
@@ -465,7 +465,7 @@ const EXPECTED: [Kind; 8] = [
     Kind::MethodsSet,
 ];
 
-fn tried(steps: Vec<(u8, u8, u8)>, done: &RefCell<Vec<Kind>>) -> TestCaseResult {
+fn check_steps(steps: Vec<(u8, u8, u8)>, done: &RefCell<Vec<Kind>>) -> TestCaseResult {
     let mut world = World::in_session_1();
     for who in ["AU1", "AU3", "AD1", "BU1"] {
         world.initiate(who, "first", false);
@@ -473,7 +473,7 @@ fn tried(steps: Vec<(u8, u8, u8)>, done: &RefCell<Vec<Kind>>) -> TestCaseResult 
     let tokens = ["AD1", "AD2", "BD1", "AU1"].map(|who| world.card_token(who));
     let rows = world.rows.len();
     for (what, who, by) in steps {
-        attempt(&mut world, &tokens, Try { what, who, by });
+        attempt(&mut world, &tokens, Step { what, who, by });
     }
     for request in world.state.change_requests().iter() {
         let by_firm = match &request.maker {
@@ -521,7 +521,7 @@ fn no_sequence_allows_self_approval_or_changes_to_another_firm_s34_r9() {
     };
     let done = RefCell::new(Vec::new());
     let steps = prop::collection::vec((0_u8..42, 0_u8..12, 0_u8..6), 1..90);
-    let ran = runner(config).run(&steps, |steps| tried(steps, &done));
+    let ran = runner(config).run(&steps, |steps| check_steps(steps, &done));
     if let Err(failure) = ran {
         panic!("{failure}");
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::world::*;
-use domain::apply::outcome::Result as Came;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::apply::request;
 use domain::auth::attempts::FREE_FAILURES;
 use domain::auth::factor::{CodeProof, Method, Verdict};
@@ -48,7 +48,7 @@ fn logs_in_with(world: &mut World, step: u64) -> bool {
     issued(&world.verify_login(Proof::Code(CodeProof::Step(Some(step)))))
 }
 
-fn keyed(world: &mut World, key: request::Key) -> Came {
+fn submit_with_key(world: &mut World, key: request::Key) -> ApplyResult {
     let envelope = Envelope {
         at: world.now,
         actor: operator("ann"),
@@ -64,26 +64,32 @@ fn repair_restores_logins_without_reviving_tokens_codes_or_requests() {
     let mut world = monday();
     let token = *world.tokens.last().unwrap();
     let executed = world.key("before");
-    assert!(matches!(keyed(&mut world, executed), Came::Done(_)));
+    assert!(matches!(
+        submit_with_key(&mut world, executed),
+        ApplyResult::Done(_)
+    ));
     world.at(NINE.plus(8 * HOUR));
     world.now = NINE.plus(5_000);
     let fresh = world.key("during");
-    let too_old = Came::Rejected(Rejection::RequestTooOld);
-    assert_eq!(keyed(&mut world, fresh), too_old);
+    let too_old = ApplyResult::Rejected(Rejection::RequestTooOld);
+    assert_eq!(submit_with_key(&mut world, fresh), too_old);
     assert!(world.state.clock_ahead_ms(world.now).is_some());
 
     repair(&mut world, NINE.plus(10_000));
     assert_eq!(world.state.clock_ahead_ms(world.now), None);
     assert!(world.state.tokens().get(&token, world.now).is_none());
     assert_eq!(
-        keyed(&mut world, executed),
+        submit_with_key(&mut world, executed),
         too_old,
         "it must not run twice"
     );
     assert!(!logs_in_with(&mut world, totp::step(NINE)));
     world.at(NINE.plus(40_000));
     let fresh = world.key("after");
-    assert!(matches!(keyed(&mut world, fresh), Came::Done(_)));
+    assert!(matches!(
+        submit_with_key(&mut world, fresh),
+        ApplyResult::Done(_)
+    ));
     assert!(issued(&world.login("AU1", OtpOnline, "first")));
 }
 
@@ -146,7 +152,7 @@ fn repair_shortens_login_delays_equally_for_known_and_unknown_ids_s23() {
                 code: None,
                 nonce: [1; 16],
             };
-            world.ask(&front(), Command::Login(begin));
+            world.submit(&front(), Command::Login(begin));
         }
     }
     repair(&mut world, NINE.plus(10_000));
@@ -165,7 +171,7 @@ fn a_branch_that_the_wrong_time_closed_rolls_over_without_raising_the_floor() {
     let right = SATURDAY_2200.plus(MINUTE);
     repair(&mut main, right);
     let rolled = main.roll_over(branch.evidence(), BTreeMap::new());
-    assert!(matches!(rolled.result, Came::Done(_)), "{rolled:?}");
+    assert!(matches!(rolled.result, ApplyResult::Done(_)), "{rolled:?}");
     assert_eq!(main.state.header().totp_floor, totp::step(right));
 }
 

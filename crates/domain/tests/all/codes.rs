@@ -4,20 +4,20 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use crate::world::*;
 use domain::access::policy::Policy;
-use domain::apply::outcome::Result as Came;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::auth::attempts::{CONSECUTIVE_FAILURES_MAX, FREE_FAILURES, KNOWN_MAX};
 use domain::auth::change::{self, StepUpProof};
 use domain::auth::factor::{CodeProof, Method, NewChannel, Verdict};
-use domain::auth::initiation::{Command as Initiate, SecondProof, Setting};
-use domain::auth::login::{self, MAILS_AN_HOUR_MAX, Proof, TRIES_MAX};
+use domain::auth::initiation::{Command as Initiate, SecondProof, SetUpTarget};
+use domain::auth::login::{self, MAILS_PER_HOUR_MAX, Proof, TRIES_MAX};
 use domain::auth::portal::{LANDING_OPTIONS, LandingOption};
 use domain::directory::account::Class;
 use domain::directory::change_request::Act;
 use domain::directory::notice::Kind;
 use domain::{Answer, Command, Outcome, ProcedureId, Rejection};
 
-const REJECTED: Came = Came::FailedAttempt(Answer::CredentialsRejected);
-const ENDED: Came = Came::Rejected(Rejection::ProcedureEnded);
+const REJECTED: ApplyResult = ApplyResult::FailedAttempt(Answer::CredentialsRejected);
+const ENDED: ApplyResult = ApplyResult::Rejected(Rejection::ProcedureEnded);
 const MAILED: Proof = Proof::Code(CodeProof::Mailed { matched: true });
 
 /// A world in session 1 where codes expire after a minute, and `AU2` receives them by e-mail.
@@ -30,7 +30,7 @@ fn with_short_codes() -> World {
     });
     assert!(matches!(
         world.initiate("AU2", "first", true).result,
-        Came::Done(_)
+        ApplyResult::Done(_)
     ));
     world
 }
@@ -40,7 +40,7 @@ fn opened(world: &mut World) -> domain::LoginId {
     assert!(
         matches!(
             begun.result,
-            Came::Done(Answer::LoginOpened {
+            ApplyResult::Done(Answer::LoginOpened {
                 send_code: true,
                 ..
             })
@@ -51,10 +51,10 @@ fn opened(world: &mut World) -> domain::LoginId {
 }
 
 /// Whether this login step causes a code to be mailed.
-fn mails(outcome: &Outcome) -> bool {
+fn sends_code(outcome: &Outcome) -> bool {
     match &outcome.result {
-        Came::Done(Answer::LoginOpened { send_code, .. })
-        | Came::FailedAttempt(Answer::LoginOpened { send_code, .. }) => *send_code,
+        ApplyResult::Done(Answer::LoginOpened { send_code, .. })
+        | ApplyResult::FailedAttempt(Answer::LoginOpened { send_code, .. }) => *send_code,
         other => panic!("{other:?}"),
     }
 }
@@ -67,13 +67,13 @@ fn code_is_mailed_only_after_a_correct_password() {
     // The card's password is invalid for OTP logins, and a card login needs no code.
     for (option, password) in [(online, "guess"), (online, "friday"), (card, "friday")] {
         let (login, begun) = world.open_login("AU2", option, password, None);
-        assert!(!mails(&begun), "{option:?} {password}");
+        assert!(!sends_code(&begun), "{option:?} {password}");
         let resend = Command::Login(login::Command::Resend {
             login,
             code: Some(sealed("another")),
         });
-        let resent = world.ask(&front(), resend);
-        assert!(!mails(&resent), "{option:?} {password}");
+        let resent = world.submit(&front(), resend);
+        assert!(!sends_code(&resent), "{option:?} {password}");
         let kept = &world.state.login(&login, world.now).unwrap().code;
         assert!(kept.is_none(), "{option:?} {password}");
     }
@@ -85,7 +85,7 @@ fn mailed_codes_are_limited_per_account_and_hour() {
     let mut world = with_short_codes();
     let begins = |world: &mut World, who: &str| {
         let (_, begun) = world.open_login(who, LandingOption::OtpOnline, "first", None);
-        mails(&begun)
+        sends_code(&begun)
     };
     let first = world.now;
     assert!(issued(&world.login(
@@ -94,7 +94,7 @@ fn mailed_codes_are_limited_per_account_and_hour() {
         "first"
     )));
     let token = *world.tokens.last().unwrap();
-    for count in 1..MAILS_AN_HOUR_MAX {
+    for count in 1..MAILS_PER_HOUR_MAX {
         assert!(begins(&mut world, "AU2"), "{count} before");
     }
     assert!(!begins(&mut world, "AU2"));
@@ -177,13 +177,13 @@ fn mailed_codes_for_step_up_and_channel_replacement_expire_s10() {
             token,
             proof,
         });
-        world.ask(&front(), command).result
+        world.submit(&front(), command).result
     };
     let mut late = world.clone();
     late.at(sent.plus(2 * MINUTE));
     assert_eq!(verify(&mut late), ENDED);
     world.at(sent.plus(2 * MINUTE - 1));
-    assert!(matches!(verify(&mut world), Came::Done(_)));
+    assert!(matches!(verify(&mut world), ApplyResult::Done(_)));
 
     let replacement = ProcedureId(world.next_id());
     let version = match world.verdict("AU2", Method::Otp, "first") {
@@ -207,7 +207,7 @@ fn mailed_codes_for_step_up_and_channel_replacement_expire_s10() {
         token,
         proof: CodeProof::Mailed { matched: true },
     });
-    assert_eq!(world.ask(&front(), confirm).result, ENDED);
+    assert_eq!(world.submit(&front(), confirm).result, ENDED);
 }
 
 #[test]
@@ -260,7 +260,8 @@ fn disabled_channel_works_again_only_after_reset_and_new_set_up_s12() {
             left -= 1;
         }
     }
-    let enter = |world: &mut World| world.enter("AU1", LandingOption::OtpOnline, "first", None);
+    let enter =
+        |world: &mut World| world.login_later("AU1", LandingOption::OtpOnline, "first", None);
     assert_eq!(enter(&mut world).result, REJECTED, "the right code");
     // Neither waiting nor a password unlock enables the channel again.
     world.at(world.now.plus(HOUR));
@@ -268,10 +269,10 @@ fn disabled_channel_works_again_only_after_reset_and_new_set_up_s12() {
     let unlock = Act::Unlock(Method::Otp);
     let maker = world.card_token("AD1");
     let (_, made) = world.make(&front(), Some(maker), "AU1", unlock);
-    assert_eq!(made.result, Came::Rejected(Rejection::AlreadySo));
+    assert_eq!(made.result, ApplyResult::Rejected(Rejection::AlreadySo));
 
-    world.given("AU1", Act::ResetChannel);
-    world.ask_activation("AU1");
+    world.apply_change("AU1", Act::ResetChannel);
+    world.request_activation("AU1");
     let procedure = ProcedureId(world.next_id());
     let begin = Initiate::Begin {
         procedure,
@@ -280,7 +281,7 @@ fn disabled_channel_works_again_only_after_reset_and_new_set_up_s12() {
         serial: world.serial("AU1"),
         code_matched: true,
         second: SecondProof::CurrentPassword(world.verdict("AU1", Method::Otp, "first")),
-        setting: Setting::Channel(NewChannel::Authenticator {
+        setting: SetUpTarget::Channel(NewChannel::Authenticator {
             seed: sealed("another seed"),
         }),
     };
@@ -308,7 +309,10 @@ fn addresses() -> Vec<Option<IpAddr>> {
 
 fn fails(world: &mut World, who: &str, option: LandingOption, address: Option<IpAddr>) {
     let (_, begun) = world.open_login(who, option, "wrong", address);
-    assert!(matches!(begun.result, Came::FailedAttempt(_)), "{begun:?}");
+    assert!(
+        matches!(begun.result, ApplyResult::FailedAttempt(_)),
+        "{begun:?}"
+    );
 }
 
 #[test]
@@ -324,7 +328,7 @@ fn every_login_option_locks_after_100_failures_until_two_people_unlock_s12_s37()
         world.initiate(who, "first", false);
         let addresses = addresses();
         for address in addresses.iter().filter(|address| address.is_some()) {
-            let entered = world.enter(who, option, password, *address);
+            let entered = world.login_later(who, option, password, *address);
             assert!(issued(&entered), "{option:?}: {entered:?}");
         }
         let mut count = 0;
@@ -347,18 +351,18 @@ fn every_login_option_locks_after_100_failures_until_two_people_unlock_s12_s37()
         }
         world.at(world.now.plus(HOUR / 4));
         for address in &addresses {
-            let entered: Outcome = world.enter(who, option, password, *address);
+            let entered: Outcome = world.login_later(who, option, password, *address);
             assert_eq!(entered.result, REJECTED, "{option:?} from {address:?}");
         }
-        let told = |world: &World| {
+        let unlock_notices = |world: &World| {
             let outbox = world.state.outbox();
             let unlocked = Kind::Unlocked(option.method());
             outbox.iter().filter(|one| one.kind == unlocked).count()
         };
-        assert_eq!(told(&world), 0, "{option:?}");
-        world.given(who, Act::Unlock(option.method()));
-        assert_eq!(told(&world), 1, "{option:?}");
-        let entered = world.enter(who, option, password, None);
+        assert_eq!(unlock_notices(&world), 0, "{option:?}");
+        world.apply_change(who, Act::Unlock(option.method()));
+        assert_eq!(unlock_notices(&world), 1, "{option:?}");
+        let entered = world.login_later(who, option, password, None);
         assert!(issued(&entered), "{option:?}: {entered:?}");
     }
 }

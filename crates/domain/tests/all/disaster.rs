@@ -3,15 +3,15 @@
 
 use std::collections::BTreeMap;
 
-use crate::centre::{begin, certified, terms};
-use crate::notice::tells_all;
+use crate::centre::{begin, signed_order, terms};
+use crate::notice::notify_all_discarded;
 use crate::unplanned::{adopt, order_by};
 use crate::world::*;
 use domain::auth::change::Reason;
 use domain::auth::portal::LandingOption;
 use domain::directory::account::Account;
 use domain::directory::notice;
-use domain::directory::notice::forgotten::TOLD_MAX;
+use domain::directory::notice::forgotten::BATCH_ACCOUNTS_MAX;
 use domain::schedule::session::unplanned::BoundaryOutcome;
 use domain::schedule::session::{Act, Command as Plan, Evidence, Phase};
 use domain::{Command, NodeId, Rejection, SessionId};
@@ -19,11 +19,11 @@ use domain::{Command, NodeId, Rejection, SessionId};
 const CARD: LandingOption = LandingOption::SmartcardOnlineAndReports;
 
 fn promoted(world: &mut World) {
-    let certificate = certified(world, terms(world), &["ann", "ben"]);
+    let certificate = signed_order(world, terms(world), &["ann", "ben"]);
     world.done(&node(), begin(certificate));
 }
 
-fn seal(evidence: &Evidence) -> Command {
+fn record_evidence(evidence: &Evidence) -> Command {
     Command::Session(Plan::RollOver {
         session: session("S2"),
         evidence: Box::new(evidence.clone()),
@@ -71,7 +71,7 @@ fn new_main_line_records_dropped_branch_evidence_and_places_holds_i2_i5() {
     assert_eq!(evidence.must_repeat.len(), 1);
     let accounts = main.state.digests().account;
     let floor = main.state.header().totp_floor;
-    main.done(&node(), seal(&evidence));
+    main.done(&node(), record_evidence(&evidence));
     assert_eq!(main.state.digests().account, accounts, "I2");
     let header = main.state.header();
     assert!(floor < header.totp_floor, "a code of 22:11 counts once");
@@ -86,16 +86,16 @@ fn new_main_line_records_dropped_branch_evidence_and_places_holds_i2_i5() {
     assert_eq!(plan(&main).phase, Phase::Abandoned);
     assert!(!plan(&main).awaits_evidence_of_dropped(&main.state));
     // Both account holders are notified, at the addresses stored on the main line.
-    tells_all(&mut main, &branch.rows, TOLD_MAX);
-    let told: Vec<String> = main
+    notify_all_discarded(&mut main, &branch.rows, BATCH_ACCOUNTS_MAX);
+    let notified: Vec<String> = main
         .state
         .outbox()
         .iter()
         .filter(|one| matches!(one.kind, notice::Kind::NotCarriedForward { .. }))
         .map(|one| one.account.to_string())
         .collect();
-    assert_eq!(told, ["AU1", "AU2"]);
-    let again = main.rejected(&node(), seal(&evidence));
+    assert_eq!(notified, ["AU1", "AU2"]);
+    let again = main.rejected(&node(), record_evidence(&evidence));
     assert_eq!(again, Rejection::AlreadySo);
 }
 
@@ -109,7 +109,7 @@ fn session_continues_after_promotion_with_main_line_passwords_i6() {
     assert!(!issued(&main.login("AU1", CARD, "s2")));
     assert!(issued(&main.login("AU2", CARD, "friday")));
     branch.close("S2", SATURDAY_2200.plus(11 * MINUTE));
-    main.done(&node(), seal(&branch.evidence()));
+    main.done(&node(), record_evidence(&branch.evidence()));
     assert_eq!(current(&main), Some(session("S2")), "it is not ended by it");
     assert!(
         !issued(&main.login("AU2", CARD, "friday")),
@@ -140,7 +140,7 @@ fn session_closed_before_a_promotion_does_not_restart() {
     let phase = Phase::Abandoned;
     let refused = main.rejected(&node(), start());
     assert_eq!(refused, Rejection::WrongPhase { phase });
-    main.done(&node(), seal(&branch.evidence()));
+    main.done(&node(), record_evidence(&branch.evidence()));
     assert_eq!(main.state.holds().count(), 1);
 }
 
@@ -169,16 +169,16 @@ fn unconfirmed_dropped_branch_must_be_confirmed_before_its_evidence_is_accepted(
     promoted(&mut main);
     branch.close("S2", SATURDAY_2200.plus(11 * MINUTE));
     let evidence = branch.evidence();
-    let early = main.rejected(&node(), seal(&evidence));
+    let early = main.rejected(&node(), record_evidence(&evidence));
     assert_eq!(early, Rejection::EvidenceDiffers);
     main.confirm(evidence.genesis);
     assert_eq!(plan(&main).phase, Phase::Abandoned);
-    main.done(&node(), seal(&evidence));
+    main.done(&node(), record_evidence(&evidence));
     assert_eq!(main.state.holds().count(), 1);
 }
 
 /// Opens session 2 without the primary at 22:00, and suspends `AU2` on its branch.
-fn ordered() -> (World, World, domain::schedule::session::unplanned::Order) {
+fn opened_unplanned() -> (World, World, domain::schedule::session::unplanned::Order) {
     let mut main = World::in_session_1();
     main.close("S1", SATURDAY_2000);
     main.approve(Act::Open(session("S2")));
@@ -190,7 +190,7 @@ fn ordered() -> (World, World, domain::schedule::session::unplanned::Order) {
 
 #[test]
 fn promotion_drops_an_unplanned_branch_that_did_not_pause_the_main_line() {
-    let (mut main, mut branch, order) = ordered();
+    let (mut main, mut branch, order) = opened_unplanned();
     branch.close("S2", SATURDAY_2300);
     // While cut off, the primary started session 3.
     main.start("S3", SATURDAY_2300);
@@ -199,7 +199,7 @@ fn promotion_drops_an_unplanned_branch_that_did_not_pause_the_main_line() {
     promoted(&mut main);
     assert_eq!(main.state.unplanned().count(), 0);
     assert_eq!(plan(&main).phase, Phase::Abandoned);
-    main.done(&node(), seal(&branch.evidence()));
+    main.done(&node(), record_evidence(&branch.evidence()));
     assert_eq!(main.state.holds().count(), 1);
     assert_eq!(current(&main), Some(session("S3")), "that one goes on");
 }
@@ -207,7 +207,7 @@ fn promotion_drops_an_unplanned_branch_that_did_not_pause_the_main_line() {
 #[test]
 fn unplanned_branch_adopted_after_promotion_is_dropped_and_its_evidence_recorded_r41() {
     for begun in [false, true] {
-        let (mut main, mut branch, order) = ordered();
+        let (mut main, mut branch, order) = opened_unplanned();
         main.now = SATURDAY_2200.plus(10 * MINUTE);
         promoted(&mut main);
         if begun {
@@ -221,7 +221,7 @@ fn unplanned_branch_adopted_after_promotion_is_dropped_and_its_evidence_recorded
         }
         assert_eq!(current(&main), Some(session("S2")), "it goes on");
         branch.close("S2", SATURDAY_2200.plus(11 * MINUTE));
-        main.done(&node(), seal(&branch.evidence()));
+        main.done(&node(), record_evidence(&branch.evidence()));
         assert_eq!(main.state.holds().count(), 1);
         assert!(plan(&main).unplanned.is_some());
         main.close("S2", SATURDAY_2300);

@@ -22,7 +22,7 @@ fn busy() -> World {
     let login = domain::LoginId(world.next_id());
     let verdict = world.verdict("AU2", domain::auth::factor::Method::Otp, "first");
     let subject = world.subject("AU2");
-    world.ask(
+    world.submit(
         &front(),
         Command::Login(domain::auth::login::Command::Begin {
             login,
@@ -36,7 +36,7 @@ fn busy() -> World {
     );
     let code = domain::auth::factor::CodeProof::Mailed { matched: true };
     let token = domain::Digest::of("token", &[b"mail"]);
-    world.ask(
+    world.submit(
         &front(),
         Command::Login(domain::auth::login::Command::Verify {
             login,
@@ -84,7 +84,7 @@ fn leaves(value: &Value, path: &str, found: &mut Vec<String>) {
     }
 }
 
-fn fields_of_a_firm_move_the_digest(firm: &Participant) {
+fn check_firm_fields_affect_digest(firm: &Participant) {
     let whole = serde_json::to_value(firm).unwrap();
     let table = |firm: Participant| std::iter::once(firm).collect::<Table<Participant>>();
     let before = table(firm.clone()).hash().digest();
@@ -147,7 +147,7 @@ fn every_stored_field_of_an_account_affects_the_digest_i4() {
             by: By::Operator(domain::OperatorId::parse("ann").unwrap()),
         },
     ] {
-        fields_of_a_firm_move_the_digest(&Participant {
+        check_firm_fields_affect_digest(&Participant {
             status,
             endings: 3,
             ..Participant::new(domain::ParticipantId::parse("A").unwrap(), "A".into())
@@ -214,7 +214,7 @@ fn golden_history() -> Vec<Envelope> {
     world.at(world.now.plus(MINUTE));
     world.change_password(token, "first", "second", Reason::Routine);
     world.replace_channel(token, "second", Reason::LostOrCompromised);
-    world.end(token);
+    world.end_token(token);
     let card = domain::auth::factor::Method::Smartcard;
     let right = world.verdict("AU1", card, "friday");
     world.rehash("AU1", card, right, "friday at today's cost");

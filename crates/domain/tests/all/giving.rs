@@ -3,7 +3,7 @@
 
 use crate::world::*;
 use domain::access::approval;
-use domain::apply::outcome::Result as Came;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::auth::change::Act as Proved;
 use domain::auth::factor::Method;
 use domain::auth::portal::LandingOption;
@@ -12,13 +12,13 @@ use domain::directory::change_request;
 use domain::directory::change_request::Act;
 use domain::{Answer, Carry, Command, Digest, Outcome, Rejection};
 
-const CARRIED: Came = Came::Done(Answer::Changed {
+const CARRIED: ApplyResult = ApplyResult::Done(Answer::Changed {
     carry: Carry::CarriedForward,
 });
 
 fn refused(outcome: &Outcome) -> Rejection {
     match &outcome.result {
-        Came::Rejected(rejection) => rejection.clone(),
+        ApplyResult::Rejected(rejection) => rejection.clone(),
         other => panic!("{other:?}"),
     }
 }
@@ -37,10 +37,10 @@ fn administrator_approval_needs_a_fresh_step_up_for_that_request() {
     let (second, _) = world.make(&front(), Some(maker), "AU2", email("b@example.com"));
     let before = world.state.digests().account;
     let approve = |world: &mut World, token, id| {
-        let approved = world.approve_as_it_is(&front(), Some(token), id);
+        let approved = world.approve_without_step_up(&front(), Some(token), id);
         approved.result
     };
-    let required = || Came::Rejected(Rejection::StepUpRequired);
+    let required = || ApplyResult::Rejected(Rejection::StepUpRequired);
     assert_eq!(approve(&mut world, checker, first), required());
     // A step-up is invalid for another request, operation or token, and after it expires.
     for act in [
@@ -48,7 +48,7 @@ fn administrator_approval_needs_a_fresh_step_up_for_that_request() {
         Proved::IssueActivation(id("AU1")),
     ] {
         let proved = world.step_up(checker, act);
-        assert!(matches!(proved.result, Came::Done(_)), "{proved:?}");
+        assert!(matches!(proved.result, ApplyResult::Done(_)), "{proved:?}");
         assert_eq!(approve(&mut world, checker, first), required());
     }
     let other = world.card_token("AD2");
@@ -81,10 +81,10 @@ fn rejected_approval_does_not_use_up_the_step_up() {
     let (request, _) = world.make(&front(), Some(maker), "AU1", Act::ResetBoth);
     world.step_up(checker, Proved::ApproveChange(request));
     world.suspend(&operator("ann"), None, "AD1");
-    let approved = world.approve_as_it_is(&front(), Some(checker), request);
+    let approved = world.approve_without_step_up(&front(), Some(checker), request);
     assert_eq!(refused(&approved), Rejection::MakerNotActive);
-    world.given("AD1", Act::Resume);
-    let approved = world.approve_as_it_is(&front(), Some(checker), request);
+    world.apply_change("AD1", Act::Resume);
+    let approved = world.approve_without_step_up(&front(), Some(checker), request);
     assert_eq!(approved.result, CARRIED);
 }
 
@@ -100,7 +100,7 @@ fn administrator_needs_a_step_up_to_issue_an_activation_code_s24() {
     let issued = issue(&mut world);
     assert!(matches!(
         issued.result,
-        Came::Done(Answer::HalfIssued { .. })
+        ApplyResult::Done(Answer::HalfIssued { .. })
     ));
     assert_eq!(refused(&issue(&mut world)), Rejection::StepUpRequired);
 }
@@ -136,11 +136,11 @@ fn step_up_needs_a_fresh_second_factor_as_well_as_the_token() {
             token,
             proof,
         };
-        let verified = world.ask(&front(), Command::Change(verify));
-        assert_eq!(matches!(verified.result, Came::Done(_)), proves);
+        let verified = world.submit(&front(), Command::Change(verify));
+        assert_eq!(matches!(verified.result, ApplyResult::Done(_)), proves);
         let mut tried = world.clone();
         let issued = tried.issue(&front(), Some(token), "AU3");
-        assert_eq!(matches!(issued.result, Came::Done(_)), proves);
+        assert_eq!(matches!(issued.result, ApplyResult::Done(_)), proves);
     }
 }
 
@@ -216,8 +216,8 @@ fn card_approval_signs_the_digest_of_the_password_verifier_s25_s34() {
         let known = world.state.change_requests().get(&request, world.now);
         let right = known.unwrap().approved_as();
         let verifier = change_request::verifier_digest(&sealed("chosen").bytes);
-        let told = ("card verifier", verifier.to_string());
-        assert!(right.arguments().contains(&told), "{right:?}");
+        let argument = ("card verifier", verifier.to_string());
+        assert!(right.arguments().contains(&argument), "{right:?}");
         let approval::Act::ChangeRequest(_, content, _) = right else {
             panic!("{right:?}");
         };
@@ -275,7 +275,7 @@ fn operator_cannot_grant_access_to_users_with_an_active_administrator_r9() {
     // Dan issues the code because Ann imported the e-mail address.
     assert!(matches!(
         world.issue(&operator("dan"), None, "AU3").result,
-        Came::Done(_)
+        ApplyResult::Done(_)
     ));
     world.done(&ann, Command::Account(rename));
     assert!(world.state.tokens().get(&admin, world.now).is_none());

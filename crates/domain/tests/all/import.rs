@@ -1,16 +1,16 @@
 //! Imports: only rows that two operators approved are accepted (S34).
 
 use crate::world::*;
-use domain::access::registration::{self, Holder};
-use domain::apply::outcome::Result as Came;
-use domain::directory::account::import::{PARTS_LATELY_MAX, PARTS_MAX, Terms};
+use domain::access::registration::{self, CallerId};
+use domain::apply::outcome::Result as ApplyResult;
+use domain::directory::account::import::{PARTS_MAX, PENDING_PARTS_MAX, Terms};
 use domain::directory::account::{self, Class, Imported};
 use domain::directory::participant::Participant;
 use domain::{Answer, Command, Outcome, ParticipantId, Rejection};
 
 fn refused(outcome: &Outcome) -> Rejection {
     match &outcome.result {
-        Came::Rejected(rejection) => rejection.clone(),
+        ApplyResult::Rejected(rejection) => rejection.clone(),
         other => panic!("{other:?}"),
     }
 }
@@ -31,7 +31,8 @@ fn own_administrator(name: &str, firm: &str) -> Imported {
     }
 }
 
-const APPROVED: fn(u32) -> Came = |have| Came::Done(Answer::Approved { have, need: 2 });
+const APPROVED: fn(u32) -> ApplyResult =
+    |have| ApplyResult::Done(Answer::Approved { have, need: 2 });
 
 #[test]
 fn one_operator_alone_cannot_import_accounts_s34() {
@@ -79,7 +80,7 @@ fn one_operator_alone_cannot_import_accounts_s34() {
     }
     assert!(matches!(
         world.issue(&operator("ann"), None, "AD9").result,
-        Came::Rejected(Rejection::NoSuchAccount)
+        ApplyResult::Rejected(Rejection::NoSuchAccount)
     ));
     assert_eq!(world.state.digests().account, before);
     // The second operator's approval allows the import.
@@ -156,8 +157,8 @@ fn import_ignores_expired_approvals_and_those_of_retired_operators_s34() {
         late.rejected(&ann, import.clone()),
         Rejection::NotApproved { have: 0, need: 2 }
     );
-    let cat = registration::Registering {
-        holder: Holder::Operator(domain::OperatorId::parse("cat").unwrap()),
+    let cat = registration::RegistrationTerms {
+        holder: CallerId::Operator(domain::OperatorId::parse("cat").unwrap()),
         key: domain::topology::cluster::KeyPin([77; 32]),
         portals: Vec::new(),
     };
@@ -170,7 +171,7 @@ fn import_ignores_expired_approvals_and_those_of_retired_operators_s34() {
         retired.done(&operator(who), Command::Registration(register));
     }
     let retire = registration::Command::Retire {
-        holder: Holder::Operator(domain::OperatorId::parse("ben").unwrap()),
+        holder: CallerId::Operator(domain::OperatorId::parse("ben").unwrap()),
         reason: "has left".into(),
     };
     retired.done(&ann, Command::Registration(retire));
@@ -183,13 +184,13 @@ fn import_ignores_expired_approvals_and_those_of_retired_operators_s34() {
 #[test]
 fn number_of_pending_import_parts_is_limited() {
     let mut world = World::founded();
-    let of = |parts: usize| Terms {
+    let with_parts = |parts: usize| Terms {
         participants: 0,
         accounts: 1,
         parts: vec![domain::Digest::ZERO; parts],
     };
     for parts in [0, PARTS_MAX + 1] {
-        let approved = world.approve_import("ann", &of(parts));
+        let approved = world.approve_import("ann", &with_parts(parts));
         assert!(matches!(refused(&approved), Rejection::BadValues(_)));
     }
     // Let the approvals of the fixture's own import expire.
@@ -197,17 +198,17 @@ fn number_of_pending_import_parts_is_limited() {
     // Many small imports can be pending at once, such as one file per firm.
     let small = 100;
     for parts in 1..=small {
-        let approved = world.approve_import("ann", &of(parts));
+        let approved = world.approve_import("ann", &with_parts(parts));
         assert_eq!(approved.result, APPROVED(1));
     }
-    let left = PARTS_LATELY_MAX - (1..=small).sum::<usize>();
+    let left = PENDING_PARTS_MAX - (1..=small).sum::<usize>();
     for parts in 1..=left / PARTS_MAX {
-        let approved = world.approve_import("ann", &of(PARTS_MAX - parts));
+        let approved = world.approve_import("ann", &with_parts(PARTS_MAX - parts));
         assert_eq!(approved.result, APPROVED(1));
     }
-    let one_more = world.approve_import("ann", &of(PARTS_MAX));
+    let one_more = world.approve_import("ann", &with_parts(PARTS_MAX));
     assert_eq!(refused(&one_more), Rejection::TooMany);
-    let known = world.approve_import("ben", &of(small));
+    let known = world.approve_import("ben", &with_parts(small));
     assert_eq!(known.result, APPROVED(2));
 }
 

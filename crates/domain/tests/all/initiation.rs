@@ -1,26 +1,26 @@
 //! Initiation (the first 2FA set-up), and changes that users make to their own credentials.
 
 use crate::world::*;
-use domain::apply::outcome::Result as Came;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::auth::change::{self, Act, Reason, StepUpProof};
 use domain::auth::factor::{CardProof, CodeProof, NewChannel, Verdict};
-use domain::auth::initiation::{Command as Initiate, SecondProof, Setting};
+use domain::auth::initiation::{Command as Initiate, SecondProof, SetUpTarget};
 use domain::auth::portal::LandingOption;
 use domain::auth::token::TokenId;
 use domain::directory::account::{Class, Imported, Stage};
-use domain::directory::change_request::Act as Asked;
+use domain::directory::change_request::Act as RequestedAct;
 use domain::{Actor, Answer, Carry, Command, Outcome, ProcedureId, Rejection};
 
-const CARRIED: Came = Came::Done(Answer::Changed {
+const CARRIED: ApplyResult = ApplyResult::Done(Answer::Changed {
     carry: Carry::CarriedForward,
 });
-const REJECTED: Came = Came::FailedAttempt(Answer::CredentialsRejected);
+const REJECTED: ApplyResult = ApplyResult::FailedAttempt(Answer::CredentialsRejected);
 
 /// Requests an activation code. Returns whether it is mailed, which the caller never learns.
 fn request(world: &mut World, who: &str) -> bool {
     let ends = world.now.plus(world.state.policy().activation_life_ms);
-    match world.ask_activation(who).result {
-        Came::Done(Answer::ActivationNoted { send_code, ends_at }) => {
+    match world.request_activation(who).result {
+        ApplyResult::Done(Answer::ActivationNoted { send_code, ends_at }) => {
             assert_eq!(ends_at, ends, "{who}");
             send_code
         }
@@ -33,7 +33,7 @@ fn signed(number: &str) -> SecondProof {
     SecondProof::CardSignature(Some(CardProof::bare(number)))
 }
 
-fn begin(world: &mut World, who: &str, code_matched: bool, second: SecondProof) -> Came {
+fn begin(world: &mut World, who: &str, code_matched: bool, second: SecondProof) -> ApplyResult {
     let procedure = ProcedureId(world.next_id());
     let subject = world.subject(who);
     let command = Command::Initiation(Initiate::Begin {
@@ -43,11 +43,11 @@ fn begin(world: &mut World, who: &str, code_matched: bool, second: SecondProof) 
         address: None,
         code_matched,
         second,
-        setting: Setting::Channel(NewChannel::Authenticator {
+        setting: SetUpTarget::Channel(NewChannel::Authenticator {
             seed: sealed("seed"),
         }),
     });
-    world.ask(&front(), command).result
+    world.submit(&front(), command).result
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn a_password_is_not_reset_by_e_mail_alone_s26() {
     for who in ["AU2", "AU3"] {
         let mut world = World::in_session_1();
         assert_eq!(world.initiate(who, "first", true).result, CARRIED);
-        world.given(who, Asked::ResetPassword);
+        world.apply_change(who, RequestedAct::ResetPassword);
         let before = world.state.account(&id(who)).unwrap().otp.clone();
         let old = world.verdict(who, domain::auth::factor::Method::Otp, "first");
         // An attacker has the mailbox and the old password.
@@ -131,7 +131,7 @@ fn a_password_is_not_reset_by_e_mail_alone_s26() {
             request(&mut tried, who);
             let (procedure, begun) = begin_reset(&mut tried, who, second);
             assert_eq!(begun, REJECTED, "{who}");
-            let ended = Came::Rejected(Rejection::ProcedureEnded);
+            let ended = ApplyResult::Rejected(Rejection::ProcedureEnded);
             assert_eq!(confirm(&mut tried, procedure), ended, "{who}");
             let account = tried.state.account(&id(who)).unwrap();
             assert_eq!(account.otp, before, "{who}");
@@ -146,7 +146,7 @@ fn a_password_is_not_reset_by_e_mail_alone_s26() {
             SecondProof::IssuedHalf { matched: true }
         };
         let (procedure, begun) = begin_reset(&mut world, who, second);
-        assert!(matches!(begun, Came::Done(_)), "{who}: {begun:?}");
+        assert!(matches!(begun, ApplyResult::Done(_)), "{who}: {begun:?}");
         assert_eq!(confirm(&mut world, procedure), CARRIED, "{who}");
     }
 }
@@ -156,7 +156,7 @@ fn account_has_card(world: &World, who: &str) -> bool {
 }
 
 /// Begins to set up only the password, with a code sent through the existing channel.
-fn begin_reset(world: &mut World, who: &str, second: SecondProof) -> (ProcedureId, Came) {
+fn begin_reset(world: &mut World, who: &str, second: SecondProof) -> (ProcedureId, ApplyResult) {
     let procedure = ProcedureId(world.next_id());
     let command = Command::Initiation(Initiate::Begin {
         procedure,
@@ -165,21 +165,21 @@ fn begin_reset(world: &mut World, who: &str, second: SecondProof) -> (ProcedureI
         address: None,
         code_matched: true,
         second,
-        setting: Setting::Password {
+        setting: SetUpTarget::Password {
             code: Some(sealed("of the channel")),
         },
     });
-    (procedure, world.ask(&front(), command).result)
+    (procedure, world.submit(&front(), command).result)
 }
 
 /// Confirms the set-up with a correct mailed code.
-fn confirm(world: &mut World, procedure: ProcedureId) -> Came {
+fn confirm(world: &mut World, procedure: ProcedureId) -> ApplyResult {
     let command = Command::Initiation(Initiate::Confirm {
         procedure,
         proof: CodeProof::Mailed { matched: true },
         password: Some(sealed("second")),
     });
-    world.ask(&front(), command).result
+    world.submit(&front(), command).result
 }
 
 #[test]
@@ -214,7 +214,7 @@ fn initiation_by_signature_needs_the_mailed_code_and_the_accounts_card_s24() {
     request(&mut world, "AU3");
     assert_eq!(begin(&mut world, "AU3", true, signed("CARD-AU1")), REJECTED);
     let begun = begin(&mut world, "AU1", true, signed("CARD-AU1"));
-    assert!(matches!(begun, Came::Done(_)), "{begun:?}");
+    assert!(matches!(begun, ApplyResult::Done(_)), "{begun:?}");
     // The code and the challenge work only once.
     assert_eq!(begin(&mut world, "AU1", true, signed("CARD-AU1")), REJECTED);
 }
@@ -223,9 +223,9 @@ fn initiation_by_signature_needs_the_mailed_code_and_the_accounts_card_s24() {
 fn initiation_rejects_a_card_revoked_after_the_servers_check_s36() {
     let mut world = World::in_session_1();
     request(&mut world, "AU1");
-    let list = revoking(1, 1, world.now, &[7]);
+    let list = revocation_list(1, 1, world.now, &[7]);
     world.done(&operator("ann"), Command::SetRevocationList(Box::new(list)));
-    let signed = SecondProof::CardSignature(Some(shown("CARD-AU1", &[(1, 7)])));
+    let signed = SecondProof::CardSignature(Some(card_proof("CARD-AU1", &[(1, 7)])));
     assert_eq!(begin(&mut world, "AU1", true, signed), REJECTED);
 }
 
@@ -235,13 +235,17 @@ fn initiation_rejects_a_card_whose_issuer_lacks_a_required_revocation_list_s36()
     let mut policy = world.state.policy().clone();
     policy.revocation_list_required = true;
     world.set_policy(policy);
-    let list = revoking(1, 1, world.now, &[]);
+    let list = revocation_list(1, 1, world.now, &[]);
     world.done(&operator("ann"), Command::SetRevocationList(Box::new(list)));
     for (issuer, relied_on) in [(2, false), (1, true)] {
         request(&mut world, "AU1");
-        let signed = SecondProof::CardSignature(Some(shown("CARD-AU1", &[(issuer, 7)])));
+        let signed = SecondProof::CardSignature(Some(card_proof("CARD-AU1", &[(issuer, 7)])));
         let begun = begin(&mut world, "AU1", true, signed);
-        assert_eq!(matches!(begun, Came::Done(_)), relied_on, "{begun:?}");
+        assert_eq!(
+            matches!(begun, ApplyResult::Done(_)),
+            relied_on,
+            "{begun:?}"
+        );
     }
 }
 
@@ -251,16 +255,16 @@ fn admins_who_changed_an_email_cannot_issue_codes_during_the_hold_s24() {
     let admin = |world: &mut World, name: &str| Some(world.card_token(name));
     // Set the account up first, so that the old address is notified of the change.
     assert_eq!(world.initiate("AU3", "first", true).result, CARRIED);
-    world.given("AU3", Asked::ResetBoth);
+    world.apply_change("AU3", RequestedAct::ResetBoth);
     let mut policy = world.state.policy().clone();
     policy.email_hold_ms = 5 * MINUTE;
     world.set_policy(policy);
-    world.given("AU3", Asked::SetEmail("new@example.com".into()));
+    world.apply_change("AU3", RequestedAct::SetEmail("new@example.com".into()));
     let (maker, checker) = (admin(&mut world, "AD1"), admin(&mut world, "AD2"));
     let until = world.now.plus(world.state.policy().email_hold_ms);
     for token in [maker, checker] {
         world.step_up(token.unwrap(), Act::IssueActivation(id("AU3")));
-        let held = Came::Rejected(Rejection::EmailJustChanged { until });
+        let held = ApplyResult::Rejected(Rejection::EmailJustChanged { until });
         assert_eq!(world.issue(&front(), token, "AU3").result, held);
     }
     world.at(until);
@@ -269,13 +273,17 @@ fn admins_who_changed_an_email_cannot_issue_codes_during_the_hold_s24() {
 }
 
 fn half_issued(outcome: &Outcome) -> bool {
-    matches!(outcome.result, Came::Done(Answer::HalfIssued { .. }))
+    matches!(outcome.result, ApplyResult::Done(Answer::HalfIssued { .. }))
 }
 
 /// Asserts that the people who chose the account's first e-mail address can never issue its second
 /// half, because the mailbox may be their own.
-fn choosers_issue_no_half(world: &mut World, who: &str, choosers: [(Actor, Option<TokenId>); 2]) {
-    let refused = Came::Rejected(Rejection::IssuerChoseEmail);
+fn assert_choosers_cannot_issue(
+    world: &mut World,
+    who: &str,
+    choosers: [(Actor, Option<TokenId>); 2],
+) {
+    let refused = ApplyResult::Rejected(Rejection::IssuerChoseEmail);
     let mut later = world.clone();
     later.at(later.now.plus(world.state.policy().email_hold_ms));
     for (by, token) in choosers {
@@ -303,10 +311,10 @@ fn admins_who_chose_the_first_email_cannot_issue_its_activation_code_s24_s34() {
         email: Some("mine@example.com".into()),
         card: None,
     };
-    let first = Asked::SetEmail("mine@example.com".into());
-    let later = Asked::SetEmail("also.mine@example.com".into());
+    let first = RequestedAct::SetEmail("mine@example.com".into());
+    let later = RequestedAct::SetEmail("also.mine@example.com".into());
     for (who, act) in [
-        ("AU5", Asked::Create(Box::new(account))),
+        ("AU5", RequestedAct::Create(Box::new(account))),
         ("AU4", first),
         ("AU4", later),
     ] {
@@ -314,17 +322,17 @@ fn admins_who_chose_the_first_email_cannot_issue_its_activation_code_s24_s34() {
         assert_eq!(made.result, CARRIED);
         let approved = world.approve_change(&front(), Some(two), request);
         assert_eq!(approved.result, CARRIED);
-        choosers_issue_no_half(&mut world, who, admins.clone());
+        assert_choosers_cannot_issue(&mut world, who, admins.clone());
     }
     // The firm has no third administrator, so an operator may issue the half, for this user only.
     let ann = operator("ann");
     assert!(half_issued(&world.issue(&ann, None, "AU5")));
-    let others = Came::Rejected(Rejection::LookedAfterByAdmins);
+    let others = ApplyResult::Rejected(Rejection::LookedAfterByAdmins);
     assert_eq!(world.issue(&ann, None, "AU3").result, others);
     // A first address receives codes immediately.
     assert_eq!(world.initiate("AU5", "first", true).result, CARRIED);
     // The set-up has proved that the mailbox belongs to the account holder.
-    world.given("AU5", Asked::ResetBoth);
+    world.apply_change("AU5", RequestedAct::ResetBoth);
     world.step_up(one, Act::IssueActivation(id("AU5")));
     assert!(half_issued(&world.issue(&front(), Some(one), "AU5")));
 }
@@ -333,7 +341,7 @@ fn admins_who_chose_the_first_email_cannot_issue_its_activation_code_s24_s34() {
 fn operators_who_imported_an_account_cannot_issue_its_activation_code_s24_s34() {
     let mut world = World::in_session_1();
     let operators = ["ann", "ben"].map(|name| (operator(name), None));
-    choosers_issue_no_half(&mut world, "AD1", operators);
+    assert_choosers_cannot_issue(&mut world, "AD1", operators);
     assert!(half_issued(&world.issue(&operator("dan"), None, "AD1")));
     // The firm's administrators did not choose the imported users' addresses.
     let token = world.card_token("AD1");
@@ -414,7 +422,7 @@ fn channel_replacement_needs_a_verified_step_up_s19() {
         Rejection::StepUpRequired
     );
     // The code that was used to log in cannot verify the step-up.
-    let used = world.ask(
+    let used = world.submit(
         &front(),
         Command::Change(change::Command::VerifyStepUp {
             procedure: step_up,
@@ -457,7 +465,7 @@ fn rate_limited_password_change_does_not_count_as_a_failure_s13() {
     let outcome = world.change_password(token, "friday", "new", Reason::Routine);
     assert!(matches!(
         outcome.result,
-        Came::Rejected(Rejection::RateLimited { .. })
+        ApplyResult::Rejected(Rejection::RateLimited { .. })
     ));
     assert_eq!(world.state.account(&id("AU1")).cloned(), before);
 }
@@ -477,7 +485,7 @@ fn rate_limit_is_revealed_only_after_a_correct_mailed_code_s23() {
     assert_eq!(world.state.account(&id("AU1")).cloned(), before);
     assert!(matches!(
         begin(&mut world, "AU1", true, guess()),
-        Came::Rejected(Rejection::RateLimited { .. })
+        ApplyResult::Rejected(Rejection::RateLimited { .. })
     ));
     assert_eq!(world.state.account(&id("AU1")).cloned(), before);
 }
@@ -512,7 +520,7 @@ fn initiation_begun_before_an_otp_revocation_cannot_be_confirmed() {
     ));
     assert!(matches!(
         begin(&mut world, "AU1", true, second),
-        Came::Done(_)
+        ApplyResult::Done(_)
     ));
     let stale = world.log.last().cloned().unwrap().1;
     let Command::Initiation(Initiate::Begin { procedure, .. }) = stale.command else {

@@ -2,7 +2,7 @@
 
 use crate::world::*;
 use domain::access::policy::Policy;
-use domain::apply::outcome::Result as Came;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::apply::rules;
 use domain::auth::institution::{Institution, Offer};
 use domain::auth::login::Proof;
@@ -51,7 +51,7 @@ fn log_in(world: &mut World, who: &str, id: &str) {
 /// The scopes of each of the account's live tokens.
 fn scopes(world: &World, who: &str) -> Vec<String> {
     let account = id(who);
-    let tokens = world.state.tokens().of(&account, world.now);
+    let tokens = world.state.tokens().for_account(&account, world.now);
     let scopes = tokens.map(|token| token.scopes(&world.state).join(" "));
     scopes.collect()
 }
@@ -170,10 +170,13 @@ fn login_neither_finishes_nor_begins_through_a_removed_option() {
     world.begin_login("AU1", view, "friday");
     world.set_policy(policy(london("margin-otp-view", "renamed")));
     let finished = world.verify_login(Proof::None).result;
-    assert_eq!(finished, Came::Rejected(Rejection::ProcedureEnded));
+    assert_eq!(finished, ApplyResult::Rejected(Rejection::ProcedureEnded));
     for removed in [view, LandingOption::SmartcardOnlineAndReports] {
         let begun = world.begin_login("AU1", removed, "friday").result;
-        assert!(matches!(begun, Came::Rejected(Rejection::BadValues(_))));
+        assert!(matches!(
+            begun,
+            ApplyResult::Rejected(Rejection::BadValues(_))
+        ));
     }
 }
 

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use crate::world::*;
-use domain::access::keys::{self, CheckpointKey, Place, Purpose, Resealed, Stage};
-use domain::apply::outcome::Result as Came;
+use domain::access::keys::{self, CheckpointKey, Purpose, Resealed, SecretLocation, Stage};
+use domain::apply::outcome::Result as ApplyResult;
 use domain::auth::factor::Method;
 use domain::directory::change_request::Act;
 use domain::topology::cluster::{self, KeyProof};
@@ -42,40 +42,43 @@ fn founded() -> World {
     world
 }
 
-fn announce(world: &mut World, id: u32, purpose: Purpose) -> Came {
+fn announce(world: &mut World, id: u32, purpose: Purpose) -> ApplyResult {
     let key = proof(id, purpose);
     let command = Command::Keys(keys::Command::Announce { key });
-    world.ask(&operator("ann"), command).result
+    world.submit(&operator("ann"), command).result
 }
 
-fn prove(world: &mut World, key: u32, by: u64) -> Came {
+fn prove(world: &mut World, key: u32, by: u64) -> ApplyResult {
     let code = code(key, by);
     let command = Command::Keys(keys::Command::Prove { key, code });
-    world.ask(&Actor::Node(NodeId(by)), command).result
+    world.submit(&Actor::Node(NodeId(by)), command).result
 }
 
-fn use_key(world: &mut World, key: u32) -> Came {
+fn use_key(world: &mut World, key: u32) -> ApplyResult {
     let checked = world.state.key(key).map(|key| key.proofs.clone());
     let checked = checked.unwrap_or_default();
     let command = Command::Keys(keys::Command::Use { key, checked });
-    world.ask(&operator("ann"), command).result
+    world.submit(&operator("ann"), command).result
 }
 
-fn retire(world: &mut World, key: u32) -> Came {
+fn retire(world: &mut World, key: u32) -> ApplyResult {
     let command = Command::Keys(keys::Command::Retire { key });
-    world.ask(&operator("ben"), command).result
+    world.submit(&operator("ben"), command).result
 }
 
 fn put_to_use(world: &mut World, key: u32, purpose: Purpose) {
-    assert_eq!(announce(world, key, purpose), Came::Done(Answer::Nothing));
+    assert_eq!(
+        announce(world, key, purpose),
+        ApplyResult::Done(Answer::Nothing)
+    );
     for by in 1..=6 {
-        assert_eq!(prove(world, key, by), Came::Done(Answer::Nothing));
+        assert_eq!(prove(world, key, by), ApplyResult::Done(Answer::Nothing));
     }
-    assert_eq!(use_key(world, key), Came::Done(Answer::Nothing));
+    assert_eq!(use_key(world, key), ApplyResult::Done(Answer::Nothing));
 }
 
 /// The same value, re-encrypted with another key as the leader would do it.
-fn anew(place: Place, sealed: &Sealed, key: u32) -> Resealed {
+fn re_encrypted(place: SecretLocation, sealed: &Sealed, key: u32) -> Resealed {
     Resealed {
         place,
         was: sealed.digest(),
@@ -90,13 +93,13 @@ fn anew(place: Place, sealed: &Sealed, key: u32) -> Resealed {
 fn waiting(state: &State, key: u32) -> Vec<Resealed> {
     let waiting = state.to_reseal(key);
     waiting
-        .map(|(place, sealed)| anew(place, sealed, key))
+        .map(|(place, sealed)| re_encrypted(place, sealed, key))
         .collect()
 }
 
-fn reseal(world: &mut World, key: u32, values: Vec<Resealed>) -> Came {
+fn reseal(world: &mut World, key: u32, values: Vec<Resealed>) -> ApplyResult {
     let command = Command::Keys(keys::Command::Reseal { key, values });
-    world.ask(&node(), command).result
+    world.submit(&node(), command).result
 }
 
 fn stage(world: &World, key: u32) -> Stage {
@@ -107,15 +110,18 @@ fn stage(world: &World, key: u32) -> Stage {
 fn bootstrap_keys_are_in_use_from_the_first_entry() {
     let world = founded();
     assert_eq!(world.state.keys().count(), 2);
-    let of = |purpose| world.state.key_in_use(purpose).map(|key| key.id);
-    assert_eq!((of(Purpose::Seal), of(Purpose::Digest)), (Some(1), Some(2)));
-    assert!(world.state.values_sealed_by(1) > 0);
+    let key_for = |purpose| world.state.key_in_use(purpose).map(|key| key.id);
+    assert_eq!(
+        (key_for(Purpose::Seal), key_for(Purpose::Digest)),
+        (Some(1), Some(2))
+    );
+    assert!(world.state.values_encrypted_by(1) > 0);
 }
 
 #[test]
 fn a_key_is_used_only_after_every_node_of_both_centres_proved_it() {
     let mut world = founded();
-    let unknown = Came::Rejected(Rejection::NoSuchKey { key: 3 });
+    let unknown = ApplyResult::Rejected(Rejection::NoSuchKey { key: 3 });
     assert_eq!(use_key(&mut world, 3), unknown);
     assert_eq!(prove(&mut world, 3, 1), unknown);
     announce(&mut world, 3, Purpose::Seal);
@@ -127,18 +133,21 @@ fn a_key_is_used_only_after_every_node_of_both_centres_proved_it() {
         key: 3,
         nodes: vec![NodeId(5)],
     };
-    assert_eq!(use_key(&mut world, 3), Came::Rejected(not_yet));
+    assert_eq!(use_key(&mut world, 3), ApplyResult::Rejected(not_yet));
     assert_eq!(
         (stage(&world, 1), stage(&world, 3)),
         (Stage::InUse, Stage::Announced)
     );
     prove(&mut world, 3, 5);
-    assert_eq!(use_key(&mut world, 3), Came::Done(Answer::Nothing));
+    assert_eq!(use_key(&mut world, 3), ApplyResult::Done(Answer::Nothing));
     assert_eq!(
         (stage(&world, 1), stage(&world, 3)),
         (Stage::Old, Stage::InUse)
     );
-    assert_eq!(use_key(&mut world, 3), Came::Rejected(Rejection::AlreadySo));
+    assert_eq!(
+        use_key(&mut world, 3),
+        ApplyResult::Rejected(Rejection::AlreadySo)
+    );
     // Changing the key changes no account.
     assert_eq!(world.state.digests().account, before);
 }
@@ -148,7 +157,7 @@ fn key_proofs_from_unknown_nodes_or_changed_after_the_check_are_rejected() {
     let mut world = founded();
     announce(&mut world, 3, Purpose::Seal);
     let stranger = prove(&mut world, 3, 7);
-    assert_eq!(stranger, Came::Rejected(Rejection::NotAllowed));
+    assert_eq!(stranger, ApplyResult::Rejected(Rejection::NotAllowed));
     for by in 1..=6 {
         prove(&mut world, 3, by);
     }
@@ -184,7 +193,7 @@ fn key_management_needs_an_operator_and_the_main_line() {
     world.open_session_2(SATURDAY_2000.plus(MINUTE));
     let mut branch = world.branch();
     let refused = announce(&mut branch, 3, Purpose::Seal);
-    assert_eq!(refused, Came::Rejected(Rejection::MainLineOnly));
+    assert_eq!(refused, ApplyResult::Rejected(Rejection::MainLineOnly));
 }
 
 #[test]
@@ -192,12 +201,12 @@ fn key_id_is_never_reused() {
     let mut world = founded();
     announce(&mut world, 3, Purpose::Seal);
     let again = announce(&mut world, 3, Purpose::Seal);
-    assert_eq!(again, Came::Rejected(Rejection::AlreadySo));
-    let used = Came::Rejected(Rejection::KeyIdUsed { key: 3 });
+    assert_eq!(again, ApplyResult::Rejected(Rejection::AlreadySo));
+    let used = ApplyResult::Rejected(Rejection::KeyIdUsed { key: 3 });
     assert_eq!(announce(&mut world, 3, Purpose::Digest), used);
-    assert_eq!(retire(&mut world, 3), Came::Done(Answer::Nothing));
+    assert_eq!(retire(&mut world, 3), ApplyResult::Done(Answer::Nothing));
     assert_eq!(announce(&mut world, 3, Purpose::Seal), used);
-    let retired = Came::Rejected(Rejection::KeyRetired { key: 3 });
+    let retired = ApplyResult::Rejected(Rejection::KeyRetired { key: 3 });
     assert_eq!(use_key(&mut world, 3), retired);
 }
 
@@ -224,7 +233,7 @@ fn full() -> World {
         code: sealed("half"),
     };
     world.done(&operator("dan"), Command::Account(issue));
-    world.ask_activation("BU3");
+    world.request_activation("BU3");
     world.begin_login(
         "AU2",
         domain::auth::portal::LandingOption::OtpOnline,
@@ -251,22 +260,23 @@ fn re_encryption_finds_every_encrypted_value_in_the_state() {
         .map(|row| format!("{row:?}"))
         .map(|text| text.matches("nonce: [").count())
         .sum::<usize>();
-    let found: Vec<Place> = world.state.to_reseal(99).map(|(place, _)| place).collect();
+    let found: Vec<SecretLocation> = world.state.to_reseal(99).map(|(place, _)| place).collect();
     assert_eq!(found.len() + plain_nonces, encoded, "{found:?}");
-    let kinds = |wanted: fn(&Place) -> bool| found.iter().filter(|place| wanted(place)).count();
+    let kinds =
+        |wanted: fn(&SecretLocation) -> bool| found.iter().filter(|place| wanted(place)).count();
     assert!(
         kinds(|place| matches!(
             place,
-            Place::Verifier {
+            SecretLocation::Verifier {
                 method: Method::Otp,
                 ..
             }
         )) >= 2
     );
-    assert!(kinds(|place| matches!(place, Place::Seed { .. })) >= 1);
-    assert!(kinds(|place| matches!(place, Place::AskedFor { .. })) >= 1);
-    assert!(kinds(|place| matches!(place, Place::IssuedHalf { .. })) >= 1);
-    assert!(kinds(|place| matches!(place, Place::MailedHalf { .. })) >= 1);
+    assert!(kinds(|place| matches!(place, SecretLocation::Seed { .. })) >= 1);
+    assert!(kinds(|place| matches!(place, SecretLocation::AskedFor { .. })) >= 1);
+    assert!(kinds(|place| matches!(place, SecretLocation::IssuedHalf { .. })) >= 1);
+    assert!(kinds(|place| matches!(place, SecretLocation::MailedHalf { .. })) >= 1);
 }
 
 #[test]
@@ -282,9 +292,9 @@ fn s39_re_encryption_covers_every_value_and_changes_nothing_else() {
         all.map(|(_, sealed)| sealed.bytes.clone()).collect()
     };
     let before = plain(&world.state);
-    let came = reseal(&mut world, 3, values);
-    assert_eq!(came, Came::Done(Answer::Resealed { count }));
-    assert_eq!(world.state.values_sealed_by(1), 0);
+    let result = reseal(&mut world, 3, values);
+    assert_eq!(result, ApplyResult::Done(Answer::Resealed { count }));
+    assert_eq!(world.state.values_encrypted_by(1), 0);
     assert_eq!(world.state.to_reseal(3).count(), 0);
     assert_eq!(plain(&world.state), before);
     // No factor has changed, so no notice is sent.
@@ -298,7 +308,10 @@ fn s39_re_encryption_covers_every_value_and_changes_nothing_else() {
         domain::auth::portal::LandingOption::OtpOnline,
         "first",
     );
-    assert!(matches!(logged_in.result, Came::Done(_)), "{logged_in:?}");
+    assert!(
+        matches!(logged_in.result, ApplyResult::Done(_)),
+        "{logged_in:?}"
+    );
     // A state that is restored from its rows agrees.
     let again = State::from_rows(world.state.rows()).unwrap();
     assert_eq!(again.digests(), world.state.digests());
@@ -309,7 +322,7 @@ fn s39_re_encryption_covers_every_value_and_changes_nothing_else() {
 fn re_encryption_skips_values_that_changed_after_they_were_read() {
     let mut world = full();
     put_to_use(&mut world, 3, Purpose::Seal);
-    let place = Place::Verifier {
+    let place = SecretLocation::Verifier {
         account: id("AU1"),
         method: Method::Otp,
     };
@@ -322,7 +335,10 @@ fn re_encryption_skips_values_that_changed_after_they_were_read() {
         domain::auth::portal::LandingOption::OtpOnline,
         "first",
     );
-    assert!(matches!(logged_in.result, Came::Done(_)), "{logged_in:?}");
+    assert!(
+        matches!(logged_in.result, ApplyResult::Done(_)),
+        "{logged_in:?}"
+    );
     let token = world.tokens.last().copied().unwrap();
     let changed = world.change_password(
         token,
@@ -330,21 +346,24 @@ fn re_encryption_skips_values_that_changed_after_they_were_read() {
         "second",
         domain::auth::change::Reason::Routine,
     );
-    assert!(matches!(changed.result, Came::Done(_)), "{changed:?}");
+    assert!(
+        matches!(changed.result, ApplyResult::Done(_)),
+        "{changed:?}"
+    );
     let before = world.state.digests().account;
-    let came = reseal(&mut world, 3, vec![value.clone()]);
-    assert_eq!(came, Came::Done(Answer::Resealed { count: 0 }));
+    let result = reseal(&mut world, 3, vec![value.clone()]);
+    assert_eq!(result, ApplyResult::Done(Answer::Resealed { count: 0 }));
     assert_eq!(world.state.digests().account, before);
     // A value is also rejected if it is encrypted with a key other than the current one.
     let mut other = value.clone();
     other.sealed.key = 1;
     let refused = reseal(&mut world, 3, vec![other.clone()]);
-    assert_eq!(refused, Came::Rejected(Rejection::ChangedSince));
+    assert_eq!(refused, ApplyResult::Rejected(Rejection::ChangedSince));
     let refused = reseal(&mut world, 1, vec![other]);
-    assert_eq!(refused, Came::Rejected(Rejection::ChangedSince));
+    assert_eq!(refused, ApplyResult::Rejected(Rejection::ChangedSince));
     let many = vec![value.clone(); keys::RESEALED_MAX + 1];
     let refused = reseal(&mut world, 3, many);
-    assert_eq!(refused, Came::Rejected(Rejection::TooMany));
+    assert_eq!(refused, ApplyResult::Rejected(Rejection::TooMany));
     let command = keys::Command::Reseal {
         key: 3,
         values: vec![value.clone()],
@@ -358,9 +377,9 @@ fn re_encryption_skips_values_that_changed_after_they_were_read() {
 fn key_is_retired_only_when_unused_and_then_accepts_no_values() {
     let mut world = full();
     put_to_use(&mut world, 3, Purpose::Seal);
-    let values = world.state.values_sealed_by(1);
+    let values = world.state.values_encrypted_by(1);
     let in_use = |key, values| {
-        Came::Rejected(Rejection::KeyInUse {
+        ApplyResult::Rejected(Rejection::KeyInUse {
             key,
             values,
             until: None,
@@ -376,7 +395,7 @@ fn key_is_retired_only_when_unused_and_then_accepts_no_values() {
         reseal(&mut world, 3, all.clone());
         assert_ne!(
             retire(&mut world, 1),
-            Came::Done(Answer::Nothing),
+            ApplyResult::Done(Answer::Nothing),
             "{place:?}"
         );
         if all.len() < 3 {
@@ -395,7 +414,7 @@ fn key_is_retired_only_when_unused_and_then_accepts_no_values() {
     assert_eq!(retire(&mut world, 1), in_use(1, 1));
     let all = waiting(&world.state, 3);
     reseal(&mut world, 3, all);
-    assert_eq!(retire(&mut world, 1), Came::Done(Answer::Nothing));
+    assert_eq!(retire(&mut world, 1), ApplyResult::Done(Answer::Nothing));
     assert_eq!(stage(&world, 1), Stage::Retired);
     // After retirement, values under the old key are rejected: no node could decrypt them.
     let before = world.state.digests().account;
@@ -410,33 +429,41 @@ fn key_is_retired_only_when_unused_and_then_accepts_no_values() {
     );
     assert_eq!(
         changed.result,
-        Came::Rejected(Rejection::KeyRetired { key: 1 })
+        ApplyResult::Rejected(Rejection::KeyRetired { key: 1 })
     );
     assert_eq!(world.state.digests().account, before);
-    assert_eq!(retire(&mut world, 1), Came::Rejected(Rejection::AlreadySo));
+    assert_eq!(
+        retire(&mut world, 1),
+        ApplyResult::Rejected(Rejection::AlreadySo)
+    );
 }
 
 #[test]
 fn deleted_account_keeps_no_encrypted_credentials() {
     let mut world = full();
     let (request, made) = world.make(&operator("ann"), None, "AD1", Act::Delete);
-    assert!(matches!(made.result, Came::Done(_)), "{made:?}");
+    assert!(matches!(made.result, ApplyResult::Done(_)), "{made:?}");
     world.approve_change(&operator("ben"), None, request);
-    let of = |place: &Place| matches!(place, Place::Verifier { account, .. } | Place::Seed { account } if *account == id("AD1"));
+    let belongs_to_deleted = |place: &SecretLocation| matches!(place, SecretLocation::Verifier { account, .. } | SecretLocation::Seed { account } if *account == id("AD1"));
     assert!(world.state.account(&id("AD1")).unwrap().deleted());
-    assert!(!world.state.to_reseal(99).any(|(place, _)| of(&place)));
+    assert!(
+        !world
+            .state
+            .to_reseal(99)
+            .any(|(place, _)| belongs_to_deleted(&place))
+    );
 }
 
 #[test]
 fn old_key_can_be_used_again_without_new_proofs() {
     let mut world = full();
     put_to_use(&mut world, 3, Purpose::Seal);
-    assert_eq!(use_key(&mut world, 1), Came::Done(Answer::Nothing));
+    assert_eq!(use_key(&mut world, 1), ApplyResult::Done(Answer::Nothing));
     assert_eq!(
         (stage(&world, 1), stage(&world, 3)),
         (Stage::InUse, Stage::Old)
     );
-    assert_eq!(retire(&mut world, 3), Came::Done(Answer::Nothing));
+    assert_eq!(retire(&mut world, 3), ApplyResult::Done(Answer::Nothing));
 }
 
 #[test]
@@ -452,11 +479,14 @@ fn digest_key_rotation_is_delayed_and_keeps_the_old_key_for_a_day() {
         values: 0,
         until: Some(until),
     };
-    assert_eq!(retire(&mut world, 2), Came::Rejected(refused.clone()));
+    assert_eq!(
+        retire(&mut world, 2),
+        ApplyResult::Rejected(refused.clone())
+    );
     world.at(UnixMs(until.0 - 1));
-    assert_eq!(retire(&mut world, 2), Came::Rejected(refused));
+    assert_eq!(retire(&mut world, 2), ApplyResult::Rejected(refused));
     world.at(until);
-    assert_eq!(retire(&mut world, 2), Came::Done(Answer::Nothing));
+    assert_eq!(retire(&mut world, 2), ApplyResult::Done(Answer::Nothing));
     // The public key is kept, so that old signatures can always be verified.
     let retired = world.state.key(2).unwrap();
     assert_eq!(retired.public, Some(CheckpointKey([2; 32])));
@@ -481,12 +511,12 @@ fn i10_key_rotation_during_a_drill_affects_only_the_main_line() {
         let count = u32::try_from(values.len()).unwrap();
         assert_eq!(
             reseal(main, 3, values),
-            Came::Done(Answer::Resealed { count })
+            ApplyResult::Done(Answer::Resealed { count })
         );
     }
     assert_eq!(branch.state.to_reseal(99).count(), genesis);
     // The old key cannot be retired while the branch is open: its values still use that key.
-    let session = Came::Rejected(Rejection::BranchOpen {
+    let session = ApplyResult::Rejected(Rejection::BranchOpen {
         session: session("S2"),
     });
     assert_eq!(retire(&mut world, 1), session);
@@ -495,11 +525,11 @@ fn i10_key_rotation_during_a_drill_affects_only_the_main_line() {
     world.close("S2", SATURDAY_2300);
     let evidence = branch.evidence();
     let rolled = world.roll_over(evidence, BTreeMap::new());
-    assert!(matches!(rolled.result, Came::Done(_)), "{rolled:?}");
+    assert!(matches!(rolled.result, ApplyResult::Done(_)), "{rolled:?}");
     assert_eq!(world.state.digests().account, boundary);
     assert_eq!(
         world.state.digests().account,
         without.state.digests().account
     );
-    assert_eq!(retire(&mut world, 1), Came::Done(Answer::Nothing));
+    assert_eq!(retire(&mut world, 1), ApplyResult::Done(Answer::Nothing));
 }

@@ -1,7 +1,7 @@
 //! Logins, their rate limits, and the tokens that they issue.
 
 use crate::world::*;
-use domain::apply::outcome::{Functions, Result as Came};
+use domain::apply::outcome::{BusinessFunctions, Result as ApplyResult};
 use domain::audit::Kind;
 use domain::auth::attempts::FREE_FAILURES;
 use domain::auth::factor::{CodeProof, Method, Verdict};
@@ -10,9 +10,9 @@ use domain::auth::portal::LandingOption;
 use domain::auth::totp;
 use domain::{Answer, Carry, Rejection};
 
-fn issued_of(outcome: &domain::Outcome) -> &domain::apply::outcome::Issued {
+fn issued_of(outcome: &domain::Outcome) -> &domain::apply::outcome::IssuedToken {
     match &outcome.result {
-        Came::Done(Answer::TokenIssued(issued)) => issued,
+        ApplyResult::Done(Answer::TokenIssued(issued)) => issued,
         other => panic!("{other:?}"),
     }
 }
@@ -24,7 +24,7 @@ fn a_login_before_the_session_opens_is_refused_r15() {
     let next = Some((session("S1"), SATURDAY_1800));
     assert_eq!(
         outcome.result,
-        Came::Rejected(Rejection::SessionClosed { next })
+        ApplyResult::Rejected(Rejection::SessionClosed { next })
     );
 }
 
@@ -38,7 +38,7 @@ fn login_after_closing_time_is_rejected_even_without_a_close_entry_r15() {
     let late = world.begin_login("AU1", LandingOption::SmartcardOnlineAndReports, "friday");
     assert!(matches!(
         late.result,
-        Came::Rejected(Rejection::SessionClosed { .. })
+        ApplyResult::Rejected(Rejection::SessionClosed { .. })
     ));
 }
 
@@ -46,10 +46,10 @@ fn login_after_closing_time_is_rejected_even_without_a_close_entry_r15() {
 fn card_login_grants_both_scopes_and_completes_the_connectivity_test_r22_r27_r51() {
     let mut world = World::in_session_1();
     let outcome = world.login("AU1", LandingOption::SmartcardOnlineAndReports, "friday");
-    let told = issued_of(&outcome);
-    assert_eq!(told.functions, Functions::NotAvailable);
-    assert_eq!(told.carry, Carry::CarriedForward);
-    assert!(told.initiation_required);
+    let response = issued_of(&outcome);
+    assert_eq!(response.functions, BusinessFunctions::NotAvailable);
+    assert_eq!(response.carry, Carry::CarriedForward);
+    assert!(response.initiation_required);
     let token = world
         .state
         .tokens()
@@ -86,7 +86,7 @@ fn login_with_a_token_id_already_in_use_is_rejected_s30() {
 fn administrator_login_completes_the_test_without_the_unavailable_message_r28() {
     let mut world = World::in_session_1();
     let outcome = world.login("AD1", LandingOption::SmartcardSecurity, "friday");
-    assert_eq!(issued_of(&outcome).functions, Functions::Completed);
+    assert_eq!(issued_of(&outcome).functions, BusinessFunctions::Completed);
     assert_eq!(world.rows.last().unwrap().kind, Kind::ConnectivityCompleted);
 }
 
@@ -94,7 +94,8 @@ fn administrator_login_completes_the_test_without_the_unavailable_message_r28() 
 fn users_and_administrators_cannot_use_each_others_portal_r50() {
     let mut world = World::in_session_1();
     let user = world.login("AU1", LandingOption::SmartcardSecurity, "friday");
-    let wrong_portal = Came::FailedAttempt(Answer::Refused(Box::new(Rejection::WrongPortal)));
+    let wrong_portal =
+        ApplyResult::FailedAttempt(Answer::Refused(Box::new(Rejection::WrongPortal)));
     assert_eq!(user.result, wrong_portal);
     let da = world.login("AD1", LandingOption::SmartcardOnlineAndReports, "friday");
     assert_eq!(da.result, wrong_portal);
@@ -102,7 +103,7 @@ fn users_and_administrators_cannot_use_each_others_portal_r50() {
     let guess = world.login("AD1", LandingOption::SmartcardOnlineAndReports, "guess");
     assert_eq!(
         guess.result,
-        Came::FailedAttempt(Answer::CredentialsRejected)
+        ApplyResult::FailedAttempt(Answer::CredentialsRejected)
     );
 }
 
@@ -126,7 +127,7 @@ fn a_used_code_is_rejected_s5() {
     let again = world.login("AU1", LandingOption::OtpReports, "first");
     assert_eq!(
         again.result,
-        Came::FailedAttempt(Answer::CredentialsRejected)
+        ApplyResult::FailedAttempt(Answer::CredentialsRejected)
     );
     let after = world
         .state
@@ -208,7 +209,7 @@ fn unknown_and_known_ids_are_rate_limited_alike_after_ten_failures_s13_s23() {
     let until = world.now.plus(MINUTE);
     assert_eq!(
         known.result,
-        Came::Rejected(Rejection::RateLimited { until })
+        ApplyResult::Rejected(Rejection::RateLimited { until })
     );
     let unknown = domain::auth::login::Subject::Unknown(domain::Digest::of("unknown", &[b"x"]));
     let mut last = None;
@@ -223,15 +224,18 @@ fn unknown_and_known_ids_are_rate_limited_alike_after_ten_failures_s13_s23() {
             code: None,
             nonce: [0; 16],
         });
-        last = Some(world.ask(&front(), command).result);
+        last = Some(world.submit(&front(), command).result);
     }
-    assert_eq!(last, Some(Came::Rejected(Rejection::RateLimited { until })));
+    assert_eq!(
+        last,
+        Some(ApplyResult::Rejected(Rejection::RateLimited { until }))
+    );
     world.at(until);
     assert!(issued(&world.login("AU1", option, "friday")));
 }
 
 /// Tries a password for an account that does not exist.
-fn guess(world: &mut World, number: usize) -> Came {
+fn guess(world: &mut World, number: usize) -> ApplyResult {
     let login = domain::LoginId(world.next_id());
     let id = domain::Digest::of("unknown", &[&number.to_le_bytes()]);
     let command = domain::Command::Login(domain::auth::login::Command::Begin {
@@ -243,13 +247,15 @@ fn guess(world: &mut World, number: usize) -> Came {
         code: None,
         nonce: [0; 16],
     });
-    world.ask(&front(), command).result
+    world.submit(&front(), command).result
 }
 
 #[test]
 fn flood_of_unknown_ids_does_not_lift_their_rate_limit_s23() {
     let mut world = World::in_session_1();
-    let waits = |came: &Came| matches!(came, Came::Rejected(Rejection::RateLimited { .. }));
+    let waits = |result: &ApplyResult| {
+        matches!(result, ApplyResult::Rejected(Rejection::RateLimited { .. }))
+    };
     let (before, after) = (UNKNOWN_MAX + 1, UNKNOWN_MAX + 2);
     for _ in 0..FREE_FAILURES {
         assert!(!waits(&guess(&mut world, before)));
@@ -284,7 +290,7 @@ fn a_login_with_another_option_leaves_the_first_token_alive_r23() {
     let live: Vec<_> = world
         .state
         .tokens()
-        .of(&id("AU1"), world.now)
+        .for_account(&id("AU1"), world.now)
         .map(|token| token.scopes(&world.state))
         .collect();
     assert_eq!(live.len(), 2);
@@ -299,10 +305,10 @@ fn token_is_valid_only_at_the_front_end_that_obtained_it() {
     let other = domain::Actor::FrontEnd(domain::FrontEndId::parse("other").unwrap());
     let end = domain::Command::Token(domain::auth::token::Command::End {
         token,
-        which: domain::auth::token::Which::This,
+        which: domain::auth::token::LogoutScope::This,
     });
     assert_eq!(world.rejected(&other, end), Rejection::TokenEnded);
-    world.end(token);
+    world.end_token(token);
     assert!(world.state.tokens().get(&token, world.now).is_none());
 }
 
@@ -313,12 +319,15 @@ fn suspension_ends_tokens_and_logins_fail_like_a_wrong_password_s23_s32() {
     world.login("AD1", LandingOption::SmartcardSecurity, "friday");
     let (user, da) = (world.tokens[0], world.tokens[1]);
     let outcome = world.suspend(&front(), Some(da), "AU1");
-    assert!(matches!(outcome.result, Came::Done(_)), "{outcome:?}");
+    assert!(
+        matches!(outcome.result, ApplyResult::Done(_)),
+        "{outcome:?}"
+    );
     assert!(world.state.tokens().get(&user, world.now).is_none());
     let login = world.login("AU1", LandingOption::SmartcardOnlineAndReports, "friday");
     assert_eq!(
         login.result,
-        Came::FailedAttempt(Answer::CredentialsRejected)
+        ApplyResult::FailedAttempt(Answer::CredentialsRejected)
     );
 }
 
@@ -330,13 +339,16 @@ fn administrator_can_suspend_only_users_of_the_same_firm_r9() {
     for other in ["BU1", "AD2", "NOBODY"] {
         let before = world.state.digests().account;
         let outcome = world.suspend(&front(), Some(da), other);
-        assert_eq!(outcome.result, Came::Rejected(Rejection::OtherParticipant));
+        assert_eq!(
+            outcome.result,
+            ApplyResult::Rejected(Rejection::OtherParticipant)
+        );
         assert_eq!(world.state.digests().account, before);
     }
     world.login("AU2", LandingOption::SmartcardOnlineAndReports, "friday");
     let user = *world.tokens.last().unwrap();
     let outcome = world.suspend(&front(), Some(user), "AU1");
-    assert_eq!(outcome.result, Came::Rejected(Rejection::NotAllowed));
+    assert_eq!(outcome.result, ApplyResult::Rejected(Rejection::NotAllowed));
 }
 
 fn login_of(envelope: &domain::Envelope) -> domain::LoginId {
@@ -358,8 +370,8 @@ fn resending_a_code_does_not_reveal_whether_the_password_was_correct_s23() {
             .map(|_| {
                 let code = Some(sealed("code"));
                 let command = domain::auth::login::Command::Resend { login, code };
-                let outcome = world.ask(&front(), domain::Command::Login(command));
-                matches!(outcome.result, Came::Done(_))
+                let outcome = world.submit(&front(), domain::Command::Login(command));
+                matches!(outcome.result, ApplyResult::Done(_))
             })
             .collect::<Vec<bool>>()
     };
@@ -377,11 +389,11 @@ fn method_that_is_not_set_up_is_rate_limited_too_s23() {
     let until = world.now.plus(MINUTE);
     assert_eq!(
         outcome.result,
-        Came::Rejected(Rejection::RateLimited { until })
+        ApplyResult::Rejected(Rejection::RateLimited { until })
     );
     // Each method has its own failure counter.
     let card = world.begin_login("AU4", LandingOption::SmartcardOnlineAndReports, "guess");
-    assert!(matches!(card.result, Came::FailedAttempt(_)));
+    assert!(matches!(card.result, ApplyResult::FailedAttempt(_)));
 }
 
 #[test]
@@ -410,10 +422,10 @@ fn pending_login_fails_after_a_password_change() {
         codes: 1,
         token: domain::Digest::of("token", &[b"thief"]),
     };
-    let outcome = world.ask(&front(), domain::Command::Login(verify));
+    let outcome = world.submit(&front(), domain::Command::Login(verify));
     assert_eq!(
         outcome.result,
-        Came::FailedAttempt(Answer::CredentialsRejected)
+        ApplyResult::FailedAttempt(Answer::CredentialsRejected)
     );
 }
 
@@ -423,8 +435,8 @@ fn a_code_proved_at_the_wrong_portal_is_used_up_s5() {
     world.initiate("AU1", "first", false);
     world.at(world.now.plus(MINUTE));
     let wrong = world.login("AU1", LandingOption::OtpSecurity, "first");
-    let told = Answer::Refused(Box::new(Rejection::WrongPortal));
-    assert_eq!(wrong.result, Came::FailedAttempt(told));
+    let response = Answer::Refused(Box::new(Rejection::WrongPortal));
+    assert_eq!(wrong.result, ApplyResult::FailedAttempt(response));
     assert!(!issued(&world.login(
         "AU1",
         LandingOption::OtpOnline,
@@ -467,11 +479,11 @@ fn a_rehash_replaces_the_verifier_and_nothing_else_s21() {
     world.login("AU1", card, "friday");
     let token = *world.tokens.last().unwrap();
     let begun = world.begin_login("AU1", card, "friday");
-    assert!(matches!(begun.result, Came::Done(_)));
+    assert!(matches!(begun.result, ApplyResult::Done(_)));
     let before = world.state.account(&id("AU1")).cloned().unwrap();
     let right = world.verdict("AU1", Method::Smartcard, "friday");
     let done = world.rehash("AU1", Method::Smartcard, right, "anew");
-    assert_eq!(done.result, Came::Done(Answer::Nothing));
+    assert_eq!(done.result, ApplyResult::Done(Answer::Nothing));
     let mut expected = before;
     expected.card.as_mut().unwrap().password.verifier = sealed("anew");
     assert_eq!(world.state.account(&id("AU1")), Some(&expected));
@@ -501,13 +513,16 @@ fn rehash_is_rejected_for_a_stale_or_wrong_password_or_closed_session_s21() {
         (Method::Otp, current),
     ] {
         let refused = world.rehash("AU1", method, verdict, "friday anew");
-        assert_eq!(refused.result, Came::Rejected(Rejection::ChangedSince));
+        assert_eq!(
+            refused.result,
+            ApplyResult::Rejected(Rejection::ChangedSince)
+        );
     }
     world.close("S1", SATURDAY_2000);
     let refused = world.rehash("AU1", Method::Smartcard, current, "second anew");
     assert!(matches!(
         refused.result,
-        Came::Rejected(Rejection::SessionClosed { .. })
+        ApplyResult::Rejected(Rejection::SessionClosed { .. })
     ));
     assert_eq!(world.state.digests().account, before);
 }

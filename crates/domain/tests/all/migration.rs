@@ -4,10 +4,12 @@
 use std::collections::BTreeSet;
 
 use crate::world::*;
-use domain::apply::outcome::Result as Came;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::audit::Kind;
 use domain::auth::factor::Method;
-use domain::auth::migration::{self, Change, Command as Ask, Enrolment, Subject, Switch};
+use domain::auth::migration::{
+    self, Change, Command as MigrationCommand, Enrolment, Subject, Switch,
+};
 use domain::auth::portal::LandingOption;
 use domain::directory::change_request::Act;
 use domain::schedule::calendar::{Calendar, Day, Timetable};
@@ -29,30 +31,34 @@ fn firm(name: &str) -> ParticipantId {
     ParticipantId::parse(name).unwrap()
 }
 
-fn say(world: &mut World, who: &str, change: &Change) -> Outcome {
-    let command = Command::Migration(Ask::Say {
+fn approve_as(world: &mut World, who: &str, change: &Change) -> Outcome {
+    let command = Command::Migration(MigrationCommand::Say {
         change: change.clone(),
         reason: "test".into(),
     });
-    world.ask(&operator(who), command)
+    world.submit(&operator(who), command)
 }
 
 /// Approves the change as both operators, which applies it.
-fn both(world: &mut World, change: Change) {
-    let first = say(world, "ann", &change);
+fn approve_by_both(world: &mut World, change: Change) {
+    let first = approve_as(world, "ann", &change);
     assert_eq!(
         first.result,
-        Came::Done(Answer::Approved { have: 1, need: 2 })
+        ApplyResult::Done(Answer::Approved { have: 1, need: 2 })
     );
-    let second = say(world, "ben", &change);
+    let second = approve_as(world, "ben", &change);
     assert_eq!(
         second.result,
-        Came::Done(Answer::Approved { have: 2, need: 2 })
+        ApplyResult::Done(Answer::Approved { have: 2, need: 2 })
     );
 }
 
-fn switch(of: Subject, method: Method, switch: Switch) -> Change {
-    Change::Switch { of, method, switch }
+fn switch(subject: Subject, method: Method, switch: Switch) -> Change {
+    Change::Switch {
+        of: subject,
+        method,
+        switch,
+    }
 }
 
 /// Disables one account's login method, as an operator.
@@ -92,14 +98,14 @@ fn off(method: Method, from: Option<UnixMs>, until: Option<UnixMs>) -> Rejection
 
 fn refused(outcome: &Outcome) -> Rejection {
     match &outcome.result {
-        Came::Rejected(rejection) => rejection.clone(),
+        ApplyResult::Rejected(rejection) => rejection.clone(),
         other => panic!("{other:?}"),
     }
 }
 
-fn told(outcome: &Outcome) -> Rejection {
+fn revealed_rejection(outcome: &Outcome) -> Rejection {
     match &outcome.result {
-        Came::FailedAttempt(Answer::Refused(rejection)) => rejection.as_ref().clone(),
+        ApplyResult::FailedAttempt(Answer::Refused(rejection)) => rejection.as_ref().clone(),
         other => panic!("{other:?}"),
     }
 }
@@ -113,8 +119,8 @@ fn monday(world: &mut World) {
 fn card_logins_after_go_live_are_rejected_whatever_the_password_r2() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
-    both(&mut world, schedule("2023-06-12"));
-    both(&mut world, approve("2023-06-12"));
+    approve_by_both(&mut world, schedule("2023-06-12"));
+    approve_by_both(&mut world, approve("2023-06-12"));
     world.at(world.now.plus(MINUTE));
     assert!(
         issued(&world.login("AU1", CARD, "friday")),
@@ -141,7 +147,7 @@ fn card_logins_after_go_live_are_rejected_whatever_the_password_r2() {
 #[test]
 fn unapproved_go_live_does_not_disable_cards_r1() {
     let mut world = World::in_session_1();
-    both(&mut world, schedule("2023-06-12"));
+    approve_by_both(&mut world, schedule("2023-06-12"));
     world.close("S1", SATURDAY_2000);
     monday(&mut world);
     assert!(issued(&world.login("AU1", CARD, "friday")));
@@ -151,10 +157,10 @@ fn unapproved_go_live_does_not_disable_cards_r1() {
         .unapproved(world.now, &Default::default());
     assert_eq!(date, Some(day("2023-06-12")));
     // A late approval is rejected, so that go-live never starts in the middle of a day.
-    let late = say(&mut world, "ann", &approve("2023-06-12"));
+    let late = approve_as(&mut world, "ann", &approve("2023-06-12"));
     assert!(matches!(refused(&late), Rejection::BadValues(_)));
-    both(&mut world, postpone("2023-06-13"));
-    both(&mut world, approve("2023-06-13"));
+    approve_by_both(&mut world, postpone("2023-06-13"));
+    approve_by_both(&mut world, approve("2023-06-13"));
     assert!(issued(&world.login("AU1", CARD, "friday")));
 }
 
@@ -172,8 +178,8 @@ closes = "23:59"
 purpose = "drill"
 "#;
     let mut world = World::founded();
-    both(&mut world, schedule("2023-06-11"));
-    both(&mut world, approve("2023-06-11"));
+    approve_by_both(&mut world, schedule("2023-06-11"));
+    approve_by_both(&mut world, approve("2023-06-11"));
     let start = local("2023-06-11 00:00");
     let before = UnixMs(start.0 - 1);
     assert_eq!(
@@ -196,7 +202,7 @@ purpose = "drill"
         None
     );
     // A method can be disabled while a login is in progress.
-    both(&mut world, Change::Withdraw);
+    approve_by_both(&mut world, Change::Withdraw);
     let calendar = Calendar::new(Timetable::parse(timetable).unwrap(), BTreeSet::new());
     world.done(&operator("ann"), Command::SetCalendar(Box::new(calendar)));
     world.start("N1", local("2023-06-11 23:00"));
@@ -210,29 +216,32 @@ purpose = "drill"
     let late = world.verify_login(domain::auth::login::Proof::Card(Some(
         domain::auth::factor::CardProof::bare(card),
     )));
-    assert_eq!(told(&late), off(Method::Smartcard, Some(half), None));
+    assert_eq!(
+        revealed_rejection(&late),
+        off(Method::Smartcard, Some(half), None)
+    );
 }
 
 #[test]
 fn cards_keep_working_if_go_live_is_postponed_or_withdrawn_r1_r3() {
     let mut world = World::in_session_1();
-    both(&mut world, schedule("2023-06-12"));
-    both(&mut world, approve("2023-06-12"));
-    let again = say(&mut world, "ann", &schedule("2023-06-20"));
+    approve_by_both(&mut world, schedule("2023-06-12"));
+    approve_by_both(&mut world, approve("2023-06-12"));
+    let again = approve_as(&mut world, "ann", &schedule("2023-06-20"));
     let date = day("2023-06-12");
     assert_eq!(refused(&again), Rejection::GoLiveScheduled { date });
-    both(&mut world, postpone("2023-06-19"));
+    approve_by_both(&mut world, postpone("2023-06-19"));
     // Postponing clears the approval, which was for the old date.
     let go_live = world.state.migration().go_live.clone().unwrap();
     assert_eq!((go_live.date, go_live.approval), (day("2023-06-19"), None));
-    let wrong = say(&mut world, "ann", &approve("2023-06-12"));
+    let wrong = approve_as(&mut world, "ann", &approve("2023-06-12"));
     let date = day("2023-06-19");
     assert_eq!(refused(&wrong), Rejection::GoLiveScheduled { date });
     world.close("S1", SATURDAY_2000);
     monday(&mut world);
     assert!(issued(&world.login("AU1", CARD, "friday")));
-    both(&mut world, Change::Withdraw);
-    let none = say(&mut world, "ann", &Change::Withdraw);
+    approve_by_both(&mut world, Change::Withdraw);
+    let none = approve_as(&mut world, "ann", &Change::Withdraw);
     assert_eq!(refused(&none), Rejection::NoGoLive);
     assert!(issued(&world.login("AU1", CARD, "friday")));
 }
@@ -240,32 +249,44 @@ fn cards_keep_working_if_go_live_is_postponed_or_withdrawn_r1_r3() {
 #[test]
 fn postponing_an_active_go_live_enables_cards_again_r3() {
     let mut world = World::in_session_1();
-    both(&mut world, schedule("2023-06-12"));
-    both(&mut world, approve("2023-06-12"));
+    approve_by_both(&mut world, schedule("2023-06-12"));
+    approve_by_both(&mut world, approve("2023-06-12"));
     world.close("S1", SATURDAY_2000);
     monday(&mut world);
     refused(&world.begin_login("AU1", CARD, "friday"));
-    both(&mut world, postpone("2023-06-19"));
+    approve_by_both(&mut world, postpone("2023-06-19"));
     assert!(issued(&world.login("AU1", CARD, "friday")));
 }
 
 #[test]
 fn migration_change_needs_two_matching_unexpired_approvals_s34() {
     let mut world = World::in_session_1();
-    let one = Came::Done(Answer::Approved { have: 1, need: 2 });
-    assert_eq!(say(&mut world, "ann", &schedule("2023-06-12")).result, one);
-    assert_eq!(say(&mut world, "ann", &schedule("2023-06-12")).result, one);
-    assert_eq!(say(&mut world, "ben", &schedule("2023-06-13")).result, one);
+    let one = ApplyResult::Done(Answer::Approved { have: 1, need: 2 });
+    assert_eq!(
+        approve_as(&mut world, "ann", &schedule("2023-06-12")).result,
+        one
+    );
+    assert_eq!(
+        approve_as(&mut world, "ann", &schedule("2023-06-12")).result,
+        one
+    );
+    assert_eq!(
+        approve_as(&mut world, "ben", &schedule("2023-06-13")).result,
+        one
+    );
     assert_eq!(world.state.migration().go_live, None);
     // Approvals expire within half an hour.
     world.at(world.now.plus(30 * MINUTE));
     assert_eq!(world.state.proposals(world.now).count(), 0);
-    assert_eq!(say(&mut world, "ann", &schedule("2023-06-13")).result, one);
+    assert_eq!(
+        approve_as(&mut world, "ann", &schedule("2023-06-13")).result,
+        one
+    );
     assert_eq!(world.state.migration().go_live, None);
-    let last = say(&mut world, "ben", &schedule("2023-06-13"));
+    let last = approve_as(&mut world, "ben", &schedule("2023-06-13"));
     assert_eq!(
         last.result,
-        Came::Done(Answer::Approved { have: 2, need: 2 })
+        ApplyResult::Done(Answer::Approved { have: 2, need: 2 })
     );
     assert_eq!(
         world.state.migration().go_live.clone().unwrap().date,
@@ -279,7 +300,7 @@ fn migration_change_needs_two_matching_unexpired_approvals_s34() {
 #[test]
 fn migration_change_needs_an_operator_and_the_unpaused_main_line() {
     let mut world = World::in_session_1();
-    let command = Command::Migration(Ask::Say {
+    let command = Command::Migration(MigrationCommand::Say {
         change: schedule("2023-06-12"),
         reason: "test".into(),
     });
@@ -289,14 +310,14 @@ fn migration_change_needs_an_operator_and_the_unpaused_main_line() {
             Rejection::NotAllowed
         );
     }
-    let past = say(&mut world, "ann", &schedule("2023-06-10"));
+    let past = approve_as(&mut world, "ann", &schedule("2023-06-10"));
     assert!(matches!(refused(&past), Rejection::BadValues(_)));
     world.close("S1", SATURDAY_2000);
     world.open_session_2(SATURDAY_2000);
-    let fenced = say(&mut world, "ann", &schedule("2023-06-12"));
+    let fenced = approve_as(&mut world, "ann", &schedule("2023-06-12"));
     assert!(matches!(refused(&fenced), Rejection::BranchOpen { .. }));
     let mut branch = world.branch();
-    let of_branch = say(&mut branch, "ann", &schedule("2023-06-12"));
+    let of_branch = approve_as(&mut branch, "ann", &schedule("2023-06-12"));
     assert_eq!(refused(&of_branch), Rejection::MainLineOnly);
 }
 
@@ -306,7 +327,7 @@ fn firms_disabled_method_is_revealed_only_after_authentication() {
     world.initiate("AU2", "first", false);
     world.at(world.now.plus(MINUTE));
     let firm_a = Subject::Participant(firm("A"));
-    both(
+    approve_by_both(
         &mut world,
         switch(firm_a.clone(), Method::Smartcard, Switch::Off),
     );
@@ -314,30 +335,33 @@ fn firms_disabled_method_is_revealed_only_after_authentication() {
     let guess = world.login("AU1", CARD, "guess");
     assert_eq!(
         guess.result,
-        Came::FailedAttempt(Answer::CredentialsRejected)
+        ApplyResult::FailedAttempt(Answer::CredentialsRejected)
     );
     let begun = world.begin_login("AU1", CARD, "friday");
     assert!(matches!(
         begun.result,
-        Came::Done(Answer::LoginOpened { .. })
+        ApplyResult::Done(Answer::LoginOpened { .. })
     ));
     let right = world.login("AU1", CARD, "friday");
-    assert_eq!(told(&right), gone);
+    assert_eq!(revealed_rejection(&right), gone);
     // Another firm's cards and this firm's OTP logins still work.
     assert!(issued(&world.login("BU1", CARD, "friday")));
     assert!(issued(&world.login("AU2", OTP, "first")));
-    both(&mut world, switch(firm_a, Method::Smartcard, Switch::On));
+    approve_by_both(&mut world, switch(firm_a, Method::Smartcard, Switch::On));
     assert!(issued(&world.login("AU1", CARD, "friday")));
 
     let people = Subject::Participant(firm("A"));
     let from = world.now.plus(HOUR);
-    both(
+    approve_by_both(
         &mut world,
         switch(people.clone(), Method::Smartcard, Switch::OnFrom(from)),
     );
     let until = off(Method::Smartcard, None, Some(from));
-    assert_eq!(told(&world.login("AU1", CARD, "friday")), until);
-    let again = say(
+    assert_eq!(
+        revealed_rejection(&world.login("AU1", CARD, "friday")),
+        until
+    );
+    let again = approve_as(
         &mut world,
         "ann",
         &switch(people, Method::Smartcard, Switch::OnFrom(from)),
@@ -353,9 +377,9 @@ fn otp_can_be_disabled_globally_but_cards_only_through_go_live_r55() {
     world.initiate("AU1", "first", false);
     world.at(world.now.plus(MINUTE));
     let card = switch(Subject::Service, Method::Smartcard, Switch::Off);
-    let refusal = say(&mut world, "ann", &card);
+    let refusal = approve_as(&mut world, "ann", &card);
     assert!(matches!(refused(&refusal), Rejection::BadValues(_)));
-    both(
+    approve_by_both(
         &mut world,
         switch(Subject::Service, Method::Otp, Switch::Off),
     );
@@ -369,21 +393,21 @@ fn otp_can_be_disabled_globally_but_cards_only_through_go_live_r55() {
     ));
     assert!(issued(&world.login("AU1", CARD, "friday")));
     let nobody = Subject::Participant(firm("Z"));
-    let outcome = say(&mut world, "ann", &switch(nobody, Method::Otp, Switch::Off));
+    let outcome = approve_as(&mut world, "ann", &switch(nobody, Method::Otp, Switch::Off));
     assert_eq!(refused(&outcome), Rejection::OtherParticipant);
 }
 
 /// A per-account migration change would bypass the maker and checker rules for accounts.
 #[test]
 fn migration_change_cannot_target_a_single_account_s34() {
-    let of = |name: &str, whose: &str| {
+    let subject = |name: &str, whose: &str| {
         serde_json::from_value::<Subject>(serde_json::json!({ name: whose }))
     };
     assert_eq!(
-        of("Participant", "A").unwrap(),
+        subject("Participant", "A").unwrap(),
         Subject::Participant(firm("A"))
     );
-    let refused = of("Account", "AU1").unwrap_err().to_string();
+    let refused = subject("Account", "AU1").unwrap_err().to_string();
     assert!(refused.contains("unknown variant `Account`"), "{refused}");
 }
 
@@ -412,7 +436,7 @@ fn enrolling(now: &str) -> World {
 }
 
 fn enrol(who: &str, wanted: Enrolment) -> Command {
-    Command::Migration(Ask::Enrol {
+    Command::Migration(MigrationCommand::Enrol {
         participant: firm(who),
         session: session("S1"),
         wanted,
@@ -453,14 +477,14 @@ fn unenrolled_firm_gets_the_not_enrolled_message_only_after_authentication_r5() 
     let guess = world.login("BU1", CARD, "guess");
     assert_eq!(
         guess.result,
-        Came::FailedAttempt(Answer::CredentialsRejected)
+        ApplyResult::FailedAttempt(Answer::CredentialsRejected)
     );
     let other = world.login("BU1", CARD, "friday");
     let text = Some("This test is for participants that enrolled.".to_owned());
     let text_zh_hant = Some("本測試只供已登記的參與者參加。".to_owned());
     let expected = Rejection::NotEnrolled { text, text_zh_hant };
-    assert_eq!(told(&other), expected);
-    let unknown = Command::Migration(Ask::Enrol {
+    assert_eq!(revealed_rejection(&other), expected);
+    let unknown = Command::Migration(MigrationCommand::Enrol {
         participant: firm("A"),
         session: session("S9"),
         wanted: Enrolment::Enrolled,
@@ -472,16 +496,16 @@ fn unenrolled_firm_gets_the_not_enrolled_message_only_after_authentication_r5() 
 #[test]
 fn migration_survives_a_snapshot_and_deletion_clears_an_accounts_methods() {
     let mut world = World::in_session_1();
-    let list = Box::new(revoking(1, 7, world.now, &[1]));
+    let list = Box::new(revocation_list(1, 7, world.now, &[1]));
     world.done(&operator("ann"), Command::SetRevocationList(list));
-    both(&mut world, schedule("2023-06-12"));
+    approve_by_both(&mut world, schedule("2023-06-12"));
     let before = world.state.digests().account;
     disable(&mut world, "AD2", Method::Otp, None);
     assert_ne!(world.state.digests().account, before);
     let terms = world.state.digests().account;
     world.done(&operator("ann"), enrol("A", Enrolment::Enrolled));
     assert_ne!(world.state.digests().account, terms);
-    say(&mut world, "ann", &approve("2023-06-12"));
+    approve_as(&mut world, "ann", &approve("2023-06-12"));
     let rows: Vec<domain::Row> = world
         .state
         .rows()
@@ -521,9 +545,9 @@ fn timetable_parses_and_validates_enrolment_deadline_and_message_r5_r6() {
         ),
     ] {
         let problems = Timetable::parse(&ENROLLED.replace(line, other)).unwrap_err();
-        let told = problems
+        let reported = problems
             .iter()
-            .any(|told| told.to_string().contains(problem));
-        assert!(told, "{other}: {problems:?}");
+            .any(|reported| reported.to_string().contains(problem));
+        assert!(reported, "{other}: {problems:?}");
     }
 }

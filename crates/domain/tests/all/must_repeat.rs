@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use crate::world::*;
-use domain::apply::outcome::Result as Came;
-use domain::audit::Repeat;
+use domain::apply::outcome::Result as ApplyResult;
+use domain::audit::RepeatReason;
 use domain::auth::change::Reason;
 use domain::auth::factor::Method;
 use domain::auth::login::Proof;
@@ -13,7 +13,7 @@ use domain::auth::portal::LandingOption;
 use domain::auth::revocation::List;
 use domain::directory::change_request::Act;
 use domain::schedule::session::{
-    Command as Plan, Evidence, MUST_REPEAT_MAX, MustRepeat, Reply, Whose, stands,
+    AccessTarget, Command as Plan, Evidence, MUST_REPEAT_MAX, MustRepeat, Reply, is_repeated,
 };
 use domain::{Command, ParticipantId, Rejection};
 
@@ -22,7 +22,7 @@ const CARD: LandingOption = LandingOption::SmartcardOnlineAndReports;
 /// Applies `act` to `AU1` on a branch and closes it. Returns the main line and the evidence.
 fn closed_after(act: &Act, why: Reason) -> (World, Evidence) {
     let (mut main, mut branch) = drill();
-    branch.given_for("AU1", act.clone(), why);
+    branch.apply_change_for("AU1", act.clone(), why);
     close_both(&mut main, &mut branch);
     (main, branch.evidence())
 }
@@ -31,7 +31,7 @@ fn repeated(item: u64) -> BTreeMap<u64, Reply> {
     BTreeMap::from([(item, Reply::Repeated)])
 }
 
-fn rolls_over_by_itself(main: &mut World, evidence: Evidence) {
+fn roll_over_automatically(main: &mut World, evidence: Evidence) {
     main.done(
         &node(),
         Command::Session(Plan::RollOver {
@@ -57,32 +57,32 @@ fn email() -> Act {
 #[test]
 fn rollover_accepts_a_repeated_reply_only_if_the_change_was_repeated() {
     for (act, kind) in [
-        (Act::Delete, Repeat::Deletion),
-        (Act::ResetBoth, Repeat::OtpRevocation),
-        (Act::ResetPassword, Repeat::PasswordReset),
-        (Act::ResetChannel, Repeat::ChannelReset),
-        (email(), Repeat::EmailCompromised),
+        (Act::Delete, RepeatReason::Deletion),
+        (Act::ResetBoth, RepeatReason::OtpRevocation),
+        (Act::ResetPassword, RepeatReason::PasswordReset),
+        (Act::ResetChannel, RepeatReason::ChannelReset),
+        (email(), RepeatReason::EmailCompromised),
     ] {
         let (mut main, evidence) = closed_after(&act, Reason::LostOrCompromised);
         let items = &evidence.must_repeat;
         let found: Vec<_> = items.iter().map(|item| (item.kind, &item.of)).collect();
-        assert_eq!(found, [(kind, &Whose::Account(id("AU1")))]);
+        assert_eq!(found, [(kind, &AccessTarget::Account(id("AU1")))]);
         let item = items[0].sequence;
         let untrue = main.roll_over(evidence.clone(), repeated(item)).result;
         assert_eq!(
             untrue,
-            Came::Rejected(Rejection::NotRepeated { item }),
+            ApplyResult::Rejected(Rejection::NotRepeated { item }),
             "{act:?}"
         );
         // One operator repeats the removal of access on the main line.
         match kind {
-            Repeat::Deletion | Repeat::EmailCompromised => {
+            RepeatReason::Deletion | RepeatReason::EmailCompromised => {
                 main.suspend(&operator("ann"), None, "AU1")
             }
             _ => main.revoke_otp("AU1"),
         };
         let done = main.roll_over(evidence, repeated(item)).result;
-        assert!(matches!(done, Came::Done(_)), "{act:?}: {done:?}");
+        assert!(matches!(done, ApplyResult::Done(_)), "{act:?}: {done:?}");
     }
 }
 
@@ -98,12 +98,12 @@ fn routine_changes_need_no_repeat_except_full_reset_and_deletion() {
         let (mut main, evidence) = closed_after(&act, Reason::Routine);
         assert_eq!(evidence.must_repeat.len(), items, "{act:?}");
         assert!(evidence.forgotten.contains_key(&act.kind()));
-        rolls_over_by_itself(&mut main, evidence);
+        roll_over_automatically(&mut main, evidence);
         assert_eq!(main.state.holds().count(), items, "{act:?}");
     }
     // A main-line change is never marked as must-repeat.
     let mut main = World::in_session_1();
-    main.given("AU1", Act::Delete);
+    main.apply_change("AU1", Act::Delete);
     assert!(main.rows.iter().all(|row| row.repeat.is_none()));
 }
 
@@ -112,14 +112,14 @@ fn password_reported_stolen_on_the_branch_stays_unusable_after_rollover() {
     let (mut main, evidence) = closed_after(&Act::ResetPassword, Reason::LostOrCompromised);
     let item = evidence.must_repeat[0].clone();
     let since = main.state.plan(&session("S2")).unwrap().opened_at;
-    rolls_over_by_itself(&mut main, evidence.clone());
+    roll_over_automatically(&mut main, evidence.clone());
     main.start("day-2023-06-12", MONDAY_0800);
     let otp = LandingOption::OtpOnline;
     assert!(!issued(&main.login("AU1", otp, "first")));
     // The item counts as repeated once the administrators repeat the reset on the main line.
-    assert!(!stands(&main.state, (&evidence, since), &item));
-    main.given("AU1", Act::ResetPassword);
-    assert!(stands(&main.state, (&evidence, since), &item));
+    assert!(!is_repeated(&main.state, (&evidence, since), &item));
+    main.apply_change("AU1", Act::ResetPassword);
+    assert!(is_repeated(&main.state, (&evidence, since), &item));
     main.done(&operator("ann"), answer(repeated(item.sequence)));
     assert!(!issued(&main.login("AU1", otp, "first")));
     assert_eq!(main.state.holds().count(), 0);
@@ -128,18 +128,18 @@ fn password_reported_stolen_on_the_branch_stays_unusable_after_rollover() {
 /// A closed drill with must-repeat items for `of_a` accounts of firm A and three of firm B.
 fn closed_after_many(of_a: u64) -> (World, Evidence) {
     let (mut main, mut branch) = drill();
-    branch.given_for("AU1", Act::ResetPassword, Reason::LostOrCompromised);
+    branch.apply_change_for("AU1", Act::ResetPassword, Reason::LostOrCompromised);
     close_both(&mut main, &mut branch);
     let one = branch.rows.iter().find(|row| row.repeat.is_some()).unwrap();
-    let of = |firm: &str, number: u64, sequence: u64| {
+    let row_for = |firm: &str, number: u64, sequence: u64| {
         let mut row = one.clone();
         row.account = Some(id(&format!("{firm}N{number}")));
         row.participant = Some(ParticipantId::parse(firm).unwrap());
         row.sequence = sequence;
         row
     };
-    let rows = (0..of_a).map(|number| of("A", number, 10_000 + number));
-    let rows = rows.chain((0..3).map(|number| of("B", number, 90_000 + number)));
+    let rows = (0..of_a).map(|number| row_for("A", number, 10_000 + number));
+    let rows = rows.chain((0..3).map(|number| row_for("B", number, 90_000 + number)));
     let rows: Vec<_> = rows.collect();
     let mut evidence = branch.evidence();
     evidence.count(rows.iter());
@@ -158,16 +158,16 @@ fn excess_items_collapse_into_one_that_holds_the_whole_firm() {
     let [first, others @ ..] = &evidence.must_repeat[..] else {
         panic!("nothing is to be repeated");
     };
-    let firm = Whose::Participant(ParticipantId::parse("A").unwrap());
+    let firm = AccessTarget::Participant(ParticipantId::parse("A").unwrap());
     assert_eq!((&first.of, first.stands_for), (&firm, Some(max - 2)));
     assert!(others.len() == 3 && others.iter().all(each), "{others:?}");
     let untrue = main.roll_over(evidence.clone(), BTreeMap::new()).result;
     let items = evidence.must_repeat.iter().map(|item| item.sequence);
     let unanswered = Rejection::Unanswered(items.collect());
-    assert_eq!(untrue, Came::Rejected(unanswered));
+    assert_eq!(untrue, ApplyResult::Rejected(unanswered));
 
     let item = first.sequence;
-    rolls_over_by_itself(&mut main, evidence);
+    roll_over_automatically(&mut main, evidence);
     main.start("day-2023-06-12", MONDAY_0800);
     assert!(!issued(&main.login("AU2", CARD, "friday")));
     assert!(issued(&main.login("BU2", CARD, "friday")));
@@ -183,7 +183,7 @@ fn full_must_repeat_list_with_replies_fits_in_one_log_entry() {
     let (_, mut evidence) = closed_after_many(MUST_REPEAT_MAX as u64 - 3);
     for item in &mut evidence.must_repeat {
         item.by = "b".repeat(100);
-        item.of = Whose::Account(id(&"A".repeat(48)));
+        item.of = AccessTarget::Account(id(&"A".repeat(48)));
     }
     let items = evidence.must_repeat.iter();
     let waived = items.map(|item| {
@@ -201,16 +201,16 @@ fn full_must_repeat_list_with_replies_fits_in_one_log_entry() {
 }
 
 /// Whether `AU1` can log in with a card certificate of this serial number, from authority 1.
-fn enters(world: &mut World, serial: u8) -> bool {
+fn card_logs_in(world: &mut World, serial: u8) -> bool {
     world.begin_login("AU1", CARD, "friday");
-    let card = shown("CARD-AU1", &[(1, serial)]);
+    let card = card_proof("CARD-AU1", &[(1, serial)]);
     issued(&world.verify_login(Proof::Card(Some(card))))
 }
 
 #[test]
 fn card_revoked_only_on_the_branch_is_blocked_until_an_operator_answers_s36() {
     let (mut main, mut branch) = drill();
-    let newer = revoking(1, 2, branch.now, &[3]);
+    let newer = revocation_list(1, 2, branch.now, &[3]);
     let set = |list: &List| Command::SetRevocationList(Box::new(list.clone()));
     branch.done(&operator("ann"), set(&newer));
     close_both(&mut main, &mut branch);
@@ -219,16 +219,16 @@ fn card_revoked_only_on_the_branch_is_blocked_until_an_operator_answers_s36() {
     let item = evidence.must_repeat[0].clone();
     assert_eq!(
         (item.kind, &item.of),
-        (Repeat::RevocationList, &Whose::Cards)
+        (RepeatReason::RevocationList, &AccessTarget::Cards)
     );
     let item = item.sequence;
     let untrue = main.clone().roll_over(evidence.clone(), repeated(item));
     let not_so = || Rejection::NotRepeated { item };
-    assert_eq!(untrue.result, Came::Rejected(not_so()));
-    rolls_over_by_itself(&mut main, evidence);
+    assert_eq!(untrue.result, ApplyResult::Rejected(not_so()));
+    roll_over_automatically(&mut main, evidence);
     main.start("day-2023-06-12", MONDAY_0800);
-    assert!(!enters(&mut main, 3));
-    assert!(enters(&mut main, 4), "others are not held for it");
+    assert!(!card_logs_in(&mut main, 3));
+    assert!(card_logs_in(&mut main, 4), "others are not held for it");
     assert_eq!(
         main.rejected(&operator("ann"), answer(repeated(item))),
         not_so()
@@ -237,16 +237,19 @@ fn card_revoked_only_on_the_branch_is_blocked_until_an_operator_answers_s36() {
     let reason = "the list was a test".to_owned();
     let waiver = BTreeMap::from([(item, Reply::Waived { reason })]);
     waived.done(&operator("ann"), answer(waiver));
-    assert!(enters(&mut waived, 3));
+    assert!(card_logs_in(&mut waived, 3));
     main.done(&operator("ann"), set(&newer));
     main.done(&operator("ann"), answer(repeated(item)));
-    assert!(!enters(&mut main, 3), "the line's own list has it now");
+    assert!(
+        !card_logs_in(&mut main, 3),
+        "the line's own list has it now"
+    );
 }
 
 #[test]
 fn revocation_list_set_on_both_lines_counts_as_repeated() {
     let (mut main, mut branch) = drill();
-    let newer = revoking(1, 2, main.now, &[3]);
+    let newer = revocation_list(1, 2, main.now, &[3]);
     for line in [&mut main, &mut branch] {
         let set = Command::SetRevocationList(Box::new(newer.clone()));
         line.done(&operator("ann"), set);
@@ -255,7 +258,7 @@ fn revocation_list_set_on_both_lines_counts_as_repeated() {
     let evidence = branch.evidence();
     let item = evidence.must_repeat[0].sequence;
     let done = main.roll_over(evidence, repeated(item)).result;
-    assert!(matches!(done, Came::Done(_)), "{done:?}");
+    assert!(matches!(done, ApplyResult::Done(_)), "{done:?}");
 }
 
 #[test]
@@ -270,5 +273,5 @@ fn revoking_otp_does_not_repeat_a_compromised_card_password_change() {
     assert_eq!(item.method, Some(Method::Smartcard));
     main.revoke_otp("AU1");
     let since = main.state.plan(&session("S2")).unwrap().opened_at;
-    assert!(!stands(&main.state, (&evidence, since), &item));
+    assert!(!is_repeated(&main.state, (&evidence, since), &item));
 }

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use crate::world::*;
-use domain::apply::outcome::Result as Came;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::audit;
 use domain::auth::change::Reason;
 use domain::auth::factor::Method;
 use domain::auth::portal::LandingOption;
 use domain::directory::change_request::Act;
-use domain::directory::notice::forgotten::{Gathering, Part, TOLD_MAX};
+use domain::directory::notice::forgotten::{BATCH_ACCOUNTS_MAX, BatchCollector, NoticeBatch};
 use domain::directory::notice::{self, Kind, Notice, NoticeId};
 use domain::primitives::encoding;
 use domain::schedule::session::Reply;
@@ -17,11 +17,11 @@ use domain::{Command, Rejection, Row, State};
 
 /// The outbox's notices, as account, address and kind.
 fn waiting(world: &World) -> Vec<(String, String, Kind)> {
-    let told = |notice: &Notice| {
+    let summary = |notice: &Notice| {
         let account = notice.account.to_string();
         (account, notice.address.clone(), notice.kind.clone())
     };
-    world.state.outbox().iter().map(told).collect()
+    world.state.outbox().iter().map(summary).collect()
 }
 
 fn ids(world: &World) -> Vec<NoticeId> {
@@ -34,16 +34,16 @@ fn sent(sent: Vec<NoticeId>, given_up: Vec<NoticeId>) -> Command {
 
 /// Marks every pending notice as sent, and returns them.
 fn mailed(world: &mut World) -> Vec<(String, String, Kind)> {
-    let were = waiting(world);
+    let pending = waiting(world);
     let all = ids(world);
     if !all.is_empty() {
         world.done(&node(), sent(all, Vec::new()));
     }
     assert!(world.state.outbox().is_empty());
-    were
+    pending
 }
 
-fn told(account: &str, kind: Kind) -> (String, String, Kind) {
+fn notice_for(account: &str, kind: Kind) -> (String, String, Kind) {
     (account.to_owned(), format!("{account}@example.com"), kind)
 }
 
@@ -54,7 +54,7 @@ fn each_credential_change_queues_a_notice_in_the_same_entry_s28() {
     world.initiate("AD1", "first", false);
     let before = world.state.outbox().iter().next().unwrap().clone();
     assert_eq!(before.id.entry, world.log.last().unwrap().0);
-    assert_eq!(mailed(&mut world), [told("AD1", Kind::Initiated)]);
+    assert_eq!(mailed(&mut world), [notice_for("AD1", Kind::Initiated)]);
 
     world.at(world.now.plus(MINUTE));
     world.login("AD1", LandingOption::OtpSecurity, "first");
@@ -62,43 +62,55 @@ fn each_credential_change_queues_a_notice_in_the_same_entry_s28() {
     assert!(waiting(&world).is_empty(), "a login is no change");
     world.change_password(token, "first", "second", Reason::Routine);
     let changed = Kind::PasswordChanged(Method::Otp);
-    assert_eq!(mailed(&mut world), [told("AD1", changed.clone())]);
+    assert_eq!(mailed(&mut world), [notice_for("AD1", changed.clone())]);
     world.at(world.now.plus(MINUTE));
     world.replace_channel(token, "second", Reason::Routine);
-    assert_eq!(mailed(&mut world), [told("AD1", Kind::ChannelReplaced)]);
+    assert_eq!(
+        mailed(&mut world),
+        [notice_for("AD1", Kind::ChannelReplaced)]
+    );
 
     let token = world.card_token("AD1");
     world.change_password(token, "friday", "saturday", Reason::Routine);
     let card = Kind::PasswordChanged(Method::Smartcard);
-    assert_eq!(mailed(&mut world), [told("AD1", card)]);
+    assert_eq!(mailed(&mut world), [notice_for("AD1", card)]);
 
     world.suspend(&operator("ann"), None, "AD1");
-    assert_eq!(mailed(&mut world), [told("AD1", Kind::Suspended)]);
-    world.given("AD1", Act::Resume);
-    assert_eq!(mailed(&mut world), [told("AD1", Kind::Resumed)]);
+    assert_eq!(mailed(&mut world), [notice_for("AD1", Kind::Suspended)]);
+    world.apply_change("AD1", Act::Resume);
+    assert_eq!(mailed(&mut world), [notice_for("AD1", Kind::Resumed)]);
     disable(&mut world, "AD1", Method::Otp);
-    assert_eq!(mailed(&mut world), [told("AD1", Kind::MethodsChanged)]);
-    world.given("AD1", Act::AllowMethod(Method::Otp));
-    assert_eq!(mailed(&mut world), [told("AD1", Kind::MethodsChanged)]);
-    world.given("AD1", Act::ResetPassword);
-    assert_eq!(mailed(&mut world), [told("AD1", Kind::PasswordReset)]);
-    world.given("AD1", Act::ResetChannel);
-    assert_eq!(mailed(&mut world), [told("AD1", Kind::OtpRevoked)]);
+    assert_eq!(
+        mailed(&mut world),
+        [notice_for("AD1", Kind::MethodsChanged)]
+    );
+    world.apply_change("AD1", Act::AllowMethod(Method::Otp));
+    assert_eq!(
+        mailed(&mut world),
+        [notice_for("AD1", Kind::MethodsChanged)]
+    );
+    world.apply_change("AD1", Act::ResetPassword);
+    assert_eq!(mailed(&mut world), [notice_for("AD1", Kind::PasswordReset)]);
+    world.apply_change("AD1", Act::ResetChannel);
+    assert_eq!(mailed(&mut world), [notice_for("AD1", Kind::OtpRevoked)]);
     let act = domain::directory::account::Command::RevokeCard {
         account: id("AD1"),
         token: None,
         reason: "lost".into(),
     };
     world.done(&operator("ann"), Command::Account(act));
-    assert_eq!(mailed(&mut world), [told("AD1", Kind::CardRevoked)]);
+    assert_eq!(mailed(&mut world), [notice_for("AD1", Kind::CardRevoked)]);
     let act = Act::RegisterCard {
         number: domain::CardNumber::parse("CARD-NEW").unwrap(),
         password: sealed("new"),
     };
-    world.given("AD1", act);
-    assert_eq!(mailed(&mut world), [told("AD1", Kind::CardRegistered)]);
-    world.given("AD1", Act::Delete);
-    assert_eq!(mailed(&mut world), [told("AD1", Kind::Deleted)]);
+    world.apply_change("AD1", act);
+    assert_eq!(
+        mailed(&mut world),
+        [notice_for("AD1", Kind::CardRegistered)]
+    );
+    world.apply_change("AD1", Act::Delete);
+    assert_eq!(mailed(&mut world), [notice_for("AD1", Kind::Deleted)]);
     // Each sent notice has an audit record that names its account.
     let noted = world
         .rows
@@ -122,7 +134,7 @@ fn disable(world: &mut World, who: &str, method: Method) {
 #[test]
 fn email_change_notifies_the_old_address_then_the_new_one_s29() {
     let mut world = World::in_session_1();
-    world.given("AD1", Act::SetEmail("new@example.com".into()));
+    world.apply_change("AD1", Act::SetEmail("new@example.com".into()));
     let to = |address: &str| ("AD1".to_owned(), address.to_owned(), Kind::EmailChanged);
     let expected = [to("AD1@example.com"), to("new@example.com")];
     assert_eq!(waiting(&world), expected);
@@ -191,7 +203,10 @@ fn notices_about_failed_attempts_are_rate_limited() {
         world.at(world.now.plus(MINUTE));
         world.login("AU1", option, "friday");
     }
-    assert_eq!(waiting(&world), [told("AU1", Kind::SuspiciousAttempts)]);
+    assert_eq!(
+        waiting(&world),
+        [notice_for("AU1", Kind::SuspiciousAttempts)]
+    );
     assert_eq!(world.state.outbox().counts().withheld, 2);
     // An hour later, another notice is allowed.
     world.at(world.now.plus(notice::HOUR_MS));
@@ -259,7 +274,7 @@ fn outbox_survives_a_snapshot_and_affects_only_the_full_digest() {
 #[test]
 fn branch_starts_with_an_empty_outbox_and_main_line_keeps_its_notices() {
     let (main, branch) = drill();
-    assert_eq!(waiting(&main), [told("AU1", Kind::Initiated)]);
+    assert_eq!(waiting(&main), [notice_for("AU1", Kind::Initiated)]);
     assert!(branch.state.outbox().is_empty());
     // The main line's own leader still mails its notices during the drill.
     let mut main = main;
@@ -281,10 +296,13 @@ fn account_holders_are_notified_of_their_discarded_changes() {
         let maker = branch.card_token("BD1");
         branch.make(&front(), Some(maker), "BU1", email)
     };
-    assert!(matches!(made.result, Came::Done(_)), "{made:?}");
+    assert!(matches!(made.result, ApplyResult::Done(_)), "{made:?}");
     let checker = branch.card_token("BD2");
     let approved = branch.approve_change(&front(), Some(checker), request);
-    assert!(matches!(approved.result, Came::Done(_)), "{approved:?}");
+    assert!(
+        matches!(approved.result, ApplyResult::Done(_)),
+        "{approved:?}"
+    );
     // A login alone causes no notice.
     branch.card_token("BU2");
     let drill_mail = waiting(&branch);
@@ -294,10 +312,10 @@ fn account_holders_are_notified_of_their_discarded_changes() {
     let evidence = branch.evidence();
     let replies: BTreeMap<u64, Reply> = waive(&evidence);
     let refused = main.roll_over(evidence.clone(), BTreeMap::new());
-    assert!(matches!(refused.result, Came::Rejected(_)));
+    assert!(matches!(refused.result, ApplyResult::Rejected(_)));
     assert!(waiting(&main).is_empty(), "a refused rollover tells nobody");
     main.roll_over(evidence.clone(), replies.clone());
-    assert_eq!(tells_all(&mut main, &branch.rows, 1), 3);
+    assert_eq!(notify_all_discarded(&mut main, &branch.rows, 1), 3);
     let not_carried = |kind: audit::Kind, at: domain::UnixMs| Kind::NotCarriedForward {
         session: session("S2"),
         changes: BTreeMap::from([(kind, at)]),
@@ -306,8 +324,8 @@ fn account_holders_are_notified_of_their_discarded_changes() {
     assert_eq!(
         waiting(&main),
         [
-            told("AU1", not_carried(audit::Kind::PasswordChanged, at)),
-            told("BU1", not_carried(audit::Kind::EmailSet, at)),
+            notice_for("AU1", not_carried(audit::Kind::PasswordChanged, at)),
+            notice_for("BU1", not_carried(audit::Kind::EmailSet, at)),
         ]
     );
     // A repeated rollover sends no more notices (I8).
@@ -317,27 +335,31 @@ fn account_holders_are_notified_of_their_discarded_changes() {
 }
 
 /// The next batch of discarded changes that the leader would propose, from the branch's records.
-fn next_part(main: &World, rows: &[audit::Row], accounts_max: usize) -> Option<Part> {
-    let telling = main.state.plan(&session("S2")).unwrap().telling()?;
-    let mut gathering = Gathering::new(telling, accounts_max);
+fn next_part(main: &World, rows: &[audit::Row], accounts_max: usize) -> Option<NoticeBatch> {
+    let progress = main.state.plan(&session("S2")).unwrap().telling()?;
+    let mut gathering = BatchCollector::new(progress, accounts_max);
     rows.iter().for_each(|row| gathering.add(row));
-    let (changes, last) = gathering.done();
-    Some(Part {
+    let (changes, last) = gathering.finish();
+    Some(NoticeBatch {
         session: session("S2"),
         changes,
         last,
     })
 }
 
-fn tell(part: &Part) -> Command {
+fn notify_discarded(part: &NoticeBatch) -> Command {
     Command::Notice(notice::Command::TellForgotten(part.clone()))
 }
 
 /// Submits all batches, with up to `accounts_max` accounts each. Returns the number of batches.
-pub(crate) fn tells_all(main: &mut World, rows: &[audit::Row], accounts_max: usize) -> usize {
+pub(crate) fn notify_all_discarded(
+    main: &mut World,
+    rows: &[audit::Row],
+    accounts_max: usize,
+) -> usize {
     let mut entries = 0;
     while let Some(part) = next_part(main, rows, accounts_max) {
-        main.done(&node(), tell(&part));
+        main.done(&node(), notify_discarded(&part));
         entries += 1;
     }
     entries
@@ -372,12 +394,18 @@ fn discard_notices_reach_25000_accounts_exactly_once() {
             ..suspended.clone()
         })
         .collect();
-    let first = next_part(&main, &rows, TOLD_MAX).unwrap();
-    assert_eq!(tells_all(&mut main, &rows, TOLD_MAX), PEOPLE / TOLD_MAX);
-    let told: Vec<_> = main.state.outbox().iter().map(|one| &one.account).collect();
-    assert!(told.into_iter().eq(&names));
+    let first = next_part(&main, &rows, BATCH_ACCOUNTS_MAX).unwrap();
+    assert_eq!(
+        notify_all_discarded(&mut main, &rows, BATCH_ACCOUNTS_MAX),
+        PEOPLE / BATCH_ACCOUNTS_MAX
+    );
+    let notified: Vec<_> = main.state.outbox().iter().map(|one| &one.account).collect();
+    assert!(notified.into_iter().eq(&names));
     // A batch that a slow leader repeats is rejected.
-    assert_eq!(main.rejected(&node(), tell(&first)), Rejection::AlreadySo);
+    assert_eq!(
+        main.rejected(&node(), notify_discarded(&first)),
+        Rejection::AlreadySo
+    );
 }
 
 #[test]
@@ -388,27 +416,36 @@ fn only_nodes_submit_discard_notices_in_limited_ordered_batches() {
     }
     close_both(&mut main, &mut branch);
     let evidence = branch.evidence();
-    let early = Part {
+    let early = NoticeBatch {
         session: session("S2"),
         changes: BTreeMap::new(),
         last: true,
     };
-    assert_eq!(main.rejected(&node(), tell(&early)), Rejection::AlreadySo);
+    assert_eq!(
+        main.rejected(&node(), notify_discarded(&early)),
+        Rejection::AlreadySo
+    );
     let replies = waive(&evidence);
     main.roll_over(evidence, replies);
     let first = next_part(&main, &branch.rows, 2).unwrap();
     assert!(!first.last);
-    let refused = main.rejected(&operator("ann"), tell(&first));
+    let refused = main.rejected(&operator("ann"), notify_discarded(&first));
     assert_eq!(refused, Rejection::NotAllowed);
     let changes = first.changes.values().next().unwrap();
-    let many = (0..=TOLD_MAX).map(|one| (id(&format!("M{one}")), changes.clone()));
-    let many = Part {
+    let many = (0..=BATCH_ACCOUNTS_MAX).map(|one| (id(&format!("M{one}")), changes.clone()));
+    let many = NoticeBatch {
         changes: many.collect(),
         ..first.clone()
     };
-    assert_eq!(main.rejected(&node(), tell(&many)), Rejection::TooMany);
-    main.done(&node(), tell(&first));
-    assert_eq!(main.rejected(&node(), tell(&first)), Rejection::AlreadySo);
+    assert_eq!(
+        main.rejected(&node(), notify_discarded(&many)),
+        Rejection::TooMany
+    );
+    main.done(&node(), notify_discarded(&first));
+    assert_eq!(
+        main.rejected(&node(), notify_discarded(&first)),
+        Rejection::AlreadySo
+    );
     let rest = next_part(&main, &branch.rows, 2).unwrap();
     assert!(rest.last && rest.changes.keys().eq([&id("BU1")]));
 }

@@ -2,7 +2,7 @@
 
 use crate::change_request::{CARRIED, account, refused, two_admins};
 use crate::world::*;
-use domain::apply::outcome::Result as Came;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::auth::change::Reason;
 use domain::auth::factor::Method;
 use domain::auth::portal::LandingOption;
@@ -18,7 +18,7 @@ fn request_with_a_stale_etag_is_rejected() {
     let make = |world: &mut World, seen| {
         let request = ChangeRequestId(world.next_id());
         world
-            .ask(
+            .submit(
                 &front(),
                 Command::ChangeRequest(Change::Make {
                     id: request,
@@ -35,7 +35,7 @@ fn request_with_a_stale_etag_is_rejected() {
     };
     assert_eq!(
         make(&mut world, seen),
-        Came::Rejected(Rejection::ChangedSince)
+        ApplyResult::Rejected(Rejection::ChangedSince)
     );
     let seen = account(&world, "AU1").etag();
     assert_eq!(make(&mut world, seen), CARRIED);
@@ -46,7 +46,7 @@ fn old_resume_request_does_not_lift_a_later_suspension_s34() {
     let (mut world, maker, checker) = two_admins();
     world.suspend(&operator("ann"), None, "AU1");
     let (forgotten, _) = world.make(&front(), Some(maker), "AU1", Act::Resume);
-    world.given("AU1", Act::Resume);
+    world.apply_change("AU1", Act::Resume);
     world.at(world.now.plus(MINUTE));
     world.suspend(&operator("ann"), None, "AU1");
     let before = account(&world, "AU1").clone();
@@ -54,12 +54,12 @@ fn old_resume_request_does_not_lift_a_later_suspension_s34() {
     assert_eq!(refused(&approved), Rejection::ChangeRequestOutdated);
     assert_eq!(account(&world, "AU1"), &before);
     // A new request, made after the second suspension, succeeds.
-    world.given("AU1", Act::Resume);
+    world.apply_change("AU1", Act::Resume);
     assert!(account(&world, "AU1").active());
 }
 
 /// An event that changes an account.
-type Befalls = fn(&mut World);
+type AccountEvent = fn(&mut World);
 
 /// Disables card logins for `AU1`.
 fn card_off(world: &mut World) {
@@ -73,7 +73,7 @@ fn card_off(world: &mut World) {
     world.done(&operator("ann"), Command::Account(command));
 }
 
-fn guessed_at(world: &mut World) {
+fn fail_login(world: &mut World) {
     world.begin_login("AU1", LandingOption::SmartcardOnlineAndReports, "wrong");
 }
 
@@ -89,25 +89,25 @@ fn card(number: &str) -> Act {
 }
 
 /// A test case: the requested change, its precondition, and an event that makes it outdated.
-type Void = (fn() -> Act, Befalls, Befalls);
+type OutdatedCase = (fn() -> Act, AccountEvent, AccountEvent);
 
-const VOID: [Void; 7] = [
+const OUTDATED_CASES: [OutdatedCase; 7] = [
     (
         || email("a@b.c"),
         |_| (),
-        |world| world.given("AU1", email("d@e.f")),
+        |world| world.apply_change("AU1", email("d@e.f")),
     ),
     (
         || card("CARD-1"),
         |_| (),
-        |world| world.given("AU1", card("CARD-2")),
+        |world| world.apply_change("AU1", card("CARD-2")),
     ),
     // Another request registered the card, and it was then revoked. It must not be restored.
     (
         || card("CARD-1"),
         |_| (),
         |world| {
-            world.given("AU1", card("CARD-1"));
+            world.apply_change("AU1", card("CARD-1"));
             world.at(world.now.plus(MINUTE));
             let revoke = account::Command::RevokeCard {
                 account: id("AU1"),
@@ -121,17 +121,17 @@ const VOID: [Void; 7] = [
         || Act::AllowMethod(Method::Smartcard),
         card_off,
         |world| {
-            world.given("AU1", Act::AllowMethod(Method::Smartcard));
+            world.apply_change("AU1", Act::AllowMethod(Method::Smartcard));
             world.at(world.now.plus(MINUTE));
             card_off(world);
         },
     ),
     (
         || Act::Unlock(Method::Smartcard),
-        guessed_at,
+        fail_login,
         |world| {
-            world.given("AU1", Act::Unlock(Method::Smartcard));
-            guessed_at(world);
+            world.apply_change("AU1", Act::Unlock(Method::Smartcard));
+            fail_login(world);
         },
     ),
     (
@@ -162,10 +162,10 @@ const VOID: [Void; 7] = [
 
 #[test]
 fn request_is_outdated_once_its_target_field_changes_s34() {
-    for (at, (act, possible, befalls)) in VOID.into_iter().enumerate() {
+    for (at, (act, prepare, invalidate)) in OUTDATED_CASES.into_iter().enumerate() {
         let (mut world, _, _) = two_admins();
         world.initiate("AU1", "first", false);
-        possible(&mut world);
+        prepare(&mut world);
         let (maker, checker) = match act() {
             Act::RegisterCard { .. } => ((operator("ann"), None), (operator("ben"), None)),
             _ => {
@@ -176,7 +176,7 @@ fn request_is_outdated_once_its_target_field_changes_s34() {
         let (request, made) = world.make(&maker.0, maker.1, "AU1", act());
         assert_eq!(made.result, CARRIED, "{at}");
         let mut changed = world.clone();
-        befalls(&mut changed);
+        invalidate(&mut changed);
         let before = changed.state.digests().account;
         let approved = changed.approve_change(&checker.0, checker.1, request);
         assert_eq!(refused(&approved), Rejection::ChangeRequestOutdated, "{at}");

@@ -4,16 +4,16 @@
 use std::collections::BTreeMap;
 
 use crate::world::*;
-use domain::apply::outcome::Result as Came;
-use domain::audit::{Kind, Repeat};
+use domain::apply::outcome::Result as ApplyResult;
+use domain::audit::{Kind, RepeatReason};
 use domain::auth::portal::LandingOption;
 use domain::auth::token::Ending;
 use domain::directory::account;
 use domain::directory::account::{Class, Imported, Status};
 use domain::directory::change_request::Act;
 use domain::directory::participant::{self, Participant, ParticipantChange};
-use domain::schedule::session::{Command as Plan, Reply, Whose};
-use domain::state::ERASED_AN_ENTRY;
+use domain::schedule::session::{AccessTarget, Command as Plan, Reply};
+use domain::state::ERASED_PER_ENTRY;
 use domain::{Actor, Answer, Carry, Command, Outcome, ParticipantId, Rejection, State};
 
 const CARD: LandingOption = LandingOption::SmartcardOnlineAndReports;
@@ -23,20 +23,20 @@ fn firm(name: &str) -> ParticipantId {
     ParticipantId::parse(name).unwrap()
 }
 
-fn found(world: &World, name: &str) -> Participant {
+fn stored_firm(world: &World, name: &str) -> Participant {
     world.state.participant(&firm(name)).unwrap().clone()
 }
 
-fn told(outcome: &Outcome) -> Rejection {
+fn revealed_rejection(outcome: &Outcome) -> Rejection {
     match &outcome.result {
-        Came::FailedAttempt(Answer::Refused(rejection)) => rejection.as_ref().clone(),
+        ApplyResult::FailedAttempt(Answer::Refused(rejection)) => rejection.as_ref().clone(),
         other => panic!("{other:?}"),
     }
 }
 
 fn refused(outcome: &Outcome) -> Rejection {
     match &outcome.result {
-        Came::Rejected(rejection) => rejection.clone(),
+        ApplyResult::Rejected(rejection) => rejection.clone(),
         other => panic!("{other:?}"),
     }
 }
@@ -46,15 +46,15 @@ fn suspend(world: &mut World, by: &Actor, name: &str, reason: &str) -> Outcome {
         participant: firm(name),
         reason: reason.into(),
     };
-    world.ask(by, Command::Participant(command))
+    world.submit(by, Command::Participant(command))
 }
 
 /// Approves the change as both operators, which applies it.
-fn both(world: &mut World, name: &str, wanted: ParticipantChange) {
+fn approve_by_both(world: &mut World, name: &str, wanted: ParticipantChange) {
     for (who, have) in [("ann", 1), ("ben", 2)] {
-        let said = world.say_of_firm(who, name, wanted);
+        let outcome = world.approve_firm_change(who, name, wanted);
         let approved = Answer::Approved { have, need: 2 };
-        assert_eq!(said.result, Came::Done(approved));
+        assert_eq!(outcome.result, ApplyResult::Done(approved));
     }
 }
 
@@ -68,7 +68,7 @@ fn firm_suspension_is_immediate_and_revealed_only_after_authentication_s23() {
     let accounts: Vec<_> = world.state.accounts().cloned().collect();
     let done = world.suspend_firm("ann", "A");
     let carry = Carry::CarriedForward;
-    assert_eq!(done.result, Came::Done(Answer::Changed { carry }));
+    assert_eq!(done.result, ApplyResult::Done(Answer::Changed { carry }));
     let row = world.rows.last().unwrap();
     assert_eq!(
         (row.kind, &row.participant),
@@ -80,19 +80,23 @@ fn firm_suspension_is_immediate_and_revealed_only_after_authentication_s23() {
     // Only correct credentials reveal the suspension. Wrong ones get the usual response.
     for (who, option, password) in [("AU1", CARD, "friday"), ("AU1", OTP, "first")] {
         let right = world.login(who, option, password);
-        assert_eq!(told(&right), Rejection::ParticipantSuspended, "{who}");
+        assert_eq!(
+            revealed_rejection(&right),
+            Rejection::ParticipantSuspended,
+            "{who}"
+        );
         let wrong = world.login(who, option, "guess");
         let answer = Answer::CredentialsRejected;
-        assert_eq!(wrong.result, Came::FailedAttempt(answer), "{who}");
+        assert_eq!(wrong.result, ApplyResult::FailedAttempt(answer), "{who}");
     }
     // The login still begins, because a user with an e-mail channel needs the code to authenticate.
     let begun = world.begin_login("AU2", OTP, "first");
     assert!(matches!(
         begun.result,
-        Came::Done(Answer::LoginOpened { .. })
+        ApplyResult::Done(Answer::LoginOpened { .. })
     ));
     let admin = world.login("AD1", LandingOption::SmartcardSecurity, "friday");
-    assert_eq!(told(&admin), Rejection::ParticipantSuspended);
+    assert_eq!(revealed_rejection(&admin), Rejection::ParticipantSuspended);
     assert!(
         issued(&world.login("BU1", CARD, "friday")),
         "another firm's"
@@ -114,7 +118,7 @@ fn firm_suspension_needs_an_operator_and_a_reason() {
     assert_eq!(refused(&absent), Rejection::OtherParticipant);
     let silent = suspend(&mut world, &ann, "A", "");
     assert!(matches!(refused(&silent), Rejection::BadValues(_)));
-    assert!(found(&world, "A").active());
+    assert!(stored_firm(&world, "A").active());
     assert!(world.state.tokens().get(&admin, world.now).is_some());
 }
 
@@ -146,7 +150,7 @@ fn firm_suspension_ends_all_its_tokens_with_one_record_s32() {
     // The administrator's token no longer works, and resuming the firm restores no token.
     let acted = world.suspend(&front(), Some(admin), "AU1");
     assert_eq!(refused(&acted), Rejection::TokenEnded);
-    both(&mut world, "A", ParticipantChange::Resume);
+    approve_by_both(&mut world, "A", ParticipantChange::Resume);
     assert!(own.iter().all(|token| !live(&world.state, token)));
     assert!(issued(&world.login("AU1", CARD, "friday")));
     let fresh = *world.tokens.last().unwrap();
@@ -167,9 +171,12 @@ fn firm_suspension_blocks_pending_logins_and_initiations() {
     world.suspend_firm("ann", "A");
     let code = world.code("AU1");
     let late = world.verify_login(domain::auth::login::Proof::Code(code));
-    assert_eq!(told(&late), Rejection::ParticipantSuspended);
+    assert_eq!(revealed_rejection(&late), Rejection::ParticipantSuspended);
     let initiated = world.initiate("AU2", "first", false);
-    assert!(!matches!(initiated.result, Came::Done(_)), "{initiated:?}");
+    assert!(
+        !matches!(initiated.result, ApplyResult::Done(_)),
+        "{initiated:?}"
+    );
     assert!(world.state.account(&id("AU2")).unwrap().otp.is_none());
     assert!(world.state.activation(&id("AU2"), world.now).is_none());
 }
@@ -178,19 +185,19 @@ fn firm_suspension_blocks_pending_logins_and_initiations() {
 fn resuming_a_firm_takes_two_operators_s34() {
     let mut world = World::in_session_1();
     world.suspend_firm("ann", "A");
-    let first = world.say_of_firm("ann", "A", ParticipantChange::Resume);
-    let one = Came::Done(Answer::Approved { have: 1, need: 2 });
+    let first = world.approve_firm_change("ann", "A", ParticipantChange::Resume);
+    let one = ApplyResult::Done(Answer::Approved { have: 1, need: 2 });
     assert_eq!(first.result, one);
-    let again = world.say_of_firm("ann", "A", ParticipantChange::Resume);
+    let again = world.approve_firm_change("ann", "A", ParticipantChange::Resume);
     assert_eq!(again.result, one, "one person twice is one");
-    assert!(!found(&world, "A").active());
+    assert!(!stored_firm(&world, "A").active());
     // An approval of a different change starts a new count.
-    let other = world.say_of_firm("ben", "A", ParticipantChange::Delete);
+    let other = world.approve_firm_change("ben", "A", ParticipantChange::Delete);
     assert_eq!(other.result, one);
-    let resumed = world.say_of_firm("ben", "A", ParticipantChange::Resume);
+    let resumed = world.approve_firm_change("ben", "A", ParticipantChange::Resume);
     assert_eq!(resumed.result, one);
-    world.say_of_firm("ann", "A", ParticipantChange::Resume);
-    assert!(found(&world, "A").active());
+    world.approve_firm_change("ann", "A", ParticipantChange::Resume);
+    assert!(stored_firm(&world, "A").active());
     let kinds: Vec<Kind> = world
         .rows
         .iter()
@@ -199,7 +206,7 @@ fn resuming_a_firm_takes_two_operators_s34() {
         .map(|row| row.kind)
         .collect();
     assert_eq!(kinds, [Kind::ParticipantResumed, Kind::ActApproved]);
-    let nothing = world.say_of_firm("ann", "A", ParticipantChange::Resume);
+    let nothing = world.approve_firm_change("ann", "A", ParticipantChange::Resume);
     assert_eq!(refused(&nothing), Rejection::AlreadySo);
     assert!(issued(&world.login("AU1", CARD, "friday")));
 }
@@ -207,9 +214,9 @@ fn resuming_a_firm_takes_two_operators_s34() {
 #[test]
 fn firm_change_with_a_stale_etag_is_rejected() {
     let mut world = World::in_session_1();
-    let seen = found(&world, "A").etag();
+    let seen = stored_firm(&world, "A").etag();
     world.suspend_firm("ann", "A");
-    assert_ne!(found(&world, "A").etag(), seen);
+    assert_ne!(stored_firm(&world, "A").etag(), seen);
     let command = participant::Command::Say {
         act: participant::Act {
             participant: firm("A"),
@@ -218,7 +225,7 @@ fn firm_change_with_a_stale_etag_is_rejected() {
         },
         reason: "it left".into(),
     };
-    let stale = world.ask(&operator("ann"), Command::Participant(command));
+    let stale = world.submit(&operator("ann"), Command::Participant(command));
     assert_eq!(refused(&stale), Rejection::ChangedSince);
 }
 
@@ -232,7 +239,7 @@ fn a_renamed_firm_stays_suspended() {
         seen: None,
     };
     world.done(&operator("ann"), Command::Account(command));
-    let renamed = found(&world, "A");
+    let renamed = stored_firm(&world, "A");
     assert_eq!(renamed.title, "Another Name");
     assert!(!renamed.active());
 }
@@ -242,12 +249,12 @@ fn deleting_a_firm_deletes_its_accounts_and_reserves_its_id() {
     let mut world = World::in_session_1();
     world.login("AU1", CARD, "friday");
     let token = *world.tokens.last().unwrap();
-    both(&mut world, "A", ParticipantChange::Delete);
-    assert!(found(&world, "A").deleted());
+    approve_by_both(&mut world, "A", ParticipantChange::Delete);
+    assert!(stored_firm(&world, "A").deleted());
     assert!(world.state.tokens().get(&token, world.now).is_none());
     for account in world.state.accounts() {
         let gone = account.participant == firm("A");
-        assert_eq!(world.state.gone(account), gone, "{}", account.id);
+        assert_eq!(world.state.is_deleted(account), gone, "{}", account.id);
         assert_eq!(
             account.deleted(),
             gone && account.card.is_none(),
@@ -261,14 +268,14 @@ fn deleting_a_firm_deletes_its_accounts_and_reserves_its_id() {
             .account_of_card(&domain::CardNumber::parse("CARD-AU1").unwrap())
             .is_none()
     );
-    let rejected = Came::FailedAttempt(Answer::CredentialsRejected);
+    let rejected = ApplyResult::FailedAttempt(Answer::CredentialsRejected);
     assert_eq!(world.login("AU1", CARD, "friday").result, rejected);
     let create = account::Command::SetParticipant {
         participant: Participant::new(firm("A"), "Another firm".into()),
         new: true,
         seen: None,
     };
-    let again = world.ask(&operator("ann"), Command::Account(create));
+    let again = world.submit(&operator("ann"), Command::Account(create));
     assert_eq!(refused(&again), Rejection::ParticipantIdUsed);
     let person = Imported {
         id: id("AU9"),
@@ -285,8 +292,8 @@ fn deleting_a_firm_deletes_its_accounts_and_reserves_its_id() {
     let (_, made) = world.make(&operator("ann"), None, "AU9", Act::Create(Box::new(person)));
     assert_eq!(refused(&made), Rejection::OtherParticipant);
     for wanted in [ParticipantChange::Resume, ParticipantChange::Delete] {
-        let said = world.say_of_firm("ann", "A", wanted);
-        assert_eq!(refused(&said), Rejection::OtherParticipant);
+        let outcome = world.approve_firm_change("ann", "A", wanted);
+        assert_eq!(refused(&outcome), Rejection::OtherParticipant);
     }
     let suspended = world.suspend_firm("ann", "A");
     assert_eq!(refused(&suspended), Rejection::OtherParticipant);
@@ -296,7 +303,7 @@ fn deleting_a_firm_deletes_its_accounts_and_reserves_its_id() {
 #[test]
 fn large_firm_is_deleted_immediately_and_its_accounts_erased_in_batches() {
     let mut world = World::in_session_1();
-    let people = ERASED_AN_ENTRY * 3 + 5;
+    let people = ERASED_PER_ENTRY * 3 + 5;
     let accounts: Vec<Imported> = (0..people)
         .map(|number| Imported {
             id: id(&format!("LU{number:04}")),
@@ -309,28 +316,33 @@ fn large_firm_is_deleted_immediately_and_its_accounts_erased_in_batches() {
         .collect();
     let large = [Participant::new(firm("L"), "large".into())];
     let imported = world.import(&large, &accounts);
-    assert!(matches!(imported.result, Came::Done(_)), "{imported:?}");
-    both(&mut world, "L", ParticipantChange::Delete);
+    assert!(
+        matches!(imported.result, ApplyResult::Done(_)),
+        "{imported:?}"
+    );
+    approve_by_both(&mut world, "L", ParticipantChange::Delete);
     let left = |state: &State| {
-        let of = state.accounts().filter(|of| of.participant == firm("L"));
-        of.filter(|of| !of.deleted()).count()
+        let account = state
+            .accounts()
+            .filter(|account| account.participant == firm("L"));
+        account.filter(|account| !account.deleted()).count()
     };
-    let mut expected = people - ERASED_AN_ENTRY;
+    let mut expected = people - ERASED_PER_ENTRY;
     assert_eq!(left(&world.state), expected);
     let last = world.state.account(&id("LU0196")).unwrap();
     assert!(
-        !last.deleted() && world.state.gone(last),
+        !last.deleted() && world.state.is_deleted(last),
         "not erased yet, and gone"
     );
     let (_, made) = world.make(&operator("ann"), None, "LU0196", Act::Resume);
-    assert!(matches!(made.result, Came::Rejected(_)));
-    expected -= ERASED_AN_ENTRY;
+    assert!(matches!(made.result, ApplyResult::Rejected(_)));
+    expected -= ERASED_PER_ENTRY;
     assert_eq!(left(&world.state), expected, "any entry erases some");
     // A node that is restored from a snapshot halfway continues in step with the others.
     let mut restored = world.clone();
     restored.state = State::from_rows(world.state.rows().collect::<Vec<_>>()).unwrap();
     while expected > 0 {
-        expected = expected.saturating_sub(ERASED_AN_ENTRY);
+        expected = expected.saturating_sub(ERASED_PER_ENTRY);
         for world in [&mut world, &mut restored] {
             world.begin_login("BU1", CARD, "guess");
             assert_eq!(left(&world.state), expected);
@@ -363,9 +375,9 @@ fn firm_suspension_on_a_branch_is_discarded_and_must_be_repeated_r44() {
     let token = *branch.tokens.last().unwrap();
     let done = branch.suspend_firm("ann", "A");
     let carry = Carry::DiscardedAtRollover;
-    assert_eq!(done.result, Came::Done(Answer::Changed { carry }));
+    assert_eq!(done.result, ApplyResult::Done(Answer::Changed { carry }));
     assert!(branch.state.tokens().get(&token, branch.now).is_none());
-    let refusal = branch.say_of_firm("ann", "A", ParticipantChange::Resume);
+    let refusal = branch.approve_firm_change("ann", "A", ParticipantChange::Resume);
     assert_eq!(refused(&refusal), Rejection::MainLineOnly);
     close_both(&mut main, &mut branch);
     let evidence = branch.evidence();
@@ -373,8 +385,8 @@ fn firm_suspension_on_a_branch_is_discarded_and_must_be_repeated_r44() {
     let [item] = items[..] else {
         panic!("{items:?}");
     };
-    assert_eq!(item.kind, Repeat::ParticipantSuspension);
-    assert_eq!(item.of, Whose::Participant(firm("A")));
+    assert_eq!(item.kind, RepeatReason::ParticipantSuspension);
+    assert_eq!(item.of, AccessTarget::Participant(firm("A")));
     let sequence = item.sequence;
     let none = main.roll_over(evidence.clone(), BTreeMap::new());
     assert_eq!(refused(&none), Rejection::Unanswered(vec![sequence]));
@@ -382,22 +394,22 @@ fn firm_suspension_on_a_branch_is_discarded_and_must_be_repeated_r44() {
     let untrue = main.roll_over(evidence.clone(), repeated.clone());
     assert_eq!(refused(&untrue), Rejection::NotRepeated { item: sequence });
     assert!(
-        found(&main, "A").active(),
+        stored_firm(&main, "A").active(),
         "nothing flows from line to line"
     );
     let mut waived = main.clone();
     let replies = waive(&evidence);
     let done = waived.roll_over(evidence.clone(), replies);
-    assert!(matches!(done.result, Came::Done(_)));
-    assert!(found(&waived, "A").active());
+    assert!(matches!(done.result, ApplyResult::Done(_)));
+    assert!(stored_firm(&waived, "A").active());
     assert_eq!(
         waived.state.participant(&firm("A")),
         main.state.participant(&firm("A"))
     );
     main.suspend_firm("ann", "A");
     let done = main.roll_over(evidence, repeated);
-    assert!(matches!(done.result, Came::Done(_)));
-    assert!(!found(&main, "A").active());
+    assert!(matches!(done.result, ApplyResult::Done(_)));
+    assert!(!stored_firm(&main, "A").active());
 }
 
 #[test]
@@ -405,14 +417,14 @@ fn firm_suspension_on_the_paused_main_line_survives_rollover() {
     let (mut main, mut branch) = in_session_2();
     let done = main.suspend_firm("ann", "A");
     let carry = Carry::CarriedForward;
-    assert_eq!(done.result, Came::Done(Answer::Changed { carry }));
+    assert_eq!(done.result, ApplyResult::Done(Answer::Changed { carry }));
     assert!(
         issued(&branch.login("AU1", CARD, "friday")),
         "not on the branch"
     );
     close_both(&mut main, &mut branch);
     main.roll_over(branch.evidence(), BTreeMap::new());
-    assert!(!found(&main, "A").active());
+    assert!(!stored_firm(&main, "A").active());
 }
 
 #[test]
@@ -432,10 +444,13 @@ fn automatic_rollover_holds_the_firm_until_an_operator_answers() {
         }),
     );
     let held: Vec<_> = main.state.holds().map(|hold| hold.of.clone()).collect();
-    assert_eq!(held, [Whose::Participant(firm("A"))]);
+    assert_eq!(held, [AccessTarget::Participant(firm("A"))]);
     main.start("day-2023-06-12", MONDAY_0800);
     let refusal = main.login("AU1", CARD, "friday");
-    assert_eq!(told(&refusal), Rejection::ParticipantSuspended);
+    assert_eq!(
+        revealed_rejection(&refusal),
+        Rejection::ParticipantSuspended
+    );
     assert!(issued(&main.login("BU1", CARD, "friday")));
     let reason = "it was a mistake".to_owned();
     main.done(

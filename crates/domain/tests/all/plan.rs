@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::world::*;
-use domain::apply::outcome::Result as Came;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::auth::change::Reason;
 use domain::auth::portal::LandingOption;
 use domain::auth::totp;
@@ -78,7 +78,7 @@ fn boundary_ends_every_token_and_pauses_the_main_line_r18() {
     world.at(SATURDAY_2200);
     let refused = world.login("AU1", LandingOption::SmartcardOnlineAndReports, "friday");
     let expected = Rejection::CentreNotServing { serving: west };
-    assert_eq!(refused.result, Came::Rejected(expected));
+    assert_eq!(refused.result, ApplyResult::Rejected(expected));
     let again = world.rejected(&operator("ann"), open());
     assert_eq!(again, Rejection::AlreadySo);
 }
@@ -132,7 +132,7 @@ fn changes_from_session_2_are_gone_on_monday_r44_r45_r53() {
         let discarded = Answer::Changed {
             carry: domain::Carry::DiscardedAtRollover,
         };
-        assert_eq!(changed.result, Came::Done(discarded), "{who}");
+        assert_eq!(changed.result, ApplyResult::Done(discarded), "{who}");
     }
     branch.initiate("AU3", "s2", false);
     close_both(&mut main, &mut branch);
@@ -195,7 +195,7 @@ fn closed_branch_rejects_further_commands() {
     branch.close("S2", SATURDAY_2300);
     let before = (branch.state.digests(), branch.rows.len());
     let late = branch.suspend(&operator("ann"), None, "AU1");
-    assert_eq!(late.result, Came::Rejected(Rejection::LineEnded));
+    assert_eq!(late.result, ApplyResult::Rejected(Rejection::LineEnded));
     assert_eq!((branch.state.digests(), branch.rows.len()), before);
 }
 
@@ -336,7 +336,7 @@ fn policy_change_with_a_stale_digest_is_rejected_but_a_retry_succeeds() {
         seen: Some(before.digest()),
     };
     let key = world.key("first");
-    let ask = |world: &mut World| {
+    let send_first = |world: &mut World| {
         let envelope = domain::Envelope {
             at: world.now,
             actor: operator("ann"),
@@ -346,13 +346,13 @@ fn policy_change_with_a_stale_digest_is_rejected_but_a_retry_succeeds() {
         };
         world.propose(envelope).outcome.result
     };
-    let first = ask(&mut world);
-    assert!(matches!(first, Came::Done(_)), "{first:?}");
+    let first = send_first(&mut world);
+    assert!(matches!(first, ApplyResult::Done(_)), "{first:?}");
     assert_eq!(*world.state.policy(), before);
     world.done(&operator("ben"), set("first"));
     let second = world.rejected(&operator("ben"), set("second"));
     assert_eq!(second, Rejection::ChangedSince);
     // A retry with the same request id returns the original success.
-    assert_eq!(ask(&mut world), first);
+    assert_eq!(send_first(&mut world), first);
     assert_eq!(*world.state.policy(), policy("first"));
 }

@@ -1,8 +1,8 @@
 //! Validation of policy values.
 
-use domain::access::policy::{Policy, Support};
+use domain::access::policy::{Policy, SupportText};
 
-fn asked_of(english: &str, chinese: &str) -> Policy {
+fn with_contact(english: &str, chinese: &str) -> Policy {
     Policy {
         support_contact: english.into(),
         support_contact_zh_hant: chinese.into(),
@@ -12,11 +12,11 @@ fn asked_of(english: &str, chinese: &str) -> Policy {
 
 #[test]
 fn chinese_support_contact_falls_back_to_the_english_one_r11_r12() {
-    assert_eq!(Policy::default().support(), Support::unsaid());
-    let both = asked_of("hotline 2211 6688", "熱線 2211 6688").support();
+    assert_eq!(Policy::default().support(), SupportText::fallback());
+    let both = with_contact("hotline 2211 6688", "熱線 2211 6688").support();
     assert_eq!(both.english, "hotline 2211 6688");
     assert_eq!(both.chinese, "熱線 2211 6688");
-    let one = asked_of("hotline 2211 6688", "").support();
+    let one = with_contact("hotline 2211 6688", "").support();
     assert_eq!(one.chinese, "hotline 2211 6688");
 }
 
@@ -24,17 +24,17 @@ fn chinese_support_contact_falls_back_to_the_english_one_r11_r12() {
 fn support_contact_must_be_one_line_of_limited_length() {
     assert!(Policy::default().problems().is_empty());
     assert!(
-        asked_of("2211 6688", "熱線 2211 6688")
+        with_contact("2211 6688", "熱線 2211 6688")
             .problems()
             .is_empty()
     );
     let long = "x".repeat(257);
     for wrong in [
-        asked_of("", ""),
-        asked_of(&long, ""),
-        asked_of("2211 6688", &long),
-        asked_of("2211 6688\r\nBcc: everybody", ""),
-        asked_of("2211 6688", "熱線\n2211 6688"),
+        with_contact("", ""),
+        with_contact(&long, ""),
+        with_contact("2211 6688", &long),
+        with_contact("2211 6688\r\nBcc: everybody", ""),
+        with_contact("2211 6688", "熱線\n2211 6688"),
     ] {
         assert_eq!(wrong.problems().len(), 1, "{wrong:?}");
     }
@@ -42,11 +42,11 @@ fn support_contact_must_be_one_line_of_limited_length() {
 
 #[test]
 fn policy_without_a_chinese_support_contact_deserialises() {
-    let text = serde_json::to_value(asked_of("2211 6688", "熱線")).unwrap();
+    let text = serde_json::to_value(with_contact("2211 6688", "熱線")).unwrap();
     let mut older = text.as_object().unwrap().clone();
     older.remove("support_contact_zh_hant").unwrap();
     let read: Policy = serde_json::from_value(older.into()).unwrap();
-    assert_eq!(read, asked_of("2211 6688", ""));
+    assert_eq!(read, with_contact("2211 6688", ""));
 }
 
 #[test]

@@ -2,10 +2,10 @@
 
 use crate::approval::registered;
 use crate::world::*;
-use domain::access::registration::Holder;
-use domain::apply::outcome::Result as Came;
+use domain::access::registration::CallerId;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::auth::factor::{Method, NewChannel};
-use domain::auth::initiation::{self, SecondProof, Setting};
+use domain::auth::initiation::{self, SecondProof, SetUpTarget};
 use domain::auth::login;
 use domain::auth::portal::{LandingOption, Portal};
 use domain::{Actor, Answer, Command, FrontEndId, LoginId, ProcedureId, Rejection};
@@ -13,7 +13,7 @@ use domain::{Actor, Answer, Command, FrontEndId, LoginId, ProcedureId, Rejection
 /// Registers a front end for the users' portal only.
 fn terminal(world: &mut World) -> Actor {
     let id = FrontEndId::parse("terminal").unwrap();
-    registered(world, Holder::FrontEnd(id.clone()), 9, &[Portal::Ccms]);
+    registered(world, CallerId::FrontEnd(id.clone()), 9, &[Portal::Ccms]);
     Actor::FrontEnd(id)
 }
 
@@ -47,10 +47,10 @@ fn users_front_end_silently_sends_no_activation_code_to_an_administrator_r8_r50(
     let mut world = World::in_session_1();
     let terminal = terminal(&mut world);
     let ends_at = world.now.plus(world.state.policy().activation_life_ms);
-    let noted = |send_code| Came::Done(Answer::ActivationNoted { send_code, ends_at });
-    let user = world.ask_activation_at(&terminal, "AU1");
+    let noted = |send_code| ApplyResult::Done(Answer::ActivationNoted { send_code, ends_at });
+    let user = world.request_activation_at(&terminal, "AU1");
     assert_eq!(user.result, noted(true));
-    let admin = world.ask_activation_at(&terminal, "AD1");
+    let admin = world.request_activation_at(&terminal, "AD1");
     assert_eq!(admin.result, noted(false));
     assert!(world.state.activation(&id("AD1"), world.now).is_none());
 }
@@ -59,7 +59,7 @@ fn users_front_end_silently_sends_no_activation_code_to_an_administrator_r8_r50(
 fn users_front_end_cannot_initiate_an_administrator_even_with_a_valid_code_r50() {
     let mut world = World::in_session_1();
     let terminal = terminal(&mut world);
-    world.ask_activation("AD1");
+    world.request_activation("AD1");
     let right = world.verdict("AD1", Method::Smartcard, "friday");
     let begin = Command::Initiation(initiation::Command::Begin {
         procedure: ProcedureId(world.next_id()),
@@ -68,11 +68,11 @@ fn users_front_end_cannot_initiate_an_administrator_even_with_a_valid_code_r50()
         serial: world.serial("AD1"),
         code_matched: true,
         second: SecondProof::CardPassword(right),
-        setting: Setting::Channel(NewChannel::Authenticator {
+        setting: SetUpTarget::Channel(NewChannel::Authenticator {
             seed: sealed("seed"),
         }),
     });
-    let refused = Came::FailedAttempt(Answer::CredentialsRejected);
-    assert_eq!(world.ask(&terminal, begin.clone()).result, refused);
+    let refused = ApplyResult::FailedAttempt(Answer::CredentialsRejected);
+    assert_eq!(world.submit(&terminal, begin.clone()).result, refused);
     world.done(&front(), begin);
 }

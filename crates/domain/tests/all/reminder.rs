@@ -1,7 +1,7 @@
 //! Reminders to set up 2FA: their recipients, frequency and limits.
 
 use crate::world::*;
-use domain::apply::outcome::Result as Came;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::directory::change_request::Act;
 use domain::directory::notice::{self, Kind, Notice, NoticeId, REMINDED_MAX, REMINDERS_ROOM};
 use domain::primitives::id::AccountId;
@@ -31,14 +31,14 @@ fn reminded(world: &mut World, accounts: &[&str]) -> (Vec<String>, u32) {
         .outbox()
         .iter()
         .filter(|one| !before.contains(&one.id));
-    let told = new
+    let recipients = new
         .inspect(|one| {
             assert_eq!(one.kind, Kind::Reminder);
             assert_eq!(one.address, format!("{}@example.com", one.account));
         })
         .map(|one| one.account.to_string())
         .collect();
-    (told, count)
+    (recipients, count)
 }
 
 #[test]
@@ -48,13 +48,16 @@ fn only_accounts_that_can_still_initiate_are_reminded_r1_r8() {
     world.suspend(&operator("ann"), None, "AU2");
     let delete = Act::Delete;
     let (request, made) = world.make(&operator("ann"), None, "AD2", delete);
-    assert!(matches!(made.result, Came::Done(_)), "{made:?}");
+    assert!(matches!(made.result, ApplyResult::Done(_)), "{made:?}");
     let done = world.approve_change(&operator("ben"), None, request);
-    assert!(matches!(done.result, Came::Done(_)), "{done:?}");
+    assert!(matches!(done.result, ApplyResult::Done(_)), "{done:?}");
     let digest = world.state.digests().account;
     // AU1 has initiated, AU2 is suspended, AD2 is deleted, and AU4 and BU4 have no address.
-    let (told, count) = reminded(&mut world, &ALL);
-    assert_eq!(told, ["AD1", "AU3", "BD1", "BD2", "BU1", "BU2", "BU3"]);
+    let (recipients, count) = reminded(&mut world, &ALL);
+    assert_eq!(
+        recipients,
+        ["AD1", "AU3", "BD1", "BD2", "BU1", "BU2", "BU3"]
+    );
     assert_eq!(count, 7);
     assert_eq!(world.state.digests().account, digest, "no account changed");
     let row = world.rows.last().unwrap();

@@ -1,7 +1,7 @@
 //! Request deduplication, the line's clock, and the checks that apply to every command.
 
 use crate::world::*;
-use domain::apply::outcome::Result as Came;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::apply::request::Key;
 use domain::audit::Kind;
 use domain::auth::portal::LandingOption;
@@ -36,7 +36,7 @@ fn retried_request_returns_the_same_result_and_runs_once() {
     world.at(world.now.plus(MINUTE));
     let again = send(&mut world, key, suspend("AU1"));
     assert_eq!(first.result, again.result);
-    assert!(matches!(again.result, Came::Done(_)));
+    assert!(matches!(again.result, ApplyResult::Done(_)));
     assert_eq!(world.state.digests().account, before);
 }
 
@@ -52,12 +52,12 @@ fn a_request_id_with_another_body_is_refused() {
     let outcome = send(&mut world, other, suspend("AU2"));
     assert_eq!(
         outcome.result,
-        Came::Rejected(Rejection::RequestBodyDiffers)
+        ApplyResult::Rejected(Rejection::RequestBodyDiffers)
     );
     assert!(world.state.account(&id("AU2")).unwrap().active());
     // The record of the first request is kept.
     let again = send(&mut world, key, suspend("AU1"));
-    assert!(matches!(again.result, Came::Done(_)));
+    assert!(matches!(again.result, ApplyResult::Done(_)));
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn request_from_before_the_boundary_cannot_be_retried_after_it() {
         assert!(
             matches!(
                 outcome.result,
-                Came::Rejected(Rejection::LineChanged | Rejection::RequestTooOld)
+                ApplyResult::Rejected(Rejection::LineChanged | Rejection::RequestTooOld)
             ),
             "{outcome:?}"
         );
@@ -83,7 +83,10 @@ fn request_from_before_the_boundary_cannot_be_retried_after_it() {
     let mut minted_before = main.key("x");
     minted_before.id.0[..6].copy_from_slice(&SATURDAY_2000.minus(1).0.to_be_bytes()[2..]);
     let outcome = send(&mut main, minted_before, suspend("AU1"));
-    assert_eq!(outcome.result, Came::Rejected(Rejection::LineChanged));
+    assert_eq!(
+        outcome.result,
+        ApplyResult::Rejected(Rejection::LineChanged)
+    );
     assert!(main.state.account(&id("AU1")).unwrap().active());
 }
 
@@ -102,7 +105,10 @@ fn old_and_future_request_ids_are_refused() {
     let old = world.key("old");
     world.at(world.now.plus(10 * MINUTE));
     let outcome = send(&mut world, old, suspend("AU1"));
-    assert_eq!(outcome.result, Came::Rejected(Rejection::RequestTooOld));
+    assert_eq!(
+        outcome.result,
+        ApplyResult::Rejected(Rejection::RequestTooOld)
+    );
     let now = world.now;
     world.now = now.plus(MINUTE);
     let future = world.key("future");
@@ -110,14 +116,14 @@ fn old_and_future_request_ids_are_refused() {
     let outcome = send(&mut world, future, suspend("AU1"));
     assert_eq!(
         outcome.result,
-        Came::Rejected(Rejection::RequestFromTheFuture)
+        ApplyResult::Rejected(Rejection::RequestFromTheFuture)
     );
     let mut v4 = world.key("v4");
     v4.id.0[6] = 0x40;
     let outcome = send(&mut world, v4, suspend("AU1"));
     assert_eq!(
         outcome.result,
-        Came::Rejected(Rejection::RequestIdMalformed)
+        ApplyResult::Rejected(Rejection::RequestIdMalformed)
     );
 }
 
@@ -149,7 +155,7 @@ fn retried_login_ends_the_token_from_the_lost_response() {
     assert!(issued(&world.propose(verify.clone()).outcome));
     assert!(world.state.tokens().get(&token, world.now).is_some());
     let again = world.propose(verify).outcome;
-    assert_eq!(again.result, Came::Rejected(Rejection::AlreadyDone));
+    assert_eq!(again.result, ApplyResult::Rejected(Rejection::AlreadyDone));
     assert!(world.state.tokens().get(&token, world.now).is_none());
 }
 
@@ -178,7 +184,7 @@ fn entry_dated_far_in_the_future_is_rejected_and_leaves_the_clock_unchanged() {
         command: suspend("AU1"),
     };
     let outcome = world.propose(envelope).outcome;
-    assert_eq!(outcome.result, Came::Rejected(Rejection::ClockJump));
+    assert_eq!(outcome.result, ApplyResult::Rejected(Rejection::ClockJump));
     assert_eq!(world.state.header().clock, before);
     assert!(world.state.account(&id("AU1")).unwrap().active());
     assert!(issued(&world.login(
@@ -247,7 +253,10 @@ fn an_envelope_for_another_line_is_not_applied() {
         command: suspend("AU1"),
     };
     let outcome = world.propose(envelope).outcome;
-    assert_eq!(outcome.result, Came::Rejected(Rejection::LineChanged));
+    assert_eq!(
+        outcome.result,
+        ApplyResult::Rejected(Rejection::LineChanged)
+    );
     assert_eq!(world.state.digests(), before);
 }
 
@@ -266,7 +275,7 @@ fn commands_before_bootstrap_are_rejected() {
     let applied = apply(&mut state, &LineId::Main, at, &envelope);
     assert_eq!(
         applied.outcome.result,
-        Came::Rejected(Rejection::NotFounded)
+        ApplyResult::Rejected(Rejection::NotFounded)
     );
     assert_eq!(state.digests(), before);
 }
@@ -308,7 +317,7 @@ fn oversized_import_reports_only_the_row_limit() {
         email: None,
         card: None,
     };
-    let told = |rejection| match rejection {
+    let conflicts = |rejection| match rejection {
         Rejection::ImportConflicts(rows) => rows,
         other => panic!("{other:?}"),
     };
@@ -316,7 +325,7 @@ fn oversized_import_reports_only_the_row_limit() {
     let mut import = |rows: usize| {
         let firms: Vec<_> = (0..rows).map(row).collect();
         match world.import(&firms, std::slice::from_ref(&account)).result {
-            Came::Rejected(rejection) => told(rejection),
+            ApplyResult::Rejected(rejection) => conflicts(rejection),
             other => panic!("{other:?}"),
         }
     };

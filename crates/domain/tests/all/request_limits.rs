@@ -2,7 +2,7 @@
 
 use crate::world::*;
 use domain::access::policy::Policy;
-use domain::apply::outcome::Result as Came;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::apply::request::{Key, LIMITS};
 use domain::apply::rules;
 use domain::directory::account;
@@ -10,11 +10,11 @@ use domain::schedule::clock_repair::ClockRepair;
 use domain::topology::cluster;
 use domain::{Command, Envelope, Rejection, Row, State};
 
-const TOO_OLD: Came = Came::Rejected(Rejection::RequestTooOld);
+const TOO_OLD: ApplyResult = ApplyResult::Rejected(Rejection::RequestTooOld);
 /// The result of running a suspension for the second time.
-const RAN_AGAIN: Came = Came::Rejected(Rejection::AlreadySo);
+const RAN_AGAIN: ApplyResult = ApplyResult::Rejected(Rejection::AlreadySo);
 
-fn suspend(world: &mut World, caller: &str, key: Key, who: &str) -> Came {
+fn suspend(world: &mut World, caller: &str, key: Key, who: &str) -> ApplyResult {
     let envelope = Envelope {
         at: world.now,
         actor: operator(caller),
@@ -34,7 +34,7 @@ fn flood(world: &mut World, caller: &str, count: usize) -> usize {
     let refused = (0..count).filter(|number| {
         world.now = world.now.plus(u64::from(number % 20 == 0));
         let key = world.key("flood");
-        suspend(world, caller, key, "NOBODY") != Came::Rejected(Rejection::NoSuchAccount)
+        suspend(world, caller, key, "NOBODY") != ApplyResult::Rejected(Rejection::NoSuchAccount)
     });
     refused.count()
 }
@@ -49,7 +49,7 @@ fn caller_beyond_its_limit_is_served_and_no_request_runs_twice() {
     let (busy, quiet) = (world.key("busy"), world.key("quiet"));
     assert!(matches!(
         suspend(&mut world, "ann", busy, "AU1"),
-        Came::Done(_)
+        ApplyResult::Done(_)
     ));
     let first = suspend(&mut world, "ben", quiet, "AU2");
     let records = |state: &State| count(state, |row| matches!(row, Row::Request(_)));
@@ -82,7 +82,7 @@ fn limit_refuses_new_requests_until_the_rules_are_raised() {
     assert_eq!(flood(&mut world, "ann", LIMITS.per_caller + 10), 10);
     let key = world.key("refused");
     let refused = suspend(&mut world, "ann", key, "AU1");
-    assert_eq!(refused, Came::Rejected(Rejection::TooMany));
+    assert_eq!(refused, ApplyResult::Rejected(Rejection::TooMany));
     world.done(
         &node(),
         Command::Cluster(cluster::Command::RaiseRules { to: rules::V4 }),
@@ -101,7 +101,7 @@ fn longer_request_ttl_does_not_revive_an_expired_id() {
         let key = world.key("suspend");
         assert!(matches!(
             suspend(&mut world, "ann", key, "AU1"),
-            Came::Done(_)
+            ApplyResult::Done(_)
         ));
         world.set_policy(Policy {
             request_life_ms: HOUR,

@@ -3,9 +3,9 @@
 
 use crate::approval::retire;
 use crate::world::*;
-use domain::access::registration::Holder;
-use domain::apply::outcome::Result as Came;
-use domain::audit::{Kind, Repeat};
+use domain::access::registration::CallerId;
+use domain::apply::outcome::Result as ApplyResult;
+use domain::audit::{Kind, RepeatReason};
 use domain::auth::factor::Method;
 use domain::auth::migration;
 use domain::auth::migration::{Change, Subject, Switch};
@@ -136,7 +136,7 @@ fn every_removal_of_access_by_one_person_is_listed_for_review() {
         assert_eq!(noted.reason, reason);
     }
     world.card_token("BD1");
-    let front_end = Holder::FrontEnd(FrontEndId::parse("web").unwrap());
+    let front_end = CallerId::FrontEnd(FrontEndId::parse("web").unwrap());
     for (act, kind) in [
         (end_tokens("BD1", None), Kind::TokensEnded),
         (disable("BD1", None), Kind::MethodsSet),
@@ -174,7 +174,10 @@ fn change_approved_by_two_people_needs_no_review_s34() {
     for act in [Act::ResetBoth, Act::Delete] {
         let (request, _) = world.make(&front(), Some(maker), "AU1", act.clone());
         let done = world.approve_change(&front(), Some(checker), request);
-        assert!(matches!(done.result, Came::Done(_)), "{act:?}: {done:?}");
+        assert!(
+            matches!(done.result, ApplyResult::Done(_)),
+            "{act:?}: {done:?}"
+        );
     }
     for who in ["ann", "ben"] {
         world.done(
@@ -188,13 +191,13 @@ fn change_approved_by_two_people_needs_no_review_s34() {
                 reason: "as agreed".to_owned(),
             }),
         );
-        world.say_of_firm(who, "B", ParticipantChange::Delete);
+        world.approve_firm_change(who, "B", ParticipantChange::Delete);
     }
     let firm = ParticipantId::parse("B").unwrap();
     assert!(world.state.participant(&firm).unwrap().deleted());
     // A user's own logout adds no item either.
     let own = world.card_token("AU2");
-    world.end(own);
+    world.end_token(own);
     assert!(listed(&world).is_empty());
 }
 
@@ -206,12 +209,16 @@ fn item_is_reviewed_once_and_never_by_its_author_r50() {
     let act = noted(&mut world, &front(), suspend("AU2", Some(one))).id;
     let account = world.state.digests().account;
 
-    let told = world.rejected(&front(), review(act, Some(one)));
-    assert_eq!(told, Rejection::MakerIsChecker);
-    let told = world.rejected(&front(), review(act, Some(stranger)));
-    assert_eq!(told, Rejection::NoSuchReview, "another firm's is not there");
-    let told = world.rejected(&front(), review(ReviewId(999_999), Some(two)));
-    assert_eq!(told, Rejection::NoSuchReview);
+    let rejection = world.rejected(&front(), review(act, Some(one)));
+    assert_eq!(rejection, Rejection::MakerIsChecker);
+    let rejection = world.rejected(&front(), review(act, Some(stranger)));
+    assert_eq!(
+        rejection,
+        Rejection::NoSuchReview,
+        "another firm's is not there"
+    );
+    let rejection = world.rejected(&front(), review(ReviewId(999_999), Some(two)));
+    assert_eq!(rejection, Rejection::NoSuchReview);
     // Users (R50), callers with a missing or borrowed token, nodes and back ends cannot review.
     for (actor, token) in [
         (front(), Some(user)),
@@ -220,8 +227,8 @@ fn item_is_reviewed_once_and_never_by_its_author_r50() {
         (node(), None),
         (back(), None),
     ] {
-        let told = world.rejected(&actor, review(act, token));
-        assert_eq!(told, Rejection::NotAllowed, "{actor:?}");
+        let rejection = world.rejected(&actor, review(act, token));
+        assert_eq!(rejection, Rejection::NotAllowed, "{actor:?}");
     }
     assert_eq!(waiting(&world).len(), 1);
 
@@ -230,13 +237,13 @@ fn item_is_reviewed_once_and_never_by_its_author_r50() {
     let row = world.rows.last().unwrap();
     assert_eq!((row.kind, row.by.as_str()), (Kind::ActReviewed, "AD2"));
     assert_eq!(row.account, Some(id("AU2")));
-    let said = format!("AccountSuspended ({act}) by AD1: has left");
-    assert_eq!(row.detail.as_deref(), Some(said.as_str()));
+    let expected = format!("AccountSuspended ({act}) by AD1: has left");
+    assert_eq!(row.detail.as_deref(), Some(expected.as_str()));
     let by = By::Account(id("AD2"));
     assert_eq!(listed(&world)[0].reviewed, Some((by, world.now)));
     for again in [(front(), Some(two)), (operator("ann"), None)] {
-        let told = world.rejected(&again.0, review(act, again.1));
-        assert_eq!(told, Rejection::AlreadySo);
+        let rejection = world.rejected(&again.0, review(act, again.1));
+        assert_eq!(rejection, Rejection::AlreadySo);
     }
     // A review does not undo the suspension or change any account.
     assert_eq!(world.state.digests().account, account);
@@ -258,8 +265,8 @@ fn operators_review_any_item_and_administrators_only_their_users_items_r9() {
     let of_da = noted(&mut world, &operator("ann"), suspend("BD1", None)).id;
     let of_firm = noted(&mut world, &operator("ann"), suspend_firm("B")).id;
     for act in [of_da, of_firm] {
-        let told = world.rejected(&front(), review(act, Some(two)));
-        assert_eq!(told, Rejection::NoSuchReview);
+        let rejection = world.rejected(&front(), review(act, Some(two)));
+        assert_eq!(rejection, Rejection::NoSuchReview);
     }
     for act in [of_user, of_da, of_firm] {
         let own = world.rejected(&operator("ann"), review(act, None));
@@ -328,11 +335,11 @@ fn firm_that_fills_the_review_list_evicts_only_its_own_items() {
     for who in ["BU1", "BU2", "BU3"] {
         act(&mut world, who);
         let rows = world.rows.iter().rev();
-        let told: Vec<_> = rows
+        let evicted: Vec<_> = rows
             .take_while(|row| row.kind == Kind::ActUnreviewed)
             .collect();
-        assert!(!told.is_empty());
-        for row in told {
+        assert!(!evicted.is_empty());
+        for row in evicted {
             assert_eq!(row.participant, Some(ParticipantId::parse("B").unwrap()));
         }
         let left = waiting(&world);
@@ -381,22 +388,22 @@ fn branch_has_its_own_review_list_that_rollover_discards_r44() {
     ] {
         noted(&mut branch, &operator("ann"), act);
     }
-    let taken = |repeat: Option<Repeat>| match repeat {
+    let taken = |repeat: Option<RepeatReason>| match repeat {
         Some(
-            Repeat::Suspension
-            | Repeat::ParticipantSuspension
-            | Repeat::OtpRevocation
-            | Repeat::CardRevocation
-            | Repeat::MethodDisabled
-            | Repeat::Deletion
-            | Repeat::RevocationList,
+            RepeatReason::Suspension
+            | RepeatReason::ParticipantSuspension
+            | RepeatReason::OtpRevocation
+            | RepeatReason::CardRevocation
+            | RepeatReason::MethodDisabled
+            | RepeatReason::Deletion
+            | RepeatReason::RevocationList,
         ) => true,
         Some(
-            Repeat::PasswordCompromised
-            | Repeat::ChannelCompromised
-            | Repeat::PasswordReset
-            | Repeat::ChannelReset
-            | Repeat::EmailCompromised,
+            RepeatReason::PasswordCompromised
+            | RepeatReason::ChannelCompromised
+            | RepeatReason::PasswordReset
+            | RepeatReason::ChannelReset
+            | RepeatReason::EmailCompromised,
         )
         | None => false,
     };
@@ -414,7 +421,7 @@ fn branch_has_its_own_review_list_that_rollover_discards_r44() {
     let evidence = branch.evidence();
     let replies = waive(&evidence);
     let done = world.roll_over(evidence, replies);
-    assert!(matches!(done.result, Came::Done(_)), "{done:?}");
+    assert!(matches!(done.result, ApplyResult::Done(_)), "{done:?}");
     let left: Vec<ReviewId> = waiting(&world).iter().map(|review| review.id).collect();
     assert_eq!(left, [main, emergency], "nothing of the branch's is left");
     assert_eq!(world.line, LineId::Main);

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::world::*;
-use domain::apply::outcome::Result as Came;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::auth::login::Proof;
 use domain::auth::portal::LandingOption;
 use domain::auth::revocation::{BRANCH_BYTES_MAX, LISTS_MAX, LISTS_MAX_V1, List, Serial};
@@ -21,13 +21,13 @@ fn set(list: &List) -> Command {
 /// Logs `AU1` in with a card that has this certificate chain.
 fn login(world: &mut World, chain: &[(u8, u8)]) -> Outcome {
     world.begin_login("AU1", CARD, "friday");
-    world.verify_login(Proof::Card(Some(shown("CARD-AU1", chain))))
+    world.verify_login(Proof::Card(Some(card_proof("CARD-AU1", chain))))
 }
 
 /// The rejection that is revealed only after a correct card.
-fn told(outcome: &Outcome) -> Rejection {
+fn revealed_rejection(outcome: &Outcome) -> Rejection {
     match &outcome.result {
-        Came::FailedAttempt(Answer::Refused(rejection)) => Rejection::clone(rejection),
+        ApplyResult::FailedAttempt(Answer::Refused(rejection)) => Rejection::clone(rejection),
         other => panic!("{other:?}"),
     }
 }
@@ -38,13 +38,13 @@ fn list_must_be_sorted_newer_and_from_an_authorised_caller_s36() {
     let ann = operator("ann");
     let seventh = List {
         serials: vec![Serial(vec![1]), Serial(vec![9, 9])],
-        ..revoking(1, 7, world.now, &[])
+        ..revocation_list(1, 7, world.now, &[])
     };
     world.done(&ann, set(&seventh));
     let again = world.rejected(&ann, set(&seventh));
     assert_eq!(again, Rejection::AlreadySo);
-    let sixth = revoking(1, 6, world.now, &[]);
-    let other = revoking(1, 7, world.now, &[]);
+    let sixth = revocation_list(1, 6, world.now, &[]);
+    let other = revocation_list(1, 7, world.now, &[]);
     for older in [sixth, other] {
         let refused = world.rejected(&ann, set(&older));
         assert_eq!(refused, Rejection::RevocationListOlder { number: 7 });
@@ -67,8 +67,8 @@ fn list_affects_only_its_own_authority_s36() {
     let ann = operator("ann");
     // Authority 2 succeeds authority 1, and numbers its lists from 1 again.
     let lists = [
-        revoking(1, 7, world.now, &[3]),
-        revoking(2, 1, world.now, &[5]),
+        revocation_list(1, 7, world.now, &[3]),
+        revocation_list(2, 1, world.now, &[5]),
     ];
     for list in &lists {
         world.done(&ann, set(list));
@@ -78,7 +78,7 @@ fn list_affects_only_its_own_authority_s36() {
         let login = login(&mut world, &[(issuer, serial)]);
         assert_eq!(issued(&login), good, "number {serial} of {issuer}");
     }
-    let newer = revoking(1, 8, world.now, &[]);
+    let newer = revocation_list(1, 8, world.now, &[]);
     world.done(&ann, set(&newer));
     assert!(issued(&login(&mut world, &[(1, 3)])));
     assert!(!issued(&login(&mut world, &[(2, 5)])));
@@ -93,9 +93,9 @@ fn overdue_list_blocks_only_its_own_authoritys_cards_s36() {
     let next_update = world.now.plus(HOUR);
     let short = List {
         next_update,
-        ..revoking(1, 1, world.now, &[])
+        ..revocation_list(1, 1, world.now, &[])
     };
-    for list in [short, revoking(2, 1, world.now, &[])] {
+    for list in [short, revocation_list(2, 1, world.now, &[])] {
         world.done(&operator("ann"), set(&list));
     }
     assert!(issued(&login(&mut world, &[(1, 3)])));
@@ -103,18 +103,21 @@ fn overdue_list_blocks_only_its_own_authoritys_cards_s36() {
     world.at(next_update);
     let since = Some(next_update);
     let overdue = Rejection::RevocationsOverdue { since };
-    assert_eq!(told(&login(&mut world, &[(1, 3)])), overdue);
+    assert_eq!(revealed_rejection(&login(&mut world, &[(1, 3)])), overdue);
     // A card is also rejected if authority 1 issued its intermediate certificate.
-    assert_eq!(told(&login(&mut world, &[(2, 3), (1, 4)])), overdue);
+    assert_eq!(
+        revealed_rejection(&login(&mut world, &[(2, 3), (1, 4)])),
+        overdue
+    );
     assert!(issued(&login(&mut world, &[(2, 3)])));
     assert!(issued(&login(&mut world, &[(3, 3)])), "it has no list");
     // A caller without the right card does not learn that the list is overdue.
     world.begin_login("AU1", CARD, "friday");
-    let others = shown("CARD-AU2", &[(1, 3)]);
+    let others = card_proof("CARD-AU2", &[(1, 3)]);
     let wrong = world.verify_login(Proof::Card(Some(others)));
-    let rejected = Came::FailedAttempt(Answer::CredentialsRejected);
+    let rejected = ApplyResult::FailedAttempt(Answer::CredentialsRejected);
     assert_eq!(wrong.result, rejected);
-    let newer = revoking(1, 2, world.now, &[]);
+    let newer = revocation_list(1, 2, world.now, &[]);
     world.done(&operator("ann"), set(&newer));
     assert!(issued(&login(&mut world, &[(2, 3), (1, 4)])));
 }
@@ -125,11 +128,11 @@ fn card_is_rejected_if_its_authority_lacks_a_required_list() {
     let mut policy = world.state.policy().clone();
     policy.revocation_list_required = true;
     world.set_policy(policy);
-    let list = revoking(1, 1, world.now, &[]);
+    let list = revocation_list(1, 1, world.now, &[]);
     world.done(&operator("ann"), set(&list));
     assert!(issued(&login(&mut world, &[(1, 3)])));
     let none = Rejection::RevocationsOverdue { since: None };
-    assert_eq!(told(&login(&mut world, &[(2, 3)])), none);
+    assert_eq!(revealed_rejection(&login(&mut world, &[(2, 3)])), none);
 }
 
 #[test]
@@ -141,7 +144,7 @@ fn list_count_is_limited_but_existing_lists_can_still_be_replaced() {
     ] {
         let now = world.now;
         let list = |issuer: usize, number| {
-            let mut list = revoking(0, number, now, &[]);
+            let mut list = revocation_list(0, number, now, &[]);
             list.issuer.id.0 = domain::Digest::of("test", &[&issuer.to_be_bytes()]);
             set(&list)
         };
@@ -165,7 +168,7 @@ fn total_size_of_a_branchs_lists_must_fit_in_its_evidence() {
         .collect();
     let large = |issuer, number, now| List {
         serials: serials.clone(),
-        ..revoking(issuer, number, now, &[])
+        ..revocation_list(issuer, number, now, &[])
     };
     for line in [&mut main, &mut branch] {
         let list = large(1, 1, line.now);
@@ -185,14 +188,14 @@ fn total_size_of_a_branchs_lists_must_fit_in_its_evidence() {
 fn every_list_set_on_a_branch_must_be_repeated_on_the_main_line() {
     let mut main = World::in_session_1();
     let ann = operator("ann");
-    let before = revoking(3, 1, main.now, &[3]);
+    let before = revocation_list(3, 1, main.now, &[3]);
     main.done(&ann, set(&before));
     main.close("S1", SATURDAY_2000);
     main.open_session_2(SATURDAY_2000);
     let mut branch = main.branch();
     let lists = [
-        revoking(1, 7, branch.now, &[3]),
-        revoking(2, 1, branch.now, &[3]),
+        revocation_list(1, 7, branch.now, &[3]),
+        revocation_list(2, 1, branch.now, &[3]),
     ];
     for list in &lists {
         branch.done(&ann, set(list));
@@ -205,19 +208,19 @@ fn every_list_set_on_a_branch_must_be_repeated_on_the_main_line() {
     let repeated = BTreeMap::from([(item, Reply::Repeated)]);
     main.done(&ann, set(&lists[0]));
     let untrue = main.roll_over(evidence.clone(), repeated.clone());
-    let not_so = Came::Rejected(Rejection::NotRepeated { item });
+    let not_so = ApplyResult::Rejected(Rejection::NotRepeated { item });
     assert_eq!(untrue.result, not_so);
     main.done(&ann, set(&lists[1]));
     let done = main.roll_over(evidence, repeated).result;
-    assert!(matches!(done, Came::Done(_)), "{done:?}");
+    assert!(matches!(done, ApplyResult::Done(_)), "{done:?}");
 }
 
 #[test]
 fn a_node_sets_a_list_only_under_rules_3_and_never_an_older_one() {
     let mut world = World::in_session_1();
-    let seventh = revoking(1, 7, world.now, &[1]);
+    let seventh = revocation_list(1, 7, world.now, &[1]);
     world.done(&node(), set(&seventh));
-    let older = world.rejected(&node(), set(&revoking(1, 6, world.now, &[])));
+    let older = world.rejected(&node(), set(&revocation_list(1, 6, world.now, &[])));
     assert_eq!(older, Rejection::RevocationListOlder { number: 7 });
     assert!(world.state.revocations().eq([&seventh]));
 
@@ -227,7 +230,7 @@ fn a_node_sets_a_list_only_under_rules_3_and_never_an_older_one() {
         ..founding()
     });
     world.done(&node(), Command::Cluster(cluster::Command::Found(founding)));
-    let list = revoking(1, 7, world.now, &[1]);
+    let list = revocation_list(1, 7, world.now, &[1]);
     assert_eq!(world.rejected(&node(), set(&list)), Rejection::NotAllowed);
     assert_eq!(world.state.revocations().count(), 0);
 }

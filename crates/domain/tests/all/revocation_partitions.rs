@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::world::*;
 use domain::access::policy::Policy;
-use domain::apply::outcome::Result as Came;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::apply::rules;
 use domain::auth::login::Proof;
 use domain::auth::portal::LandingOption::SmartcardOnlineAndReports as Card;
@@ -33,12 +33,12 @@ fn partition(point: u8, number: u64, now: UnixMs, serials: &[u8]) -> List {
             reasons: ReasonSet::ALL,
             label: format!("point {point}"),
         }),
-        ..revoking(1, number, now, serials)
+        ..revocation_list(1, number, now, serials)
     }
 }
 
 fn logs_in(world: &mut World, point: u8, serial: u8) -> bool {
-    let mut card = shown("CARD-AU1", &[(1, serial)]);
+    let mut card = card_proof("CARD-AU1", &[(1, serial)]);
     card.chain[0].coverage = Some(Coverage {
         is_authority: false,
         points: vec![DistributionPoint {
@@ -64,7 +64,7 @@ fn with_entries(count: usize, now: UnixMs) -> List {
     let serial = |number: usize| Serial([&[1; 12][..], &(number as u64).to_be_bytes()].concat());
     List {
         serials: (0..count).map(serial).collect(),
-        ..revoking(1, 1, now, &[])
+        ..revocation_list(1, 1, now, &[])
     }
 }
 
@@ -74,7 +74,7 @@ fn a_list_replaces_only_its_own_partition_s36() {
     let now = world.now;
     set(&mut world, &partition(1, 5, now, &[3]));
     set(&mut world, &partition(2, 9, now, &[4]));
-    set(&mut world, &revoking(1, 10, now, &[]));
+    set(&mut world, &revocation_list(1, 10, now, &[]));
     assert!(!logs_in(&mut world, 1, 3) && !logs_in(&mut world, 2, 4));
     assert!(
         !logs_in(&mut world, 2, 3),
@@ -100,7 +100,7 @@ fn an_overdue_partition_stops_only_the_cards_that_it_covers_s36() {
         [false, true, true]
     );
     assert!(!short.is_superseded(&world.state, next_update));
-    set(&mut world, &revoking(1, 2, next_update, &[]));
+    set(&mut world, &revocation_list(1, 2, next_update, &[]));
     assert!(
         logs_in(&mut world, 1, 3),
         "a complete list covers every card"
@@ -131,7 +131,7 @@ fn required_lists_must_cover_the_cards_point_kind_and_every_reason() {
 #[test]
 fn numbers_of_up_to_20_octets_are_ordered_by_value() {
     let mut world = World::in_session_1();
-    let mut lists = vec![revoking(1, u64::MAX, world.now, &[])];
+    let mut lists = vec![revocation_list(1, u64::MAX, world.now, &[])];
     for bytes in [vec![0xff; 9], vec![1; 20], vec![2; 20]] {
         let long_number = Some(Serial(bytes));
         lists.push(List {
@@ -166,7 +166,7 @@ fn rules_1_refuses_lists_that_release_0_1_0_would_apply_differently() {
     let now = world.now;
     let long = List {
         long_number: Some(Serial(vec![1; 9])),
-        ..revoking(1, u64::MAX, now, &[])
+        ..revocation_list(1, u64::MAX, now, &[])
     };
     for list in [
         partition(1, 1, now, &[]),
@@ -194,11 +194,11 @@ fn another_partition_does_not_count_as_repeating_a_branchs_list() {
     let untrue = main.roll_over(evidence.clone(), repeated.clone());
     assert_eq!(
         untrue.result,
-        Came::Rejected(Rejection::NotRepeated { item })
+        ApplyResult::Rejected(Rejection::NotRepeated { item })
     );
     set(&mut main, &list);
     assert!(matches!(
         main.roll_over(evidence, repeated).result,
-        Came::Done(_)
+        ApplyResult::Done(_)
     ));
 }

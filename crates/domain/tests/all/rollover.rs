@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::world::*;
-use domain::apply::outcome::Result as Came;
-use domain::audit::Repeat;
+use domain::apply::outcome::Result as ApplyResult;
+use domain::audit::RepeatReason;
 use domain::auth::change::Reason;
 use domain::auth::portal::LandingOption;
 use domain::schedule::session::{Act, Command as Plan, Phase, Reply};
@@ -17,7 +17,7 @@ fn rollover_is_rejected_until_the_session_closes() {
     let phase = Phase::Open;
     assert_eq!(
         outcome.result,
-        Came::Rejected(Rejection::WrongPhase { phase })
+        ApplyResult::Rejected(Rejection::WrongPhase { phase })
     );
 }
 
@@ -31,8 +31,11 @@ fn rollover_needs_a_truthful_reply_to_every_must_repeat_item() {
     branch.replace_channel(token, "first", Reason::LostOrCompromised);
     close_both(&mut main, &mut branch);
     let evidence = branch.evidence();
-    let kinds: Vec<Repeat> = evidence.must_repeat.iter().map(|item| item.kind).collect();
-    assert_eq!(kinds, [Repeat::Suspension, Repeat::ChannelCompromised]);
+    let kinds: Vec<RepeatReason> = evidence.must_repeat.iter().map(|item| item.kind).collect();
+    assert_eq!(
+        kinds,
+        [RepeatReason::Suspension, RepeatReason::ChannelCompromised]
+    );
     let items: Vec<u64> = evidence
         .must_repeat
         .iter()
@@ -41,7 +44,7 @@ fn rollover_needs_a_truthful_reply_to_every_must_repeat_item() {
     let none = main.roll_over(evidence.clone(), BTreeMap::new());
     assert_eq!(
         none.result,
-        Came::Rejected(Rejection::Unanswered(items.clone()))
+        ApplyResult::Rejected(Rejection::Unanswered(items.clone()))
     );
     let mut replies = waive(&evidence);
     replies.insert(items[0], Reply::Repeated);
@@ -49,11 +52,11 @@ fn rollover_needs_a_truthful_reply_to_every_must_repeat_item() {
     let item = items[0];
     assert_eq!(
         untrue.result,
-        Came::Rejected(Rejection::NotRepeated { item })
+        ApplyResult::Rejected(Rejection::NotRepeated { item })
     );
     main.suspend(&operator("ann"), None, "AU2");
     let answered = main.roll_over(evidence, replies);
-    assert!(matches!(answered.result, Came::Done(_)));
+    assert!(matches!(answered.result, ApplyResult::Done(_)));
     assert!(!main.state.account(&id("AU2")).unwrap().active());
     let sealed = main.state.plan(&session("S2")).unwrap().sealed.clone();
     assert_eq!(sealed.unwrap().replies.len(), 2);
@@ -68,9 +71,9 @@ fn rehash_on_a_branch_is_discarded_and_not_counted_as_a_change_r44_s21() {
     let fenced = main.rehash("AU1", method, right, "anew").result;
     let serving = domain::CentreName::parse("west").unwrap();
     let expected = Rejection::CentreNotServing { serving };
-    assert_eq!(fenced, Came::Rejected(expected));
+    assert_eq!(fenced, ApplyResult::Rejected(expected));
     let done = branch.rehash("AU1", method, right, "anew").result;
-    assert!(matches!(done, Came::Done(_)), "{done:?}");
+    assert!(matches!(done, ApplyResult::Done(_)), "{done:?}");
     assert_ne!(branch.state.account(&id("AU1")).cloned(), kept);
     close_both(&mut main, &mut branch);
     let evidence = branch.evidence();
@@ -106,17 +109,23 @@ fn invalid_reply_is_reported_before_unanswered_or_unrepeated_items() {
         waived(items[1], 0),
         waived(u64::MAX, 1),
     ] {
-        let said = answer(&[repeated.clone(), bad]);
+        let result = answer(&[repeated.clone(), bad]);
         assert!(
-            matches!(said, Came::Rejected(Rejection::BadValues(_))),
-            "{said:?}"
+            matches!(result, ApplyResult::Rejected(Rejection::BadValues(_))),
+            "{result:?}"
         );
     }
-    let said = answer(std::slice::from_ref(&repeated));
-    assert_eq!(said, Came::Rejected(Rejection::Unanswered(vec![items[1]])));
-    let said = answer(&[repeated, waived(items[1], too_long - 1)]);
+    let result = answer(std::slice::from_ref(&repeated));
+    assert_eq!(
+        result,
+        ApplyResult::Rejected(Rejection::Unanswered(vec![items[1]]))
+    );
+    let result = answer(&[repeated, waived(items[1], too_long - 1)]);
     let item = items[0];
-    assert_eq!(said, Came::Rejected(Rejection::NotRepeated { item }));
+    assert_eq!(
+        result,
+        ApplyResult::Rejected(Rejection::NotRepeated { item })
+    );
 }
 
 #[test]
@@ -163,7 +172,10 @@ fn evidence_of_another_boundary_is_refused() {
     let mut evidence = branch.evidence();
     evidence.boundary.index += 1;
     let outcome = main.roll_over(evidence, BTreeMap::new());
-    assert_eq!(outcome.result, Came::Rejected(Rejection::EvidenceDiffers));
+    assert_eq!(
+        outcome.result,
+        ApplyResult::Rejected(Rejection::EvidenceDiffers)
+    );
 }
 
 #[test]
@@ -180,11 +192,11 @@ fn compromised_card_password_counts_as_repeated_after_a_suspension() {
     let untrue = main.roll_over(evidence.clone(), repeated.clone());
     assert_eq!(
         untrue.result,
-        Came::Rejected(Rejection::NotRepeated { item })
+        ApplyResult::Rejected(Rejection::NotRepeated { item })
     );
     main.suspend(&operator("ann"), None, "AU2");
     let done = main.roll_over(evidence, repeated);
-    assert!(matches!(done.result, Came::Done(_)));
+    assert!(matches!(done.result, ApplyResult::Done(_)));
 }
 
 #[test]
@@ -234,5 +246,8 @@ fn evidence_with_a_closing_time_far_in_the_future_is_rejected() {
     let mut evidence = branch.evidence();
     evidence.closed_at = evidence.closed_at.plus(24 * HOUR);
     let outcome = main.roll_over(evidence, BTreeMap::new());
-    assert_eq!(outcome.result, Came::Rejected(Rejection::EvidenceDiffers));
+    assert_eq!(
+        outcome.result,
+        ApplyResult::Rejected(Rejection::EvidenceDiffers)
+    );
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use crate::approval::{granted, open, script_actor, scripted, terms, used};
 use crate::unplanned::{adopt, order_by, serving};
 use crate::world::*;
-use domain::access::script::{self, Deed, Terms};
+use domain::access::script::{self, ScriptOperation, Terms};
 use domain::schedule::session::unplanned::BoundaryOutcome;
 use domain::topology::centre::Command as Centre;
 use domain::{CentreName, Command, Rejection};
@@ -25,7 +25,7 @@ fn switched(world: &mut World, to: &str) {
 }
 
 /// Grant terms that allow one operation `runs` times.
-fn of(world: &World, deed: Deed, runs: u32) -> Terms {
+fn terms_for(world: &World, deed: ScriptOperation, runs: u32) -> Terms {
     Terms {
         deeds: BTreeSet::from([deed]),
         runs,
@@ -58,7 +58,7 @@ fn outside(terms: &Terms) -> Rejection {
 #[test]
 fn script_switches_over_and_back_using_one_run_each() {
     let mut world = scripted();
-    let both = of(&world, Deed::SwitchOver, 2);
+    let both = terms_for(&world, ScriptOperation::SwitchOver, 2);
     granted(&mut world, &both);
     switched(&mut world, "west");
     assert_eq!(used(&world), 1);
@@ -93,12 +93,12 @@ fn script_switchover_needs_a_current_grant_for_the_same_plan() {
     let mut world = scripted();
     assert_eq!(refused(&mut world), Rejection::NotGranted);
     // A grant for another operation does not apply.
-    let opens = of(&world, Deed::Open, 3);
+    let opens = terms_for(&world, ScriptOperation::Open, 3);
     granted(&mut world, &opens);
     assert_eq!(refused(&mut world), Rejection::NotGranted);
 
     let mut world = scripted();
-    let mut later = of(&world, Deed::SwitchOver, 2);
+    let mut later = terms_for(&world, ScriptOperation::SwitchOver, 2);
     (later.from, later.until) = (SATURDAY_2000.plus(MINUTE), SATURDAY_2000.plus(2 * MINUTE));
     granted(&mut world, &later);
     assert_eq!(refused(&mut world), outside(&later));
@@ -106,7 +106,7 @@ fn script_switchover_needs_a_current_grant_for_the_same_plan() {
     assert_eq!(refused(&mut world), outside(&later));
 
     let mut world = scripted();
-    let two = of(&world, Deed::SwitchOver, 2);
+    let two = terms_for(&world, ScriptOperation::SwitchOver, 2);
     granted(&mut world, &two);
     reschedule(&mut world);
     assert_eq!(refused(&mut world), Rejection::PlanDiffers);
@@ -132,7 +132,7 @@ fn switchover_invalidates_a_grant_for_a_session_without_a_fixed_centre() {
     let ordinary = Terms {
         session: monday,
         plan: domain::schedule::session::Plan::digest_of(&planned),
-        ..of(&world, Deed::SwitchOver, 2)
+        ..terms_for(&world, ScriptOperation::SwitchOver, 2)
     };
     granted(&mut world, &ordinary);
     switched(&mut world, "west");
@@ -143,7 +143,7 @@ fn switchover_invalidates_a_grant_for_a_session_without_a_fixed_centre() {
 #[test]
 fn r41_unplanned_open_by_a_script_uses_one_run_at_adoption() {
     let mut main = scripted();
-    let once = of(&main, Deed::OpenUnplanned, 1);
+    let once = terms_for(&main, ScriptOperation::OpenUnplanned, 1);
     granted(&mut main, &once);
     let order = order_by(script_actor(), &main.state, SATURDAY_2200).unwrap();
     assert_eq!(order.approved_by.len(), 2, "those who granted it");
@@ -160,12 +160,12 @@ fn unplanned_open_by_a_script_is_rejected_outside_its_grant() {
     let refused = |world: &World, at| order_by(script_actor(), &world.state, at).unwrap_err();
     let mut world = scripted();
     assert_eq!(refused(&world, SATURDAY_2200), Rejection::NotGranted);
-    let planned = of(&world, Deed::Open, 3);
+    let planned = terms_for(&world, ScriptOperation::Open, 3);
     granted(&mut world, &planned);
     assert_eq!(refused(&world, SATURDAY_2200), Rejection::NotGranted);
 
     let mut world = scripted();
-    let mut once = of(&world, Deed::OpenUnplanned, 1);
+    let mut once = terms_for(&world, ScriptOperation::OpenUnplanned, 1);
     once.until = SATURDAY_2200;
     granted(&mut world, &once);
     assert_eq!(refused(&world, SATURDAY_2200), outside(&once));
@@ -184,8 +184,8 @@ fn unplanned_open_by_a_script_is_rejected_outside_its_grant() {
 
     // The grant has no runs left.
     let mut world = scripted();
-    let mut one = of(&world, Deed::OpenUnplanned, 1);
-    one.deeds.insert(Deed::SwitchOver);
+    let mut one = terms_for(&world, ScriptOperation::OpenUnplanned, 1);
+    one.deeds.insert(ScriptOperation::SwitchOver);
     granted(&mut world, &one);
     switched(&mut world, "west");
     switched_back(&mut world);

@@ -2,7 +2,7 @@
 
 use crate::world::*;
 use domain::access::policy::Policy;
-use domain::apply::outcome::Result as Came;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::auth::attempts::FREE_FAILURES;
 use domain::auth::change::Reason;
 use domain::auth::factor::{ChannelKind, CodeProof, Method};
@@ -12,14 +12,14 @@ use domain::auth::token::{self, ACTIVITY_MS_MIN};
 use domain::directory::account;
 use domain::{Answer, Command, LoginId, Rejection, State};
 
-const REJECTED: Came = Came::FailedAttempt(Answer::CredentialsRejected);
+const REJECTED: ApplyResult = ApplyResult::FailedAttempt(Answer::CredentialsRejected);
 
-fn resend(world: &mut World, login: LoginId) -> Came {
+fn resend(world: &mut World, login: LoginId) -> ApplyResult {
     let command = Command::Login(login::Command::Resend {
         login,
         code: Some(sealed("another code")),
     });
-    world.ask(&front(), command).result
+    world.submit(&front(), command).result
 }
 
 /// The id of the most recently begun login.
@@ -47,7 +47,7 @@ fn resending_a_code_does_not_reset_failure_counters_s11() {
     };
     assert_eq!(failures(&world), 1);
     let tries = world.state.login(&login, world.now).unwrap().tries;
-    assert!(matches!(resend(&mut world, login), Came::Done(_)));
+    assert!(matches!(resend(&mut world, login), ApplyResult::Done(_)));
     assert_eq!(failures(&world), 1);
     assert_eq!(
         world.state.login(&login, world.now).unwrap().tries,
@@ -81,7 +81,10 @@ fn password_may_be_reused_and_never_expires_s17() {
     let token = world.card_token("AU1");
     for (current, new) in [("friday", "second"), ("second", "friday")] {
         let changed = world.change_password(token, current, new, Reason::Routine);
-        assert!(matches!(changed.result, Came::Done(_)), "{changed:?}");
+        assert!(
+            matches!(changed.result, ApplyResult::Done(_)),
+            "{changed:?}"
+        );
     }
     world.card_token("AU1");
     // The password still works two years later.
@@ -219,10 +222,10 @@ fn every_login_option_has_the_same_rate_limit_s37() {
         world.initiate(who, "first", false);
         for _ in 0..FREE_FAILURES {
             let begun = world.begin_login(who, option, "wrong").result;
-            assert!(matches!(begun, Came::FailedAttempt(_)), "{option:?}");
+            assert!(matches!(begun, ApplyResult::FailedAttempt(_)), "{option:?}");
         }
         match world.begin_login(who, option, "first").result {
-            Came::Rejected(Rejection::RateLimited { until }) => {
+            ApplyResult::Rejected(Rejection::RateLimited { until }) => {
                 waits.push(until.since(world.now));
             }
             other => panic!("{option:?}: {other:?}"),

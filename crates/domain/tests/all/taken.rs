@@ -4,10 +4,10 @@
 use std::net::IpAddr;
 
 use crate::world::*;
-use domain::apply::outcome::Result as Came;
-use domain::audit::{Kind, Repeat, Verdict};
+use domain::apply::outcome::Result as ApplyResult;
+use domain::audit::{Kind, RepeatReason, Verdict};
 use domain::auth::factor::Method;
-use domain::auth::login::{Command as Login, Proof, UNHEARD_MAX};
+use domain::auth::login::{Command as Login, Proof, UNCHECKED_ADDRESSES_MAX};
 use domain::auth::migration::Switch;
 use domain::auth::portal::LandingOption;
 use domain::auth::token::TokenId;
@@ -19,12 +19,12 @@ const CARD: LandingOption = LandingOption::SmartcardOnlineAndReports;
 
 fn refused(outcome: &Outcome) -> Rejection {
     match &outcome.result {
-        Came::Rejected(rejection) => rejection.clone(),
+        ApplyResult::Rejected(rejection) => rejection.clone(),
         other => panic!("{other:?}"),
     }
 }
 
-fn off(who: &str, token: Option<TokenId>, from: Option<UnixMs>) -> Command {
+fn disable_card(who: &str, token: Option<TokenId>, from: Option<UnixMs>) -> Command {
     Command::Account(account::Command::DisableMethod {
         account: id(who),
         token,
@@ -43,15 +43,15 @@ fn switch(world: &World, who: &str) -> Switch {
 fn disabling_a_method_takes_one_person_and_enabling_it_takes_two() {
     let mut world = World::in_session_1();
     let (maker, checker) = (world.card_token("AD1"), world.card_token("AD2"));
-    world.done(&front(), off("AU1", Some(maker), None));
+    world.done(&front(), disable_card("AU1", Some(maker), None));
     assert_eq!(switch(&world, "AU1"), Switch::OffFrom(world.now));
     let row = world.rows.last().unwrap();
     assert_eq!((row.kind, row.by.as_str()), (Kind::MethodsSet, "AD1"));
     let login = world.login("AU1", CARD, "friday");
-    let Came::FailedAttempt(Answer::Refused(told)) = &login.result else {
+    let ApplyResult::FailedAttempt(Answer::Refused(rejection)) = &login.result else {
         panic!("{login:?}");
     };
-    assert!(matches!(**told, Rejection::MethodOff { .. }));
+    assert!(matches!(**rejection, Rejection::MethodOff { .. }));
     // The audit records the attempt and the reason for its rejection.
     let row = world.rows.last().unwrap();
     assert_eq!(
@@ -59,12 +59,12 @@ fn disabling_a_method_takes_one_person_and_enabling_it_takes_two() {
         (Kind::LoginVerified, &Verdict::Failed)
     );
     assert_eq!(row.detail.as_deref(), Some("refused: MethodOff"));
-    let again = world.rejected(&front(), off("AU1", Some(maker), None));
+    let again = world.rejected(&front(), disable_card("AU1", Some(maker), None));
     assert_eq!(again, Rejection::AlreadySo);
 
     let allow = Act::AllowMethod(Method::Smartcard);
     let (request, made) = world.make(&front(), Some(maker), "AU1", allow.clone());
-    assert!(matches!(made.result, Came::Done(_)));
+    assert!(matches!(made.result, ApplyResult::Done(_)));
     assert!(
         !issued(&world.login("AU1", CARD, "friday")),
         "asked for is not given"
@@ -83,22 +83,22 @@ fn admin_disables_only_own_users_methods_and_cannot_postpone_it_afterwards() {
     let mut world = World::in_session_1();
     let admin = world.card_token("AD1");
     for who in ["BU1", "AD2", "NOBODY"] {
-        let refusal = world.rejected(&front(), off(who, Some(admin), None));
+        let refusal = world.rejected(&front(), disable_card(who, Some(admin), None));
         assert_eq!(refusal, Rejection::OtherParticipant, "{who}");
     }
     let user = world.card_token("AU1");
-    let refusal = world.rejected(&front(), off("AU2", Some(user), None));
+    let refusal = world.rejected(&front(), disable_card("AU2", Some(user), None));
     assert_eq!(refusal, Rejection::NotAllowed);
-    world.done(&operator("ann"), off("AD2", None, None));
+    world.done(&operator("ann"), disable_card("AD2", None, None));
     // With a future start time, the method works until then.
     let later = world.now.plus(60_000);
-    world.done(&front(), off("AU1", Some(admin), Some(later)));
+    world.done(&front(), disable_card("AU1", Some(admin), Some(later)));
     assert!(issued(&world.login("AU1", CARD, "friday")));
     world.at(later);
     assert!(!issued(&world.login("AU1", CARD, "friday")));
     let later = world.now.plus(60_000);
     let before = world.state.digests().account;
-    let refusal = world.rejected(&front(), off("AU1", Some(admin), Some(later)));
+    let refusal = world.rejected(&front(), disable_card("AU1", Some(admin), Some(later)));
     assert_eq!(refusal, Rejection::AlreadySo);
     assert_eq!(world.state.digests().account, before);
 }
@@ -110,9 +110,9 @@ fn a_method_switched_off_on_a_branch_must_be_repeated() {
     world.open_session_2(SATURDAY_2000);
     let mut branch = world.branch();
     let admin = branch.card_token("AD1");
-    branch.done(&front(), off("AU1", Some(admin), None));
+    branch.done(&front(), disable_card("AU1", Some(admin), None));
     let repeat = branch.rows.last().unwrap().repeat;
-    assert_eq!(repeat, Some(Repeat::MethodDisabled));
+    assert_eq!(repeat, Some(RepeatReason::MethodDisabled));
 }
 
 #[test]
@@ -139,12 +139,12 @@ fn ending_one_token_leaves_all_other_tokens_valid_s33() {
 }
 
 fn list(world: &World, number: u64, serials: &[u8]) -> Command {
-    Command::SetRevocationList(Box::new(revoking(1, number, world.now, serials)))
+    Command::SetRevocationList(Box::new(revocation_list(1, number, world.now, serials)))
 }
 
 /// `AU1`'s correct card, as verified by the server before the list changed.
 fn card(chain: &[(u8, u8)]) -> Proof {
-    Proof::Card(Some(shown("CARD-AU1", chain)))
+    Proof::Card(Some(card_proof("CARD-AU1", chain)))
 }
 
 #[test]
@@ -153,13 +153,13 @@ fn a_login_that_races_the_revocation_of_its_card_or_issuer_is_rejected_s36() {
     for (issuer, revoked) in [(2, 3), (1, 7)] {
         let mut world = World::in_session_1();
         world.begin_login("AU1", CARD, "friday");
-        let list = revoking(issuer, 1, world.now, &[1, revoked]);
+        let list = revocation_list(issuer, 1, world.now, &[1, revoked]);
         let set = Command::SetRevocationList(Box::new(list));
         world.done(&operator("ann"), set);
         let late = world.verify_login(card(&[(2, 3), (1, 7)]));
         assert_eq!(
             late.result,
-            Came::FailedAttempt(Answer::CredentialsRejected)
+            ApplyResult::FailedAttempt(Answer::CredentialsRejected)
         );
         // A certificate with other serial numbers is still accepted.
         world.begin_login("AU1", CARD, "friday");
@@ -199,21 +199,21 @@ fn unchecked_login_attempts_are_audited_as_counts_per_address() {
     let mut world = World::in_session_1();
     let at: IpAddr = "203.0.113.9".parse().unwrap();
     let counts = vec![(Some(at), 17), (None, 4)];
-    let unheard = |counts| Command::Login(Login::Unheard { counts });
+    let report = |counts| Command::Login(Login::Unheard { counts });
     let before = world.state.digests().account;
-    world.done(&node(), unheard(counts.clone()));
-    let told: Vec<_> = world.rows.iter().rev().take(2).collect();
-    assert!(told.iter().all(|row| row.kind == Kind::AttemptsUnheard));
-    assert_eq!(told[1].detail.as_deref(), Some("17 from 203.0.113.9"));
-    assert_eq!(told[0].detail.as_deref(), Some("4 from other addresses"));
+    world.done(&node(), report(counts.clone()));
+    let records: Vec<_> = world.rows.iter().rev().take(2).collect();
+    assert!(records.iter().all(|row| row.kind == Kind::AttemptsUnheard));
+    assert_eq!(records[1].detail.as_deref(), Some("17 from 203.0.113.9"));
+    assert_eq!(records[0].detail.as_deref(), Some("4 from other addresses"));
     assert_eq!(world.state.digests().account, before);
     for actor in [front(), back(), operator("ann")] {
-        let refusal = world.rejected(&actor, unheard(counts.clone()));
+        let refusal = world.rejected(&actor, report(counts.clone()));
         assert_eq!(refusal, Rejection::NotAllowed);
     }
-    let too_many = vec![(Some(at), 1); UNHEARD_MAX + 1];
+    let too_many = vec![(Some(at), 1); UNCHECKED_ADDRESSES_MAX + 1];
     assert_eq!(
-        world.rejected(&node(), unheard(too_many)),
+        world.rejected(&node(), report(too_many)),
         Rejection::NotAllowed
     );
 }

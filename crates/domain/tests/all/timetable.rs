@@ -1,9 +1,9 @@
 //! The centre of future sessions after a switchover or promotion, and the related lint findings
 //! (R18, R49).
 
-use crate::centre::{begin, certified, terms};
+use crate::centre::{begin, signed_order, terms};
 use crate::world::*;
-use domain::schedule::calendar::{Calendar, Severity, Timetable, Which};
+use domain::schedule::calendar::{Calendar, SessionsToMove, Severity, Timetable};
 use domain::schedule::session::{Act, Command as Plan};
 use domain::topology::centre;
 use domain::{CentreName, Command, Rejection};
@@ -36,7 +36,7 @@ fn with_a_monday() -> World {
 }
 
 fn promoted(world: &mut World) {
-    let certificate = certified(world, terms(world), &["ann", "ben"]);
+    let certificate = signed_order(world, terms(world), &["ann", "ben"]);
     world.done(&node(), begin(certificate));
 }
 
@@ -58,7 +58,7 @@ fn held_at(world: &World, id: &str) -> String {
 }
 
 /// The lint findings about centres, as severity, code and message.
-fn told(world: &World) -> Vec<(Severity, String, String)> {
+fn centre_findings(world: &World) -> Vec<(Severity, String, String)> {
     let found = domain::schedule::calendar::lint_for_cluster(
         &world.state,
         world.state.calendar(),
@@ -89,22 +89,22 @@ fn business_sessions_follow_the_primary_through_switchovers() {
     let mut world = with_a_monday();
     switched(&mut world, "west");
     assert_eq!(held_at(&world, "monday"), "west");
-    let [(severity, _, east), (_, _, west)] = &told(&world)[..] else {
-        panic!("{:?}", told(&world));
+    let [(severity, _, east), (_, _, west)] = &centre_findings(&world)[..] else {
+        panic!("{:?}", centre_findings(&world));
     };
     assert_eq!(*severity, Severity::Warning);
     assert!(east.contains("S2") || west.contains("S2"));
     switched(&mut world, "east");
     assert_eq!(held_at(&world, "monday"), "east");
-    assert_eq!(told(&world), [], "all is as it was planned");
+    assert_eq!(centre_findings(&world), [], "all is as it was planned");
 }
 
 #[test]
 fn a_session_at_a_lost_centre_is_an_error_until_it_is_moved() {
     let mut world = with_a_monday();
-    assert_eq!(told(&world), []);
+    assert_eq!(centre_findings(&world), []);
     promoted(&mut world);
-    let found = told(&world);
+    let found = centre_findings(&world);
     let [
         (Severity::Error, nowhere, lost),
         (Severity::Warning, turned, drill),
@@ -120,10 +120,11 @@ fn a_session_at_a_lost_centre_is_an_error_until_it_is_moved() {
     assert!(drill.contains("S2") && !drill.contains("monday"), "{drill}");
 
     let calendar = world.state.calendar();
-    let (calendar, changed) = calendar.moved(&name("east"), &name("west"), world.now, Which::All);
+    let (calendar, changed) =
+        calendar.moved(&name("east"), &name("west"), world.now, SessionsToMove::All);
     assert_eq!(changed, 2);
     set(&mut world, calendar);
-    assert_eq!(told(&world), []);
+    assert_eq!(centre_findings(&world), []);
     world.start("S1", SATURDAY_1800);
 }
 
@@ -134,7 +135,7 @@ fn past_and_started_sessions_are_neither_moved_nor_reported() {
     world.close("S1", SATURDAY_2000);
     world.start("S3", SATURDAY_2300);
     promoted(&mut world);
-    let found = told(&world);
+    let found = centre_findings(&world);
     assert_eq!(found, [], "S2's time is over, and S3 goes on");
     assert_eq!(held_at(&world, "S1"), "east");
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::world::*;
 use domain::audit::Kind;
 use domain::directory::account::Account;
-use domain::schedule::session::unplanned::{BoundaryOutcome, Order, Used};
+use domain::schedule::session::unplanned::{BoundaryOutcome, Order, UncommittedChange};
 use domain::schedule::session::{Act, Command as Plan, Phase};
 use domain::{Actor, Command, LineId, LogId, NodeId, Rejection, State, UnixMs};
 
@@ -255,7 +255,7 @@ fn adoption_overrides_the_primarys_own_opening_unless_it_was_confirmed() {
 fn entries_missing_from_the_main_line_are_reported_in_plan_and_audit() {
     let mut main = approved();
     let kept = order(&main.state, SATURDAY_2200).unwrap();
-    let used = |index| Used {
+    let used = |index| UncommittedChange {
         at: LogId {
             index,
             ..kept.boundary

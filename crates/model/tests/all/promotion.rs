@@ -1,141 +1,144 @@
 //! Promotion (I9, I11, I12).
 
 use domain::topology::protection::Mode;
-use model::state::Kind;
-use model::{Action, Fault, Left, NOT_VACUOUS, Protocol, SAFE};
+use model::state::EntryKind;
+use model::{Action, Budget, Fault, NOT_VACUOUS, Protocol, SAFE};
 
-use crate::world::{holds, holds_to, is_seen, protocol};
+use crate::world::{assert_detected, assert_safe, assert_safe_to_depth, protocol};
 
 const NOTHING_LOST: &str = SAFE[4];
 const ONE_LINE: &str = SAFE[5];
 
 /// A scenario with one fixed leader, and secondary nodes that lag by different amounts.
 fn nodes_lag(mode: Mode) -> Protocol {
-    let left = Left {
+    let budget = Budget {
         changes: 2,
         degrades: 1,
         recovers: 1,
         assessments: 1,
-        ..Left::default()
+        ..Budget::default()
     };
-    protocol([1, 3], mode, left)
+    protocol([1, 3], mode, budget)
 }
 
 /// A leader has replicated a stronger mode to the west. The next leader may lack that entry.
-fn leaders_change(mode: Mode, stronger: Kind) -> Protocol {
-    let left = Left {
+fn leaders_change(mode: Mode, stronger: EntryKind) -> Protocol {
+    let budget = Budget {
         changes: 1,
         policies: 1,
         degrades: 1,
         elections: 1,
         assessments: 1,
-        ..Left::default()
+        ..Budget::default()
     };
-    let before = vec![Action::Propose(2, stronger), Action::Append(2, 3)];
+    let prefix = vec![Action::Propose(2, stronger), Action::Append(2, 3)];
     Protocol {
-        before,
-        ..protocol([3, 1], mode, left)
+        prefix,
+        ..protocol([3, 1], mode, budget)
     }
 }
 
 /// A former leader has replicated two changes to one west node, and a new leader lacks them.
 fn tails_differ(mode: Mode) -> Protocol {
-    let left = Left {
+    let budget = Budget {
         changes: 3,
         elections: 1,
         assessments: 1,
-        ..Left::default()
+        ..Budget::default()
     };
-    let before = vec![
-        Action::Propose(2, Kind::Change(3)),
-        Action::Propose(2, Kind::Change(2)),
+    let prefix = vec![
+        Action::Propose(2, EntryKind::Change(3)),
+        Action::Propose(2, EntryKind::Change(2)),
         Action::Append(2, 3),
         Action::Elect(0, 0b011),
     ];
     Protocol {
-        before,
-        ..protocol([3, 3], mode, left)
+        prefix,
+        ..protocol([3, 3], mode, budget)
     }
 }
 
 /// One node per centre, with a mode change and a crash.
 fn one_node_each(mode: Mode) -> Protocol {
-    let left = Left {
+    let budget = Budget {
         changes: 2,
         policies: 1,
         degrades: 1,
         recovers: 1,
         crashes: 1,
         assessments: 1,
-        ..Left::default()
+        ..Budget::default()
     };
-    protocol([1, 1], mode, left)
+    protocol([1, 1], mode, budget)
 }
 
 /// Nodes can be unfrozen and frozen again.
-fn seals_are_released(mode: Mode) -> Protocol {
-    let left = Left {
+fn nodes_are_unfrozen(mode: Mode) -> Protocol {
+    let budget = Budget {
         changes: 2,
         degrades: 1,
         assessments: 2,
         releases: 1,
-        ..Left::default()
+        ..Budget::default()
     };
-    protocol([1, 2], mode, left)
+    protocol([1, 2], mode, budget)
 }
 
 /// The old primary can be unfrozen while the promotion is being decided.
-fn primary_is_let_go(mode: Mode) -> Protocol {
-    let left = Left {
+fn primary_is_unfrozen(mode: Mode) -> Protocol {
+    let budget = Budget {
         changes: 2,
         degrades: 1,
         recovers: 1,
         elections: 1,
         assessments: 1,
         releases: 1,
-        ..Left::default()
+        ..Budget::default()
     };
-    protocol([1, 1], mode, left)
+    protocol([1, 1], mode, budget)
 }
 
 #[test]
 fn promotion_is_safe_with_one_node_per_centre() {
     for mode in [Mode::Async, Mode::Sync, Mode::Strict] {
-        holds(one_node_each(mode), &NOT_VACUOUS[1..2]);
+        assert_safe(one_node_each(mode), &NOT_VACUOUS[1..2]);
     }
 }
 
 #[test]
 fn promotion_is_safe_when_secondary_nodes_lag() {
-    holds(nodes_lag(Mode::Sync), &NOT_VACUOUS[..2]);
+    assert_safe(nodes_lag(Mode::Sync), &NOT_VACUOUS[..2]);
 }
 
 #[test]
 fn promotion_is_safe_when_the_leader_changes() {
-    holds(leaders_change(Mode::Sync, Kind::Strict), &NOT_VACUOUS[1..2]);
+    assert_safe(
+        leaders_change(Mode::Sync, EntryKind::Strict),
+        &NOT_VACUOUS[1..2],
+    );
 }
 
 #[test]
 fn promotion_is_safe_when_log_tails_differ() {
-    holds_to(12, tails_differ(Mode::Strict), &[]);
+    assert_safe_to_depth(12, tails_differ(Mode::Strict), &[]);
 }
 
 #[test]
 fn promotion_is_safe_when_nodes_are_unfrozen_and_frozen_again() {
-    holds(seals_are_released(Mode::Sync), &NOT_VACUOUS[..1]);
+    assert_safe(nodes_are_unfrozen(Mode::Sync), &NOT_VACUOUS[..1]);
 }
 
 #[test]
 fn promotion_is_safe_when_the_old_primary_is_unfrozen() {
-    holds(primary_is_let_go(Mode::Sync), &NOT_VACUOUS[..2]);
+    assert_safe(primary_is_unfrozen(Mode::Sync), &NOT_VACUOUS[..2]);
     // In `strict` mode, no acknowledged change can be lost, so only the lossless outcome occurs.
-    holds(primary_is_let_go(Mode::Strict), &NOT_VACUOUS[..1]);
+    assert_safe(primary_is_unfrozen(Mode::Strict), &NOT_VACUOUS[..1]);
 }
 
 #[test]
 fn checker_detects_stale_report_from_an_unfrozen_node() {
-    is_seen(
-        primary_is_let_go(Mode::Sync),
+    assert_detected(
+        primary_is_unfrozen(Mode::Sync),
         Fault::StaleReading,
         NOTHING_LOST,
     );
@@ -143,36 +146,36 @@ fn checker_detects_stale_report_from_an_unfrozen_node() {
 
 #[test]
 fn checker_detects_log_report_taken_before_the_freeze() {
-    is_seen(
+    assert_detected(
         one_node_each(Mode::Strict),
-        Fault::ReadBeforeSeal,
+        Fault::ReadBeforeFreeze,
         NOTHING_LOST,
     );
 }
 
 #[test]
 fn checker_detects_promotion_from_the_longest_log() {
-    is_seen(tails_differ(Mode::Strict), Fault::LongestLog, NOTHING_LOST);
+    assert_detected(tails_differ(Mode::Strict), Fault::LongestLog, NOTHING_LOST);
 }
 
 #[test]
 fn checker_detects_promotion_that_skips_fencing() {
-    is_seen(one_node_each(Mode::Sync), Fault::SkippedFence, ONE_LINE);
+    assert_detected(one_node_each(Mode::Sync), Fault::SkippedFence, ONE_LINE);
 }
 
 #[test]
 fn checker_detects_unreplicated_acknowledgement_before_degradation_is_logged() {
-    is_seen(one_node_each(Mode::Sync), Fault::LateDegrade, NOTHING_LOST);
+    assert_detected(one_node_each(Mode::Sync), Fault::LateDegrade, NOTHING_LOST);
 }
 
 #[test]
 fn checker_detects_promotion_that_drops_the_log_tail() {
-    is_seen(one_node_each(Mode::Strict), Fault::NoTail, NOTHING_LOST);
+    assert_detected(one_node_each(Mode::Strict), Fault::NoTail, NOTHING_LOST);
 }
 
 #[test]
 fn checker_detects_freeze_that_is_lost_in_a_crash() {
-    is_seen(
+    assert_detected(
         one_node_each(Mode::Strict),
         Fault::PromiseInMemory,
         NOTHING_LOST,
@@ -181,22 +184,29 @@ fn checker_detects_freeze_that_is_lost_in_a_crash() {
 
 #[test]
 fn checker_detects_loss_estimate_based_on_an_uncommitted_mode() {
-    for (mode, stronger) in [(Mode::Sync, Kind::Strict), (Mode::Async, Kind::Sync)] {
+    for (mode, stronger) in [
+        (Mode::Sync, EntryKind::Strict),
+        (Mode::Async, EntryKind::Sync),
+    ] {
         let protocol = leaders_change(mode, stronger);
-        is_seen(protocol, Fault::ModeOfTheTail, NOTHING_LOST);
+        assert_detected(protocol, Fault::ModeFromTail, NOTHING_LOST);
     }
 }
 
 #[test]
 fn checker_detects_loss_estimate_from_a_node_frozen_too_late() {
-    is_seen(
+    assert_detected(
         nodes_lag(Mode::Sync),
-        Fault::JudgedByALateNode,
+        Fault::AssessedFromLateNode,
         NOTHING_LOST,
     );
 }
 
 #[test]
 fn checker_detects_strict_split_brain_with_too_few_frozen_nodes() {
-    is_seen(nodes_lag(Mode::Strict), Fault::StrictAlone, ONE_LINE);
+    assert_detected(
+        nodes_lag(Mode::Strict),
+        Fault::TooFewFrozenInStrict,
+        ONE_LINE,
+    );
 }

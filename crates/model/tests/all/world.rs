@@ -4,29 +4,29 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use domain::topology::protection::Mode;
-use model::{Fault, Left, NOT_VACUOUS, Protocol, SAFE};
+use model::{Budget, Fault, NOT_VACUOUS, Protocol, SAFE};
 use stateright::{Checker, HasDiscoveries, Model};
 
-pub(crate) fn protocol(nodes: [usize; 2], mode: Mode, left: Left) -> Protocol {
+pub(crate) fn protocol(nodes: [usize; 2], mode: Mode, budget: Budget) -> Protocol {
     Protocol {
         nodes,
         mode,
-        left,
+        budget,
         fault: None,
-        before: Vec::new(),
+        prefix: Vec::new(),
     }
 }
 
 /// Asserts that the safety properties hold in every state, and that each of `happens` is reached.
-pub(crate) fn holds(protocol: Protocol, happens: &[&'static str]) {
-    holds_to(STEPS_MAX, protocol, happens);
+pub(crate) fn assert_safe(protocol: Protocol, happens: &[&'static str]) {
+    assert_safe_to_depth(STEPS_MAX, protocol, happens);
 }
 
 /// A search depth greater than any model here can reach.
 const STEPS_MAX: usize = 100;
 
 /// Like `assert_safe`, but explores only the states within `steps` steps.
-pub(crate) fn holds_to(steps: usize, protocol: Protocol, happens: &[&'static str]) {
+pub(crate) fn assert_safe_to_depth(steps: usize, protocol: Protocol, happens: &[&'static str]) {
     let began = Instant::now();
     // Add 2: the initial state has depth 1, and states at the depth limit are not checked.
     let checker = protocol.checker().target_max_depth(steps + 2);
@@ -44,8 +44,8 @@ pub(crate) fn holds_to(steps: usize, protocol: Protocol, happens: &[&'static str
         "not every state was visited"
     );
     for name in SAFE {
-        let against = found.get(name).map(|path| path.clone().into_actions());
-        assert!(against.is_none(), "{name}: {against:#?}");
+        let violation = found.get(name).map(|path| path.clone().into_actions());
+        assert!(violation.is_none(), "{name}: {violation:#?}");
     }
     let seen: BTreeSet<&str> = found.keys().copied().collect();
     for name in happens {
@@ -57,16 +57,16 @@ pub(crate) fn holds_to(steps: usize, protocol: Protocol, happens: &[&'static str
 }
 
 /// Asserts that the checker finds a property violation with this fault, and prints the steps.
-pub(crate) fn is_seen(protocol: Protocol, fault: Fault, against: &'static str) {
-    assert!(SAFE.contains(&against));
+pub(crate) fn assert_detected(protocol: Protocol, fault: Fault, property: &'static str) {
+    assert!(SAFE.contains(&property));
     let began = Instant::now();
     let protocol = Protocol {
         fault: Some(fault),
         ..protocol
     };
-    let until = HasDiscoveries::AnyOf(BTreeSet::from([against]));
+    let until = HasDiscoveries::AnyOf(BTreeSet::from([property]));
     let checker = protocol.checker().finish_when(until).spawn_bfs().join();
-    let path = checker.discovery(against);
+    let path = checker.discovery(property);
     let path = path.unwrap_or_else(|| panic!("{fault:?} was not seen"));
     let steps = path.into_actions();
     eprintln!(

@@ -16,32 +16,32 @@ use domain::primitives::id::{AccountId, FrontEndId};
 #[derive(Debug, Clone, Copy)]
 struct BucketLimit {
     /// The maximum burst of calls.
-    at_once_max: u64,
+    burst: u64,
     /// The time to refill one call.
-    back_every_ms: u64,
+    refill_every_ms: u64,
 }
 
 /// The limit for one address: it refills 30 calls a minute.
-const ADDRESS: BucketLimit = BucketLimit {
-    at_once_max: 600,
-    back_every_ms: 2_000,
+const PER_ADDRESS_LIMIT: BucketLimit = BucketLimit {
+    burst: 600,
+    refill_every_ms: 2_000,
 };
 /// The limit shared by all clients for which a front end gives no address. It admits a peak of 50
 /// logins a second for ten minutes, even if all of them fail.
-const UNSTATED: BucketLimit = BucketLimit {
-    at_once_max: 60_000,
-    back_every_ms: 20,
+const NO_ADDRESS_LIMIT: BucketLimit = BucketLimit {
+    burst: 60_000,
+    refill_every_ms: 20,
 };
 /// Extra calls refunded for an account's first successful login in an hour. They cover typing
 /// mistakes and the request for an activation code.
-const SLIPS: u64 = 4;
+const BONUS_REFUND: u64 = 4;
 /// The number of free follow-up calls per login or initiation: five codes, two further mails and a
 /// few retries. Retries need this limit, because the login does not count them and each is logged.
-const GOING_ON_MAX: u8 = 10;
+const FREE_FOLLOW_UPS_MAX: u8 = 10;
 /// How long refunds and follow-up calls are remembered.
 const HOUR_MS: u64 = 3_600_000;
 /// The maximum number of accounts or logins in `RecentActivity`. At this size, it is reset.
-const LATELY_MAX: usize = 100_000;
+const RECENT_MAX: usize = 100_000;
 /// The maximum number of tracked addresses. The least active ones are evicted first.
 const ADDRESSES_MAX: usize = 20_000;
 
@@ -49,10 +49,10 @@ const ADDRESSES_MAX: usize = 20_000;
 pub(crate) type Origin = (FrontEndId, Option<IpAddr>);
 
 impl BucketLimit {
-    fn of((_, address): &Origin) -> Self {
+    fn for_origin((_, address): &Origin) -> Self {
         match address {
-            Some(_) => ADDRESS,
-            None => UNSTATED,
+            Some(_) => PER_ADDRESS_LIMIT,
+            None => NO_ADDRESS_LIMIT,
         }
     }
 }
@@ -65,14 +65,14 @@ struct BucketUsage {
 }
 
 impl BucketUsage {
-    fn as_of(self, now: UnixMs, allowance: BucketLimit) -> Self {
-        let back = now.since(self.at) / allowance.back_every_ms;
-        if back >= self.calls {
+    fn as_of(self, now: UnixMs, limit: BucketLimit) -> Self {
+        let refilled = now.since(self.at) / limit.refill_every_ms;
+        if refilled >= self.calls {
             return Self { calls: 0, at: now };
         }
         Self {
-            calls: self.calls - back,
-            at: self.at.plus(back * allowance.back_every_ms),
+            calls: self.calls - refilled,
+            at: self.at.plus(refilled * limit.refill_every_ms),
         }
     }
 }
@@ -81,13 +81,13 @@ impl BucketUsage {
 #[derive(Debug, Default)]
 struct RecentActivity {
     since: UnixMs,
-    gave_back: BTreeSet<AccountId>,
-    gone_on: BTreeMap<[u8; 16], u8>,
+    refunded: BTreeSet<AccountId>,
+    follow_ups: BTreeMap<[u8; 16], u8>,
 }
 
 impl RecentActivity {
     fn as_of(&mut self, now: UnixMs) -> &mut Self {
-        let full = self.gave_back.len().max(self.gone_on.len()) >= LATELY_MAX;
+        let full = self.refunded.len().max(self.follow_ups.len()) >= RECENT_MAX;
         if full || now.since(self.since) >= HOUR_MS {
             *self = Self {
                 since: now,
@@ -101,7 +101,7 @@ impl RecentActivity {
 #[derive(Debug, Default)]
 struct Counts {
     spent: BTreeMap<Origin, BucketUsage>,
-    lately: RecentActivity,
+    recent: RecentActivity,
 }
 
 /// A token bucket for each front end and client address.
@@ -118,49 +118,55 @@ impl RateLimiter {
     /// # Errors
     /// The time of the next refill, if the bucket is empty.
     pub(crate) fn spend(&self, origin: Origin, now: UnixMs) -> Result<(), UnixMs> {
-        let allowance = BucketLimit::of(&origin);
+        let limit = BucketLimit::for_origin(&origin);
         let mut counts = self.counts();
         let all = &mut counts.spent;
         if all.len() >= ADDRESSES_MAX && !all.contains_key(&origin) {
-            make_room(all, now);
+            evict_least_used(all, now);
         }
         let spent = all
             .entry(origin)
             .or_insert(BucketUsage { calls: 0, at: now });
-        *spent = spent.as_of(now, allowance);
-        if spent.calls >= allowance.at_once_max {
-            return Err(spent.at.plus(allowance.back_every_ms));
+        *spent = spent.as_of(now, limit);
+        if spent.calls >= limit.burst {
+            return Err(spent.at.plus(limit.refill_every_ms));
         }
         spent.calls += 1;
         Ok(())
     }
 
     /// Refunds calls to the origin after the account has logged in successfully.
-    pub(crate) fn give_back(&self, origin: &Origin, account: &AccountId, now: UnixMs) {
+    pub(crate) fn refund(&self, origin: &Origin, account: &AccountId, now: UnixMs) {
         let mut counts = self.counts();
         // Always refund the login's own call, but grant the bonus only once an hour. Otherwise an
         // account holder could log in repeatedly to earn guesses at other accounts.
-        let first = counts.lately.as_of(now).gave_back.insert(account.clone());
-        let back = if first { 1 + SLIPS } else { 1 };
+        let first = counts.recent.as_of(now).refunded.insert(account.clone());
+        let back = if first { 1 + BONUS_REFUND } else { 1 };
         if let Some(spent) = counts.spent.get_mut(origin) {
             spent.calls = spent.calls.saturating_sub(back);
         }
     }
 
     /// Counts a follow-up call of a login or initiation, and returns whether it is still free.
-    pub(crate) fn goes_on(&self, begun: [u8; 16], now: UnixMs) -> bool {
+    pub(crate) fn try_free_follow_up(&self, flow_id: [u8; 16], now: UnixMs) -> bool {
         let mut counts = self.counts();
-        let calls = counts.lately.as_of(now).gone_on.entry(begun).or_default();
+        let calls = counts
+            .recent
+            .as_of(now)
+            .follow_ups
+            .entry(flow_id)
+            .or_default();
         *calls = calls.saturating_add(1);
-        *calls <= GOING_ON_MAX
+        *calls <= FREE_FOLLOW_UPS_MAX
     }
 }
 
 /// Evicts at least half of the addresses, those with the lowest usage. This loses little, and makes
 /// the next eviction rare.
-fn make_room(all: &mut BTreeMap<Origin, BucketUsage>, now: UnixMs) {
-    let left =
-        |origin: &Origin, spent: &BucketUsage| spent.as_of(now, BucketLimit::of(origin)).calls;
+fn evict_least_used(all: &mut BTreeMap<Origin, BucketUsage>, now: UnixMs) {
+    let left = |origin: &Origin, spent: &BucketUsage| {
+        spent.as_of(now, BucketLimit::for_origin(origin)).calls
+    };
     let mut calls: Vec<u64> = all
         .iter()
         .map(|(origin, spent)| left(origin, spent))
@@ -184,9 +190,9 @@ mod tests {
         ("web-1".parse().unwrap(), Some(rate_limit_key(address)))
     }
 
-    fn spend_all(allowances: &RateLimiter, origin: &Origin, now: UnixMs) -> u64 {
+    fn spend_all(limiter: &RateLimiter, origin: &Origin, now: UnixMs) -> u64 {
         let mut calls = 0;
-        while allowances.spend(origin.clone(), now).is_ok() {
+        while limiter.spend(origin.clone(), now).is_ok() {
             calls += 1;
         }
         calls
@@ -194,23 +200,23 @@ mod tests {
 
     #[test]
     fn exhausted_address_is_limited_and_others_are_not_s13() {
-        let allowances = RateLimiter::default();
+        let limiter = RateLimiter::default();
         let (flood, desk) = (at("198.51.100.7"), at("192.0.2.1"));
         let now = UnixMs(1_000_000);
-        assert_eq!(spend_all(&allowances, &flood, now), ADDRESS.at_once_max);
-        let until = allowances.spend(flood.clone(), now).unwrap_err();
-        assert_eq!(until, now.plus(ADDRESS.back_every_ms));
-        assert_eq!(allowances.spend(desk, now), Ok(()));
+        assert_eq!(spend_all(&limiter, &flood, now), PER_ADDRESS_LIMIT.burst);
+        let until = limiter.spend(flood.clone(), now).unwrap_err();
+        assert_eq!(until, now.plus(PER_ADDRESS_LIMIT.refill_every_ms));
+        assert_eq!(limiter.spend(desk, now), Ok(()));
         let other = ("web-2".parse().unwrap(), flood.1);
-        assert_eq!(allowances.spend(other, now), Ok(()), "another front end");
+        assert_eq!(limiter.spend(other, now), Ok(()), "another front end");
         // After a minute, exactly one minute's calls have been refilled.
         let later = now.plus(60_000);
         assert_eq!(
-            spend_all(&allowances, &flood, later),
-            60_000 / ADDRESS.back_every_ms
+            spend_all(&limiter, &flood, later),
+            60_000 / PER_ADDRESS_LIMIT.refill_every_ms
         );
-        let rested = later.plus(ADDRESS.at_once_max * ADDRESS.back_every_ms * 3);
-        assert_eq!(spend_all(&allowances, &flood, rested), ADDRESS.at_once_max);
+        let rested = later.plus(PER_ADDRESS_LIMIT.burst * PER_ADDRESS_LIMIT.refill_every_ms * 3);
+        assert_eq!(spend_all(&limiter, &flood, rested), PER_ADDRESS_LIMIT.burst);
     }
 
     fn person(number: u64) -> AccountId {
@@ -219,60 +225,63 @@ mod tests {
 
     #[test]
     fn shared_address_with_successful_logins_is_never_limited() {
-        let allowances = RateLimiter::default();
+        let limiter = RateLimiter::default();
         let (office, now) = (at("192.0.2.1"), UnixMs(0));
         // Every half hour, 500 people start a login before any of them completes it.
         for round in 0..20 {
             let now = now.plus(round * HOUR_MS / 2);
             for _ in 0..500 {
-                assert_eq!(allowances.spend(office.clone(), now), Ok(()));
+                assert_eq!(limiter.spend(office.clone(), now), Ok(()));
             }
             for number in 0..500 {
-                allowances.give_back(&office, &person(number), now);
+                limiter.refund(&office, &person(number), now);
             }
         }
         // Any number of people can each mistype once.
-        for number in 0..ADDRESS.at_once_max * 10 {
+        for number in 0..PER_ADDRESS_LIMIT.burst * 10 {
             for _ in 0..2 {
-                assert_eq!(allowances.spend(office.clone(), now), Ok(()));
+                assert_eq!(limiter.spend(office.clone(), now), Ok(()));
             }
-            allowances.give_back(&office, &person(number + 500), now);
+            limiter.refund(&office, &person(number + 500), now);
         }
     }
 
     #[test]
     fn repeated_logins_earn_no_extra_guesses_at_other_accounts_s13() {
-        let allowances = RateLimiter::default();
+        let limiter = RateLimiter::default();
         let (origin, now) = (at("198.51.100.7"), UnixMs(0));
         let mut guesses = 0;
-        while allowances.spend(origin.clone(), now).is_ok() {
-            allowances.give_back(&origin, &person(1), now);
-            guesses += u64::from(allowances.spend(origin.clone(), now).is_ok());
+        while limiter.spend(origin.clone(), now).is_ok() {
+            limiter.refund(&origin, &person(1), now);
+            guesses += u64::from(limiter.spend(origin.clone(), now).is_ok());
         }
-        assert!(guesses <= ADDRESS.at_once_max + SLIPS, "{guesses}");
+        assert!(
+            guesses <= PER_ADDRESS_LIMIT.burst + BONUS_REFUND,
+            "{guesses}"
+        );
     }
 
     #[test]
     fn peak_load_without_client_addresses_is_not_limited() {
-        let allowances = RateLimiter::default();
+        let limiter = RateLimiter::default();
         let everybody: Origin = ("web-1".parse().unwrap(), None);
         for second in 0..600 {
             let now = UnixMs(second * 1_000);
             for _ in 0..50 {
-                assert_eq!(allowances.spend(everybody.clone(), now), Ok(()));
+                assert_eq!(limiter.spend(everybody.clone(), now), Ok(()));
             }
         }
     }
 
     #[test]
     fn follow_up_calls_are_free_up_to_a_limit_per_login() {
-        let allowances = RateLimiter::default();
-        let free = |begun| {
-            let calls = (0..100).filter(|_| allowances.goes_on([begun; 16], UnixMs(0)));
+        let limiter = RateLimiter::default();
+        let free = |flow_id| {
+            let calls = (0..100).filter(|_| limiter.try_free_follow_up([flow_id; 16], UnixMs(0)));
             calls.count()
         };
-        assert_eq!(free(1), usize::from(GOING_ON_MAX));
-        assert_eq!(free(2), usize::from(GOING_ON_MAX));
+        assert_eq!(free(1), usize::from(FREE_FOLLOW_UPS_MAX));
+        assert_eq!(free(2), usize::from(FREE_FOLLOW_UPS_MAX));
     }
 
     #[test]
@@ -284,16 +293,16 @@ mod tests {
 
     #[test]
     fn eviction_keeps_the_address_with_the_highest_usage() {
-        let allowances = RateLimiter::default();
+        let limiter = RateLimiter::default();
         let flood = at("198.51.100.7");
         let now = UnixMs(0);
-        spend_all(&allowances, &flood, now);
+        spend_all(&limiter, &flood, now);
         for number in 0..u32::try_from(ADDRESSES_MAX * 2).unwrap() {
             let address = Some(IpAddr::V4(Ipv4Addr::from(number)));
             let origin = ("web-1".parse().unwrap(), address);
-            assert_eq!(allowances.spend(origin, now), Ok(()));
+            assert_eq!(limiter.spend(origin, now), Ok(()));
         }
-        assert!(allowances.counts().spent.len() <= ADDRESSES_MAX);
-        assert!(allowances.spend(flood, now).is_err());
+        assert!(limiter.counts().spent.len() <= ADDRESSES_MAX);
+        assert!(limiter.spend(flood, now).is_err());
     }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 
-use domain::auth::login::UNHEARD_MAX;
+use domain::auth::login::UNCHECKED_ADDRESSES_MAX;
 
 /// The number of attempts per address and interval that get their own audit record.
 const SINGLY_MAX: u32 = 60;
@@ -16,7 +16,7 @@ const ADDRESSES_MAX: usize = 10_000;
 #[derive(Debug, Default, Clone, Copy)]
 struct Count {
     singly: u32,
-    unheard: u32,
+    aggregated: u32,
 }
 
 /// Refused attempts since the counts were last recorded.
@@ -33,7 +33,7 @@ impl RefusedAttempts {
     /// Adds an attempt to the address's aggregate count.
     pub(crate) fn count(&self, address: Option<IpAddr>) {
         self.with(address, |count| {
-            count.unheard = count.unheard.saturating_add(1);
+            count.aggregated = count.aggregated.saturating_add(1);
         });
     }
 
@@ -44,7 +44,7 @@ impl RefusedAttempts {
             if singly {
                 count.singly += 1;
             } else {
-                count.unheard = count.unheard.saturating_add(1);
+                count.aggregated = count.aggregated.saturating_add(1);
             }
             singly
         })
@@ -52,9 +52,9 @@ impl RefusedAttempts {
 
     /// Restores counts that `take` returned but that could not be recorded.
     pub(crate) fn put_back(&self, counts: Vec<(Option<IpAddr>, u32)>) {
-        for (address, unheard) in counts {
+        for (address, aggregated) in counts {
             self.with(address, |count| {
-                count.unheard = count.unheard.saturating_add(unheard);
+                count.aggregated = count.aggregated.saturating_add(aggregated);
             });
         }
     }
@@ -62,18 +62,18 @@ impl RefusedAttempts {
     /// Returns and resets the counts, highest first. If there are too many, merges the smallest.
     pub(crate) fn take(&self) -> Vec<(Option<IpAddr>, u32)> {
         let counts = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
-        let mut told: Vec<_> = counts
+        let mut totals: Vec<_> = counts
             .into_iter()
-            .filter(|(_, count)| count.unheard > 0)
-            .map(|(address, count)| (address, count.unheard))
+            .filter(|(_, count)| count.aggregated > 0)
+            .map(|(address, count)| (address, count.aggregated))
             .collect();
-        told.sort_by_key(|(_, unheard)| std::cmp::Reverse(*unheard));
-        let rest = told.split_off(told.len().min(UNHEARD_MAX - 1));
-        let rest = rest
-            .iter()
-            .fold(0_u32, |sum, (_, unheard)| sum.saturating_add(*unheard));
-        told.extend((rest > 0).then_some((None, rest)));
-        told
+        totals.sort_by_key(|(_, aggregated)| std::cmp::Reverse(*aggregated));
+        let rest = totals.split_off(totals.len().min(UNCHECKED_ADDRESSES_MAX - 1));
+        let rest = rest.iter().fold(0_u32, |sum, (_, aggregated)| {
+            sum.saturating_add(*aggregated)
+        });
+        totals.extend((rest > 0).then_some((None, rest)));
+        totals
     }
 }
 
@@ -89,44 +89,44 @@ mod tests {
 
     #[test]
     fn attempts_are_recorded_individually_up_to_a_limit_then_aggregated() {
-        let unheard = RefusedAttempts::default();
-        let singly = (0..SINGLY_MAX + 7).filter(|_| unheard.recorded_singly(at(1)));
+        let attempts = RefusedAttempts::default();
+        let singly = (0..SINGLY_MAX + 7).filter(|_| attempts.recorded_singly(at(1)));
         assert_eq!(singly.count(), SINGLY_MAX as usize);
         assert!(
-            unheard.recorded_singly(at(2)),
+            attempts.recorded_singly(at(2)),
             "another address has its own"
         );
-        assert_eq!(unheard.take(), [(at(1), 7)]);
-        assert!(unheard.take().is_empty());
+        assert_eq!(attempts.take(), [(at(1), 7)]);
+        assert!(attempts.take().is_empty());
     }
 
     #[test]
     fn the_most_frequent_addresses_are_named_and_the_others_counted_together() {
-        let unheard = RefusedAttempts::default();
+        let attempts = RefusedAttempts::default();
         for last in 0..100 {
             for _ in 0..=last {
-                unheard.count(at(last));
+                attempts.count(at(last));
             }
         }
-        let told = unheard.take();
-        assert_eq!(told.len(), UNHEARD_MAX);
-        assert_eq!(told.first(), Some(&(at(99), 100)));
-        let sum: u32 = told.iter().map(|(_, count)| count).sum();
+        let totals = attempts.take();
+        assert_eq!(totals.len(), UNCHECKED_ADDRESSES_MAX);
+        assert_eq!(totals.first(), Some(&(at(99), 100)));
+        let sum: u32 = totals.iter().map(|(_, count)| count).sum();
         assert_eq!(sum, (1..=100).sum::<u32>());
-        assert_eq!(told.last().map(|(address, _)| *address), Some(None));
+        assert_eq!(totals.last().map(|(address, _)| *address), Some(None));
     }
 
     #[test]
     fn tracked_addresses_are_bounded_and_no_attempt_is_lost() {
-        let unheard = RefusedAttempts::default();
+        let attempts = RefusedAttempts::default();
         let addresses = (0..=u32::try_from(ADDRESSES_MAX).unwrap_or(u32::MAX)).map(Ipv4Addr::from);
         for address in addresses {
-            unheard.count(Some(IpAddr::V4(address)));
+            attempts.count(Some(IpAddr::V4(address)));
         }
-        let held = unheard.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let held = attempts.0.lock().unwrap_or_else(PoisonError::into_inner);
         assert!(held.len() <= ADDRESSES_MAX + 1);
         drop(held);
-        let sum: u32 = unheard.take().iter().map(|(_, count)| count).sum();
+        let sum: u32 = attempts.take().iter().map(|(_, count)| count).sum();
         assert_eq!(usize::try_from(sum).unwrap_or(0), ADDRESSES_MAX + 1);
     }
 }

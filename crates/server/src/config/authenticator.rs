@@ -28,7 +28,7 @@ impl TryFrom<String> for AuthenticatorIssuer {
 
     fn try_from(text: String) -> Result<Self, String> {
         let name = text.trim();
-        let is_forbidden = |c| c == ':' || domain::primitives::text::misleads(c);
+        let is_forbidden = |c| c == ':' || domain::primitives::text::is_misleading(c);
         if name.is_empty() || name.len() > ISSUER_BYTES_MAX || name.contains(is_forbidden) {
             return Err(format!(
                 "authenticator_issuer must be one line of 1 to {ISSUER_BYTES_MAX} bytes without a colon"

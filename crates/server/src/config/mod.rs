@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 
 use consensus::replication::transport::peers::Peer;
 use credential::pki::card::CardIdentity;
-use domain::primitives::id::PLACES;
+use domain::primitives::id::NODE_SLOTS;
 use domain::{CentreName, NodeId};
 use serde::Deserialize;
 
@@ -78,7 +78,7 @@ pub struct Config {
     /// The node slot: its number in `founding.json`, or the number it was registered with.
     pub node: u64,
     /// Nodes added after bootstrap. A node with an empty disk contacts these too.
-    pub others: Vec<Peer>,
+    pub added_peers: Vec<Peer>,
     /// Peer addresses to dial instead of the registered ones, by node slot.
     pub peer_addresses: BTreeMap<NodeId, String>,
     /// The sources of revocation lists.
@@ -175,7 +175,7 @@ pub struct Mail {
     /// The sender's address.
     pub from: String,
     /// The delivery method.
-    pub way: MailTransport,
+    pub transport: MailTransport,
 }
 
 /// The delivery method for mail.
@@ -301,10 +301,10 @@ impl Config {
             path: path.to_owned(),
             what: what.to_string(),
         };
-        if !(1..PLACES).contains(&file.node) {
+        if !(1..NODE_SLOTS).contains(&file.node) {
             return Err(wrong(&format_args!(
                 "node must be from 1 to {}, as in the founding file",
-                PLACES - 1
+                NODE_SLOTS - 1
             )));
         }
         let Hashing { threads, queue } = file.hashing;
@@ -319,7 +319,7 @@ impl Config {
             )));
         }
         let data = base.join(file.data);
-        let way = match (file.mail.folder, file.mail.smtp) {
+        let transport = match (file.mail.folder, file.mail.smtp) {
             (Some(_), Some(_)) => {
                 return Err(wrong(&"mail.folder and mail.smtp are both set; remove one"));
             }
@@ -363,7 +363,7 @@ impl Config {
             fence_hook: file.fence_hook.map(|path| base.join(path)),
             peer_addresses: by_slot(&file.peer_addresses).map_err(|what| wrong(&what))?,
             revocation_lists: (file.revocation_lists.resolve(base)).map_err(|what| wrong(&what))?,
-            others: file
+            added_peers: file
                 .peer
                 .into_iter()
                 .map(|other| Peer {
@@ -377,7 +377,7 @@ impl Config {
                     .mail
                     .from
                     .unwrap_or_else(|| "tidemark <no-reply@localhost>".to_owned()),
-                way,
+                transport,
             },
         })
     }
@@ -388,11 +388,11 @@ fn by_slot(addresses: &BTreeMap<String, HostPort>) -> Result<BTreeMap<NodeId, St
         let slot = key
             .parse::<u64>()
             .ok()
-            .filter(|slot| (1..PLACES).contains(slot));
+            .filter(|slot| (1..NODE_SLOTS).contains(slot));
         let slot = slot.ok_or_else(|| {
             format!(
                 "peer_addresses.{key}: use the number in that node's node.toml, from 1 to {}",
-                PLACES - 1
+                NODE_SLOTS - 1
             )
         })?;
         if address.port() == 0 || address.host().ip().is_some_and(|ip| ip.is_unspecified()) {
@@ -445,7 +445,7 @@ cards = "cards.pem"
         let listed = parse(&format!("breached_passwords = \"pwned.txt\"\n{NODE}")).unwrap();
         let list = listed.breached_passwords.unwrap();
         assert_eq!(list, Path::new("/srv/n1/pwned.txt"));
-        let MailTransport::Folder(outbox) = config.mail.way else {
+        let MailTransport::Folder(outbox) = config.mail.transport else {
             panic!("a folder is the default");
         };
         assert_eq!(outbox, Path::new("/srv/n1/data/outbox"));
@@ -456,7 +456,7 @@ cards = "cards.pem"
         let smtp =
             "smtp = { host = \"m\", port = 465, security = \"tls\", anchors = \"mail.pem\" }";
         let config = parse(&format!("{NODE}\n[mail]\n{smtp}")).unwrap();
-        let MailTransport::Smtp(smtp) = config.mail.way else {
+        let MailTransport::Smtp(smtp) = config.mail.transport else {
             panic!("a mail server was named");
         };
         assert_eq!(smtp.security, SmtpSecurity::Tls);

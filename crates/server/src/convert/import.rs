@@ -17,7 +17,12 @@ pub fn verifiers(accounts: &[AccountRow]) -> Digest {
 pub fn part(participants: &[ParticipantRow], accounts: &[AccountRow]) -> Digest {
     let firms: Vec<(String, &str)> = participants
         .iter()
-        .map(|row| (firm(&row.participant_id), row.title.trim()))
+        .map(|row| {
+            (
+                normalise_participant_id(&row.participant_id),
+                row.title.trim(),
+            )
+        })
         .collect();
     let people: Vec<[String; 3]> = accounts
         .iter()
@@ -26,13 +31,13 @@ pub fn part(participants: &[ParticipantRow], accounts: &[AccountRow]) -> Digest 
             let card = CardNumber::parse(row.card_number.trim());
             [
                 id.map_or_else(|_| row.user_id.clone(), |id| id.to_string()),
-                firm(&row.participant_id),
+                normalise_participant_id(&row.participant_id),
                 card.map_or_else(|_| row.card_number.clone(), |card| card.to_string()),
             ]
         })
         .collect();
-    let rows = accounts.iter().zip(&people).map(|(row, known)| {
-        let [id, participant, card] = known;
+    let rows = accounts.iter().zip(&people).map(|(row, normalised)| {
+        let [id, participant, card] = normalised;
         Row {
             id,
             participant,
@@ -50,7 +55,7 @@ pub fn part(participants: &[ParticipantRow], accounts: &[AccountRow]) -> Digest 
 }
 
 /// Normalises a participant id. A malformed id is returned unchanged; the import rejects it.
-fn firm(id: &str) -> String {
+fn normalise_participant_id(id: &str) -> String {
     ParticipantId::parse(id).map_or_else(|_| id.to_owned(), |id| id.to_string())
 }
 

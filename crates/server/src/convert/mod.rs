@@ -5,7 +5,7 @@ pub(crate) mod plan;
 pub mod status;
 
 use credential::typed::identifier;
-use domain::apply::outcome::Functions;
+use domain::apply::outcome::BusinessFunctions;
 use domain::auth::change::Reason;
 use domain::auth::factor::{ChannelKind, Method, Reset};
 use domain::auth::migration::{Methods, Switch};
@@ -138,8 +138,8 @@ pub fn notice(carry: Carry) -> (&'static str, &'static str) {
 
 /// Joins both languages of `notice` into one text, English first (R12).
 #[must_use]
-pub fn notice_text(of: Carry) -> String {
-    let (english, chinese) = notice(of);
+pub fn notice_text(carry: Carry) -> String {
+    let (english, chinese) = notice(carry);
     format!("{english} {chinese}")
 }
 
@@ -189,7 +189,7 @@ pub fn method(method: Method) -> account::Method {
 /// Lists the login methods that are off or have a scheduled switch. Omits those that are simply on.
 #[must_use]
 pub fn method_switches(methods: &Methods) -> Vec<account::MethodSwitch> {
-    let shown = |which: Method| {
+    let to_message = |which: Method| {
         let (state, from) = match methods.get(which) {
             Switch::On => return None,
             Switch::Off => (account::MethodState::Off, None),
@@ -204,7 +204,7 @@ pub fn method_switches(methods: &Methods) -> Vec<account::MethodSwitch> {
     };
     [Method::Smartcard, Method::Otp]
         .into_iter()
-        .filter_map(shown)
+        .filter_map(to_message)
         .collect()
 }
 
@@ -305,10 +305,10 @@ pub fn class(class: Class) -> account::AccountClass {
 
 /// Returns `FUNCTION_NOT_AVAILABLE` if the business functions are closed, else an empty string.
 #[must_use]
-pub fn function_status(functions: Functions) -> String {
+pub fn function_status(functions: BusinessFunctions) -> String {
     match functions {
-        Functions::NotAvailable => FUNCTION_NOT_AVAILABLE.to_owned(),
-        Functions::Open | Functions::Completed => String::new(),
+        BusinessFunctions::NotAvailable => FUNCTION_NOT_AVAILABLE.to_owned(),
+        BusinessFunctions::Open | BusinessFunctions::Completed => String::new(),
     }
 }
 
@@ -321,11 +321,11 @@ pub fn participant_name(participant: &ParticipantId) -> String {
 /// The account's resource name.
 #[must_use]
 pub fn account_name(participant: &ParticipantId, class: Class, id: &AccountId) -> String {
-    let kind = kind_of(class);
+    let kind = collection_name(class);
     format!("participants/{participant}/{kind}/{id}")
 }
 
-fn kind_of(class: Class) -> &'static str {
+fn collection_name(class: Class) -> &'static str {
     match class {
         Class::User => "users",
         Class::DelegatedAdmin => "delegatedAdmins",
@@ -334,7 +334,7 @@ fn kind_of(class: Class) -> &'static str {
 
 /// The parts of an account's resource name.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Name {
+pub struct AccountName {
     /// The account's participant.
     pub participant: ParticipantId,
     /// User or delegated administrator.
@@ -343,10 +343,10 @@ pub struct Name {
     pub id: AccountId,
 }
 
-impl Name {
+impl AccountName {
     /// Whether the participant, class and id all match `account`.
     #[must_use]
-    pub fn is_of(&self, account: &Account) -> bool {
+    pub fn matches(&self, account: &Account) -> bool {
         self.id == account.id
             && self.class == account.class
             && self.participant == account.participant
@@ -357,7 +357,7 @@ impl Name {
 ///
 /// # Errors
 /// `MALFORMED_NAME`.
-pub fn read_account_name(text: &str) -> Result<Name, Refusal> {
+pub fn read_account_name(text: &str) -> Result<AccountName, Refusal> {
     let malformed = || {
         Refusal::malformed(
             Field::Other("name"),
@@ -376,9 +376,9 @@ pub fn read_account_name(text: &str) -> Result<Name, Refusal> {
     };
     let class = [Class::User, Class::DelegatedAdmin]
         .into_iter()
-        .find(|class| kind_of(*class) == kind)
+        .find(|class| collection_name(*class) == kind)
         .ok_or_else(malformed)?;
-    Ok(Name {
+    Ok(AccountName {
         participant: ParticipantId::parse(&identifier(participant)).map_err(|_| malformed())?,
         class,
         id: AccountId::parse(&identifier(id)).map_err(|_| malformed())?,
@@ -467,8 +467,8 @@ pub fn read_etag(text: &str) -> Result<Option<Digest>, Refusal> {
 ///
 /// # Errors
 /// `MALFORMED_PAGE_SIZE` if it is negative.
-pub fn page_size(asked: i32, default: usize, max: usize) -> Result<usize, Refusal> {
-    match usize::try_from(asked) {
+pub fn page_size(requested: i32, default: usize, max: usize) -> Result<usize, Refusal> {
+    match usize::try_from(requested) {
         Ok(0) => Ok(default),
         Ok(size) => Ok(size.min(max)),
         Err(_) => Err(Refusal::malformed(Field::Other("page_size"), "0 or more")),

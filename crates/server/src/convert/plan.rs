@@ -21,22 +21,24 @@ pub(crate) fn stage(phase: Phase) -> operator::PlanStage {
 
 /// Converts a session to a message, using the main line's state and the local branch's, if any.
 pub(crate) fn session(
-    of: &Session,
+    session: &Session,
     main: &Line,
     state: &State,
     branch: Option<&State>,
     now: UnixMs,
 ) -> operator::Session {
-    let plan = state.plan(&of.id);
+    let plan = state.plan(&session.id);
     let primary = state.primary().map(|primary| &primary.name);
     // An open session of the main line moves with the primary. Its plan keeps the centre that
     // opened it.
     let follows_primary = plan.is_some_and(|plan| {
         plan.phase == Phase::Open && plan.boundary.is_none() && plan.unplanned.is_none()
     });
-    let centre = primary.filter(|_| follows_primary).unwrap_or(&of.centre);
+    let centre = primary
+        .filter(|_| follows_primary)
+        .unwrap_or(&session.centre);
     let is_primary = primary == Some(centre);
-    let on_branch = branch.and_then(|branch| branch.plan(&of.id));
+    let on_branch = branch.and_then(|branch| branch.plan(&session.id));
     // A close reaches the branch's state before the main line's.
     let phase = match (
         plan.map(|plan| plan.phase),
@@ -50,7 +52,7 @@ pub(crate) fn session(
     let serving = [Some(state), branch].into_iter().flatten().any(|state| {
         state
             .open_session(now)
-            .is_ok_and(|plan| plan.session.id == of.id)
+            .is_ok_and(|plan| plan.session.id == session.id)
     });
     let role = if is_primary {
         operator::CentreRole::Primary
@@ -58,17 +60,17 @@ pub(crate) fn session(
         operator::CentreRole::Secondary
     };
     // The real start time of a continuous session is only in its plan.
-    let started = plan.filter(|_| state.calendar().is_continuous(&of.id));
-    let started = started.map_or(of, |plan| &plan.session);
+    let started = plan.filter(|_| state.calendar().is_continuous(&session.id));
+    let started = started.map_or(session, |plan| &plan.session);
     operator::Session {
-        session: of.id.to_string(),
+        session: session.id.to_string(),
         centre: centre.to_string(),
         centre_role: role.into(),
         open_time: Some(convert::time(started.opens)),
-        close_time: Some(convert::time(of.closes.max(started.opens))),
+        close_time: Some(convert::time(session.closes.max(started.opens))),
         business_day: started.day.to_string(),
-        purpose: of.purpose.word().to_owned(),
-        source: of.source.clone().unwrap_or_default(),
+        purpose: session.purpose.keyword().to_owned(),
+        source: session.source.clone().unwrap_or_default(),
         stage: phase.map_or(operator::PlanStage::Unspecified, stage).into(),
         boundary: plan.and_then(|plan| boundary_of(plan, main)),
         serving,
@@ -80,8 +82,10 @@ pub(crate) fn session(
 pub(crate) fn boundary_of(plan: &Plan, main: &Line) -> Option<line::Boundary> {
     let boundary = plan.boundary?;
     let reference = main.reference();
-    let is_of_main = boundary.epoch == reference.epoch;
-    let digests = is_of_main.then(|| main.digests_at(boundary.at)).flatten();
+    let is_current_epoch = boundary.epoch == reference.epoch;
+    let digests = is_current_epoch
+        .then(|| main.digests_at(boundary.at))
+        .flatten();
     Some(boundary_message(&reference, &boundary, digests))
 }
 

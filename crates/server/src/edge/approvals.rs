@@ -5,7 +5,7 @@
 
 use credential::evidence::approval::{self, Error};
 use domain::access::approval::{Act, Approval, Signed};
-use domain::access::registration::Holder;
+use domain::access::registration::CallerId;
 use domain::apply::request::Key;
 use domain::primitives::id::OperatorId;
 use domain::{Answer, Command, Rejection, State};
@@ -23,16 +23,16 @@ use crate::identity::Caller;
 /// # Errors
 /// `APPROVAL_UNSIGNED`, `APPROVAL_EXPIRED`, `APPROVAL_TOO_LONG`, `APPROVAL_OTHER_KEY` or
 /// `APPROVAL_DIFFERS`; `NOT_ALLOWED` if the caller is not an operator.
-pub fn signed<B>(
+pub fn attach_approval<B>(
     edge: &Edge,
-    ask: &RpcCall<B>,
+    call: &RpcCall<B>,
     state: &State,
     approval: Option<&wired::Approval>,
     command: Command,
 ) -> Result<Command, Refusal> {
-    let act = Act::of(state, &command)
+    let act = Act::from_command(state, &command)
         .ok_or_else(|| Refusal::Internal("this command does not take an approval".to_owned()))?;
-    let (_, approval) = given(edge, ask, state, approval, &act)?;
+    let (_, approval) = verify_approval(edge, call, state, approval, &act)?;
     Ok(Command::Signed(Box::new(Signed { approval, command })))
 }
 
@@ -44,14 +44,14 @@ pub struct ApprovalRequest<'a> {
     /// The operator's signed approval.
     pub approval: Option<&'a wired::Approval>,
     /// Commit or dry run. A dry run may omit the approval.
-    pub validity: WriteMode,
+    pub write_mode: WriteMode,
 }
 
 impl ApprovalRequest<'_> {
     /// Whether this is a dry run without a signature, which checks everything but the approval.
     #[must_use]
     pub fn is_unsigned_dry_run(&self) -> bool {
-        self.validity == WriteMode::ValidateOnly && self.approval.is_none()
+        self.write_mode == WriteMode::ValidateOnly && self.approval.is_none()
     }
 }
 
@@ -59,17 +59,18 @@ impl ApprovalRequest<'_> {
 /// argument replaces `validate_only`. The request key leaves out the approval, because a retry is
 /// signed again.
 macro_rules! approval_request {
-    ($edge:expr, $ask:expr) => {
-        $crate::edge::approvals::approval_request!($edge, $ask, $ask.body.validate_only)
+    ($edge:expr, $call:expr) => {
+        $crate::edge::approvals::approval_request!($edge, $call, $call.body.validate_only)
     };
-    ($edge:expr, $ask:expr, $validate_only:expr) => {{
-        let mut unsigned = $ask.body.clone();
+    ($edge:expr, $call:expr, $validate_only:expr) => {{
+        let mut unsigned = $call.body.clone();
         unsigned.approval = None;
-        $ask.key_of(&unsigned.request_id, &unsigned, $edge.keyring())
+        $call
+            .key_of(&unsigned.request_id, &unsigned, $edge.keyring())
             .map(|key| $crate::edge::approvals::ApprovalRequest {
                 key,
-                approval: $ask.body.approval.as_ref(),
-                validity: $crate::edge::WriteMode::from_flag($validate_only),
+                approval: $call.body.approval.as_ref(),
+                write_mode: $crate::edge::WriteMode::from_flag($validate_only),
             })
     }};
 }
@@ -81,27 +82,30 @@ pub(crate) use approval_request;
 /// As `attach_approval`, or the line's rejection.
 pub async fn approve<B>(
     edge: &Edge,
-    ask: &RpcCall<B>,
-    call: ApprovalRequest<'_>,
+    call: &RpcCall<B>,
+    approval_request: ApprovalRequest<'_>,
     command: Command,
 ) -> Result<(u32, u32), Refusal> {
-    let (line, state) = edge.router().read_latest(ask).await?;
-    let unsigned = call.is_unsigned_dry_run();
+    let (line, state) = edge.router().read_latest(call).await?;
+    let unsigned = approval_request.is_unsigned_dry_run();
     let command = match unsigned {
         true => command,
-        false => signed(edge, ask, &state, call.approval, command)?,
+        false => attach_approval(edge, call, &state, approval_request.approval, command)?,
     };
-    let request = (Some(call.key), call.validity);
-    let settled = match edge.propose_or_validate(ask, &line, request, command).await {
+    let request = (Some(approval_request.key), approval_request.write_mode);
+    let applied = match edge
+        .propose_or_validate(call, &line, request, command)
+        .await
+    {
         // The unsigned dry run passed every check except the signature.
         Err(Refusal::Rejected {
             rejection: Rejection::ApprovalUnsigned,
             ..
         }) if unsigned => return Ok((0, state.policy().approvals)),
-        settled => settled?,
+        applied => applied?,
     };
-    let Answer::Approved { have, need } = settled.answer else {
-        return Err(edge::unexpected(&settled.answer));
+    let Answer::Approved { have, need } = applied.answer else {
+        return Err(edge::unexpected(&applied.answer));
     };
     Ok((have, need))
 }
@@ -110,9 +114,9 @@ pub async fn approve<B>(
 ///
 /// # Errors
 /// As `attach_approval`.
-pub fn given<B>(
+pub fn verify_approval<B>(
     edge: &Edge,
-    ask: &RpcCall<B>,
+    call: &RpcCall<B>,
     state: &State,
     approval: Option<&wired::Approval>,
     act: &Act,
@@ -121,35 +125,35 @@ pub fn given<B>(
         rejection,
         clock: edge.now(state),
     };
-    let Caller::Operator(operator) = &ask.caller else {
+    let Caller::Operator(operator) = &call.caller else {
         return Err(refused(Rejection::NotAllowed));
     };
-    let said = approval.ok_or_else(|| refused(Rejection::ApprovalUnsigned))?;
+    let submitted = approval.ok_or_else(|| refused(Rejection::ApprovalUnsigned))?;
     let cluster = state
         .cluster()
         .ok_or_else(|| refused(Rejection::NotFounded))?;
-    let known = state
-        .registered(&Holder::Operator(operator.clone()))
+    let registration = state
+        .registered(&CallerId::Operator(operator.clone()))
         .ok_or_else(|| refused(Rejection::CallerRetired))?;
-    let expires_at = said
+    let expires_at = submitted
         .expire_time
         .as_ref()
         .and_then(convert::read_time)
         .ok_or_else(|| Refusal::malformed(Field::Other("approval.expire_time"), "a time"))?;
     // Reject a log index that has not been applied yet. Operators always sign a main-line index.
     let applied = edge.node().main().applied().borrow().unwrap_or_default();
-    if said.index > applied.index {
+    if submitted.index > applied.index {
         return Err(refused(Rejection::ApprovalDiffers));
     }
-    let place = (cluster, state.header().epoch);
+    let cluster_epoch = (cluster, state.header().epoch);
     let approval = Approval {
-        statement: act.statement(place, said.index, expires_at),
-        key: credential::pki::certificate::spki_fingerprint(&said.certificate)
+        statement: act.statement(cluster_epoch, submitted.index, expires_at),
+        key: credential::pki::certificate::spki_fingerprint(&submitted.certificate)
             .map_err(|_| refused(Rejection::ApprovalOtherKey))?,
-        certificate: said.certificate.clone(),
-        signature: said.signature.clone(),
+        certificate: submitted.certificate.clone(),
+        signature: submitted.signature.clone(),
     };
-    approval::verify(known.key, &approval, edge.now(state)).map_err(|error| {
+    approval::verify(registration.key, &approval, edge.now(state)).map_err(|error| {
         refused(match error {
             Error::Expired => Rejection::ApprovalExpired,
             Error::TooLong => Rejection::ApprovalTooLong,
@@ -165,8 +169,8 @@ pub fn given<B>(
 
 /// Converts an approval to a message that a third party can verify.
 #[must_use]
-pub fn statement(of: &Approval) -> wired::SignedStatement {
-    let statement = &of.statement;
+pub fn statement(approval: &Approval) -> wired::SignedStatement {
+    let statement = &approval.statement;
     wired::SignedStatement {
         cluster: statement.cluster.to_string(),
         epoch: statement.epoch,
@@ -174,8 +178,8 @@ pub fn statement(of: &Approval) -> wired::SignedStatement {
         argument_digest: statement.arguments.to_string(),
         index: statement.index,
         expire_time: Some(convert::time(statement.expires_at)),
-        key: of.key.to_string(),
-        certificate: of.certificate.clone(),
-        signature: of.signature.clone(),
+        key: approval.key.to_string(),
+        certificate: approval.certificate.clone(),
+        signature: approval.signature.clone(),
     }
 }

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use credential::Entropy;
-use credential::keys::associated::Associated;
+use credential::keys::associated::AssociatedData;
 use credential::keys::keyring::Keyring;
 use credential::pki::card::Challenge;
 use data_encoding::BASE64URL_NOPAD;
@@ -44,7 +44,7 @@ impl CardUrls {
             front_end: front_end.clone(),
             expires_at: challenge.expires_at,
         };
-        let ticket = cipher.write(&ticket, &Associated::card_ticket())?;
+        let ticket = cipher.write(&ticket, &AssociatedData::card_ticket())?;
         Some(format!("{}/card?ticket={ticket}", self.listener))
     }
 }
@@ -72,7 +72,7 @@ pub(crate) struct CardCipher<'a> {
 
 impl CardCipher<'_> {
     pub(crate) fn read_ticket(&self, text: &str) -> Option<CardTicket> {
-        self.read(text, &Associated::card_ticket())
+        self.read(text, &AssociatedData::card_ticket())
     }
 
     /// Issues a proof that `card` answered the ticket's challenge. `None` if the chain is too big.
@@ -87,7 +87,7 @@ impl CardCipher<'_> {
             card,
             expires_at: now.plus(PROOF_TTL_MS).min(ticket.expires_at),
         };
-        self.write(&proof, &Associated::card_proof())
+        self.write(&proof, &AssociatedData::card_proof())
     }
 
     /// The card in a proof, if the proof was issued for `challenge` and has not expired.
@@ -97,7 +97,7 @@ impl CardCipher<'_> {
         challenge: &Challenge,
         now: UnixMs,
     ) -> Result<CardProof, CardRejection> {
-        let proof = self.read::<HandshakeProof>(text, &Associated::card_proof());
+        let proof = self.read::<HandshakeProof>(text, &AssociatedData::card_proof());
         let proof = proof.filter(|proof| proof.challenge == fingerprint(challenge));
         let proof = proof.ok_or(CardRejection::NoProof)?;
         if now >= proof.expires_at {
@@ -106,12 +106,12 @@ impl CardCipher<'_> {
         Ok(proof.card)
     }
 
-    fn write(&self, value: &impl Serialize, purpose: &Associated) -> Option<String> {
+    fn write(&self, value: &impl Serialize, purpose: &AssociatedData) -> Option<String> {
         let encrypted = self.keyring.encrypt(&encode(value), purpose, self.entropy);
         Some(BASE64URL_NOPAD.encode(&encode(&encrypted.ok()?)))
     }
 
-    fn read<T: DeserializeOwned>(&self, text: &str, purpose: &Associated) -> Option<T> {
+    fn read<T: DeserializeOwned>(&self, text: &str, purpose: &AssociatedData) -> Option<T> {
         let text = Some(text).filter(|text| text.len() <= TEXT_BYTES_MAX)?;
         let encrypted = decode(&BASE64URL_NOPAD.decode(text.as_bytes()).ok()?).ok()?;
         decode(&self.keyring.decrypt(&encrypted, purpose).ok()?).ok()

@@ -117,8 +117,8 @@ fn prove(
     unless_revoked(edge, state, proof?)
 }
 
-fn to_proof(result: Result<card::Proved, card::Error>) -> Result<CardProof, CardRejection> {
-    let card::Proved { number, chain, .. } = result.map_err(|error| error.reason())?;
+fn to_proof(result: Result<card::VerifiedCard, card::Error>) -> Result<CardProof, CardRejection> {
+    let card::VerifiedCard { number, chain, .. } = result.map_err(|error| error.reason())?;
     Ok(CardProof { number, chain })
 }
 

@@ -4,7 +4,7 @@
 
 use std::net::IpAddr;
 
-use credential::keys::associated::Associated;
+use credential::keys::associated::AssociatedData;
 use credential::otp::code::Code;
 use credential::otp::qr;
 use credential::otp::totp::{self, LOOKBACK_STEPS, Parameters};
@@ -55,7 +55,7 @@ impl ClaimedUser {
         };
         let user_id = typed.to_uppercase();
         // Computed for known ids too, so that the timing is the same.
-        let digest = unknown(edge, state, &user_id);
+        let digest = unknown_user_digest(edge, state, &user_id);
         let account = AccountId::parse(typed)
             .ok()
             .and_then(|id| state.account(&id).cloned());
@@ -71,14 +71,14 @@ impl ClaimedUser {
 
     /// Returns the account's id, or a placeholder if the account does not exist.
     #[must_use]
-    pub fn row(&self) -> AccountId {
-        row(self.account.as_ref())
+    pub fn binding_id(&self) -> AccountId {
+        binding_id(self.account.as_ref())
     }
 }
 
 /// Returns the keyed digest under which an unknown user id's failures are counted. A former key's
 /// digest is reused if it has failures, so the count survives key rotation like an account's (S23).
-fn unknown(edge: &Edge, state: &State, user_id: &str) -> Digest {
+fn unknown_user_digest(edge: &Edge, state: &State, user_id: &str) -> Digest {
     let now = edge.now(state);
     let counted = |digest: &Digest| {
         let methods = [Method::Smartcard, Method::Otp];
@@ -94,7 +94,7 @@ fn unknown(edge: &Edge, state: &State, user_id: &str) -> Digest {
 
 /// The id that encrypted values are bound to: the account's, or a never-decrypted placeholder.
 #[must_use]
-pub fn row(account: Option<&Account>) -> AccountId {
+pub fn binding_id(account: Option<&Account>) -> AccountId {
     match account {
         Some(account) => account.id.clone(),
         None => AccountId::parse("nobody").unwrap_or_else(|never| {
@@ -109,11 +109,11 @@ pub fn row(account: Option<&Account>) -> AccountId {
 /// # Errors
 /// `MALFORMED_<FIELD>` if it is empty or too long.
 pub fn parse_password(text: &str, field: Field) -> Result<Password, Refusal> {
-    Password::parse_existing(text).map_err(|wrong| Refusal::malformed(field, &should_be(wrong)))
+    Password::parse_existing(text).map_err(|error| Refusal::malformed(field, &should_be(error)))
 }
 
-fn should_be(wrong: Malformed) -> String {
-    format!("a password; the value sent {wrong}")
+fn should_be(error: Malformed) -> String {
+    format!("a password; the value sent {error}")
 }
 
 /// Checks the account's delay after failed attempts. A delayed attempt then costs no hashing.
@@ -161,9 +161,9 @@ pub async fn verify_and_rehash(
     account: Option<&Account>,
     method: Method,
 ) -> Result<(Verdict, oneshot::Receiver<Verifier>), Refusal> {
-    let (sender, anew) = oneshot::channel();
+    let (sender, rehashed) = oneshot::channel();
     let verdict = compare(edge, lane, password, account, method, Some(sender)).await?;
-    Ok((verdict, anew))
+    Ok((verdict, rehashed))
 }
 
 async fn compare(
@@ -172,16 +172,16 @@ async fn compare(
     password: Password,
     account: Option<&Account>,
     method: Method,
-    anew: Option<oneshot::Sender<Verifier>>,
+    rehashed: Option<oneshot::Sender<Verifier>>,
 ) -> Result<Verdict, Refusal> {
     let stored = account.and_then(|account| Some((&account.id, account.password(method)?)));
     let verifier = match stored {
         None => None,
         Some((id, stored)) => {
-            let opened = edge
+            let decrypted = edge
                 .keyring()
-                .decrypt(&stored.verifier, &Associated::verifier(id, method))?;
-            let verifier = Verifier::from_bytes(&opened);
+                .decrypt(&stored.verifier, &AssociatedData::verifier(id, method))?;
+            let verifier = Verifier::from_bytes(&decrypted);
             Some(verifier.map_err(|fault| Refusal::Internal(fault.to_string()))?)
         }
     };
@@ -189,7 +189,7 @@ async fn compare(
     match edge
         .parts()
         .pool
-        .verify(lane, password, verifier, anew)
+        .verify(lane, password, verifier, rehashed)
         .await?
     {
         Typed::Right | Typed::RightAsTyped => Ok(Verdict::Right { version }),
@@ -208,7 +208,7 @@ pub async fn new_password(
     account: Option<&Account>,
     method: Method,
 ) -> Result<Sealed, Refusal> {
-    let password = Password::parse(text).map_err(|wrong| match wrong {
+    let password = Password::parse(text).map_err(|error| match error {
         Malformed::TooLong { .. } => Refusal::PasswordTooLong,
         Malformed::Empty | Malformed::TooShort { .. } | Malformed::Alphabet => {
             Refusal::Password(rules::Refusal::TooShort {
@@ -225,7 +225,7 @@ pub async fn new_password(
     };
     check_new(edge, &password, &person).await?;
     let verifier = edge.parts().pool.hash(lane, password).await?;
-    let associated = Associated::verifier(&row(account), method);
+    let associated = AssociatedData::verifier(&binding_id(account), method);
     Ok(encrypt(edge, verifier.as_bytes(), &associated)?)
 }
 
@@ -239,11 +239,11 @@ async fn check_new(edge: &Edge, password: &Password, person: &Person<'_>) -> Res
     let Some(list) = edge.parts().breached.clone() else {
         return Ok(());
     };
-    let wanted = PasswordSha1::of(password);
-    let looked = tokio::task::spawn_blocking(move || list.holds(&wanted))
+    let sha1 = PasswordSha1::from_password(password);
+    let is_breached = tokio::task::spawn_blocking(move || list.contains(&sha1))
         .await
         .map_err(|error| Refusal::Internal(error.to_string()))?;
-    match looked {
+    match is_breached {
         Ok(false) => Ok(()),
         Ok(true) => Err(Refusal::Password(rules::Refusal::Breached)),
         Err(error) => Err(Refusal::Internal(error.to_string())),
@@ -273,7 +273,7 @@ pub fn require_verifiable(edge: &Edge, state: &State, verifier: &Verifier) -> Re
 pub fn encrypt(
     edge: &Edge,
     plaintext: &[u8],
-    associated: &Associated,
+    associated: &AssociatedData,
 ) -> Result<Sealed, credential::keys::encryption::Error> {
     edge.keyring()
         .encrypt(plaintext, associated, edge.entropy())
@@ -287,7 +287,7 @@ pub fn code_proof(
     edge: &Edge,
     account: &AccountId,
     seed: Option<&Sealed>,
-    mailed: Option<(&Sealed, &Associated)>,
+    mailed: Option<(&Sealed, &AssociatedData)>,
     typed: &str,
     now: UnixMs,
 ) -> Result<CodeProof, Refusal> {
@@ -300,12 +300,16 @@ pub fn code_proof(
     let Some(seed) = seed else {
         let matched = match mailed {
             None => false,
-            Some((sealed, associated)) => matches_sealed_code(edge, sealed, associated, &typed)?,
+            Some((encrypted, associated)) => {
+                matches_encrypted_code(edge, encrypted, associated, &typed)?
+            }
         };
         return Ok(CodeProof::Mailed { matched });
     };
-    let opened = edge.keyring().decrypt(seed, &Associated::seed(account))?;
-    let seed = Seed::from_bytes(opened).map_err(|fault| Refusal::Internal(fault.to_string()))?;
+    let decrypted = edge
+        .keyring()
+        .decrypt(seed, &AssociatedData::seed(account))?;
+    let seed = Seed::from_bytes(decrypted).map_err(|fault| Refusal::Internal(fault.to_string()))?;
     // A TOTP code is also accepted shortly before its time step begins (S8).
     let latest = now.plus(edge.node().main().state().policy().totp_early_ms);
     let lookback =
@@ -316,14 +320,14 @@ pub fn code_proof(
     ))
 }
 
-fn matches_sealed_code(
+fn matches_encrypted_code(
     edge: &Edge,
-    sealed: &Sealed,
-    associated: &Associated,
+    encrypted: &Sealed,
+    associated: &AssociatedData,
     typed: &Code,
 ) -> Result<bool, Refusal> {
-    let opened = edge.keyring().decrypt(sealed, associated)?;
-    let text = std::str::from_utf8(&opened).unwrap_or_default();
+    let decrypted = edge.keyring().decrypt(encrypted, associated)?;
+    let text = std::str::from_utf8(&decrypted).unwrap_or_default();
     Ok(Code::parse(text).is_ok_and(|sent| sent.matches(typed)))
 }
 
@@ -334,7 +338,7 @@ fn matches_sealed_code(
 pub fn own_code_proof(
     edge: &Edge,
     account: &Account,
-    mailed: Option<(&Sealed, &Associated)>,
+    mailed: Option<(&Sealed, &AssociatedData)>,
     typed: &str,
     now: UnixMs,
 ) -> Result<CodeProof, Refusal> {
@@ -357,7 +361,7 @@ pub fn new_code_proof(
     typed: &str,
     now: UnixMs,
 ) -> Result<CodeProof, Refusal> {
-    let associated = Associated::procedure_code(account, procedure);
+    let associated = AssociatedData::procedure_code(account, procedure);
     match channel {
         NewChannel::Authenticator { seed } => {
             code_proof(edge, account, Some(seed), None, typed, now)
@@ -398,22 +402,22 @@ pub fn enrol(
                 .or_institution(&edge.node().main().state().policy().institution().name)
                 .uri(&secret, account, line)
                 .map_err(|fault| Refusal::Internal(fault.to_string()))?;
-            let drawn = qr::svg(&uri).map_err(|fault| Refusal::Internal(fault.to_string()))?;
+            let svg = qr::svg(&uri).map_err(|fault| Refusal::Internal(fault.to_string()))?;
             Ok(Enrolment {
                 channel: NewChannel::Authenticator {
-                    seed: encrypt(edge, secret.as_bytes(), &Associated::seed(account))?,
+                    seed: encrypt(edge, secret.as_bytes(), &AssociatedData::seed(account))?,
                 },
                 authenticator: Some(auth::AuthenticatorEnrolment {
                     otpauth_uri: plain(&uri),
                     secret_base32: plain(&secret.text()),
-                    qr_code_svg: plain(&drawn),
+                    qr_code_svg: plain(&svg),
                 }),
                 code: None,
             })
         }
         ChannelKind::Email => {
             let code = Code::random(edge.entropy());
-            let associated = Associated::procedure_code(account, procedure);
+            let associated = AssociatedData::procedure_code(account, procedure);
             Ok(Enrolment {
                 channel: NewChannel::Email {
                     code: encrypt(edge, code.as_bytes(), &associated)?,

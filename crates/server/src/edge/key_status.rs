@@ -25,13 +25,13 @@ impl KeyStatus {
     }
 
     pub(crate) fn set_problem(&self, problem: Option<String>) {
-        let mut told = self.problem.lock().unwrap_or_else(PoisonError::into_inner);
-        if *told != problem {
+        let mut current = self.problem.lock().unwrap_or_else(PoisonError::into_inner);
+        if *current != problem {
             match &problem {
                 Some(what) => tracing::warn!(what, "key problem; run tidemark key list"),
                 None => tracing::info!("the key problem is resolved"),
             }
-            *told = problem;
+            *current = problem;
         }
     }
 

@@ -11,10 +11,10 @@ use consensus::{Line, Node, Proposal};
 use credential::Entropy;
 use credential::evidence::backup::Deployment;
 use credential::keys::keyring::Keyring;
-use credential::password::breached::Breached;
+use credential::password::breached::BreachedPasswords;
 use credential::password::phc::Params;
 use credential::pki::card::Anchors;
-use domain::access::policy::Support;
+use domain::access::policy::SupportText;
 use domain::apply::outcome;
 use domain::apply::request::Key;
 use domain::auth::institution::Language;
@@ -34,7 +34,7 @@ use crate::edge::monitor::tally::Tally;
 use crate::edge::read_log::{ReadLog, ReadRecord};
 use crate::edge::request::RpcCall;
 use crate::failover::PendingPromotion;
-use crate::mail::{About, Letter, Outbox};
+use crate::mail::{Letter, MailContext, Outbox};
 use crate::transport::method_table::MethodTable;
 
 pub mod approvals;
@@ -48,7 +48,7 @@ pub mod request;
 mod router;
 mod throttle;
 
-pub use consensus::cluster::monitor::clock_check::WORD_AGE_MAX;
+pub use consensus::cluster::monitor::clock_check::STATUS_AGE_MAX;
 use key_status::KeyStatus;
 pub use router::{LineRouter, fault};
 use throttle::Throttle;
@@ -64,7 +64,7 @@ pub struct EdgeParts {
     /// The thread pool for password hashing.
     pub pool: HashingPool,
     /// The list of breached passwords, which are refused as new passwords.
-    pub breached: Option<Arc<Breached>>,
+    pub breached: Option<Arc<BreachedPasswords>>,
     /// The cost parameters for new password hashes.
     pub params: Params,
     /// The service's name in authenticator apps.
@@ -99,7 +99,7 @@ struct Inner {
     progress: ProgressTracker,
     revocation_fetches: RevocationFetches,
     tally: Mutex<Option<Tally>>,
-    waiting: PendingPromotion,
+    pending_promotion: PendingPromotion,
 }
 
 /// The components that one node's handlers share. Clones share them.
@@ -137,7 +137,7 @@ impl Edge {
                 progress: ProgressTracker::default(),
                 revocation_fetches: RevocationFetches::default(),
                 tally: Mutex::default(),
-                waiting: PendingPromotion::default(),
+                pending_promotion: PendingPromotion::default(),
                 parts,
             }),
         }
@@ -162,8 +162,8 @@ impl Edge {
     }
 
     /// The promotion terms that were signed at this node and wait for more approvals.
-    pub(crate) fn waiting(&self) -> &PendingPromotion {
-        &self.inner.waiting
+    pub(crate) fn pending_promotion(&self) -> &PendingPromotion {
+        &self.inner.pending_promotion
     }
 
     /// Selects and reads the line of a call.
@@ -215,13 +215,13 @@ impl Edge {
 
     /// Queues the mail for a code that log entry `entry` stored. `state` must include that entry.
     pub fn mail(&self, to: &Email, letter: Letter, state: &State, entry: LogId) {
-        let about = About::of(state, entry);
+        let about = MailContext::for_entry(state, entry);
         self.parts().outbox.post(&to.address, letter, about);
     }
 
     /// The support contact that refusals name (R11).
     #[must_use]
-    pub fn support(&self) -> Support {
+    pub fn support(&self) -> SupportText {
         self.node().main().state().policy().support()
     }
 
@@ -239,32 +239,32 @@ impl Edge {
     #[must_use]
     pub fn status(&self, refusal: Refusal) -> Status {
         let state = self.node().main().state();
-        status::in_zone(refusal, &self.support(), &state.calendar().zone)
+        status::from_refusal_in_zone(refusal, &self.support(), &state.calendar().zone)
     }
 
     /// The first checks of a write by a token holder: the request id, then `admit_token_holder`.
     pub(crate) fn begin_write<B: prost::Message>(
         &self,
-        ask: &RpcCall<B>,
+        call: &RpcCall<B>,
         request_id: &str,
         client_address: &str,
     ) -> Result<(Key, Option<IpAddr>), Refusal> {
-        let key = ask.key(request_id, self.keyring())?;
-        Ok((key, self.admit_token_holder(ask, client_address)?))
+        let key = call.key(request_id, self.keyring())?;
+        Ok((key, self.admit_token_holder(call, client_address)?))
     }
 
     /// Returns the client's address. A call without a live token counts against its rate limit.
     pub(crate) fn admit_token_holder<B>(
         &self,
-        ask: &RpcCall<B>,
+        call: &RpcCall<B>,
         client_address: &str,
     ) -> Result<Option<IpAddr>, Refusal> {
-        let address = ask.client_address(client_address)?;
+        let address = call.client_address(client_address)?;
         let state = self.router().serving_line().state();
-        let has_token = ask.live_token(&state, self.now(&state)).is_ok();
-        if !has_token && throttle::origin(ask, address).is_some() {
-            self.router().line(ask)?;
-            self.throttle().charge(ask, address)?;
+        let has_token = call.live_token(&state, self.now(&state)).is_ok();
+        if !has_token && throttle::origin(call, address).is_some() {
+            self.router().line(call)?;
+            self.throttle().charge(call, address)?;
         }
         Ok(address)
     }
@@ -275,13 +275,13 @@ impl Edge {
     /// The state machine's rejection, or the line's error.
     pub async fn propose<B>(
         &self,
-        ask: &RpcCall<B>,
+        call: &RpcCall<B>,
         line: &Line,
         request: Option<Key>,
         command: Command,
     ) -> Result<AppliedCommand, Refusal> {
         let proposal = Proposal {
-            actor: ask.caller.actor(),
+            actor: call.caller.actor(),
             request,
             command,
         };
@@ -297,7 +297,7 @@ impl Edge {
             | line::Error::Storage(_)
             | line::Error::TooLarge { .. } => self.router().line_error(line, error),
         })?;
-        settled(outcome)
+        into_applied(outcome)
     }
 
     /// As `propose`, or in validate-only mode applies the command to a copy of the state (AIP-163).
@@ -306,21 +306,21 @@ impl Edge {
     /// As `propose`.
     pub async fn propose_or_validate<B>(
         &self,
-        ask: &RpcCall<B>,
+        call: &RpcCall<B>,
         line: &Line,
-        (request, validity): (Option<Key>, WriteMode),
+        (request, write_mode): (Option<Key>, WriteMode),
         command: Command,
     ) -> Result<AppliedCommand, Refusal> {
-        match validity {
-            WriteMode::Commit => return self.propose(ask, line, request, command).await,
+        match write_mode {
+            WriteMode::Commit => return self.propose(call, line, request, command).await,
             WriteMode::ValidateOnly => {}
         }
         // A dry run's rejections reveal state, so it counts as a read. It uses the latest state,
         // not this node's possibly stale copy, and is recorded in the read log.
         let state = line.read_state().await?;
         self.reads()
-            .record(ask, &state, ReadRecord::new("validate only".to_owned(), 1))?;
-        self.validate(ask, (line, state), request, command)
+            .record(call, &state, ReadRecord::new("validate only".to_owned(), 1))?;
+        self.validate(call, (line, state), request, command)
     }
 
     /// Applies the command to a copy of `state`, without proposing it.
@@ -329,7 +329,7 @@ impl Edge {
     /// The rejection.
     pub fn validate<B>(
         &self,
-        ask: &RpcCall<B>,
+        call: &RpcCall<B>,
         (line, state): (&Line, Arc<State>),
         request: Option<Key>,
         command: Command,
@@ -349,9 +349,9 @@ impl Edge {
                 offset_ms: None,
             }),
         };
-        let asked = Envelope {
+        let envelope = Envelope {
             at: now,
-            actor: ask.caller.actor(),
+            actor: call.caller.actor(),
             line: id.clone(),
             request,
             command,
@@ -359,7 +359,7 @@ impl Edge {
         at.index = at.index.saturating_add(1);
         domain::apply(&mut state, &id, at, &advance);
         at.index = at.index.saturating_add(1);
-        settled(domain::apply(&mut state, &id, at, &asked).outcome)
+        into_applied(domain::apply(&mut state, &id, at, &envelope).outcome)
     }
 
     fn digest_of_request(&self, key: &Key, context: &str, value: &[u8]) -> Digest {
@@ -369,7 +369,7 @@ impl Edge {
 
     /// Derives 16 secret bytes from a request key, so that a retry gets the same ids and nonces.
     #[must_use]
-    pub fn derived(&self, context: &str, key: &Key) -> [u8; 16] {
+    pub fn derive_bytes(&self, context: &str, key: &Key) -> [u8; 16] {
         let mut value = [0; 48];
         for (byte, from) in value.iter_mut().zip(key.id.0.iter().chain(&key.body.0)) {
             *byte = *from;
@@ -404,7 +404,7 @@ impl WriteMode {
 }
 
 /// Converts a command's outcome to a handler's result. Rejections become refusals.
-fn settled(outcome: Outcome) -> Result<AppliedCommand, Refusal> {
+fn into_applied(outcome: Outcome) -> Result<AppliedCommand, Refusal> {
     let Outcome { at, clock, result } = outcome;
     match result {
         outcome::Result::FailedAttempt(Answer::Refused(rejection)) => Err(Refusal::Rejected {

@@ -25,7 +25,7 @@ pub struct ReadLog(Arc<ReadLogInner>);
 struct ReadLogInner {
     node: consensus::Node,
     trail: Trail,
-    named: checkpoint::Trail,
+    trail_id: checkpoint::Trail,
     /// The last record's time. It keeps the times in order if the clock steps back slightly.
     last: Mutex<UnixMs>,
 }
@@ -67,14 +67,14 @@ struct Reader {
 }
 
 impl Reader {
-    fn of<B>(ask: &RpcCall<B>, state: &State) -> Self {
-        let actor = ask.caller.actor().to_string();
-        let token = match &ask.caller {
-            Caller::FrontEnd(..) => ask.token,
+    fn from_call<B>(call: &RpcCall<B>, state: &State) -> Self {
+        let actor = call.caller.actor().to_string();
+        let token = match &call.caller {
+            Caller::FrontEnd(..) => call.token,
             Caller::BackEnd(_) | Caller::Operator(_) | Caller::Node(_) | Caller::Script(_) => None,
         };
         let person = token.and_then(|id| state.tokens().get(&id, state.header().clock));
-        let path = ask.rpc.path.as_str();
+        let path = call.rpc.path.as_str();
         Self {
             by: person.map_or_else(|| actor.clone(), |token| token.account.to_string()),
             participant: person.map(|token| token.participant.clone()),
@@ -129,8 +129,8 @@ pub struct WatchRecord {
 
 impl WatchRecord {
     /// Adds to the number of events sent to the watcher.
-    pub fn count(&mut self, told: usize) {
-        self.count = self.count.saturating_add(told);
+    pub fn count(&mut self, sent: usize) {
+        self.count = self.count.saturating_add(sent);
     }
 }
 
@@ -156,7 +156,7 @@ impl ReadLog {
         Ok(Self(Arc::new(ReadLogInner {
             node: node.clone(),
             trail,
-            named: checkpoint::Trail::Reads {
+            trail_id: checkpoint::Trail::Reads {
                 cluster: node.cluster(),
                 node: NodeId(node.id().0),
             },
@@ -167,7 +167,7 @@ impl ReadLog {
     /// The identifier of this trail in checkpoints.
     #[must_use]
     pub fn trail(&self) -> checkpoint::Trail {
-        self.0.named.clone()
+        self.0.trail_id.clone()
     }
 
     /// The head of the hash chain.
@@ -240,12 +240,12 @@ impl ReadLog {
     /// `Internal` if the record cannot be written. The data must then not be returned.
     pub fn record<B>(
         &self,
-        ask: &RpcCall<B>,
+        call: &RpcCall<B>,
         state: &State,
         read: ReadRecord,
     ) -> Result<(), Refusal> {
         let detail = format!("{}: {}", read.filter.trim(), read.count);
-        let reader = Reader::of(ask, state);
+        let reader = Reader::from_call(call, state);
         self.append_or_refuse(reader.row(Kind::Read, (read.account, detail)))
     }
 
@@ -255,11 +255,11 @@ impl ReadLog {
     /// As `record`.
     pub fn record_watch<B>(
         &self,
-        ask: &RpcCall<B>,
+        call: &RpcCall<B>,
         state: &State,
         filter: String,
     ) -> Result<WatchRecord, Refusal> {
-        let reader = Reader::of(ask, state);
+        let reader = Reader::from_call(call, state);
         self.append_or_refuse(reader.row(Kind::WatchBegun, (None, filter)))?;
         Ok(WatchRecord {
             log: self.clone(),
@@ -276,20 +276,20 @@ impl ReadLog {
         &self,
         counts: &[(Option<IpAddr>, u32)],
     ) -> Result<(), audit::Error> {
-        let of_each = counts.iter().map(|(address, count)| {
+        let per_address = counts.iter().map(|(address, count)| {
             let from = address.map_or_else(|| "other addresses".to_owned(), |at| at.to_string());
             format!("{count} from {from}")
         });
-        let of_each: Vec<String> = of_each.collect();
-        let detail = format!("outside a session: {}", of_each.join(", "));
+        let per_address: Vec<String> = per_address.collect();
+        let detail = format!("outside a session: {}", per_address.join(", "));
         let node = Actor::Node(self.0.node.id()).to_string();
         let row = row(Kind::AttemptsUnheard, &node, detail);
         self.append(row)
     }
 
     fn append_or_refuse(&self, row: Row) -> Result<(), Refusal> {
-        let noted = self.append(row);
-        noted.map_err(|error| {
+        let appended = self.append(row);
+        appended.map_err(|error| {
             Refusal::Internal(format!(
                 "cannot record the read in the read log: {error}; check the data disk"
             ))

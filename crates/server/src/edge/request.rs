@@ -47,11 +47,11 @@ pub struct RpcCall<B> {
     /// The caller's deadline, from the `grpc-timeout` header.
     pub deadline: Option<Instant>,
     /// The person's address as reported by the proxy, for gRPC-Web calls.
-    pub seen_at: Option<IpAddr>,
+    pub proxied_address: Option<IpAddr>,
     /// The person's address, set by `client_address`.
     pub(crate) address: OnceLock<IpAddr>,
     /// The consistency of the call's first `view_main` read. The gate flags the response from it.
-    pub(crate) looked: Arc<OnceLock<ReadConsistency>>,
+    pub(crate) read_consistency: Arc<OnceLock<ReadConsistency>>,
     /// The request message.
     pub body: B,
 }
@@ -66,8 +66,8 @@ impl<B> RpcCall<B> {
         let CallContext {
             caller,
             rpc,
-            looked,
-        } = called(&extensions)?;
+            read_consistency,
+        } = call_context(&extensions)?;
         Ok(Self {
             caller,
             rpc: rpc.ok_or_else(|| {
@@ -76,11 +76,11 @@ impl<B> RpcCall<B> {
             token: token(&metadata),
             reason: reason(&metadata)?,
             deadline: deadline(&metadata),
-            seen_at: extensions
+            proxied_address: extensions
                 .get::<ProxiedAddress>()
                 .map(|ProxiedAddress(address)| *address),
             address: OnceLock::new(),
-            looked,
+            read_consistency,
             body,
         })
     }
@@ -134,7 +134,7 @@ impl<B> RpcCall<B> {
             let should_be = format!("at most {REASON_BYTES_MAX} bytes");
             return Err(Refusal::malformed(Field::Other("reason"), &should_be));
         }
-        check_shown("reason", field)?;
+        check_display_text("reason", field)?;
         Ok(match field {
             "" => self.reason.clone().unwrap_or_default(),
             field => field.to_owned(),
@@ -149,7 +149,7 @@ impl<B> RpcCall<B> {
                 "one IP address, with or without a port",
             )
         };
-        let address = match self.seen_at {
+        let address = match self.proxied_address {
             Some(seen) => seen,
             None if field.is_empty() => return Ok(None),
             None => client_address::parse(field).ok_or_else(malformed)?,
@@ -177,9 +177,9 @@ impl<B> RpcCall<B> {
             token: self.token,
             reason: self.reason,
             deadline: self.deadline,
-            seen_at: self.seen_at,
+            proxied_address: self.proxied_address,
             address: self.address,
-            looked: self.looked,
+            read_consistency: self.read_consistency,
             body,
         }
     }
@@ -223,23 +223,23 @@ impl<B: Message> RpcCall<B> {
 ///
 /// # Errors
 /// `INVALID_ARGUMENT`, naming the field.
-pub fn check_shown(field: &'static str, text: &str) -> Result<(), Refusal> {
-    if text.contains(domain::primitives::text::misleads) {
+pub fn check_display_text(field: &'static str, text: &str) -> Result<(), Refusal> {
+    if text.contains(domain::primitives::text::is_misleading) {
         let should_be = "one line, without control characters or marks of direction";
         return Err(Refusal::malformed(Field::Other(field), should_be));
     }
     Ok(())
 }
 
-fn called(extensions: &Extensions) -> Result<CallContext, Refusal> {
+fn call_context(extensions: &Extensions) -> Result<CallContext, Refusal> {
     extensions.get::<CallContext>().cloned().ok_or_else(|| {
         Refusal::Internal("the call reached a handler without passing the gate".to_owned())
     })
 }
 
 fn token(metadata: &MetadataMap) -> Option<TokenId> {
-    let shown = metadata.get("authorization")?.to_str().ok()?;
-    let token = Token::parse(shown.strip_prefix(BEARER)?).ok()?;
+    let header = metadata.get("authorization")?.to_str().ok()?;
+    let token = Token::parse(header.strip_prefix(BEARER)?).ok()?;
     Some(token.digest())
 }
 
@@ -256,7 +256,7 @@ fn reason(metadata: &MetadataMap) -> Result<Option<String>, Refusal> {
         return Err(malformed());
     }
     let text = std::str::from_utf8(&bytes).map_err(|_| malformed())?;
-    check_shown("reason", text)?;
+    check_display_text("reason", text)?;
     Ok(Some(text.to_owned()))
 }
 

@@ -72,9 +72,9 @@ impl LineRouter {
 
     /// Reads the main line for an operator. Operators need these reads most during an outage, so
     /// an unconfirmed read returns local state, and the gate flags the response.
-    pub(crate) async fn view_main<B>(&self, ask: &RpcCall<B>) -> StateView {
+    pub(crate) async fn view_main<B>(&self, call: &RpcCall<B>) -> StateView {
         let view = self.view_main_unflagged().await;
-        let _first_read_counts = ask.looked.set(view.consistency);
+        let _first_read_counts = call.read_consistency.set(view.consistency);
         view
     }
 
@@ -102,12 +102,12 @@ impl LineRouter {
     /// # Errors
     /// For the serving line: `CLOCK_OFF`, `CENTRE_NOT_SERVING`, `BRANCH_OPEN`, `CENTRE_CHANGING`,
     /// and `SESSION_CLOSED` for front ends.
-    pub fn line<B>(&self, ask: &RpcCall<B>) -> Result<Line, Refusal> {
-        match ask.rpc.line {
+    pub fn line<B>(&self, call: &RpcCall<B>) -> Result<Line, Refusal> {
+        match call.rpc.line {
             Target::Main | Target::None => Ok(self.node.main()),
             Target::Serving => {
                 let line = self.serving_line();
-                self.admit(&line.state(), ask)?;
+                self.admit(&line.state(), call)?;
                 Ok(line)
             }
         }
@@ -117,10 +117,10 @@ impl LineRouter {
     ///
     /// # Errors
     /// As `line`, or if the line cannot be read.
-    pub async fn read_latest<B>(&self, ask: &RpcCall<B>) -> Result<(Line, Arc<State>), Refusal> {
-        let line = self.line(ask)?;
+    pub async fn read_latest<B>(&self, call: &RpcCall<B>) -> Result<(Line, Arc<State>), Refusal> {
+        let line = self.line(call)?;
         let state = line.read_state().await;
-        self.read(ask, line, state)
+        self.read(call, line, state)
     }
 
     /// Looks up the target of a change in local state, and in the latest state only if that fails.
@@ -131,15 +131,15 @@ impl LineRouter {
     /// As `read_latest`, or the error of `find`.
     pub async fn find<B, T>(
         &self,
-        ask: &RpcCall<B>,
+        call: &RpcCall<B>,
         find: impl Fn(&State) -> Result<T, Refusal>,
     ) -> Result<(Line, T), Refusal> {
-        let line = self.line(ask)?;
+        let line = self.line(call)?;
         let here = find(&line.state());
         if let Ok(found) = here {
             return Ok((line, found));
         }
-        let (line, state) = self.read_latest(ask).await?;
+        let (line, state) = self.read_latest(call).await?;
         let found = find(&state)?;
         Ok((line, found))
     }
@@ -150,24 +150,24 @@ impl LineRouter {
     /// As `read_latest`.
     pub async fn read_recent<B>(
         &self,
-        ask: &RpcCall<B>,
+        call: &RpcCall<B>,
         age_max: Duration,
     ) -> Result<(Line, Arc<State>), Refusal> {
-        let line = self.line(ask)?;
+        let line = self.line(call)?;
         let state = line.read_recent(age_max).await;
-        self.read(ask, line, state)
+        self.read(call, line, state)
     }
 
     fn read<B>(
         &self,
-        ask: &RpcCall<B>,
+        call: &RpcCall<B>,
         line: Line,
         state: Result<Arc<State>, line::Error>,
     ) -> Result<(Line, Arc<State>), Refusal> {
         let state = state.map_err(|error| self.line_error(&line, error))?;
-        match ask.rpc.line {
+        match call.rpc.line {
             // Admit again: the latest state may include a boundary that the local state lacked.
-            Target::Serving => self.admit(&state, ask)?,
+            Target::Serving => self.admit(&state, call)?,
             Target::Main | Target::None => {}
         }
         Ok((line, state))
@@ -176,7 +176,7 @@ impl LineRouter {
     /// The open branch, else the main line.
     #[must_use]
     pub fn serving_line(&self) -> Line {
-        let fence = self.node.main().state().header().fence.clone();
+        let paused_for = self.node.main().state().header().fence.clone();
         self.node
             .branch()
             .filter(|branch| {
@@ -187,7 +187,7 @@ impl LineRouter {
                     LineId::Branch { session, .. } => {
                         let line = &state.header().line;
                         !state.header().ended
-                            && (fence.as_ref() == Some(session)
+                            && (paused_for.as_ref() == Some(session)
                                 || self.node.order_store().runs_unplanned(line))
                     }
                     LineId::Main => false,
@@ -207,13 +207,13 @@ impl LineRouter {
         match line.leader() {
             Some(leader) if leader == me => {
                 let voters = line.group().membership().voters;
-                let heard = voters
+                let reachable = voters
                     .iter()
-                    .filter(|voter| self.node.monitor().hears(**voter))
+                    .filter(|voter| self.node.monitor().is_reachable(**voter))
                     .count();
-                heard > voters.len() / 2
+                reachable > voters.len() / 2
             }
-            Some(leader) => self.node.monitor().hears(leader),
+            Some(leader) => self.node.monitor().is_reachable(leader),
             None => false,
         }
     }
@@ -239,7 +239,7 @@ impl LineRouter {
                     .node
                     .main()
                     .group()
-                    .is_not_led_by(elsewhere(state, serving)) =>
+                    .has_no_voter_among(nodes_outside(state, serving)) =>
             {
                 Err(Rejection::CentreSwitching { to })
             }
@@ -293,15 +293,15 @@ impl LineRouter {
 
     /// Admits front ends during an open session at this centre, and other callers between sessions
     /// too. Admits nobody if the clock is off or the main line is paused.
-    fn admit<B>(&self, state: &State, ask: &RpcCall<B>) -> Result<(), Refusal> {
+    fn admit<B>(&self, state: &State, call: &RpcCall<B>) -> Result<(), Refusal> {
         if !self.node.clock_verdict().is_good() {
             return Err(Refusal::Line(line::Error::ClockOff));
         }
         let header = state.header();
         if let (LineId::Main, Some(session)) = (&header.line, &header.fence) {
-            return Err(self.fenced(state, session, ask));
+            return Err(self.paused_refusal(state, session, call));
         }
-        match (state.open_session(self.now(state)), &ask.caller) {
+        match (state.open_session(self.now(state)), &call.caller) {
             (Ok(_), _) => self
                 .check_serves_here(state)
                 .map_err(|rejection| self.rejected(rejection, state)),
@@ -312,20 +312,20 @@ impl LineRouter {
             (
                 Err(rejection @ Rejection::SessionClosed { .. }),
                 Caller::FrontEnd(..) | Caller::Node(_),
-            ) => Err(self.refused_outside(ask, rejection, state)),
+            ) => Err(self.refused_outside(call, rejection, state)),
             (Err(rejection), _) => Err(self.rejected(rejection, state)),
         }
     }
 
     /// The refusal while a branch pauses the main line. A call that already ran on the branch would
     /// run twice here, and the branch's tokens are unknown here.
-    fn fenced<B>(&self, state: &State, session: &SessionId, ask: &RpcCall<B>) -> Refusal {
+    fn paused_refusal<B>(&self, state: &State, session: &SessionId, call: &RpcCall<B>) -> Refusal {
         let now = self.now(state);
         let serves = state.plan(session).filter(|plan| match plan.phase {
             Phase::Opening | Phase::Open => plan.session.holds(now) && !self.has_ended(session),
             Phase::Closed | Phase::RolledOver | Phase::Abandoned => false,
         });
-        match (serves, &ask.caller) {
+        match (serves, &call.caller) {
             (Some(plan), _) if self.is_here(&plan.session.centre) => Refusal::CentreChanging {
                 session: session.clone(),
             },
@@ -340,7 +340,7 @@ impl LineRouter {
             // The pause lasts until rollover, but outside the session no centre serves logins.
             (None, Caller::FrontEnd(..) | Caller::Node(_)) => {
                 let next = next_opening(state, now);
-                self.refused_outside(ask, Rejection::SessionClosed { next }, state)
+                self.refused_outside(call, Rejection::SessionClosed { next }, state)
             }
         }
     }
@@ -349,29 +349,40 @@ impl LineRouter {
     fn has_ended(&self, session: &SessionId) -> bool {
         self.node.branch().is_some_and(|branch| {
             let state = branch.state();
-            let is_of = match &state.header().line {
-                LineId::Branch { session: of, .. } => of == session,
+            let is_same_session = match &state.header().line {
+                LineId::Branch {
+                    session: branch_session,
+                    ..
+                } => branch_session == session,
                 LineId::Main => false,
             };
-            is_of && state.header().ended
+            is_same_session && state.header().ended
         })
     }
 
     /// Counts the refusal locally, because no line accepts entries outside a session.
-    fn refused_outside<B>(&self, ask: &RpcCall<B>, rejection: Rejection, state: &State) -> Refusal {
+    fn refused_outside<B>(
+        &self,
+        call: &RpcCall<B>,
+        rejection: Rejection,
+        state: &State,
+    ) -> Refusal {
         self.refused_outside_session.fetch_add(1, Ordering::Relaxed);
-        self.outside_session.count(ask.address.get().copied());
+        self.outside_session.count(call.address.get().copied());
         self.rejected(rejection, state)
     }
 }
 
 /// The nodes of all centres except `excluded`.
-fn elsewhere<'a>(state: &'a State, than: &'a CentreName) -> impl Iterator<Item = NodeId> + 'a {
+fn nodes_outside<'a>(
+    state: &'a State,
+    excluded: &'a CentreName,
+) -> impl Iterator<Item = NodeId> + 'a {
     let centres = state
         .centres()
         .into_iter()
         .flat_map(|centres| centres.all());
-    let others = centres.filter(move |centre| centre.name != *than);
+    let others = centres.filter(move |centre| centre.name != *excluded);
     others.flat_map(|centre| centre.nodes.iter().map(|node| node.id))
 }
 

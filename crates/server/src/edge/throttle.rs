@@ -33,10 +33,10 @@ impl Throttle {
     /// that refuse everybody, so that those refusals are free.
     pub(crate) fn charge<B>(
         &self,
-        ask: &RpcCall<B>,
+        call: &RpcCall<B>,
         address: Option<IpAddr>,
     ) -> Result<(), Refusal> {
-        let Some(origin) = origin(ask, address) else {
+        let Some(origin) = origin(call, address) else {
             return Ok(());
         };
         let now = self.node.time();
@@ -53,27 +53,32 @@ impl Throttle {
     /// the address cannot block it. `in_progress` must not depend on whether an account exists (S23).
     pub(crate) fn charge_step<B>(
         &self,
-        ask: &RpcCall<B>,
+        call: &RpcCall<B>,
         address: Option<IpAddr>,
         in_progress: Option<[u8; 16]>,
     ) -> Result<(), Refusal> {
         let now = self.node.time();
-        match in_progress.is_some_and(|id| self.limiter.goes_on(id, now)) {
+        match in_progress.is_some_and(|id| self.limiter.try_free_follow_up(id, now)) {
             true => Ok(()),
-            false => self.charge(ask, address),
+            false => self.charge(call, address),
         }
     }
 
     /// Refunds the address after the account's holder has authenticated.
-    pub(crate) fn refund<B>(&self, ask: &RpcCall<B>, address: Option<IpAddr>, account: &AccountId) {
-        if let Some(origin) = origin(ask, address) {
-            self.limiter.give_back(&origin, account, self.node.time());
+    pub(crate) fn refund<B>(
+        &self,
+        call: &RpcCall<B>,
+        address: Option<IpAddr>,
+        account: &AccountId,
+    ) {
+        if let Some(origin) = origin(call, address) {
+            self.limiter.refund(&origin, account, self.node.time());
         }
     }
 }
 
-pub(super) fn origin<B>(ask: &RpcCall<B>, address: Option<IpAddr>) -> Option<Origin> {
-    match &ask.caller {
+pub(super) fn origin<B>(call: &RpcCall<B>, address: Option<IpAddr>) -> Option<Origin> {
+    match &call.caller {
         Caller::FrontEnd(id, _) => Some((id.clone(), address.map(rate_limit_key))),
         Caller::BackEnd(_) | Caller::Operator(_) | Caller::Node(_) | Caller::Script(_) => None,
     }

@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use consensus::Node;
-use consensus::cluster::failover::promotion::{self, Report};
-use consensus::cluster::monitor::clock_check::WORD_AGE_MAX;
+use consensus::cluster::failover::promotion::{self, FreezeReport};
+use consensus::cluster::monitor::clock_check::STATUS_AGE_MAX;
 use consensus::cluster::node::Error;
 use credential::Entropy;
 use domain::apply::planted::{self, Fault};
 use domain::topology::centre::Centres;
-use domain::topology::promotion::{Certificate, LossEvidence, SealId, Stopped};
+use domain::topology::promotion::{FencedPrimaryReport, FreezeId, LossEvidence, PromotionOrder};
 use domain::{CentreName, NodeId, State};
 use futures::future::join_all;
 use tokio::process::Command;
@@ -40,23 +40,26 @@ pub(super) struct FenceOutcome {
     /// The nodes that confirmed that they have stopped.
     pub(super) fenced: Vec<NodeId>,
     /// The evidence about data loss; `None` when an accepted order is repeated.
-    pub(super) found: Option<LossEvidence>,
+    pub(super) loss_evidence: Option<LossEvidence>,
 }
 
 /// The promotion order of a rival main line in this node's epoch.
-pub(super) fn rival_order(node: &Node) -> Option<Certificate> {
+pub(super) fn rival_order(node: &Node) -> Option<PromotionOrder> {
     let standing = node.failover().standing();
     let is_current = standing.is_contested(node.main().reference().epoch);
     standing.conflicting.filter(|_| is_current)
 }
 
 /// Refuses unless the order accepts the data loss that was found.
-pub(super) fn check_loss(order: &Certificate, found: Option<&LossEvidence>) -> Result<(), Refusal> {
+pub(super) fn check_loss(
+    order: &PromotionOrder,
+    loss_evidence: Option<&LossEvidence>,
+) -> Result<(), Refusal> {
     if planted::is(Fault::SkipLossCheck) {
         return Ok(());
     }
     let accepted = order.terms.accepted_loss;
-    match found.map(LossEvidence::claim) {
+    match loss_evidence.map(LossEvidence::claim) {
         Some((loss, why)) if !accepted.covers(loss) => Err(not_promoted(format!(
             "a loss of {accepted} cannot be claimed; it is {loss}: {why}"
         ))),
@@ -102,8 +105,8 @@ impl<'a> OldPrimary<'a> {
     /// The members with a recent heartbeat.
     pub(super) fn reachable(&self) -> Vec<NodeId> {
         let is_recent = |member: &NodeId| {
-            let contact = self.node.monitor().heard().from(*member);
-            contact.is_some_and(|(age, _)| age <= WORD_AGE_MAX)
+            let contact = self.node.monitor().statuses().latest(*member);
+            contact.is_some_and(|(age, _)| age <= STATUS_AGE_MAX)
         };
         self.members.iter().copied().filter(is_recent).collect()
     }
@@ -123,8 +126,8 @@ impl<'a> OldPrimary<'a> {
         mut self,
         entropy: &dyn Entropy,
         hook: Option<&Path>,
-        order: &Certificate,
-        new: Option<(LossEvidence, Report)>,
+        order: &PromotionOrder,
+        new: Option<(LossEvidence, FreezeReport)>,
     ) -> Result<FenceOutcome, Refusal> {
         // The order stops a node for good, so send it only if fencing can succeed. A rival line has
         // stopped already.
@@ -133,14 +136,14 @@ impl<'a> OldPrimary<'a> {
             return Err(self.not_fenced(&OrderReplies::default()));
         }
         let mut frozen = BTreeMap::new();
-        let mut found = None;
+        let mut loss_evidence = None;
         if let Some((mut new, best)) = new {
             if self.is_reachable() && !self.is_rival {
                 (new.stopped, frozen) = self.freeze(entropy, &best).await;
             }
-            found = Some(new);
+            loss_evidence = Some(new);
         }
-        let outcome = self.stop(hook, order, found, &frozen).await;
+        let outcome = self.stop(hook, order, loss_evidence, &frozen).await;
         if outcome.is_err() {
             // Nodes that accepted the order stay stopped.
             self.release(&frozen).await;
@@ -152,8 +155,8 @@ impl<'a> OldPrimary<'a> {
     async fn freeze(
         &mut self,
         entropy: &dyn Entropy,
-        new: &Report,
-    ) -> (Option<Stopped>, BTreeMap<NodeId, SealId>) {
+        new: &FreezeReport,
+    ) -> (Option<FencedPrimaryReport>, BTreeMap<NodeId, FreezeId>) {
         let reports = FreezeReports::collect(self.node, entropy, self.members.clone()).await;
         let Some(best) = reports.best().ok().filter(|_| reports.has_majority()) else {
             self.release(&reports.ids()).await;
@@ -167,15 +170,17 @@ impl<'a> OldPrimary<'a> {
     async fn stop(
         &self,
         hook: Option<&Path>,
-        order: &Certificate,
-        mut found: Option<LossEvidence>,
-        frozen: &BTreeMap<NodeId, SealId>,
+        order: &PromotionOrder,
+        mut loss_evidence: Option<LossEvidence>,
+        frozen: &BTreeMap<NodeId, FreezeId>,
     ) -> Result<FenceOutcome, Refusal> {
-        check_loss(order, found.as_ref())?;
-        let is_silent = found.as_ref().is_some_and(|found| found.stopped.is_none());
+        check_loss(order, loss_evidence.as_ref())?;
+        let is_silent = loss_evidence
+            .as_ref()
+            .is_some_and(|loss_evidence| loss_evidence.stopped.is_none());
         let timeout = match is_silent && !self.is_rival {
-            true => promotion::SILENT_MAX,
-            false => promotion::ANSWER_MAX,
+            true => promotion::SILENT_PROBE_TIMEOUT,
+            false => promotion::PROMOTION_RPC_TIMEOUT,
         };
         let replies = self.send_order(order, frozen, timeout).await;
         let is_acknowledged = self.is_majority(replies.fenced.len());
@@ -187,12 +192,15 @@ impl<'a> OldPrimary<'a> {
         // frozen until it accepted the order. A node that an operator released meanwhile refuses it.
         let stayed = replies.fenced.iter().filter(|id| frozen.contains_key(id));
         let is_reading_valid = self.is_majority(stayed.count());
-        if let Some(found) = &mut found {
-            found.stopped = found.stopped.filter(|_| is_reading_valid);
+        if let Some(loss_evidence) = &mut loss_evidence {
+            loss_evidence.stopped = loss_evidence.stopped.filter(|_| is_reading_valid);
         }
-        check_loss(order, found.as_ref())?;
-        if let Some(stopped) = found.as_mut().and_then(|found| found.stopped.as_mut()) {
-            stopped.gave_up |= replies.degraded;
+        check_loss(order, loss_evidence.as_ref())?;
+        if let Some(stopped) = loss_evidence
+            .as_mut()
+            .and_then(|loss_evidence| loss_evidence.stopped.as_mut())
+        {
+            stopped.had_degraded |= replies.degraded;
         }
         let fencing = match hook {
             _ if is_acknowledged => Fencing::Acknowledged,
@@ -203,15 +211,15 @@ impl<'a> OldPrimary<'a> {
         Ok(FenceOutcome {
             fencing,
             fenced: replies.fenced,
-            found,
+            loss_evidence,
         })
     }
 
     /// Sends the order to every member. A frozen one accepts only if it was not released since.
     async fn send_order(
         &self,
-        order: &Certificate,
-        frozen: &BTreeMap<NodeId, SealId>,
+        order: &PromotionOrder,
+        frozen: &BTreeMap<NodeId, FreezeId>,
         timeout: Duration,
     ) -> OrderReplies {
         let calls = self.members.iter().map(|member| async move {
@@ -219,7 +227,7 @@ impl<'a> OldPrimary<'a> {
             let call = self
                 .node
                 .failover_client()
-                .show_unless_released(*member, order, freeze);
+                .send_order_if_frozen(*member, order, freeze);
             (*member, tokio::time::timeout(timeout, call).await)
         });
         let mut replies = OrderReplies::default();
@@ -231,7 +239,7 @@ impl<'a> OldPrimary<'a> {
                 }
                 Ok(Err(error)) => {
                     tracing::warn!(%node, %error, "old primary did not accept the promotion order");
-                    if let Error::OtherCertificate { node, .. } = error {
+                    if let Error::ConflictingOrder { node, .. } = error {
                         replies.on_other_order.push(node);
                     }
                 }
@@ -254,12 +262,12 @@ impl<'a> OldPrimary<'a> {
         false
     }
 
-    async fn release(&self, frozen: &BTreeMap<NodeId, SealId>) {
+    async fn release(&self, frozen: &BTreeMap<NodeId, FreezeId>) {
         let calls = frozen.iter().map(|(node, freeze)| async move {
             if let Err(error) = self
                 .node
                 .failover_client()
-                .ask_to_release(*node, *freeze)
+                .request_release(*node, *freeze)
                 .await
             {
                 tracing::error!(%node, %error, "cannot release a frozen node");

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use consensus::Node;
-use consensus::cluster::failover::promotion::{self, Report};
+use consensus::cluster::failover::promotion::{self, FreezeReport};
 use credential::Entropy;
 use domain::NodeId;
-use domain::topology::promotion::SealId;
+use domain::topology::promotion::FreezeId;
 
 use super::not_promoted;
 use crate::convert::status::Refusal;
@@ -16,7 +16,7 @@ const ROUNDS_MAX: usize = 3;
 
 /// Each node's report, or the reason why it could not be frozen.
 #[derive(Debug, Default)]
-pub struct FreezeReports(pub BTreeMap<NodeId, Result<Report, String>>);
+pub struct FreezeReports(pub BTreeMap<NodeId, Result<FreezeReport, String>>);
 
 impl FreezeReports {
     /// Freezes `members`, or reads them again if they are frozen. The membership in the best log
@@ -29,12 +29,12 @@ impl FreezeReports {
         let mut reports = Self::default();
         for _ in 0..ROUNDS_MAX {
             let epoch = node.main().reference().epoch.saturating_add(1);
-            let mut id = SealId([0; 16]);
+            let mut id = FreezeId([0; 16]);
             entropy.fill(&mut id.0);
             let targets = members.iter().copied().collect();
             let replies = node
                 .failover_client()
-                .collect_seals(targets, epoch, id)
+                .freeze_nodes(targets, epoch, id)
                 .await
                 .into_iter();
             reports.0 = replies
@@ -48,12 +48,12 @@ impl FreezeReports {
         reports
     }
 
-    pub(super) fn frozen(&self) -> Vec<&Report> {
+    pub(super) fn frozen(&self) -> Vec<&FreezeReport> {
         self.0.values().flatten().collect()
     }
 
     /// The freeze id of each frozen node.
-    pub(super) fn ids(&self) -> BTreeMap<NodeId, SealId> {
+    pub(super) fn ids(&self) -> BTreeMap<NodeId, FreezeId> {
         let frozen = self.0.values().flatten();
         frozen.map(|report| (report.node, report.seal.id)).collect()
     }
@@ -65,7 +65,7 @@ impl FreezeReports {
     }
 
     /// The report with the most up-to-date log.
-    pub(super) fn best(&self) -> Result<&Report, Refusal> {
+    pub(super) fn best(&self) -> Result<&FreezeReport, Refusal> {
         promotion::best(self.frozen()).ok_or_else(|| {
             let problems = self.0.values().filter_map(|reply| reply.as_ref().err());
             let problems = problems.cloned().collect::<Vec<_>>().join("; ");

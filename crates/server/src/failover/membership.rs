@@ -9,7 +9,7 @@ use consensus::Node;
 use consensus::cluster::failover::dropped::FoundTail;
 use domain::audit::Row;
 use domain::topology::centre::Centres;
-use domain::topology::centre::nodes::{Change, Tail};
+use domain::topology::centre::nodes::{Change, DroppedTail};
 use domain::topology::cluster;
 use domain::{CentreName, NodeId, Rejection, State};
 
@@ -44,7 +44,7 @@ fn not_reinstated(why: impl ToString) -> Refusal {
 /// # Errors
 /// The state's own rejection if it has one, so that nobody retries an impossible change.
 pub fn check_quorum(node: &Node, state: &State, change: &Change) -> Result<(), Refusal> {
-    if node.membership().goes_on_through(change) {
+    if node.membership().keeps_quorum_during(change) {
         return Ok(());
     }
     let invalid = domain::topology::centre::may_change_nodes(state, change).err();
@@ -101,12 +101,12 @@ pub async fn check_new_address(node: &Node, state: &State, change: &Change) -> R
 pub async fn preserve_tail(
     node: &Node,
     state: &State,
-    tail: &Tail,
+    tail: &DroppedTail,
 ) -> Result<Vec<NodeId>, Refusal> {
     let primary = &centres(node, state)?.primary;
     let members: Vec<NodeId> = primary.nodes.iter().map(|member| member.id).collect();
     let needed = members.len() / 2 + 1;
-    let kept_at = node.dropped_tails().have_tail_kept(tail, members).await;
+    let kept_at = node.dropped_tails().replicate_tail(tail, members).await;
     if kept_at.len() < needed {
         return Err(not_reinstated(format!(
             "the entries to be dropped were copied to {} nodes of {}, and {needed} are needed",
@@ -135,12 +135,12 @@ pub async fn assess_reinstatement(
     // Keep only the last incarnation of each node slot.
     let mut slots = BTreeSet::new();
     let retired = centres.retired.iter().rev();
-    let retired = retired.filter(|(id, was)| was.centre == *name && slots.insert(id.place()));
+    let retired = retired.filter(|(id, was)| was.centre == *name && slots.insert(id.slot()));
     let mut retired: Vec<_> = retired.collect();
     retired.reverse();
     let members = retired.iter().map(|(id, _)| **id).collect();
     // A machine that has since taken over a slot does not have the old primary's log.
-    retired.retain(|(id, _)| centres.at_place(**id).is_none());
+    retired.retain(|(id, _)| centres.node_in_slot(**id).is_none());
     if retired.is_empty() {
         return Err(not_reinstated(format!(
             "{name} has no retired nodes to reinstate; use tidemark node replace for single nodes"
@@ -166,7 +166,7 @@ pub async fn assess_reinstatement(
     let records = records.await.map_err(not_reinstated)?;
     let returning = retired.iter().filter(|(id, _)| !dead.contains(id));
     let add = returning.map(|(id, was)| cluster::Node {
-        id: centres.next_at(**id),
+        id: centres.next_id_in_slot(**id),
         address: was.address.clone(),
     });
     Ok(Reinstatement {

@@ -7,11 +7,11 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use consensus::Node;
-use consensus::cluster::failover::promotion::Report;
+use consensus::cluster::failover::promotion::FreezeReport;
 use credential::Entropy;
-use domain::access::approval::{Act, Approval, By};
+use domain::access::approval::{Act, Approval, ApprovalMap};
 use domain::topology::cluster::Centre;
-use domain::topology::promotion::{Certificate, Loss, LossEvidence, Stopped, Terms};
+use domain::topology::promotion::{FencedPrimaryReport, Loss, LossEvidence, PromotionOrder, Terms};
 use domain::{CentreName, NodeId, OperatorId, Rejection, State};
 use futures::future::join_all;
 use tokio::time::{Duration, Instant};
@@ -27,15 +27,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Terms that were approved at this node and wait for more approvals. Lost on restart.
 #[derive(Debug, Default)]
-pub struct PendingPromotion(Mutex<Option<(Terms, By)>>);
+pub struct PendingPromotion(Mutex<Option<(Terms, ApprovalMap)>>);
 
 impl PendingPromotion {
-    pub(crate) fn read(&self) -> Option<(Terms, By)> {
+    pub(crate) fn read(&self) -> Option<(Terms, ApprovalMap)> {
         let pending = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         pending.clone()
     }
 
-    fn set(&self, pending: Option<(Terms, By)>) {
+    fn set(&self, pending: Option<(Terms, ApprovalMap)>) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = pending;
     }
 }
@@ -48,7 +48,7 @@ pub struct Assessment {
     /// The state of each node of the centre.
     pub reports: FreezeReports,
     /// The report that the new main line would continue from.
-    pub best: Report,
+    pub best: FreezeReport,
     /// Explains the loss in `terms`.
     pub loss_reason: &'static str,
     /// The loss if the reachable old primary is fenced and never degraded.
@@ -77,7 +77,7 @@ pub struct Progress {
 /// An approved promotion that is ready for [`Coordinator::start`].
 #[derive(Debug)]
 pub struct Decision {
-    order: Certificate,
+    order: PromotionOrder,
     deadline: Instant,
     /// How the old primary was stopped.
     pub fencing: Fencing,
@@ -107,12 +107,15 @@ impl Coordinator<'_> {
         let centre = self.own_centre()?;
         self.refuse_if_fenced(&centre)?;
         let standing = self.node.failover().standing();
-        if let Some(Certificate { terms, .. }) = &standing.accepted {
+        if let Some(PromotionOrder { terms, .. }) = &standing.accepted {
             let (main, is_own) = (self.node.main(), terms.centre == centre.name);
             let is_contested = standing.conflicting.is_some() || standing.apart >= terms.epoch;
             if is_own && !is_contested && main.state().header().epoch < terms.epoch {
                 // Already promoted. The new line starts unless too many nodes were lost since.
-                drop(self.started(terms, Instant::now() + START_TIMEOUT).await);
+                drop(
+                    self.wait_until_started(terms, Instant::now() + START_TIMEOUT)
+                        .await,
+                );
             }
         }
         self.refuse_at_primary(&centre)?;
@@ -126,14 +129,14 @@ impl Coordinator<'_> {
     pub async fn assess(&self, centre: &Centre) -> Result<Assessment, Refusal> {
         let was_frozen = self.node.failover().standing().sealed.is_some();
         let reports = self.freeze(centre).await;
-        let (found, best) = self.summarise(&reports)?;
-        let (loss, loss_reason) = found.claim();
+        let (loss_evidence, best) = self.summarise(&reports)?;
+        let (loss, loss_reason) = loss_evidence.claim();
         let state = self.final_state().await?;
         let old = OldPrimary::find(self.node, &state, &centre.name);
         let is_reachable = old.as_ref().is_some_and(OldPrimary::is_reachable);
-        let stopped = is_reachable.then_some(Stopped {
-            gave_up: false,
-            beyond: None,
+        let stopped = is_reachable.then_some(FencedPrimaryReport {
+            had_degraded: false,
+            extra_entries: None,
         });
         let left_out = reports.0.iter().filter(|(_, reply)| reply.is_err());
         let terms = Terms {
@@ -145,7 +148,7 @@ impl Coordinator<'_> {
             left_out: left_out.map(|(node, _)| *node).collect(),
             accepted_loss: loss,
             accepts_split_brain: false,
-            old: self.node.main_named(),
+            old: self.node.main_line_digest(),
             reason: String::new(),
         };
         Ok(Assessment {
@@ -153,7 +156,12 @@ impl Coordinator<'_> {
             reports,
             best,
             loss_reason,
-            best_loss: LossEvidence { stopped, ..found }.claim().0,
+            best_loss: LossEvidence {
+                stopped,
+                ..loss_evidence
+            }
+            .claim()
+            .0,
             reachable: old.as_ref().map(OldPrimary::reachable).unwrap_or_default(),
             old_primary: old.map(|old| old.name),
             was_frozen,
@@ -178,7 +186,7 @@ impl Coordinator<'_> {
         let deadline = Instant::now() + START_TIMEOUT;
         let centre = self.own_centre()?;
         let state = self.final_state().await?;
-        if state.certificate().map(|order| &order.terms) == Some(&terms) {
+        if state.promotion_order().map(|order| &order.terms) == Some(&terms) {
             return Err(rejected(self.node, &state, Rejection::AlreadySo));
         }
         let accepted = self.node.failover().standing().accepted;
@@ -200,7 +208,9 @@ impl Coordinator<'_> {
         };
         let outcome = self.fence(&state, &order, new).await?;
         let as_signed = (order.terms.accepted_loss, "as accepted by the operators");
-        let (loss, loss_reason) = outcome.found.map_or(as_signed, |found| found.claim());
+        let (loss, loss_reason) = outcome
+            .loss_evidence
+            .map_or(as_signed, |loss_evidence| loss_evidence.claim());
         progress.decision = Some(Decision {
             order,
             deadline,
@@ -219,14 +229,15 @@ impl Coordinator<'_> {
     pub async fn start(&self, decision: &Decision) -> Result<(), Refusal> {
         let order = &decision.order;
         let voters = order.terms.voters.keys();
-        let calls = voters.map(|voter| self.node.failover_client().show_certificate(*voter, order));
+        let calls = voters.map(|voter| self.node.failover_client().send_order(*voter, order));
         if let Some(error) = join_all(calls).await.into_iter().find_map(Result::err) {
             tracing::error!(%error, "new primary did not accept the promotion order");
             return Err(not_promoted(format!(
                 "{error}; repeat the command: the nodes that accepted the order will continue"
             )));
         }
-        self.started(&order.terms, decision.deadline).await?;
+        self.wait_until_started(&order.terms, decision.deadline)
+            .await?;
         self.pending.set(None);
         Ok(())
     }
@@ -239,7 +250,8 @@ impl Coordinator<'_> {
     pub fn releasable_centre(&self) -> Result<Centre, Refusal> {
         let centre = self.own_centre()?;
         let members = centre.nodes.iter();
-        let mut peers = members.filter_map(|member| self.node.monitor().heard().from(member.id));
+        let mut peers =
+            members.filter_map(|member| self.node.monitor().statuses().latest(member.id));
         let may_be_frozen = self.node.failover().standing().releasable().is_some()
             || peers.any(|(_, status)| status.lines.iter().any(|line| !line.running));
         if !may_be_frozen {
@@ -251,7 +263,7 @@ impl Coordinator<'_> {
     /// Releases the centre's frozen nodes, and returns those that were released.
     pub async fn release(&self, centre: &Centre) -> Vec<NodeId> {
         let calls = member_ids(centre).into_iter().map(|node| async move {
-            match self.node.failover_client().ask_to_release_any(node).await {
+            match self.node.failover_client().request_release_any(node).await {
                 Ok(was_frozen) => was_frozen.then_some(node),
                 Err(error) => {
                     tracing::error!(%node, %error, "cannot release a frozen node");
@@ -289,7 +301,7 @@ impl Coordinator<'_> {
     fn refuse_if_fenced(&self, centre: &Centre) -> Result<(), Refusal> {
         let epoch = self.node.main().reference().epoch;
         match self.node.failover().standing().accepted {
-            Some(Certificate { terms, .. })
+            Some(PromotionOrder { terms, .. })
                 if terms.centre != centre.name && epoch < terms.epoch =>
             {
                 Err(not_promoted(format!(
@@ -311,7 +323,7 @@ impl Coordinator<'_> {
             format!("node {id} is not in {0}: use a node of {0}", terms.centre)
         } else if self.is_settled_primary(&centre) {
             format!("{} is already the primary", centre.name)
-        } else if terms.old != self.node.main_named() {
+        } else if terms.old != self.node.main_line_digest() {
             format!("the terms continue another main line than node {id} has: assess again")
         } else {
             return Ok(());
@@ -321,7 +333,7 @@ impl Coordinator<'_> {
 
     /// The state at the end of this node's log. Terms and approvals are validated against it.
     async fn final_state(&self) -> Result<Arc<State>, Refusal> {
-        let state = self.node.failover().promoted_from().await;
+        let state = self.node.failover().promotion_state().await;
         state.map_err(|error| not_promoted(error.to_string()))
     }
 
@@ -330,17 +342,17 @@ impl Coordinator<'_> {
     }
 
     /// The evidence about data loss at the new primary, and its best log.
-    fn summarise(&self, reports: &FreezeReports) -> Result<(LossEvidence, Report), Refusal> {
+    fn summarise(&self, reports: &FreezeReports) -> Result<(LossEvidence, FreezeReport), Refusal> {
         let best = reports.best()?;
-        let found = LossEvidence {
+        let loss_evidence = LossEvidence {
             nodes: reports.0.len(),
-            sealed: reports.frozen().len(),
+            frozen: reports.frozen().len(),
             mode: best.mode,
             degraded: best.degraded,
             stopped: None,
             contested: rival_order(self.node).is_some(),
         };
-        Ok((found, best.clone()))
+        Ok((loss_evidence, best.clone()))
     }
 
     /// Adds the caller's approval to the unexpired approvals of the same terms.
@@ -350,7 +362,7 @@ impl Coordinator<'_> {
         terms: Terms,
         dead: &BTreeSet<NodeId>,
         verify: impl FnOnce(&State, &Act) -> Result<(OperatorId, Approval), Refusal>,
-    ) -> Result<Certificate, Refusal> {
+    ) -> Result<PromotionOrder, Refusal> {
         let old = OldPrimary::find(self.node, state, &terms.centre);
         if matches!(terms.accepted_loss, Loss::AtMost(_))
             && old.is_some_and(|old| !old.is_reachable())
@@ -370,7 +382,7 @@ impl Coordinator<'_> {
         by.retain(|_, approval| now < approval.statement.expires_at);
         by.insert(operator, approval);
         self.pending.set(Some((terms.clone(), by.clone())));
-        Ok(Certificate { terms, by })
+        Ok(PromotionOrder { terms, by })
     }
 
     /// Reads the frozen nodes again, and refuses terms that no longer describe them.
@@ -378,7 +390,7 @@ impl Coordinator<'_> {
         &self,
         terms: &Terms,
         centre: &Centre,
-    ) -> Result<(LossEvidence, Report), Refusal> {
+    ) -> Result<(LossEvidence, FreezeReport), Refusal> {
         let reports = self.freeze(centre).await;
         check_reports(terms, &reports)?;
         self.summarise(&reports)
@@ -387,23 +399,23 @@ impl Coordinator<'_> {
     async fn fence(
         &self,
         state: &State,
-        order: &Certificate,
-        new: Option<(LossEvidence, Report)>,
+        order: &PromotionOrder,
+        new: Option<(LossEvidence, FreezeReport)>,
     ) -> Result<FenceOutcome, Refusal> {
         if let Some(old) = OldPrimary::find(self.node, state, &order.terms.centre) {
             return old.fence(self.entropy, self.fence_hook, order, new).await;
         }
-        let found = new.map(|(found, _)| found);
-        check_loss(order, found.as_ref())?;
+        let loss_evidence = new.map(|(loss_evidence, _)| loss_evidence);
+        check_loss(order, loss_evidence.as_ref())?;
         Ok(FenceOutcome {
             fencing: Fencing::Acknowledged,
             fenced: Vec::new(),
-            found,
+            loss_evidence,
         })
     }
 
     /// Waits until the new main line has started on this node.
-    async fn started(&self, terms: &Terms, deadline: Instant) -> Result<(), Refusal> {
+    async fn wait_until_started(&self, terms: &Terms, deadline: Instant) -> Result<(), Refusal> {
         while Instant::now() < deadline {
             if self.node.main().state().header().epoch == terms.epoch {
                 return Ok(());

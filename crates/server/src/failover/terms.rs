@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use consensus::cluster::failover::promotion::Report;
+use consensus::cluster::failover::promotion::FreezeReport;
 use domain::NodeId;
 use domain::topology::promotion::Terms;
 
@@ -59,7 +59,7 @@ pub(super) fn check_reports(terms: &Terms, reports: &FreezeReports) -> Result<()
         return stale(format!("node {node} has entries after {boundary}"));
     }
     let frozen = reports.frozen().into_iter();
-    let (voters, others): (Vec<&Report>, Vec<&Report>) =
+    let (voters, others): (Vec<&FreezeReport>, Vec<&FreezeReport>) =
         frozen.partition(|report| terms.voters.contains_key(&report.node));
     if let Some(alive) = others.first().filter(|_| !is_majority(terms)) {
         let node = alive.node;
@@ -69,7 +69,7 @@ pub(super) fn check_reports(terms: &Terms, reports: &FreezeReports) -> Result<()
     }
     // The new line could not start without this state.
     let has_genesis =
-        |report: &&Report| report.last == terms.boundary && report.digest == terms.genesis;
+        |report: &&FreezeReport| report.last == terms.boundary && report.digest == terms.genesis;
     if voters.len() == terms.voters.len() && !voters.iter().any(has_genesis) {
         let boundary = terms.boundary;
         return stale(format!(

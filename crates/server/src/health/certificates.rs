@@ -3,23 +3,23 @@
 
 use std::collections::BTreeMap;
 
-use consensus::cluster::monitor::facts::Certificate;
+use consensus::cluster::monitor::facts::CertificateExpiry;
 use domain::UnixMs;
 
 /// The earliest expiry under each name.
-pub(crate) fn earliest(all: &[Certificate]) -> BTreeMap<&str, UnixMs> {
+pub(crate) fn earliest(all: &[CertificateExpiry]) -> BTreeMap<&str, UnixMs> {
     by_name(all, Ord::min)
 }
 
 /// When the node's own chain expired, if it has. One expired link breaks the chain.
-pub(crate) fn chain_expired_at(all: &[Certificate], now: UnixMs) -> Option<UnixMs> {
+pub(crate) fn chain_expired_at(all: &[CertificateExpiry], now: UnixMs) -> Option<UnixMs> {
     earliest(all).remove("node").filter(|at| *at < now)
 }
 
 /// The TLS anchor files in which every anchor has expired. Card anchors are excluded, because they
 /// are checked against the cluster's clock, which may be simulated.
 pub(crate) fn expired_anchors(
-    all: &[Certificate],
+    all: &[CertificateExpiry],
     now: UnixMs,
 ) -> impl Iterator<Item = (&str, UnixMs)> {
     let latest = by_name(all, Ord::max).into_iter();
@@ -28,7 +28,10 @@ pub(crate) fn expired_anchors(
     })
 }
 
-fn by_name(all: &[Certificate], pick: fn(UnixMs, UnixMs) -> UnixMs) -> BTreeMap<&str, UnixMs> {
+fn by_name(
+    all: &[CertificateExpiry],
+    pick: fn(UnixMs, UnixMs) -> UnixMs,
+) -> BTreeMap<&str, UnixMs> {
     let mut dates = BTreeMap::new();
     for one in all {
         let date = dates.entry(one.name.as_str()).or_insert(one.not_after);
@@ -41,8 +44,8 @@ fn by_name(all: &[Certificate], pick: fn(UnixMs, UnixMs) -> UnixMs) -> BTreeMap<
 mod tests {
     use super::*;
 
-    fn file(name: &str, dates: &[u64]) -> Vec<Certificate> {
-        let certificate = |date: &u64| Certificate {
+    fn file(name: &str, dates: &[u64]) -> Vec<CertificateExpiry> {
+        let certificate = |date: &u64| CertificateExpiry {
             name: name.to_owned(),
             not_after: UnixMs(*date),
         };

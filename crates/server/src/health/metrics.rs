@@ -45,29 +45,29 @@ struct ModeLabel {
 }
 
 /// The routes of the metrics listener.
-pub fn page(edge: &Edge, answers: &RpcMetrics) -> axum::Router {
-    let (edge, answers) = (edge.clone(), answers.clone());
+pub fn page(edge: &Edge, rpc_metrics: &RpcMetrics) -> axum::Router {
+    let (edge, rpc_metrics) = (edge.clone(), rpc_metrics.clone());
     plain_http::router(&["/metrics"], KIND, move |_| {
         let mut text = String::new();
-        match text::encode(&mut text, &registry(&edge, &answers)) {
+        match text::encode(&mut text, &registry(&edge, &rpc_metrics)) {
             Ok(()) => (StatusCode::OK, text),
             Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")),
         }
     })
 }
 
-fn gauge(figures: &mut Registry, name: &str, help: &str, value: i64) {
+fn gauge(metrics: &mut Registry, name: &str, help: &str, value: i64) {
     let gauge: Gauge = Gauge::default();
     gauge.set(value);
-    figures.register(name, help, gauge);
+    metrics.register(name, help, gauge);
 }
 
 fn signed(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
 }
 
-fn registry(edge: &Edge, answers: &RpcMetrics) -> Registry {
-    let mut figures = Registry::with_prefix("tidemark");
+fn registry(edge: &Edge, rpc_metrics: &RpcMetrics) -> Registry {
+    let mut metrics = Registry::with_prefix("tidemark");
     let node = edge.node();
     let state = node.main().state();
     let centres = node.centres();
@@ -79,62 +79,62 @@ fn registry(edge: &Edge, answers: &RpcMetrics) -> Registry {
         ("node", node.id().to_string()),
         ("centre", centre),
     ]);
-    figures.register("node", "This node's id, centre and version", build);
+    metrics.register("node", "This node's id, centre and version", build);
     gauge(
-        &mut figures,
+        &mut metrics,
         "serving",
         "1 if people can log in at this node now",
         i64::from(probes::open_session(edge).is_ok()),
     );
     gauge(
-        &mut figures,
+        &mut metrics,
         "clock_good",
         "1 if this node's clock agrees with its peers'",
         i64::from(node.clock_verdict().is_good()),
     );
-    faults(&mut figures, edge);
-    protection(&mut figures, &state, edge.now(&state));
+    faults(&mut metrics, edge);
+    protection(&mut metrics, &state, edge.now(&state));
     gauge(
-        &mut figures,
+        &mut metrics,
         "rollover_overdue",
         "1 while a closed branch is past the time of its automatic rollover",
         i64::from(is_rollover_overdue(&state, edge.now(&state))),
     );
-    revocation_lists(&mut figures, edge);
-    lines(&mut figures, edge);
-    peers(&mut figures, edge);
-    machine(&mut figures, edge);
-    edge.parts().outbox.stats().register(&mut figures);
+    revocation_lists(&mut metrics, edge);
+    lines(&mut metrics, edge);
+    peers(&mut metrics, edge);
+    machine(&mut metrics, edge);
+    edge.parts().outbox.stats().register(&mut metrics);
     gauge(
-        &mut figures,
+        &mut metrics,
         "notices_waiting",
         "Notices on the main line that have not been mailed yet",
         i64::try_from(state.outbox().len()).unwrap_or(i64::MAX),
     );
-    figures.register(
+    metrics.register(
         "passwords_hashed",
         "Password hashes computed, for verification and for new passwords",
         ConstCounter::new(edge.parts().pool.hashed()),
     );
-    answers.register(&mut figures);
-    edge.revocation_fetches().register(&mut figures);
-    figures
+    rpc_metrics.register(&mut metrics);
+    edge.revocation_fetches().register(&mut metrics);
+    metrics
 }
 
-fn faults(figures: &mut Registry, edge: &Edge) {
+fn faults(metrics: &mut Registry, edge: &Edge) {
     let node = edge.node();
     let is_ready = probes::readiness(edge).is_ok();
     let help = "1 if /readyz returns 200";
-    gauge(figures, "ready", help, i64::from(is_ready));
+    gauge(metrics, "ready", help, i64::from(is_ready));
     let is_frozen = node.failover().standing().releasable().is_some();
     let help = "1 while this node is frozen for a promotion";
-    gauge(figures, "frozen", help, i64::from(is_frozen));
+    gauge(metrics, "frozen", help, i64::from(is_frozen));
     let held = node.clock_step_held_ms().unwrap_or(0).div_ceil(1_000);
     let help = "A forward step of the machine's clock that this node ignores for now";
-    gauge(figures, "clock_step_held_seconds", help, signed(held));
+    gauge(metrics, "clock_step_held_seconds", help, signed(held));
     if let ClockVerdict::Good { ahead_ms } | ClockVerdict::Off { ahead_ms } = node.clock_verdict() {
         let help = "How far this machine's clock is ahead of its peers'; absent until compared";
-        gauge(figures, "clock_offset_milliseconds", help, ahead_ms);
+        gauge(metrics, "clock_offset_milliseconds", help, ahead_ms);
     }
 }
 
@@ -147,20 +147,20 @@ fn is_rollover_overdue(state: &domain::State, now: UnixMs) -> bool {
 }
 
 /// Registers the replication mode, and how often and how long replication has degraded.
-fn protection(figures: &mut Registry, state: &domain::State, now: UnixMs) {
+fn protection(metrics: &mut Registry, state: &domain::State, now: UnixMs) {
     let protection = state.header().protection;
     gauge(
-        figures,
+        metrics,
         "protection_degraded",
         "1 while replication is degraded to asynchronous",
         i64::from(protection.degraded_since.is_some()),
     );
-    figures.register(
+    metrics.register(
         "protection_degradations",
         "Times that replication degraded to asynchronous",
         ConstCounter::new(protection.degraded_count),
     );
-    figures.register(
+    metrics.register(
         "protection_degraded_seconds",
         "Total time with degraded replication, including the current period",
         ConstCounter::new(Duration::from_millis(protection.degraded_ms_at(now)).as_secs_f64()),
@@ -168,11 +168,11 @@ fn protection(figures: &mut Registry, state: &domain::State, now: UnixMs) {
     let mode: Family<ModeLabel, Gauge> = Family::default();
     let name = state.policy().protection.name().to_owned();
     mode.get_or_create(&ModeLabel { mode: name }).set(1);
-    figures.register("protection_mode", "The configured replication mode", mode);
+    metrics.register("protection_mode", "The configured replication mode", mode);
 }
 
 /// Registers the earliest deadlines of the revocation lists that card logins depend on, if any.
-fn revocation_lists(figures: &mut Registry, edge: &Edge) {
+fn revocation_lists(metrics: &mut Registry, edge: &Edge) {
     let state = edge.router().serving_line().state();
     let (anchors, now) = (edge.parts().anchors.get(), edge.now(&state));
     let earliest = state
@@ -182,16 +182,16 @@ fn revocation_lists(figures: &mut Registry, edge: &Edge) {
     let Some(list) = earliest else { return };
     let help = "When the next update of a revocation list is due, in Unix time";
     let due = signed(list.next_update.0 / 1_000);
-    gauge(figures, "revocation_list_due_seconds", help, due);
+    gauge(metrics, "revocation_list_due_seconds", help, due);
     let help = "When cards are refused for want of that update, in Unix time";
     let expiry = signed(list.usable_until(state.policy()).0 / 1_000);
-    gauge(figures, "revocation_list_expiry_seconds", help, expiry);
+    gauge(metrics, "revocation_list_expiry_seconds", help, expiry);
 }
 
 /// A per-line metric: its name, its help text, and a function that computes its value.
 type LineMetric = (&'static str, &'static str, fn(&Edge, &Line) -> u64);
 
-fn lines(figures: &mut Registry, edge: &Edge) {
+fn lines(metrics: &mut Registry, edge: &Edge) {
     let all: [LineMetric; 8] = [
         ("line_running", "1 while the line runs here", |_, line| {
             u64::from(crate::edge::fault(line).is_none() && line.running().is_ok())
@@ -233,34 +233,34 @@ fn lines(figures: &mut Registry, edge: &Edge) {
     for (name, help, value) in all {
         let family: Family<LineLabel, Gauge> = Family::default();
         for line in std::iter::once(node.main()).chain(node.branch()) {
-            let of = match line.reference().line {
+            let label = match line.reference().line {
                 LineId::Main => "main".to_owned(),
                 LineId::Branch { session, .. } => session.to_string(),
             };
-            let gauge = family.get_or_create(&LineLabel { line: of });
+            let gauge = family.get_or_create(&LineLabel { line: label });
             gauge.set(signed(value(edge, &line)));
         }
-        figures.register(name, help, family);
+        metrics.register(name, help, family);
     }
 }
 
-fn peers(figures: &mut Registry, edge: &Edge) {
+fn peers(metrics: &mut Registry, edge: &Edge) {
     let node = edge.node();
-    let heard: Family<NodeLabel, Gauge> = Family::default();
+    let last_contact: Family<NodeLabel, Gauge> = Family::default();
     for peer in node.peers().others() {
-        if let Some((ago, _)) = node.monitor().heard().from(peer.node) {
+        if let Some((ago, _)) = node.monitor().statuses().latest(peer.node) {
             let ago_ms = i64::try_from(ago.as_millis()).unwrap_or(i64::MAX);
-            let of = NodeLabel { node: peer.node.0 };
-            heard.get_or_create(&of).set(ago_ms);
+            let label = NodeLabel { node: peer.node.0 };
+            last_contact.get_or_create(&label).set(ago_ms);
         }
     }
     let help = "Time since the last contact with a peer; absent before the first contact";
-    figures.register("peer_heard_milliseconds", help, heard);
+    metrics.register("peer_heard_milliseconds", help, last_contact);
 }
 
-fn machine(figures: &mut Registry, edge: &Edge) {
+fn machine(metrics: &mut Registry, edge: &Edge) {
     let facts = edge.node().monitor().facts();
-    if let Some(room) = facts.room {
+    if let Some(room) = facts.disk {
         for (name, help, value) in [
             (
                 "disk_free_bytes",
@@ -273,16 +273,18 @@ fn machine(figures: &mut Registry, edge: &Edge) {
                 room.total_bytes,
             ),
         ] {
-            gauge(figures, name, help, signed(value));
+            gauge(metrics, name, help, signed(value));
         }
     }
-    let ends: Family<CertificateLabel, Gauge> = Family::default();
+    let expiries: Family<CertificateLabel, Gauge> = Family::default();
     for (name, not_after) in certificates::earliest(&facts.certificates) {
-        let of = CertificateLabel {
+        let label = CertificateLabel {
             certificate: name.to_owned(),
         };
-        ends.get_or_create(&of).set(signed(not_after.0 / 1_000));
+        expiries
+            .get_or_create(&label)
+            .set(signed(not_after.0 / 1_000));
     }
     let help = "When the earliest certificate of a file expires, in Unix time";
-    figures.register("certificate_expiry_seconds", help, ends);
+    metrics.register("certificate_expiry_seconds", help, expiries);
 }

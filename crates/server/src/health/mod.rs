@@ -19,7 +19,7 @@ pub mod metrics;
 pub mod probes;
 
 /// How often a watch polls. Polling is needed because sessions open by the clock, with no event.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Returns whether a service is serving, or `None` if this listener does not have it.
 pub type Probe = Arc<dyn Fn(&str) -> Option<bool> + Send + Sync>;
@@ -45,7 +45,7 @@ impl Service {
     }
 }
 
-fn answer(serving: Option<bool>) -> HealthCheckResponse {
+fn health_response(serving: Option<bool>) -> HealthCheckResponse {
     let status = match serving {
         Some(true) => ServingStatus::Serving,
         Some(false) => ServingStatus::NotServing,
@@ -66,7 +66,7 @@ impl Health for Service {
     ) -> Result<Response<HealthCheckResponse>, Status> {
         let service = request.into_inner().service;
         match (self.probe)(&service) {
-            Some(serving) => Ok(Response::new(answer(Some(serving)))),
+            Some(serving) => Ok(Response::new(health_response(Some(serving)))),
             None => Err(Status::not_found("this listener has no such service")),
         }
     }
@@ -77,15 +77,15 @@ impl Health for Service {
     ) -> Result<Response<Self::WatchStream>, Status> {
         let service = request.into_inner().service;
         let probe = Arc::clone(&self.probe);
-        let changes = stream::unfold(None, move |said: Option<Option<bool>>| {
+        let changes = stream::unfold(None, move |reported: Option<Option<bool>>| {
             let (probe, service) = (Arc::clone(&probe), service.clone());
             async move {
                 let mut now = probe(&service);
-                while said == Some(now) {
-                    tokio::time::sleep(LOOK_EVERY).await;
+                while reported == Some(now) {
+                    tokio::time::sleep(POLL_INTERVAL).await;
                     now = probe(&service);
                 }
-                Some((Ok(answer(now)), Some(now)))
+                Some((Ok(health_response(now)), Some(now)))
             }
         });
         // An open watch would delay the node's stop.
@@ -93,7 +93,7 @@ impl Health for Service {
         let stopped = async move {
             let _node_gone = stopping.wait_for(|stop| *stop).await;
         };
-        let last = stream::iter([Ok(answer(Some(false)))]);
+        let last = stream::iter([Ok(health_response(Some(false)))]);
         let changes = changes.take_until(stopped).chain(last);
         Ok(Response::new(changes.boxed()))
     }
@@ -109,8 +109,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_watch_reports_each_change_once_and_ends_when_the_node_stops() {
         let serving = Arc::new(AtomicBool::new(false));
-        let seen = Arc::clone(&serving);
-        let probe: Probe = Arc::new(move |name| (name == "a").then(|| seen.load(Ordering::SeqCst)));
+        let flag = Arc::clone(&serving);
+        let probe: Probe = Arc::new(move |name| (name == "a").then(|| flag.load(Ordering::SeqCst)));
         let (stop, stopping) = watch::channel(false);
         let service = Service { probe, stopping };
         let request = |name: &str| {
@@ -127,7 +127,7 @@ mod tests {
         assert!(service.check(request("b")).await.is_err());
         stop.send_replace(true);
         let rest = watch.map(|change| change.unwrap().status()).collect();
-        let rest: Vec<_> = tokio::time::timeout(LOOK_EVERY, rest).await.unwrap();
+        let rest: Vec<_> = tokio::time::timeout(POLL_INTERVAL, rest).await.unwrap();
         assert_eq!(rest, [ServingStatus::NotServing]);
     }
 }

@@ -8,7 +8,7 @@ use lettre::message::{Body, Mailbox};
 use lettre::{Address, Message};
 use zeroize::Zeroizing;
 
-use super::{About, DeliveryError, DeliveryStep, FailureCause, Letter, Mark, address};
+use super::{DeliveryError, DeliveryStep, FailureCause, Letter, MailContext, Mark, address};
 
 const DRILL_WARNING: &str = "DRILL: changes made in this session are discarded afterwards.\n";
 const DRILL_WARNING_CHINESE: &str = "演習：在本節作出的變更不會保留。\n";
@@ -27,7 +27,7 @@ pub(super) struct OutgoingMessage<'a> {
     pub(super) from: &'a Mailbox,
     pub(super) to: Address,
     letter: &'a Letter,
-    about: &'a About,
+    about: &'a MailContext,
 }
 
 impl<'a> OutgoingMessage<'a> {
@@ -35,7 +35,7 @@ impl<'a> OutgoingMessage<'a> {
         from: &'a Mailbox,
         to: &str,
         letter: &'a Letter,
-        about: &'a About,
+        about: &'a MailContext,
     ) -> Result<Self, DeliveryError> {
         Ok(Self {
             from,

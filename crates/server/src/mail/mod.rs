@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use credential::otp::code::{Code, Half};
-use domain::access::policy::Support;
+use domain::access::policy::SupportText;
 use domain::auth::institution::{Institution, Language};
 use domain::primitives::encoding;
 use domain::schedule::calendar::Zone;
@@ -97,7 +97,7 @@ pub enum Mark {
 
 /// The context of a mail: its reference, sender and support contact (R11).
 #[derive(Debug, Clone)]
-pub struct About {
+pub struct MailContext {
     /// The log entry that caused the mail. It is shown as a reference, by which a support desk
     /// finds the audit record.
     pub entry: LogId,
@@ -106,7 +106,7 @@ pub struct About {
     /// Whether this is drill mail.
     pub mark: Mark,
     /// The support contact.
-    pub support: Support,
+    pub support: SupportText,
     /// The sender's name and languages.
     pub sender: Sender,
     /// The time zone of the times in the text.
@@ -136,10 +136,10 @@ impl Sender {
     }
 }
 
-impl About {
+impl MailContext {
     /// Builds the context for a mail caused by `entry`, from the state of that entry's line.
     #[must_use]
-    pub fn of(state: &State, entry: LogId) -> Self {
+    pub fn for_entry(state: &State, entry: LogId) -> Self {
         Self {
             entry,
             line: state.reference(),
@@ -199,45 +199,45 @@ impl Letter {
     }
 
     /// The body in English and Chinese. Only the English part holds a code.
-    fn text(&self, about: &About) -> (Zeroizing<String>, String) {
-        let About {
+    fn text(&self, context: &MailContext) -> (Zeroizing<String>, String) {
+        let MailContext {
             entry,
             support,
             zone,
             ..
-        } = about;
+        } = context;
         let (english, chinese) = match self {
-            Self::LoginCode(code, ends) => {
-                let (code, ends) = (code.text(), zone.format(*ends));
+            Self::LoginCode(code, expiry) => {
+                let (code, expiry) = (code.text(), zone.format(*expiry));
                 let english = format!(
-                    "Your one-time password.\nCode: {code}\nIt can be used once, until {ends}. \
+                    "Your one-time password.\nCode: {code}\nIt can be used once, until {expiry}. \
                      Never share it with anyone."
                 );
                 let chinese = format!(
-                    "你的一次性密碼已列於上方，\n只可使用一次，有效至 {ends}。切勿向任何人透露。"
+                    "你的一次性密碼已列於上方，\n只可使用一次，有效至 {expiry}。切勿向任何人透露。"
                 );
                 (Zeroizing::new(english), chinese)
             }
-            Self::ConfirmationCode(code, ends) => {
-                let (code, ends) = (code.text(), zone.format(*ends));
+            Self::ConfirmationCode(code, expiry) => {
+                let (code, expiry) = (code.text(), zone.format(*expiry));
                 let english = format!(
-                    "Your confirmation code.\nCode: {code}\nIt can be used once, until {ends}, and \
+                    "Your confirmation code.\nCode: {code}\nIt can be used once, until {expiry}, and \
                      is not a login code. Never share it with anyone."
                 );
                 let chinese = format!(
-                    "你的確認碼已列於上方，\n只可使用一次，有效至 {ends}，不能用作登入。切勿向任何人透露。"
+                    "你的確認碼已列於上方，\n只可使用一次，有效至 {expiry}，不能用作登入。切勿向任何人透露。"
                 );
                 (Zeroizing::new(english), chinese)
             }
-            Self::ActivationCode(half, ends) => {
-                let (half, ends) = (half.text(), zone.format(*ends));
+            Self::ActivationCode(half, expiry) => {
+                let (half, expiry) = (half.text(), zone.format(*expiry));
                 let english = format!(
-                    "Your activation code.\nCode: {}\nIt can be used once, until {ends}. You also \
+                    "Your activation code.\nCode: {}\nIt can be used once, until {expiry}. You also \
                      need your smartcard, its password, or the code from your administrator.",
                     *half,
                 );
                 let chinese = format!(
-                    "你的啟動碼已列於上方，\n只可使用一次，有效至 {ends}，並須配合智能卡、其密碼或管理員提供的代碼。"
+                    "你的啟動碼已列於上方，\n只可使用一次，有效至 {expiry}，並須配合智能卡、其密碼或管理員提供的代碼。"
                 );
                 (Zeroizing::new(english), chinese)
             }
@@ -258,12 +258,15 @@ impl Letter {
     }
 
     /// The Message-ID. Retries reuse it, so that the recipient's server can drop duplicates.
-    fn message_id(&self, about: &About) -> String {
+    fn message_id(&self, context: &MailContext) -> String {
         match self {
             Self::Notice(notice) => notice.message_id().to_owned(),
             Self::LoginCode(..) | Self::ConfirmationCode(..) | Self::ActivationCode(..) => {
-                let line = about.line.as_ref().map_or_else(|| "0".to_owned(), line_tag);
-                format!("<{}.{}.{line}@tidemark>", self.kind(), about.entry)
+                let line = context
+                    .line
+                    .as_ref()
+                    .map_or_else(|| "0".to_owned(), line_tag);
+                format!("<{}.{}.{line}@tidemark>", self.kind(), context.entry)
             }
         }
     }
@@ -312,7 +315,7 @@ impl Outbox {
     /// # Errors
     /// [`Error`], which names the setting at fault.
     pub fn open(config: &crate::config::Mail) -> Result<Self, Error> {
-        let transport = match &config.way {
+        let transport = match &config.transport {
             MailTransport::Folder(folder) => Transport::Folder(MailFolder::create(folder)?),
             MailTransport::Smtp(smtp) => Transport::Smtp(Box::new(SmtpRelay::from_config(smtp)?)),
         };
@@ -361,7 +364,7 @@ impl Outbox {
 
     /// Sends a code in the background and retries transient failures. The log never names the
     /// address.
-    pub fn post(&self, to: &str, letter: Letter, about: About) {
+    pub fn post(&self, to: &str, letter: Letter, context: MailContext) {
         let pending = match letter.priority() {
             Priority::Login => &self.pending_logins,
             Priority::Activation | Priority::Notice => &self.pending_others,
@@ -369,15 +372,15 @@ impl Outbox {
         let Ok(permit) = Arc::clone(pending).try_acquire_owned() else {
             let error = DeliveryStep::Queue.failed(FailureCause::QueueFull);
             self.stats
-                .record_failure(&letter.message_id(&about), &error);
-            self.abandon(&letter, &about, &error);
+                .record_failure(&letter.message_id(&context), &error);
+            self.abandon(&letter, &context, &error);
             return;
         };
         let (outbox, to) = (self.clone(), to.to_owned());
         tokio::spawn(async move {
             tokio::time::sleep(AFTER_RESPONSE).await;
-            if let Err(error) = outbox.send_with_retries(&to, &letter, &about).await {
-                outbox.abandon(&letter, &about, &error);
+            if let Err(error) = outbox.send_with_retries(&to, &letter, &context).await {
+                outbox.abandon(&letter, &context, &error);
             }
             drop(permit);
         });
@@ -394,8 +397,8 @@ impl Outbox {
         }
     }
 
-    fn abandon(&self, letter: &Letter, about: &About, error: &DeliveryError) {
-        let (kind, reference, next) = (letter.kind(), about.entry, error.advice());
+    fn abandon(&self, letter: &Letter, context: &MailContext, error: &DeliveryError) {
+        let (kind, reference, next) = (letter.kind(), context.entry, error.advice());
         self.stats.record_abandoned(kind);
         tracing::warn!(kind, %reference, %error, next, "mail delivery failed");
     }
@@ -404,12 +407,12 @@ impl Outbox {
         &self,
         to: &str,
         letter: &Letter,
-        about: &About,
+        context: &MailContext,
     ) -> Result<(), DeliveryError> {
         let queued_at = Instant::now();
         let mut delays = CODE_RETRY_DELAYS_MS.map(Duration::from_millis).into_iter();
         loop {
-            let Err(error) = self.attempt(to, letter, about, queued_at).await else {
+            let Err(error) = self.attempt(to, letter, context, queued_at).await else {
                 return Ok(());
             };
             let in_window = |delay: &Duration| queued_at.elapsed() + *delay < CODE_RETRY_WINDOW;
@@ -431,20 +434,20 @@ impl Outbox {
         &self,
         to: &str,
         letter: &Letter,
-        about: &About,
+        context: &MailContext,
     ) -> Result<(), DeliveryError> {
-        self.attempt(to, letter, about, Instant::now()).await
+        self.attempt(to, letter, context, Instant::now()).await
     }
 
     async fn attempt(
         &self,
         to: &str,
         letter: &Letter,
-        about: &About,
+        context: &MailContext,
         queued_at: Instant,
     ) -> Result<(), DeliveryError> {
         let deliver = async {
-            let message = OutgoingMessage::new(&self.from, to, letter, about)?;
+            let message = OutgoingMessage::new(&self.from, to, letter, context)?;
             match &*self.transport {
                 Transport::Folder(folder) => folder.deliver(&message).await,
                 Transport::Smtp(relay) => {
@@ -459,7 +462,7 @@ impl Outbox {
             }
         };
         let result = deliver.await;
-        let message_id = letter.message_id(about);
+        let message_id = letter.message_id(context);
         match &result {
             Ok(()) => self.stats.record_sent(letter.kind(), &message_id),
             Err(error) => self.stats.record_failure(&message_id, error),

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use domain::access::policy::Support;
+use domain::access::policy::SupportText;
 use domain::audit;
 use domain::auth::factor::Method;
 use domain::directory::notice::{self, Kind};
@@ -20,16 +20,16 @@ pub struct Notice {
 }
 
 /// A text in English and in Chinese.
-type Both = (String, String);
+type Bilingual = (String, String);
 
-fn both(english: &str, chinese: &str) -> Both {
+fn bilingual(english: &str, chinese: &str) -> Bilingual {
     (english.to_owned(), chinese.to_owned())
 }
 
 impl Notice {
     /// Prepares a notice from `line` for mailing.
     #[must_use]
-    pub fn of(notice: &notice::Notice, line: &LineRef) -> Self {
+    pub fn for_line(notice: &notice::Notice, line: &LineRef) -> Self {
         Self {
             message_id: message_id(notice, line),
             notice: notice.clone(),
@@ -64,10 +64,10 @@ impl Notice {
         }
     }
 
-    pub(super) fn text(&self, support: &Support, zone: &Zone) -> Both {
-        let (english, chinese) = said(&self.notice.kind, zone);
-        let (warning, warned) = match &self.notice.kind {
-            Kind::NotCarriedForward { .. } | Kind::Reminder => both(
+    pub(super) fn text(&self, support: &SupportText, zone: &Zone) -> Bilingual {
+        let (english, chinese) = describe(&self.notice.kind, zone);
+        let (warning, warning_chinese) = match &self.notice.kind {
+            Kind::NotCarriedForward { .. } | Kind::Reminder => bilingual(
                 &format!("If you have any questions, contact {}.", support.english),
                 &format!("如有查詢，請聯絡：{}。", support.chinese),
             ),
@@ -86,7 +86,7 @@ impl Notice {
             | Kind::Unlocked(_)
             | Kind::MethodsChanged
             | Kind::SuspiciousAttempts
-            | Kind::Locked => both(
+            | Kind::Locked => bilingual(
                 &format!(
                     "If you did not expect this, contact {} immediately.",
                     support.english
@@ -100,22 +100,22 @@ impl Notice {
         let at = zone.format(*at);
         (
             format!("Account {account}, {at}\n{english}\n{warning}\nReference: {id}\n"),
-            format!("帳戶 {account}，{at}\n{chinese}\n{warned}\n參考編號：{id}\n"),
+            format!("帳戶 {account}，{at}\n{chinese}\n{warning_chinese}\n參考編號：{id}\n"),
         )
     }
 }
 
 /// Replaces a support contact that contains a link with the default text.
-pub(super) fn without_links(support: Support) -> Support {
+pub(super) fn without_links(support: SupportText) -> SupportText {
     let linked = |text: &str| ["://", "www."].iter().any(|part| text.contains(part));
-    let unsaid = Support::unsaid();
-    Support {
+    let fallback = SupportText::fallback();
+    SupportText {
         english: Some(support.english)
             .filter(|text| !linked(text))
-            .unwrap_or(unsaid.english),
+            .unwrap_or(fallback.english),
         chinese: Some(support.chinese)
             .filter(|text| !linked(text))
-            .unwrap_or(unsaid.chinese),
+            .unwrap_or(fallback.chinese),
     }
 }
 
@@ -124,81 +124,81 @@ fn message_id(notice: &notice::Notice, line: &LineRef) -> String {
     format!("<notice.{}.{}@tidemark>", notice.id, super::line_tag(line))
 }
 
-fn said(kind: &Kind, zone: &Zone) -> Both {
+fn describe(kind: &Kind, zone: &Zone) -> Bilingual {
     match kind {
-        Kind::Initiated => both(
+        Kind::Initiated => bilingual(
             "Two-factor authentication was set up for your account. The code that confirmed the \
              set-up cannot be used to log in: use a new code.",
             "你的帳戶已設定雙重認證。用於確認設定的驗證碼不能用作登入，請使用新的驗證碼。",
         ),
-        Kind::PasswordChanged(Method::Otp) => both(
+        Kind::PasswordChanged(Method::Otp) => bilingual(
             "The password of your account was changed.",
             "你的帳戶密碼已更改。",
         ),
-        Kind::PasswordChanged(Method::Smartcard) => both(
+        Kind::PasswordChanged(Method::Smartcard) => bilingual(
             "The password of your smartcard login was changed.",
             "你的智能卡登入密碼已更改。",
         ),
-        Kind::ChannelReplaced => both(
+        Kind::ChannelReplaced => bilingual(
             "The delivery method for your one-time passwords was changed.",
             "你的帳戶收取一次性密碼的途徑已更改。",
         ),
-        Kind::EmailChanged => both(
+        Kind::EmailChanged => bilingual(
             "The e-mail address of your account was changed.",
             "你的帳戶電郵地址已更改。",
         ),
-        Kind::PasswordReset => both(
+        Kind::PasswordReset => bilingual(
             "Your password was reset and no longer works. Request an activation code on the login \
              page to set a new one.",
             "你的帳戶密碼已被重設，原有密碼已失效。請於登入頁面索取啟動碼，以設定新密碼。",
         ),
-        Kind::ChannelReset => both(
+        Kind::ChannelReset => bilingual(
             "Your one-time password method was reset and no longer works. Request an activation \
              code on the login page to set it up again.",
             "你收取一次性密碼的途徑已被重設，原有途徑已失效。請於登入頁面索取啟動碼，以重新設定。",
         ),
-        Kind::OtpRevoked => both(
+        Kind::OtpRevoked => bilingual(
             "Your password and one-time password method were revoked. Request an activation code \
              on the login page to set them up again.",
             "你的帳戶密碼及一次性密碼已被撤銷。請於登入頁面索取啟動碼，以重新設定。",
         ),
-        Kind::Suspended => both("Your account was suspended.", "你的帳戶已被暫停使用。"),
-        Kind::Resumed => both(
+        Kind::Suspended => bilingual("Your account was suspended.", "你的帳戶已被暫停使用。"),
+        Kind::Resumed => bilingual(
             "Your account was reactivated. You can log in again.",
             "你的帳戶已恢復使用。",
         ),
-        Kind::Deleted => both("Your account was deleted.", "你的帳戶已被刪除。"),
-        Kind::CardRegistered => both(
+        Kind::Deleted => bilingual("Your account was deleted.", "你的帳戶已被刪除。"),
+        Kind::CardRegistered => bilingual(
             "A smartcard was registered for your account.",
             "你的帳戶已登記智能卡。",
         ),
-        Kind::CardRevoked => both(
+        Kind::CardRevoked => bilingual(
             "The smartcard of your account was revoked.",
             "你的帳戶智能卡已被撤銷。",
         ),
-        Kind::Unlocked(Method::Otp) => both(
+        Kind::Unlocked(Method::Otp) => bilingual(
             "Your password was unlocked. You can use it again.",
             "你的帳戶密碼已解鎖，可再次使用。",
         ),
-        Kind::Unlocked(Method::Smartcard) => both(
+        Kind::Unlocked(Method::Smartcard) => bilingual(
             "Your smartcard password was unlocked. You can use it again.",
             "你的智能卡登入密碼已解鎖，可再次使用。",
         ),
-        Kind::MethodsChanged => both(
+        Kind::MethodsChanged => bilingual(
             "A login method was enabled or disabled for your account.",
             "你的帳戶登入方式已啟用或停用。",
         ),
-        Kind::SuspiciousAttempts => both(
+        Kind::SuspiciousAttempts => bilingual(
             "There were several failed attempts to log in to your account.",
             "有人多次嘗試登入你的帳戶但未能成功。",
         ),
-        Kind::Locked => both(
+        Kind::Locked => bilingual(
             "Your password or your one-time passwords were locked after too many failed logins. \
              Ask your administrator to unlock the password or reset the one-time passwords.",
             "由於登入失敗次數過多，你的密碼或一次性密碼已被鎖定。請聯絡管理員解鎖密碼或重設一次性密碼。",
         ),
         Kind::NotCarriedForward { session, changes } => not_carried_forward(session, changes, zone),
-        Kind::Reminder => both(
+        Kind::Reminder => bilingual(
             "You have not set up two-factor authentication yet. Request an activation code on the \
              login page to start.",
             "你的帳戶尚未設定雙重認證，請於登入頁面索取啟動碼。",
@@ -211,13 +211,13 @@ fn not_carried_forward(
     session: &SessionId,
     changes: &BTreeMap<audit::Kind, UnixMs>,
     zone: &Zone,
-) -> Both {
+) -> Bilingual {
     let mut changes: Vec<(UnixMs, audit::Kind)> =
         changes.iter().map(|(kind, at)| (*at, *kind)).collect();
     changes.sort_unstable();
     let (mut english, mut chinese) = (String::new(), String::new());
     for (at, kind) in &changes {
-        let (what, zh) = changed(*kind);
+        let (what, zh) = describe_change(*kind);
         let time = zone.time_of(*at);
         english.push_str(&format!(
             "Your change at {time} in session {session} was not carried forward: {what}.\n"
@@ -233,7 +233,7 @@ fn not_carried_forward(
     (english, chinese)
 }
 
-fn changed(kind: audit::Kind) -> (&'static str, &'static str) {
+fn describe_change(kind: audit::Kind) -> (&'static str, &'static str) {
     use audit::Kind as Audited;
     #[allow(
         clippy::wildcard_enum_match_arm,

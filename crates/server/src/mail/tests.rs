@@ -15,13 +15,13 @@ const AT_2214: UnixMs = UnixMs(1_686_406_440_000);
 fn outbox(folder: &Path) -> Outbox {
     Outbox::open(&crate::config::Mail {
         from: "tidemark <no-reply@clearing.example>".to_owned(),
-        way: MailTransport::Folder(folder.to_owned()),
+        transport: MailTransport::Folder(folder.to_owned()),
     })
     .unwrap()
 }
 
 /// Returns a state whose policy has these support contacts.
-fn asked_of(english: &str, chinese: &str) -> domain::State {
+fn state_with_support(english: &str, chinese: &str) -> domain::State {
     let policy = domain::access::policy::Policy {
         support_contact: english.to_owned(),
         support_contact_zh_hant: chinese.to_owned(),
@@ -35,11 +35,11 @@ fn asked_of(english: &str, chinese: &str) -> domain::State {
 }
 
 /// Returns a main-line notice for an event at 22:14 in Hong Kong.
-fn told(kind: Kind) -> Notice {
-    told_on(domain::LineId::Main, kind)
+fn main_notice(kind: Kind) -> Notice {
+    notice_on(domain::LineId::Main, kind)
 }
 
-fn told_on(line: domain::LineId, kind: Kind) -> Notice {
+fn notice_on(line: domain::LineId, kind: Kind) -> Notice {
     let line = domain::LineRef {
         cluster: domain::ClusterId([7; 16]),
         line,
@@ -57,16 +57,16 @@ fn told_on(line: domain::LineId, kind: Kind) -> Notice {
         kind,
         at: AT_2214,
     };
-    Notice::of(&notice, &line)
+    Notice::for_line(&notice, &line)
 }
 
-fn about(mark: Mark, support: Support) -> About {
+fn context(mark: Mark, support: SupportText) -> MailContext {
     let entry = LogId {
         term: 1,
         node: 1,
         index: 7,
     };
-    About {
+    MailContext {
         entry,
         line: None,
         mark,
@@ -77,13 +77,13 @@ fn about(mark: Mark, support: Support) -> About {
 }
 
 async fn sent(letter: &Letter, mark: Mark) -> String {
-    sent_about(letter, &about(mark, Support::unsaid())).await
+    sent_with_context(letter, &context(mark, SupportText::fallback())).await
 }
 
-async fn sent_about(letter: &Letter, about: &About) -> String {
+async fn sent_with_context(letter: &Letter, context: &MailContext) -> String {
     let folder = tempfile::tempdir().unwrap();
     outbox(folder.path())
-        .send("person@firm.example", letter, about)
+        .send("person@firm.example", letter, context)
         .await
         .unwrap();
     let mails: Vec<_> = std::fs::read_dir(folder.path()).unwrap().collect();
@@ -130,7 +130,7 @@ async fn a_flush_waits_for_a_code_that_was_just_posted() {
     outbox.post(
         "person@firm.example",
         code,
-        about(Mark::Real, Support::unsaid()),
+        context(Mark::Real, SupportText::fallback()),
     );
     outbox.flush_codes(Duration::from_secs(30)).await;
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1);
@@ -138,7 +138,7 @@ async fn a_flush_waits_for_a_code_that_was_just_posted() {
 
 #[tokio::test]
 async fn mail_of_a_branch_is_marked_as_drill_mail() {
-    let notice = Letter::Notice(told(Kind::PasswordChanged(Method::Otp)));
+    let notice = Letter::Notice(main_notice(Kind::PasswordChanged(Method::Otp)));
     let mail = sent(&notice, Mark::Drill).await;
     assert!(mail.contains("DRILL: changes made"), "{mail}");
     assert!(mail.contains("X-Tidemark-Drill: yes"), "{mail}");
@@ -152,12 +152,12 @@ async fn mail_has_the_institutions_name_and_only_its_languages() {
         name_zh_hant: "泰晤士結算".to_owned(),
         ..Institution::preset().clone()
     };
-    let about = |institution: &Institution| About {
+    let context = |institution: &Institution| MailContext {
         sender: Sender::from_institution(institution),
-        ..about(Mark::Drill, Support::unsaid())
+        ..context(Mark::Drill, SupportText::fallback())
     };
     let code = Letter::LoginCode(Code::parse("12345678").ok().unwrap(), AT_2214);
-    let both = sent_about(&code, &about(&institution)).await;
+    let both = sent_with_context(&code, &context(&institution)).await;
     assert!(
         both.contains("1-1-7\r\nThames Clearing\r\n\r\n你的"),
         "{both}"
@@ -165,9 +165,11 @@ async fn mail_has_the_institutions_name_and_only_its_languages() {
     assert!(both.contains("1-1-7\r\n泰晤士結算\r\n"), "{both}");
 
     institution.languages = vec![Language::English];
-    let notices = kinds().into_iter().map(|kind| Letter::Notice(told(kind)));
+    let notices = kinds()
+        .into_iter()
+        .map(|kind| Letter::Notice(main_notice(kind)));
     for letter in notices.chain([code]) {
-        let mail = sent_about(&letter, &about(&institution)).await;
+        let mail = sent_with_context(&letter, &context(&institution)).await;
         assert!(mail.is_ascii() && !mail.contains("=?utf-8"), "{mail}");
         assert!(
             mail.contains("Subject: [DRILL] Thames Clearing: "),
@@ -212,7 +214,7 @@ fn kinds() -> Vec<Kind> {
 #[tokio::test]
 async fn notice_is_bilingual_with_support_contact_and_reference_r11_r12_s29() {
     for kind in kinds() {
-        let mail = sent(&Letter::Notice(told(kind)), Mark::Real).await;
+        let mail = sent(&Letter::Notice(main_notice(kind)), Mark::Real).await;
         let (english, chinese) = mail.split_once("\r\n帳戶 C00001U1").unwrap();
         assert!(
             english.contains("Account C00001U1, 2023-06-10 22:14:00+08:00"),
@@ -236,19 +238,28 @@ async fn notice_is_bilingual_with_support_contact_and_reference_r11_r12_s29() {
 #[tokio::test]
 async fn support_contact_is_localised_and_never_a_link_r11_r12_s29() {
     let english = "the hotline, 2211 6688";
-    let unsaid = "你的管理員，或結算所熱線";
+    let default_chinese = "你的管理員，或結算所熱線";
     let cases = [
         ((english, "熱線 2211 6688"), (english, "熱線 2211 6688")),
         // Without a Chinese contact, the English one is used in both parts.
         ((english, ""), (english, english)),
-        (("www.clearing.example", ""), ("the clearing house", unsaid)),
-        ((english, "https://clearing.example"), (english, unsaid)),
+        (
+            ("www.clearing.example", ""),
+            ("the clearing house", default_chinese),
+        ),
+        (
+            (english, "https://clearing.example"),
+            (english, default_chinese),
+        ),
     ];
     for kind in [Kind::Reminder, Kind::Suspended] {
-        for ((said, in_chinese), (expected, expected_in_chinese)) in cases {
-            let about = About::of(&asked_of(said, in_chinese), LogId::default());
-            let notice = Letter::Notice(told(kind.clone()));
-            let mail = sent_about(&notice, &about).await;
+        for ((in_english, in_chinese), (expected, expected_in_chinese)) in cases {
+            let context = MailContext::for_entry(
+                &state_with_support(in_english, in_chinese),
+                LogId::default(),
+            );
+            let notice = Letter::Notice(main_notice(kind.clone()));
+            let mail = sent_with_context(&notice, &context).await;
             let (first, second) = mail.split_once("\r\n帳戶 C00001U1").unwrap();
             assert!(first.contains(expected), "{mail}");
             assert!(second.contains(expected_in_chinese), "{mail}");
@@ -260,7 +271,7 @@ async fn support_contact_is_localised_and_never_a_link_r11_r12_s29() {
 #[tokio::test]
 async fn rollover_notice_lists_each_discarded_change_with_its_time() {
     let kind = kinds().into_iter().rev().nth(1).unwrap();
-    let mail = sent(&Letter::Notice(told(kind)), Mark::Real).await;
+    let mail = sent(&Letter::Notice(main_notice(kind)), Mark::Real).await;
     let english =
         "Your change at 22:14 in session S2-2023-06-10 was not carried forward: password changed.";
     assert!(mail.contains(english), "{mail}");
@@ -276,14 +287,14 @@ async fn a_notice_that_is_sent_again_has_the_same_message_id() {
         let line = lines.find(|line| line.starts_with("Message-ID: "));
         line.unwrap().to_owned()
     };
-    let once = id(sent(&Letter::Notice(told(Kind::Suspended)), Mark::Real).await);
-    let again = id(sent(&Letter::Notice(told(Kind::Suspended)), Mark::Real).await);
+    let once = id(sent(&Letter::Notice(main_notice(Kind::Suspended)), Mark::Real).await);
+    let again = id(sent(&Letter::Notice(main_notice(Kind::Suspended)), Mark::Real).await);
     assert_eq!(once, again);
     let branch = domain::LineId::Branch {
         session: "S2-2023-06-10".parse().unwrap(),
         genesis: domain::Digest::ZERO,
     };
-    let branch = told_on(branch, Kind::Suspended);
+    let branch = notice_on(branch, Kind::Suspended);
     assert_ne!(id(sent(&Letter::Notice(branch), Mark::Drill).await), once);
 }
 
@@ -298,7 +309,7 @@ async fn mail_folder_and_files_are_readable_only_by_their_owner() {
         .send(
             "person@firm.example",
             &letter,
-            &about(Mark::Real, Support::unsaid()),
+            &context(Mark::Real, SupportText::fallback()),
         )
         .await
         .unwrap();
@@ -312,9 +323,13 @@ async fn mail_folder_and_files_are_readable_only_by_their_owner() {
 #[tokio::test]
 async fn an_invalid_address_is_a_permanent_failure() {
     let folder = tempfile::tempdir().unwrap();
-    let letter = Letter::Notice(told(Kind::Suspended));
+    let letter = Letter::Notice(main_notice(Kind::Suspended));
     let sent = outbox(folder.path())
-        .send("nobody", &letter, &about(Mark::Real, Support::unsaid()))
+        .send(
+            "nobody",
+            &letter,
+            &context(Mark::Real, SupportText::fallback()),
+        )
         .await;
     let error = sent.unwrap_err();
     assert_eq!(error.cause, FailureCause::Address);
@@ -336,13 +351,13 @@ fn message_ids_of_codes_differ_between_clusters_epochs_and_lines() {
         (7, 1, branch),
     ];
     let ids = lines.map(|(cluster, epoch, line)| {
-        letter.message_id(&About {
+        letter.message_id(&MailContext {
             line: Some(LineRef {
                 cluster: domain::ClusterId([cluster; 16]),
                 line,
                 epoch,
             }),
-            ..about(Mark::Real, Support::unsaid())
+            ..context(Mark::Real, SupportText::fallback())
         })
     });
     assert_eq!(BTreeSet::from(ids).len(), 4);

@@ -16,7 +16,7 @@ pub(super) struct CertificateFiles {
     pub(super) card_anchors: Anchors,
     pub(super) card_anchors_pem: String,
     pub(super) card_tls: Option<rustls::ServerConfig>,
-    pub(super) expiries: Vec<facts::Certificate>,
+    pub(super) expiries: Vec<facts::CertificateExpiry>,
 }
 
 impl CertificateFiles {
@@ -55,7 +55,7 @@ pub(super) struct CertificateReloader {
     pub(super) config: Config,
     pub(super) credentials: Reloadable<Credentials>,
     pub(super) card_tls: Option<Reloadable<rustls::ServerConfig>>,
-    pub(super) expiries: Reloadable<Vec<facts::Certificate>>,
+    pub(super) expiries: Reloadable<Vec<facts::CertificateExpiry>>,
 }
 
 impl CertificateReloader {

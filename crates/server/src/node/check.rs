@@ -6,7 +6,7 @@ use std::path::Path;
 use consensus::cluster::monitor::facts::FenceHook;
 use consensus::cluster::node::Error as OpenError;
 use consensus::storage::identity;
-use credential::password::breached::Breached;
+use credential::password::breached::BreachedPasswords;
 use domain::NodeId;
 use rustix::fs::{Access, AtFlags, CWD};
 
@@ -34,11 +34,11 @@ pub async fn check(config: &Config) -> Result<(), Error> {
     let credentials = CertificateFiles::read(config)?.credentials;
     credentials.check_replacement(config, founding.cluster)?;
     if let Some(path) = &config.breached_passwords {
-        Breached::open(path)?;
+        BreachedPasswords::open(path)?;
     }
     ListFetcher::from_config(&config.revocation_lists)?;
     let mut mail = config.mail.clone();
-    if let MailTransport::Folder(folder) = &mut mail.way {
+    if let MailTransport::Folder(folder) = &mut mail.transport {
         // Opening an outbox would create a missing folder, so check an existing ancestor instead.
         *folder = writable_ancestor("mail.folder", folder)?.to_owned();
     }
@@ -56,8 +56,8 @@ fn invalid(key: &str, problem: String) -> Error {
 
 fn check_data(config: &Config) -> Result<(), Error> {
     writable_ancestor("data", &config.data)?;
-    match identity::of(&config.data).map_err(OpenError::from)? {
-        Some(owner) if owner.place() != NodeId(config.node) => {
+    match identity::owner(&config.data).map_err(OpenError::from)? {
+        Some(owner) if owner.slot() != NodeId(config.node) => {
             let (data, node) = (config.data.display(), config.node);
             let problem = format!("{data} belongs to node {owner}, not to node {node}");
             Err(invalid("data", problem))

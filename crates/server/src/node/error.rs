@@ -60,7 +60,7 @@ pub enum Error {
     Base(#[source] consensus::storage::image::Error),
     /// The image that the cluster was restored from was written by a newer version.
     #[error(transparent)]
-    LaterBase(consensus::storage::image::Error),
+    NewerBase(consensus::storage::image::Error),
     /// The key file does not match the cluster's keys, or the keys recorded on this node.
     #[error(
         "{path}: {source} (compared with the keys recorded in {known}); copy the key file from another node"
@@ -141,7 +141,7 @@ pub enum Fault {
     #[error(
         "this node was replaced and is now node {0}; when restarted, it discards its data and rejoins"
     )]
-    AnotherLife(NodeId),
+    Replaced(NodeId),
     /// The data folder is an older copy.
     #[error(transparent)]
     RolledBack(consensus::cluster::membership::rollback::RolledBack),

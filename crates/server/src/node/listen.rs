@@ -6,21 +6,21 @@ use super::Error;
 use crate::config::Listen;
 use crate::config::address::HostPort;
 use crate::identity::Listener;
-use crate::transport::listener::Bound;
+use crate::transport::listener::BoundListener;
 use crate::transport::plain_http;
 
 /// The node's sockets, before they are served.
-pub(super) struct AllBound {
-    pub(super) front: Bound,
-    pub(super) back: Bound,
-    pub(super) operator: Bound,
-    pub(super) peer: Bound,
-    pub(super) health: Option<plain_http::Bound>,
-    pub(super) metrics: Option<plain_http::Bound>,
+pub(super) struct BoundListeners {
+    pub(super) front: BoundListener,
+    pub(super) back: BoundListener,
+    pub(super) operator: BoundListener,
+    pub(super) peer: BoundListener,
+    pub(super) health: Option<plain_http::BoundHttpListener>,
+    pub(super) metrics: Option<plain_http::BoundHttpListener>,
 }
 
-pub(super) async fn bind(listen: &Listen) -> Result<AllBound, Error> {
-    Ok(AllBound {
+pub(super) async fn bind(listen: &Listen) -> Result<BoundListeners, Error> {
+    Ok(BoundListeners {
         front: bind_grpc(Listener::Front, &listen.front).await?,
         back: bind_grpc(Listener::Back, &listen.back).await?,
         operator: bind_grpc(Listener::Operator, &listen.operator).await?,
@@ -30,14 +30,19 @@ pub(super) async fn bind(listen: &Listen) -> Result<AllBound, Error> {
     })
 }
 
-async fn bind_grpc(listener: Listener, address: &HostPort) -> Result<Bound, Error> {
+async fn bind_grpc(listener: Listener, address: &HostPort) -> Result<BoundListener, Error> {
     let address = resolve(&listener.to_string(), address).await?;
-    Ok(Bound::at(listener, address)?)
+    Ok(BoundListener::bind(listener, address)?)
 }
 
-async fn bind_page(key: &str, at: Option<&HostPort>) -> Result<Option<plain_http::Bound>, Error> {
+async fn bind_page(
+    key: &str,
+    at: Option<&HostPort>,
+) -> Result<Option<plain_http::BoundHttpListener>, Error> {
     match at {
-        Some(at) => Ok(Some(plain_http::Bound::at(resolve(key, at).await?)?)),
+        Some(at) => Ok(Some(plain_http::BoundHttpListener::bind(
+            resolve(key, at).await?,
+        )?)),
         None => Ok(None),
     }
 }

@@ -11,7 +11,7 @@ use consensus::runtime::clock::{Clock, HoldoverClock, WallClock};
 use consensus::runtime::tasks::TaskSet;
 use consensus::storage::{base, layout};
 use credential::keys::keyring::Keyring;
-use credential::password::breached::Breached;
+use credential::password::breached::BreachedPasswords;
 use credential::password::phc::Params;
 use credential::{Entropy, SystemEntropy};
 use domain::schedule::session::Plan;
@@ -56,10 +56,10 @@ use card_login::BoundCardListener;
 use certificates::{CertificateFiles, CertificateReloader};
 pub use check::check;
 pub use error::{Error, Fault};
-use listen::AllBound;
+use listen::BoundListeners;
 
 /// How often a node polls itself for fatal faults.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const FAULT_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The dependencies that the process or a test injects into a node, apart from its configuration.
 pub struct Environment {
@@ -70,7 +70,7 @@ pub struct Environment {
     /// The Argon2 cost of new password hashes.
     pub params: Params,
     /// The backoff for retrying failed notices.
-    pub mail_pace: post::Pace,
+    pub mail_pace: post::RetryPace,
     /// Peer addresses to dial instead of the registered ones, by node slot.
     pub peer_overrides: BTreeMap<NodeId, String>,
     /// Called after the listeners are bound, if the start may then wait indefinitely for peers.
@@ -83,7 +83,7 @@ impl Default for Environment {
             clock: Arc::new(HoldoverClock::new(WallClock)),
             entropy: Arc::new(SystemEntropy::new()),
             params: Params::STANDARD,
-            mail_pace: post::Pace::default(),
+            mail_pace: post::RetryPace::default(),
             peer_overrides: BTreeMap::new(),
             on_joining: || (),
         }
@@ -128,7 +128,7 @@ impl Node {
         check_keys(&config, &founding, &keyring)?;
         let files = CertificateFiles::read(&config)?;
         let breached = match &config.breached_passwords {
-            Some(path) => Some(Arc::new(Breached::open(path)?)),
+            Some(path) => Some(Arc::new(BreachedPasswords::open(path)?)),
             None => None,
         };
         let table = MethodTable::read()?;
@@ -144,8 +144,14 @@ impl Node {
             back: bound.back.address(),
             operator: bound.operator.address(),
             peer: bound.peer.address(),
-            health: bound.health.as_ref().map(plain_http::Bound::address),
-            metrics: bound.metrics.as_ref().map(plain_http::Bound::address),
+            health: bound
+                .health
+                .as_ref()
+                .map(plain_http::BoundHttpListener::address),
+            metrics: bound
+                .metrics
+                .as_ref()
+                .map(plain_http::BoundHttpListener::address),
         };
         let outbox = Outbox::open(&config.mail)?;
         let pool = HashingPool::start(
@@ -163,12 +169,12 @@ impl Node {
         let node = consensus::Node::open(consensus::cluster::node::Config {
             data: config.data.clone(),
             node: NodeId(config.node),
-            others: config.others.clone(),
+            others: config.added_peers.clone(),
             base: read_base(&config.founding, &founding).await?,
             founding: founding.clone(),
             dialer: Dialer::tls(files.credentials.client(), peer_name).with_overrides(overrides),
             base_clock: environment.clock,
-            judge: Arc::new(crate::failover::verify::signatures_hold),
+            order_verifier: Arc::new(crate::failover::verify::verify_signatures),
             mails_notices: true,
             versions: consensus::replication::transport::versions::Versions::default(),
         })
@@ -205,7 +211,7 @@ impl Node {
             card_urls: card.as_ref().map(|card| card.urls.clone()),
             stopping: serving.stopping(),
         });
-        let shown = CallerCertificates::default();
+        let caller_certificates = CallerCertificates::default();
         let certificates = Box::new(CertificateReloader {
             config: config.clone(),
             card_tls: card.as_ref().map(|card| card.tls.clone()),
@@ -218,7 +224,7 @@ impl Node {
         let expiries = certificates.expiries.clone();
         tasks.spawn(
             "facts",
-            node_facts::run(edge.clone(), expiries, shown.clone()),
+            node_facts::run(edge.clone(), expiries, caller_certificates.clone()),
         );
         let (lines, outbox) = (edge.node().clone(), edge.parts().outbox.clone());
         tasks.spawn(
@@ -241,7 +247,7 @@ impl Node {
             serving,
             peer_listener: ListenerSet::default(),
         };
-        match node.serve(bound, card, founding, &config.pages, &shown) {
+        match node.serve(bound, card, founding, &config.pages, &caller_certificates) {
             Ok(()) => Ok(node),
             Err(error) => {
                 node.stop().await;
@@ -252,15 +258,15 @@ impl Node {
 
     fn serve(
         &mut self,
-        bound: AllBound,
+        bound: BoundListeners,
         card: Option<BoundCardListener>,
         founding: Founding,
         web: &WebOrigins,
-        shown: &CallerCertificates,
+        caller_certificates: &CallerCertificates,
     ) -> Result<(), Error> {
         let no_web = WebOrigins::default();
         let health = bound.health;
-        let answers = RpcMetrics::default();
+        let rpc_metrics = RpcMetrics::default();
         let all = [
             (Listener::Peer, bound.peer),
             (Listener::Operator, bound.operator),
@@ -273,10 +279,10 @@ impl Node {
             let register: StateSource = Arc::new(move || edge.node().main().state());
             let table = self.edge.parts().table.clone();
             let gate = Gate::new(listener, table, register)
-                .noting(shown.clone())
-                .counting(answers.clone());
+                .with_caller_certificates(caller_certificates.clone())
+                .with_metrics(rpc_metrics.clone());
             let gate = match listener {
-                Listener::Peer => gate.founded(Arc::clone(&founding)),
+                Listener::Peer => gate.with_founding(Arc::clone(&founding)),
                 Listener::Front | Listener::Back | Listener::Operator => gate,
             };
             let routes = rpc::routes(&self.edge, listener)?;
@@ -299,7 +305,7 @@ impl Node {
             self.serving.add_page(bound, probes::page(&self.edge))?;
         }
         if let Some(bound) = bound.metrics {
-            let page = metrics::page(&self.edge, &answers);
+            let page = metrics::page(&self.edge, &rpc_metrics);
             self.serving.add_page(bound, page)?;
         }
         Ok(())
@@ -331,9 +337,9 @@ impl Node {
     #[consensus::boxed]
     pub async fn failed(&self) -> Fault {
         // Poll: branches come and go, and an engine that has already stopped sends no notification.
-        let mut look = tokio::time::interval(LOOK_EVERY);
+        let mut ticker = tokio::time::interval(FAULT_POLL_INTERVAL);
         loop {
-            look.tick().await;
+            ticker.tick().await;
             if let Some(fault) = self.fault() {
                 return fault;
             }
@@ -342,13 +348,13 @@ impl Node {
 
     fn fault(&self) -> Option<Fault> {
         let node = self.lines();
-        if let Some(id) = node.membership().another_life().now_or_never() {
-            return Some(Fault::AnotherLife(id));
+        if let Some(id) = node.membership().replacement_id().now_or_never() {
+            return Some(Fault::Replaced(id));
         }
         if let Some(found) = node.rolled_back() {
             return Some(Fault::RolledBack(found));
         }
-        if is_of_another(&node.main(), node.founding()) {
+        if has_different_founding(&node.main(), node.founding()) {
             return Some(Fault::Founding);
         }
         if let Some(error) = self.edge.keys().fault() {
@@ -363,7 +369,7 @@ impl Node {
         {
             return Some(Fault::Task(failure));
         }
-        let main = Some(node.main()).filter(|_| !node.failover().stands_still());
+        let main = Some(node.main()).filter(|_| !node.failover().is_stopped_for_promotion());
         // A finished branch is kept only to send its mail. Ignore its faults, or the node would
         // stop after every restart.
         let branch = node.branch().filter(|branch| !is_over(node, branch));
@@ -440,9 +446,9 @@ async fn read_base(path: &Path, founding: &Founding) -> Result<domain::State, Er
         source: std::io::Error::other(error),
     })?;
     read.map_err(|error| {
-        let is_later = matches!(error, consensus::storage::image::Error::Later { .. });
+        let is_later = matches!(error, consensus::storage::image::Error::NewerVersion { .. });
         if is_later {
-            Error::LaterBase(error)
+            Error::NewerBase(error)
         } else {
             Error::Base(error)
         }
@@ -457,7 +463,7 @@ fn read_keys(path: &Path) -> Result<Keyring, Error> {
 }
 
 /// Whether the main line was initialised from a different bootstrap record.
-fn is_of_another(main: &Line, founding: &Founding) -> bool {
+fn has_different_founding(main: &Line, founding: &Founding) -> bool {
     main.state()
         .founding()
         .is_some_and(|found| found != founding)
@@ -470,7 +476,7 @@ fn check_folder(
     keyring: &Keyring,
     node: &consensus::Node,
 ) -> Result<(), Error> {
-    if is_of_another(&node.main(), founding) {
+    if has_different_founding(&node.main(), founding) {
         return Err(Error::OtherFounding {
             path: config.founding.clone(),
         });
@@ -480,7 +486,7 @@ fn check_folder(
         source,
     })?;
     let main = node.main();
-    let begun = key_watcher::begin(
+    let begun = key_watcher::check_at_start(
         &config.data,
         keyring,
         &main.state(),
@@ -502,11 +508,11 @@ fn check_folder(
 /// Checks the key file against the proofs that the last run saved in the data folder. On the first
 /// start, uses the proofs in the bootstrap record.
 fn check_keys(config: &Config, founding: &Founding, keyring: &Keyring) -> Result<(), Error> {
-    let left = key_watcher::left(&config.data).map_err(|source| Error::Read {
+    let saved_proofs = key_watcher::saved_proofs(&config.data).map_err(|source| Error::Read {
         path: config.data.clone(),
         source,
     })?;
-    let needed = left.as_deref().unwrap_or(&founding.keys);
+    let needed = saved_proofs.as_deref().unwrap_or(&founding.keys);
     keyring
         .check(founding.cluster, needed)
         .map_err(|source| Error::Keys {

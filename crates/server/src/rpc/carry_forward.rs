@@ -10,9 +10,9 @@ use crate::edge::{self, AppliedCommand, Edge, WriteMode};
 
 /// Returns whether an applied change survives the rollover. The entry itself has queued the mail
 /// that notifies the account's holder (S28).
-pub(crate) fn carry(settled: &AppliedCommand) -> Result<Carry, Refusal> {
-    let Answer::Changed { carry } = settled.answer else {
-        return Err(edge::rejected_or_unexpected(&settled.answer));
+pub(crate) fn carry(applied: &AppliedCommand) -> Result<Carry, Refusal> {
+    let Answer::Changed { carry } = applied.answer else {
+        return Err(edge::rejected_or_unexpected(&applied.answer));
     };
     Ok(carry)
 }
@@ -21,7 +21,7 @@ pub(crate) fn carry(settled: &AppliedCommand) -> Result<Carry, Refusal> {
 /// the rollover.
 pub(crate) async fn propose<B>(
     edge: &Edge,
-    ask: &RpcCall<B>,
+    call: &RpcCall<B>,
     line: &Line,
     (key, validate_only): (Key, bool),
     command: Command,
@@ -29,7 +29,7 @@ pub(crate) async fn propose<B>(
     let request = (Some(key), WriteMode::from_flag(validate_only));
     carry(
         &edge
-            .propose_or_validate(ask, line, request, command)
+            .propose_or_validate(call, line, request, command)
             .await?,
     )
 }

@@ -6,7 +6,7 @@ use prost_types::{FieldMask, Timestamp};
 
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
-use crate::edge::request::check_shown;
+use crate::edge::request::check_display_text;
 
 /// Rejects an update mask that names a field outside `known`. An empty mask selects all fields.
 pub(crate) fn read_mask(mask: Option<&FieldMask>, known: &[&str]) -> Result<(), Refusal> {
@@ -34,6 +34,6 @@ pub(crate) fn read_title(title: &str) -> Result<String, Refusal> {
         let should_be = format!("1 to {TITLE_BYTES_MAX} bytes");
         return Err(Refusal::malformed(Field::Other("title"), &should_be));
     }
-    check_shown("title", title)?;
+    check_display_text("title", title)?;
     Ok(title.to_owned())
 }

@@ -22,15 +22,15 @@ impl AdminScope {
     /// # Errors
     /// `TokenExpired` or `NOT_ALLOWED`.
     pub(crate) fn of_caller<B>(
-        ask: &RpcCall<B>,
+        call: &RpcCall<B>,
         state: &State,
         now: UnixMs,
     ) -> Result<Self, Refusal> {
-        match &ask.caller {
+        match &call.caller {
             // A script may read the same data as an operator. The gate refuses its writes.
             Caller::Operator(_) | Caller::Script(_) => Ok(Self::All),
             Caller::FrontEnd(..) => {
-                let token = ask.live_token(state, now)?;
+                let token = call.live_token(state, now)?;
                 match token.class {
                     Class::DelegatedAdmin => Ok(Self::UsersOf(token.participant.clone())),
                     Class::User => Err(Refusal::Rejected {
@@ -47,7 +47,7 @@ impl AdminScope {
     }
 
     /// Whether the account is in this scope.
-    pub(crate) fn holds(&self, account: &Account) -> bool {
+    pub(crate) fn contains(&self, account: &Account) -> bool {
         match self {
             Self::All => true,
             Self::UsersOf(participant) => {
@@ -57,7 +57,7 @@ impl AdminScope {
     }
 
     /// Whether an account with this name would be in this scope.
-    pub(crate) fn may_name(&self, name: &convert::Name) -> bool {
+    pub(crate) fn contains_name(&self, name: &convert::AccountName) -> bool {
         match self {
             Self::All => true,
             Self::UsersOf(participant) => {
@@ -67,7 +67,7 @@ impl AdminScope {
     }
 
     /// The refusal for an account that is outside the scope or does not exist. Both look the same.
-    pub(crate) fn absent(&self, clock: UnixMs) -> Refusal {
+    pub(crate) fn not_found(&self, clock: UnixMs) -> Refusal {
         let rejection = match self {
             Self::All => Rejection::NoSuchAccount,
             Self::UsersOf(_) => Rejection::OtherParticipant,
@@ -84,11 +84,11 @@ impl AdminScope {
         parent: &str,
         clock: UnixMs,
     ) -> Result<Option<ParticipantId>, Refusal> {
-        let asked = convert::read_parent(parent)?;
-        match (self, asked) {
-            (Self::All, asked) => Ok(asked),
-            (Self::UsersOf(own), Some(asked)) if *own == asked => Ok(Some(asked)),
-            (Self::UsersOf(_), Some(_) | None) => Err(self.absent(clock)),
+        let requested = convert::read_parent(parent)?;
+        match (self, requested) {
+            (Self::All, requested) => Ok(requested),
+            (Self::UsersOf(own), Some(requested)) if *own == requested => Ok(Some(requested)),
+            (Self::UsersOf(_), Some(_) | None) => Err(self.not_found(clock)),
         }
     }
 }
@@ -102,7 +102,7 @@ pub(crate) fn accounts<'a>(
     after: Option<&'a AccountId>,
 ) -> Box<dyn Iterator<Item = &'a Account> + Send + 'a> {
     let later = move |account: &&Account| {
-        !state.gone(account)
+        !state.is_deleted(account)
             && !account.id.is_canary()
             && after.is_none_or(|after| account.id > *after)
     };
@@ -111,5 +111,9 @@ pub(crate) fn accounts<'a>(
         Some(participant) => Box::new(state.accounts_of(participant, &from)),
         None => Box::new(state.accounts_from(&from)),
     };
-    Box::new(found.filter(later).filter(|account| scope.holds(account)))
+    Box::new(
+        found
+            .filter(later)
+            .filter(|account| scope.contains(account)),
+    )
 }

@@ -21,7 +21,7 @@ pub const ROWS_MAX: u64 = 1_000;
 /// A checkpoint is due after this time if there is any new record.
 pub const INTERVAL: Duration = Duration::from_secs(60);
 /// How often the task checks whether a checkpoint is due.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The size of one read from a checkpoint file.
 const READ_BYTES: u64 = 64 << 10;
 
@@ -36,7 +36,7 @@ fn due(signed: Option<u64>, sequence: u64, since: Duration) -> bool {
 
 /// Whether `row`, the last row that a checkpoint covers, still matches the signed head. A line that
 /// continues another may be signed before its own first row; that row must then follow the head.
-fn fits(signed: &Head, row: Option<&Row>) -> bool {
+fn matches_signed_head(signed: &Head, row: Option<&Row>) -> bool {
     row.is_some_and(|row| row.head() == *signed || row.follows(signed))
 }
 
@@ -130,21 +130,21 @@ impl CheckpointFile {
 
 /// Signs checkpoints as they become due, until the node stops.
 pub(crate) async fn run(edge: Edge) {
-    let mut books = BTreeMap::new();
+    let mut files = BTreeMap::new();
     let mut stopping = edge.parts().stopping.clone();
     loop {
         let node = edge.node();
         for line in std::iter::once(node.main()).chain(node.branch()) {
-            if let Err(error) = of_line(&edge, &mut books, &line).await {
+            if let Err(error) = checkpoint_line(&edge, &mut files, &line).await {
                 tracing::warn!(line = %line.reference().line, %error, "cannot sign an audit checkpoint; will retry");
             }
         }
-        if let Err(error) = of_reads(&edge, &mut books).await {
+        if let Err(error) = checkpoint_reads(&edge, &mut files).await {
             tracing::warn!(%error, "cannot sign a checkpoint of the read log; will retry");
         }
         let stopped = stopping.wait_for(|stop| *stop);
         // A dropped sender also means that the node has stopped.
-        if tokio::time::timeout(LOOK_EVERY, stopped).await.is_ok() {
+        if tokio::time::timeout(POLL_INTERVAL, stopped).await.is_ok() {
             return;
         }
     }
@@ -152,43 +152,43 @@ pub(crate) async fn run(edge: Edge) {
 
 type CheckpointFiles = BTreeMap<PathBuf, CheckpointFile>;
 
-async fn book(books: &mut CheckpointFiles, folder: &Path) -> io::Result<()> {
-    if !books.contains_key(folder) {
+async fn open_file(files: &mut CheckpointFiles, folder: &Path) -> io::Result<()> {
+    if !files.contains_key(folder) {
         let path = folder.to_owned();
-        let book = tokio::task::spawn_blocking(move || CheckpointFile::open(&path))
+        let open_file = tokio::task::spawn_blocking(move || CheckpointFile::open(&path))
             .await
             .map_err(io::Error::other)??;
-        books.insert(folder.to_owned(), book);
+        files.insert(folder.to_owned(), open_file);
     }
     Ok(())
 }
 
-async fn of_line(edge: &Edge, books: &mut CheckpointFiles, line: &Line) -> io::Result<()> {
+async fn checkpoint_line(edge: &Edge, files: &mut CheckpointFiles, line: &Line) -> io::Result<()> {
     let reference = line.reference();
     let folder = layout::audit(edge.node().data(), &reference);
     if !folder.is_dir() {
         return Ok(());
     }
     let sequence = line.state().header().audit.sequence;
-    if !is_due(books, &folder, sequence).await? {
+    if !is_due(files, &folder, sequence).await? {
         return Ok(());
     }
     let head = edge.node().audit().durable_audit(&reference).await;
     let head = head.map_err(io::Error::other)?;
-    if let Some(signed) = books.get(&folder).and_then(|book| book.signed) {
+    if let Some(signed) = files.get(&folder).and_then(|open_file| open_file.signed) {
         let at = signed.sequence.saturating_sub(1);
         let rows = edge.node().audit().audit_rows(&reference, at, 1).await;
         let rows = rows.map_err(io::Error::other)?;
-        if !fits(&signed, rows.first()) {
+        if !matches_signed_head(&signed, rows.first()) {
             return Err(io::Error::other(
                 "the audit trail does not match its last signed checkpoint; preserve the data folder for investigation",
             ));
         }
     }
-    sign(edge, books, &folder, Trail::Line(reference), head).await
+    sign(edge, files, &folder, Trail::Line(reference), head).await
 }
 
-async fn of_reads(edge: &Edge, books: &mut CheckpointFiles) -> io::Result<()> {
+async fn checkpoint_reads(edge: &Edge, files: &mut CheckpointFiles) -> io::Result<()> {
     let reads = edge.reads().clone();
     let folder = layout::reads(edge.node().data());
     let syncing = reads.clone();
@@ -196,45 +196,45 @@ async fn of_reads(edge: &Edge, books: &mut CheckpointFiles) -> io::Result<()> {
         .await
         .map_err(io::Error::other)??;
     let head = reads.head();
-    if !is_due(books, &folder, head.sequence).await? {
+    if !is_due(files, &folder, head.sequence).await? {
         return Ok(());
     }
-    sign(edge, books, &folder, reads.trail(), head).await
+    sign(edge, files, &folder, reads.trail(), head).await
 }
 
-async fn is_due(books: &mut CheckpointFiles, folder: &Path, sequence: u64) -> io::Result<bool> {
-    book(books, folder).await?;
-    Ok(books.get(folder).is_some_and(|book| {
-        let signed = book.signed.map(|head| head.sequence);
-        due(signed, sequence, book.at.elapsed())
+async fn is_due(files: &mut CheckpointFiles, folder: &Path, sequence: u64) -> io::Result<bool> {
+    open_file(files, folder).await?;
+    Ok(files.get(folder).is_some_and(|open_file| {
+        let signed = open_file.signed.map(|head| head.sequence);
+        due(signed, sequence, open_file.at.elapsed())
     }))
 }
 
 async fn sign(
     edge: &Edge,
-    books: &mut CheckpointFiles,
+    files: &mut CheckpointFiles,
     folder: &Path,
     trail: Trail,
     head: Head,
 ) -> io::Result<()> {
-    let Some(book) = books.get_mut(folder) else {
+    let Some(open_file) = files.get_mut(folder) else {
         return Ok(());
     };
-    let seen = CheckpointBody {
+    let body = CheckpointBody {
         trail,
         head,
         at: edge.now(&edge.node().main().state()),
         claim: Claim::End,
     };
-    let signed = edge.keyring().sign_checkpoint(seen);
+    let signed = edge.keyring().sign_checkpoint(body);
     let signed = signed.ok_or_else(|| {
         io::Error::other("the key file has no key for signing checkpoints; run tidemark key list")
     })?;
-    let (path, length) = (folder.to_owned(), book.length);
+    let (path, length) = (folder.to_owned(), open_file.length);
     let added = tokio::task::spawn_blocking(move || add(&path, length, &signed));
-    book.length = added.await.map_err(io::Error::other)??;
-    book.signed = Some(head);
-    book.at = Instant::now();
+    open_file.length = added.await.map_err(io::Error::other)??;
+    open_file.signed = Some(head);
+    open_file.at = Instant::now();
     Ok(())
 }
 
@@ -287,27 +287,27 @@ mod tests {
             approval: None,
             approved: None,
         };
-        assert!(fits(&end, Some(&row)), "it is the first one");
-        assert!(fits(&row.head(), Some(&row)));
-        assert!(!fits(&end, None));
+        assert!(matches_signed_head(&end, Some(&row)), "it is the first one");
+        assert!(matches_signed_head(&row.head(), Some(&row)));
+        assert!(!matches_signed_head(&end, None));
         let altered = Row {
             actor: "operator/mallory".to_owned(),
             ..row.clone()
         };
-        assert!(!fits(&row.head(), Some(&altered)));
+        assert!(!matches_signed_head(&row.head(), Some(&altered)));
         let elsewhere = Row {
             previous: Digest([2; 32]),
             ..row
         };
-        assert!(!fits(&end, Some(&elsewhere)));
+        assert!(!matches_signed_head(&end, Some(&elsewhere)));
     }
 
     #[test]
     fn torn_checkpoint_is_ignored_and_overwritten() {
-        let file = key_file::found(UnixMs(0), &SeededEntropy::new(1));
+        let file = key_file::generate(UnixMs(0), &SeededEntropy::new(1));
         let keyring = Keyring::parse(&file).ok().unwrap();
         let signed = |sequence| {
-            let seen = CheckpointBody {
+            let body = CheckpointBody {
                 trail: Trail::Reads {
                     cluster: ClusterId([7; 16]),
                     node: NodeId(1),
@@ -319,7 +319,7 @@ mod tests {
                 at: UnixMs(sequence),
                 claim: Claim::End,
             };
-            keyring.sign_checkpoint(seen).unwrap()
+            keyring.sign_checkpoint(body).unwrap()
         };
         let folder = tempfile::tempdir().unwrap();
         let first = add(folder.path(), 0, &signed(1)).unwrap();

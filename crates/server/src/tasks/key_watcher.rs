@@ -13,9 +13,9 @@ use std::time::{Duration, Instant};
 use consensus::replication::line;
 use consensus::storage::layout;
 use consensus::{Line, Proposal};
-use credential::keys::associated::Associated;
+use credential::keys::associated::AssociatedData;
 use credential::keys::keyring::{Error, Keyring, Proof};
-use domain::access::keys::{self, Key, Place, Purpose, Resealed, Stage};
+use domain::access::keys::{self, Key, Purpose, Resealed, SecretLocation, Stage};
 use domain::apply::outcome::Result as Outcome;
 use domain::{Actor, Answer, Command, Digest, State, UnixMs};
 use zeroize::Zeroizing;
@@ -24,12 +24,12 @@ use crate::config::input_file::InputFile;
 use crate::edge::Edge;
 
 /// How often the key file and the state are polled.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause after each re-encryption entry, so that logins are not starved.
-const PACE: Duration = Duration::from_millis(200);
+const BATCH_PAUSE: Duration = Duration::from_millis(200);
 /// How often the state is scanned again after a clean scan. A node may have encrypted a value with
 /// the old key just before it learnt of the new one.
-const SEARCH_EVERY: Duration = Duration::from_secs(5);
+const RESCAN_INTERVAL: Duration = Duration::from_secs(5);
 /// The file in the data folder with the proofs against which the key file is checked at start.
 const KEY_PROOFS: &str = "keys.json";
 
@@ -43,7 +43,7 @@ fn needed(state: &State) -> Vec<Proof> {
 ///
 /// # Errors
 /// If the file cannot be read.
-pub(crate) fn left(data: &Path) -> io::Result<Option<Vec<Proof>>> {
+pub(crate) fn saved_proofs(data: &Path) -> io::Result<Option<Vec<Proof>>> {
     match std::fs::read(data.join(KEY_PROOFS)) {
         Ok(bytes) => match serde_json::from_slice(&bytes) {
             Ok(proofs) => Ok(Some(proofs)),
@@ -56,7 +56,7 @@ pub(crate) fn left(data: &Path) -> io::Result<Option<Vec<Proof>>> {
 
 /// Saves the key proofs for the next start, atomically and durably: a partial file would prevent
 /// every later start.
-fn leave(data: &Path, proofs: &[Proof]) -> io::Result<()> {
+fn save_proofs(data: &Path, proofs: &[Proof]) -> io::Result<()> {
     let path = data.join(KEY_PROOFS);
     let partial = path.with_extension("partial");
     let mut file = File::create(&partial)?;
@@ -70,11 +70,11 @@ fn leave(data: &Path, proofs: &[Proof]) -> io::Result<()> {
 ///
 /// # Errors
 /// The outer error is an I/O error on the proofs file. The inner error is a missing or wrong key.
-pub(crate) fn begin(
+pub(crate) fn check_at_start(
     data: &Path,
     keyring: &Keyring,
     state: &State,
-    founded: &[Proof],
+    bootstrap_proofs: &[Proof],
     (cluster, now): (domain::ClusterId, UnixMs),
 ) -> io::Result<Result<(), Error>> {
     let state_needs = needed(state);
@@ -82,23 +82,30 @@ pub(crate) fn begin(
         if let Err(error) = keyring.check(cluster, &state_needs) {
             return Ok(Err(error));
         }
-        leave(data, &state_needs)?;
-    } else if left(data)?.is_none() {
+        save_proofs(data, &state_needs)?;
+    } else if saved_proofs(data)?.is_none() {
         let all = keyring.proofs(cluster);
-        leave(data, if founded.is_empty() { &all } else { founded })?;
+        save_proofs(
+            data,
+            if bootstrap_proofs.is_empty() {
+                &all
+            } else {
+                bootstrap_proofs
+            },
+        )?;
     }
-    Ok(follow(keyring, state, now))
+    Ok(activate_keys(keyring, state, now))
 }
 
 /// Activates the keys that the state names.
-fn follow(keyring: &Keyring, state: &State, now: UnixMs) -> Result<(), Error> {
+fn activate_keys(keyring: &Keyring, state: &State, now: UnixMs) -> Result<(), Error> {
     let sealing = state.key_in_use(Purpose::Seal).map(|key| key.id);
     let digesting = state.keys().filter(|key| match key.purpose {
         Purpose::Digest => key.needed(),
         Purpose::Seal => false,
     });
     let digesting = digesting.filter_map(|key| Some((key.used_from?, key.id)));
-    keyring.follow(sealing, digesting.collect(), now)
+    keyring.set_active_keys(sealing, digesting.collect(), now)
 }
 
 /// The state that the watcher keeps between polls.
@@ -109,7 +116,7 @@ struct WatcherState {
     /// The current problem with the key file, if any.
     file: Option<String>,
     /// The proofs that were last saved for the next start.
-    left: Vec<Proof>,
+    saved_proofs: Vec<Proof>,
     /// The digests of values that cannot be decrypted. They are left unchanged and reported.
     stuck: BTreeSet<Digest>,
     /// The key and time of the last scan that found nothing to re-encrypt.
@@ -118,10 +125,10 @@ struct WatcherState {
 
 /// Watches the keys until the node stops.
 pub(crate) async fn run(edge: Edge, file: PathBuf) {
-    let mut memory = WatcherState::default();
+    let mut watcher = WatcherState::default();
     let mut stopping = edge.parts().stopping.clone();
     loop {
-        let pause = look(&edge, &file, &mut memory).await;
+        let pause = poll(&edge, &file, &mut watcher).await;
         if edge.keys().fault().is_some() {
             return;
         }
@@ -133,31 +140,31 @@ pub(crate) async fn run(edge: Edge, file: PathBuf) {
     }
 }
 
-async fn look(edge: &Edge, file: &Path, memory: &mut WatcherState) -> Duration {
+async fn poll(edge: &Edge, file: &Path, watcher: &mut WatcherState) -> Duration {
     let main = edge.node().main();
     let state = main.state();
     if state.founding().is_none() {
-        return LOOK_EVERY;
+        return POLL_INTERVAL;
     }
     let needed = needed(&state);
-    read_again(edge, file, &needed, memory).await;
+    reload_key_file(edge, file, &needed, watcher).await;
     let keyring = edge.keyring();
     let cluster = edge.node().cluster();
     let used = keyring
         .check(cluster, &needed)
-        .and_then(|()| follow(keyring, &state, edge.now(&state)));
+        .and_then(|()| activate_keys(keyring, &state, edge.now(&state)));
     if let Err(fault) = used {
         tracing::error!(%fault, "the cluster uses a key that this node does not hold; copy the key file from another node and restart");
         edge.keys().set_fault(fault);
-        return LOOK_EVERY;
+        return POLL_INTERVAL;
     }
-    if memory.left != needed && !needed.is_empty() {
-        match leave(edge.node().data(), &needed) {
-            Ok(()) => memory.left.clone_from(&needed),
+    if watcher.saved_proofs != needed && !needed.is_empty() {
+        match save_proofs(edge.node().data(), &needed) {
+            Ok(()) => watcher.saved_proofs.clone_from(&needed),
             Err(error) => tracing::warn!(%error, "cannot write {KEY_PROOFS}; will try again"),
         }
     }
-    let mut problem = memory.file.clone();
+    let mut problem = watcher.file.clone();
     for key in state.keys().filter(|key| key.stage == Stage::Announced) {
         match prove(edge, &main, key).await {
             Ok(None) => {}
@@ -167,49 +174,53 @@ async fn look(edge: &Edge, file: &Path, memory: &mut WatcherState) -> Duration {
             }
         }
     }
-    let sealed = match reseal(edge, &main, memory).await {
+    let sealed = match reencrypt_batch(edge, &main, watcher).await {
         Ok(sealed) => sealed,
         Err(error) => {
             tracing::debug!(%error, "re-encryption failed; will retry");
             0
         }
     };
-    let stuck = memory.stuck.len();
+    let stuck = watcher.stuck.len();
     if stuck > 0 {
         let text =
             format!("{stuck} encrypted values cannot be decrypted with the key that they name");
         problem = problem.or(Some(text));
     }
     edge.keys().set_problem(problem);
-    if sealed > 0 { PACE } else { LOOK_EVERY }
+    if sealed > 0 {
+        BATCH_PAUSE
+    } else {
+        POLL_INTERVAL
+    }
 }
 
 /// Reloads the key file if its content or the set of needed keys has changed.
-async fn read_again(edge: &Edge, file: &Path, needed: &[Proof], memory: &mut WatcherState) {
+async fn reload_key_file(edge: &Edge, file: &Path, needed: &[Proof], watcher: &mut WatcherState) {
     let path = file.to_owned();
     let read = tokio::task::spawn_blocking(move || InputFile::Keys.read_text(&path)).await;
     let text = match read.map_err(io::Error::other).and_then(|read| read) {
         Ok(text) => Zeroizing::new(text),
         Err(error) => {
-            memory.read = None;
-            memory.file = Some(format!("cannot read the key file: {error}"));
+            watcher.read = None;
+            watcher.file = Some(format!("cannot read the key file: {error}"));
             return;
         }
     };
     let ids: Vec<u32> = needed.iter().map(|proof| proof.id).collect();
     let name = (Digest::of("key file", &[text.as_bytes()]), ids);
-    if memory.read.as_ref() == Some(&name) {
+    if watcher.read.as_ref() == Some(&name) {
         return;
     }
     let renewed = Keyring::parse(&text)
         .map_err(|wrong| wrong.to_string())
         .and_then(|found| {
             let (_, ids) = &name;
-            let renewed = edge.keyring().renew(found, |id| ids.contains(&id));
+            let renewed = edge.keyring().reload(found, |id| ids.contains(&id));
             renewed.map_err(|wrong| wrong.to_string())
         });
-    memory.file = renewed.err();
-    memory.read = Some(name);
+    watcher.file = renewed.err();
+    watcher.read = Some(name);
 }
 
 /// Submits this node's proof of an announced key, once. Returns a message if the key differs.
@@ -248,21 +259,26 @@ fn proposal(edge: &Edge, command: keys::Command) -> Proposal {
 }
 
 /// On the leader, re-encrypts one batch of values. Returns the batch's size.
-async fn reseal(edge: &Edge, main: &Line, memory: &mut WatcherState) -> Result<usize, line::Error> {
+async fn reencrypt_batch(
+    edge: &Edge,
+    main: &Line,
+    watcher: &mut WatcherState,
+) -> Result<usize, line::Error> {
     let state = main.state();
     let used = state.key_in_use(Purpose::Seal);
     // The bootstrap key has no predecessor, so there is nothing to re-encrypt.
     let used = used.filter(|key| key.used_from > Some(UnixMs(0)));
     let Some(key) = used.map(|key| key.id).filter(|_| main.is_leader()) else {
-        memory.clean = None;
+        watcher.clean = None;
         return Ok(0);
     };
-    let searched = memory.clean.filter(|(by, _)| *by == key);
-    if searched.is_some_and(|(_, at)| at.elapsed() < SEARCH_EVERY) {
+    let searched = watcher.clean.filter(|(by, _)| *by == key);
+    if searched.is_some_and(|(_, at)| at.elapsed() < RESCAN_INTERVAL) {
         return Ok(0);
     }
-    let (there, stuck) = (edge.clone(), memory.stuck.clone());
-    let sealing = tokio::task::spawn_blocking(move || seal_anew(&there, &state, key, &stuck));
+    let (task_edge, stuck) = (edge.clone(), watcher.stuck.clone());
+    let sealing =
+        tokio::task::spawn_blocking(move || reencrypt_values(&task_edge, &state, key, &stuck));
     let Ok((values, stuck)) = sealing.await else {
         return Ok(0);
     };
@@ -271,20 +287,20 @@ async fn reseal(edge: &Edge, main: &Line, memory: &mut WatcherState) -> Result<u
             ?place,
             "cannot decrypt a stored value; it stays under its old key"
         );
-        memory.stuck.insert(digest);
+        watcher.stuck.insert(digest);
     }
     if values.is_empty() {
-        memory.clean = Some((key, Instant::now()));
+        watcher.clean = Some((key, Instant::now()));
         return Ok(0);
     }
-    memory.clean = None;
-    let asked = values.len();
+    watcher.clean = None;
+    let proposed = values.len();
     let command = keys::Command::Reseal { key, values };
     let outcome = main.propose(proposal(edge, command)).await?;
     match outcome.result {
         Outcome::Done(Answer::Resealed { count }) => {
-            tracing::info!(count, asked, key, "re-encrypted stored values");
-            Ok(asked)
+            tracing::info!(count, proposed, key, "re-encrypted stored values");
+            Ok(proposed)
         }
         Outcome::Done(_) | Outcome::FailedAttempt(_) | Outcome::Rejected(_) => {
             tracing::info!(key, "re-encryption was rejected; will retry");
@@ -293,9 +309,9 @@ async fn reseal(edge: &Edge, main: &Line, memory: &mut WatcherState) -> Result<u
     }
 }
 
-type Stuck = Vec<(Place, Digest)>;
+type Stuck = Vec<(SecretLocation, Digest)>;
 
-fn seal_anew(
+fn reencrypt_values(
     edge: &Edge,
     state: &State,
     key: u32,
@@ -311,7 +327,7 @@ fn seal_anew(
         if stuck.contains(&was) {
             continue;
         }
-        let associated = Associated::of(&place);
+        let associated = AssociatedData::for_place(&place);
         match edge
             .keyring()
             .reencrypt(sealed, &associated, edge.entropy())

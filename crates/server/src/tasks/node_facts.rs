@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use consensus::cluster::monitor::facts::{Certificate, DiskSpace, Facts, FenceHook};
+use consensus::cluster::monitor::facts::{CertificateExpiry, DiskSpace, FenceHook, HostFacts};
 use rustix::fs::{Access, AtFlags, CWD};
 
 use crate::config::reloadable::Reloadable;
@@ -12,13 +12,13 @@ use crate::edge::Edge;
 use crate::transport::caller_certificates::CallerCertificates;
 
 /// How often a node checks its disk, key file and fence hook.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Updates the node's facts periodically, until the node stops.
 pub(crate) async fn run(
     edge: Edge,
-    expiries: Reloadable<Vec<Certificate>>,
-    shown: CallerCertificates,
+    expiries: Reloadable<Vec<CertificateExpiry>>,
+    caller_certificates: CallerCertificates,
 ) {
     let mut reloads = expiries.subscribe();
     let mut stopping = edge.parts().stopping.clone();
@@ -26,18 +26,19 @@ pub(crate) async fn run(
         let data = edge.node().data().to_owned();
         let hook = edge.parts().fence_hook.clone();
         // Use a blocking thread, so that a hung disk does not stall other tasks.
-        let looked = tokio::task::spawn_blocking(move || (room(data), fence_hook(hook.as_deref())));
-        let (room, fence_hook) = looked.await.unwrap_or_default();
+        let checked =
+            tokio::task::spawn_blocking(move || (disk_space(data), fence_hook(hook.as_deref())));
+        let (disk_space, fence_hook) = checked.await.unwrap_or_default();
         let mut certificates = expiries.get().to_vec();
-        certificates.extend(shown.all(&edge.node().main().state()));
-        edge.node().monitor().note_facts(Facts {
-            room,
+        certificates.extend(caller_certificates.all(&edge.node().main().state()));
+        edge.node().monitor().set_facts(HostFacts {
+            disk: disk_space,
             certificates,
             key_problem: edge.keys().problem(),
             fence_hook,
         });
         tokio::select! {
-            () = tokio::time::sleep(LOOK_EVERY) => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
             _ = reloads.changed() => {}
             // A dropped sender also means that the node has stopped.
             _ = stopping.wait_for(|stop| *stop) => return,
@@ -45,7 +46,7 @@ pub(crate) async fn run(
     }
 }
 
-fn room(data: PathBuf) -> Option<DiskSpace> {
+fn disk_space(data: PathBuf) -> Option<DiskSpace> {
     let found = rustix::fs::statvfs(&data)
         .inspect_err(|error| tracing::warn!(%error, "cannot read the free space of the data disk"))
         .ok()?;

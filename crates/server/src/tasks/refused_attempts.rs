@@ -60,7 +60,7 @@ pub(crate) async fn record(edge: &Edge) {
         .serving_line()
         .propose(proposal)
         .await
-        .map(|told| told.result)
+        .map(|outcome| outcome.result)
     {
         Ok(outcome::Result::Done(_)) => {}
         Ok(outcome::Result::FailedAttempt(_) | outcome::Result::Rejected(_)) | Err(_) => {

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use consensus::cluster::monitor::facts::Certificate;
+use consensus::cluster::monitor::facts::CertificateExpiry;
 use credential::pki::certificate;
-use domain::access::registration::Holder;
+use domain::access::registration::CallerId;
 use domain::{State, UnixMs};
 
 use crate::identity::Caller;
@@ -17,49 +17,50 @@ use crate::identity::Caller;
 /// The maximum number of tracked callers. Further callers are ignored.
 const CALLERS_MAX: usize = 48;
 /// How often a caller's certificate is parsed again.
-const LOOK_EVERY: Duration = Duration::from_secs(60);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy)]
-struct CertificateExpiry {
+struct PresentedCertificate {
     at: Instant,
     not_after: UnixMs,
 }
 
 /// The expiry of each caller's certificate, as last presented. Clones share it.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct CallerCertificates(Arc<Mutex<BTreeMap<Holder, CertificateExpiry>>>);
+pub(crate) struct CallerCertificates(Arc<Mutex<BTreeMap<CallerId, PresentedCertificate>>>);
 
 impl CallerCertificates {
     /// Records the expiry of a caller's certificate, at most once per `REFRESH_INTERVAL`.
     pub(crate) fn note(&self, caller: &Caller, der: &[u8]) {
         let holder = match caller {
-            Caller::FrontEnd(id, _) => Holder::FrontEnd(id.clone()),
-            Caller::BackEnd(id) => Holder::BackEnd(id.clone()),
-            Caller::Operator(id) => Holder::Operator(id.clone()),
-            Caller::Script(id) => Holder::Script(id.clone()),
+            Caller::FrontEnd(id, _) => CallerId::FrontEnd(id.clone()),
+            Caller::BackEnd(id) => CallerId::BackEnd(id.clone()),
+            Caller::Operator(id) => CallerId::Operator(id.clone()),
+            Caller::Script(id) => CallerId::Script(id.clone()),
             // Nodes report their own certificates' expiry.
             Caller::Node(_) => return,
         };
-        let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let fresh = |seen: &CertificateExpiry| seen.at.elapsed() < LOOK_EVERY;
-        let known = seen.get(&holder);
-        if known.is_some_and(fresh) || (known.is_none() && seen.len() >= CALLERS_MAX) {
+        let mut presented = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let fresh = |presented: &PresentedCertificate| presented.at.elapsed() < REFRESH_INTERVAL;
+        let known = presented.get(&holder);
+        if known.is_some_and(fresh) || (known.is_none() && presented.len() >= CALLERS_MAX) {
             return;
         }
         if let Ok(not_after) = certificate::not_after(der) {
             let at = Instant::now();
-            seen.insert(holder, CertificateExpiry { at, not_after });
+            presented.insert(holder, PresentedCertificate { at, not_after });
         }
     }
 
     /// The expiry of each still-registered caller's certificate, named `caller/<role>/<id>`.
-    pub(crate) fn all(&self, state: &State) -> Vec<Certificate> {
-        let seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        seen.iter()
+    pub(crate) fn all(&self, state: &State) -> Vec<CertificateExpiry> {
+        let presented = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        presented
+            .iter()
             .filter(|(holder, _)| state.registered(holder).is_some())
-            .map(|(holder, seen)| Certificate {
+            .map(|(holder, presented)| CertificateExpiry {
                 name: format!("caller/{holder}"),
-                not_after: seen.not_after,
+                not_after: presented.not_after,
             })
             .collect()
     }

@@ -20,7 +20,7 @@ use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
 use tonic::{Code, Status};
 use tower::{Layer, Service};
 
-use crate::convert::status::{self, Field, Refusal, Unread};
+use crate::convert::status::{self, Field, Refusal, TransportRejection};
 use crate::identity::{self, Caller, CertificateCache, Listener};
 use crate::transport::caller_certificates::CallerCertificates;
 use crate::transport::grpc_web::MissingAddress;
@@ -72,7 +72,7 @@ pub struct CallContext {
     /// The called method; `None` for health and reflection.
     pub rpc: Option<Arc<Rpc>>,
     /// The consistency of this call's main-line read, set once the read is done.
-    pub(crate) looked: Arc<OnceLock<ReadConsistency>>,
+    pub(crate) read_consistency: Arc<OnceLock<ReadConsistency>>,
 }
 
 /// Returns the main line's current state, for caller registrations and the support contact.
@@ -83,46 +83,49 @@ pub type StateSource = Arc<dyn Fn() -> Arc<State> + Send + Sync>;
 pub struct Gate {
     listener: Listener,
     table: MethodTable,
-    register: StateSource,
+    state_source: StateSource,
     founding: Option<Arc<Founding>>,
     certificates: CertificateCache,
-    shown: CallerCertificates,
-    answers: RpcMetrics,
+    caller_certificates: CallerCertificates,
+    rpc_metrics: RpcMetrics,
 }
 
 impl Gate {
     /// Creates a gate for `listener`.
     #[must_use]
-    pub fn new(listener: Listener, table: MethodTable, register: StateSource) -> Self {
+    pub fn new(listener: Listener, table: MethodTable, state_source: StateSource) -> Self {
         Self {
             listener,
             table,
-            register,
+            state_source,
             founding: None,
             certificates: CertificateCache::default(),
-            shown: CallerCertificates::default(),
-            answers: RpcMetrics::default(),
+            caller_certificates: CallerCertificates::default(),
+            rpc_metrics: RpcMetrics::default(),
         }
     }
 
     /// Identifies nodes by this bootstrap record, because they connect before any state exists.
     #[must_use]
-    pub(crate) fn founded(mut self, founding: Arc<Founding>) -> Self {
+    pub(crate) fn with_founding(mut self, founding: Arc<Founding>) -> Self {
         self.founding = Some(founding);
         self
     }
 
     /// Sets where the expiry of callers' certificates is recorded.
     #[must_use]
-    pub(crate) fn noting(mut self, shown: CallerCertificates) -> Self {
-        self.shown = shown;
+    pub(crate) fn with_caller_certificates(
+        mut self,
+        caller_certificates: CallerCertificates,
+    ) -> Self {
+        self.caller_certificates = caller_certificates;
         self
     }
 
     /// Sets where responses are counted.
     #[must_use]
-    pub(crate) fn counting(mut self, answers: RpcMetrics) -> Self {
-        self.answers = answers;
+    pub(crate) fn with_metrics(mut self, rpc_metrics: RpcMetrics) -> Self {
+        self.rpc_metrics = rpc_metrics;
         self
     }
 
@@ -137,8 +140,8 @@ impl Gate {
             .extensions()
             .get::<SimulatedChain>()
             .map(|chain| Arc::clone(&chain.0));
-        let state = (self.register)();
-        let refused = |refusal| status::of(refusal, &state.policy().support());
+        let state = (self.state_source)();
+        let refused = |refusal| status::from_refusal(refusal, &state.policy().support());
         let caller = identity::identify(
             &self.certificates,
             chain.as_ref().map(|chain| chain.as_slice()),
@@ -152,7 +155,7 @@ impl Gate {
         })?;
         let leaf = chain.as_ref().and_then(|chain| chain.first());
         if let Some(leaf) = leaf {
-            self.shown.note(&caller, leaf);
+            self.caller_certificates.note(&caller, leaf);
         }
         // Without a client address, the call cannot be rate-limited.
         if request.extensions().get::<MissingAddress>().is_some() {
@@ -162,7 +165,7 @@ impl Gate {
         let rpc = self.table.get(request.uri().path());
         if let (Caller::Script(_), Some(rpc)) = (&caller, &rpc)
             && rpc.writes
-            && !rpc.scripted()
+            && !rpc.allows_scripts()
         {
             let rejection = Rejection::ScriptMayNot;
             let clock = state.header().clock;
@@ -171,7 +174,7 @@ impl Gate {
         Ok(CallContext {
             caller,
             rpc,
-            looked: Arc::default(),
+            read_consistency: Arc::default(),
         })
     }
 }
@@ -197,18 +200,20 @@ impl<S> Layer<S> for Gate {
 
 /// Classifies an error that tonic returned before any handler ran. Returns `None` for our own
 /// errors, which always have status details.
-fn unread(headers: &HeaderMap) -> Option<Unread> {
+fn transport_error(headers: &HeaderMap) -> Option<TransportRejection> {
     if headers.contains_key(Status::GRPC_STATUS_DETAILS) {
         return None;
     }
     let code = headers.get(Status::GRPC_STATUS)?;
     // Without details, the status can only mean that tonic could not read the request.
     match Code::from_bytes(code.as_bytes()) {
-        Code::Internal => Some(Unread::Malformed),
+        Code::Internal => Some(TransportRejection::Malformed),
         // `ResourceExhausted` is the limit on the decompressed message.
-        Code::OutOfRange | Code::ResourceExhausted => Some(Unread::TooLarge),
-        Code::Unimplemented if headers.contains_key(ACCEPT_ENCODING) => Some(Unread::Compression),
-        Code::Unimplemented => Some(Unread::UnknownRpc),
+        Code::OutOfRange | Code::ResourceExhausted => Some(TransportRejection::TooLarge),
+        Code::Unimplemented if headers.contains_key(ACCEPT_ENCODING) => {
+            Some(TransportRejection::Compression)
+        }
+        Code::Unimplemented => Some(TransportRejection::UnknownRpc),
         Code::Ok
         | Code::Cancelled
         | Code::Unknown
@@ -229,25 +234,29 @@ pin_project! {
     /// A response future that adds error reasons and the protection header, and records metrics.
     pub struct GatedResponse<F> {
         #[pin]
-        answer: F,
+        response: F,
         gate: Arc<Gate>,
         rpc: Option<Arc<Rpc>>,
-        looked: Arc<OnceLock<ReadConsistency>>,
+        read_consistency: Arc<OnceLock<ReadConsistency>>,
         began: Instant,
     }
 }
 
 /// The protection header's value, if the secondary centre may lack the data behind this response.
-fn unprotected(state: &State, rpc: &Rpc, looked: Option<ReadConsistency>) -> Option<&'static str> {
+fn protection_header(
+    state: &State,
+    rpc: &Rpc,
+    read_consistency: Option<ReadConsistency>,
+) -> Option<&'static str> {
     let header = state.header();
-    let of_main = match (rpc.line, looked) {
+    let is_main_line = match (rpc.line, read_consistency) {
         (_, Some(ReadConsistency::Local)) => return Some(UNCONFIRMED),
         (Target::Main, _) | (Target::None, Some(ReadConsistency::Confirmed)) => true,
         (Target::Serving, _) => header.fence.is_none(),
         (Target::None, None) => false,
     };
     let mode = state.policy().protection;
-    let said = match (mode, header.protection.degraded_since) {
+    let value = match (mode, header.protection.degraded_since) {
         (Mode::Async, _) => Some(mode.name()),
         // `strict` is also degraded after a promotion, until the other centre is back.
         (Mode::Sync | Mode::Strict, Some(_)) => Some("degraded"),
@@ -256,7 +265,7 @@ fn unprotected(state: &State, rpc: &Rpc, looked: Option<ReadConsistency>) -> Opt
     let has_secondary = state
         .centres()
         .is_some_and(|centres| centres.secondary.is_some());
-    said.filter(|_| of_main && has_secondary)
+    value.filter(|_| is_main_line && has_secondary)
 }
 
 impl<F, E> Future for GatedResponse<F>
@@ -267,30 +276,32 @@ where
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.project();
-        let mut answer = ready!(this.answer.poll(context))?;
+        let mut response = ready!(this.response.poll(context))?;
         // Peer responses need no error reasons, metrics or protection header.
         if this.gate.listener == Listener::Peer {
-            return Poll::Ready(Ok(answer));
+            return Poll::Ready(Ok(response));
         }
-        let state = (this.gate.register)();
-        if let Some(why) = unread(answer.headers()) {
-            let encodings = answer.headers_mut().remove(ACCEPT_ENCODING);
-            answer = status::of(Refusal::Unread(why), &state.policy().support()).into_http();
+        let state = (this.gate.state_source)();
+        if let Some(why) = transport_error(response.headers()) {
+            let encodings = response.headers_mut().remove(ACCEPT_ENCODING);
+            response =
+                status::from_refusal(Refusal::TransportRejection(why), &state.policy().support())
+                    .into_http();
             if let Some(encodings) = encodings {
-                answer.headers_mut().insert(ACCEPT_ENCODING, encodings);
+                response.headers_mut().insert(ACCEPT_ENCODING, encodings);
             }
         }
         let rpc = this.rpc.as_deref();
         if let Some(rpc) = rpc {
             let took = this.began.elapsed();
-            this.gate.answers.note(rpc, answer.headers(), took);
+            this.gate.rpc_metrics.note(rpc, response.headers(), took);
         }
-        let looked = this.looked.get().copied();
-        if let Some(said) = rpc.and_then(|rpc| unprotected(&state, rpc, looked)) {
-            let said = HeaderValue::from_static(said);
-            answer.headers_mut().insert(PROTECTION, said);
+        let read_consistency = this.read_consistency.get().copied();
+        if let Some(value) = rpc.and_then(|rpc| protection_header(&state, rpc, read_consistency)) {
+            let value = HeaderValue::from_static(value);
+            response.headers_mut().insert(PROTECTION, value);
         }
-        Poll::Ready(Ok(answer))
+        Poll::Ready(Ok(response))
     }
 }
 
@@ -320,13 +331,13 @@ where
                     let caller = consensus::cluster::service::Caller(*node);
                     request.extensions_mut().insert(caller);
                 }
-                let (rpc, looked) = (call.rpc.clone(), call.looked.clone());
+                let (rpc, read_consistency) = (call.rpc.clone(), call.read_consistency.clone());
                 request.extensions_mut().insert(call);
                 Either::Left(GatedResponse {
-                    answer: self.inner.call(request),
+                    response: self.inner.call(request),
                     gate: Arc::clone(&self.gate),
                     rpc,
-                    looked,
+                    read_consistency,
                     began: Instant::now(),
                 })
             }

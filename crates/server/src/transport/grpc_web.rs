@@ -162,7 +162,7 @@ mod tests {
             Some("x-forwarded-for"),
         );
         let pages = pages.unwrap();
-        let seen = |values: &[&str]| {
+        let address_from = |values: &[&str]| {
             let mut headers = HeaderMap::new();
             for value in values {
                 headers.append("x-forwarded-for", value.parse().unwrap());
@@ -173,12 +173,12 @@ mod tests {
                 ForwardedAddress::Absent => "nowhere".to_owned(),
             }
         };
-        assert_eq!(seen(&[]), "nowhere");
-        assert_eq!(seen(&["192.0.2.1"]), "192.0.2.1");
-        assert_eq!(seen(&["198.51.100.7, 192.0.2.1"]), "192.0.2.1");
-        assert_eq!(seen(&["198.51.100.7", "192.0.2.1"]), "192.0.2.1");
-        assert_eq!(seen(&["198.51.100.7, 192.0.2.1:4711"]), "192.0.2.1");
-        assert_eq!(seen(&["[fe80::1%eth0]:4711"]), "fe80::1");
-        assert_eq!(seen(&["192.0.2.1, unknown"]), "unreadable");
+        assert_eq!(address_from(&[]), "nowhere");
+        assert_eq!(address_from(&["192.0.2.1"]), "192.0.2.1");
+        assert_eq!(address_from(&["198.51.100.7, 192.0.2.1"]), "192.0.2.1");
+        assert_eq!(address_from(&["198.51.100.7", "192.0.2.1"]), "192.0.2.1");
+        assert_eq!(address_from(&["198.51.100.7, 192.0.2.1:4711"]), "192.0.2.1");
+        assert_eq!(address_from(&["[fe80::1%eth0]:4711"]), "fe80::1");
+        assert_eq!(address_from(&["192.0.2.1, unknown"]), "unreadable");
     }
 }

@@ -43,7 +43,7 @@ pub struct Rpc {
 impl Rpc {
     /// Whether scripts may call this method even though it writes. A grant can cover only these.
     #[must_use]
-    pub fn scripted(&self) -> bool {
+    pub fn allows_scripts(&self) -> bool {
         let method = self.path.strip_prefix("/tidemark.operator.v1.");
         matches!(
             method,
@@ -133,8 +133,8 @@ impl MethodTable {
 }
 
 fn target(method: &MethodDescriptor, option: &ExtensionDescriptor) -> Option<Target> {
-    let said = method.options().get_extension(option).as_enum_number()?;
-    match Line::try_from(said).ok()? {
+    let number = method.options().get_extension(option).as_enum_number()?;
+    match Line::try_from(number).ok()? {
         Line::Unspecified => None,
         Line::Serving => Some(Target::Serving),
         Line::Main => Some(Target::Main),

@@ -30,14 +30,14 @@ const HEADERS_MAX: usize = 32;
 
 /// An HTTP listener that is bound but not yet accepting connections.
 #[derive(Debug)]
-pub struct Bound(Port);
+pub struct BoundHttpListener(Port);
 
-impl Bound {
+impl BoundHttpListener {
     /// Binds the address. Port 0 selects any free port.
     ///
     /// # Errors
     /// `BindHealth`.
-    pub fn at(address: SocketAddr) -> Result<Self, listener::Error> {
+    pub fn bind(address: SocketAddr) -> Result<Self, listener::Error> {
         let failed = |source| listener::Error::BindHealth { address, source };
         Port::reserve(address).map(Self).map_err(failed)
     }
@@ -126,24 +126,24 @@ mod tests {
 
     struct Listening {
         address: SocketAddr,
-        says: Arc<Mutex<StatusCode>>,
+        status: Arc<Mutex<StatusCode>>,
         stop: watch::Sender<bool>,
         task: tokio::task::JoinHandle<()>,
     }
 
     async fn listening() -> Listening {
-        let bound = Bound::at("127.0.0.1:0".parse().unwrap()).unwrap();
+        let bound = BoundHttpListener::bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let address = bound.address();
-        let says = Arc::new(Mutex::new(StatusCode::SERVICE_UNAVAILABLE));
-        let said = Arc::clone(&says);
+        let status = Arc::new(Mutex::new(StatusCode::SERVICE_UNAVAILABLE));
+        let shared_status = Arc::clone(&status);
         let (stop, stopping) = watch::channel(false);
         let page = router(&["/serving"], TEXT, move |path| {
-            (*said.lock().unwrap(), format!("{path}\n"))
+            (*shared_status.lock().unwrap(), format!("{path}\n"))
         });
         let task = tokio::spawn(serve(bound.listen().unwrap(), page, stopping));
         Listening {
             address,
-            says,
+            status,
             stop,
             task,
         }
@@ -151,37 +151,43 @@ mod tests {
 
     impl Listening {
         /// Sends the bytes, and returns the whole response.
-        async fn told(&self, bytes: &[u8]) -> String {
+        async fn response(&self, bytes: &[u8]) -> String {
             let mut stream = TcpStream::connect(self.address).await.unwrap();
             // The server may close the connection before it has read an oversized request.
             let _cut = stream.write_all(bytes).await;
-            let mut told = Vec::new();
-            let _reset = stream.read_to_end(&mut told).await;
-            String::from_utf8(told).unwrap()
+            let mut response = Vec::new();
+            let _reset = stream.read_to_end(&mut response).await;
+            String::from_utf8(response).unwrap()
         }
 
-        fn say(&self, says: StatusCode) {
-            *self.says.lock().unwrap() = says;
+        fn set_status(&self, status: StatusCode) {
+            *self.status.lock().unwrap() = status;
         }
     }
 
     const GET: &[u8] = b"GET /serving HTTP/1.0\r\n\r\n";
 
-    fn ends_with(told: &str, status: &str, text: &str) {
-        assert!(told.starts_with(&format!("HTTP/1.0 {status}")), "{told}");
-        assert!(told.ends_with(&format!("\r\n\r\n{text}\n")), "{told}");
+    fn ends_with(response: &str, status: &str, text: &str) {
+        assert!(
+            response.starts_with(&format!("HTTP/1.0 {status}")),
+            "{response}"
+        );
+        assert!(
+            response.ends_with(&format!("\r\n\r\n{text}\n")),
+            "{response}"
+        );
     }
 
     #[tokio::test]
     async fn head_and_options_get_the_status_of_get() {
         let health = listening().await;
         for status in [StatusCode::SERVICE_UNAVAILABLE, StatusCode::OK] {
-            health.say(status);
-            ends_with(&health.told(GET).await, status.as_str(), "/serving");
-            let options = health.told(b"OPTIONS /serving HTTP/1.0\r\n\r\n").await;
+            health.set_status(status);
+            ends_with(&health.response(GET).await, status.as_str(), "/serving");
+            let options = health.response(b"OPTIONS /serving HTTP/1.0\r\n\r\n").await;
             ends_with(&options, status.as_str(), "/serving");
             assert!(options.contains("allow: GET, HEAD, OPTIONS"), "{options}");
-            let head = health.told(b"HEAD /serving?x=1 HTTP/1.0\r\n\r\n").await;
+            let head = health.response(b"HEAD /serving?x=1 HTTP/1.0\r\n\r\n").await;
             assert!(head.starts_with(&format!("HTTP/1.0 {status}")), "{head}");
             assert!(head.contains("content-length: 9"), "{head}");
             assert!(head.ends_with("\r\n\r\n"), "{head}");
@@ -191,12 +197,12 @@ mod tests {
     #[tokio::test]
     async fn each_connection_takes_one_request_until_the_node_stops() {
         let health = listening().await;
-        health.say(StatusCode::OK);
-        let told = health
-            .told(b"GET /serving HTTP/1.1\r\nHost: n\r\n\r\n")
+        health.set_status(StatusCode::OK);
+        let response = health
+            .response(b"GET /serving HTTP/1.1\r\nHost: n\r\n\r\n")
             .await;
-        assert!(told.starts_with("HTTP/1.1 200 OK"), "{told}");
-        assert!(told.contains("connection: close"), "{told}");
+        assert!(response.starts_with("HTTP/1.1 200 OK"), "{response}");
+        assert!(response.contains("connection: close"), "{response}");
 
         health.stop.send_replace(true);
         health.task.await.unwrap();
@@ -206,7 +212,7 @@ mod tests {
     #[tokio::test]
     async fn unknown_paths_methods_and_oversized_requests_are_rejected() {
         let health = listening().await;
-        health.say(StatusCode::OK);
+        health.set_status(StatusCode::OK);
         for (request, status) in [
             ("GET / HTTP/1.0\r\n\r\n", "404"),
             ("GET /serving/x HTTP/1.0\r\n\r\n", "404"),
@@ -217,7 +223,7 @@ mod tests {
             ("DELETE /serving HTTP/1.0\r\n\r\n", "405"),
         ] {
             ends_with(
-                &health.told(request.as_bytes()).await,
+                &health.response(request.as_bytes()).await,
                 status,
                 "only GET /serving",
             );
@@ -226,9 +232,9 @@ mod tests {
             "GET /serving HTTP/1.0\r\nX: {}\r\n\r\n",
             "x".repeat(64 * 1024)
         );
-        let told = health.told(long.as_bytes()).await;
-        assert!(!told.starts_with("HTTP/1.0 200"), "{told}");
-        assert!(!health.told(b"not http\r\n\r\n").await.contains("200"));
+        let response = health.response(long.as_bytes()).await;
+        assert!(!response.starts_with("HTTP/1.0 200"), "{response}");
+        assert!(!health.response(b"not http\r\n\r\n").await.contains("200"));
     }
 
     #[tokio::test]
@@ -240,8 +246,8 @@ mod tests {
             stream.write_all(b"GET /serving HTT").await.unwrap();
             slow.push(stream);
         }
-        let asked = tokio::time::timeout(3 * CONNECTION_LIMIT, health.told(GET)).await;
-        ends_with(&asked.unwrap(), "503", "/serving");
+        let result = tokio::time::timeout(3 * CONNECTION_LIMIT, health.response(GET)).await;
+        ends_with(&result.unwrap(), "503", "/serving");
         for mut stream in slow {
             let mut rest = Vec::new();
             let _reset = stream.read_to_end(&mut rest).await;

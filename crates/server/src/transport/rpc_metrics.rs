@@ -62,9 +62,9 @@ impl RpcMetrics {
             .get(Status::GRPC_STATUS)
             .map_or(Code::Ok, |code| Code::from_bytes(code.as_bytes()));
         let call = Arc::clone(&rpc.label);
-        let of_call = MethodLabel { call: call.clone() };
+        let method = MethodLabel { call: call.clone() };
         self.seconds
-            .get_or_create(&of_call)
+            .get_or_create(&method)
             .observe(took.as_secs_f64());
         let code = CodeLabel(code);
         self.counts

@@ -18,7 +18,7 @@ const LIST: &str = "0000000000000000000000000000000000000001:3\n\
 const STOLEN: &str = "harbour-lantern-17";
 
 /// Prepares a world whose first node has this list, in a file with the permissions `mode`.
-fn listed(mode: u32, list: &str, shape: Shape) -> World {
+fn world_with_list(mode: u32, list: &str, shape: Shape) -> World {
     let world = prepared(shape);
     let path = world.folder().join("pwned.txt");
     std::fs::write(&path, list).unwrap();
@@ -63,12 +63,12 @@ async fn logged_in(world: &World, password: &str) -> (AuthServiceClient<Channel>
 
 #[tokio::test(flavor = "multi_thread")]
 async fn s18_breached_password_is_rejected_as_a_new_password() {
-    let mut world = listed(0o600, &list(), Shape::TwoCentres);
+    let mut world = world_with_list(0o600, &list(), Shape::TwoCentres);
     for node in 0..2 {
         let started = world.start(node).await.unwrap();
         world.nodes.push(started);
     }
-    world.founded().await;
+    world.wait_bootstrapped().await;
     let (mut client, token) = logged_in(&world, "ferry pier seven").await;
     let mut change = async |new: &str| {
         let message = ChangePasswordRequest {
@@ -93,15 +93,15 @@ async fn s18_breached_password_is_rejected_as_a_new_password() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn s18_node_does_not_start_with_an_insecure_or_invalid_list() {
-    for (mode, text, told) in [
+    for (mode, text, expected) in [
         (0o622, list(), "is writable by other users"),
         (0o600, "password\n".to_owned(), "SHA-1"),
         (0o600, format!("{}{}", list(), list()), "sorted"),
         (0o600, String::new(), "is empty"),
     ] {
-        let world = listed(mode, &text, Shape::OneNode);
+        let world = world_with_list(mode, &text, Shape::OneNode);
         let refused = world.start(0).await.unwrap_err().to_string();
-        assert!(refused.contains(told), "{refused}");
+        assert!(refused.contains(expected), "{refused}");
         assert!(refused.contains("pwned.txt"), "{refused}");
     }
 }

@@ -45,10 +45,10 @@ async fn card_is_fully_verified_even_for_an_unknown_user_id_s23() {
     let log = Log::default();
     tracing::subscriber::set_global_default(log.clone()).unwrap();
     let world = world(Shape::TwoCentres).await;
-    let (_, answer) = world
+    let (_, response) = world
         .log_in_by_card("C00001U9", "low tide at noon", "K11")
         .await;
-    let refused = answer.unwrap_err();
+    let refused = response.unwrap_err();
     let info = refused.get_details_error_info().unwrap();
     assert_eq!(info.reason, "CREDENTIALS_REJECTED");
     let lines = log.0.lock().unwrap().join("\n");

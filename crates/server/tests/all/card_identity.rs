@@ -25,7 +25,7 @@ async fn a_card_logs_in_by_issuer_and_serial_and_the_audit_explains_a_rejection(
         let started = world.start(node).await.unwrap();
         world.nodes.push(started);
     }
-    world.founded().await;
+    world.wait_bootstrapped().await;
     let (card, same_subject) = (world.card("K1"), world.card("K1"));
     let number = CardIdentity::IssuerAndSerial.extract(&card.chain()[0]);
     let row = AccountRow {

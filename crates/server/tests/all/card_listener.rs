@@ -45,7 +45,7 @@ impl Fixture {
             let started = world.start(node - 1).await.unwrap();
             world.nodes.push(started);
         }
-        world.founded().await;
+        world.wait_bootstrapped().await;
         let row = AccountRow {
             line: 2,
             user_id: "KAY01".to_owned(),

@@ -15,8 +15,8 @@ async fn write(world: &World) -> Result<(), String> {
         ..SetTimetableRequest::default()
     };
     let mut client = CalendarServiceClient::new(world.operator(0, &world.kay).await);
-    let answer = client.set_timetable(request).await;
-    answer
+    let response = client.set_timetable(request).await;
+    response
         .map(drop)
         .map_err(|status| status.get_details_error_info().unwrap().reason)
 }
@@ -24,8 +24,8 @@ async fn write(world: &World) -> Result<(), String> {
 async fn repairs(world: &World, dry_run: bool) -> Vec<String> {
     let mut client = ClockServiceClient::new(world.operator(0, &world.kay).await);
     let reason = "test".to_owned();
-    let answer = client.repair_clock(RepairClockRequest { reason, dry_run });
-    let repairs = answer.await.unwrap().into_inner().repairs;
+    let response = client.repair_clock(RepairClockRequest { reason, dry_run });
+    let repairs = response.await.unwrap().into_inner().repairs;
     repairs.into_iter().map(|repair| repair.line).collect()
 }
 

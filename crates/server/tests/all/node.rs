@@ -120,19 +120,22 @@ async fn logins_outside_a_session_are_durably_counted_in_the_local_audit_only() 
     world.nodes.remove(0).stop().await;
     let node = world.start(0).await.unwrap();
     world.nodes.push(node);
-    world.founded().await;
+    world.wait_bootstrapped().await;
 
-    let of_logins = |event: &AuditEvent| {
+    let is_login_event = |event: &AuditEvent| {
         let kinds = ["AttemptsUnheard", "LoginBegun"];
         kinds.contains(&event.kind.as_str())
     };
     let mut here = events(&world, "reads").await;
-    here.retain(of_logins);
+    here.retain(is_login_event);
     assert_eq!(here.len(), 1, "{here:?}");
     let counted = "outside a session: 2 from 192.0.2.1, 1 from 192.0.2.7";
     assert!(here[0].detail_json.contains(counted), "{here:?}");
     let line = events(&world, "main").await;
-    assert!(!line.is_empty() && !line.iter().any(of_logins), "{line:?}");
+    assert!(
+        !line.is_empty() && !line.iter().any(is_login_event),
+        "{line:?}"
+    );
     world.stop().await;
 }
 
@@ -141,7 +144,7 @@ async fn wrong_key_file_is_rejected_even_without_a_data_folder() {
     let world = prepared(Shape::OneNode);
     let ours = std::fs::read(world.folder().join("keys.toml")).unwrap();
     let entropy = credential::SystemEntropy::new();
-    let others = credential::keys::key_file::found(domain::UnixMs(0), &entropy);
+    let others = credential::keys::key_file::generate(domain::UnixMs(0), &entropy);
     std::fs::write(world.folder().join("keys.toml"), others.as_bytes()).unwrap();
     let refused = world.start(0).await;
     assert!(
@@ -203,8 +206,8 @@ async fn serves(world: &World, node: usize, service: &str) -> bool {
     let request = HealthCheckRequest {
         service: service.to_owned(),
     };
-    let answer = HealthClient::new(channel).check(request).await.unwrap();
-    answer.into_inner().status() == ServingStatus::Serving
+    let response = HealthClient::new(channel).check(request).await.unwrap();
+    response.into_inner().status() == ServingStatus::Serving
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -240,11 +243,11 @@ async fn node_with_stopped_raft_group_fails_health_checks_and_reports_error() {
     }
     let status = world.status(0).await;
     assert_eq!(status.verdict(), Verdict::Error);
-    let said = status
+    let is_reported = status
         .reasons
         .iter()
         .any(|reason| reason.contains("node 1: main has stopped there"));
-    assert!(said, "{:?}", status.reasons);
+    assert!(is_reported, "{:?}", status.reasons);
     let fault = world.nodes[0].failed().await;
     assert!(
         matches!(

@@ -25,14 +25,14 @@ fn now(world: &World) -> String {
 }
 
 async fn import(world: &World, verifiers: &[&str]) -> Result<(), Status> {
-    let row = |(line, kept): (u32, &&str)| AccountRow {
+    let row = |(line, hash): (u32, &&str)| AccountRow {
         line,
         user_id: format!("U{line}"),
         participant_id: "C1".to_owned(),
         account_class: AccountClass::User.into(),
         title: "somebody".to_owned(),
         card_number: format!("CARD-{line}"),
-        card_verifier: (*kept).to_owned(),
+        card_verifier: (*hash).to_owned(),
         ..AccountRow::default()
     };
     let rows = (1..).zip(verifiers).map(row).collect();
@@ -40,7 +40,7 @@ async fn import(world: &World, verifiers: &[&str]) -> Result<(), Status> {
 }
 
 /// Advances the clock to 18:01, and waits until session 1 is open.
-async fn session_1(world: &World) {
+async fn open_session_1(world: &World) {
     let to = at(18, 1);
     let time = prost_types::Timestamp {
         seconds: i64::try_from(to.0 / 1_000).unwrap(),
@@ -86,7 +86,7 @@ async fn low_cost_hash_is_rehashed_after_a_correct_password_s21() {
     let world = world(Shape::TwoCentres).await;
     let ours = verifier("a password of our own");
     import(&world, &[CHEAP, &ours]).await.unwrap();
-    session_1(&world).await;
+    open_session_1(&world).await;
     let [imported, ours] = ["U1", "U2"].map(|id| account(&world, id));
     begin(&world, "U1", "not the password").await;
     let failed = account(&world, "U1").attempts;
@@ -94,8 +94,8 @@ async fn low_cost_hash_is_rehashed_after_a_correct_password_s21() {
     begin(&world, "U1", "password").await;
     let after = until("the verifier is another", async || {
         let now = account(&world, "U1");
-        let kept = now.card.as_ref()?.password.verifier.clone();
-        (kept != imported.card.as_ref()?.password.verifier).then_some(now)
+        let hash = now.card.as_ref()?.password.verifier.clone();
+        (hash != imported.card.as_ref()?.password.verifier).then_some(now)
     })
     .await;
     let [before, password] = [imported, after].map(|account| account.card.unwrap().password);
@@ -118,7 +118,10 @@ async fn hash_above_the_cost_limit_or_of_an_unknown_kind_is_refused() {
         .await
         .unwrap_err();
     let problems = refused.get_details_bad_request().unwrap().field_violations;
-    let fields: Vec<&str> = problems.iter().map(|of| of.field.as_str()).collect();
+    let fields: Vec<&str> = problems
+        .iter()
+        .map(|violation| violation.field.as_str())
+        .collect();
     assert_eq!(fields, ["line 2 card_verifier", "line 3 card_verifier"]);
     assert!(problems[0].description.contains("above the limit"));
     assert!(problems[1].description.contains("bcrypt"));
@@ -143,7 +146,7 @@ async fn passwords_with_foreign_hashes_work_before_and_after_the_rehash_s21() {
     ];
     let world = world(Shape::TwoCentres).await;
     import(&world, &cases.map(|(hash, _)| hash)).await.unwrap();
-    session_1(&world).await;
+    open_session_1(&world).await;
     for (number, (hash, password)) in (1..).zip(cases) {
         let (user, card) = (format!("U{number}"), world.card(&format!("CARD-{number}")));
         let stored = || account(&world, &user).card.unwrap().password.verifier;
@@ -176,7 +179,7 @@ async fn foreign_hash_is_refused_until_the_rules_are_raised() {
     // The other node never starts, so its version stays unknown and the rules stay at 1.
     let node = world.start(EAST).await.unwrap();
     world.nodes.push(node);
-    world.founded().await;
+    world.wait_bootstrapped().await;
     let refused = import(&world, &[SALTED_SHA]).await.unwrap_err();
     let reason = refused.get_details_error_info().unwrap().reason;
     assert_eq!(reason, "UPGRADE_INCOMPLETE");
@@ -206,7 +209,10 @@ async fn plaintext_password_in_an_import_is_rejected_and_not_echoed_s25() {
     let refused = import(&world, &[CHEAP, clear]).await.unwrap_err();
     assert!(!format!("{refused:?}").contains(clear), "{refused:?}");
     let problems = refused.get_details_bad_request().unwrap().field_violations;
-    let fields: Vec<&str> = problems.iter().map(|of| of.field.as_str()).collect();
+    let fields: Vec<&str> = problems
+        .iter()
+        .map(|violation| violation.field.as_str())
+        .collect();
     assert_eq!(fields, ["line 2 card_verifier"]);
     assert!(
         world.nodes[EAST]

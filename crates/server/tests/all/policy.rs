@@ -2,7 +2,7 @@
 
 use crate::world::drill::{EAST, now, reason, sign};
 use crate::world::{Shape, world};
-use credential::pki::authority::Issued;
+use credential::pki::authority::IssuedCertificate;
 use domain::access::approval::Act;
 use proto::operator::v1::policy_service_client::PolicyServiceClient;
 use proto::operator::v1::{GetPolicyRequest, SetPolicyRequest};
@@ -11,10 +11,11 @@ use proto::operator::v1::{GetPolicyRequest, SetPolicyRequest};
 async fn policy_update_with_stale_etag_is_rejected_but_a_retry_succeeds() {
     let world = world(Shape::TwoCentres).await;
     let mut client = PolicyServiceClient::new(world.operator(EAST, &world.kay).await);
-    let seen = client.get_policy(GetPolicyRequest {}).await.unwrap();
-    let seen = seen.into_inner();
+    let original = client.get_policy(GetPolicyRequest {}).await.unwrap();
+    let original = original.into_inner();
     let text = |contact: &str| -> String {
-        seen.policy_toml
+        original
+            .policy_toml
             .lines()
             .map(|line| match line.split_once(" = ") {
                 Some(("support_contact", _)) => format!("support_contact = \"{contact}\"\n"),
@@ -22,23 +23,27 @@ async fn policy_update_with_stale_etag_is_rejected_but_a_retry_succeeds() {
             })
             .collect()
     };
-    let set = |who: &Issued, contact: &str| {
+    let set = |operator: &IssuedCertificate, contact: &str| {
         let policy_toml = text(contact);
         let policy = toml::from_str(&policy_toml).unwrap();
-        let act = Act::Policy(Box::new(policy), Some(seen.etag.parse().unwrap()));
+        let act = Act::Policy(Box::new(policy), Some(original.etag.parse().unwrap()));
         SetPolicyRequest {
             request_id: now(&world),
             policy_toml,
-            etag: seen.etag.clone(),
+            etag: original.etag.clone(),
             dry_run: false,
-            approval: Some(sign(&world, who, &act)),
+            approval: Some(sign(&world, operator, &act)),
         }
     };
     let first = set(&world.kay, "the first");
-    let answer = client.set_policy(first.clone()).await.unwrap().into_inner();
-    assert_eq!((answer.approval_count, answer.needed_count), (1, 2));
+    let response = client.set_policy(first.clone()).await.unwrap().into_inner();
+    assert_eq!((response.approval_count, response.needed_count), (1, 2));
     let in_force = client.get_policy(GetPolicyRequest {}).await.unwrap();
-    assert_eq!(in_force.into_inner().etag, seen.etag, "one operator alone");
+    assert_eq!(
+        in_force.into_inner().etag,
+        original.etag,
+        "one operator alone"
+    );
     let mut other = PolicyServiceClient::new(world.operator(EAST, &world.lee).await);
     let unsigned = SetPolicyRequest {
         approval: None,

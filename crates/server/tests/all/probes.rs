@@ -25,7 +25,7 @@ async fn start(mut world: World, count: usize) -> World {
         let started = world.start(node).await.unwrap();
         world.nodes.push(started);
     }
-    world.founded().await;
+    world.wait_bootstrapped().await;
     world
 }
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use credential::pki::authority::{Authority, Issued, Validity};
+use credential::pki::authority::{Authority, IssuedCertificate, Validity};
 use credential::pki::certificate::{Holder, Identity};
 use domain::{NodeId, UnixMs};
 use proto::operator::v1::cluster_service_client::ClusterServiceClient;
@@ -17,7 +17,7 @@ const RENEWED: Validity = Validity {
     ..VALID
 };
 
-fn issue_node(world: &World, by: &Authority, node: u64, validity: Validity) -> Issued {
+fn issue_node(world: &World, by: &Authority, node: u64, validity: Validity) -> IssuedCertificate {
     let (cluster, node) = (world.nodes[0].lines().cluster(), NodeId(node));
     let names = [&server::peer_name(node), "localhost"];
     by.issue_node(cluster, node, &names, &[], validity).unwrap()
@@ -27,7 +27,7 @@ fn write(world: &World, name: &str, text: &str) {
     fs::write(world.folder().join(name), text).unwrap();
 }
 
-fn install(world: &World, node: u64, issued: &Issued) {
+fn install(world: &World, node: u64, issued: &IssuedCertificate) {
     write(world, &format!("node-{node}.pem"), &issued.certificate_pem);
     write(world, &format!("node-{node}.key"), &issued.key_pem);
 }
@@ -93,7 +93,7 @@ async fn peers_reach_each_other_after_their_authority_is_replaced() {
     world.nodes.push(restarted);
     for node in &world.nodes {
         until("the peer responds", async || {
-            node.lines().monitor().hear().await.pop_first()
+            node.lines().monitor().poll_peers().await.pop_first()
         })
         .await;
     }

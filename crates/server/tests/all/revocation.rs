@@ -56,7 +56,7 @@ fn serials(card: &SoftwareCard, anchor: &Authority) -> Vec<Serial> {
 async fn revocation_list_affects_only_its_own_cards_and_intermediates_s36() {
     let mut world = prepared(Shape::TwoCentres);
     let root = Authority::create_root("later card CA", VALID).unwrap();
-    let issuing = root.create_below("later issuing CA", VALID).unwrap();
+    let issuing = root.create_intermediate("later issuing CA", VALID).unwrap();
     let both = format!(
         "{}{}",
         world.card_authority().certificate_pem(),
@@ -67,24 +67,24 @@ async fn revocation_list_affects_only_its_own_cards_and_intermediates_s36() {
         let started = world.start(node).await.unwrap();
         world.nodes.push(started);
     }
-    world.founded().await;
+    world.wait_bootstrapped().await;
     world.import(Vec::from(PEOPLE.map(row))).await.unwrap();
     advance(&world, at(18, 1)).await;
 
     let number = CardNumber::parse(PEOPLE[1].1).unwrap();
     let later = SoftwareCard::issue(&issuing, &number, PEOPLE[1].0, VALID).unwrap();
-    let [own, above]: [Serial; 2] = serials(&later, &root).try_into().unwrap();
+    let [own, intermediate]: [Serial; 2] = serials(&later, &root).try_into().unwrap();
     let cards = [world.card(PEOPLE[0].1), later];
-    let enter = async || {
-        let mut entered = Vec::new();
+    let try_logins = async || {
+        let mut succeeded = Vec::new();
         for ((user, _), card) in PEOPLE.iter().zip(&cards) {
             let (_, login) = world.log_in_with(user, PASSWORD, card).await;
             if let Err(refused) = &login {
                 assert_eq!(reason(refused), "CREDENTIALS_REJECTED");
             }
-            entered.push(login.is_ok());
+            succeeded.push(login.is_ok());
         }
-        entered
+        succeeded
     };
     let lists = RevocationListServiceClient::new(world.operator(EAST, &world.kay).await);
     let set = async |list: String| {
@@ -100,25 +100,25 @@ async fn revocation_list_affects_only_its_own_cards_and_intermediates_s36() {
         not_after: BEGINS.plus(24 * 3_600_000),
     };
 
-    assert_eq!(enter().await, [true, true]);
+    assert_eq!(try_logins().await, [true, true]);
     set(world.card_authority().revoke(7, &[], day).unwrap()).await;
     // The newer root's first list revokes its intermediate, despite having a lower list number.
-    set(root.revoke(1, &[above], day).unwrap()).await;
-    assert_eq!(enter().await, [true, false]);
+    set(root.revoke(1, &[intermediate], day).unwrap()).await;
+    assert_eq!(try_logins().await, [true, false]);
     set(root.revoke(2, &[], day).unwrap()).await;
-    assert_eq!(enter().await, [true, true]);
+    assert_eq!(try_logins().await, [true, true]);
     let list = issuing.revoke(1, &[own], day).unwrap();
     set(format!("{list}{}", issuing.chain_pem())).await;
-    assert_eq!(enter().await, [true, false]);
+    assert_eq!(try_logins().await, [true, false]);
 
-    let held = lists
+    let stored = lists
         .clone()
         .get_revocation_list(GetRevocationListRequest {})
         .await
         .unwrap()
         .into_inner();
-    assert_eq!(held.revocation_lists.len(), 3);
-    assert!(held.revocation_lists.iter().all(|list| list.anchored));
-    assert!(held.issuers_without.is_empty(), "{held:?}");
+    assert_eq!(stored.revocation_lists.len(), 3);
+    assert!(stored.revocation_lists.iter().all(|list| list.anchored));
+    assert!(stored.issuers_without.is_empty(), "{stored:?}");
     world.stop().await;
 }

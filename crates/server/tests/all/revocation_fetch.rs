@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use consensus::Line;
-use credential::pki::authority::{Authority, Issued, Validity};
+use credential::pki::authority::{Authority, IssuedCertificate, Validity};
 use credential::pki::certificate;
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateRevocationListDer, PrivateKeyDer};
@@ -17,7 +17,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 
-use crate::world::drill::{EAST, WEST, branch_runs, open};
+use crate::world::drill::{EAST, WEST, open, wait_for_branch};
 use crate::world::{BEGINS, Shape, VALID, World, prepared, until};
 
 const DAY_MS: u64 = 86_400_000;
@@ -30,7 +30,7 @@ struct ListServer {
 }
 
 impl ListServer {
-    async fn start(tls: Option<Issued>, body: &[u8]) -> Self {
+    async fn start(tls: Option<IssuedCertificate>, body: &[u8]) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let scheme = if tls.is_some() { "https" } else { "http" };
@@ -101,7 +101,7 @@ async fn start(world: &mut World, count: usize, urls: &[&str], more: &str) {
         let started = world.start(node).await.unwrap();
         world.nodes.push(started);
     }
-    world.founded().await;
+    world.wait_bootstrapped().await;
 }
 
 /// Waits until the first node's metric `tidemark_revocation_fetch_<name>` satisfies `holds`.
@@ -210,7 +210,7 @@ async fn unacceptable_responses_are_counted_and_store_nothing() {
 async fn der_list_of_an_intermediate_ca_is_fetched_over_https() {
     let mut world = prepared(Shape::OneNode);
     let root = Authority::create_root("root", VALID).unwrap();
-    let issuing = root.create_below("issuing", VALID).unwrap();
+    let issuing = root.create_intermediate("issuing", VALID).unwrap();
     fs::write(world.folder().join("cards.pem"), root.certificate_pem()).unwrap();
     fs::write(world.folder().join("issuing.pem"), issuing.chain_pem()).unwrap();
     let der = CertificateRevocationListDer::from_pem_slice(&list(&issuing, 3)).unwrap();
@@ -229,7 +229,7 @@ async fn a_branch_gets_a_list_only_when_the_main_line_is_unreachable() {
     let main = world.nodes[WEST].lines().main();
     stored(&main, 1).await;
     open(&world).await;
-    branch_runs(&world).await;
+    wait_for_branch(&world).await;
     let branch = world.nodes[WEST].lines().branch().unwrap();
 
     server.publish(&list(world.card_authority(), 2));

@@ -1,7 +1,7 @@
 //! The rollover of session 2: answers to the must-repeat list, and reports of discarded changes.
 
 use crate::world::drill::{
-    EAST, WEST, advance, branch_runs, now, open, reason, roll_over, sessions,
+    EAST, WEST, advance, now, open, reason, roll_over, sessions, wait_for_branch,
 };
 use crate::world::{S2, Shape, World, at, until, world};
 use consensus::Proposal;
@@ -50,7 +50,7 @@ async fn suspend(world: &World, node: usize, user_id: &str) {
 async fn two_suspended(world: &World) -> PreviewRolloverResponse {
     import(world).await;
     open(world).await;
-    branch_runs(world).await;
+    wait_for_branch(world).await;
     advance(world, at(22, 1)).await;
     until("the session serves", async || {
         let branch = world.nodes[WEST].lines().branch()?;
@@ -76,7 +76,11 @@ async fn two_suspended(world: &World) -> PreviewRolloverResponse {
 async fn rejected_rollover_repeats_nothing_and_waived_items_cannot_be_repeated_later() {
     let world = world(Shape::TwoCentres).await;
     let preview = two_suspended(&world).await;
-    let items: Vec<String> = preview.must_repeat.into_iter().map(|of| of.item).collect();
+    let items: Vec<String> = preview
+        .must_repeat
+        .into_iter()
+        .map(|entry| entry.item)
+        .collect();
     let answer = |item: &str, answer: Answer, reason: &str| MustRepeatAnswer {
         item: item.to_owned(),
         answer: answer.into(),
@@ -153,7 +157,7 @@ async fn rollover_interrupted_between_two_items_repeats_only_the_remaining_item_
     world.nodes.remove(EAST).stop().await;
     let started = world.start(EAST).await.unwrap();
     world.nodes.insert(EAST, started);
-    world.founded().await;
+    world.wait_bootstrapped().await;
     let found = || {
         let state = world.nodes[EAST].lines().main().state();
         let active = state.accounts().filter(|account| account.active()).count();
@@ -167,8 +171,8 @@ async fn rollover_interrupted_between_two_items_repeats_only_the_remaining_item_
     .await;
 
     let items = preview.must_repeat.into_iter();
-    let answers = items.map(|of| MustRepeatAnswer {
-        item: of.item,
+    let answers = items.map(|entry| MustRepeatAnswer {
+        item: entry.item,
         answer: Answer::Repeat.into(),
         reason: String::new(),
     });
@@ -201,7 +205,7 @@ async fn list_of_discarded_changes_is_paginated() {
         let evidence = answer.into_inner().evidence.unwrap();
         assert!(evidence.forgotten.len() <= 1);
         assert_eq!(evidence.forgotten_count, 2);
-        listed.extend(evidence.forgotten.into_iter().map(|of| of.account));
+        listed.extend(evidence.forgotten.into_iter().map(|entry| entry.account));
         request.page_token = evidence.next_page_token;
         if request.page_token.is_empty() {
             break;

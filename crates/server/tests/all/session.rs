@@ -2,7 +2,7 @@
 //! clock.
 
 use crate::world::drill::{
-    EAST, WEST, advance, approve, branch_runs, now, open, reason, roll_over, sessions,
+    EAST, WEST, advance, approve, now, open, reason, roll_over, sessions, wait_for_branch,
 };
 use crate::world::{S2, Shape, World, at, until, world};
 use domain::SessionId;
@@ -85,7 +85,7 @@ async fn session_with_running_branch_can_be_abandoned_only_after_its_end() {
     let world = world(Shape::TwoCentres).await;
     let session = SessionId::parse(S2).unwrap();
     open(&world).await;
-    branch_runs(&world).await;
+    wait_for_branch(&world).await;
     approve(&world, PlanAct::Abandon).await;
     let refused = abandon(&world, WEST).await.unwrap_err();
     assert_eq!(reason(&refused), "BRANCH_RUNS", "{refused:?}");
@@ -122,7 +122,7 @@ async fn session_with_running_branch_can_be_abandoned_only_after_its_end() {
 async fn rollover_right_after_the_close_waits_for_the_branch_records() {
     let world = world(Shape::TwoCentres).await;
     open(&world).await;
-    branch_runs(&world).await;
+    wait_for_branch(&world).await;
     advance(&world, at(22, 1)).await;
     let status = until("the session serves", async || {
         let status = world.status(EAST).await;
@@ -212,8 +212,11 @@ async fn setting_holidays_keeps_the_timetable_and_reports_every_invalid_line() {
         .await
         .unwrap_err();
     assert_eq!(reason(&refused), "BAD_TIMETABLE");
-    let told = refused.message();
-    assert!(told.contains("line 2") && told.contains("line 3"), "{told}");
+    let message = refused.message();
+    assert!(
+        message.contains("line 2") && message.contains("line 3"),
+        "{message}"
+    );
     let done = client
         .set_timetable(set("2023-06-12 a holiday\n"))
         .await
@@ -229,7 +232,7 @@ async fn setting_holidays_keeps_the_timetable_and_reports_every_invalid_line() {
 async fn audit_listing_handles_invalid_and_extreme_page_sizes_and_tokens() {
     let world = world(Shape::TwoCentres).await;
     let mut client = AuditServiceClient::new(world.operator(EAST, &world.kay).await);
-    let mut ask = async |page_size: i32, page_token: &str| {
+    let mut list_page = async |page_size: i32, page_token: &str| {
         let request = ListAuditEventsRequest {
             line: "main".to_owned(),
             page_size,
@@ -242,22 +245,22 @@ async fn audit_listing_handles_invalid_and_extreme_page_sizes_and_tokens() {
             .map(tonic::Response::into_inner)
     };
     assert_eq!(
-        reason(&ask(-1, "").await.unwrap_err()),
+        reason(&list_page(-1, "").await.unwrap_err()),
         "MALFORMED_PAGE_SIZE"
     );
     assert_eq!(
-        reason(&ask(1, "-1").await.unwrap_err()),
+        reason(&list_page(1, "-1").await.unwrap_err()),
         "MALFORMED_PAGE_TOKEN"
     );
-    let past = ask(i32::MAX, &u64::MAX.to_string()).await.unwrap();
+    let past = list_page(i32::MAX, &u64::MAX.to_string()).await.unwrap();
     assert!(past.events.is_empty() && past.next_page_token.is_empty());
-    let first = ask(1, "").await.unwrap();
+    let first = list_page(1, "").await.unwrap();
     assert_eq!(first.events.len(), 1);
     world.stop().await;
 }
 
 /// Tries to suspend an account that does not exist, and returns the error.
-async fn suspends(world: &World, node: usize) -> Status {
+async fn suspend_error(world: &World, node: usize) -> Status {
     let message = SuspendAccountRequest {
         request_id: now(world),
         name: "participants/C00001/users/C00001U1".to_owned(),
@@ -271,7 +274,7 @@ async fn suspends(world: &World, node: usize) -> Status {
         .unwrap_err()
 }
 
-async fn introspects(world: &World, node: usize) -> Status {
+async fn introspect_error(world: &World, node: usize) -> Status {
     let address = world.nodes[node].addresses().back;
     let channel = world.channel(address, &world.back).await.unwrap();
     TokenServiceClient::new(channel)
@@ -286,7 +289,7 @@ async fn introspects(world: &World, node: usize) -> Status {
         .unwrap_err()
 }
 
-async fn logs_in(world: &World, node: usize) -> Status {
+async fn login_error(world: &World, node: usize) -> Status {
     let address = world.nodes[node].addresses().front;
     let channel = world.channel(address, &world.front).await.unwrap();
     AuthServiceClient::new(channel)
@@ -301,11 +304,11 @@ async fn logs_in(world: &World, node: usize) -> Status {
         .unwrap_err()
 }
 
-async fn each(world: &World, node: usize) -> [String; 3] {
+async fn error_reasons(world: &World, node: usize) -> [String; 3] {
     [
-        reason(&suspends(world, node).await),
-        reason(&introspects(world, node).await),
-        reason(&logs_in(world, node).await),
+        reason(&suspend_error(world, node).await),
+        reason(&introspect_error(world, node).await),
+        reason(&login_error(world, node).await),
     ]
 }
 
@@ -319,17 +322,21 @@ async fn paused_main_line_rejects_account_changes_token_checks_and_logins_i2() {
     open(&world).await;
     let closed = ["BRANCH_OPEN", "BRANCH_OPEN", "SESSION_CLOSED"];
     for node in [EAST, WEST] {
-        assert_eq!(each(&world, node).await, closed, "before its times");
+        assert_eq!(
+            error_reasons(&world, node).await,
+            closed,
+            "before its times"
+        );
     }
     advance(&world, at(22, 1)).await;
     let elsewhere = "CENTRE_NOT_SERVING";
-    assert_eq!(each(&world, EAST).await, [elsewhere; 3]);
-    assert_eq!(each(&world, WEST).await, ["CENTRE_CHANGING"; 3]);
-    let again = introspects(&world, WEST).await;
+    assert_eq!(error_reasons(&world, EAST).await, [elsewhere; 3]);
+    assert_eq!(error_reasons(&world, WEST).await, ["CENTRE_CHANGING"; 3]);
+    let again = introspect_error(&world, WEST).await;
     assert_eq!(again.code(), Code::Unavailable, "clients repeat it");
     advance(&world, at(23, 30)).await;
     for node in [EAST, WEST] {
-        assert_eq!(each(&world, node).await, closed, "after its times");
+        assert_eq!(error_reasons(&world, node).await, closed, "after its times");
     }
     world.stop().await;
 }
@@ -338,7 +345,7 @@ async fn paused_main_line_rejects_account_changes_token_checks_and_logins_i2() {
 async fn session_closed_early_cannot_be_closed_again_at_either_centre() {
     let world = world(Shape::TwoCentres).await;
     open(&world).await;
-    branch_runs(&world).await;
+    wait_for_branch(&world).await;
     let close = async |node: usize| {
         sessions(&world, node, &world.kay)
             .await
@@ -384,7 +391,7 @@ async fn node_with_a_wrong_clock_rejects_even_reads() {
     let refused = read().await;
     assert_eq!(refused.code(), Code::Unavailable);
     assert_eq!(reason(&refused), "CLOCK_OFF");
-    assert_eq!(reason(&introspects(&world, EAST).await), "CLOCK_OFF");
+    assert_eq!(reason(&introspect_error(&world, EAST).await), "CLOCK_OFF");
     world.stop().await;
 }
 
@@ -392,28 +399,28 @@ async fn node_with_a_wrong_clock_rejects_even_reads() {
 async fn stopped_branch_fails_the_health_check_the_status_and_the_node() {
     let world = world(Shape::TwoCentres).await;
     open(&world).await;
-    branch_runs(&world).await;
+    wait_for_branch(&world).await;
     advance(&world, at(22, 1)).await;
     let serves = async || {
         let address = world.nodes[WEST].addresses().front;
         let channel = world.channel(address, &world.front).await.unwrap();
         let service = "tidemark.auth.v1.AuthService".to_owned();
-        let answer = HealthClient::new(channel)
+        let response = HealthClient::new(channel)
             .check(HealthCheckRequest { service })
             .await
             .unwrap();
-        answer.into_inner().status() == ServingStatus::Serving
+        response.into_inner().status() == ServingStatus::Serving
     };
     until("the session serves", async || serves().await.then_some(())).await;
     world.nodes[WEST].lines().branch().unwrap().stop().await;
     assert!(!serves().await);
     let status = world.status(WEST).await;
     assert_eq!(status.verdict(), Verdict::Error);
-    let said = status
+    let is_reported = status
         .reasons
         .iter()
         .any(|reason| reason.contains("has stopped there"));
-    assert!(said, "{:?}", status.reasons);
+    assert!(is_reported, "{:?}", status.reasons);
     let fault = world.nodes[WEST].failed().await;
     assert!(fault.to_string().contains(S2), "{fault}");
     world.stop().await;

@@ -15,13 +15,13 @@ const ORIGIN: &str = "https://www.ccass.com";
 const PATH: &str = "/tidemark.auth.v1.AuthService/ListLandingOptions";
 
 /// A parsed HTTP response.
-struct Answer {
+struct HttpResponse {
     status: u16,
     headers: Vec<(String, String)>,
     body: Vec<u8>,
 }
 
-impl Answer {
+impl HttpResponse {
     fn header(&self, name: &str) -> Option<&str> {
         let mut named = self.headers.iter().filter(|(known, _)| known == name);
         named.next().map(|(_, value)| value.as_str())
@@ -41,7 +41,7 @@ async fn started(lines: &str) -> World {
 }
 
 /// Sends one HTTP/1.1 request with the front end's certificate, and reads the whole response.
-async fn send(world: &World, head: &str, body: &[u8]) -> Option<Answer> {
+async fn send(world: &World, head: &str, body: &[u8]) -> Option<HttpResponse> {
     let mut stream = connect_as_front_end(world).await;
     let request = format!(
         "{head}Host: localhost\r\nConnection: close\r\nContent-Length: {}\r\n\r\n",
@@ -55,7 +55,7 @@ async fn send(world: &World, head: &str, body: &[u8]) -> Option<Answer> {
     read(&bytes)
 }
 
-fn read(bytes: &[u8]) -> Option<Answer> {
+fn read(bytes: &[u8]) -> Option<HttpResponse> {
     let end = bytes.windows(4).position(|four| four == b"\r\n\r\n")?;
     let head = String::from_utf8_lossy(&bytes[..end]).into_owned();
     let mut lines = head.lines();
@@ -64,15 +64,15 @@ fn read(bytes: &[u8]) -> Option<Answer> {
         .filter_map(|line| line.split_once(':'))
         .map(|(name, value)| (name.to_ascii_lowercase(), value.trim().to_owned()))
         .collect();
-    let mut answer = Answer {
+    let mut response = HttpResponse {
         status,
         headers,
         body: bytes[end + 4..].to_vec(),
     };
-    if answer.header("transfer-encoding") == Some("chunked") {
-        answer.body = unchunked(&answer.body);
+    if response.header("transfer-encoding") == Some("chunked") {
+        response.body = unchunked(&response.body);
     }
-    Some(answer)
+    Some(response)
 }
 
 fn unchunked(mut left: &[u8]) -> Vec<u8> {
@@ -130,18 +130,26 @@ async fn grpc_web_is_served_only_to_configured_origins() {
     ))
     .await;
 
-    let asked = send(&world, &preflight(ORIGIN), b"").await.unwrap();
-    assert_eq!(asked.status, 204);
-    assert_eq!(asked.header("access-control-allow-origin"), Some(ORIGIN));
-    assert_eq!(asked.header("access-control-allow-methods"), Some("POST"));
-    let allowed = asked.header("access-control-allow-headers").unwrap();
+    let preflight_response = send(&world, &preflight(ORIGIN), b"").await.unwrap();
+    assert_eq!(preflight_response.status, 204);
+    assert_eq!(
+        preflight_response.header("access-control-allow-origin"),
+        Some(ORIGIN)
+    );
+    assert_eq!(
+        preflight_response.header("access-control-allow-methods"),
+        Some("POST")
+    );
+    let allowed = preflight_response
+        .header("access-control-allow-headers")
+        .unwrap();
     assert!(allowed.contains("x-grpc-web") && allowed.contains("authorization"));
-    assert_eq!(asked.header("vary"), Some("origin"));
+    assert_eq!(preflight_response.header("vary"), Some("origin"));
 
-    let answer = send(&world, &post(ORIGIN), &message()).await.unwrap();
-    assert_eq!(answer.status, 200);
-    assert_eq!(answer.header("access-control-allow-origin"), Some(ORIGIN));
-    let frames = frames(&answer.body);
+    let response = send(&world, &post(ORIGIN), &message()).await.unwrap();
+    assert_eq!(response.status, 200);
+    assert_eq!(response.header("access-control-allow-origin"), Some(ORIGIN));
+    let frames = frames(&response.body);
     assert_eq!(frames.len(), 2, "a message and the trailers");
     let landing = ListLandingOptionsResponse::decode(frames[0].1.as_slice()).unwrap();
     assert_eq!((frames[0].0, landing.options.len()), (0, 5));
@@ -150,9 +158,13 @@ async fn grpc_web_is_served_only_to_configured_origins() {
     assert!(trailers.contains("grpc-status:0"), "{trailers}");
 
     // No response allows credentials or sets a cookie.
-    for answer in [&asked, &answer] {
-        assert!(answer.header("access-control-allow-credentials").is_none());
-        assert!(answer.header("set-cookie").is_none());
+    for response in [&preflight_response, &response] {
+        assert!(
+            response
+                .header("access-control-allow-credentials")
+                .is_none()
+        );
+        assert!(response.header("set-cookie").is_none());
     }
     for other in [
         "https://evil.example",
@@ -175,8 +187,8 @@ async fn grpc_web_is_served_only_to_configured_origins() {
 async fn grpc_web_is_disabled_without_configured_origins() {
     let world = started("").await;
     for (head, body) in [(preflight(ORIGIN), Vec::new()), (post(ORIGIN), message())] {
-        let answer = send(&world, &head, &body).await;
-        assert!(answer.is_none(), "HTTP/1.1 is not spoken");
+        let response = send(&world, &head, &body).await;
+        assert!(response.is_none(), "HTTP/1.1 is not spoken");
     }
     world.stop().await;
 }

@@ -29,16 +29,16 @@ use tower::{Layer, Service};
 
 const PAGE: &str = "https://www.ccass.com";
 /// The client address that the page claims.
-const STATED: &str = "192.0.2.1";
+const CLAIMED_ADDRESS: &str = "192.0.2.1";
 /// The client address that the proxy observes.
-const SEEN: &str = "198.51.100.7";
+const PROXY_ADDRESS: &str = "198.51.100.7";
 
 /// Simulates a browser and its proxy: one connection that adds the page's origin and the client's
 /// address to each request.
 #[derive(Clone)]
 struct Browser {
     origin: HeaderValue,
-    seen: Option<HeaderValue>,
+    proxy_address: Option<HeaderValue>,
     connection: Arc<Mutex<SendRequest<GrpcWebCall<Body>>>>,
 }
 
@@ -57,8 +57,8 @@ impl Service<Request<GrpcWebCall<Body>>> for Browser {
         let headers = request.headers_mut();
         headers.insert(HOST, HeaderValue::from_static("localhost"));
         headers.insert(ORIGIN, self.origin.clone());
-        if let Some(seen) = &self.seen {
-            headers.insert("x-real-ip", seen.clone());
+        if let Some(proxy_address) = &self.proxy_address {
+            headers.insert("x-real-ip", proxy_address.clone());
         }
         let connection = self.connection.clone();
         Box::pin(async move {
@@ -73,17 +73,21 @@ type Client = AuthServiceClient<GrpcWebClientService<Browser>>;
 
 /// Connects a client with this origin to the first node, as the front end.
 async fn page(world: &World, origin: &'static str) -> Client {
-    page_seen(world, origin, Some(SEEN)).await
+    page_with_address(world, origin, Some(PROXY_ADDRESS)).await
 }
 
 /// Like `page`, with the client address that the proxy reports, if any.
-async fn page_seen(world: &World, origin: &'static str, seen: Option<&'static str>) -> Client {
+async fn page_with_address(
+    world: &World,
+    origin: &'static str,
+    proxy_address: Option<&'static str>,
+) -> Client {
     let stream = crate::web::connect_as_front_end(world).await;
     let (connection, driver) = http1::handshake(TokioIo::new(stream)).await.unwrap();
     tokio::spawn(driver);
     let browser = Browser {
         origin: HeaderValue::from_static(origin),
-        seen: seen.map(HeaderValue::from_static),
+        proxy_address: proxy_address.map(HeaderValue::from_static),
         connection: Arc::new(Mutex::new(connection)),
     };
     let service = GrpcWebClientLayer::new().layer(browser);
@@ -101,7 +105,7 @@ async fn started() -> World {
         let node = world.start(node).await.unwrap();
         world.nodes.push(node);
     }
-    world.founded().await;
+    world.wait_bootstrapped().await;
     let seconds = i64::try_from(at(18, 1).0 / 1_000).unwrap();
     ClockServiceClient::new(world.operator(0, &world.kay).await)
         .advance_clock(AdvanceClockRequest {
@@ -123,7 +127,7 @@ fn login(world: &World) -> BeginLoginRequest {
         user_id: "C00001U9".to_owned(),
         option: "ccms-otp-online".to_owned(),
         password: "low tide at noon".to_owned(),
-        client_address: STATED.to_owned(),
+        client_address: CLAIMED_ADDRESS.to_owned(),
     }
 }
 
@@ -132,13 +136,13 @@ async fn grpc_web_client_receives_responses_statuses_and_error_details() {
     let world = started().await;
     let mut client = page(&world, PAGE).await;
 
-    let answer = client
+    let response = client
         .list_landing_options(ListLandingOptionsRequest::default())
         .await
         .unwrap();
-    let allowed = answer.metadata().get("access-control-allow-origin");
+    let allowed = response.metadata().get("access-control-allow-origin");
     assert_eq!(allowed.unwrap(), PAGE);
-    assert_eq!(answer.into_inner().options.len(), 5);
+    assert_eq!(response.into_inner().options.len(), 5);
 
     let begun = until("the session opens", async || {
         client.begin_login(login(&world)).await.ok()
@@ -150,15 +154,15 @@ async fn grpc_web_client_receives_responses_statuses_and_error_details() {
             request_id: now(&world),
             login_id: begun.login_id,
             factor: Some(Factor::Code("123456".to_owned())),
-            client_address: STATED.to_owned(),
+            client_address: CLAIMED_ADDRESS.to_owned(),
         })
         .await
         .unwrap_err();
     assert_eq!(refused.code(), Code::Unauthenticated);
     assert!(!refused.message().is_empty());
     let info = refused.get_details_error_info().unwrap();
-    let told = (info.reason.as_str(), info.domain.as_str());
-    assert_eq!(told, ("CREDENTIALS_REJECTED", "tidemark"));
+    let reported = (info.reason.as_str(), info.domain.as_str());
+    assert_eq!(reported, ("CREDENTIALS_REJECTED", "tidemark"));
     assert!(info.metadata.contains_key("reference"), "{info:?}");
     let local = refused.get_details_localized_message().unwrap();
     assert_eq!(local.locale, "zh-Hant");
@@ -166,7 +170,7 @@ async fn grpc_web_client_receives_responses_statuses_and_error_details() {
     // A page sends its token in a request header, like any other front end.
     let mut request = tonic::Request::new(LogoutRequest {
         request_id: now(&world),
-        client_address: STATED.to_owned(),
+        client_address: CLAIMED_ADDRESS.to_owned(),
     });
     let bearer = "Bearer never-told".parse().unwrap();
     request.metadata_mut().insert("authorization", bearer);
@@ -215,16 +219,16 @@ async fn client_address_comes_from_the_proxy_header_not_the_page_s13() {
     let state = world.nodes[0].lines().main().state();
     let id = begun.login_id.parse().unwrap();
     let opened = state.login(&id, state.header().clock).unwrap();
-    assert_eq!(opened.address, Some(SEEN.parse().unwrap()));
+    assert_eq!(opened.address, Some(PROXY_ADDRESS.parse().unwrap()));
 
     // Without a valid address from the proxy, the call cannot be rate limited, so it is rejected.
-    for seen in [None, Some("unknown")] {
-        let mut client = page_seen(&world, PAGE, seen).await;
+    for proxy_address in [None, Some("unknown")] {
+        let mut client = page_with_address(&world, PAGE, proxy_address).await;
         let refused = client.begin_login(login(&world)).await.unwrap_err();
         let info = refused.get_details_error_info().unwrap();
         assert_eq!(info.reason, "MALFORMED_CLIENT_ADDRESS");
-        for told in ["support", "reference"] {
-            assert!(!info.metadata[told].is_empty(), "R11: {info:?}");
+        for field in ["support", "reference"] {
+            assert!(!info.metadata[field].is_empty(), "R11: {info:?}");
         }
         let after = world.nodes[0].lines().main().state();
         assert_eq!(after.header().audit, state.header().audit);

@@ -2,7 +2,7 @@
 
 use domain::auth::totp;
 
-use crate::client::Told;
+use crate::client::MarkStatus;
 use crate::world::World;
 
 /// Checks that each backup has every mark acknowledged before it was requested (I11), and no mark
@@ -12,20 +12,20 @@ use crate::world::World;
 /// The violated invariant.
 pub(crate) fn backups(world: &World) -> Result<(), String> {
     let record = world.shared.record();
-    for kept in &world.shared.desk().backups {
-        let (at, state) = (kept.backup.log, &kept.state);
-        if let Some(mark) = kept.acknowledged.iter().find(|mark| !mark.is_in(state)) {
+    for stored in &world.shared.operators().backups {
+        let (at, state) = (stored.backup.log, &stored.state);
+        if let Some(mark) = stored.acknowledged.iter().find(|mark| !mark.is_in(state)) {
             return Err(format!(
                 "I11: {mark:?} was acknowledged before the backup at {at}, which lacks it"
             ));
         }
         let refused = record
             .on_main()
-            .filter(|(.., told)| *told == Told::NotExecuted);
+            .filter(|(.., status)| *status == MarkStatus::NotExecuted);
         let mut never = refused.chain(record.on_branches());
-        if let Some((line, mark, told)) = never.find(|(_, mark, _)| mark.is_in(state)) {
+        if let Some((line, mark, status)) = never.find(|(_, mark, _)| mark.is_in(state)) {
             return Err(format!(
-                "I2: the backup at {at} has {mark:?}, {told:?} on {line}"
+                "I2: the backup at {at} has {mark:?}, {status:?} on {line}"
             ));
         }
     }

@@ -10,16 +10,16 @@ const FOUND_MS_MAX: u64 = 10_000;
 
 /// The session whose genesis no node has, and the time at which that was first observed.
 #[derive(Default)]
-pub(super) struct Boundaries(Option<(SessionId, u64)>);
+pub(super) struct GenesisWatch(Option<(SessionId, u64)>);
 
-impl Boundaries {
+impl GenesisWatch {
     /// Checks that some node has the genesis, if all six are running.
     ///
     /// # Errors
     /// If the genesis has been missing for too long.
-    pub(super) fn look(&mut self, world: &World) -> Result<(), String> {
+    pub(super) fn check(&mut self, world: &World) -> Result<(), String> {
         let now = world.shared.now_ms();
-        let Some(session) = without_beginning(world) else {
+        let Some(session) = session_without_genesis(world) else {
             self.0 = None;
             return Ok(());
         };
@@ -37,7 +37,7 @@ impl Boundaries {
     }
 }
 
-fn without_beginning(world: &World) -> Option<SessionId> {
+fn session_without_genesis(world: &World) -> Option<SessionId> {
     let nodes = world.shared.nodes();
     let state = world
         .shared
@@ -50,7 +50,7 @@ fn without_beginning(world: &World) -> Option<SessionId> {
     })?;
     let session = &plan.session.id;
     let is_known = nodes.len() < all().count()
-        || world.shared.desk().refused.contains(session)
+        || world.shared.operators().refused.contains(session)
         || nodes.values().any(|node| {
             node.branch().is_some() || node.branches().verified().contains_key(session)
         });

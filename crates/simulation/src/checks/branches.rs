@@ -13,7 +13,7 @@ use domain::{LineRef, LogId, ParticipantId, SessionId, State};
 use futures::FutureExt as _;
 
 use super::{PAGE, own_plans};
-use crate::client::{Mark, Record, Told, name_of};
+use crate::client::{ClientRecord, Mark, MarkStatus, name_of};
 use crate::world::{World, data};
 
 /// Checks each branch's evidence. Returns the number of nodes with a complete trail, by session.
@@ -22,12 +22,12 @@ use crate::world::{World, data};
 /// The violated invariant.
 pub(crate) fn branches(world: &World) -> Result<BTreeMap<SessionId, u64>, String> {
     let record = world.shared.record();
-    let mut whole = BTreeMap::new();
+    let mut complete_trail = BTreeMap::new();
     for (id, node) in world.shared.nodes() {
         let state = node.main().state();
-        all_known(&node, &state, &record)?;
+        check_all_branches_known(&node, &state, &record)?;
         for plan in own_plans(&state) {
-            leaves_accounts(&node, plan)?;
+            check_accounts_unchanged(&node, plan)?;
             let sealed = plan.sealed.as_ref();
             let evidence = sealed.and_then(|sealed| sealed.evidence.as_ref());
             match (plan.phase, evidence) {
@@ -50,8 +50,8 @@ pub(crate) fn branches(world: &World) -> Result<BTreeMap<SessionId, u64>, String
                             plan.session.id
                         ));
                     }
-                    let count = whole.entry(plan.session.id.clone()).or_default();
-                    *count += u64::from(holds_all(id, &node, evidence, &record)?);
+                    let count = complete_trail.entry(plan.session.id.clone()).or_default();
+                    *count += u64::from(has_complete_trail(id, &node, evidence, &record)?);
                 }
                 (Phase::RolledOver, None) => {
                     return Err(format!(
@@ -63,17 +63,21 @@ pub(crate) fn branches(world: &World) -> Result<BTreeMap<SessionId, u64>, String
             }
         }
     }
-    match whole.iter().find(|(_, nodes)| **nodes == 0) {
+    match complete_trail.iter().find(|(_, nodes)| **nodes == 0) {
         Some((session, _)) => Err(format!(
             "I5: no node has the whole audit trail of {session}"
         )),
-        None => Ok(whole),
+        None => Ok(complete_trail),
     }
 }
 
 /// Checks that the main line knows every branch that acknowledged a write. An unknown branch would
 /// never get evidence or must-repeat answers (I5).
-fn all_known(node: &Node, state: &State, record: &Record) -> Result<(), String> {
+fn check_all_branches_known(
+    node: &Node,
+    state: &State,
+    record: &ClientRecord,
+) -> Result<(), String> {
     let known = state.plans().filter_map(|plan| {
         let genesis = plan.boundary?.digest?;
         Some(name_of(
@@ -84,15 +88,16 @@ fn all_known(node: &Node, state: &State, record: &Record) -> Result<(), String> 
     // An abandoned branch is kept only until the next session opens, and may be unreported by then.
     let branched = || state.plans().filter(|plan| plan.boundary.is_some());
     let last = branched().map(|plan| plan.opened_at).max();
-    let given_up = branched().filter(|plan| plan.gives_way() && Some(plan.opened_at) < last);
-    let given_up: Vec<String> = given_up
+    let abandoned =
+        branched().filter(|plan| plan.is_replaceable_by_order() && Some(plan.opened_at) < last);
+    let abandoned: Vec<String> = abandoned
         .map(|plan| format!("branch {} ", plan.session.id))
         .collect();
-    let is_given_up = |line: &str| given_up.iter().any(|name| line.starts_with(name));
+    let is_abandoned = |line: &str| abandoned.iter().any(|name| line.starts_with(name));
     let mut done = record
         .on_branches()
-        .filter(|(.., told)| *told == Told::Done);
-    match done.find(|(line, ..)| !known.contains(*line) && !is_given_up(line)) {
+        .filter(|(.., status)| *status == MarkStatus::Done);
+    match done.find(|(line, ..)| !known.contains(*line) && !is_abandoned(line)) {
         Some((line, mark, _)) => Err(format!(
             "I5: {mark:?} was acknowledged on {line}, of which the main line knows nothing"
         )),
@@ -102,7 +107,7 @@ fn all_known(node: &Node, state: &State, record: &Record) -> Result<(), String> 
 
 /// Checks that the entries that open and finalise a branch change no account (I10), if this node
 /// still has their digests.
-fn leaves_accounts(node: &Node, plan: &Plan) -> Result<(), String> {
+fn check_accounts_unchanged(node: &Node, plan: &Plan) -> Result<(), String> {
     let main = node.main();
     let Some(boundary) = plan
         .boundary
@@ -128,7 +133,12 @@ fn leaves_accounts(node: &Node, plan: &Plan) -> Result<(), String> {
 
 /// Whether this node has a finalised branch's complete trail. If so, the trail must match the
 /// evidence and contain every write that the branch acknowledged.
-fn holds_all(id: u64, node: &Node, evidence: &Evidence, record: &Record) -> Result<bool, String> {
+fn has_complete_trail(
+    id: u64,
+    node: &Node,
+    evidence: &Evidence,
+    record: &ClientRecord,
+) -> Result<bool, String> {
     let branch = node
         .branches()
         .branch_reference(&evidence.session, evidence.genesis);
@@ -155,21 +165,24 @@ fn holds_all(id: u64, node: &Node, evidence: &Evidence, record: &Record) -> Resu
         rows.filter_map(|row| row.participant.as_ref()).collect()
     };
     let (entered, suspended) = (done(Kind::ParticipantSet), done(Kind::ParticipantSuspended));
-    let asked = record.lines.get(&name_of(&branch));
-    for (mark, told) in asked.into_iter().flat_map(|asked| &asked.marks) {
+    let line_marks = record.lines.get(&name_of(&branch));
+    for (mark, status) in line_marks
+        .into_iter()
+        .flat_map(|line_marks| &line_marks.marks)
+    {
         let Some(firm) = mark.firm() else { continue };
         let is_there = match mark {
             Mark::Entered(_) => entered.contains(&firm),
             Mark::Suspended(_) => suspended.contains(&firm),
         };
-        match (told, is_there) {
-            (Told::Done, false) => {
+        match (status, is_there) {
+            (MarkStatus::Done, false) => {
                 return Err(format!(
                     "I11: {mark:?} was acknowledged on {} and is not in its evidence",
                     evidence.session
                 ));
             }
-            (Told::NotExecuted, true) => {
+            (MarkStatus::NotExecuted, true) => {
                 return Err(format!(
                     "an answer is wrong: {mark:?} was said not to be executed on {} and is in its evidence",
                     evidence.session
@@ -196,11 +209,11 @@ fn rows(
             .now_or_never()?
             .ok()
     };
-    if let Some(rows) = whole(branch, evidence, own)? {
+    if let Some(rows) = complete_trail(branch, evidence, own)? {
         return Ok(Some(rows));
     }
     let data = data(id);
-    for former in layout::former_lives(&data).unwrap_or_default() {
+    for former in layout::former_node_ids(&data).unwrap_or_default() {
         let name = layout::line_name(branch);
         let folder = layout::former_audit(&data, former).join(&name);
         if !files::is_dir(&folder) {
@@ -208,7 +221,7 @@ fn rows(
         }
         let trail = Trail::open_in(folder, name).map_err(|error| error.to_string())?;
         let kept = |from| trail.rows(from..u64::MAX, PAGE).ok();
-        if let Some(rows) = whole(branch, evidence, kept)? {
+        if let Some(rows) = complete_trail(branch, evidence, kept)? {
             return Ok(Some(rows));
         }
     }
@@ -216,7 +229,7 @@ fn rows(
 }
 
 /// Reads and verifies the records that the evidence covers. Returns `None` if any is missing.
-fn whole(
+fn complete_trail(
     branch: &LineRef,
     evidence: &Evidence,
     page: impl Fn(u64) -> Option<Vec<Row>>,

@@ -8,16 +8,16 @@ use domain::auth::totp;
 use domain::schedule::calendar::Day;
 use domain::{Digest, LineId, LogId, UnixMs};
 
-use super::boundaries::Boundaries;
+use super::boundaries::GenesisWatch;
 use super::openings::OpeningWatch;
 use super::own_plans;
-use super::promotions::Begun;
+use super::promotions::ObservedPromotions;
 use crate::client::name_of;
 use crate::world::World;
 
 /// The header values that must never decrease along a line (I7).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd)]
-struct Risen {
+struct MonotonicValues {
     clock: UnixMs,
     records: u64,
     generation: u64,
@@ -26,9 +26,9 @@ struct Risen {
     repaired_from: Option<UnixMs>,
 }
 
-impl Risen {
+impl MonotonicValues {
     /// Returns `None` for a branch before its first entry, when its state is still the main line's.
-    fn of(line: &Line) -> Option<Self> {
+    fn observed(line: &Line) -> Option<Self> {
         let state = line.state();
         let header = state.header();
         (header.line == line.reference().line).then_some(Self {
@@ -41,7 +41,7 @@ impl Risen {
         })
     }
 
-    fn has_fallen_since(&self, before: &Self) -> bool {
+    fn has_decreased_since(&self, before: &Self) -> bool {
         let time_has_fallen = self.clock < before.clock
             || self.totp_floor < before.totp_floor
             || self.day < before.day;
@@ -51,7 +51,7 @@ impl Risen {
     }
 
     /// Whether the generation rose without the TOTP floor, so that a used code could be replayed.
-    fn forgets_codes_since(&self, before: &Self) -> bool {
+    fn allows_code_replay_since(&self, before: &Self) -> bool {
         // After a clock repair, `before` is wrong. `people` checks for reused codes instead.
         self.generation > before.generation
             && self.repaired_from == before.repaired_from
@@ -61,18 +61,18 @@ impl Risen {
 
 /// The observations of one line, from all nodes.
 #[derive(Default)]
-struct Of {
+struct LineObservations {
     /// The digests of the line's states, in order of observation.
     seen: Vec<(LogId, Digest)>,
     digests: BTreeMap<LogId, Digest>,
     at_index: BTreeMap<u64, LogId>,
-    nodes: BTreeMap<u64, OfNode>,
-    latest: Option<(LogId, Risen)>,
+    nodes: BTreeMap<u64, NodeProgress>,
+    latest: Option<(LogId, MonotonicValues)>,
 }
 
 /// The progress of comparing one node with the observed digests.
 #[derive(Default)]
-struct OfNode {
+struct NodeProgress {
     last: Option<LogId>,
     /// The number of observed digests already compared or moved to `ahead`.
     compared: usize,
@@ -80,7 +80,7 @@ struct OfNode {
     ahead: BTreeMap<LogId, Digest>,
 }
 
-impl OfNode {
+impl NodeProgress {
     /// Compares the node with each new digest up to its last applied entry.
     fn compare(&mut self, line: &Line, seen: &[(LogId, Digest)]) -> Result<(), LogId> {
         self.ahead.extend(seen.iter().skip(self.compared).copied());
@@ -100,24 +100,24 @@ impl OfNode {
 
 /// The observations of all lines so far, and the state of the continuous checks.
 #[derive(Default)]
-pub(crate) struct Seen {
-    lines: BTreeMap<String, Of>,
-    pub(super) boundaries: Boundaries,
+pub(crate) struct Observations {
+    lines: BTreeMap<String, LineObservations>,
+    pub(super) boundaries: GenesisWatch,
     pub(super) openings: OpeningWatch,
-    pub(crate) begun: Begun,
+    pub(crate) promotions: ObservedPromotions,
 }
 
-impl Seen {
+impl Observations {
     /// Compares a node's copy of a line with the observations from other nodes.
     ///
     /// # Errors
     /// The violated invariant.
-    pub(super) fn look(&mut self, world: &World, id: u64, line: &Line) -> Result<(), String> {
+    pub(super) fn check_line(&mut self, world: &World, id: u64, line: &Line) -> Result<(), String> {
         let name = name_of(&line.reference());
-        let of = self.lines.entry(name.clone()).or_default();
+        let observed = self.lines.entry(name.clone()).or_default();
         let last = *line.applied().borrow();
-        let is_new = !of.nodes.contains_key(&id);
-        let node = of.nodes.entry(id).or_default();
+        let is_new = !observed.nodes.contains_key(&id);
+        let node = observed.nodes.entry(id).or_default();
         let has_moved = is_new || node.last != last;
         if has_moved {
             let leads = if line.is_leader() { ", leads" } else { "" };
@@ -127,10 +127,10 @@ impl Seen {
         }
         if last < node.last {
             // The node has restarted and is replaying its log.
-            *node = OfNode::default();
+            *node = NodeProgress::default();
         }
         node.last = last;
-        node.compare(line, &of.seen).map_err(|at| {
+        node.compare(line, &observed.seen).map_err(|at| {
             format!(
                 "digests (equal at equal log ids): node {id} has another state of {name} at {at}"
             )
@@ -138,39 +138,39 @@ impl Seen {
         let Some(last) = last.filter(|_| has_moved) else {
             return Ok(());
         };
-        let of_index = *of.at_index.entry(last.index).or_insert(last);
+        let of_index = *observed.at_index.entry(last.index).or_insert(last);
         if of_index != last {
             return Err(format!(
                 "digests (one log): two entries of {name} were applied as {}: {of_index} and {last}, the latter by node {id}",
                 last.index
             ));
         }
-        if !of.digests.contains_key(&last)
+        if !observed.digests.contains_key(&last)
             && let Some(digests) = line.digests_at(last)
         {
-            of.digests.insert(last, digests.full);
-            of.seen.push((last, digests.full));
+            observed.digests.insert(last, digests.full);
+            observed.seen.push((last, digests.full));
         }
-        let Some(risen) = Risen::of(line) else {
+        let Some(values) = MonotonicValues::observed(line) else {
             return Ok(());
         };
         let at = last;
-        match of.latest {
+        match observed.latest {
             Some((before, had)) if before <= at => {
-                if risen.has_fallen_since(&had) {
+                if values.has_decreased_since(&had) {
                     return Err(format!(
-                        "I7: of {name}, {risen:?} at {at} on node {id} comes after {had:?} at {before}"
+                        "I7: of {name}, {values:?} at {at} on node {id} comes after {had:?} at {before}"
                     ));
                 }
-                if risen.forgets_codes_since(&had) {
+                if values.allows_code_replay_since(&had) {
                     return Err(format!(
-                        "I6: of {name}, {risen:?} at {at} on node {id} takes codes of the time of {had:?} at {before}"
+                        "I6: of {name}, {values:?} at {at} on node {id} takes codes of the time of {had:?} at {before}"
                     ));
                 }
-                of.latest = Some((at, risen));
+                observed.latest = Some((at, values));
             }
             Some(_) => {}
-            None => of.latest = Some((at, risen)),
+            None => observed.latest = Some((at, values)),
         }
         Ok(())
     }
@@ -213,17 +213,18 @@ impl Seen {
     ///
     /// # Errors
     /// The violated invariant.
-    pub(crate) fn findings(&self, world: &World) -> Result<(), String> {
+    pub(crate) fn check_boundary_outcomes(&self, world: &World) -> Result<(), String> {
         for main in world.shared.nodes().values().map(|node| node.main()) {
             let (state, line) = (main.state(), main.reference());
             let own = own_plans(&state);
             for unplanned in own.filter_map(|plan| plan.unplanned.as_deref()) {
                 let order = &unplanned.order;
-                let of = self
+                let observed = self
                     .lines
                     .get(&name_of(&line))
                     .filter(|_| order.epoch == line.epoch);
-                if let Some(seen) = of.and_then(|of| of.at_index.get(&order.boundary.index))
+                if let Some(seen) =
+                    observed.and_then(|observed| observed.at_index.get(&order.boundary.index))
                     && (*seen == order.boundary) == unplanned.is_off_main_line()
                 {
                     let found = unplanned.found;
@@ -238,6 +239,9 @@ impl Seen {
 
     /// Returns the number of entries whose digests were collected.
     pub(crate) fn entries(&self) -> usize {
-        self.lines.values().map(|of| of.digests.len()).sum()
+        self.lines
+            .values()
+            .map(|observed| observed.digests.len())
+            .sum()
     }
 }

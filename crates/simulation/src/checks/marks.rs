@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use domain::topology::promotion::Loss;
 
-use crate::client::{Mark, Told};
+use crate::client::{Mark, MarkStatus};
 use crate::operator::Claim;
 use crate::world::World;
 
@@ -21,16 +21,16 @@ pub(crate) fn marks(world: &World, claims: &BTreeMap<u64, Claim>) -> Result<usiz
     let mut lost = BTreeMap::<u64, BTreeSet<Mark>>::new();
     for (id, node) in world.shared.nodes() {
         let state = node.main().state();
-        for (line, asked) in record.main_lines() {
-            for (mark, told) in &asked.marks {
-                match (told, mark.is_in(&state)) {
-                    (Told::Done, false) => {
-                        may_be_lost(world, asked.epoch, *mark, claims).map_err(|why| {
+        for (line, line_marks) in record.main_lines() {
+            for (mark, status) in &line_marks.marks {
+                match (status, mark.is_in(&state)) {
+                    (MarkStatus::Done, false) => {
+                        may_be_lost(world, line_marks.epoch, *mark, claims).map_err(|why| {
                             format!("{why}: {mark:?} was acknowledged on {line} and is not there on node {id}")
                         })?;
-                        lost.entry(asked.epoch).or_default().insert(*mark);
+                        lost.entry(line_marks.epoch).or_default().insert(*mark);
                     }
-                    (Told::NotExecuted, true) => {
+                    (MarkStatus::NotExecuted, true) => {
                         return Err(format!(
                             "an answer is wrong: {mark:?} was said not to be executed on {line} and is there on node {id}"
                         ));
@@ -73,8 +73,8 @@ fn may_be_lost(
     if claim.is_zero() {
         return Err("I11, no loss was claimed");
     }
-    let desk = world.shared.desk();
-    let dropped = desk.promotions.dropped.get(&epoch);
+    let operators = world.shared.operators();
+    let dropped = operators.promotions.dropped.get(&epoch);
     if dropped.is_some_and(|dropped| dropped.contains(&mark)) {
         Ok(())
     } else {

@@ -23,7 +23,7 @@ mod promotions;
 pub(crate) use backups::{backups, restored};
 pub(crate) use branches::branches;
 pub(crate) use linear::linear;
-pub(crate) use lines::Seen;
+pub(crate) use lines::Observations;
 pub(crate) use marks::marks;
 pub(crate) use people::{may_be_lost, people, people_since};
 
@@ -63,16 +63,16 @@ fn processes(world: &World) -> Result<(), String> {
 ///
 /// # Errors
 /// The violated invariant.
-pub(crate) fn look(world: &World, seen: &mut Seen) -> Result<(), String> {
+pub(crate) fn check_nodes(world: &World, observations: &mut Observations) -> Result<(), String> {
     processes(world)?;
-    seen.boundaries.look(world)?;
-    seen.openings.check(world)?;
+    observations.boundaries.check(world)?;
+    observations.openings.check(world)?;
     for (id, node) in world.shared.nodes() {
-        seen.look(world, id, &node.main())?;
-        seen.begun.look(world, id, &node)?;
+        observations.check_line(world, id, &node.main())?;
+        observations.promotions.check_node(world, id, &node)?;
         if let Some(branch) = node.branch() {
-            seen.look(world, id, &branch)?;
-            seen.genesis(id, &node, &branch)?;
+            observations.check_line(world, id, &branch)?;
+            observations.genesis(id, &node, &branch)?;
         }
     }
     Ok(())
@@ -86,7 +86,7 @@ pub(crate) fn look(world: &World, seen: &mut Seen) -> Result<(), String> {
 pub(crate) fn serves_since(world: &World, since_ms: u64) -> Result<(), String> {
     let record = world.shared.record();
     let is_served = |id: NodeId| {
-        let at = record.done_at.get(&id.place().0);
+        let at = record.done_at.get(&id.slot().0);
         at.is_some_and(|at| *at > since_ms)
     };
     let state = world.shared.latest().ok_or("nobody runs")?;
@@ -131,13 +131,13 @@ pub(crate) fn settled(world: &World) -> Result<(), String> {
 ///
 /// # Errors
 /// The first unfinished item.
-pub(crate) fn rests(world: &World) -> Result<(), String> {
+pub(crate) fn idle(world: &World) -> Result<(), String> {
     {
-        let desk = world.shared.desk();
-        if desk.promotions.is_under_way() {
+        let operators = world.shared.operators();
+        if operators.promotions.is_under_way() {
             return Err("a promotion has not ended".to_owned());
         }
-        if desk.is_at_work() {
+        if operators.is_at_work() {
             return Err("an operator is still at work".to_owned());
         }
     }
@@ -152,12 +152,12 @@ pub(crate) fn rests(world: &World) -> Result<(), String> {
         if Some(node.main().reference().epoch) != latest {
             return Err(format!("node {id} is in an older line"));
         }
-        node_rests(node).map_err(|why| format!("node {id} {why}"))?;
+        node_idle(node).map_err(|why| format!("node {id} {why}"))?;
     }
     Ok(())
 }
 
-fn node_rests(node: &Node) -> Result<(), String> {
+fn node_idle(node: &Node) -> Result<(), String> {
     let main = node.main();
     main.running().map_err(|error| error.to_string())?;
     let state = main.state();
@@ -172,7 +172,7 @@ fn node_rests(node: &Node) -> Result<(), String> {
     if centres.former.is_some() {
         return Err("waits until a change of nodes is settled".to_owned());
     }
-    if let Some(session) = state.standing_branch() {
+    if let Some(session) = state.active_branch() {
         return Err(format!("waits for the end of {session}"));
     }
     let mut ordered = node
@@ -212,7 +212,7 @@ pub(crate) async fn audit(node: &Node) -> Result<Option<u64>, String> {
     let main = node.main();
     let head = main.state().header().audit;
     // After a promotion, check only the current epoch's records.
-    let mut at = main.began_with();
+    let mut at = main.initial_audit_head();
     while at.sequence < head.sequence {
         let rows: Vec<Row> = node
             .audit()

@@ -2,7 +2,7 @@
 
 use domain::SessionId;
 
-use crate::operator::{Mood, must_open};
+use crate::operator::{OperatorMode, must_open};
 use crate::world::World;
 
 const OPENS_WITHIN_MS: u64 = 60_000;
@@ -15,12 +15,12 @@ impl OpeningWatch {
     /// Fails if the same session has been due to open for too long.
     pub(super) fn check(&mut self, world: &World) -> Result<(), String> {
         let shared = &world.shared;
-        let is_healed = shared.desk().mood == Mood::Ending;
+        let is_healed = shared.operators().mode == OperatorMode::Ending;
         let due = is_healed
             .then(|| shared.latest())
             .flatten()
             .and_then(|state| {
-                let plan = state.plan(state.standing_branch()?)?;
+                let plan = state.plan(state.active_branch()?)?;
                 must_open(shared, &state, plan).then(|| plan.session.id.clone())
             });
         match (&self.0, due) {

@@ -6,35 +6,39 @@ use std::collections::BTreeMap;
 use domain::NodeId;
 
 use crate::operator::Claim;
-use crate::people::{ALL, Accepted, Event, On, SUSPENDED, Secrets};
+use crate::people::{ALL, AcceptedValue, Event, SUSPENDED, Secrets, ServingLine};
 use crate::world::World;
 
 type Claims = BTreeMap<u64, Claim>;
 
 /// Whether any promotion between the two epochs has a claim that fails `holds`, or has no claim.
-fn came(claims: &Claims, (from, to): (u64, u64), holds: impl Fn(&Claim) -> bool) -> bool {
+fn any_promotion_fails(
+    claims: &Claims,
+    (from, to): (u64, u64),
+    holds: impl Fn(&Claim) -> bool,
+) -> bool {
     let mut epochs = from + 1..=to;
     epochs.any(|epoch| !claims.get(&epoch).is_some_and(&holds))
 }
 
 /// Whether writes acknowledged in epoch `from` may be missing in epoch `to`.
 pub(crate) fn may_be_lost(claims: &Claims, from: u64, to: u64) -> bool {
-    came(claims, (from, to), Claim::is_zero)
+    any_promotion_fails(claims, (from, to), Claim::is_zero)
 }
 
 /// Whether the older of two main lines may have kept serving alongside the newer one.
-fn went_on(claims: &Claims, one: &On, other: &On) -> bool {
+fn may_have_overlapped(claims: &Claims, one: &ServingLine, other: &ServingLine) -> bool {
     let epochs = (one.epoch.min(other.epoch), one.epoch.max(other.epoch));
     let is_silent = |claim: &Claim| claim.acknowledged || claim.is_zero();
-    one.is_main() && other.is_main() && came(claims, epochs, is_silent)
+    one.is_main() && other.is_main() && any_promotion_fails(claims, epochs, is_silent)
 }
 
 /// Describes a single-use value that two different requests used successfully, if there is one.
-fn twice(accepted: &[Accepted], claims: &Claims) -> Option<String> {
-    let mut first = BTreeMap::<&str, &Accepted>::new();
+fn find_reuse(accepted: &[AcceptedValue], claims: &Claims) -> Option<String> {
+    let mut first = BTreeMap::<&str, &AcceptedValue>::new();
     for one in accepted {
         let before = *first.entry(&one.what).or_insert(one);
-        if before.request != one.request && !went_on(claims, &before.on, &one.on) {
+        if before.request != one.request && !may_have_overlapped(claims, &before.on, &one.on) {
             let (what, on, before) = (&one.what, &one.on, &before.on);
             return Some(format!("{what} on {before:?}, and again on {on:?}"));
         }
@@ -44,7 +48,7 @@ fn twice(accepted: &[Accepted], claims: &Claims) -> Option<String> {
 
 /// Whether a login with these secrets is valid after the events in `before`. Secrets set on a
 /// branch work only there. Replaced secrets fail, unless a promotion may have lost the change.
-fn may_log_in(before: &[Event], on: &On, with: &Secrets, claims: &Claims) -> bool {
+fn may_log_in(before: &[Event], on: &ServingLine, with: &Secrets, claims: &Claims) -> bool {
     for event in before.iter().rev() {
         let Event::Set {
             on: set_on,
@@ -77,15 +81,15 @@ fn may_log_in(before: &[Event], on: &On, with: &Secrets, claims: &Claims) -> boo
 /// The violated invariant.
 pub(crate) fn people(world: &World, claims: &Claims) -> Result<(), String> {
     let people = world.shared.people();
-    if let Some(what) = twice(&people.accepted, claims) {
+    if let Some(what) = find_reuse(&people.accepted, claims) {
         return Err(format!("I6: accepted twice: {what}"));
     }
-    for (who, told) in &people.told {
-        for (at, event) in told.iter().enumerate() {
+    for (who, events) in &people.events {
+        for (at, event) in events.iter().enumerate() {
             let Event::LoggedIn { on, secrets, at_ms } = event else {
                 continue;
             };
-            let before = told.get(..at).unwrap_or_default();
+            let before = events.get(..at).unwrap_or_default();
             if !may_log_in(before, on, secrets, claims) {
                 return Err(format!(
                     "I5: {who} logged in on {on:?} at {at_ms} ms with what does not count there"
@@ -106,7 +110,7 @@ pub(crate) fn people_since(world: &World, since_ms: u64, claims: &Claims) -> Res
     let state = world.shared.latest().ok_or("nobody runs")?;
     let people = world.shared.people();
     let is_served = |id: &NodeId| {
-        let at = people.served_at.get(&id.place().0);
+        let at = people.served_at.get(&id.slot().0);
         at.is_some_and(|at| *at > since_ms)
     };
     let primary = state.primary().into_iter().flat_map(|centre| &centre.nodes);
@@ -134,8 +138,8 @@ pub(crate) fn people_since(world: &World, since_ms: u64, claims: &Claims) -> Res
     };
     let everybody = ALL.iter().map(|who| who.id).filter(|id| *id != SUSPENDED);
     let mut missing = everybody.filter(|id| {
-        let told = people.told.get(id);
-        told.is_some_and(|told| told.iter().any(is_kept) && !told.iter().any(is_back))
+        let events = people.events.get(id);
+        events.is_some_and(|events| events.iter().any(is_kept) && !events.iter().any(is_back))
     });
     match missing.next() {
         Some(who) => Err(format!(

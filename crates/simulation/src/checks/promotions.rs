@@ -11,16 +11,16 @@ use crate::world::World;
 
 /// The terms of each observed promotion, by its new epoch.
 #[derive(Default)]
-pub(crate) struct Begun(BTreeMap<u64, Terms>);
+pub(crate) struct ObservedPromotions(BTreeMap<u64, Terms>);
 
-impl Begun {
+impl ObservedPromotions {
     /// Checks one node against the observed promotions.
     ///
     /// # Errors
     /// The violated invariant.
-    pub(super) fn look(&mut self, world: &World, id: u64, node: &Node) -> Result<(), String> {
+    pub(super) fn check_node(&mut self, world: &World, id: u64, node: &Node) -> Result<(), String> {
         let main = node.main();
-        if let Some(certificate) = main.state().certificate() {
+        if let Some(certificate) = main.state().promotion_order() {
             let terms = &certificate.terms;
             let epoch = terms.epoch;
             if *self.0.entry(epoch).or_insert_with(|| terms.clone()) != *terms {
@@ -29,8 +29,8 @@ impl Begun {
                 ));
             }
         }
-        let desk = world.shared.desk();
-        let stopped = desk.promotions.stopped.get(&node.id());
+        let operators = world.shared.operators();
+        let stopped = operators.promotions.stopped.get(&node.id());
         match stopped {
             Some(epoch) if main.reference().epoch < *epoch && main.running().is_ok() => Err(
                 format!("I12: node {id} said that it has stopped for epoch {epoch}, and goes on"),
@@ -44,9 +44,9 @@ impl Begun {
     /// # Errors
     /// If a line started with terms that the operators never decided on.
     pub(crate) fn claims(&self, world: &World) -> Result<BTreeMap<u64, Claim>, String> {
-        let desk = world.shared.desk();
+        let operators = world.shared.operators();
         let claims = self.0.iter().map(|(epoch, terms)| {
-            let claim = desk.promotions.claims.get(&terms.line()).copied();
+            let claim = operators.promotions.claims.get(&terms.line()).copied();
             let claim = claim.ok_or_else(|| format!("I12: nobody decided on epoch {epoch}"))?;
             Ok((*epoch, claim))
         });

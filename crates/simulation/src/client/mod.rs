@@ -25,34 +25,34 @@ use futures::future::join_all;
 
 use crate::client::overload::RequestLog;
 use crate::client::registers::History;
-use crate::client::requests::Sent;
+use crate::client::requests::SentRequest;
 use crate::world::Shared;
 
 /// The number of main-line clients per node.
-pub(crate) const EACH: u64 = 2;
+pub(crate) const CLIENTS_PER_NODE: u64 = 2;
 /// A client's maximum pause between two marks.
 const PAUSE_MS_MAX: u64 = 800;
 /// The number of concurrent marks in a burst.
 const BURST: u64 = 300;
 /// The odds that a mark has a request id, and that a client resends an earlier request.
-const NAMED_ONCE_IN: u64 = 3;
-const AGAIN_ONCE_IN: u64 = 8;
+const REQUEST_ID_ONCE_IN: u64 = 3;
+const RESEND_ONCE_IN: u64 = 8;
 
 /// The outcome of a mark, as known to its client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Told {
+pub(crate) enum MarkStatus {
     /// No response yet, or the outcome is unknown.
-    Nothing,
+    Unknown,
     /// The mark was acknowledged.
     Done,
     /// The request was rejected or never executed.
     NotExecuted,
 }
 
-impl Told {
+impl MarkStatus {
     fn name(self) -> &'static str {
         match self {
-            Self::Nothing => "unknown",
+            Self::Unknown => "unknown",
             Self::Done => "acknowledged",
             Self::NotExecuted => "not-executed",
         }
@@ -90,7 +90,7 @@ impl Mark {
     }
 
     /// Returns the mark that an audit record describes, if any.
-    pub(crate) fn of(row: &Row) -> Option<Self> {
+    pub(crate) fn from_audit_row(row: &Row) -> Option<Self> {
         let firm = row.participant.as_ref()?.as_str();
         let number = firm.strip_prefix("MARK")?.parse().ok()?;
         if row.kind == Kind::ParticipantSuspended {
@@ -123,25 +123,25 @@ fn is_for_branches(number: u64) -> bool {
 
 /// The marks that were requested on one line.
 #[derive(Default)]
-pub(crate) struct Asked {
+pub(crate) struct LineMarks {
     /// The line's epoch.
     pub(crate) epoch: u64,
-    pub(crate) marks: BTreeMap<Mark, Told>,
+    pub(crate) marks: BTreeMap<Mark, MarkStatus>,
 }
 
 /// The clients' record of requests and responses.
 #[derive(Default)]
-pub(crate) struct Record {
+pub(crate) struct ClientRecord {
     next: u64,
     /// The marks by line: each epoch's main line, and each branch.
-    pub(crate) lines: BTreeMap<String, Asked>,
+    pub(crate) lines: BTreeMap<String, LineMarks>,
     /// The time of the last acknowledged main-line mark, by node.
     pub(crate) done_at: BTreeMap<u64, u64>,
     /// The node whose client should send a burst next.
     pub(crate) burst_at: Option<u64>,
     pub(crate) history: History,
     /// The suspensions sent with request ids, oldest first.
-    pub(crate) sent: Vec<Sent>,
+    pub(crate) sent: Vec<SentRequest>,
     pub(crate) requests: RequestLog,
     /// The first invalid response that a client received. It fails the run.
     pub(crate) wrong: Option<String>,
@@ -152,47 +152,47 @@ pub(crate) fn name_of(line: &LineRef) -> String {
     format!("{} in epoch {}", line.line, line.epoch)
 }
 
-impl Record {
+impl ClientRecord {
     /// Returns the marks of each epoch's main line.
-    pub(crate) fn main_lines(&self) -> impl DoubleEndedIterator<Item = (&String, &Asked)> {
+    pub(crate) fn main_lines(&self) -> impl DoubleEndedIterator<Item = (&String, &LineMarks)> {
         let main = LineId::Main.to_string();
         self.lines
             .iter()
             .filter(move |(name, _)| name.starts_with(&main))
     }
 
-    pub(crate) fn on_main(&self) -> impl DoubleEndedIterator<Item = (&String, Mark, Told)> {
-        self.main_lines().flat_map(|(name, asked)| {
-            asked
+    pub(crate) fn on_main(&self) -> impl DoubleEndedIterator<Item = (&String, Mark, MarkStatus)> {
+        self.main_lines().flat_map(|(name, line_marks)| {
+            line_marks
                 .marks
                 .iter()
-                .map(move |(mark, told)| (name, *mark, *told))
+                .map(move |(mark, status)| (name, *mark, *status))
         })
     }
 
-    pub(crate) fn on_branches(&self) -> impl Iterator<Item = (&String, Mark, Told)> {
+    pub(crate) fn on_branches(&self) -> impl Iterator<Item = (&String, Mark, MarkStatus)> {
         let main = LineId::Main.to_string();
         let lines = self
             .lines
             .iter()
             .filter(move |(name, _)| !name.starts_with(&main));
-        lines.flat_map(|(name, asked)| {
-            asked
+        lines.flat_map(|(name, line_marks)| {
+            line_marks
                 .marks
                 .iter()
-                .map(move |(mark, told)| (name, *mark, *told))
+                .map(move |(mark, status)| (name, *mark, *status))
         })
     }
 
     /// Returns the line's marks that have the given status.
-    pub(crate) fn told(&self, line: &LineRef, what: Told) -> Vec<Mark> {
+    pub(crate) fn status(&self, line: &LineRef, what: MarkStatus) -> Vec<Mark> {
         let marks = self
             .lines
             .get(&name_of(line))
             .into_iter()
-            .flat_map(|asked| &asked.marks);
+            .flat_map(|line_marks| &line_marks.marks);
         marks
-            .filter(|(_, told)| **told == what)
+            .filter(|(_, status)| **status == what)
             .map(|(mark, _)| *mark)
             .collect()
     }
@@ -205,19 +205,19 @@ impl Record {
             ..Self::default()
         };
         for (_, mark, _) in self.on_main() {
-            let told = match mark.is_in(backup) {
-                true => Told::Done,
-                false => Told::NotExecuted,
+            let status = match mark.is_in(backup) {
+                true => MarkStatus::Done,
+                false => MarkStatus::NotExecuted,
             };
-            record.set(line, mark, told);
+            record.set(line, mark, status);
         }
         record
     }
 
-    fn set(&mut self, line: &LineRef, mark: Mark, told: Told) {
-        let asked = self.lines.entry(name_of(line)).or_default();
-        asked.epoch = line.epoch;
-        asked.marks.insert(mark, told);
+    fn set(&mut self, line: &LineRef, mark: Mark, status: MarkStatus) {
+        let line_marks = self.lines.entry(name_of(line)).or_default();
+        line_marks.epoch = line.epoch;
+        line_marks.marks.insert(mark, status);
     }
 
     fn new_mark(&mut self) -> Mark {
@@ -229,8 +229,8 @@ impl Record {
     /// unless it was already requested.
     fn last_to_suspend(&self, state: &State) -> Option<Mark> {
         let entered = self.on_main().rev();
-        let mut known = entered.filter_map(|(_, mark, told)| match mark {
-            Mark::Entered(number) if told == Told::Done && !is_for_branches(number) => {
+        let mut known = entered.filter_map(|(_, mark, status)| match mark {
+            Mark::Entered(number) if status == MarkStatus::Done && !is_for_branches(number) => {
                 Some(Mark::Suspended(number))
             }
             Mark::Entered(_) | Mark::Suspended(_) => None,
@@ -238,8 +238,8 @@ impl Record {
         // Skip participants that a promotion has lost.
         let last = known.find(|mark| mark.is_known_to(state))?;
         let mut lines = self.main_lines();
-        let is_asked_for = lines.any(|(_, asked)| asked.marks.contains_key(&last));
-        (!is_asked_for).then_some(last)
+        let is_requested = lines.any(|(_, line_marks)| line_marks.marks.contains_key(&last));
+        (!is_requested).then_some(last)
     }
 }
 
@@ -255,8 +255,8 @@ pub(crate) async fn on_main(id: u64, node: Node, shared: Arc<Shared>) {
             burst(id, &line, &shared).await;
         }
         let state = line.state();
-        if dice::once_in(AGAIN_ONCE_IN) {
-            requests::again(id, &line, &shared).await;
+        if dice::once_in(RESEND_ONCE_IN) {
+            requests::resend(id, &line, &shared).await;
             overload::repeat(&line, &shared).await;
         }
         let mark = {
@@ -264,8 +264,8 @@ pub(crate) async fn on_main(id: u64, node: Node, shared: Arc<Shared>) {
             let known = dice::once_in(5).then(|| record.last_to_suspend(&state));
             known.flatten().unwrap_or_else(|| record.new_mark())
         };
-        let told = ask(id, &line, mark, &shared).await;
-        if told == Some(Told::Done) {
+        let status = send_mark(id, &line, mark, &shared).await;
+        if status == Some(MarkStatus::Done) {
             shared.record().done_at.insert(id, shared.now_ms());
         }
     }
@@ -277,7 +277,12 @@ async fn burst(id: u64, line: &Line, shared: &Shared) {
         let mut record = shared.record();
         (0..BURST).map(|_| record.new_mark()).collect()
     };
-    join_all(marks.into_iter().map(|mark| ask(id, line, mark, shared))).await;
+    join_all(
+        marks
+            .into_iter()
+            .map(|mark| send_mark(id, line, mark, shared)),
+    )
+    .await;
 }
 
 /// Writes marks to the node's branch whenever it has one.
@@ -291,8 +296,8 @@ pub(crate) async fn on_branch(id: u64, node: Node, shared: Arc<Shared>) {
         if state.header().line == LineId::Main || state.header().ended {
             continue;
         }
-        if dice::once_in(AGAIN_ONCE_IN) {
-            requests::again(id, &line, &shared).await;
+        if dice::once_in(RESEND_ONCE_IN) {
+            requests::resend(id, &line, &shared).await;
             overload::repeat(&line, &shared).await;
         }
         let mark = {
@@ -302,8 +307,10 @@ pub(crate) async fn on_branch(id: u64, node: Node, shared: Arc<Shared>) {
                 Mark::Entered(number) if is_for_branches(number) => Some(Mark::Suspended(number)),
                 Mark::Entered(_) | Mark::Suspended(_) => None,
             });
-            let asked = record.lines.get(&name);
-            let is_new = |mark: &Mark| asked.is_none_or(|asked| !asked.marks.contains_key(mark));
+            let line_marks = record.lines.get(&name);
+            let is_new = |mark: &Mark| {
+                line_marks.is_none_or(|line_marks| !line_marks.marks.contains_key(mark))
+            };
             let mut known = known.filter(|mark| is_new(mark) && mark.is_known_to(&state));
             let first = known.next();
             drop(known);
@@ -311,13 +318,13 @@ pub(crate) async fn on_branch(id: u64, node: Node, shared: Arc<Shared>) {
             let first = first.filter(|_| !dice::once_in(8));
             first.unwrap_or_else(|| record.new_mark())
         };
-        ask(id, &line, mark, &shared).await;
+        send_mark(id, &line, mark, &shared).await;
     }
 }
 
-async fn ask(id: u64, line: &Line, mark: Mark, shared: &Shared) -> Option<Told> {
+async fn send_mark(id: u64, line: &Line, mark: Mark, shared: &Shared) -> Option<MarkStatus> {
     let reference = line.reference();
-    let request = dice::once_in(NAMED_ONCE_IN).then(|| requests::key(mark, shared.time()));
+    let request = dice::once_in(REQUEST_ID_ONCE_IN).then(|| requests::key(mark, shared.time()));
     let caller = overload::pick_caller(shared, request.is_some());
     let proposal = Proposal {
         actor: Actor::Operator(OperatorId::parse(caller).ok()?),
@@ -327,39 +334,44 @@ async fn ask(id: u64, line: &Line, mark: Mark, shared: &Shared) -> Option<Told> 
     let name = name_of(&reference);
     {
         let mut record = shared.record();
-        record.set(&reference, mark, Told::Nothing);
-        let sent = request.and_then(|key| Sent::new(reference.line.clone(), mark, key));
+        record.set(&reference, mark, MarkStatus::Unknown);
+        let sent = request.and_then(|key| SentRequest::new(reference.line.clone(), mark, key));
         record.sent.extend(sent);
     }
     let is_main = reference.line == LineId::Main;
-    let is_silent = is_main && shared.desk().promotions.silent.contains(&reference.epoch);
+    let is_silent = is_main
+        && shared
+            .operators()
+            .promotions
+            .silent
+            .contains(&reference.epoch);
     shared.note(&format!("node {id}: {mark:?} is asked for on {name}"));
     let answer = line.propose(proposal).await;
     if let (Ok(outcome), Some(key)) = (&answer, request) {
         overload::note(shared, line, (caller, mark, key), outcome);
     }
-    let told = match &answer {
-        Ok(outcome) => told(outcome, &reference, request.is_some()),
-        Err(error) => Ok(told_of(error)),
+    let status = match &answer {
+        Ok(outcome) => status(outcome, &reference, request.is_some()),
+        Err(error) => Ok(status_from_error(error)),
     };
-    let told = told.unwrap_or_else(|why| {
+    let status = status.unwrap_or_else(|why| {
         let wrong = format!("{mark:?} on {name}, asked for once: {why}");
-        shared.wrong(wrong);
-        Told::Nothing
+        shared.report_violation(wrong);
+        MarkStatus::Unknown
     });
-    if told == Told::Done && is_silent {
+    if status == MarkStatus::Done && is_silent {
         let wrong = format!("I12: {mark:?} was asked for on {name} once it had stopped, and done");
-        shared.wrong(wrong);
+        shared.report_violation(wrong);
     }
-    shared.record().set(&reference, mark, told);
+    shared.record().set(&reference, mark, status);
     let on = if is_main { "main" } else { "branch" };
-    shared.count(&format!("marks-on-{on}:{}", told.name()));
+    shared.count(&format!("marks-on-{on}:{}", status.name()));
     let error = answer.err().map(|error| error.to_string());
     shared.note(&format!(
-        "node {id}: {mark:?} {told:?} {}",
+        "node {id}: {mark:?} {status:?} {}",
         error.unwrap_or_default()
     ));
-    Some(told)
+    Some(status)
 }
 
 /// Classifies an outcome. A request with an id is retried if no response comes, so its outcome
@@ -368,9 +380,9 @@ async fn ask(id: u64, line: &Line, mark: Mark, shared: &Shared) -> Option<Told> 
     clippy::wildcard_enum_match_arm,
     reason = "a refusal that is not listed is one too many"
 )]
-fn told(outcome: &Outcome, line: &LineRef, is_named: bool) -> Result<Told, String> {
+fn status(outcome: &Outcome, line: &LineRef, has_request_id: bool) -> Result<MarkStatus, String> {
     let refused = match &outcome.result {
-        outcome::Result::Done(_) => return Ok(Told::Done),
+        outcome::Result::Done(_) => return Ok(MarkStatus::Done),
         outcome::Result::FailedAttempt(answer) => return Err(format!("{answer:?}")),
         outcome::Result::Rejected(refused) => refused,
     };
@@ -382,29 +394,29 @@ fn told(outcome: &Outcome, line: &LineRef, is_named: bool) -> Result<Told, Strin
         | Rejection::RequestTooOld
         | Rejection::RequestFromTheFuture
         | Rejection::LineEnded
-            if is_named =>
+            if has_request_id =>
         {
-            Told::Nothing
+            MarkStatus::Unknown
         }
         // The line was idle, and its clock must be advanced first.
-        Rejection::ClockJump => Told::NotExecuted,
+        Rejection::ClockJump => MarkStatus::NotExecuted,
         // The serving line changed before it received the request.
-        Rejection::LineChanged if is_named => Told::NotExecuted,
-        Rejection::BranchOpen { .. } if !on_branch => Told::NotExecuted,
-        Rejection::MainLineOnly | Rejection::LineEnded if on_branch => Told::NotExecuted,
+        Rejection::LineChanged if has_request_id => MarkStatus::NotExecuted,
+        Rejection::BranchOpen { .. } if !on_branch => MarkStatus::NotExecuted,
+        Rejection::MainLineOnly | Rejection::LineEnded if on_branch => MarkStatus::NotExecuted,
         refused => return Err(format!("{refused:?}")),
     })
 }
 
-pub(crate) fn told_of(error: &line::Error) -> Told {
+pub(crate) fn status_from_error(error: &line::Error) -> MarkStatus {
     match error {
         line::Error::NoLeader
         | line::Error::ClockOff
         | line::Error::TooLarge { .. }
-        | line::Error::Stopped => Told::NotExecuted,
+        | line::Error::Stopped => MarkStatus::NotExecuted,
         line::Error::OutcomeUnknown
         | line::Error::SecondaryUnreachable
         | line::Error::WrongLine { .. }
-        | line::Error::Storage(_) => Told::Nothing,
+        | line::Error::Storage(_) => MarkStatus::Unknown,
     }
 }

@@ -104,7 +104,7 @@ pub(super) async fn repeat(line: &Line, shared: &Shared) -> Option<()> {
         ) => {}
         // The mark is already set, so a second execution of its command is rejected.
         other @ (outcome::Result::Rejected(_) | outcome::Result::FailedAttempt(_)) => {
-            shared.wrong(format!("{request:?} ran twice: {other:?}"));
+            shared.report_violation(format!("{request:?} ran twice: {other:?}"));
         }
     }
     Some(())
@@ -121,7 +121,7 @@ fn check_window(shared: &Shared, line: &Line, request: &ExecutedRequest, outcome
     }
     shared.count("requests-refused-as-too-old-under-overload");
     if request.caller == QUIET {
-        shared.wrong(format!(
+        shared.report_violation(format!(
             "{request:?} of a quiet caller was refused as too old"
         ));
     }

@@ -14,7 +14,7 @@ use domain::directory::participant::Participant;
 use domain::{Actor, Command, OperatorId, ParticipantId, State};
 use futures::future::join;
 
-use crate::client::{Told, told_of};
+use crate::client::{MarkStatus, status_from_error};
 use crate::world::Shared;
 
 /// The number of registers.
@@ -25,7 +25,7 @@ const READS_MS_MAX: u64 = 700;
 
 /// A register read or write, with its value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Did {
+pub(crate) enum RegisterOp {
     /// A write of this value.
     Wrote(u64),
     /// A read that returned this value. 0 means never written.
@@ -39,7 +39,7 @@ pub(crate) struct Operation {
     /// The epoch of the main line that received the request.
     pub(crate) epoch: u64,
     pub(crate) node: u64,
-    pub(crate) did: Did,
+    pub(crate) did: RegisterOp,
     pub(crate) began: u64,
     /// `None` if the outcome is unknown.
     pub(crate) ended: Option<u64>,
@@ -79,7 +79,7 @@ impl History {
             ..Self::default()
         };
         for key in 0..KEYS {
-            let did = Did::Wrote(value(backup, key));
+            let did = RegisterOp::Wrote(value(backup, key));
             let began = history.begin(key, FIRST_EPOCH, 0, did);
             history.end(began, did);
         }
@@ -91,7 +91,7 @@ impl History {
         self.values
     }
 
-    fn begin(&mut self, key: u64, epoch: u64, node: u64, did: Did) -> u64 {
+    fn begin(&mut self, key: u64, epoch: u64, node: u64, did: RegisterOp) -> u64 {
         let began = self.moment();
         let operation = Operation {
             key,
@@ -105,7 +105,7 @@ impl History {
         began
     }
 
-    fn end(&mut self, began: u64, did: Did) {
+    fn end(&mut self, began: u64, did: RegisterOp) {
         let ended = self.moment();
         if let Some(operation) = self.operations.get_mut(&began) {
             (operation.did, operation.ended) = (did, Some(ended));
@@ -113,7 +113,7 @@ impl History {
     }
 
     /// Removes an operation that is known not to have executed.
-    fn strike(&mut self, began: u64) {
+    fn discard(&mut self, began: u64) {
         self.operations.remove(&began);
     }
 }
@@ -161,7 +161,10 @@ async fn write(id: u64, node: &Node, shared: &Shared, key: u64) -> Option<()> {
         let history = &mut shared.record().history;
         let value = history.new_value();
         let epoch = line.reference().epoch;
-        (history.begin(key, epoch, id, Did::Wrote(value)), value)
+        (
+            history.begin(key, epoch, id, RegisterOp::Wrote(value)),
+            value,
+        )
     };
     let command = account::Command::SetParticipant {
         participant: Participant::new(firm, value.to_string()),
@@ -173,18 +176,20 @@ async fn write(id: u64, node: &Node, shared: &Shared, key: u64) -> Option<()> {
         request: None,
         command: Command::Account(command),
     };
-    let told = match line.propose(proposal).await {
+    let status = match line.propose(proposal).await {
         Ok(done) => match done.result {
-            outcome::Result::Done(_) => Told::Done,
-            outcome::Result::Rejected(_) | outcome::Result::FailedAttempt(_) => Told::NotExecuted,
+            outcome::Result::Done(_) => MarkStatus::Done,
+            outcome::Result::Rejected(_) | outcome::Result::FailedAttempt(_) => {
+                MarkStatus::NotExecuted
+            }
         },
-        Err(error) => told_of(&error),
+        Err(error) => status_from_error(&error),
     };
     let history = &mut shared.record().history;
-    match told {
-        Told::Done => history.end(began, Did::Wrote(value)),
-        Told::NotExecuted => history.strike(began),
-        Told::Nothing => {}
+    match status {
+        MarkStatus::Done => history.end(began, RegisterOp::Wrote(value)),
+        MarkStatus::NotExecuted => history.discard(began),
+        MarkStatus::Unknown => {}
     }
     Some(())
 }
@@ -192,13 +197,16 @@ async fn write(id: u64, node: &Node, shared: &Shared, key: u64) -> Option<()> {
 async fn read(id: u64, node: &Node, shared: &Shared, key: u64) -> Option<()> {
     let line = node.main();
     let epoch = line.reference().epoch;
-    let began = shared.record().history.begin(key, epoch, id, Did::Read(0));
+    let began = shared
+        .record()
+        .history
+        .begin(key, epoch, id, RegisterOp::Read(0));
     let state = line.read_state().await;
     let history = &mut shared.record().history;
     let Ok(state) = state else {
-        history.strike(began);
+        history.discard(began);
         return None;
     };
-    history.end(began, Did::Read(value(&state, key)));
+    history.end(began, RegisterOp::Read(value(&state, key)));
     Some(())
 }

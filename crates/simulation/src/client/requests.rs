@@ -17,7 +17,7 @@ const MARGIN_MS: u64 = 3_000;
 
 /// A suspension that was sent with a request id. Unlike a creation, it is valid on every line.
 #[derive(Debug, Clone)]
-pub(crate) struct Sent {
+pub(crate) struct SentRequest {
     /// The line that first received the request.
     line: LineId,
     mark: Mark,
@@ -41,7 +41,7 @@ pub(crate) fn key(mark: Mark, at: UnixMs) -> Key {
     }
 }
 
-impl Sent {
+impl SentRequest {
     /// Returns `None` for a creation, which only the main line accepts.
     pub(crate) fn new(line: LineId, mark: Mark, key: Key) -> Option<Self> {
         match mark {
@@ -51,9 +51,9 @@ impl Sent {
     }
 
     /// Whether `state` shows that the request went to another line before this one took over.
-    fn is_of_before(&self, state: &State) -> bool {
+    fn predates_line(&self, state: &State) -> bool {
         let own = &state.header().line;
-        let gave_way = match (own, &self.line) {
+        let changed_at = match (own, &self.line) {
             (own, first) if own == first => None,
             (LineId::Branch { session, .. }, _) => state.plan(session).map(|plan| plan.opened_at),
             // Count only a rollover: an abandoned branch may have served briefly afterwards.
@@ -66,17 +66,17 @@ impl Sent {
             (LineId::Main, LineId::Main) => None,
         };
         let made = self.key.id.minted_at();
-        gave_way.is_some_and(|then| made.is_some_and(|made| made.plus(MARGIN_MS) <= then))
+        changed_at.is_some_and(|then| made.is_some_and(|made| made.plus(MARGIN_MS) <= then))
     }
 }
 
 /// Resends the latest request that was sent to another line before this one took over.
-pub(crate) async fn again(id: u64, line: &Line, shared: &Shared) -> Option<()> {
+pub(crate) async fn resend(id: u64, line: &Line, shared: &Shared) -> Option<()> {
     let state = line.state();
     let sent = {
         let record = shared.record();
         let mut latest = record.sent.iter().rev();
-        latest.find(|sent| sent.is_of_before(&state)).cloned()
+        latest.find(|sent| sent.predates_line(&state)).cloned()
     }?;
     let (mark, first) = (sent.mark, &sent.line);
     let proposal = Proposal {
@@ -93,7 +93,7 @@ pub(crate) async fn again(id: u64, line: &Line, shared: &Shared) -> Option<()> {
     shared.count("requests-sent-again-on-another-line");
     if let outcome::Result::Done(_) = answer.result {
         let wrong = format!("{mark:?} was first sent to {first}, and is done on {name}");
-        shared.wrong(wrong);
+        shared.report_violation(wrong);
     }
     Some(())
 }

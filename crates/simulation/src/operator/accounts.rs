@@ -3,7 +3,7 @@
 use consensus::simulated::dice;
 use consensus::{Line, Node, Proposal};
 use credential::SeededEntropy;
-use credential::keys::associated::Associated;
+use credential::keys::associated::AssociatedData;
 use credential::password::{self, Memory, Verifier};
 use credential::secret::Password;
 use domain::apply::outcome;
@@ -13,27 +13,32 @@ use domain::directory::account::{Command, Imported};
 use domain::directory::participant::Participant;
 use domain::{AccountId, Actor, CardNumber, OperatorId, ParticipantId, State};
 
-use super::{Acted, Mood, Refused, ask, both, text};
+use super::{ActionError, ActionResult, OperatorMode, propose_as, propose_as_both, text};
 use crate::edge;
-use crate::people::{self, On};
+use crate::people::{self, ServingLine};
 use crate::world::Shared;
 
 /// The odds per turn of suspending the designated account.
 const SUSPENDS_ONCE_IN: u64 = 60;
 
 /// Imports or suspends accounts. Returns `None` if there is nothing to do.
-pub(super) async fn turn(node: &Node, shared: &Shared, state: &State, mood: Mood) -> Option<Acted> {
+pub(super) async fn turn(
+    node: &Node,
+    shared: &Shared,
+    state: &State,
+    mode: OperatorMode,
+) -> Option<ActionResult> {
     if state.accounts_count() == 0 && state.header().fence.is_none() {
-        return Some(bring_in(node).await);
+        return Some(import_people(node).await);
     }
-    if mood == Mood::Busy && dice::once_in(SUSPENDS_ONCE_IN) {
+    if mode == OperatorMode::Busy && dice::once_in(SUSPENDS_ONCE_IN) {
         return Some(suspend(node, shared).await);
     }
     None
 }
 
 /// Returns everyone's import rows and card password verifiers. They are the same on every call.
-fn rows() -> Result<(Vec<Imported>, Vec<Verifier>), Refused> {
+fn rows() -> Result<(Vec<Imported>, Vec<Verifier>), ActionError> {
     let entropy = SeededEntropy::new(0);
     let params = server::simulated::params();
     let mut memory = Memory::new(params).map_err(text)?;
@@ -45,7 +50,7 @@ fn rows() -> Result<(Vec<Imported>, Vec<Verifier>), Refused> {
         let id = AccountId::parse(who.id).map_err(text)?;
         let verifier = password::hash(&password, params, &entropy, &mut memory);
         let verifier = verifier.map_err(text)?;
-        let associated = Associated::verifier(&id, Method::Smartcard);
+        let associated = AssociatedData::verifier(&id, Method::Smartcard);
         let sealed = keyring.encrypt(verifier.as_bytes(), &associated, &entropy);
         let card = CardNumber::parse(&format!("K-{}", who.id)).map_err(text)?;
         rows.push(Imported {
@@ -62,7 +67,7 @@ fn rows() -> Result<(Vec<Imported>, Vec<Verifier>), Refused> {
 }
 
 /// Approves and runs the import.
-async fn bring_in(node: &Node) -> Acted {
+async fn import_people(node: &Node) -> ActionResult {
     let (accounts, verifiers) = rows()?;
     let firm = ParticipantId::parse(people::FIRM).map_err(text)?;
     let firm = Participant::new(firm, "people".to_owned());
@@ -71,14 +76,18 @@ async fn bring_in(node: &Node) -> Acted {
     let terms = Terms {
         participants: 1,
         accounts: u32::try_from(accounts.len()).map_err(text)?,
-        parts: vec![part_digest(firms, accounts.iter().map(Row::of), &verifiers)],
+        parts: vec![part_digest(
+            firms,
+            accounts.iter().map(Row::from_imported),
+            &verifiers,
+        )],
     };
     let part = Part {
         import: terms.id(),
         index: 0,
         verifiers,
     };
-    both(
+    propose_as_both(
         node,
         &domain::Command::Account(Command::ApproveImport { terms }),
     )
@@ -88,12 +97,12 @@ async fn bring_in(node: &Node) -> Acted {
         accounts,
         part: Some(part),
     };
-    ask(node, "op1", domain::Command::Account(import)).await?;
+    propose_as(node, "op1", domain::Command::Account(import)).await?;
     Ok(Some("brought people in"))
 }
 
 /// Returns the node's running branch, or else its main line.
-fn line_of(node: &Node) -> Line {
+fn serving_line(node: &Node) -> Line {
     let branch = node.branch().filter(|branch| {
         let (state, reference) = (branch.state(), branch.reference());
         state.header().line == reference.line && !state.header().ended
@@ -102,9 +111,9 @@ fn line_of(node: &Node) -> Line {
 }
 
 /// Suspends the designated account. Its tokens must then be invalid on that line.
-async fn suspend(node: &Node, shared: &Shared) -> Acted {
-    let line = line_of(node);
-    let on = On::from(&server::convert::line_reference(&line.reference()));
+async fn suspend(node: &Node, shared: &Shared) -> ActionResult {
+    let line = serving_line(node);
+    let on = ServingLine::from(&server::convert::line_reference(&line.reference()));
     let suspend = Command::Suspend {
         account: AccountId::parse(people::SUSPENDED).map_err(text)?,
         token: None,

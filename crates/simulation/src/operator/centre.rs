@@ -16,14 +16,14 @@ use proto::operator::v1::centre_service_server::CentreService as _;
 use server::edge::Edge;
 use server::failover::membership;
 
-use super::{Acted, both, failed, refused, request, request_id};
+use super::{ActionResult, failed, propose_as_both, refused, request, request_id};
 use crate::founding::request_life_ms;
 
 /// Operators stop waiting for a switchover early, so that other operations can overlap with it.
 const SWITCHOVER_WAIT: Duration = Duration::from_secs(1);
 
 /// Requests a switchover to the secondary.
-pub(super) async fn switch(edge: &Edge, state: &State) -> Acted {
+pub(super) async fn switch(edge: &Edge, state: &State) -> ActionResult {
     let secondary = state
         .centres()
         .and_then(|centres| centres.secondary.as_ref());
@@ -43,7 +43,7 @@ pub(super) async fn switch(edge: &Edge, state: &State) -> Acted {
 }
 
 /// Sets a random replication mode, degrade timeout and request record retention.
-pub(super) async fn set_policy(node: &Node, state: &State) -> Acted {
+pub(super) async fn set_policy(node: &Node, state: &State) -> ActionResult {
     let protection = match dice::below(4) {
         0 => Mode::Async,
         1 | 2 => Mode::Sync,
@@ -59,7 +59,7 @@ pub(super) async fn set_policy(node: &Node, state: &State) -> Acted {
         return Ok(None);
     }
     let command = domain::Command::SetPolicy { policy, seen: None };
-    both(node, &command).await?;
+    propose_as_both(node, &command).await?;
     Ok(Some(match protection {
         Mode::Async => "asked for async",
         Mode::Sync => "asked for sync",
@@ -68,41 +68,42 @@ pub(super) async fn set_policy(node: &Node, state: &State) -> Acted {
 }
 
 /// Replaces a random node of either centre. A healthy node wipes its data and rejoins.
-pub(super) async fn replace_any(node: &Node, state: &State) -> Acted {
+pub(super) async fn replace_any(node: &Node, state: &State) -> ActionResult {
     let centres = state.centres().into_iter().flat_map(Centres::all);
     let nodes = centres.flat_map(|centre| &centre.nodes);
     let nodes: Vec<NodeId> = nodes.map(|node| node.id).collect();
     let drawn = usize::try_from(dice::below(nodes.len() as u64)).unwrap_or(0);
     match nodes.get(drawn) {
-        Some(gone) => replace(node, *gone).await,
+        Some(old_id) => replace(node, *old_id).await,
         None => Ok(None),
     }
 }
 
 /// Replaces a node online with the next incarnation in its slot.
-pub(super) async fn replace(node: &Node, gone: NodeId) -> Acted {
+pub(super) async fn replace(node: &Node, old_id: NodeId) -> ActionResult {
     let main = node.main();
     let state = main.read_state().await.map_err(|error| error.to_string())?;
     let Some(centres) = state.centres() else {
         return Ok(None);
     };
-    let (Some(centre), Some(was)) = (centres.of_node(gone), centres.at_place(gone)) else {
+    let (Some(centre), Some(old_node)) = (centres.of_node(old_id), centres.node_in_slot(old_id))
+    else {
         return Ok(None);
     };
-    let comes = cluster::Node {
-        id: centres.next_at(gone),
-        address: was.address.clone(),
+    let new_node = cluster::Node {
+        id: centres.next_id_in_slot(old_id),
+        address: old_node.address.clone(),
     };
     let change = Change {
         centre: centre.name.clone(),
-        add: vec![comes],
-        remove: BTreeSet::from([gone]),
+        add: vec![new_node],
+        remove: BTreeSet::from([old_id]),
         tail: None,
         moved: None,
     };
     membership::check_quorum(node, &state, &change).map_err(refused)?;
     let (change, reason) = (Box::new(change), "chance".to_owned());
     let command = domain::Command::Centre(Command::ChangeNodes { change, reason });
-    both(node, &command).await?;
+    propose_as_both(node, &command).await?;
     Ok(Some("replaced a node"))
 }

@@ -5,7 +5,7 @@ use domain::Command;
 use domain::schedule::clock_repair::ClockRepair;
 use domain::topology::cluster;
 
-use super::{Acted, ask};
+use super::{ActionResult, propose_as};
 use crate::world::Shared;
 
 /// The phase of the incident.
@@ -19,14 +19,14 @@ pub(crate) enum ClockIncident {
     Corrected,
 }
 
-pub(super) async fn turn(node: &Node, shared: &Shared, incident: ClockIncident) -> Acted {
+pub(super) async fn turn(node: &Node, shared: &Shared, incident: ClockIncident) -> ActionResult {
     let main = node.main();
     let now = node.time();
     match incident {
         ClockIncident::Unnoticed => {
             let calendar = Box::new(main.state().calendar().clone());
-            ask(node, "op1", Command::SetCalendar(calendar)).await?;
-            shared.desk().clock_incident = Some(ClockIncident::Written);
+            propose_as(node, "op1", Command::SetCalendar(calendar)).await?;
+            shared.operators().clock_incident = Some(ClockIncident::Written);
             Ok(Some("wrote while all clocks were ahead"))
         }
         ClockIncident::Corrected
@@ -37,7 +37,7 @@ pub(super) async fn turn(node: &Node, shared: &Shared, incident: ClockIncident) 
                 wrong_from: now,
                 reason: "all clocks were ahead".to_owned(),
             });
-            ask(node, "op1", Command::Cluster(repair)).await?;
+            propose_as(node, "op1", Command::Cluster(repair)).await?;
             Ok(Some("repaired the clock"))
         }
         ClockIncident::Written | ClockIncident::Corrected => Ok(None),

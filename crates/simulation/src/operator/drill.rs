@@ -10,11 +10,11 @@ use proto::operator::v1 as operator;
 use proto::operator::v1::session_service_server::SessionService as _;
 use server::edge::Edge;
 
-use super::{Acted, Mood, ask, both, failed, request, request_id};
+use super::{ActionResult, OperatorMode, failed, propose_as, propose_as_both, request, request_id};
 use crate::world::Shared;
 
 /// The odds per turn of skipping the rest of the primary's session, in which people are logging in.
-const LEAVES_PEOPLE: u64 = 8;
+const SKIP_SESSION_ONCE_IN: u64 = 8;
 /// The odds that a drill runs without the primary.
 const UNPLANNED_ONCE_IN: u64 = 2;
 /// The odds that such a drill is also opened normally, racing with the primary's outage.
@@ -22,7 +22,7 @@ const RACES_ONCE_IN: u64 = 4;
 /// The time after a session's end by which every node treats it as over.
 const OVER_MS: u64 = 40_000;
 
-fn of(command: Command) -> domain::Command {
+fn session_command(command: Command) -> domain::Command {
     domain::Command::Session(command)
 }
 
@@ -41,30 +41,30 @@ pub(super) fn next(shared: &Shared, state: &State) -> Option<(Session, domain::U
 }
 
 /// Opens the next session of the secondary.
-pub(super) async fn begin(node: &Node, shared: &Shared, state: &State) -> Acted {
+pub(super) async fn begin(node: &Node, shared: &Shared, state: &State) -> ActionResult {
     let Some((session, free)) = next(shared, state) else {
         return Ok(None);
     };
     if shared.time() < free {
-        if state.open_session(shared.time()).is_ok() && !dice::once_in(LEAVES_PEOPLE) {
+        if state.open_session(shared.time()).is_ok() && !dice::once_in(SKIP_SESSION_ONCE_IN) {
             return Ok(None);
         }
         shared.pass_until(free);
         return Ok(Some("waited for the session before"));
     }
-    let approve = of(Command::Approve {
+    let approve = session_command(Command::Approve {
         act: Act::Open(session.id.clone()),
         plan: Plan::digest_of(&session),
     });
-    both(node, &approve).await?;
+    propose_as_both(node, &approve).await?;
     if dice::once_in(UNPLANNED_ONCE_IN) {
-        shared.desk().sends_primary_away = true;
+        shared.operators().sends_primary_away = true;
         if !dice::once_in(RACES_ONCE_IN) {
             return Ok(Some("approved a drill without the primary"));
         }
     }
     let session = session.id;
-    ask(node, "op1", of(Command::Open { session })).await?;
+    propose_as(node, "op1", session_command(Command::Open { session })).await?;
     Ok(Some("opened"))
 }
 
@@ -77,23 +77,23 @@ pub(super) fn pass(shared: &Shared, state: &State) -> Option<&'static str> {
 }
 
 /// Takes the next step for a session that has been opened.
-pub(super) async fn go_on(
+pub(super) async fn advance(
     edge: &Edge,
     shared: &Shared,
     state: &State,
     session: &SessionId,
-    mood: Mood,
-) -> Acted {
+    mode: OperatorMode,
+) -> ActionResult {
     let Some(plan) = state.plan(session) else {
         return Ok(None);
     };
     let (node, now) = (edge.node(), shared.time());
     let end = plan.session.closes.plus(OVER_MS);
     match plan.phase {
-        Phase::Closed if mood == Mood::Busy && dice::once_in(8) => {
+        Phase::Closed if mode == OperatorMode::Busy && dice::once_in(8) => {
             abandon(node, shared, plan, now >= end).await
         }
-        Phase::Closed if mood == Mood::Busy && dice::once_in(8) => {
+        Phase::Closed if mode == OperatorMode::Busy && dice::once_in(8) => {
             let Some(due) = rollover_due(plan, state) else {
                 return Ok(None);
             };
@@ -105,7 +105,7 @@ pub(super) async fn go_on(
             // A branch never starts if it was refused, or was not confirmed before the session's
             // end.
             let confirmed = plan.boundary.and_then(|boundary| boundary.digest);
-            let never_begins = confirmed.is_none() || shared.desk().refused.contains(session);
+            let never_begins = confirmed.is_none() || shared.operators().refused.contains(session);
             if rolled.is_err() && (never_begins || is_lost(node, shared, plan)) {
                 if now < end {
                     shared.pass_until(end);
@@ -115,8 +115,10 @@ pub(super) async fn go_on(
             rolled
         }
         Phase::Opening | Phase::Open if now >= end => Ok(None),
-        Phase::Opening if mood == Mood::Ending && must_open(shared, state, plan) => Ok(None),
-        Phase::Opening | Phase::Open if mood == Mood::Ending => {
+        Phase::Opening if mode == OperatorMode::Ending && must_open(shared, state, plan) => {
+            Ok(None)
+        }
+        Phase::Opening | Phase::Open if mode == OperatorMode::Ending => {
             shared.pass_until(end);
             Ok(Some("waited for the end"))
         }
@@ -130,10 +132,10 @@ pub(super) async fn go_on(
         }
         Phase::Opening | Phase::Open => match dice::below(12) {
             0 => {
-                let close = of(Command::Close {
+                let close = session_command(Command::Close {
                     session: session.clone(),
                 });
-                ask(node, "op2", close).await?;
+                propose_as(node, "op2", close).await?;
                 // An impatient operator rolls over before the branch has learnt of the close.
                 if dice::once_in(2) && roll_over(edge, shared, session).await.is_ok() {
                     return Ok(Some("closed early and rolled over at once"));
@@ -160,7 +162,7 @@ pub(crate) fn must_open(shared: &Shared, state: &State, plan: &Plan) -> bool {
         .filter(|node| voters.contains(&node.id()) && node.main().running().is_ok());
     plan.phase == Phase::Opening
         && shared.time() < session.closes
-        && !shared.desk().refused.contains(&session.id)
+        && !shared.operators().refused.contains(&session.id)
         && state
             .unplanned()
             .all(|other| other.session.id == session.id)
@@ -170,23 +172,26 @@ pub(crate) fn must_open(shared: &Shared, state: &State, plan: &Plan) -> bool {
 /// Whether most voters of this node's branch have lost their disks, so that it can never close.
 fn is_lost(node: &Node, shared: &Shared, plan: &Plan) -> bool {
     node.branch().is_some_and(|branch| {
-        let (state, desk) = (branch.state(), shared.desk());
+        let (state, operators) = (branch.state(), shared.operators());
         let voters = || state.nodes_of(&plan.session.centre);
-        voters().filter(|id| desk.emptied.contains_key(id)).count() > voters().count() / 2
+        voters()
+            .filter(|id| operators.emptied.contains_key(id))
+            .count()
+            > voters().count() / 2
     })
 }
 
-async fn abandon(node: &Node, shared: &Shared, plan: &Plan, is_over: bool) -> Acted {
+async fn abandon(node: &Node, shared: &Shared, plan: &Plan, is_over: bool) -> ActionResult {
     let session = plan.session.id.clone();
-    let approve = of(Command::Approve {
+    let approve = session_command(Command::Approve {
         act: Act::Abandon(session.clone()),
         plan: Plan::digest_of(&plan.session),
     });
-    both(node, &approve).await?;
+    propose_as_both(node, &approve).await?;
     let refused: Vec<NodeId> = match is_over {
         true => Vec::new(),
         false => {
-            shared.desk().refused.insert(session.clone());
+            shared.operators().refused.insert(session.clone());
             node.evidence().collect_refusals(&session).await
         }
     };
@@ -196,12 +201,12 @@ async fn abandon(node: &Node, shared: &Shared, plan: &Plan, is_over: bool) -> Ac
         refused,
         reason,
     };
-    ask(node, "op1", of(command)).await?;
+    propose_as(node, "op1", session_command(command)).await?;
     Ok(Some("gave up"))
 }
 
 /// Previews the rollover, waives every item, and rolls over.
-async fn roll_over(edge: &Edge, shared: &Shared, session: &SessionId) -> Acted {
+async fn roll_over(edge: &Edge, shared: &Shared, session: &SessionId) -> ActionResult {
     let body = operator::PreviewRolloverRequest {
         session: session.to_string(),
         ..Default::default()
@@ -232,15 +237,18 @@ async fn roll_over(edge: &Edge, shared: &Shared, session: &SessionId) -> Acted {
             evidence: Box::new(evidence.clone()),
             gap_accepted: None,
         };
-        if ask(edge.node(), "op1", of(again)).await.is_ok() {
-            shared.wrong(format!("I8: {session} was rolled over twice"));
+        if propose_as(edge.node(), "op1", session_command(again))
+            .await
+            .is_ok()
+        {
+            shared.report_violation(format!("I8: {session} was rolled over twice"));
         }
     }
     Ok(Some("rolled over"))
 }
 
 /// Attaches the evidence of the last secondary session, if it was abandoned without any.
-pub(super) async fn attach(edge: &Edge, shared: &Shared, state: &State) -> Acted {
+pub(super) async fn attach(edge: &Edge, shared: &Shared, state: &State) -> ActionResult {
     let plans = state.plans().filter(|plan| plan.boundary.is_some());
     let last = plans.max_by_key(|plan| plan.opened_at);
     let open = last.filter(|plan| {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use consensus::simulated::dice;
 use consensus::{Line, Node, Proposal};
-use domain::access::approval::{Act, Approval, LIFE_MS_MAX, Signed};
+use domain::access::approval::{Act, Approval, Signed, TTL_MS_MAX};
 use domain::apply::outcome;
 use domain::topology::cluster::KeyPin;
 use domain::{Actor, Command, NodeId, OperatorId, SessionId, State, UnixMs};
@@ -29,7 +29,7 @@ mod promotion;
 mod reinstate;
 mod unplanned;
 
-pub(crate) use backup::Kept;
+pub(crate) use backup::StoredBackup;
 pub(crate) use clock::ClockIncident;
 pub(crate) use drill::must_open;
 pub(crate) use promotion::Claim;
@@ -50,7 +50,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The operators' level of activity.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Mood {
+pub(crate) enum OperatorMode {
     /// Operators do nothing.
     #[default]
     Away,
@@ -62,8 +62,8 @@ pub(crate) enum Mood {
 
 /// The knowledge that all operators share.
 #[derive(Default)]
-pub(crate) struct Desk {
-    pub(crate) mood: Mood,
+pub(crate) struct OperatorState {
+    pub(crate) mode: OperatorMode,
     /// The node at which an operator is currently acting.
     at: Option<u64>,
     /// Sessions whose branch some node may have promised never to start.
@@ -75,14 +75,14 @@ pub(crate) struct Desk {
     pub(crate) emptied: BTreeMap<NodeId, u64>,
     /// Whether the fault injector should take the primary down for an approved drill.
     pub(crate) sends_primary_away: bool,
-    pub(crate) backups: Vec<Kept>,
+    pub(crate) backups: Vec<StoredBackup>,
     /// The current clock incident. During one, operators do nothing else.
     pub(crate) clock_incident: Option<ClockIncident>,
 }
 
-impl Desk {
+impl OperatorState {
     fn take(&mut self, id: u64) -> bool {
-        let is_free = self.at.is_none() && self.mood != Mood::Away;
+        let is_free = self.at.is_none() && self.mode != OperatorMode::Away;
         if is_free {
             self.at = Some(id);
         }
@@ -101,27 +101,27 @@ impl Desk {
 }
 
 /// The reason why an operator's action failed. A retry may succeed.
-type Refused = String;
+type ActionError = String;
 /// A description of the action that an operator took, if any.
-type Acted = Result<Option<&'static str>, Refused>;
+type ActionResult = Result<Option<&'static str>, ActionError>;
 
-fn text(error: impl std::fmt::Display) -> Refused {
+fn text(error: impl std::fmt::Display) -> ActionError {
     error.to_string()
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "passed to `map_err`")]
-fn refused(refusal: Refusal) -> Refused {
+fn refused(refusal: Refusal) -> ActionError {
     format!("{refusal:?}")
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "passed to `map_err`")]
-fn failed(status: Status) -> Refused {
+fn failed(status: Status) -> ActionError {
     let reason = status.get_details_error_info().map(|info| info.reason);
     format!("{}: {}", reason.unwrap_or_default(), status.message())
 }
 
 /// An operator's request to a handler of the node; `method` is `Service/Method`.
-fn request<B>(edge: &Edge, method: &str, body: B) -> Result<Request<B>, Refused> {
+fn request<B>(edge: &Edge, method: &str, body: B) -> Result<Request<B>, ActionError> {
     let operator = OperatorId::parse("op2").map_err(text)?;
     let mut request = server::simulated::operator_request(edge, operator, method, body);
     request.set_timeout(CALL_TIMEOUT);
@@ -136,14 +136,14 @@ fn request_id(edge: &Edge) -> String {
 pub(crate) async fn run(id: u64, edge: Edge, shared: Arc<Shared>) {
     loop {
         pause(&shared).await;
-        if !shared.desk().take(id) {
+        if !shared.operators().take(id) {
             continue;
         }
-        let mood = shared.desk().mood;
+        let mode = shared.operators().mode;
         // Boxed, because the future holds large states across awaits.
-        let acted = Box::pin(turn(&edge, &shared, mood)).await;
-        shared.desk().leave(id);
-        match acted {
+        let result = Box::pin(turn(&edge, &shared, mode)).await;
+        shared.operators().leave(id);
+        match result {
             Ok(Some(what)) => {
                 shared.count(&format!("act:{what}"));
                 shared.note(&format!("operators at node {id}: {what}"));
@@ -158,29 +158,29 @@ pub(crate) async fn run(id: u64, edge: Edge, shared: Arc<Shared>) {
 
 /// Sleeps until the next turn, waking early if there is an alarm.
 async fn pause(shared: &Shared) {
-    let most_ms = match shared.desk().mood {
-        Mood::Away | Mood::Busy => PAUSE_MS_MAX,
-        Mood::Ending => ENDING_MS_MAX,
+    let most_ms = match shared.operators().mode {
+        OperatorMode::Away | OperatorMode::Busy => PAUSE_MS_MAX,
+        OperatorMode::Ending => ENDING_MS_MAX,
     };
     let mut left_ms = dice::between(ALARMED_MS, most_ms);
     while left_ms > 0 {
         let next_ms = left_ms.min(ALARMED_MS);
         tokio::time::sleep(Duration::from_millis(next_ms)).await;
         left_ms -= next_ms;
-        if shared.desk().promotions.alarmed {
+        if shared.operators().promotions.alarmed {
             return;
         }
     }
 }
 
-async fn turn(edge: &Edge, shared: &Shared, mood: Mood) -> Acted {
+async fn turn(edge: &Edge, shared: &Shared, mode: OperatorMode) -> ActionResult {
     let node = edge.node();
-    let incident = shared.desk().clock_incident;
+    let incident = shared.operators().clock_incident;
     if let Some(incident) = incident {
         return clock::turn(node, shared, incident).await;
     }
-    if let Some(acted) = promotion::turn(edge, shared, mood).await {
-        return acted;
+    if let Some(result) = promotion::turn(edge, shared, mode).await {
+        return result;
     }
     let main = node.main();
     main.running().map_err(|error| error.to_string())?;
@@ -192,26 +192,26 @@ async fn turn(edge: &Edge, shared: &Shared, mood: Mood) -> Acted {
         .centres()
         .and_then(|centres| centres.secondary.as_ref())
         .is_some_and(|secondary| secondary.nodes.is_empty());
-    if let Some(acted) = unplanned::turn(node, shared, &state, mood).await {
-        return acted;
+    if let Some(result) = unplanned::turn(node, shared, &state, mode).await {
+        return result;
     }
-    if mood == Mood::Busy && dice::once_in(BACKS_UP_ONCE_IN) {
+    if mode == OperatorMode::Busy && dice::once_in(BACKS_UP_ONCE_IN) {
         return backup::take(node, shared).await;
     }
-    if let Some(acted) = accounts::turn(node, shared, &state, mood).await {
-        return acted;
+    if let Some(result) = accounts::turn(node, shared, &state, mode).await {
+        return result;
     }
-    if let Some(session) = state.standing_branch() {
-        return drill::go_on(edge, shared, &state, session, mood).await;
+    if let Some(session) = state.active_branch() {
+        return drill::advance(edge, shared, &state, session, mode).await;
     }
     if is_alone {
         return reinstate::reinstate(node, shared, &state).await;
     }
-    let lost = shared.desk().lost.values().next().copied();
+    let lost = shared.operators().lost.values().next().copied();
     if let Some(lost) = lost.or_else(|| left_behind(shared, &state)) {
         return centre::replace(node, lost).await;
     }
-    if mood == Mood::Ending {
+    if mode == OperatorMode::Ending {
         return drill::attach(edge, shared, &state).await;
     }
     // Mostly keep the main line serving: a paused one has few writes for a promotion to lose.
@@ -237,33 +237,34 @@ fn left_behind(shared: &Shared, state: &State) -> Option<NodeId> {
     if epochs.max() != Some(epoch) {
         return None;
     }
-    let emptied = shared.desk().emptied.clone();
+    let emptied = shared.operators().emptied.clone();
     let waits = emptied.iter().find(|&(id, then)| {
-        *then < epoch && centres.of_node(*id).is_some() && !nodes.contains_key(&id.place().0)
+        *then < epoch && centres.of_node(*id).is_some() && !nodes.contains_key(&id.slot().0)
     });
     if let Some((id, _)) = waits {
         return Some(*id);
     }
     nodes.values().find_map(|node| {
-        let here = centres.at_place(node.id())?.id;
+        let here = centres.node_in_slot(node.id())?.id;
         let has_its_id = here == node.id() && node.failover().is_fenced();
         let is_older = node.main().reference().epoch < epoch;
         let was_dropped = emptied.get(&here).is_some_and(|then| *then < epoch);
         let gets_no_entries = is_older || (was_dropped && node.main().applied().borrow().is_none());
         let was_replaced = (here < node.id() && gets_no_entries) || (has_its_id && is_older);
-        let is_left = was_replaced || here == node.id() && waits_in_vain(node, epoch);
+        let is_left =
+            was_replaced || here == node.id() && stopped_for_abandoned_promotion(node, epoch);
         is_left.then_some(here)
     })
 }
 
 /// Whether a node of the latest line has stopped for a promotion that was abandoned.
-pub(crate) fn waits_in_vain(node: &Node, latest: u64) -> bool {
+pub(crate) fn stopped_for_abandoned_promotion(node: &Node, latest: u64) -> bool {
     let accepted = node.failover().standing().accepted;
     node.main().reference().epoch == latest && accepted.is_some_and(|one| one.terms.epoch > latest)
 }
 
 /// Proposes a command to the main line as this operator, with an approval if it needs one.
-async fn ask(node: &Node, name: &str, command: Command) -> Result<(), Refused> {
+async fn propose_as(node: &Node, name: &str, command: Command) -> Result<(), ActionError> {
     let main = node.main();
     let what = format!("{command:?}");
     let operator = OperatorId::parse(name).map_err(|error| error.to_string())?;
@@ -284,9 +285,9 @@ async fn ask(node: &Node, name: &str, command: Command) -> Result<(), Refused> {
 }
 
 /// Proposes the same command as each of the two operators.
-async fn both(node: &Node, command: &Command) -> Result<(), Refused> {
+async fn propose_as_both(node: &Node, command: &Command) -> Result<(), ActionError> {
     for (name, _) in OPERATORS {
-        ask(node, name, command.clone()).await?;
+        propose_as(node, name, command.clone()).await?;
     }
     Ok(())
 }
@@ -296,9 +297,9 @@ fn signed(
     main: &Line,
     operator: &OperatorId,
     command: Command,
-) -> Result<Command, Refused> {
+) -> Result<Command, ActionError> {
     let state = main.state();
-    let Some(act) = Act::of(&state, &command) else {
+    let Some(act) = Act::from_command(&state, &command) else {
         return Ok(command);
     };
     let shown = main.applied().borrow().map_or(0, |at| at.index);
@@ -313,13 +314,13 @@ fn approval(
     shown: u64,
     operator: &OperatorId,
     act: &Act,
-) -> Result<Approval, Refused> {
+) -> Result<Approval, ActionError> {
     let cluster = state.cluster().ok_or("no cluster was founded")?;
     let key = OPERATORS
         .iter()
         .find(|(name, _)| *name == operator.as_str());
     let key = key.ok_or("nobody of this name")?.1;
-    let expires_at = state.header().clock.max(now).plus(LIFE_MS_MAX / 2);
+    let expires_at = state.header().clock.max(now).plus(TTL_MS_MAX / 2);
     Ok(Approval {
         statement: act.statement((cluster, state.header().epoch), shown, expires_at),
         key: KeyPin([key; 32]),

@@ -15,7 +15,9 @@ use server::edge::Edge;
 use server::failover::{Assessment, Decision, Fencing};
 use server::simulated::coordinator;
 
-use super::{Acted, Mood, OPERATORS, approval, refused, waits_in_vain};
+use super::{
+    ActionResult, OPERATORS, OperatorMode, approval, refused, stopped_for_abandoned_promotion,
+};
 use crate::client::Mark;
 use crate::world::{Shared, all};
 
@@ -82,22 +84,25 @@ impl Claim {
 }
 
 /// Continues, releases or starts a promotion; `None` if there is nothing to do.
-pub(super) async fn turn(edge: &Edge, shared: &Shared, mood: Mood) -> Option<Acted> {
+pub(super) async fn turn(edge: &Edge, shared: &Shared, mode: OperatorMode) -> Option<ActionResult> {
     track_frozen(shared);
     let (terms, is_frozen, must_release, alarmed) = {
-        let known = &mut shared.desk().promotions;
+        let known = &mut shared.operators().promotions;
         let is_frozen = !known.frozen.is_empty();
-        known.alarmed &= mood == Mood::Busy;
+        known.alarmed &= mode == OperatorMode::Busy;
         known.must_release &= is_frozen;
         let terms = known.attempt.as_ref().map(|attempt| attempt.terms.clone());
         (terms, is_frozen, known.must_release, known.alarmed)
     };
-    let is_ending = mood == Mood::Ending;
+    let is_ending = mode == OperatorMode::Ending;
     Some(if let Some(terms) = terms {
         promote(edge, shared, &terms).await
     } else if is_frozen && (must_release || is_ending || dice::once_in(3)) {
         release(edge).await
-    } else if is_frozen || alarmed || is_ending && stopped_in_vain(edge.node(), shared) {
+    } else if is_frozen
+        || alarmed
+        || is_ending && primary_stopped_for_abandoned_promotion(edge.node(), shared)
+    {
         assess(edge, shared).await
     } else {
         return None;
@@ -107,16 +112,16 @@ pub(super) async fn turn(edge: &Edge, shared: &Shared, mood: Mood) -> Option<Act
 /// Updates the set of frozen nodes. A node that is down stays in it, unless its disk is lost.
 fn track_frozen(shared: &Shared) {
     let nodes = shared.nodes();
-    let mut desk = shared.desk();
+    let mut operators = shared.operators();
     let frozen = all().filter(|slot| match nodes.get(slot) {
         Some(node) => node.failover().standing().releasable().is_some(),
-        None => desk.promotions.frozen.contains(slot) && !desk.lost.contains_key(slot),
+        None => operators.promotions.frozen.contains(slot) && !operators.lost.contains_key(slot),
     });
-    desk.promotions.frozen = frozen.collect();
+    operators.promotions.frozen = frozen.collect();
 }
 
 /// Whether most of the primary has stopped for an abandoned promotion. Only a new promotion helps.
-fn stopped_in_vain(node: &Node, shared: &Shared) -> bool {
+fn primary_stopped_for_abandoned_promotion(node: &Node, shared: &Shared) -> bool {
     let (epoch, centres) = (node.main().reference().epoch, node.centres());
     let primary: Vec<NodeId> = centres.primary.nodes.iter().map(|one| one.id).collect();
     let nodes = shared.nodes();
@@ -125,19 +130,19 @@ fn stopped_in_vain(node: &Node, shared: &Shared) -> bool {
         .all(|one| one.main().reference().epoch <= epoch);
     let stopped = nodes
         .values()
-        .filter(|one| primary.contains(&one.id()) && waits_in_vain(one, epoch));
+        .filter(|one| primary.contains(&one.id()) && stopped_for_abandoned_promotion(one, epoch));
     is_latest && stopped.count() > primary.len() / 2
 }
 
 /// Assesses the secondary, if this node belongs to it, and starts an attempt.
-async fn assess(edge: &Edge, shared: &Shared) -> Acted {
+async fn assess(edge: &Edge, shared: &Shared) -> ActionResult {
     if edge.node().is_at(&edge.node().centres().primary.name) {
         return Ok(None);
     }
     let coordinator = coordinator(edge);
     let centre = coordinator.promotable_centre().await.map_err(refused)?;
-    shared.desk().promotions.alarmed = false;
-    shared.desk().promotions.frozen.extend(all());
+    shared.operators().promotions.alarmed = false;
+    shared.operators().promotions.frozen.extend(all());
     let assessment = coordinator.assess(&centre).await.map_err(refused)?;
     let terms = Terms {
         accepted_loss: loss_to_sign(shared, &assessment),
@@ -148,13 +153,13 @@ async fn assess(edge: &Edge, shared: &Shared) -> Acted {
     if !assessment.reports.has_majority() {
         // Operators sign anyway. The coordinator must refuse.
         approve(edge, &terms).await.map_err(refused)?;
-        shared.wrong("I12: a minority of a centre was promoted".to_owned());
+        shared.report_violation("I12: a minority of a centre was promoted".to_owned());
         return Ok(None);
     }
     let [hurried, calm] = REVIEW_MS_MAX;
     let review_ms = dice::below(if dice::once_in(2) { hurried } else { calm });
     tokio::time::sleep(Duration::from_millis(review_ms)).await;
-    shared.desk().promotions.attempt = Some(Attempt {
+    shared.operators().promotions.attempt = Some(Attempt {
         terms: terms.clone(),
         claim: None,
         not_fenced: 0,
@@ -164,8 +169,10 @@ async fn assess(edge: &Edge, shared: &Shared) -> Acted {
 
 /// Picks the loss to accept: the assessed one, its best case, a random bound, or any loss.
 fn loss_to_sign(shared: &Shared, assessment: &Assessment) -> Loss {
-    let mut desk = shared.desk();
-    if std::mem::take(&mut desk.promotions.accept_any_loss) || desk.mood == Mood::Ending {
+    let mut operators = shared.operators();
+    if std::mem::take(&mut operators.promotions.accept_any_loss)
+        || operators.mode == OperatorMode::Ending
+    {
         return Loss::Unknown;
     }
     match dice::below(5) {
@@ -177,11 +184,11 @@ fn loss_to_sign(shared: &Shared, assessment: &Assessment) -> Loss {
 }
 
 /// Takes the `Promote` handler's steps, and records the claim before any node can act on it.
-async fn promote(edge: &Edge, shared: &Shared, terms: &Terms) -> Acted {
+async fn promote(edge: &Edge, shared: &Shared, terms: &Terms) -> ActionResult {
     if !terms.voters.contains_key(&edge.node().id()) {
         return Ok(None);
     }
-    shared.desk().promotions.frozen.extend(all());
+    shared.operators().promotions.frozen.extend(all());
     match approve(edge, terms).await {
         Ok(decision) => {
             record(shared, terms, &decision);
@@ -193,7 +200,7 @@ async fn promote(edge: &Edge, shared: &Shared, terms: &Terms) -> Acted {
             return Err(refused(refusal));
         }
     }
-    let known = &mut shared.desk().promotions;
+    let known = &mut shared.operators().promotions;
     known.frozen.clear();
     known.must_release = true;
     let claim = known.attempt.take().and_then(|attempt| attempt.claim);
@@ -239,7 +246,7 @@ fn record(shared: &Shared, terms: &Terms, decision: &Decision) {
         acknowledged: decision.fencing == Fencing::Acknowledged,
         moment: shared.record().history.moment(),
     };
-    let known = &mut shared.desk().promotions;
+    let known = &mut shared.operators().promotions;
     let fenced = decision.fenced.iter().map(|node| (*node, terms.epoch));
     known.stopped.extend(fenced);
     if let Some(attempt) = known.attempt.as_mut().filter(|one| one.claim.is_none()) {
@@ -254,9 +261,9 @@ fn record(shared: &Shared, terms: &Terms, decision: &Decision) {
 /// Abandons the attempt if a retry cannot help.
 fn reconsider(shared: &Shared, refusal: &Refusal) {
     let nodes = shared.nodes();
-    let mut desk = shared.desk();
-    let is_healed = desk.mood == Mood::Ending;
-    let known = &mut desk.promotions;
+    let mut operators = shared.operators();
+    let is_healed = operators.mode == OperatorMode::Ending;
+    let known = &mut operators.promotions;
     let Some(attempt) = &mut known.attempt else {
         return;
     };
@@ -268,7 +275,7 @@ fn reconsider(shared: &Shared, refusal: &Refusal) {
     } else {
         // After a decision, the terms can be dropped only if no node has accepted them.
         let is_only_frozen = |voter: &NodeId| {
-            let node = nodes.get(&voter.place().0);
+            let node = nodes.get(&voter.slot().0);
             node.is_some_and(|node| node.failover().standing().releasable().is_some())
         };
         attempt.claim.is_none() || is_healed && attempt.terms.voters.keys().all(is_only_frozen)
@@ -285,7 +292,7 @@ fn reconsider(shared: &Shared, refusal: &Refusal) {
 }
 
 /// Releases the frozen nodes of this node's centre.
-async fn release(edge: &Edge) -> Acted {
+async fn release(edge: &Edge) -> ActionResult {
     let coordinator = coordinator(edge);
     let centre = coordinator.releasable_centre().map_err(refused)?;
     let released = coordinator.release(&centre).await;

@@ -9,7 +9,7 @@ use domain::topology::centre::Command;
 use domain::topology::centre::nodes::Change;
 use server::failover::membership;
 
-use super::{Acted, both, refused};
+use super::{ActionResult, propose_as_both, refused};
 use crate::client::Mark;
 use crate::world::Shared;
 
@@ -17,7 +17,7 @@ use crate::world::Shared;
 const RECORDS_MAX: usize = 100_000;
 
 /// Reinstates the old primary's nodes, if the secondary has none.
-pub(super) async fn reinstate(node: &Node, shared: &Shared, state: &State) -> Acted {
+pub(super) async fn reinstate(node: &Node, shared: &Shared, state: &State) -> ActionResult {
     let Some(centres) = state.centres() else {
         return Ok(None);
     };
@@ -33,9 +33,13 @@ pub(super) async fn reinstate(node: &Node, shared: &Shared, state: &State) -> Ac
         .records
         .iter()
         .filter(|row| row.verdict == Verdict::Done);
-    let marks: BTreeSet<Mark> = done.filter_map(Mark::of).collect();
+    let marks: BTreeSet<Mark> = done.filter_map(Mark::from_audit_row).collect();
     let dropped = marks.len();
-    shared.desk().promotions.dropped.insert(tail.epoch, marks);
+    shared
+        .operators()
+        .promotions
+        .dropped
+        .insert(tail.epoch, marks);
     shared.note(&format!(
         "{} records of epoch {} are kept apart, {dropped} marks",
         tail.records(),
@@ -52,6 +56,6 @@ pub(super) async fn reinstate(node: &Node, shared: &Shared, state: &State) -> Ac
     let reason = "chance".to_owned();
     let change = Box::new(change);
     let command = domain::Command::Centre(Command::ChangeNodes { change, reason });
-    both(node, &command).await?;
+    propose_as_both(node, &command).await?;
     Ok(Some("brought an old primary back"))
 }

@@ -6,7 +6,7 @@ use consensus::cluster::session::unplanned::OpenRequest;
 use consensus::simulated::dice;
 use domain::{Actor, OperatorId, State};
 
-use super::{Acted, Mood, drill, text};
+use super::{ActionResult, OperatorMode, drill, text};
 use crate::world::Shared;
 
 /// The odds per turn of skipping to such a session's end before the main line learns of it.
@@ -14,9 +14,14 @@ const ENDS_ONCE_IN: u64 = 8;
 
 /// Opens an approved session, or advances an open one. Returns `None` unless this node is at the
 /// secondary and cannot reach the primary.
-pub(super) async fn turn(node: &Node, shared: &Shared, state: &State, mood: Mood) -> Option<Acted> {
-    let (_, primary_answers) = node.monitor().primary_heard();
-    if mood != Mood::Busy || primary_answers || node.is_at(&state.primary()?.name) {
+pub(super) async fn turn(
+    node: &Node,
+    shared: &Shared,
+    state: &State,
+    mode: OperatorMode,
+) -> Option<ActionResult> {
+    let (_, primary_answers) = node.monitor().reachable_primary_nodes();
+    if mode != OperatorMode::Busy || primary_answers || node.is_at(&state.primary()?.name) {
         return None;
     }
     let mut sessions = node
@@ -33,7 +38,7 @@ pub(super) async fn turn(node: &Node, shared: &Shared, state: &State, mood: Mood
         return Some(Ok(None));
     }
     let (session, _) = drill::next(shared, state)?;
-    let wanted = OpenRequest {
+    let request = OpenRequest {
         session: session.id,
         by: Actor::Operator(OperatorId::parse("op1").ok()?),
         reason: "chance".to_owned(),
@@ -42,11 +47,15 @@ pub(super) async fn turn(node: &Node, shared: &Shared, state: &State, mood: Mood
     // The operator service makes the same check.
     let may = domain::schedule::session::may_open_unplanned(
         &state,
-        wanted.at,
-        &wanted.by,
-        &wanted.session,
+        request.at,
+        &request.by,
+        &request.session,
     );
     may.ok()?;
-    let opened = node.unplanned().open_unplanned(&wanted).await.map_err(text);
+    let opened = node
+        .unplanned()
+        .open_unplanned(&request)
+        .await
+        .map_err(text);
     Some(opened.map(|_| Some("opened without the primary")))
 }

@@ -17,12 +17,12 @@ use proto::account::v1::Portal;
 
 use crate::world::{EAST, Shared, WEST, World};
 
-mod ask;
 mod person;
 mod record;
+mod rpc;
 
 use person::Person;
-pub(crate) use record::{Accepted, Event, On, Record, Secrets};
+pub(crate) use record::{AcceptedValue, Event, PeopleRecord, Secrets, ServingLine};
 
 /// The host that sends the people's requests.
 pub(crate) const HOST: &str = "people";
@@ -34,21 +34,21 @@ const PAUSE_MS: (u64, u64) = (300, 2_500);
 const SESSION_LEFT_MS: u64 = 20 * 60_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Codes {
+pub(crate) enum OtpChannel {
     App,
     Mail,
 }
 
 /// The fixed attributes of a simulated person.
 #[derive(Debug)]
-pub(crate) struct Who {
+pub(crate) struct Persona {
     pub(crate) id: &'static str,
-    pub(crate) codes: Codes,
+    pub(crate) codes: OtpChannel,
     pub(crate) class: Class,
 }
 
-const fn who(id: &'static str, codes: Codes) -> Who {
-    Who {
+const fn who(id: &'static str, codes: OtpChannel) -> Persona {
+    Persona {
         id,
         codes,
         class: Class::User,
@@ -56,22 +56,22 @@ const fn who(id: &'static str, codes: Codes) -> Who {
 }
 
 /// All simulated people. The last one exists to be suspended.
-pub(crate) static ALL: [Who; 6] = [
-    Who {
+pub(crate) static ALL: [Persona; 6] = [
+    Persona {
         class: Class::DelegatedAdmin,
-        ..who("ADMIN", Codes::Mail)
+        ..who("ADMIN", OtpChannel::Mail)
     },
-    who("ADA", Codes::Mail),
-    who("BEN", Codes::App),
-    who("CLEO", Codes::Mail),
-    who("DORA", Codes::App),
-    who("EMIL", Codes::Mail),
+    who("ADA", OtpChannel::Mail),
+    who("BEN", OtpChannel::App),
+    who("CLEO", OtpChannel::Mail),
+    who("DORA", OtpChannel::App),
+    who("EMIL", OtpChannel::Mail),
 ];
 
 /// The account that is suspended during a run.
 pub(crate) const SUSPENDED: &str = "EMIL";
 
-impl Who {
+impl Persona {
     fn portal(&self) -> Portal {
         match self.class {
             Class::User => Portal::Ccms,
@@ -100,7 +100,7 @@ pub(crate) async fn run(shared: Arc<Shared>) -> turmoil::Result {
     Ok(())
 }
 
-fn places(centre: &str) -> [u64; 3] {
+fn slots(centre: &str) -> [u64; 3] {
     match centre {
         "east" => EAST,
         _ => WEST,
@@ -111,14 +111,14 @@ fn places(centre: &str) -> [u64; 3] {
 ///
 /// # Errors
 /// The first node that does not.
-pub(crate) fn are_known(world: &World) -> Result<(), String> {
+pub(crate) fn accounts_imported(world: &World) -> Result<(), String> {
     let mut nodes = world.shared.nodes().into_iter();
     let unaware = nodes.find(|(_, node)| node.main().state().accounts_count() == 0);
     unaware.map_or(Ok(()), |(id, _)| Err(format!("node {id} knows nobody")))
 }
 
 /// Skips time to an unused TOTP step, and to a session at the primary that has enough time left.
-pub(crate) fn come(world: &World) {
+pub(crate) fn skip_to_login_window(world: &World) {
     let shared = &world.shared;
     shared.pass_until(shared.time().plus(domain::auth::totp::STEP_MS));
     let Some(state) = shared.latest() else {
@@ -145,7 +145,7 @@ fn next_at(state: &State, primary: &CentreName, mut after: UnixMs) -> Option<Ses
         let session = state.calendar().next_session(after, primary)?;
         // A session abandoned as a drill does not run, even if its centre became the primary.
         let plan = state.plan(&session.id);
-        let is_held = plan.is_none_or(Plan::goes_on_without_its_branch);
+        let is_held = plan.is_none_or(Plan::continues_without_branch);
         if session.centre == *primary && is_held {
             return Some(session);
         }

@@ -7,33 +7,33 @@ use domain::LineId;
 use proto::line::v1::LineReference;
 
 use super::ALL;
-use crate::operator::Kept;
+use crate::operator::StoredBackup;
 
 /// The number of past secrets that a person remembers.
 const REMEMBERED_MAX: usize = 6;
 
 /// The line that served a request, as named in the response.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct On {
+pub(crate) struct ServingLine {
     line: String,
     pub(crate) epoch: u64,
 }
 
-impl From<&LineReference> for On {
-    fn from(told: &LineReference) -> Self {
+impl From<&LineReference> for ServingLine {
+    fn from(reference: &LineReference) -> Self {
         Self {
-            line: told.line.clone(),
-            epoch: told.epoch,
+            line: reference.line.clone(),
+            epoch: reference.epoch,
         }
     }
 }
 
-impl On {
+impl ServingLine {
     pub(crate) fn is_main(&self) -> bool {
         self.line == LineId::Main.to_string()
     }
 
-    fn is_of(&self, session: &str) -> bool {
+    fn is_branch_of(&self, session: &str) -> bool {
         self.line.split('/').nth(1) == Some(session)
     }
 }
@@ -51,14 +51,14 @@ pub(crate) struct Secrets {
 pub(crate) enum Event {
     /// The secrets were set or, if `is_known` is false, may have been.
     Set {
-        on: On,
+        on: ServingLine,
         secrets: Secrets,
         is_known: bool,
         at_ms: u64,
     },
     /// A login with these secrets returned a token.
     LoggedIn {
-        on: On,
+        on: ServingLine,
         secrets: Secrets,
         at_ms: u64,
     },
@@ -66,39 +66,39 @@ pub(crate) enum Event {
 
 /// A single-use value, and the request that used it successfully.
 #[derive(Debug)]
-pub(crate) struct Accepted {
+pub(crate) struct AcceptedValue {
     pub(crate) what: String,
     pub(crate) request: String,
-    pub(crate) on: On,
+    pub(crate) on: ServingLine,
 }
 
 /// The knowledge of all simulated people.
 #[derive(Default)]
-pub(crate) struct Record {
+pub(crate) struct PeopleRecord {
     /// Each person's events, in order.
-    pub(crate) told: BTreeMap<&'static str, Vec<Event>>,
-    pub(crate) accepted: Vec<Accepted>,
+    pub(crate) events: BTreeMap<&'static str, Vec<Event>>,
+    pub(crate) accepted: Vec<AcceptedValue>,
     /// The time of the last login, by node.
     pub(crate) served_at: BTreeMap<u64, u64>,
     /// The suspended accounts, each with the line of the suspension.
-    pub(crate) suspended: BTreeSet<(&'static str, On)>,
+    pub(crate) suspended: BTreeSet<(&'static str, ServingLine)>,
     /// The people who have not yet learnt of a restore.
-    pub(super) untold_of_restore: BTreeSet<&'static str>,
+    pub(super) unaware_of_restore: BTreeSet<&'static str>,
     /// The code in the last mail, by address and kind.
     mail: BTreeMap<(String, String), String>,
     passwords: u64,
 }
 
-impl Record {
+impl PeopleRecord {
     /// Updates the record after a restore. Secrets acknowledged before the backup was requested are
     /// still set, if `stayed` is true for their epoch. Secrets set after it was taken are lost.
     /// Those in between are uncertain.
-    pub(crate) fn restored(&mut self, kept: &Kept, stayed: impl Fn(u64) -> bool) {
-        for told in self.told.values_mut() {
+    pub(crate) fn restored(&mut self, stored: &StoredBackup, stayed: impl Fn(u64) -> bool) {
+        for events in self.events.values_mut() {
             let mut is_later = false;
-            told.retain_mut(|event| match event {
+            events.retain_mut(|event| match event {
                 Event::LoggedIn { at_ms, .. } => {
-                    is_later = *at_ms > kept.taken_ms;
+                    is_later = *at_ms > stored.taken_ms;
                     false
                 }
                 Event::Set {
@@ -107,8 +107,8 @@ impl Record {
                     at_ms,
                     ..
                 } => {
-                    *is_known &= *at_ms < kept.asked_ms && stayed(on.epoch);
-                    if is_later || !on.is_main() || on.epoch > kept.backup.epoch {
+                    *is_known &= *at_ms < stored.requested_ms && stayed(on.epoch);
+                    if is_later || !on.is_main() || on.epoch > stored.backup.epoch {
                         on.line = "lost with its cluster".to_owned();
                     }
                     on.epoch = FIRST_EPOCH;
@@ -118,11 +118,11 @@ impl Record {
         }
         self.accepted.clear();
         self.suspended.clear();
-        self.untold_of_restore = ALL.iter().map(|who| who.id).collect();
+        self.unaware_of_restore = ALL.iter().map(|who| who.id).collect();
     }
 
     /// Receives a mail from a node, and stores its code.
-    pub(crate) fn take(&mut self, mail: &str) {
+    pub(crate) fn receive_mail(&mut self, mail: &str) {
         let after = |name: &str| {
             let mut lines = mail.lines();
             let found = lines.find_map(|line| line.strip_prefix(name));
@@ -142,7 +142,7 @@ impl Record {
 
     /// Discards all mail to an address.
     pub(super) fn forget(&mut self, to: &str) {
-        self.mail.retain(|(of, _), _| of != to);
+        self.mail.retain(|(address, _), _| address != to);
     }
 
     pub(super) fn new_password(&mut self) -> String {
@@ -151,12 +151,12 @@ impl Record {
     }
 
     pub(super) fn note(&mut self, who: &'static str, event: Event) {
-        self.told.entry(who).or_default().push(event);
+        self.events.entry(who).or_default().push(event);
     }
 
-    fn set(&self, who: &str) -> impl DoubleEndedIterator<Item = (&On, &Secrets, bool)> {
-        let told = self.told.get(who).into_iter().flatten();
-        told.filter_map(|event| match event {
+    fn set(&self, who: &str) -> impl DoubleEndedIterator<Item = (&ServingLine, &Secrets, bool)> {
+        let events = self.events.get(who).into_iter().flatten();
+        events.filter_map(|event| match event {
             Event::Set {
                 on,
                 secrets,
@@ -173,7 +173,7 @@ impl Record {
     pub(super) fn latest(&self, who: &str, branch: Option<&str>, epoch: u64) -> Vec<Secrets> {
         let mut latest = Vec::new();
         for (on, secrets, is_known) in self.set(who).rev() {
-            if on.is_main() || branch.is_some_and(|session| on.is_of(session)) {
+            if on.is_main() || branch.is_some_and(|session| on.is_branch_of(session)) {
                 latest.push(secrets.clone());
                 if latest.len() == REMEMBERED_MAX || (is_known && on.epoch >= epoch) {
                     break;

@@ -14,7 +14,7 @@ use domain::{LineId, LineRef, NodeId};
 use crate::chaos::one_of;
 use crate::founding::{founding, restored};
 use crate::host::serve;
-use crate::operator::{self, Desk, Kept, Mood};
+use crate::operator::{self, OperatorMode, OperatorState, StoredBackup};
 use crate::world::trace::Trace;
 use crate::{edge, people};
 
@@ -122,7 +122,7 @@ impl World {
         world
             .sim
             .host(people::HOST, move || people::run(Arc::clone(&shared)));
-        world.set_distance(BETWEEN_MS_MAX);
+        world.set_inter_centre_latency(BETWEEN_MS_MAX);
         Some(world)
     }
 
@@ -132,8 +132,8 @@ impl World {
         self.shared
             .now_ms
             .fetch_add(self.tick_ms, Ordering::Relaxed);
-        let anew = std::mem::take(&mut *lock(&self.shared.anew));
-        for id in anew {
+        let restarting = std::mem::take(&mut *lock(&self.shared.pending_restarts));
+        for id in restarting {
             // A node that has crashed meanwhile restarts on its own schedule.
             if self.down.contains(&id) {
                 continue;
@@ -146,8 +146,8 @@ impl World {
 
     /// Starts machines whose disk was lost, once their slot has a new node id on the main line. Any
     /// earlier, they would run under an id whose Raft promises they have forgotten.
-    pub(crate) fn bring_back(&mut self) {
-        let lost = self.shared.desk().lost.clone();
+    pub(crate) fn restart_replaced_nodes(&mut self) {
+        let lost = self.shared.operators().lost.clone();
         let nodes = self.shared.nodes();
         // Only a replacement in the latest epoch counts, even while none of that line's nodes is
         // running. An isolated old primary may also replace the node.
@@ -155,14 +155,16 @@ impl World {
         self.epoch = epochs.fold(self.epoch, u64::max);
         for (place, id) in lost {
             if self.is_replaced(id) {
-                self.shared.desk().lost.remove(&place);
+                self.shared.operators().lost.remove(&place);
                 self.boot(place);
             }
         }
         // A node stopped for an abandoned promotion rejects this line. Wipe it once it is replaced.
-        if !self.shared.desk().promotions.is_under_way() {
+        if !self.shared.operators().promotions.is_under_way() {
             for (place, node) in nodes {
-                if operator::waits_in_vain(&node, self.epoch) && self.is_replaced(node.id()) {
+                if operator::stopped_for_abandoned_promotion(&node, self.epoch)
+                    && self.is_replaced(node.id())
+                {
                     self.lose(place);
                 }
             }
@@ -177,7 +179,7 @@ impl World {
                 return false;
             }
             let state = main.state();
-            let now = state.centres().and_then(|centres| centres.at_place(id));
+            let now = state.centres().and_then(|centres| centres.node_in_slot(id));
             // A node that has just restarted may have an old state, with an earlier id.
             main.running().is_ok() && now.is_some_and(|now| now.id > id)
         })
@@ -201,7 +203,7 @@ impl World {
             .note(&format!("node {id} crashes, power cut: {power}"));
         lock(&self.shared.running).remove(&id);
         lock(&self.shared.ended).remove(&id);
-        self.shared.desk().leave(id);
+        self.shared.operators().leave(id);
         files::turn_off(&data(id));
         if power {
             for other in all().filter(|other| *other != id) {
@@ -223,35 +225,36 @@ impl World {
         files::replace_disk(&data(id));
         self.shared
             .note(&format!("the disk of node {node} is lost"));
-        self.shared.desk().lost.insert(id, node);
-        self.shared.desk().emptied.insert(node, self.epoch);
+        self.shared.operators().lost.insert(id, node);
+        self.shared.operators().emptied.insert(node, self.epoch);
     }
 
     /// Destroys both centres with their disks, and bootstraps a new cluster from a backup.
     ///
     /// # Errors
     /// If the bootstrap record or the first state cannot be created.
-    pub(crate) fn restore(&mut self, kept: &Kept) -> Result<(), String> {
+    pub(crate) fn restore(&mut self, stored: &StoredBackup) -> Result<(), String> {
         for id in all() {
             self.crash(id, true);
             files::replace_disk(&data(id));
         }
-        let (shared, backup) = (&self.shared, &kept.backup);
+        let (shared, backup) = (&self.shared, &stored.backup);
         shared.note(&format!(
             "all is lost, and restored as of {} in epoch {}",
             backup.log, backup.epoch
         ));
-        let founding = restored(kept, shared.time()).ok_or("no cluster can be founded")?;
+        let founding = restored(stored, shared.time()).ok_or("no cluster can be founded")?;
         let line = LineRef {
             cluster: founding.cluster,
             line: LineId::Main,
             epoch: FIRST_EPOCH,
         };
-        base::write(&base_file(), line.cluster, &kept.state).map_err(|error| error.to_string())?;
+        base::write(&base_file(), line.cluster, &stored.state)
+            .map_err(|error| error.to_string())?;
         *lock(&shared.founding) = founding;
-        let record = shared.record().restored(&line, &kept.state);
+        let record = shared.record().restored(&line, &stored.state);
         *shared.record() = record;
-        *shared.desk() = Desk::default();
+        *shared.operators() = OperatorState::default();
         shared.count("act:restored a backup");
         self.epoch = FIRST_EPOCH;
         all().for_each(|id| self.boot(id));
@@ -260,7 +263,7 @@ impl World {
 
     /// Restarts a crashed node, and clears its disk fault.
     pub(crate) fn boot(&mut self, id: u64) {
-        if self.shared.desk().lost.contains_key(&id) || !self.down.remove(&id) {
+        if self.shared.operators().lost.contains_key(&id) || !self.down.remove(&id) {
             return;
         }
         self.shared.note(&format!("node {id} starts"));
@@ -289,7 +292,7 @@ impl World {
     }
 
     /// Clears a node's disk fault, if it is only a stall.
-    pub(crate) fn quicken(&mut self, id: u64) {
+    pub(crate) fn clear_stall(&mut self, id: u64) {
         if let Some(files::Fault::Stalling(_)) = self.faulty.get(&id) {
             self.set_fault(id, None);
         }
@@ -314,7 +317,7 @@ impl World {
     }
 
     /// Drops all messages from `from` to `to`, and in the other direction too if `both`.
-    pub(crate) fn part(&self, from: &[u64], to: &[u64], both: bool) {
+    pub(crate) fn partition(&self, from: &[u64], to: &[u64], both: bool) {
         self.shared
             .note(&format!("cut {from:?} to {to:?}, both ways: {both}"));
         for (one, other) in pairs(from, to) {
@@ -336,7 +339,7 @@ impl World {
         }
     }
 
-    pub(crate) fn set_distance(&self, most_ms: u64) {
+    pub(crate) fn set_inter_centre_latency(&self, most_ms: u64) {
         self.shared
             .note(&format!("up to {most_ms} ms between the centres"));
         for (east, west) in pairs(&EAST, &WEST) {
@@ -347,9 +350,9 @@ impl World {
     }
 
     /// Repairs all links between running nodes.
-    pub(crate) fn mend(&self) {
+    pub(crate) fn repair_links(&self) {
         self.shared.note("all links are whole");
-        self.set_distance(BETWEEN_MS_MAX);
+        self.set_inter_centre_latency(BETWEEN_MS_MAX);
         let up = self.up();
         for (one, other) in pairs(&up, &up) {
             if one < other {
@@ -358,9 +361,9 @@ impl World {
         }
     }
 
-    pub(crate) fn set_mood(&self, mood: Mood) {
-        self.shared.note(&format!("operators: {mood:?}"));
-        self.shared.desk().mood = mood;
+    pub(crate) fn set_operator_mode(&self, mode: OperatorMode) {
+        self.shared.note(&format!("operators: {mode:?}"));
+        self.shared.operators().mode = mode;
     }
 
     /// Stops or resumes the clients' requests.

@@ -31,7 +31,7 @@ pub(crate) fn connect(endpoint: &Endpoint) -> Channel {
 }
 
 /// An accepted connection and its caller's identity.
-pub(crate) struct Accepted<I>(TcpStream, I);
+pub(crate) struct AcceptedConnection<I>(TcpStream, I);
 
 /// Returns a stream of incoming connections, each with the same caller identity.
 ///
@@ -39,20 +39,20 @@ pub(crate) struct Accepted<I>(TcpStream, I);
 /// If the port is in use.
 pub(crate) async fn listen<I: Clone>(
     port: u16,
-    known: I,
-) -> io::Result<impl Stream<Item = io::Result<Accepted<I>>>> {
+    identity: I,
+) -> io::Result<impl Stream<Item = io::Result<AcceptedConnection<I>>>> {
     let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await?;
     Ok(stream::unfold(
-        (listener, known),
-        |(listener, known)| async {
+        (listener, identity),
+        |(listener, identity)| async {
             let accepted = listener.accept().await;
-            let accepted = accepted.map(|(stream, _)| Accepted(stream, known.clone()));
-            Some((accepted, (listener, known)))
+            let accepted = accepted.map(|(stream, _)| AcceptedConnection(stream, identity.clone()));
+            Some((accepted, (listener, identity)))
         },
     ))
 }
 
-impl<I: Clone + Send + Sync + 'static> Connected for Accepted<I> {
+impl<I: Clone + Send + Sync + 'static> Connected for AcceptedConnection<I> {
     type ConnectInfo = I;
 
     fn connect_info(&self) -> I {
@@ -60,7 +60,7 @@ impl<I: Clone + Send + Sync + 'static> Connected for Accepted<I> {
     }
 }
 
-impl<I: Unpin> AsyncRead for Accepted<I> {
+impl<I: Unpin> AsyncRead for AcceptedConnection<I> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -70,7 +70,7 @@ impl<I: Unpin> AsyncRead for Accepted<I> {
     }
 }
 
-impl<I: Unpin> AsyncWrite for Accepted<I> {
+impl<I: Unpin> AsyncWrite for AcceptedConnection<I> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

@@ -9,8 +9,8 @@ use domain::topology::cluster::Founding;
 use domain::{State, UnixMs};
 
 use super::{EPOCH_MS, Theme, all};
-use crate::client::Record;
-use crate::operator::Desk;
+use crate::client::ClientRecord;
+use crate::operator::OperatorState;
 use crate::people;
 use crate::summary::Summary;
 use crate::world::trace::Trace;
@@ -27,10 +27,10 @@ pub(crate) struct Shared {
     /// The nodes whose process exited by itself, with the reason.
     pub(super) ended: Mutex<BTreeMap<u64, String>>,
     /// The nodes whose process exited in order to restart under a new id.
-    pub(super) anew: Mutex<BTreeSet<u64>>,
-    record: Mutex<Record>,
-    desk: Mutex<Desk>,
-    people: Mutex<people::Record>,
+    pub(super) pending_restarts: Mutex<BTreeSet<u64>>,
+    record: Mutex<ClientRecord>,
+    operators: Mutex<OperatorState>,
+    people: Mutex<people::PeopleRecord>,
     trace: Mutex<Trace>,
     summary: Mutex<Summary>,
     pub(super) quiet: AtomicBool,
@@ -52,9 +52,9 @@ impl Shared {
             offsets_ms: all().map(|id| (id, Arc::default())).collect(),
             running: Mutex::default(),
             ended: Mutex::default(),
-            anew: Mutex::default(),
+            pending_restarts: Mutex::default(),
             record: Mutex::default(),
-            desk: Mutex::default(),
+            operators: Mutex::default(),
             people: Mutex::default(),
             trace: Mutex::new(trace),
             summary: Mutex::default(),
@@ -63,7 +63,7 @@ impl Shared {
         }
     }
 
-    pub(crate) fn record(&self) -> MutexGuard<'_, Record> {
+    pub(crate) fn record(&self) -> MutexGuard<'_, ClientRecord> {
         lock(&self.record)
     }
 
@@ -84,11 +84,11 @@ impl Shared {
         self.trace().note(self.now_ms(), what);
     }
 
-    pub(crate) fn desk(&self) -> MutexGuard<'_, Desk> {
-        lock(&self.desk)
+    pub(crate) fn operators(&self) -> MutexGuard<'_, OperatorState> {
+        lock(&self.operators)
     }
 
-    pub(crate) fn people(&self) -> MutexGuard<'_, people::Record> {
+    pub(crate) fn people(&self) -> MutexGuard<'_, people::PeopleRecord> {
         lock(&self.people)
     }
 
@@ -97,7 +97,7 @@ impl Shared {
     }
 
     /// Records an invalid response. The first one fails the run.
-    pub(crate) fn wrong(&self, what: String) {
+    pub(crate) fn report_violation(&self, what: String) {
         self.record().wrong.get_or_insert(what);
     }
 
@@ -137,12 +137,12 @@ impl Shared {
     pub(crate) fn end(&self, id: u64, why: String) {
         lock(&self.running).remove(&id);
         lock(&self.ended).insert(id, why);
-        self.desk().leave(id);
+        self.operators().leave(id);
     }
 
     /// Schedules a node's restart under a new id.
-    pub(crate) fn starts_anew(&self, id: u64) {
-        lock(&self.anew).insert(id);
+    pub(crate) fn schedule_restart(&self, id: u64) {
+        lock(&self.pending_restarts).insert(id);
     }
 
     /// Milliseconds since the simulation began.

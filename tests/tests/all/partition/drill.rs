@@ -8,10 +8,10 @@ use tests::calls::call;
 use tests::cast::{CHAN, TAM, WONG};
 use tests::cluster::{EAST, S2, WEST, refused, settled, until};
 use tests::login::By;
-use tests::record::{Asked, Kept};
+use tests::record::{ClientOperation, Durability};
 use tests::{Cluster, Recorder};
 
-use super::{healed, link};
+use super::{link, wait_until_healthy};
 
 async fn listed(cluster: &Cluster) -> Session {
     let listed = cluster.sessions().await.into_iter();
@@ -19,10 +19,10 @@ async fn listed(cluster: &Cluster) -> Session {
     sessions.find(|session| session.session == S2).unwrap()
 }
 
-async fn opened(cluster: &Cluster) -> Session {
-    let doors = cluster.operators_at(WEST);
+async fn open_unplanned_session(cluster: &Cluster) -> Session {
+    let endpoints = cluster.operators_at(WEST);
     until("the primary is heard no more", async || {
-        let answer = call(&doors, |channel| async move {
+        let response = call(&endpoints, |channel| async move {
             let message = OpenUnplannedRequest {
                 validate_only: false,
                 session: S2.to_owned(),
@@ -32,8 +32,8 @@ async fn opened(cluster: &Cluster) -> Session {
                 .open_unplanned(request(message))
                 .await
         });
-        match answer.await {
-            Ok(answer) => answer.session,
+        match response.await {
+            Ok(response) => response.session,
             Err(status) => {
                 let reason = refused::<()>(Err(status));
                 let early = ["PRIMARY_ANSWERS", "NOT_OPENED"].contains(&reason.as_str());
@@ -54,27 +54,27 @@ pub(super) async fn while_the_primary_is_cut_off(cluster: &Cluster) {
         settled(|| cluster.approve(operator)).await.unwrap();
     }
     cluster.at("2023-06-10 22:00").await;
-    healed(cluster, "both centres have it").await;
+    wait_until_healthy(cluster, "both centres have it").await;
     link(&["cut", "both"]);
-    opened(cluster).await;
+    open_unplanned_session(cluster).await;
     cluster.send_to(WEST);
 
     let mut clients = Recorder::start(cluster).await;
     clients.logs_in(&CHAN, cluster.front_at(WEST));
     clients.changes_password(&WONG, cluster.front_at(WEST));
     clients.logs_in(&TAM, cluster.front_at(EAST));
-    clients.enters_firms('D', cluster.operators_at(EAST));
+    clients.creates_firms('D', cluster.operators_at(EAST));
     clients
         .acknowledged("people change on the branch", 3, |one| one.is_password())
         .await;
     clients
         .acknowledged("the primary goes on", 3, |one| {
-            one.is_firm() && one.kept() == Some(Kept::Alone)
+            one.is_firm() && one.durability() == Some(Durability::PrimaryOnly)
         })
         .await;
     let record = clients.end().await;
     let served = record.acknowledged().filter(|one| !one.is_firm());
-    let east = served.filter(|one| one.is_of(EAST)).count();
+    let east = served.filter(|one| one.is_at(EAST)).count();
     assert_eq!(east, 0, "nobody is served between two sessions");
 
     link(&["heal"]);
@@ -103,9 +103,9 @@ pub(super) async fn while_the_primary_is_cut_off(cluster: &Cluster) {
 
     cluster.at("2023-06-12 08:00").await;
     cluster.with_card(&WONG).await;
-    let new = record.0.iter().rev().find_map(|one| match &one.asked {
-        Asked::Password(_, password) => Some(password.clone()),
-        Asked::Login(_) | Asked::Firm(_) => None,
+    let new = record.0.iter().rev().find_map(|one| match &one.operation {
+        ClientOperation::Password(_, password) => Some(password.clone()),
+        ClientOperation::Login(_) | ClientOperation::Firm(_) => None,
     });
     let new = new.unwrap();
     let new = cluster.log_in(&WONG, WONG.card_option(), &new, By::Card);

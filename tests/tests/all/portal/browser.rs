@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
-use tests::cluster::PATIENCE;
+use tests::cluster::WAIT_TIMEOUT;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -112,7 +112,7 @@ impl Browser {
         let mut stream = TcpStream::connect(self.address).await.unwrap();
         stream.write_all(request.as_bytes()).await.unwrap();
         let mut response = String::new();
-        let read = tokio::time::timeout(PATIENCE, stream.read_to_string(&mut response));
+        let read = tokio::time::timeout(WAIT_TIMEOUT, stream.read_to_string(&mut response));
         read.await.unwrap().unwrap();
         let (head, body) = response.split_once("\r\n\r\n").unwrap();
         let page = Page {

@@ -26,7 +26,7 @@ async fn a_user_sets_up_an_app_logs_in_changes_the_password_and_logs_out() {
     ];
     let form = browser.submit(&form, &proof).await;
     let key = form.between("id=\"key\">", "<").replace(' ', "");
-    site.cluster.pockets().keep(&WONG, APP, &key);
+    site.cluster.authenticators().enrol_app(&WONG, APP, &key);
     let code = site.code(&WONG).await;
     let finish = |repeated| {
         [

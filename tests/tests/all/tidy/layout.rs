@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::{BELOW, root, sources};
+use super::{LAYERS, root, sources};
 
 const IMPL_FILES_MAX: usize = 3;
 const FOLDER_ENTRIES_MAX: usize = 15;
@@ -105,7 +105,7 @@ fn cycles(mut graph: Graph) -> Graph {
 #[test]
 fn top_level_modules_import_in_one_direction() {
     let mut problems = Vec::new();
-    for (name, _) in BELOW {
+    for (name, _) in LAYERS {
         let graph = imports(&code_of(name));
         if name == "domain" {
             // `domain` has cycles: every rule uses `State`, which holds every rule's records.
@@ -158,7 +158,7 @@ fn implemented_type(line: &str) -> Option<&str> {
 #[test]
 fn no_type_has_methods_in_more_than_three_files() {
     let mut scattered = Vec::new();
-    for (name, _) in BELOW {
+    for (name, _) in LAYERS {
         let files = code_of(name);
         let mut elsewhere: BTreeMap<&str, BTreeSet<&PathBuf>> = BTreeMap::new();
         for (path, code) in &files {

@@ -102,7 +102,7 @@ async fn serve(
         asked = stop => asked.map(|()| Next::Nothing),
         () = reload_on_hangup(&node, hangups, output) => Ok(Next::Nothing),
         fault = node.failed() => match fault {
-            Fault::AnotherLife(_) => {
+            Fault::Replaced(_) => {
                 output.note(&fault.to_string());
                 Ok(Next::Again)
             }
@@ -147,7 +147,7 @@ fn failure(fault: &Fault) -> Failure {
             "restart the node. If the error names a newer tidemark version, use that version. If \
              it recurs, rebuild the node: tidemark node replace"
         }
-        Fault::AnotherLife(_) | Fault::Task(_) => "start the node again",
+        Fault::Replaced(_) | Fault::Task(_) => "start the node again",
         Fault::RolledBack(_) => "follow docs/runbooks/nodes.md, \"A node runs on an older copy\"",
         Fault::Audit(_) => {
             "if the error names a newer tidemark version, use that version. Otherwise move the \

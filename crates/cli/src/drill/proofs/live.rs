@@ -219,7 +219,7 @@ mod tests {
     #[test]
     fn an_altered_statement_or_one_of_another_key_cluster_or_session_is_rejected() {
         let keyring = |seed| {
-            let file = key_file::found(UnixMs(0), &SeededEntropy::new(seed));
+            let file = key_file::generate(UnixMs(0), &SeededEntropy::new(seed));
             Keyring::parse(&file).ok().unwrap()
         };
         let keys = |seed| Vec::from_iter(keyring(seed).checkpoint_keys().map(|(_, key)| key));

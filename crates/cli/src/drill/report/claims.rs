@@ -7,7 +7,7 @@ use credential::evidence::bundle::{BundleSubject, ClusterFacts};
 use credential::pki::certificate::{self, Holder};
 use domain::access::approval::{Act, Approval};
 use domain::audit::{Kind, Row};
-use domain::schedule::session::{self, Evidence, Phase, Plan, Sealing};
+use domain::schedule::session::{self, BranchRecord, Evidence, Phase, Plan};
 use domain::topology::promotion::Terms;
 use domain::{ClusterId, Digest};
 use serde::Serialize;
@@ -163,7 +163,8 @@ fn chains(facts: &ClusterFacts, audit: &AuditSummary) -> Claim {
 
 /// The operator whose certificate made a valid signature.
 pub(super) fn signer(cluster: ClusterId, signed: &Approval) -> Result<String, String> {
-    approval::check(signed).map_err(|error| format!("an approval is invalid: {error}"))?;
+    approval::verify_signature(signed)
+        .map_err(|error| format!("an approval is invalid: {error}"))?;
     let peer = certificate::peer(&signed.certificate).ok();
     let identity = peer.map(|peer| peer.identity);
     let identity =
@@ -302,7 +303,7 @@ fn discard_list(evidence: &Evidence, audit: &AuditSummary) -> Claim {
     Claim::new("discard-list", what, Basis::Recomputed, found)
 }
 
-fn must_repeat(sealed: &Sealing, evidence: &Evidence) -> Claim {
+fn must_repeat(sealed: &BranchRecord, evidence: &Evidence) -> Claim {
     let items = evidence.must_repeat.iter();
     let answered = items.filter(|item| sealed.replies.contains_key(&item.sequence));
     let (answered, all) = (answered.count(), evidence.must_repeat.len());

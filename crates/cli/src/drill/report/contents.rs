@@ -7,7 +7,7 @@ use domain::access::approval::Approval;
 use domain::audit::{Kind, Row};
 use domain::auth::factor::Method;
 use domain::directory::account::Class;
-use domain::schedule::session::{Plan, Reply, Whose};
+use domain::schedule::session::{AccessTarget, Plan, Reply};
 use domain::{Digest, UnixMs};
 use jiff::tz::TimeZone;
 use serde::Serialize;
@@ -41,7 +41,9 @@ impl LocalTime {
     fn changes(&self, rows: &[Row]) -> Vec<Change> {
         let change = |row: &Row| Change {
             kind: row.kind.to_string(),
-            account: Whose::of(row).map(|of| of.to_string()).unwrap_or_default(),
+            account: AccessTarget::of(row)
+                .map(|of| of.to_string())
+                .unwrap_or_default(),
             at: self.full(row.at),
             by: row.by.clone(),
         };

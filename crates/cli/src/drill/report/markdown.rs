@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use domain::primitives::text::misleads;
+use domain::primitives::text::is_misleading;
 
 use super::{Report, Verdict};
 use crate::render::evidence::markdown_text as escape;
@@ -28,7 +28,7 @@ macro_rules! line {
 
 /// Prepares text for a code span, in which a backslash escapes nothing.
 fn code(text: &str) -> String {
-    text.replace(|letter| letter == '`' || misleads(letter), " ")
+    text.replace(|letter| letter == '`' || is_misleading(letter), " ")
 }
 
 fn head(text: &mut String, report: &Report) {

@@ -5,7 +5,7 @@ use tidemark::drill::Report;
 use tidemark::drill::report::Verdict;
 use tidemark::exit::Exit;
 
-use super::{annex, played, written};
+use super::{annex, run_drill, write_drill_file};
 
 const FIRST_LOGIN: &[&str] = &[
     "Participants and accounts are imported",
@@ -66,7 +66,7 @@ async fn play_steps(titles: &[&[&str]]) -> Report {
         text.push_str(step.split("[[part]]").next().unwrap());
     }
     let folder = tempfile::tempdir().unwrap();
-    Box::pin(played(&written(folder.path(), &text))).await
+    Box::pin(run_drill(&write_drill_file(folder.path(), &text))).await
 }
 
 /// The messages of the steps that failed.

@@ -7,7 +7,7 @@ use std::process::{Child, Command};
 use serde_json::Value;
 
 use super::{NODES, SESSION, at_drill_time, drill};
-use crate::cluster::{Cluster, TIDEMARK, repository, until, until_said};
+use crate::cluster::{Cluster, TIDEMARK, repository, until, until_ok};
 
 /// An `audit watch` process that appends to `events.jsonl`. Dropping it sends SIGKILL.
 struct Feed(Child);
@@ -61,13 +61,13 @@ fn hashes(events: &[Value]) -> BTreeSet<String> {
 }
 
 /// Waits until the feed has printed every event that `audit list` shows for these lines.
-fn catches_up(cluster: &Cluster, lines: &[&str]) {
+fn wait_until_caught_up(cluster: &Cluster, lines: &[&str]) {
     for line in lines {
         let list = ["audit", "list", "--line", line, "--output", "json"];
         let listed: Value = cluster.expect(&list, 0, &[]).parse().unwrap();
         let listed = hashes(listed["events"].as_array().unwrap());
         assert!(!listed.is_empty(), "{line}");
-        until_said(line, || {
+        until_ok(line, || {
             let lacking = listed.difference(&hashes(&printed(cluster))).count();
             let problem = || format!("{lacking} events are not printed");
             (lacking == 0).then_some(()).ok_or_else(problem)
@@ -85,19 +85,19 @@ fn assert_documented(event: &Value) {
 
 #[test]
 fn feed_misses_no_event_across_restarts_a_drill_and_a_lost_node() {
-    let mut cluster = Cluster::start_of(&NODES, || at_drill_time("1"));
+    let mut cluster = Cluster::start_nodes(&NODES, || at_drill_time("1"));
 
     // Events that could not be written do not count as printed.
     let full = File::options().write(true).open("/dev/full").unwrap();
     assert_eq!(Feed::start_into(&cluster, full).exit_code(), Some(1));
     let feed = Feed::start(&cluster);
-    catches_up(&cluster, &["main"]);
+    wait_until_caught_up(&cluster, &["main"]);
     feed.stop();
 
     // Run a whole drill while the feed is stopped. After a clean stop, no event is repeated.
     drill(&cluster);
     let feed = Feed::start(&cluster);
-    catches_up(&cluster, &["main", SESSION]);
+    wait_until_caught_up(&cluster, &["main", SESSION]);
     let events = printed(&cluster);
     assert_eq!(hashes(&events).len(), events.len());
     events.iter().for_each(assert_documented);
@@ -105,15 +105,15 @@ fn feed_misses_no_event_across_restarts_a_drill_and_a_lost_node() {
     drop(feed);
     cluster.expect(&["participant", "create", "C00081", "One"], 0, &[]);
     let feed = Feed::start(&cluster);
-    catches_up(&cluster, &["main"]);
+    wait_until_caught_up(&cluster, &["main"]);
 
     cluster.kill_and_start(&[1]);
     until("a change is made", || {
         let (code, _) = cluster.operator(&["participant", "create", "C00082", "Two"]);
         code == 0 || cluster.operator(&["participant", "show", "C00082"]).0 == 0
     });
-    cluster.relies_on_the_other();
-    catches_up(&cluster, &["main", SESSION]);
+    cluster.wait_until_protected();
+    wait_until_caught_up(&cluster, &["main", SESSION]);
     feed.stop();
 }
 

@@ -9,7 +9,7 @@ use crate::cluster::Cluster;
 
 /// A stopped cluster whose node 2 has a forged, well-chained record of a script creating a user.
 fn with_forged_account() -> Cluster {
-    let mut cluster = Cluster::start_of(&NODES, || at_drill_time("1"));
+    let mut cluster = Cluster::start_nodes(&NODES, || at_drill_time("1"));
     for node in NODES {
         cluster.terminate(node);
     }

@@ -15,8 +15,8 @@ const LIST_READS: [&str; 6] = ["audit", "list", "--line", "reads", "--output", "
 /// Returns a stopped single-node cluster. Each test then damages one of its trails.
 fn stopped_node() -> Cluster {
     let timetable = repository("deploy/local/day.toml");
-    let found = || Cluster::found_as(&timetable, &["--single-centre", "--nodes", "1"]);
-    let mut cluster = Cluster::start_of(&[1], found);
+    let initialise = || Cluster::initialise_with(&timetable, &["--single-centre", "--nodes", "1"]);
+    let mut cluster = Cluster::start_nodes(&[1], initialise);
     cluster.expect(&["participant", "create", "C00081", "A firm"], 0, &[]);
     cluster.expect(&["audit", "list"], 0, &["ParticipantSet"]);
     // This must be logged even without closed segments: the runbook waits for it on restart.
@@ -107,7 +107,7 @@ fn assert_stops_for_damage(mut cluster: Cluster, segment: &Path) {
     for _ in 0..2 {
         let before = cluster.log(1).len();
         cluster.spawn(&[1]);
-        let (code, log) = cluster.ends(1);
+        let (code, log) = cluster.wait_for_exit(1);
         assert!(code != 0 && log[before..].contains(&name), "{code}: {log}");
         assert_eq!(log.matches("failed verification").count(), 1, "{log}");
     }

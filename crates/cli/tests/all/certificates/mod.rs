@@ -16,7 +16,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use tidemark::profile::Profile;
 
-use crate::cluster::{Cluster, TIDEMARK, said, until, until_said};
+use crate::cluster::{Cluster, TIDEMARK, code_and_text, until, until_ok};
 
 const NODES: [u64; 2] = [1, 2];
 
@@ -24,7 +24,7 @@ const NODES: [u64; 2] = [1, 2];
 fn run(cluster: &Cluster, line: &str) -> (i32, String) {
     let mut command = Command::new(TIDEMARK);
     command.args(line.split_whitespace()).stdin(Stdio::null());
-    said(&command.current_dir(cluster.parent()).output().unwrap())
+    code_and_text(&command.current_dir(cluster.parent()).output().unwrap())
 }
 
 /// Runs a command that must exit with `code` and print `text`.
@@ -40,7 +40,7 @@ fn read(path: impl AsRef<Path>) -> String {
 }
 
 fn wait_for_log(cluster: &Cluster, node: u64, text: &str) {
-    until_said(text, || match cluster.log(node) {
+    until_ok(text, || match cluster.log(node) {
         log if log.contains(text) => Ok(()),
         log => Err(log),
     });
@@ -64,7 +64,7 @@ fn wait_until_healthy(cluster: &Cluster, profile: &str) {
     for node in NODES {
         wait_for_log(cluster, node, "serving: ");
         let status = format!("status --node {node} --timeout 2s --profile {profile}");
-        until_said("the cluster is healthy", || match run(cluster, &status) {
+        until_ok("the cluster is healthy", || match run(cluster, &status) {
             (0, output) if !output.contains("DEGRADED") => Ok(()),
             (_, output) => Err(output),
         });

@@ -30,7 +30,7 @@ const CAS: [(&str, &str, &[&str]); 5] = [
 ];
 
 fn initialise() -> Cluster {
-    Cluster::found_as(&repository("deploy/demo/timetable.toml"), &["--nodes", "1"])
+    Cluster::initialise_with(&repository("deploy/demo/timetable.toml"), &["--nodes", "1"])
 }
 
 /// The `tidemark certificate` commands of a runbook, in order.
@@ -102,7 +102,7 @@ fn connect(clients: &[Client; 3]) -> [bool; 3] {
 
 #[test]
 fn every_ca_is_rotated_while_the_cluster_serves() {
-    let cluster = Cluster::start_of(&NODES, initialise);
+    let cluster = Cluster::start_nodes(&NODES, initialise);
     wait_until_healthy(&cluster, PROFILE);
     let [begin, renew, finish, finish_cards] = runbook("rotate-ca");
     let original = certificate_files(&cluster);
@@ -147,7 +147,7 @@ fn every_ca_is_rotated_while_the_cluster_serves() {
 
 #[test]
 fn a_cluster_whose_certificates_and_cas_have_expired_recovers_with_its_data() {
-    let mut cluster = Cluster::start_of(&NODES, initialise);
+    let mut cluster = Cluster::start_nodes(&NODES, initialise);
     wait_until_healthy(&cluster, PROFILE);
     write_through(&cluster, 1);
     cluster.kill(&NODES);
@@ -175,7 +175,7 @@ fn a_cluster_whose_certificates_and_cas_have_expired_recovers_with_its_data() {
     expect(&cluster, issue, 0, "");
     let script = cluster.path("scripts/new.pem");
     let register = ["caller", "register", script.to_str().unwrap()];
-    cluster.both(
+    cluster.expect_two_approvals(
         &[&register[..], &["--reason", "test"]].concat(),
         0,
         "2 of 2",
@@ -184,7 +184,7 @@ fn a_cluster_whose_certificates_and_cas_have_expired_recovers_with_its_data() {
 
 #[test]
 fn doctor_names_the_command_that_renews_a_node_without_a_restart() {
-    let cluster = Cluster::start_of(&NODES, || {
+    let cluster = Cluster::start_nodes(&NODES, || {
         let cluster = initialise();
         let short = "certificate renew node/1 --days 9 --dir cluster";
         expect(&cluster, short, 0, "");

@@ -26,11 +26,11 @@ pub const ALL: [u64; 6] = [1, 2, 3, 4, 5, 6];
 /// The timeout for any single wait.
 const DEADLINE: Duration = Duration::from_secs(60);
 /// The interval between polls of a condition.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The ports that tests may use. They are below the ephemeral range.
 const PORTS: std::ops::Range<u32> = 10_000..32_000;
 /// The number of ports reserved for one cluster.
-const PORTS_EACH: u32 = 64;
+const PORTS_PER_CLUSTER: u32 = 64;
 
 /// Resolves a path relative to the repository root.
 pub fn repository(path: &str) -> PathBuf {
@@ -54,7 +54,7 @@ pub fn run(binary: &Path, arguments: &[&str]) -> Output {
 }
 
 /// Returns a command's exit code, and its stdout followed by its stderr.
-pub fn said(output: &Output) -> (i32, String) {
+pub fn code_and_text(output: &Output) -> (i32, String) {
     let text = format!(
         "{}{}",
         String::from_utf8_lossy(&output.stdout),
@@ -64,21 +64,21 @@ pub fn said(output: &Output) -> (i32, String) {
 }
 
 /// Concatenates two argument lists.
-pub fn with<'a>(act: &[&'a str], more: &[&'a str]) -> Vec<&'a str> {
-    [act, more].concat()
+pub fn with<'a>(args: &[&'a str], more: &[&'a str]) -> Vec<&'a str> {
+    [args, more].concat()
 }
 
 /// Waits for a condition.
 pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    until_said(what, || if holds() { Ok(()) } else { Err(String::new()) });
+    until_ok(what, || if holds() { Ok(()) } else { Err(String::new()) });
 }
 
 /// Waits until `holds` returns `Ok`. On timeout, panics with its last error.
-pub fn until_said(what: &str, mut holds: impl FnMut() -> Result<(), String>) {
+pub fn until_ok(what: &str, mut holds: impl FnMut() -> Result<(), String>) {
     let deadline = Instant::now() + DEADLINE;
-    while let Err(said) = holds() {
-        assert!(Instant::now() < deadline, "in vain: {what}\n{said}");
-        std::thread::sleep(LOOK);
+    while let Err(last_error) = holds() {
+        assert!(Instant::now() < deadline, "in vain: {what}\n{last_error}");
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -92,17 +92,17 @@ pub struct Cluster {
 
 impl Cluster {
     /// Initialises a cluster on free ports, without starting any node.
-    pub fn found() -> Self {
-        Self::found_as(&repository("deploy/demo/timetable.toml"), &[])
+    pub fn initialise() -> Self {
+        Self::initialise_with(&repository("deploy/demo/timetable.toml"), &[])
     }
 
     /// Like `initialise`, with the given timetable and extra `init` flags.
-    pub fn found_as(timetable: &Path, flags: &[&str]) -> Self {
-        Self::found_with(Path::new(TIDEMARK), timetable, flags)
+    pub fn initialise_with(timetable: &Path, flags: &[&str]) -> Self {
+        Self::initialise_with_binary(Path::new(TIDEMARK), timetable, flags)
     }
 
     /// Like `initialise_with`, using another build of the binary.
-    pub fn found_with(binary: &Path, timetable: &Path, flags: &[&str]) -> Self {
+    pub fn initialise_with_binary(binary: &Path, timetable: &Path, flags: &[&str]) -> Self {
         let cluster = Self::empty(binary);
         let dir = cluster.parent().join("cluster");
         let (port, holidays) = (free_ports(), repository("deploy/demo/holidays.txt"));
@@ -120,7 +120,7 @@ impl Cluster {
             "2023-06-10T17:55",
         ];
         let output = run(binary, &[&init[..], flags].concat());
-        assert!(output.status.success(), "{}", said(&output).1);
+        assert!(output.status.success(), "{}", code_and_text(&output).1);
         cluster
     }
 
@@ -145,14 +145,14 @@ impl Cluster {
 
     /// Initialises a cluster and starts every node.
     pub fn start() -> Self {
-        Self::start_of(&ALL, Self::found)
+        Self::start_nodes(&ALL, Self::initialise)
     }
 
     /// Creates a cluster with `initialise`, and starts these nodes.
-    pub fn start_of(nodes: &[u64], found: impl Fn() -> Self) -> Self {
+    pub fn start_nodes(nodes: &[u64], initialise: impl Fn() -> Self) -> Self {
         // Retry, because another test may bind a free port first.
         for _ in 0..5 {
-            let mut cluster = found();
+            let mut cluster = initialise();
             cluster.spawn(nodes);
             if cluster.ready() {
                 return cluster;
@@ -225,7 +225,7 @@ impl Cluster {
                     return false;
                 }
                 assert!(Instant::now() < deadline, "node {node} is not ready");
-                std::thread::sleep(LOOK);
+                std::thread::sleep(POLL_INTERVAL);
             }
         }
         true
@@ -245,43 +245,43 @@ impl Cluster {
         let profile = self.profile();
         let mut all = arguments.to_vec();
         all.extend(["--profile", &profile]);
-        said(&run(&self.binary, &all))
+        code_and_text(&run(&self.binary, &all))
     }
 
     /// Runs an operator's command, and asserts its exit code and that it prints all `words`.
-    pub fn expect(&self, act: &[&str], code: i32, words: &[&str]) -> String {
-        let (ended, told) = self.operator(act);
-        assert_eq!(ended, code, "{act:?}\n{told}");
+    pub fn expect(&self, args: &[&str], code: i32, words: &[&str]) -> String {
+        let (ended, text) = self.operator(args);
+        assert_eq!(ended, code, "{args:?}\n{text}");
         for word in words {
-            assert!(told.contains(word), "{act:?}: no \"{word}\" in:\n{told}");
+            assert!(text.contains(word), "{args:?}: no \"{word}\" in:\n{text}");
         }
-        told
+        text
     }
 
     /// Runs a command that needs two approvals, as alice and then bob. Bob's run must print `done`.
-    pub fn both(&self, act: &[&str], code: i32, done: &str) {
-        self.expect(act, code, &["1 of 2"]);
-        self.expect(&with(act, &["--as", "bob"]), code, &[done]);
+    pub fn expect_two_approvals(&self, args: &[&str], code: i32, done: &str) {
+        self.expect(args, code, &["1 of 2"]);
+        self.expect(&with(args, &["--as", "bob"]), code, &[done]);
     }
 
     /// Waits until the main line of epoch 1 replicates synchronously to the secondary.
-    pub fn relies_on_the_other(&self) {
+    pub fn wait_until_protected(&self) {
         until("the other centre is relied on", || {
-            let (_, told) = self.operator(&["status"]);
-            told.contains("main, epoch 1") && !told.contains("DEGRADED")
+            let (_, text) = self.operator(&["status"]);
+            text.contains("main, epoch 1") && !text.contains("DEGRADED")
         });
     }
 
     /// Whether `node` reports this primary, all six nodes reachable, and no degraded replication.
-    pub fn is_well(&self, primary: &str, node: &str) -> bool {
-        let (_, told) = self.operator(&["status", "--node", node, "--timeout", "2s"]);
-        let rows: Vec<Vec<&str>> = told
+    pub fn is_healthy(&self, primary: &str, node: &str) -> bool {
+        let (_, text) = self.operator(&["status", "--node", node, "--timeout", "2s"]);
+        let rows: Vec<Vec<&str>> = text
             .lines()
             .map(|row| row.split_whitespace().collect())
             .collect();
         let has = |start: &[&str]| rows.iter().any(|row| row.starts_with(start));
         let nodes = rows.iter().filter(|row| row.get(3) == Some(&"3/3"));
-        has(&[primary, "primary"]) && nodes.count() == 2 && !told.contains("DEGRADED")
+        has(&[primary, "primary"]) && nodes.count() == 2 && !text.contains("DEGRADED")
     }
 
     /// Imports the demo accounts, with both operators' approval.
@@ -296,11 +296,11 @@ impl Cluster {
             "--participants",
             participants,
         ];
-        self.imported(&import);
+        self.import_with(&import);
     }
 
     /// Runs an import command as both operators. Returns the second run's output.
-    pub fn imported(&self, import: &[&str]) -> String {
+    pub fn import_with(&self, import: &[&str]) -> String {
         self.expect(import, 0, &["1 of 2 operators have approved"]);
         self.expect(
             &[import, &["--as", "bob"]].concat(),
@@ -328,7 +328,7 @@ impl Cluster {
     }
 
     /// Sends SIGSTOP to simulate a silent machine failure: connections stay open but get no data.
-    pub fn goes_dark(&self, nodes: &[u64]) {
+    pub fn pause(&self, nodes: &[u64]) {
         for node in nodes {
             let process = self.process(*node).to_string();
             let sent = Command::new("kill").args(["-STOP", &process]).status();
@@ -341,7 +341,7 @@ impl Cluster {
         let process = self.process(node).to_string();
         let sent = Command::new("kill").args(["-TERM", &process]).status();
         assert!(sent.unwrap().success(), "node {node}");
-        self.ends(node)
+        self.wait_for_exit(node)
     }
 
     /// Sends SIGKILL, and restarts the nodes immediately.
@@ -351,7 +351,7 @@ impl Cluster {
     }
 
     /// Waits for a node to exit. Returns its exit code and log.
-    pub fn ends(&mut self, node: u64) -> (i32, String) {
+    pub fn wait_for_exit(&mut self, node: u64) -> (i32, String) {
         let mut code = None;
         until("the node ends by itself", || {
             let child = self.running.get_mut(&node).expect("it runs");
@@ -364,12 +364,12 @@ impl Cluster {
     }
 
     /// Starts the annex drill.
-    pub fn annex(&self) -> Running {
+    pub fn annex(&self) -> RunningCommand {
         self.play(&repository("deploy/drills/annex-1.toml"))
     }
 
     /// Starts a drill file.
-    pub fn play(&self, drill: &Path) -> Running {
+    pub fn play(&self, drill: &Path) -> RunningCommand {
         let report = self.path("report");
         let (drill, report) = (drill.to_str().unwrap(), report.to_str().unwrap());
         self.begin(&["drill", "run", drill, "--report", report])
@@ -377,26 +377,30 @@ impl Cluster {
 
     /// Runs drill steps that must all pass. Tolerates the drill's overall failure, because these
     /// steps alone cannot satisfy its proofs.
-    pub fn carry_out(&self, steps: &[&str]) {
+    pub fn run_steps(&self, steps: &[&str]) {
         let folder = tempfile::tempdir().unwrap();
         let text: String = steps
             .iter()
             .map(|step| format!("[[part.step]]\ntitle = \"A step\"\n{step}\n"))
             .collect();
-        let (_, told) = self.play(&drill(folder.path(), &text)).end();
+        let (_, printed) = self.play(&drill(folder.path(), &text)).end();
         assert!(
-            !told.contains("FAIL  ") || told.matches("FAIL  ").count() == 1,
-            "{told}"
+            !printed.contains("FAIL  ") || printed.matches("FAIL  ").count() == 1,
+            "{printed}"
         );
-        assert_eq!(told.matches("  A step").count(), steps.len(), "{told}");
-        assert!(!told.contains("ms  A step\n        "), "{told}");
+        assert_eq!(
+            printed.matches("  A step").count(),
+            steps.len(),
+            "{printed}"
+        );
+        assert!(!printed.contains("ms  A step\n        "), "{printed}");
     }
 
     /// Starts an operator's command in the background, and captures its output.
-    pub fn begin(&self, arguments: &[&str]) -> Running {
+    pub fn begin(&self, arguments: &[&str]) -> RunningCommand {
         let mut command = Command::new(&self.binary);
         command.args(arguments).args(["--profile", &self.profile()]);
-        Running::start(command)
+        RunningCommand::start(command)
     }
 }
 
@@ -425,13 +429,13 @@ impl Drop for Cluster {
 }
 
 /// A background command, such as a drill or a watch, whose output is read line by line.
-pub struct Running {
+pub struct RunningCommand {
     child: Child,
     lines: Receiver<String>,
-    seen: Vec<String>,
+    output_lines: Vec<String>,
 }
 
-impl Running {
+impl RunningCommand {
     pub fn start(mut command: Command) -> Self {
         let mut child = command
             .stdin(Stdio::null())
@@ -442,7 +446,7 @@ impl Running {
         let (sender, lines) = channel();
         let stdout = child.stdout.take().unwrap();
         let stderr = child.stderr.take().unwrap();
-        let talk = sender.clone();
+        let stderr_sender = sender.clone();
         std::thread::spawn(move || {
             BufReader::new(stdout)
                 .lines()
@@ -453,12 +457,12 @@ impl Running {
             BufReader::new(stderr)
                 .lines()
                 .map_while(Result::ok)
-                .try_for_each(|line| talk.send(line))
+                .try_for_each(|line| stderr_sender.send(line))
         });
         Self {
             child,
             lines,
-            seen: Vec::new(),
+            output_lines: Vec::new(),
         }
     }
 
@@ -474,21 +478,24 @@ impl Running {
             let left = deadline.saturating_duration_since(Instant::now());
             match self.lines.recv_timeout(left) {
                 Ok(line) => {
-                    let found = words.iter().find(|word| line.contains(**word));
-                    self.seen.push(line);
-                    if let Some(found) = found {
-                        return found;
+                    let matched = words.iter().find(|word| line.contains(**word));
+                    self.output_lines.push(line);
+                    if let Some(matched) = matched {
+                        return matched;
                     }
                 }
-                Err(error) => panic!("none of {words:?}: {error}\n{}", self.seen.join("\n")),
+                Err(error) => panic!(
+                    "none of {words:?}: {error}\n{}",
+                    self.output_lines.join("\n")
+                ),
             }
         }
     }
 
     /// Whether the command has printed `step` so far. Does not block.
-    pub fn has_told(&mut self, step: &str) -> bool {
-        self.seen.extend(self.lines.try_iter());
-        self.seen.iter().any(|line| line.contains(step))
+    pub fn has_printed(&mut self, step: &str) -> bool {
+        self.output_lines.extend(self.lines.try_iter());
+        self.output_lines.iter().any(|line| line.contains(step))
     }
 
     /// Waits for the command to exit. Returns its exit code and all its output.
@@ -497,19 +504,22 @@ impl Running {
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             match self.lines.recv_timeout(left) {
-                Ok(line) => self.seen.push(line),
+                Ok(line) => self.output_lines.push(line),
                 Err(RecvTimeoutError::Disconnected) => break,
                 Err(RecvTimeoutError::Timeout) => {
-                    panic!("the command does not end:\n{}", self.seen.join("\n"))
+                    panic!(
+                        "the command does not end:\n{}",
+                        self.output_lines.join("\n")
+                    )
                 }
             }
         }
         let code = self.child.wait().unwrap().code().unwrap_or(-1);
-        (code, self.seen.join("\n"))
+        (code, self.output_lines.join("\n"))
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningCommand {
     fn drop(&mut self) {
         let _gone_already = self.child.kill();
         let _status = self.child.wait();
@@ -519,13 +529,13 @@ impl Drop for Running {
 /// Returns the first port of a free range. The search starts at a random range, so that parallel
 /// tests rarely collide.
 pub fn free_ports() -> u32 {
-    let stretches = (PORTS.end - PORTS.start) / PORTS_EACH;
-    let unlike = uuid::Uuid::new_v4().as_u128();
-    let first = u32::try_from(unlike % u128::from(stretches)).unwrap();
-    (0..stretches)
-        .map(|step| PORTS.start + (first + step) % stretches * PORTS_EACH)
+    let ranges = (PORTS.end - PORTS.start) / PORTS_PER_CLUSTER;
+    let random = uuid::Uuid::new_v4().as_u128();
+    let first = u32::try_from(random % u128::from(ranges)).unwrap();
+    (0..ranges)
+        .map(|step| PORTS.start + (first + step) % ranges * PORTS_PER_CLUSTER)
         .find(|base| {
-            (*base..base + PORTS_EACH).all(|port| {
+            (*base..base + PORTS_PER_CLUSTER).all(|port| {
                 let port = u16::try_from(port).unwrap();
                 TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
             })

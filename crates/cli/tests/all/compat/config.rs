@@ -8,7 +8,7 @@ use std::fs;
 use std::path::Path;
 
 use super::assert_all_exist;
-use crate::cluster::{run, said, with};
+use crate::cluster::{code_and_text, run, with};
 
 /// Each kind of config file, with the command that parses it. The file's path is appended.
 const KINDS: [(&str, &[&str]); 5] = [
@@ -76,7 +76,7 @@ pub(super) fn record(binary: &Path) -> Vec<String> {
     for (kind, command) in KINDS {
         let keys_of = |prefix: &str| {
             fs::write(file.path(), document(&format!("{prefix}zzz"))).unwrap();
-            let (_, error) = said(&run(
+            let (_, error) = code_and_text(&run(
                 binary,
                 &with(command, &[file.path().to_str().unwrap()]),
             ));

@@ -70,29 +70,39 @@ impl People {
     }
 
     /// Runs a directive.
-    pub(super) fn act(&mut self, words: &[&str], folder: &Path, variables: &mut Variables) {
+    pub(super) fn run_directive(
+        &mut self,
+        words: &[&str],
+        folder: &Path,
+        variables: &mut Variables,
+    ) {
         let cluster = folder.join("cluster");
         let clients = match words {
             ["@connect"] => self.runtime.block_on(tests::Cluster::attach(&cluster)),
             ["@connect", "and-import"] => {
-                let connected = Box::pin(tests::Cluster::elsewhere(&cluster));
+                let connected = Box::pin(tests::Cluster::external(&cluster));
                 self.runtime.block_on(connected)
             }
             _ => {
-                let action = act(self.clients(), words, folder, variables);
+                let action = run_directive(self.clients(), words, folder, variables);
                 return self.runtime.block_on(Box::pin(action));
             }
         };
         for (name, seed) in &*variables {
             if let Some(id) = name.strip_prefix("SEED_") {
-                clients.pockets().keep(person(id), APP, seed);
+                clients.authenticators().enrol_app(person(id), APP, seed);
             }
         }
         self.clients = Some(clients);
     }
 }
 
-async fn act(clients: &tests::Cluster, words: &[&str], folder: &Path, variables: &mut Variables) {
+async fn run_directive(
+    clients: &tests::Cluster,
+    words: &[&str],
+    folder: &Path,
+    variables: &mut Variables,
+) {
     match *words {
         ["@clock", time] => clients.at(time).await,
         ["@serving", centre, time] => {
@@ -114,13 +124,13 @@ async fn act(clients: &tests::Cluster, words: &[&str], folder: &Path, variables:
             };
             clients.initiate(person, proof, channel, OTP).await.unwrap();
             if channel == Channel::Authenticator {
-                let seed = clients.pockets().seeds().last().unwrap().clone();
+                let seed = clients.authenticators().seeds().last().unwrap().clone();
                 variables.insert(format!("SEED_{id}"), seed);
             }
         }
         ["@login", id, factor, password] => {
             let token = log_in(clients, id, factor, password).await.unwrap();
-            assert!(clients.good(&token, token.scope()).await, "{words:?}");
+            assert!(clients.is_valid(&token, token.scope()).await, "{words:?}");
             variables.insert("TOKEN_SCOPE".to_owned(), token.scope().to_owned());
             variables.insert("TOKEN_OWNER".to_owned(), id.to_owned());
             variables.insert("TOKEN".to_owned(), token.text);
@@ -131,7 +141,7 @@ async fn act(clients: &tests::Cluster, words: &[&str], folder: &Path, variables:
         }
         ["@token-is-active"] => {
             let token = token(variables);
-            assert!(clients.good(&token, token.scope()).await, "{words:?}");
+            assert!(clients.is_valid(&token, token.scope()).await, "{words:?}");
         }
         ["@change-password", current, new] => {
             let token = token(variables);
@@ -185,7 +195,7 @@ fn token(variables: &Variables) -> Token {
     Token {
         person: person(&variables["TOKEN_OWNER"]),
         text: variables["TOKEN"].clone(),
-        answer: VerifyFactorResponse {
+        response: VerifyFactorResponse {
             scopes: vec![variables["TOKEN_SCOPE"].clone()],
             ..VerifyFactorResponse::default()
         },

@@ -30,7 +30,7 @@ impl PortalVisit {
     }
 
     /// Runs a directive.
-    pub(super) fn act(
+    pub(super) fn run_directive(
         &mut self,
         words: &[&str],
         runtime: &Runtime,

@@ -14,7 +14,7 @@ use super::portal::PortalVisit;
 use super::scenario::{Scenario, Step};
 use super::stored::LineDigests;
 use super::{copy_files, files_below, read};
-use crate::cluster::{Cluster, free_ports, said};
+use crate::cluster::{Cluster, code_and_text, free_ports};
 
 /// The time limit for retrying a step marked `~`.
 const RETRY_DEADLINE: Duration = Duration::from_secs(30);
@@ -104,7 +104,7 @@ impl Runner {
 
     fn command(&mut self, expected: &str, arguments: &[&str]) -> Result<Facts, String> {
         let output = self.execute(arguments);
-        let (code, text) = said(&output);
+        let (code, text) = code_and_text(&output);
         let expected_code = expected.trim_start_matches(['~', '=', '-']);
         if code.to_string() != expected_code {
             return Err(format!("exit code {code}, not {expected_code}\n{text}"));
@@ -166,9 +166,9 @@ impl Runner {
             }
             ["@get" | "@submit" | "@mailed", ..] => {
                 let portal = self.portal.as_mut().expect("@portal comes first");
-                return portal.act(words, &self.people.runtime, &mut self.variables);
+                return portal.run_directive(words, &self.people.runtime, &mut self.variables);
             }
-            ["@pause", node] => self.cluster.goes_dark(&[node.parse().unwrap()]),
+            ["@pause", node] => self.cluster.pause(&[node.parse().unwrap()]),
             ["@set", name, pointer] => {
                 let document = &facts::documents(self.last_output.as_ref().unwrap())[0];
                 let value = document.pointer(pointer);
@@ -189,7 +189,9 @@ impl Runner {
             }
             ["@metrics", node] => return facts::metrics(&self.scrape(node)),
             ["@repeat-until-snapshot", node, ref arguments @ ..] => self.fill(node, arguments),
-            _ => self.people.act(words, &folder, &mut self.variables),
+            _ => self
+                .people
+                .run_directive(words, &folder, &mut self.variables),
         }
         Facts::new()
     }

@@ -7,13 +7,13 @@ use std::time::Instant;
 use tests::Recorder;
 use tests::cast::LAU;
 use tests::cluster::{EAST, S2};
-use tests::record::Answer;
+use tests::record::ClientAttempt;
 
 use crate::cluster::{
-    ALL, Cluster, PRIMARY, SECONDARY, TIDEMARK, repository, run, said, until, until_said,
+    ALL, Cluster, PRIMARY, SECONDARY, TIDEMARK, code_and_text, repository, run, until, until_ok,
 };
 use crate::exit::{DONE, LOSS};
-use crate::outside::Outside;
+use crate::grpc_clients::GrpcClients;
 
 #[test]
 #[ignore = "needs the previous release's binary: scripts/upgrade"]
@@ -21,9 +21,11 @@ fn rolling_upgrade_from_previous_release_loses_nothing_i11() {
     let previous = std::env::var("TIDEMARK_PREVIOUS_BIN").expect("TIDEMARK_PREVIOUS_BIN");
     let (previous, current) = (PathBuf::from(previous), PathBuf::from(TIDEMARK));
     let timetable = repository("deploy/demo/timetable.toml");
-    let mut cluster = Cluster::start_of(&ALL, || Cluster::found_with(&previous, &timetable, &[]));
-    let outside = Outside::of(&cluster);
-    let clients = outside.clients(&LAU);
+    let mut cluster = Cluster::start_nodes(&ALL, || {
+        Cluster::initialise_with_binary(&previous, &timetable, &[])
+    });
+    let grpc = GrpcClients::connect(&cluster);
+    let clients = grpc.clients(&LAU);
     let mut operators = Operators {
         profile: cluster.profile(),
         binaries: [&previous, &current],
@@ -38,19 +40,19 @@ fn rolling_upgrade_from_previous_release_loses_nothing_i11() {
     for node in SECONDARY.into_iter().chain(PRIMARY) {
         let (code, log) = cluster.terminate(node);
         assert_eq!(code, DONE, "node {node}: {log}");
-        await_progress(&outside, &clients);
+        await_progress(&grpc, &clients);
         cluster.spawn(&[node]);
         let number = node.to_string();
-        until("the node rejoins", || cluster.is_well(EAST, &number));
-        await_progress(&outside, &clients);
+        until("the node rejoins", || cluster.is_healthy(EAST, &number));
+        await_progress(&grpc, &clients);
         operators.use_every_node();
     }
     let ended = Instant::now();
-    let record = outside.runtime.block_on(clients.end());
+    let record = grpc.runtime.block_on(clients.end());
 
-    outside.has_kept(EAST, &record, |_| true);
-    let doors = outside.cluster.operators_at(EAST);
-    let firms = outside.runtime.block_on(outside.cluster.firms_at(&doors));
+    grpc.assert_writes_kept(EAST, &record, |_| true);
+    let endpoints = grpc.cluster.operators_at(EAST);
+    let firms = grpc.runtime.block_on(grpc.cluster.firms_at(&endpoints));
     let lost: Vec<&String> = operators.created.difference(&firms).collect();
     assert!(lost.is_empty(), "created by a CLI, and lost: {lost:?}");
     operators.expect(&current, &["session", "approve", S2, "--as", "bob"]);
@@ -60,23 +62,24 @@ fn rolling_upgrade_from_previous_release_loses_nothing_i11() {
         operators.expect(binary, &["audit", "verify", "--all-nodes"]);
     }
 
-    let count = |kind: fn(&Answer) -> bool| record.acknowledged().filter(|one| kind(one)).count();
+    let count =
+        |kind: fn(&ClientAttempt) -> bool| record.acknowledged().filter(|one| kind(one)).count();
     eprintln!(
         "upgraded 6 nodes in {:.1?}; acknowledged {} logins, {} password changes, {} participants; \
          longest gap between logins {:.1?}",
         ended - began,
-        count(Answer::is_login),
-        count(Answer::is_password),
-        count(Answer::is_firm) + operators.created.len(),
+        count(ClientAttempt::is_login),
+        count(ClientAttempt::is_password),
+        count(ClientAttempt::is_firm) + operators.created.len(),
         record.longest_gap(began, ended),
     );
 }
 
 /// Waits until new logins and a new password change have been acknowledged.
-fn await_progress(outside: &Outside, clients: &Recorder) {
-    outside.are_served(clients, EAST);
-    let changed = clients.acknowledged("a password is changed", 1, Answer::is_password);
-    outside.runtime.block_on(changed);
+fn await_progress(grpc: &GrpcClients, clients: &Recorder) {
+    grpc.wait_for_logins(clients, EAST);
+    let changed = clients.acknowledged("a password is changed", 1, ClientAttempt::is_password);
+    grpc.runtime.block_on(changed);
 }
 
 /// Operators who use the old and the new CLI side by side.
@@ -94,7 +97,7 @@ impl Operators<'_> {
         for (writer, reader) in [(old, new), (new, old)] {
             for node in ALL.map(|node| node.to_string()) {
                 // Exit code 0 also means that the nodes' digests match.
-                until_said("the status is OK", || {
+                until_ok("the status is OK", || {
                     let (code, text) = self.run(writer, &["status", "--node", &node]);
                     (code == DONE).then_some(()).ok_or(text)
                 });
@@ -121,6 +124,6 @@ impl Operators<'_> {
 
     fn run(&self, binary: &Path, arguments: &[&str]) -> (i32, String) {
         let arguments = [arguments, &["--profile", &self.profile]].concat();
-        said(&run(binary, &arguments))
+        code_and_text(&run(binary, &arguments))
     }
 }

@@ -7,10 +7,10 @@ use tests::cast::{CARD, CARD_S2, LAU, WONG};
 use tests::cluster::{WEST, until};
 
 use super::{claims, report, start};
-use crate::cluster::{Cluster, Running, repository, said, tidemark};
-use crate::drills::{S2, granted, registered};
+use crate::cluster::{Cluster, RunningCommand, code_and_text, repository, tidemark};
+use crate::drills::{S2, grant_operations, register_script};
 use crate::exit::{ALREADY, DONE, LOSS, MISMATCH};
-use crate::outside::Outside;
+use crate::grpc_clients::GrpcClients;
 
 const PROOFS: [&str; 6] = ["I1", "I3", "nodes, full", "nodes, account", "I4", "I5"];
 
@@ -18,27 +18,27 @@ const PROOFS: [&str; 6] = ["I1", "I3", "nodes, full", "nodes, account", "I4", "I
 /// sets up 2FA before the boundary, and another changes a password on the branch.
 fn drill(fault: &str, faulty: &[u64], flags: &[&str]) -> (Cluster, i32, String) {
     let timetable = repository("deploy/demo/timetable.toml");
-    let found = || Cluster::found_as(&timetable, &["--nodes", "1"]);
-    let mut cluster = Cluster::start_of(&[1, 2], found);
+    let initialise = || Cluster::initialise_with(&timetable, &["--nodes", "1"]);
+    let mut cluster = Cluster::start_nodes(&[1, 2], initialise);
     cluster.kill(faulty);
     cluster.spawn_in(faulty, &[("TIDEMARK_PLANTED_FAULT", Path::new(fault))]);
     assert!(cluster.ready());
-    let outside = Outside::of(&cluster);
-    let people = &outside.cluster;
-    registered(&cluster);
-    granted(&cluster, &["open", "rollover"], "2023-06-11 02:00");
-    outside.runtime.block_on(async {
+    let grpc = GrpcClients::connect(&cluster);
+    let people = &grpc.cluster;
+    register_script(&cluster);
+    grant_operations(&cluster, &["open", "rollover"], "2023-06-11 02:00");
+    grpc.runtime.block_on(async {
         people.serves_at("2023-06-10 18:00").await;
         people.sets_up_app(&WONG).await;
         people.shut_at("2023-06-10 20:01").await;
     });
-    cluster.relies_on_the_other();
+    cluster.wait_until_protected();
     // Without a session argument, the command uses the session of its grant.
     let arguments = [&["--junit", "junit.xml"], flags].concat();
-    let mut run = Running::start(start(&cluster, &arguments));
+    let mut run = RunningCommand::start(start(&cluster, &arguments));
     let is_open = format!("{S2} is open");
     if run.until_one(&[&is_open, "tidemark: "]) == is_open {
-        outside.runtime.block_on(async {
+        grpc.runtime.block_on(async {
             people.send_to(WEST);
             people.serves_at("2023-06-10 22:00").await;
             let token = people.with_card(&LAU).await;
@@ -47,32 +47,32 @@ fn drill(fault: &str, faulty: &[u64], flags: &[&str]) -> (Cluster, i32, String) 
             people.at("2023-06-10 23:01").await;
         });
     }
-    let (code, told) = run.end();
-    (cluster, code, told)
+    let (code, output) = run.end();
+    (cluster, code, output)
 }
 
 /// Asserts that exactly these proofs fail, and that every report and a second run show the failure.
 fn assert_fails(fault: &str, faulty: &[u64], expected: &[&str]) {
-    let (cluster, code, told) = drill(fault, faulty, &[]);
-    assert_eq!(code, MISMATCH, "{told}");
+    let (cluster, code, output) = drill(fault, faulty, &[]);
+    assert_eq!(code, MISMATCH, "{output}");
     let report = report(&cluster.path(S2));
     let mut failed = claims(&report, "FAIL");
     failed.retain(|id| PROOFS.contains(id));
-    assert_eq!(failed, expected, "{told}");
+    assert_eq!(failed, expected, "{output}");
     let junit = std::fs::read_to_string(cluster.path("junit.xml")).unwrap();
     assert!(junit.contains("<failure"), "{junit}");
     cluster.expect(&["drill", "list"], DONE, &[S2, "FAIL"]);
-    let (again, told) = Running::start(start(&cluster, &[S2])).end();
-    assert_eq!(again, MISMATCH, "{told}");
+    let (again, output) = RunningCommand::start(start(&cluster, &[S2])).end();
+    assert_eq!(again, MISMATCH, "{output}");
 }
 
 #[test]
 fn every_proof_holds_without_a_fault_and_doctor_counts_the_drill() {
-    let (cluster, code, told) = drill("", &[], &[]);
-    assert_eq!(code, DONE, "{told}");
+    let (cluster, code, output) = drill("", &[], &[]);
+    assert_eq!(code, DONE, "{output}");
     let report = report(&cluster.path(S2));
     let passed = claims(&report, "PASS");
-    assert!(PROOFS.iter().all(|id| passed.contains(id)), "{told}");
+    assert!(PROOFS.iter().all(|id| passed.contains(id)), "{output}");
     for found in ["1 set-ups", "1 changes, 1 changed accounts"] {
         assert!(report.to_string().contains(found), "{found}: {report}");
     }
@@ -90,19 +90,19 @@ fn every_proof_holds_without_a_fault_and_doctor_counts_the_drill() {
         cluster.expect(&set, DONE, &[]);
     }
     let check = || {
-        let told = cluster.operator(&["doctor"]).1;
-        let row = told.lines().find(|row| row.contains("last passed drill"));
-        row.unwrap_or_else(|| panic!("{told}")).to_owned()
+        let output = cluster.operator(&["doctor"]).1;
+        let row = output.lines().find(|row| row.contains("last passed drill"));
+        row.unwrap_or_else(|| panic!("{output}")).to_owned()
     };
     assert!(check().starts_with("OK"));
-    cluster.carry_out(&["at = \"2023-06-11 01:00\"\ndo.nodes-agree = {}"]);
+    cluster.run_steps(&["at = \"2023-06-11 01:00\"\ndo.nodes-agree = {}"]);
     assert!(check().starts_with("WARNING"));
 }
 
 #[test]
 fn rto_target_fails_if_it_was_not_measured() {
-    let (cluster, code, told) = drill("", &[], &["--rto", "1m"]);
-    assert_eq!(code, LOSS, "{told}");
+    let (cluster, code, output) = drill("", &[], &["--rto", "1m"]);
+    assert_eq!(code, LOSS, "{output}");
     assert_eq!(claims(&report(&cluster.path(S2)), "FAIL"), ["rto"]);
 }
 
@@ -152,8 +152,8 @@ async fn the_proofs_hold_after_every_node_has_purged_its_log() {
     let (profile, folder) = (cluster.profile_path(), cluster.folder().join("drill"));
     let (profile, dir) = (profile.to_str().unwrap(), folder.to_str().unwrap());
     let arguments = ["drill", "start", S2, "--profile", profile, "--dir", dir];
-    let (code, told) = tokio::task::block_in_place(|| said(&tidemark(&arguments)));
-    assert_eq!(code, DONE, "{told}");
+    let (code, output) = tokio::task::block_in_place(|| code_and_text(&tidemark(&arguments)));
+    assert_eq!(code, DONE, "{output}");
     let report = report(&folder).to_string();
     assert!(report.contains("from snapshot"), "{report}");
     assert!(!report.contains("from the first entry"), "{report}");

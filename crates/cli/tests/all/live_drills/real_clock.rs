@@ -12,10 +12,12 @@ use tests::cast::{CHAN, LAU};
 use tests::cluster::{EAST, WEST};
 
 use super::{claims, report, start};
-use crate::cluster::{ALL, Cluster, PRIMARY, Running, TIDEMARK, free_ports, said, tidemark};
-use crate::drills::{grants, registered};
+use crate::cluster::{
+    ALL, Cluster, PRIMARY, RunningCommand, TIDEMARK, code_and_text, free_ports, tidemark,
+};
+use crate::drills::{grants, register_script};
 use crate::exit::{DONE, LOSS, PRE_CHECK, UNKNOWN};
-use crate::outside::Outside;
+use crate::grpc_clients::GrpcClients;
 
 const MINUTE_MS: u64 = 60_000;
 /// The time limit for one phase. A phase may wait twice for the next authenticator code.
@@ -45,15 +47,15 @@ fn timetable(folder: &Path, id: &str, centre: &str) -> String {
     path.to_str().unwrap().to_owned()
 }
 
-fn found() -> Cluster {
+fn initialise() -> Cluster {
     let cluster = Cluster::empty(Path::new(TIDEMARK));
     let (dir, port) = (cluster.parent().join("cluster"), free_ports().to_string());
     let timetable = timetable(cluster.parent(), "day", EAST);
     let init = ["init", "--dir", dir.to_str().unwrap(), "--port", &port];
-    let (code, told) = said(&tidemark(
+    let (code, output) = code_and_text(&tidemark(
         &[&init[..], &["--timetable", &timetable]].concat(),
     ));
-    assert_eq!(code, DONE, "{told}");
+    assert_eq!(code, DONE, "{output}");
     // The clients log in by card, but a real-clock profile omits the card CA. Add it.
     let profile = std::fs::read_to_string(cluster.profile()).unwrap();
     let cards = "[cards]\ncert = \"ca/card.pem\"\nkey = \"ca/card.key\"\n";
@@ -63,16 +65,16 @@ fn found() -> Cluster {
 
 /// Runs an operator's command. Nodes were killed a moment ago, so replication may be degraded.
 fn operate(cluster: &Cluster, arguments: &[&str]) {
-    let (code, told) = cluster.operator(arguments);
-    assert!([DONE, LOSS].contains(&code), "{arguments:?}\n{told}");
+    let (code, output) = cluster.operator(arguments);
+    assert!([DONE, LOSS].contains(&code), "{arguments:?}\n{output}");
 }
 
-fn grant(cluster: &Cluster, session: &str, acts: &[&str], runs: &str) {
+fn grant(cluster: &Cluster, session: &str, operations: &[&str], runs: &str) {
     let [from, until] = [local(0), local(TEST_MINUTES)].map(|(day, time)| format!("{day} {time}"));
     let mut grant = vec!["script", "grant", "saturday", session, "--runs", runs];
     grant.extend(["--from", &from, "--until", &until, "--reason", "a drill"]);
-    for act in acts.iter().chain(&["canary"]) {
-        grant.extend(["--act", act]);
+    for operation in operations.iter().chain(&["canary"]) {
+        grant.extend(["--act", operation]);
     }
     for who in ["alice", "bob"] {
         operate(cluster, &[&grant[..], &["--as", who]].concat());
@@ -89,7 +91,7 @@ fn schedule(cluster: &Cluster, session: &str, open: &str) {
 struct Drill {
     folder: &'static str,
     arguments: Vec<&'static str>,
-    running: Option<Running>,
+    running: Option<RunningCommand>,
 }
 
 impl Drill {
@@ -111,19 +113,19 @@ impl Drill {
         let mut last = String::new();
         loop {
             assert!(began.elapsed() < PHASE_MAX, "no \"{text}\":\n{last}");
-            let spawn = || Running::start(start(cluster, &self.arguments));
+            let spawn = || RunningCommand::start(start(cluster, &self.arguments));
             let run = self.running.get_or_insert_with(spawn);
             let saved = std::fs::read_to_string(&journal).unwrap_or_default();
-            if saved.contains(text) || run.has_told(text) {
+            if saved.contains(text) || run.has_printed(text) {
                 println!("{}: {text} after {:?}", self.folder, began.elapsed());
                 return;
             }
-            if run.has_told("tidemark: ") {
-                let (code, told) = self.running.take().unwrap().end();
-                println!("{told}");
+            if run.has_printed("tidemark: ") {
+                let (code, output) = self.running.take().unwrap().end();
+                println!("{output}");
                 // A node that is starting fails the pre-checks, or degrades replication.
-                assert!([PRE_CHECK, UNKNOWN, LOSS].contains(&code), "{told}");
-                last = told;
+                assert!([PRE_CHECK, UNKNOWN, LOSS].contains(&code), "{output}");
+                last = output;
             }
             std::thread::sleep(Duration::from_millis(20));
         }
@@ -139,12 +141,12 @@ impl Drill {
     /// Runs the drill to completion, and verifies the evidence bundle offline.
     fn finish(mut self, cluster: &Cluster, proofs: &[&str]) {
         self.run_until(cluster, "\"finished\": true");
-        let (code, told) = self.running.take().unwrap().end();
-        println!("{told}");
+        let (code, output) = self.running.take().unwrap().end();
+        println!("{output}");
         let folder = cluster.path(self.folder);
         let report = report(&folder);
         assert_eq!(claims(&report, "FAIL"), [""; 0], "{report}");
-        assert!([DONE, LOSS].contains(&code), "{told}");
+        assert!([DONE, LOSS].contains(&code), "{output}");
         let passed = claims(&report, "PASS");
         for id in proofs
             .iter()
@@ -154,15 +156,15 @@ impl Drill {
         }
         let bundle = folder.join("evidence/evidence.tmk");
         let (bundle, key) = (bundle.to_str().unwrap(), report["key"].as_str().unwrap());
-        let (code, told) = said(&tidemark(&["drill", "verify", bundle, "--key", key]));
-        assert_eq!(code, DONE, "{told}");
+        let (code, output) = code_and_text(&tidemark(&["drill", "verify", bundle, "--key", key]));
+        assert_eq!(code, DONE, "{output}");
         assert!(!folder.join("canary-secrets.json").exists());
     }
 }
 
 #[test]
 fn three_drills_pass_in_a_row_while_clients_work_and_processes_are_killed() {
-    const OF_SESSION: [&str; 5] = [
+    const SESSION_PROOFS: [&str; 5] = [
         "I1",
         "I5",
         "canary-old-password",
@@ -173,24 +175,24 @@ fn three_drills_pass_in_a_row_while_clients_work_and_processes_are_killed() {
     while local(0).0 != local(TEST_MINUTES).0 {
         std::thread::sleep(Duration::from_secs(10));
     }
-    let mut cluster = Cluster::start_of(&ALL, found);
-    let outside = Outside::of(&cluster);
-    registered(&cluster);
+    let mut cluster = Cluster::start_nodes(&ALL, initialise);
+    let grpc = GrpcClients::connect(&cluster);
+    register_script(&cluster);
     for who in ["alice", "bob"] {
         operate(
             &cluster,
             &["canary", "enable", "--reason", "drills", "--as", who],
         );
     }
-    let clients = outside.runtime.block_on(async {
-        let doors = [EAST, WEST].map(|centre| outside.cluster.front_at(centre));
-        let clients = Recorder::start(&outside.cluster).await;
+    let clients = grpc.runtime.block_on(async {
+        let endpoints = [EAST, WEST].map(|centre| grpc.cluster.front_at(centre));
+        let clients = Recorder::start(&grpc.cluster).await;
         let mut clients = clients.pausing(Duration::from_millis(500));
-        clients.logs_in(&CHAN, doors.concat());
-        clients.changes_password(&LAU, doors.concat());
+        clients.logs_in(&CHAN, endpoints.concat());
+        clients.changes_password(&LAU, endpoints.concat());
         clients
     });
-    outside.are_served(&clients, EAST);
+    grpc.wait_for_logins(&clients, EAST);
 
     grant(&cluster, "day", &["switchover"], "2");
     let mut drill = Drill::new("moved", &["--kind", "failover-and-return", "--to", WEST]);
@@ -199,7 +201,7 @@ fn three_drills_pass_in_a_row_while_clients_work_and_processes_are_killed() {
     drill.kill_after(&mut cluster, "Switch over to east", 1);
     drill.kill_after(&mut cluster, "Prove that every initiation", 6);
     drill.finish(&cluster, &["canary-login-west", "canary-login-east"]);
-    outside.are_served(&clients, EAST);
+    grpc.wait_for_logins(&clients, EAST);
     operate(&cluster, &["session", "close", "day", "--confirm", "day"]);
 
     schedule(&cluster, "planned", "open");
@@ -207,11 +209,11 @@ fn three_drills_pass_in_a_row_while_clients_work_and_processes_are_killed() {
     drill.kill_after(&mut cluster, "Set up the canary", 3);
     drill.kill_after(&mut cluster, "Open the session", 4);
     drill.kill_after(&mut cluster, "Log in on the branch", 5);
-    outside.are_served(&clients, WEST);
+    grpc.wait_for_logins(&clients, WEST);
     drill.kill_after(&mut cluster, "Close the session", 1);
     drill.kill_after(&mut cluster, "Roll over", 2);
     drill.kill_after(&mut cluster, "Try the canary", 6);
-    drill.finish(&cluster, &OF_SESSION);
+    drill.finish(&cluster, &SESSION_PROOFS);
 
     schedule(&cluster, "off", "open-unplanned");
     let flags = ["--kind", "primary-off", "--wait-for-off", "2m"];
@@ -220,13 +222,13 @@ fn three_drills_pass_in_a_row_while_clients_work_and_processes_are_killed() {
     cluster.kill(&PRIMARY);
     drill.kill_after(&mut cluster, "Open the session", 6);
     drill.kill_after(&mut cluster, "Log in on the branch", 4);
-    outside.are_served(&clients, WEST);
+    grpc.wait_for_logins(&clients, WEST);
     drill.kill_after(&mut cluster, "switch it on", 5);
     cluster.spawn(&PRIMARY);
     drill.kill_after(&mut cluster, "Roll over", 3);
-    drill.finish(&cluster, &OF_SESSION);
+    drill.finish(&cluster, &SESSION_PROOFS);
 
-    outside.runtime.block_on(clients.end());
+    grpc.runtime.block_on(clients.end());
     let listed = cluster.expect(&["drill", "list"], DONE, &["primary-off"]);
     assert_eq!(listed.matches("PASS").count(), 3, "{listed}");
     println!("{listed}\n{}", grants(&cluster));

@@ -1,7 +1,7 @@
 //! Follows the instructions on the page of `demo --serve`.
 
 use super::http::{Browser, Server, between};
-use crate::cluster::until_said;
+use crate::cluster::until_ok;
 
 const USER: &str = "C00001U1";
 const OLD_PASSWORD: &str = "harbour lights at dusk";
@@ -23,7 +23,7 @@ impl Visitor {
         let before = self.newest_code(kind);
         self.portal.submit(fields);
         let mut code = None;
-        until_said(kind, || {
+        until_ok(kind, || {
             code = self
                 .newest_code(kind)
                 .filter(|code| Some(code) != before.as_ref());
@@ -84,7 +84,7 @@ fn a_password_changed_at_the_secondary_is_gone_on_the_next_business_day() {
     let folder = tempfile::tempdir().unwrap();
     let server = Server::start(folder.path(), &["demo", "--serve", "--port", "0"]);
     let port = server.port("Open http://localhost:", "/demo");
-    until_said("the sample people", || {
+    until_ok("the sample people", || {
         server
             .output()
             .contains("Ctrl-C")

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use crate::cluster::{TIDEMARK, until_said};
+use crate::cluster::{TIDEMARK, until_ok};
 
 /// A running `tidemark` command. It is killed on drop.
 pub(crate) struct Server {
@@ -50,7 +50,7 @@ impl Server {
     /// Waits until the process prints a port between these two texts.
     pub(crate) fn port(&self, before: &str, after: &str) -> u16 {
         let port = || between(&self.output(), before, after)?.parse().ok();
-        until_said(before, || {
+        until_ok(before, || {
             port().map(|_: u16| ()).ok_or_else(|| self.output())
         });
         port().unwrap()

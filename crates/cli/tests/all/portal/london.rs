@@ -17,7 +17,9 @@ use tidemark::profile::Profile;
 use tonic::transport::Channel;
 
 use super::http::{Browser, Server, between, status_code};
-use crate::cluster::{Cluster, TIDEMARK, free_ports, repository, said, tidemark, until, with};
+use crate::cluster::{
+    Cluster, TIDEMARK, code_and_text, free_ports, repository, tidemark, until, with,
+};
 
 const PASSWORD: &str = "tide pools at seven 42";
 const OLIVIA: &str = "olivia@fleet.example";
@@ -38,7 +40,7 @@ fn init() -> Cluster {
     let mut init = vec!["init", "--dir", dir.to_str().unwrap()];
     init.extend(["--institution", &institution, "--timetable", &timetable]);
     init.extend(flags.split(' '));
-    let (code, text) = said(&tidemark(&init));
+    let (code, text) = code_and_text(&tidemark(&init));
     assert!(code == 0 && !text.contains("ccass"), "{text}");
     cluster
 }
@@ -57,7 +59,7 @@ fn login(cluster: &Cluster, flags: &str, typed: &[&str]) -> (i32, String) {
     let mut stdin = child.stdin.take().unwrap();
     stdin.write_all(input.as_bytes()).unwrap();
     drop(stdin);
-    said(&child.wait_with_output().unwrap())
+    code_and_text(&child.wait_with_output().unwrap())
 }
 
 fn second_half(cluster: &Cluster, user: &str) -> String {
@@ -200,15 +202,15 @@ fn remove_statements(cluster: &Cluster) {
     let set = ["institution", "set", path.to_str().unwrap()];
     let warning = "all logins through statements-otp will end";
     cluster.expect(&with(&set, &["--dry-run"]), 0, &[warning]);
-    cluster.both(&set, 0, "done, 2 of 2");
+    cluster.expect_two_approvals(&set, 0, "done, 2 of 2");
     cluster.expect(&set, 8, &["already"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn people_get_exactly_their_applications_scopes_until_it_is_removed() {
-    let cluster = Cluster::start_of(&[1, 2], init);
+    let cluster = Cluster::start_nodes(&[1, 2], init);
     let (accounts, firms) = (example("accounts.csv"), example("participants.csv"));
-    cluster.imported(&["account", "import", &accounts, "--participants", &firms]);
+    cluster.import_with(&["account", "import", &accounts, "--participants", &firms]);
     check_cli_logins(&cluster);
 
     let mut callers = Callers::connect(&cluster);
@@ -255,7 +257,7 @@ fn init_warns_of_the_default_server_name_only_on_the_real_clock() {
         let dir = folder.path().to_str().unwrap();
         let init = with(&["init", "--nodes", "1", "--dir", dir], flags);
         let output = tidemark(&init);
-        assert!(output.status.success(), "{}", said(&output).1);
+        assert!(output.status.success(), "{}", code_and_text(&output).1);
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert_eq!(stderr.contains("--server-name"), warns, "{stderr}");
     }

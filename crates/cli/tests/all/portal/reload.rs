@@ -3,7 +3,7 @@
 use std::fs;
 
 use super::http::{Server, connect, exchange};
-use crate::cluster::{Cluster, until_said};
+use crate::cluster::{Cluster, until_ok};
 
 fn config(listen: &str, scheme: &str) -> String {
     format!(
@@ -15,7 +15,7 @@ fn config(listen: &str, scheme: &str) -> String {
 
 #[test]
 fn sighup_applies_valid_settings_and_ignores_others() {
-    let cluster = Cluster::found();
+    let cluster = Cluster::initialise();
     let path = cluster.parent().join("portal.toml");
     fs::write(&path, config("127.0.0.1:0", "http")).unwrap();
     fs::write(cluster.parent().join("portal.key"), "ab".repeat(32)).unwrap();
@@ -29,7 +29,7 @@ fn sighup_applies_valid_settings_and_ignores_others() {
     let reload = |text: &str, logged: &str| {
         fs::write(&path, text).unwrap();
         server.hang_up();
-        until_said(logged, || {
+        until_ok(logged, || {
             let output = server.output();
             output.contains(logged).then_some(()).ok_or(output)
         });

@@ -9,7 +9,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 use super::http::{Browser, Server, between, connect, exchange, status_code};
-use crate::cluster::{Cluster, PRIMARY, said, tidemark, until_said};
+use crate::cluster::{Cluster, PRIMARY, code_and_text, tidemark, until_ok};
 
 const CONFIG: &str = r#"
 listen = "127.0.0.1:0"
@@ -28,7 +28,7 @@ profile = "cluster/scripts/status.profile.toml"
 /// Issues a certificate, and returns its path.
 fn issue(cluster: &Cluster, role: &str, id: &str) -> String {
     let (folder, caller) = (cluster.path(""), format!("{role}/{id}"));
-    let (code, text) = said(&tidemark(&[
+    let (code, text) = code_and_text(&tidemark(&[
         "certificate",
         "issue",
         &caller,
@@ -98,7 +98,7 @@ fn wait_for_page(
     texts: &[&str],
 ) -> String {
     let mut page = String::new();
-    until_said(&format!("{identity} gets {code} with {texts:?}"), || {
+    until_ok(&format!("{identity} gets {code} with {texts:?}"), || {
         page = visit(cluster, port, Some(identity)).unwrap();
         let matches = status_code(&page) == code && texts.iter().all(|text| page.contains(text));
         matches.then_some(()).ok_or_else(|| page.clone())
@@ -109,7 +109,7 @@ fn wait_for_page(
 #[test]
 fn only_active_operators_see_the_status_even_while_the_primary_is_down() {
     let mut cluster = Cluster::start();
-    cluster.relies_on_the_other();
+    cluster.wait_until_protected();
     register(&cluster, "script", "status");
     register(&cluster, "operator", "carol");
     issue(&cluster, "operator", "unregistered");

@@ -16,16 +16,16 @@ use proto::operator::v1::PlanStage;
 use tests::Recorder;
 use tests::cast::LAU;
 use tests::cluster::{EAST, S2, WEST};
-use tests::record::{Answer, Kept, Record};
+use tests::record::{ClientAttempt, ClientHistory, Durability};
 
-use self::rig::{Rig, binary, rounds, writers};
-use self::switch::Aim;
-use crate::cluster::{said, until, until_said};
+use self::rig::{PowerCutRig, binary, rounds, writers};
+use self::switch::CutTarget;
+use crate::cluster::{code_and_text, until, until_ok};
 use crate::exit::{ALREADY, LOSS};
-use crate::outside::Outside;
+use crate::grpc_clients::GrpcClients;
 
-const fn aim(operations: &'static [&'static str], count: u64) -> Aim {
-    Aim {
+const fn aim(operations: &'static [&'static str], count: u64) -> CutTarget {
+    CutTarget {
         after: None,
         operations,
         count,
@@ -33,12 +33,12 @@ const fn aim(operations: &'static [&'static str], count: u64) -> Aim {
 }
 
 /// Writes until `count` requests are acknowledged, then kills the nodes and saves their folders.
-fn saved_after_writes(rig: &mut Rig, count: usize) -> Record {
-    let outside = rig.outside();
-    let clients = writers(&outside, 0);
+fn saved_after_writes(rig: &mut PowerCutRig, count: usize) -> ClientHistory {
+    let grpc = rig.connect();
+    let clients = writers(&grpc, 0);
     for _ in 0..count / 100 {
-        let more = clients.acknowledged("writes", 100, Answer::is_firm);
-        outside.runtime.block_on(more);
+        let more = clients.acknowledged("writes", 100, ClientAttempt::is_firm);
+        grpc.runtime.block_on(more);
         if clients.so_far().acknowledged().count() >= count {
             break;
         }
@@ -48,34 +48,40 @@ fn saved_after_writes(rig: &mut Rig, count: usize) -> Record {
 }
 
 /// In each round, restores one node's saved folder, and writes or imports until the power cut.
-fn cut_one_node(rig: &mut Rig, saved: &Record, phase: &str, aim: Aim, import: Option<u32>) {
+fn cut_one_node(
+    rig: &mut PowerCutRig,
+    saved: &ClientHistory,
+    phase: &str,
+    aim: CutTarget,
+    import: Option<u32>,
+) {
     for round in rounds() {
         rig.restore();
         rig.power_on();
         let cut = rig.arm(aim, round);
-        let outside = rig.outside();
+        let grpc = rig.connect();
         // Pace the writers, so that the node reaches the snapshot threshold under light load.
-        let clients = writers(&outside, 10);
+        let clients = writers(&grpc, 10);
         let import = import.map(|count| rig.begin_import(count));
         rig.reboot(phase, round, cut);
         let record = clients.so_far();
-        drop((import, clients, outside));
+        drop((import, clients, grpc));
         rig.power_on();
-        rig.assert_whole(&[saved, &record]);
+        rig.assert_nothing_lost(&[saved, &record]);
         rig.kill();
     }
 }
 
 /// Imports 40,000 accounts, and writes until shortly before the first snapshot.
-fn cut_at_first_snapshot(phase: &str, aim: impl FnOnce(&Rig) -> Aim) {
-    let mut rig = Rig::start(&binary(), &[1]);
+fn cut_at_first_snapshot(phase: &str, aim: impl FnOnce(&PowerCutRig) -> CutTarget) {
+    let mut rig = PowerCutRig::start(&binary(), &[1]);
     assert_eq!(rig.begin_import(40_000).end().0, 0);
     let (saved, aim) = (saved_after_writes(&mut rig, 13_800), aim(&rig));
     cut_one_node(&mut rig, &saved, phase, aim, None);
 }
 
-fn cut_during_import(phase: &str, aim: Aim, accounts: u32) {
-    let mut rig = Rig::start(&binary(), &[1]);
+fn cut_during_import(phase: &str, aim: CutTarget, accounts: u32) {
+    let mut rig = PowerCutRig::start(&binary(), &[1]);
     let saved = saved_after_writes(&mut rig, 100);
     cut_one_node(&mut rig, &saved, phase, aim, Some(accounts));
 }
@@ -90,7 +96,7 @@ fn aimed_purge_cut_loses_nothing_i11() {
             false => aim(&["remove wal/"], 3),
         };
         let after = Some("rename snapshots/");
-        Aim { after, ..removals }
+        CutTarget { after, ..removals }
     });
 }
 
@@ -119,25 +125,25 @@ fn aimed_checkpoint_cut_loses_nothing_i11() {
 #[test]
 #[ignore = "needs loop devices: scripts/power aim"]
 fn aimed_fsync_failure_then_restart_and_cut_loses_nothing_i11() {
-    let mut rig = Rig::start(&binary(), &[1]);
+    let mut rig = PowerCutRig::start(&binary(), &[1]);
     let saved = saved_after_writes(&mut rig, 100);
     for round in rounds() {
         rig.restore();
         rig.power_on();
         rig.disks("fail");
         let import = rig.begin_import(2_000);
-        assert_ne!(rig.cluster.ends(1).0, 0);
+        assert_ne!(rig.cluster.wait_for_exit(1).0, 0);
         drop(import);
         rig.disks("heal");
         rig.power_on();
-        let outside = rig.outside();
-        let clients = writers(&outside, 10);
+        let grpc = rig.connect();
+        let clients = writers(&grpc, 10);
         let cut = rig.arm(aim(&["write wal/"], 20), round);
         rig.reboot("restart after a failed fsync", round, cut);
         let record = clients.so_far();
-        drop((clients, outside));
+        drop((clients, grpc));
         rig.power_on();
-        rig.assert_whole(&[&saved, &record]);
+        rig.assert_nothing_lost(&[&saved, &record]);
         rig.kill();
     }
 }
@@ -153,10 +159,10 @@ fn aimed_migration_cut_loses_nothing_i11() {
         "remove migration",
     ];
     let previous = PathBuf::from(std::env::var_os("TIDEMARK_PREVIOUS_BIN").unwrap());
-    let mut rig = Rig::start(&previous, &[1]);
+    let mut rig = PowerCutRig::start(&previous, &[1]);
     assert_eq!(rig.begin_import(2_000).end().0, 0);
     let saved = saved_after_writes(&mut rig, 500);
-    let contents = |rig: &Rig| {
+    let contents = |rig: &PowerCutRig| {
         let mut find = Command::new("find");
         let sums = [
             "-type",
@@ -168,7 +174,7 @@ fn aimed_migration_cut_loses_nothing_i11() {
             "-o",
             "-print",
         ];
-        said(&find.arg("-H").arg(rig.data(1)).args(sums).output().unwrap())
+        code_and_text(&find.arg("-H").arg(rig.data(1)).args(sums).output().unwrap())
     };
     for round in rounds() {
         rig.restore();
@@ -177,32 +183,32 @@ fn aimed_migration_cut_loses_nothing_i11() {
         rig.spawn();
         rig.reboot("migration", round, cut);
         rig.power_on();
-        rig.assert_whole(&[&saved]);
+        rig.assert_nothing_lost(&[&saved]);
         rig.kill();
 
         let before = contents(&rig);
         rig.cluster.use_binary(&previous);
         rig.spawn();
-        let (code, log) = rig.cluster.ends(1);
+        let (code, log) = rig.cluster.wait_for_exit(1);
         let is_refused = log.trim_end().contains("restart with that version");
         assert!(code != 0 && is_refused, "{log}");
         assert_eq!(contents(&rig), before);
     }
 }
 
-fn has_stage(outside: &Outside, stage: PlanStage) -> bool {
-    let listed = outside.runtime.block_on(outside.cluster.sessions());
+fn has_stage(grpc: &GrpcClients, stage: PlanStage) -> bool {
+    let listed = grpc.runtime.block_on(grpc.cluster.sessions());
     let mut sessions = listed.iter().filter_map(|entry| entry.session.as_ref());
     sessions.any(|session| session.session == S2 && session.stage() == stage)
 }
 
 /// Runs a request that the cut may interrupt.
-fn attempt<T>(outside: &Outside, request: impl Future<Output = T>) {
+fn attempt<T>(grpc: &GrpcClients, request: impl Future<Output = T>) {
     let limited = async { tokio::time::timeout(Duration::from_secs(2), request).await };
-    drop(outside.runtime.block_on(limited));
+    drop(grpc.runtime.block_on(limited));
 }
 
-fn branch_logs(rig: &Rig) -> usize {
+fn branch_logs(rig: &PowerCutRig) -> usize {
     let entries = std::fs::read_dir(rig.data(2).join("wal")).unwrap();
     let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
     names.filter(|name| name.starts_with("branch.")).count()
@@ -212,36 +218,36 @@ fn branch_logs(rig: &Rig) -> usize {
 #[test]
 #[ignore = "needs loop devices: scripts/power aim"]
 fn aimed_drill_cuts_at_genesis_branch_and_discard_keep_the_boundary_rule_i9_i11() {
-    let mut rig = Rig::start(&binary(), &[1, 2]);
+    let mut rig = PowerCutRig::start(&binary(), &[1, 2]);
     let saved = saved_after_writes(&mut rig, 100);
     for round in rounds() {
         rig.restore();
         rig.power_on();
-        let outside = rig.outside();
-        let (runtime, cluster) = (&outside.runtime, &outside.cluster);
+        let grpc = rig.connect();
+        let (runtime, cluster) = (&grpc.runtime, &grpc.cluster);
         runtime.block_on(cluster.at("2023-06-10 20:01"));
         runtime.block_on(cluster.approved());
         let cut = rig.arm(aim(&[" genesis"], 3), round);
-        attempt(&outside, tests::cluster::settled(|| cluster.open()));
+        attempt(&grpc, tests::cluster::settled(|| cluster.open()));
         rig.reboot("genesis", round, cut);
         rig.spawn();
         until("the branch is open", || {
-            attempt(&outside, cluster.open());
-            rig.cluster.ready() && has_stage(&outside, PlanStage::Open)
+            attempt(&grpc, cluster.open());
+            rig.cluster.ready() && has_stage(&grpc, PlanStage::Open)
         });
 
         runtime.block_on(cluster.at("2023-06-10 22:00"));
         let clients = runtime.block_on(async {
             let mut clients = Recorder::start(cluster).await;
             clients.changes_password(&LAU, cluster.front_at(WEST));
-            let changes = clients.acknowledged("a change", 1, Answer::is_password);
+            let changes = clients.acknowledged("a change", 1, ClientAttempt::is_password);
             changes.await;
             clients
         });
         let cut = rig.arm(aim(&["write wal/branch."], 7), round);
         rig.reboot("branch", round, cut);
         rig.power_on();
-        outside.has_kept(WEST, &runtime.block_on(clients.end()), |_| true);
+        grpc.assert_writes_kept(WEST, &runtime.block_on(clients.end()), |_| true);
 
         assert_eq!(branch_logs(&rig), 1);
         runtime.block_on(cluster.closed());
@@ -257,11 +263,11 @@ fn aimed_drill_cuts_at_genesis_branch_and_discard_keep_the_boundary_rule_i9_i11(
             cluster.at("2023-06-12 08:01").await;
             let mut clients = Recorder::start(cluster).await;
             clients.logs_in(&LAU, cluster.front_at(EAST));
-            let login = clients.acknowledged("the old password works", 1, Answer::is_login);
+            let login = clients.acknowledged("the old password works", 1, ClientAttempt::is_login);
             login.await;
             clients.end().await;
         });
-        rig.assert_whole(&[&saved]);
+        rig.assert_nothing_lost(&[&saved]);
         rig.kill();
     }
 }
@@ -278,21 +284,21 @@ fn aimed_promotion_cut_of_both_centres_loses_nothing_i9_i11_i12() {
             .chain([operator])
             .collect::<Vec<_>>()
     };
-    let mut rig = Rig::start(&binary(), &[1, 2]);
+    let mut rig = PowerCutRig::start(&binary(), &[1, 2]);
     saved_after_writes(&mut rig, 100);
     for round in rounds() {
         rig.restore();
         rig.power_on();
-        rig.cluster.relies_on_the_other();
-        let outside = rig.outside();
-        let clients = outside.clients(&LAU);
+        rig.cluster.wait_until_protected();
+        let grpc = rig.connect();
+        let clients = grpc.clients(&LAU);
         rig.cluster.expect(&promote("alice"), 0, &["1 of 2"]);
         let cut = rig.arm(aim(STEPS, 24), round);
         let second = rig.cluster.begin(&promote("bob"));
         rig.reboot("promotion", round, cut);
         drop(second);
         rig.spawn();
-        until_said("west is the primary", || {
+        until_ok("west is the primary", || {
             let results = ["alice", "bob"].map(|name| rig.cluster.operator(&promote(name)));
             if results.iter().any(|(_, text)| text.contains("other terms")) {
                 let release = ["centre", "release", "--centre", "west", "--reason", "retry"];
@@ -303,10 +309,12 @@ fn aimed_promotion_cut_of_both_centres_loses_nothing_i9_i11_i12() {
             });
             is_done.then_some(()).ok_or_else(|| format!("{results:?}"))
         });
-        outside.are_served(&clients, WEST);
-        let record = outside.runtime.block_on(clients.end());
-        assert_eq!(record.turns(EAST), 1, "I12");
-        outside.has_kept(WEST, &record, |one| one.kept() == Some(Kept::Protected));
+        grpc.wait_for_logins(&clients, WEST);
+        let record = grpc.runtime.block_on(clients.end());
+        assert_eq!(record.centre_changes(EAST), 1, "I12");
+        grpc.assert_writes_kept(WEST, &record, |one| {
+            one.durability() == Some(Durability::Protected)
+        });
         rig.cluster
             .expect(&["audit", "verify", "--node", "2"], 0, &[]);
         rig.kill();

@@ -8,11 +8,11 @@ use std::thread::JoinHandle;
 use tempfile::TempDir;
 use tests::Recorder;
 use tests::cluster::EAST;
-use tests::record::{Answer, Record};
+use tests::record::{ClientAttempt, ClientHistory};
 
-use super::switch::{self, Aim};
-use crate::cluster::{Cluster, Running, TIDEMARK, repository, said};
-use crate::outside::Outside;
+use super::switch::{self, CutTarget};
+use crate::cluster::{Cluster, RunningCommand, TIDEMARK, code_and_text, repository};
+use crate::grpc_clients::GrpcClients;
 
 /// The build under test.
 pub(super) fn binary() -> PathBuf {
@@ -27,7 +27,7 @@ pub(super) fn rounds() -> std::ops::Range<u64> {
 }
 
 fn run(command: &mut Command) {
-    let (code, output) = said(&command.output().unwrap());
+    let (code, output) = code_and_text(&command.output().unwrap());
     assert_eq!(code, 0, "{command:?}: {output}");
 }
 
@@ -53,21 +53,21 @@ impl Drop for Disks {
 }
 
 /// A cluster with one node per centre, so that no peer can hide a node's data loss.
-pub(super) struct Rig {
+pub(super) struct PowerCutRig {
     // Declared first: the processes must end before their disks are unmounted.
     pub(super) cluster: Cluster,
     nodes: &'static [u64],
     disks: Disks,
 }
 
-impl Rig {
+impl PowerCutRig {
     /// Starts one centre or two, with the test accounts and an open session.
     pub(super) fn start(binary: &Path, nodes: &'static [u64]) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let (mut timetable, mut flags) = (repository("deploy/demo/timetable.toml"), vec![]);
         if nodes.len() == 1 {
             timetable = folder.path().join("timetable.toml");
-            fs::write(&timetable, crate::sizes::ONE).unwrap();
+            fs::write(&timetable, crate::sizes::SINGLE_CENTRE_TIMETABLE).unwrap();
             flags.push("--single-centre");
         }
         flags.extend(["--nodes", "1"]);
@@ -75,7 +75,7 @@ impl Rig {
             .iter()
             .map(|node| folder.path().join(node.to_string()));
         let mut rig = Self {
-            cluster: Cluster::found_with(binary, &timetable, &flags),
+            cluster: Cluster::initialise_with_binary(binary, &timetable, &flags),
             nodes,
             disks: Disks {
                 mounted: mounted.collect(),
@@ -87,7 +87,7 @@ impl Rig {
             std::os::unix::fs::symlink(disk, rig.data(*node)).unwrap();
         }
         rig.power_on();
-        drop(Outside::of(&rig.cluster));
+        drop(GrpcClients::connect(&rig.cluster));
         rig
     }
 
@@ -140,7 +140,7 @@ impl Rig {
     }
 
     /// Arms a power cut of all nodes, triggered when the last node reaches this round's operation.
-    pub(super) fn arm(&self, aim: Aim, round: u64) -> JoinHandle<String> {
+    pub(super) fn arm(&self, aim: CutTarget, round: u64) -> JoinHandle<String> {
         let disks = &self.disks.mounted;
         switch::arm(disks.last().unwrap(), disks, aim, round)
     }
@@ -154,15 +154,15 @@ impl Rig {
     }
 
     /// Connects new gRPC clients to the running nodes.
-    pub(super) fn outside(&self) -> Outside {
+    pub(super) fn connect(&self) -> GrpcClients {
         let runtime = tokio::runtime::Runtime::new().unwrap();
         let folder = self.cluster.path("");
         let cluster = runtime.block_on(Box::pin(tests::Cluster::attach(&folder)));
-        Outside { runtime, cluster }
+        GrpcClients { runtime, cluster }
     }
 
     /// Approves an import of `count` accounts as the first operator, and starts it as the second.
-    pub(super) fn begin_import(&self, count: u32) -> Running {
+    pub(super) fn begin_import(&self, count: u32) -> RunningCommand {
         let demo = fs::read_to_string(repository("deploy/demo/accounts.csv")).unwrap();
         let verifier = demo.split('"').nth(1).unwrap();
         let mut accounts = "participant,id,class,name,email,card,card_password_phc\n".to_owned();
@@ -187,24 +187,26 @@ impl Rig {
     }
 
     /// Asserts that every acknowledged write is present, and that the audit trail verifies.
-    pub(super) fn assert_whole(&self, records: &[&Record]) {
-        let answers = records.iter().flat_map(|record| record.0.clone());
-        let record = Record(answers.collect());
+    pub(super) fn assert_nothing_lost(&self, records: &[&ClientHistory]) {
+        let responses = records.iter().flat_map(|record| record.0.clone());
+        let record = ClientHistory(responses.collect());
         assert!(record.acknowledged().next().is_some());
-        self.outside().has_kept(EAST, &record, |_| true);
+        self.connect().assert_writes_kept(EAST, &record, |_| true);
         self.cluster.expect(&["audit", "verify"], 0, &[]);
     }
 }
 
 /// Starts clients that create participants, each with this pause between two requests.
-pub(super) fn writers(outside: &Outside, pause_ms: u64) -> Recorder {
-    outside.runtime.block_on(async {
+pub(super) fn writers(grpc: &GrpcClients, pause_ms: u64) -> Recorder {
+    grpc.runtime.block_on(async {
         let pause = std::time::Duration::from_millis(pause_ms);
-        let mut clients = Recorder::start(&outside.cluster).await.pausing(pause);
+        let mut clients = Recorder::start(&grpc.cluster).await.pausing(pause);
         for letter in 'P'..='W' {
-            clients.enters_firms(letter, outside.cluster.operators(1).to_vec());
+            clients.creates_firms(letter, grpc.cluster.operators(1).to_vec());
         }
-        clients.acknowledged("writes", 8, Answer::is_firm).await;
+        clients
+            .acknowledged("writes", 8, ClientAttempt::is_firm)
+            .await;
         clients
     })
 }

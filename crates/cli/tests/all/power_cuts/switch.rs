@@ -16,7 +16,7 @@ use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
 use crate::cluster::repository;
 
 /// The time limit for the phase's first operation.
-const PATIENCE: Duration = Duration::from_secs(120);
+const PHASE_START_TIMEOUT: Duration = Duration::from_secs(120);
 /// A phase with fewer operations than expected is cut after this time.
 const PHASE_MAX: Duration = Duration::from_secs(3);
 /// Spreads consecutive rounds over a long phase. No `count` is a multiple of this stride.
@@ -25,7 +25,7 @@ const POLL: Duration = Duration::from_micros(50);
 
 /// Selects the file operations at which to cut, such as `remove wal/main.e1/000000000001.wal`.
 #[derive(Clone, Copy)]
-pub(super) struct Aim {
+pub(super) struct CutTarget {
     /// Counting starts at the first operation with this prefix.
     pub(super) after: Option<&'static str>,
     /// Only operations that contain one of these strings are counted.
@@ -92,7 +92,12 @@ impl Watcher {
 }
 
 /// Arms a power cut. The thread returns a description of the cut once all `disks` are off.
-pub(super) fn arm(watched: &Path, disks: &[PathBuf], aim: Aim, round: u64) -> JoinHandle<String> {
+pub(super) fn arm(
+    watched: &Path,
+    disks: &[PathBuf],
+    aim: CutTarget,
+    round: u64,
+) -> JoinHandle<String> {
     let mut switch = Command::new(repository("scripts/power"));
     let switch = switch.arg("armed").args(disks).stdin(Stdio::piped());
     let mut switch = switch.stdout(Stdio::piped()).spawn().unwrap();
@@ -109,7 +114,7 @@ pub(super) fn arm(watched: &Path, disks: &[PathBuf], aim: Aim, round: u64) -> Jo
         operations
     };
     std::thread::spawn(move || {
-        let (mut seen, mut deadline) = (Vec::new(), Instant::now() + PATIENCE);
+        let (mut seen, mut deadline) = (Vec::new(), Instant::now() + PHASE_START_TIMEOUT);
         while seen.len() as u64 <= round * STRIDE % aim.count && Instant::now() < deadline {
             std::thread::sleep(POLL);
             seen.extend(counted());

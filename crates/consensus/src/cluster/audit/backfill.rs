@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::TrailCatalog;
 use super::transfer::{PAGE, TrailId, TrailSource};
-use crate::cluster::audit::foreign;
+use crate::cluster::audit::audit_error;
 use crate::cluster::{Error, Node, blocking};
 use crate::storage::audit::{MainHistory, history};
 use crate::storage::layout;
@@ -44,7 +44,9 @@ impl PassTrigger {
         (has_begun && main.running().is_ok()).then(|| Self {
             epoch,
             sealed: sealed.map(|sealed| sealed.log.index).collect(),
-            reachable: peers.filter(|peer| node.monitor().hears(*peer)).collect(),
+            reachable: peers
+                .filter(|peer| node.monitor().is_reachable(*peer))
+                .collect(),
             has_branch: node.branch().is_some(),
         })
     }
@@ -87,7 +89,7 @@ impl<'n> BackfillPass<'n> {
     /// Tries every trail even if one fails, and returns the first error.
     async fn run(node: &'n Node, reachable: &[NodeId]) -> Result<(), Error> {
         let data = node.data().to_owned();
-        let former = blocking(move || Ok(layout::former_lives(&data)?)).await?;
+        let former = blocking(move || Ok(layout::former_node_ids(&data)?)).await?;
         let centre_of = |id| node.peers().get(id).map(|peer| peer.centre);
         let mut peers = reachable.to_vec();
         peers.sort_by_key(|peer| centre_of(*peer) != centre_of(node.id()));
@@ -139,11 +141,11 @@ impl<'n> BackfillPass<'n> {
             let id = TrailId::Line(line.clone());
             for source in &self.sources {
                 let rows = source.read(self.node.audit(), &id, from, count).await;
-                let rows = leading_to(rows.unwrap_or_default(), end);
+                let rows = chain_ending_at(rows.unwrap_or_default(), end);
                 if !rows.is_empty() {
                     let trails = self.node.trails.clone();
                     let store = move || history::store_earlier(&trails, &line, &rows);
-                    return blocking(move || store().map_err(foreign)).await;
+                    return blocking(move || store().map_err(audit_error)).await;
                 }
             }
         }
@@ -204,7 +206,7 @@ impl<'n> BackfillPass<'n> {
 }
 
 /// Returns the longest run of rows that is hash-chained to `head`.
-fn leading_to(mut rows: Vec<Row>, mut head: Head) -> Vec<Row> {
+fn chain_ending_at(mut rows: Vec<Row>, mut head: Head) -> Vec<Row> {
     rows.retain(|row| row.sequence < head.sequence);
     let mut start = rows.len();
     for row in rows.iter().rev() {
@@ -229,10 +231,10 @@ mod tests {
     #[test]
     fn only_rows_that_chain_to_the_known_head_are_accepted() {
         let all = rows(8);
-        assert_eq!(leading_to(all.clone(), all[5].head()), all[..6]);
-        assert_eq!(leading_to(all[..5].to_vec(), all[5].head()), []);
+        assert_eq!(chain_ending_at(all.clone(), all[5].head()), all[..6]);
+        assert_eq!(chain_ending_at(all[..5].to_vec(), all[5].head()), []);
         let mut altered = all.clone();
         altered[2].by = "somebody else".to_owned();
-        assert_eq!(leading_to(altered, all[5].head()), all[3..6]);
+        assert_eq!(chain_ending_at(altered, all[5].head()), all[3..6]);
     }
 }

@@ -8,7 +8,7 @@ use domain::audit::{Head, Row};
 use domain::schedule::session::Plan;
 use domain::{LineRef, SessionId};
 
-use crate::cluster::audit::foreign;
+use crate::cluster::audit::audit_error;
 use crate::cluster::{AuditTrails, Error, blocking};
 use crate::storage::audit::{Candidates, MainHistory, Selector, Trail, Trails};
 use crate::storage::{files, layout};
@@ -113,8 +113,9 @@ impl<'n> TrailCatalog<'n> {
     #[crate::boxed]
     pub async fn main_history(&self) -> Result<MainHistory, Error> {
         let (trails, origin, main) = (self.trails(), self.origin(), self.audit.local.main());
-        let (current, start) = (main.reference(), main.began_with());
-        blocking(move || MainHistory::trace(&trails, origin, current, start).map_err(foreign)).await
+        let (current, start) = (main.reference(), main.initial_audit_head());
+        blocking(move || MainHistory::trace(&trails, origin, current, start).map_err(audit_error))
+            .await
     }
 
     /// Reads at most `rows_max` rows of `history`, starting at `from`. Skips missing rows.
@@ -129,7 +130,7 @@ impl<'n> TrailCatalog<'n> {
         rows_max: usize,
     ) -> Result<Vec<Row>, Error> {
         let history = history.clone();
-        blocking(move || history.rows(from, rows_max).map_err(foreign)).await
+        blocking(move || history.rows(from, rows_max).map_err(audit_error)).await
     }
 
     /// Searches the main line's history from a sequence number on; see [`Trail::search`].
@@ -144,7 +145,7 @@ impl<'n> TrailCatalog<'n> {
         limit: usize,
     ) -> Result<Candidates, Error> {
         let history = self.main_history().await?;
-        blocking(move || history.search(from, &selector, limit).map_err(foreign)).await
+        blocking(move || history.search(from, &selector, limit).map_err(audit_error)).await
     }
 
     /// The branch trails whose evidence is on the main line. Sessions from before a restore are
@@ -209,7 +210,7 @@ impl<'n> TrailCatalog<'n> {
         let trail = self.trail_under(self.root_for(name)?, name.to_owned());
         let trail = trail.await?;
         let search = move || trail.search(from..u64::MAX, &selector, limit);
-        blocking(move || search().map_err(foreign)).await
+        blocking(move || search().map_err(audit_error)).await
     }
 
     pub(super) async fn rows_under(
@@ -220,14 +221,14 @@ impl<'n> TrailCatalog<'n> {
         rows_max: usize,
     ) -> Result<Vec<Row>, Error> {
         let trail = self.trail_under(root, name).await?;
-        blocking(move || trail.rows(from..u64::MAX, rows_max).map_err(foreign)).await
+        blocking(move || trail.rows(from..u64::MAX, rows_max).map_err(audit_error)).await
     }
 
     async fn trail_under(self, root: PathBuf, name: String) -> Result<Trail, Error> {
         let trails = self.trails();
         blocking(move || {
-            let trail = trails.existing(&root, &name).map_err(foreign)?;
-            trail.ok_or_else(|| absent(&name))
+            let trail = trails.existing(&root, &name).map_err(audit_error)?;
+            trail.ok_or_else(|| no_such_trail(&name))
         })
         .await
     }
@@ -236,7 +237,7 @@ impl<'n> TrailCatalog<'n> {
     fn root_for(self, name: &str) -> Result<PathBuf, Error> {
         match is_copied(name) {
             true => Ok(layout::audit_root(self.audit.local.data())),
-            false => Err(absent(name)),
+            false => Err(no_such_trail(name)),
         }
     }
 
@@ -294,7 +295,7 @@ impl<'n> TrailCatalog<'n> {
     }
 }
 
-fn absent(name: &str) -> Error {
+fn no_such_trail(name: &str) -> Error {
     Error::Branch(format!("this node has no audit trail {name:?}"))
 }
 

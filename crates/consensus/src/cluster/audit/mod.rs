@@ -22,10 +22,10 @@ use domain::schedule::session::Evidence;
 use domain::{LineId, LineRef, NodeId};
 use proto::peer::v1 as peer;
 
-use crate::cluster::audit::transfer::{FETCH_MAX, PAGE, TrailId, TrailSource};
+use crate::cluster::audit::transfer::{FETCH_TIMEOUT, PAGE, TrailId, TrailSource};
 use crate::cluster::{Branches, Error, LocalNode, OrderStore, PeerMonitor, blocking};
-use crate::replication::{Line, PATIENCE, wire};
-use crate::storage::audit::{self, Backups, Candidates, Selector, Trail};
+use crate::replication::{DEFAULT_TIMEOUT, Line, wire};
+use crate::storage::audit::{self, BackupTimes, Candidates, Selector, Trail};
 use crate::storage::{export, layout};
 
 /// Reads this node's audit trails, and copies missing records from peers.
@@ -95,13 +95,13 @@ impl AuditTrails {
     /// `Branch` when no reachable node has that row.
     #[crate::boxed]
     pub async fn closed_branch_rows(&self, branch: &LineRef, from: u64) -> Result<Vec<Row>, Error> {
-        let unbroken = |rows: Vec<Row>| {
+        let contiguous = |rows: Vec<Row>| {
             let numbered = rows.into_iter().zip(from..);
             let rows = numbered.map_while(|(row, at)| (row.sequence == at).then_some(row));
             Some(rows.collect::<Vec<Row>>()).filter(|rows| !rows.is_empty())
         };
         let local = self.audit_rows(branch, from, PAGE as usize).await;
-        if let Some(rows) = local.ok().and_then(unbroken) {
+        if let Some(rows) = local.ok().and_then(contiguous) {
             return Ok(rows);
         }
         let peers = self
@@ -110,10 +110,10 @@ impl AuditTrails {
             .others()
             .into_iter()
             .map(|peer| peer.node);
-        for peer in peers.filter(|peer| self.monitor.hears(*peer)) {
+        for peer in peers.filter(|peer| self.monitor.is_reachable(*peer)) {
             let fetch = self.fetch_audit(branch, from, PAGE, peer);
-            if let Ok(Ok(rows)) = tokio::time::timeout(PATIENCE, fetch).await
-                && let Some(rows) = unbroken(rows)
+            if let Ok(Ok(rows)) = tokio::time::timeout(DEFAULT_TIMEOUT, fetch).await
+                && let Some(rows) = contiguous(rows)
             {
                 return Ok(rows);
             }
@@ -164,7 +164,7 @@ impl AuditTrails {
                 let trail = trail.clone();
                 let whole = rows.len() == usize::try_from(wanted).unwrap_or(usize::MAX);
                 if whole
-                    && blocking(move || trail.fill(&rows).map_err(foreign))
+                    && blocking(move || trail.fill(&rows).map_err(audit_error))
                         .await
                         .is_ok()
                 {
@@ -185,7 +185,7 @@ impl AuditTrails {
     /// Opens a line's trail, whether or not the line is running.
     async fn trail(&self, line: &LineRef) -> Result<Trail, Error> {
         let (trails, line) = (self.local.trails.clone(), line.clone());
-        blocking(move || trails.of(&line).map_err(foreign)).await
+        blocking(move || trails.for_line(&line).map_err(audit_error)).await
     }
 
     async fn existing_trail(&self, line: &LineRef) -> Result<Trail, Error> {
@@ -213,7 +213,7 @@ impl AuditTrails {
         blocking(move || {
             trail
                 .rows(from_sequence..u64::MAX, rows_max)
-                .map_err(foreign)
+                .map_err(audit_error)
         })
         .await
     }
@@ -232,7 +232,7 @@ impl AuditTrails {
     ) -> Result<Candidates, Error> {
         let trail = self.existing_trail(line).await?;
         let search = move || trail.search(from..u64::MAX, &selector, limit);
-        blocking(move || search().map_err(foreign)).await
+        blocking(move || search().map_err(audit_error)).await
     }
 
     /// Opens the audit trail that records reads at this node. Blocks.
@@ -241,7 +241,9 @@ impl AuditTrails {
     /// `Damaged`, with the file and the row.
     pub fn read_log(&self) -> Result<Trail, audit::Error> {
         let name = format!("{}.{}", layout::READS, self.local.id());
-        self.local.trails.at(layout::reads(self.local.data()), name)
+        self.local
+            .trails
+            .in_folder(layout::reads(self.local.data()), name)
     }
 
     /// The damage that the background verification found in a running line's trail, if any.
@@ -252,7 +254,7 @@ impl AuditTrails {
 
     /// The backups that the main line's audit trail has recorded.
     #[must_use]
-    pub fn backups(&self) -> Backups {
+    pub fn backups(&self) -> BackupTimes {
         self.local.main().inner.shared.audit().backups()
     }
 
@@ -298,7 +300,7 @@ impl AuditTrails {
         let trail = branch.inner.shared.audit().clone();
         let rows = blocking(move || {
             // Fsync first: the rollover deletes the log from which these rows could be rebuilt.
-            trail.sync().map_err(foreign)?;
+            trail.sync().map_err(audit_error)?;
             match trail.missing().first() {
                 None => own_rows(&trail),
                 Some(gap) => Err(Error::Branch(format!(
@@ -338,7 +340,7 @@ impl AuditTrails {
             forgotten: BTreeMap::new(),
             accounts: 0,
             must_repeat: Vec::new(),
-            revocations: revocation::of_branch(&state).cloned().collect(),
+            revocations: revocation::branch_lists(&state).cloned().collect(),
         };
         let counted = rows.iter();
         evidence.count(counted.take_while(|row| row.sequence <= closed.sequence));
@@ -354,7 +356,7 @@ impl AuditTrails {
         let trail = self.existing_trail(line).await?;
         blocking(move || {
             let head = trail.head();
-            trail.sync().map_err(foreign)?;
+            trail.sync().map_err(audit_error)?;
             match trail.missing().first() {
                 None => Ok(head),
                 Some(gap) => Err(Error::Branch(format!(
@@ -382,12 +384,12 @@ impl AuditTrails {
         let request = peer::GetBranchEvidenceRequest {
             line: Some(wire::line_ref(branch)),
         };
-        let answer = tokio::time::timeout(FETCH_MAX, client.get_branch_evidence(request))
+        let response = tokio::time::timeout(FETCH_TIMEOUT, client.get_branch_evidence(request))
             .await
             .map_err(|_| failed("the request took too long"))?
             .map_err(|status| failed(status.message()))?
             .into_inner();
-        encoding::decode(&answer.evidence).map_err(|error| failed(&error.to_string()))
+        encoding::decode(&response.evidence).map_err(|error| failed(&error.to_string()))
     }
 }
 
@@ -397,7 +399,7 @@ fn own_rows(trail: &Trail) -> Result<Vec<Row>, Error> {
     let mut from = 0;
     loop {
         let page = usize::try_from(PAGE).unwrap_or(usize::MAX);
-        let found = trail.rows(from..u64::MAX, page).map_err(foreign)?;
+        let found = trail.rows(from..u64::MAX, page).map_err(audit_error)?;
         let Some(last) = found.last() else {
             break;
         };
@@ -412,6 +414,6 @@ fn own_rows(trail: &Trail) -> Result<Vec<Row>, Error> {
     Ok(rows)
 }
 
-pub(crate) fn foreign(error: audit::Error) -> Error {
+pub(crate) fn audit_error(error: audit::Error) -> Error {
     Error::Branch(error.to_string())
 }

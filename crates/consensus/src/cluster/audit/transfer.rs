@@ -10,7 +10,7 @@ use proto::peer::v1 as peer;
 use tonic::{Code, Status};
 
 use super::{StoredTrail, TrailCatalog};
-use crate::cluster::audit::foreign;
+use crate::cluster::audit::audit_error;
 use crate::cluster::{AuditTrails, Error, blocking};
 use crate::replication::wire;
 use crate::storage::layout;
@@ -18,9 +18,9 @@ use crate::storage::layout;
 /// The number of rows that are read or fetched at once.
 pub(crate) const PAGE: u32 = 4096;
 /// The timeout for one request to a peer.
-pub(crate) const FETCH_MAX: Duration = Duration::from_secs(30);
+pub(crate) const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum number of rows in one stream message.
-const ROWS_EACH: usize = 256;
+const ROWS_PER_MESSAGE: usize = 256;
 /// The maximum number of rows in one response.
 const ROWS_MAX: u32 = 100_000;
 
@@ -147,7 +147,7 @@ impl TrailSource {
             }
             Ok::<Vec<Row>, Status>(rows)
         };
-        tokio::time::timeout(FETCH_MAX, fetch)
+        tokio::time::timeout(FETCH_TIMEOUT, fetch)
             .await
             .map_err(|_| self.failed("the request took too long"))?
             .map_err(|status| self.failed(status.message()))
@@ -169,7 +169,7 @@ impl TrailSource {
         let request = peer::ListFinishedTrailsRequest {
             cluster: audit.local.cluster().0.to_vec().into(),
         };
-        match tokio::time::timeout(FETCH_MAX, client.list_finished_trails(request)).await {
+        match tokio::time::timeout(FETCH_TIMEOUT, client.list_finished_trails(request)).await {
             Ok(Ok(response)) => {
                 let trails = response.into_inner().trails.into_iter();
                 Ok(trails.filter_map(FinishedTrail::from_message).collect())
@@ -190,7 +190,7 @@ impl TrailSource {
     ) -> Result<(), Error> {
         let (trails, name) = (audit.local.trails.clone(), id.name());
         let folder = layout::audit_root(audit.local.data()).join(&name);
-        let trail = blocking(move || trails.at(folder, name).map_err(foreign)).await?;
+        let trail = blocking(move || trails.in_folder(folder, name).map_err(audit_error)).await?;
         loop {
             // A hole is filled from its end, so that the row after each page verifies it.
             let hole = trail.missing().pop().filter(|hole| hole.end > first);
@@ -220,12 +220,12 @@ impl TrailSource {
                     None => trail.append_copied(&rows, &head),
                 };
                 trail.close_file();
-                stored.map_err(foreign)
+                stored.map_err(audit_error)
             })
             .await?;
         }
         blocking(move || {
-            trail.sync().map_err(foreign)?;
+            trail.sync().map_err(audit_error)?;
             match trail.holds(first, &head) {
                 true => Ok(()),
                 false => Err(self.failed("the local trail belongs to a different hash chain")),
@@ -259,7 +259,7 @@ pub(crate) async fn serve(
             .map(|row| encoding::encode(row).into())
             .collect(),
     };
-    Ok(rows.chunks(ROWS_EACH).map(part).collect())
+    Ok(rows.chunks(ROWS_PER_MESSAGE).map(part).collect())
 }
 
 /// Handles a peer's `ListFinishedTrails` request.

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use domain::topology::promotion::{Certificate, SealId};
+use domain::topology::promotion::{FreezeId, PromotionOrder};
 use serde::{Deserialize, Serialize};
 
 use crate::storage::identity::{self, Error};
@@ -15,18 +15,18 @@ pub struct Freeze {
     /// The epoch that the promotion will start.
     pub epoch: u64,
     /// The id by which a promotion order refers to this freeze.
-    pub id: SealId,
+    pub id: FreezeId,
 }
 
 /// A node's durable promises about epochs, stored in the `standing` file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Standing {
+pub struct EpochStanding {
     /// The node's freeze, if any. It remains set after a promotion order is accepted.
     pub sealed: Option<Freeze>,
     /// The last promotion order that the node accepted.
-    pub accepted: Option<Certificate>,
+    pub accepted: Option<PromotionOrder>,
     /// A different order for the same epoch. It stops the node until operators issue a new order.
-    pub conflicting: Option<Certificate>,
+    pub conflicting: Option<PromotionOrder>,
     /// The epoch of an order for this node's centre that continues a different line from the node's
     /// own. Orders up to this epoch fence the node.
     #[serde(default)]
@@ -36,13 +36,13 @@ pub struct Standing {
     pub joined: u64,
 }
 
-impl Standing {
+impl EpochStanding {
     /// The lowest epoch in which this node may take part.
     #[must_use]
     pub fn epoch(&self) -> u64 {
         let sealed = self.sealed.map_or(0, |seal| seal.epoch);
         let accepted = self.accepted.as_ref();
-        sealed.max(accepted.map_or(0, |certificate| certificate.terms.epoch))
+        sealed.max(accepted.map_or(0, |order| order.terms.epoch))
     }
 
     /// Whether this node must keep a main line of `epoch` stopped.
@@ -67,7 +67,7 @@ fn path(data: &Path) -> PathBuf {
 ///
 /// # Errors
 /// `Damaged`. The node must not start then, because its promises are unknown.
-pub fn read(data: &Path) -> Result<Standing, Error> {
+pub fn read(data: &Path) -> Result<EpochStanding, Error> {
     Ok(identity::read_record(&path(data), CONTEXT)?.unwrap_or_default())
 }
 
@@ -75,6 +75,6 @@ pub fn read(data: &Path) -> Result<Standing, Error> {
 ///
 /// # Errors
 /// File system errors. The previous promises then remain in force.
-pub fn write(data: &Path, standing: &Standing) -> Result<(), Error> {
+pub fn write(data: &Path, standing: &EpochStanding) -> Result<(), Error> {
     identity::write_record(&path(data), CONTEXT, standing)
 }

@@ -11,13 +11,13 @@ use std::time::Duration;
 use domain::primitives::encoding;
 use domain::topology::centre::Centres;
 use domain::topology::cluster::Founding;
-use domain::topology::promotion::Certificate;
+use domain::topology::promotion::PromotionOrder;
 use domain::{CentreName, NodeId};
 use futures::future::join_all;
 use proto::peer::v1 as peer;
 use tonic::{Code, Status};
 
-use crate::cluster::failover::standing::{self, Standing};
+use crate::cluster::failover::standing::{self, EpochStanding};
 use crate::cluster::membership::Membership;
 use crate::cluster::membership::rollback::{self, RolledBack};
 use crate::cluster::{Error, blocking};
@@ -26,28 +26,28 @@ use crate::replication::transport::peers::{Dialer, Peer};
 use crate::replication::transport::versions::Versions;
 use crate::storage::{FIRST_EPOCH, files, identity, layout, store};
 
-const ANSWER_MAX: Duration = Duration::from_secs(1);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often a node without an id repeats its join request.
-const ASK_EVERY: Duration = Duration::from_secs(1);
+const RETRY_EVERY: Duration = Duration::from_secs(1);
 
 /// A peer's response to a join request.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct JoinAnswer {
+struct JoinReply {
     /// The joining node's id. `None` if no node is registered in its slot.
     node: Option<NodeId>,
     epoch: u64,
-    certificate: Option<Certificate>,
+    order: Option<PromotionOrder>,
     nodes: Vec<Peer>,
     had_log: bool,
 }
 
 /// The nodes in the bootstrap record. A joining node contacts these and any configured peers.
-pub(crate) fn founders(founding: &Founding) -> Vec<Peer> {
-    peers_of(&Centres::founded(founding))
+pub(crate) fn bootstrap_peers(founding: &Founding) -> Vec<Peer> {
+    peers_of(&Centres::initial(founding))
 }
 
 /// The only node that may bootstrap the cluster: the primary's node with the lowest id.
-pub(crate) fn first(founding: &Founding) -> Option<NodeId> {
+pub(crate) fn bootstrap_node(founding: &Founding) -> Option<NodeId> {
     founding.primary.nodes.iter().map(|node| node.id).min()
 }
 
@@ -66,7 +66,7 @@ fn peers_of(centres: &Centres) -> Vec<Peer> {
 /// Returns this node's id and its initial peer directory. With an empty folder, waits until a peer
 /// reports the id. Only the bootstrap node proceeds without a response, so that a new cluster can
 /// start.
-pub(crate) async fn settle(
+pub(crate) async fn resolve_id(
     data: &Path,
     place: NodeId,
     founding: &Founding,
@@ -75,12 +75,12 @@ pub(crate) async fn settle(
     others: Vec<Peer>,
 ) -> Result<(NodeId, Vec<Peer>), Error> {
     let data = data.to_owned();
-    let mut directory = founders(founding);
+    let mut directory = bootstrap_peers(founding);
     directory.extend(others);
     let connect = || {
-        let asked = directory.clone().into_iter();
-        let asked = asked.filter(|peer| peer.node.place() != place);
-        Peers::new(founding.cluster, place, dialer.clone(), versions, asked)
+        let peers = directory.clone().into_iter();
+        let peers = peers.filter(|peer| peer.node.slot() != place);
+        Peers::new(founding.cluster, place, dialer.clone(), versions, peers)
     };
     let rolled_back = {
         let data = data.clone();
@@ -95,48 +95,48 @@ pub(crate) async fn settle(
     }
     let owner = {
         let data = data.clone();
-        blocking(move || Ok(identity::of(&data)?)).await?
+        blocking(move || Ok(identity::owner(&data)?)).await?
     };
     let former = {
         let data = data.clone();
-        blocking(move || Ok(layout::former_lives(&data)?)).await?
+        blocking(move || Ok(layout::former_node_ids(&data)?)).await?
     };
     // A wiped node has lost its promises, so it must not reuse a former id or bootstrap.
-    let is_first = former.is_empty() && first(founding) == Some(place);
+    let is_first = former.is_empty() && bootstrap_node(founding) == Some(place);
     if let Some(owner) = owner {
         // A folder of another cluster or slot is rejected later, when it is claimed.
-        let same_place = owner.place() == place;
+        let same_place = owner.slot() == place;
         return Ok((if same_place { owner } else { place }, directory));
     }
     let peers = connect()?;
-    let mut pace = tokio::time::interval(ASK_EVERY);
+    let mut pace = tokio::time::interval(RETRY_EVERY);
     loop {
         pace.tick().await;
-        let mut told = ask(&peers, place).await;
-        let named = told.iter().filter_map(|told| told.node).max();
+        let mut reply = request_join(&peers, place).await;
+        let named = reply.iter().filter_map(|reply| reply.node).max();
         if let Some(node) = named.filter(|node| former.contains(node)) {
             // A promotion may have dropped the entry that replaced this node.
             tracing::warn!(
                 "peers still list this node's former id; if this persists, {}",
-                lost_disk(node)
+                lost_disk_message(node)
             );
         }
         // A peer that reports a former id has not seen the replacement yet.
-        told.retain(|told| told.node.is_none_or(|node| !former.contains(&node)));
-        let lost = told.iter().find(|told| told.had_log);
-        if let Some(node) = lost.and_then(|told| told.node) {
+        reply.retain(|reply| reply.node.is_none_or(|node| !former.contains(&node)));
+        let lost = reply.iter().find(|reply| reply.had_log);
+        if let Some(node) = lost.and_then(|reply| reply.node) {
             // This id's votes were lost with the disk, so rejoining could cause a double vote.
-            tracing::error!("{}", lost_disk(node));
+            tracing::error!("{}", lost_disk_message(node));
             continue;
         }
-        let told = told.into_iter().max_by_key(|told| told.epoch);
-        let node = told.as_ref().and_then(|told| told.node);
-        match (told, node) {
-            (Some(told), Some(node)) => {
-                if told.epoch > FIRST_EPOCH || node != place {
-                    take(&data, &told).await?;
+        let reply = reply.into_iter().max_by_key(|reply| reply.epoch);
+        let node = reply.as_ref().and_then(|reply| reply.node);
+        match (reply, node) {
+            (Some(reply), Some(node)) => {
+                if reply.epoch > FIRST_EPOCH || node != place {
+                    store_reply(&data, &reply).await?;
                 }
-                return Ok((node, told.nodes));
+                return Ok((node, reply.nodes));
             }
             // Either the cluster is new, or this disk was lost. `service` detects the second case.
             (None, _) if is_first => return Ok((place, directory)),
@@ -154,13 +154,16 @@ pub(crate) async fn settle(
 #[must_use]
 pub fn needs_id(data: &Path) -> bool {
     let wiping = identity::read_record::<NodeId>(&data.join(WIPING), WIPING_CONTEXT);
-    matches!(identity::of(data), Ok(None)) || matches!(wiping, Ok(Some(_)))
+    matches!(identity::owner(data), Ok(None)) || matches!(wiping, Ok(Some(_)))
 }
 
 /// Wipes a rolled-back folder if operators have replaced its node, and fails otherwise.
 async fn wipe_if_replaced(data: &Path, found: RolledBack, peers: &Peers) -> Result<(), Error> {
-    let answers = ask(peers, found.node.place()).await;
-    if !answers.iter().any(|answer| answer.node > Some(found.node)) {
+    let responses = request_join(peers, found.node.slot()).await;
+    if !responses
+        .iter()
+        .any(|response| response.node > Some(found.node))
+    {
         return Err(found.into());
     }
     let data = data.to_owned();
@@ -172,7 +175,7 @@ async fn wipe_if_replaced(data: &Path, found: RolledBack, peers: &Peers) -> Resu
 }
 
 /// The message for the operator when a node has lost its disk.
-pub(crate) fn lost_disk(node: NodeId) -> String {
+pub(crate) fn lost_disk_message(node: NodeId) -> String {
     format!(
         "the disk of node {node} is lost, so it cannot rejoin under this id; run \
              tidemark node replace {node}"
@@ -180,11 +183,11 @@ pub(crate) fn lost_disk(node: NodeId) -> String {
 }
 
 /// Stores the epoch and the promotion order from a join response.
-async fn take(data: &Path, told: &JoinAnswer) -> Result<(), Error> {
-    let standing = Standing {
-        accepted: told.certificate.clone(),
-        joined: told.epoch,
-        ..Standing::default()
+async fn store_reply(data: &Path, reply: &JoinReply) -> Result<(), Error> {
+    let standing = EpochStanding {
+        accepted: reply.order.clone(),
+        joined: reply.epoch,
+        ..EpochStanding::default()
     };
     let data = data.to_owned();
     blocking(move || {
@@ -195,66 +198,66 @@ async fn take(data: &Path, told: &JoinAnswer) -> Result<(), Error> {
 }
 
 /// Sends a join request to every peer, and returns the responses.
-async fn ask(peers: &Peers, place: NodeId) -> Vec<JoinAnswer> {
-    let asked = peers.others().into_iter().map(|peer| async move {
+async fn request_join(peers: &Peers, place: NodeId) -> Vec<JoinReply> {
+    let requests = peers.others().into_iter().map(|peer| async move {
         let mut client = peers.client(peer.node)?;
         let request = peer::JoinRequest {
             cluster: peers.cluster().0.to_vec().into(),
             place: place.0,
         };
-        let answer = tokio::time::timeout(ANSWER_MAX, client.join(request)).await;
-        let answer = match answer.ok()? {
+        let response = tokio::time::timeout(JOIN_TIMEOUT, client.join(request)).await;
+        let response = match response.ok()? {
             // The slot is not registered. A response from a peer with a later epoch overrides this.
             Err(status) if status.code() == Code::PermissionDenied => {
-                return Some(JoinAnswer::default());
+                return Some(JoinReply::default());
             }
-            answer => answer.ok()?,
+            response => response.ok()?,
         };
-        match read(answer.into_inner()) {
-            Ok(told) => Some(told),
+        match read(response.into_inner()) {
+            Ok(reply) => Some(reply),
             Err(error) => {
                 tracing::warn!(node = %peer.node, %error, "cannot decode a peer's join response");
                 None
             }
         }
     });
-    join_all(asked).await.into_iter().flatten().collect()
+    join_all(requests).await.into_iter().flatten().collect()
 }
 
-fn read(answer: peer::JoinResponse) -> Result<JoinAnswer, Status> {
+fn read(response: peer::JoinResponse) -> Result<JoinReply, Status> {
     let malformed = |error: &dyn std::fmt::Display| Status::data_loss(error.to_string());
-    let certificate = match answer.certificate.as_ref() {
+    let order = match response.certificate.as_ref() {
         [] => None,
         bytes => Some(encoding::decode(bytes).map_err(|error| malformed(&error))?),
     };
-    let nodes = answer.nodes.into_iter().map(|node| {
+    let nodes = response.nodes.into_iter().map(|node| {
         Ok(Peer {
             node: NodeId(node.node),
             centre: CentreName::parse(&node.centre).map_err(|error| malformed(&error))?,
             address: node.address,
         })
     });
-    Ok(JoinAnswer {
-        node: (answer.node != 0).then_some(NodeId(answer.node)),
-        epoch: answer.epoch,
-        certificate,
+    Ok(JoinReply {
+        node: (response.node != 0).then_some(NodeId(response.node)),
+        epoch: response.epoch,
+        order,
         nodes: nodes.collect::<Result<_, Status>>()?,
-        had_log: answer.had_log,
+        had_log: response.had_log,
     })
 }
 
 impl Membership {
     /// Builds the response to a join request for this slot.
-    pub(crate) fn told(&self, place: NodeId) -> Result<peer::JoinResponse, Status> {
+    pub(crate) fn join_response(&self, place: NodeId) -> Result<peer::JoinResponse, Status> {
         let main = self.local.main();
         let state = main.state();
         let epoch = main.reference().epoch;
         let centres = match state.centres() {
             Some(centres) => Some(centres.clone()).filter(|_| state.header().epoch == epoch),
             // Before bootstrap, use the centres in the bootstrap record.
-            None => (epoch == FIRST_EPOCH).then(|| Centres::founded(self.local.founding())),
+            None => (epoch == FIRST_EPOCH).then(|| Centres::initial(self.local.founding())),
         };
-        let (Some(centres), false) = (centres, self.failover.stands_still()) else {
+        let (Some(centres), false) = (centres, self.failover.is_stopped_for_promotion()) else {
             return Err(Status::unavailable("this node has no running main line"));
         };
         let certificate = self.failover.standing().accepted;
@@ -269,14 +272,14 @@ impl Membership {
             centre: node.centre.to_string(),
             address: node.address,
         });
-        let node = centres.at_place(place).map(|node| node.id);
+        let node = centres.node_in_slot(place).map(|node| node.id);
         Ok(peer::JoinResponse {
             node: node.map_or(0, |node| node.0),
             had_log: node.is_some_and(|node| self.has_seen(node)),
             // Report 0 before bootstrap, so that the response of a bootstrapped peer wins.
             epoch: state.centres().map_or(0, |_| epoch),
             certificate: certificate
-                .map(|one| encoding::encode(&one).into())
+                .map(|order| encoding::encode(&order).into())
                 .unwrap_or_default(),
             nodes: nodes.collect(),
         })
@@ -290,7 +293,7 @@ impl Membership {
         };
         // Skip a retired id whose slot is in use again: that machine is another node.
         let gone = centres.retired.iter().filter_map(|(node, was)| {
-            let left = centres.at_place(*node).is_none();
+            let left = centres.node_in_slot(*node).is_none();
             left.then(|| Peer {
                 node: *node,
                 centre: was.centre.clone(),
@@ -298,21 +301,21 @@ impl Membership {
             })
         });
         // Keep only the latest retired id of each slot.
-        let gone: BTreeMap<NodeId, Peer> = gone.map(|peer| (peer.node.place(), peer)).collect();
+        let gone: BTreeMap<NodeId, Peer> = gone.map(|peer| (peer.node.slot(), peer)).collect();
         self.local
             .peers()
-            .follow(peers_of(centres), gone.into_values().collect());
+            .replace_all(peers_of(centres), gone.into_values().collect());
     }
 
     /// The id that has replaced this node's, as reported by a peer that runs a main line of this
     /// node's epoch or a later one.
-    pub(crate) fn another_life_heard(&self) -> Option<NodeId> {
+    pub(crate) fn reported_replacement(&self) -> Option<NodeId> {
         let epoch = self
             .failover
             .standing()
             .epoch()
             .max(self.local.main().reference().epoch);
-        let lives = self.monitor.lives_heard(epoch).into_iter();
+        let lives = self.monitor.reported_slot_ids(epoch).into_iter();
         lives.filter(|node| *node > self.local.id()).max()
     }
 

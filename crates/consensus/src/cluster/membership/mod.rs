@@ -19,7 +19,7 @@ pub use self::join::needs_id;
 use self::seen::SeenNodes;
 use crate::cluster::{Failover, LocalNode, Node, PeerMonitor};
 use crate::replication::line::Error;
-use crate::replication::{Line, PATIENCE};
+use crate::replication::{DEFAULT_TIMEOUT, Line};
 
 /// Tracks which nodes belong to the cluster, and handles join requests.
 pub struct Membership {
@@ -28,7 +28,7 @@ pub struct Membership {
     failover: Failover,
     seen: SeenNodes,
     /// Set to the id that replaces this node's, once its data has been marked for wiping.
-    pub(super) another_life: watch::Sender<Option<NodeId>>,
+    pub(super) replacement_id: watch::Sender<Option<NodeId>>,
 }
 
 impl Membership {
@@ -43,7 +43,7 @@ impl Membership {
             monitor: Arc::clone(monitor),
             failover: failover.clone(),
             seen,
-            another_life: watch::Sender::new(None),
+            replacement_id: watch::Sender::new(None),
         }
     }
 
@@ -51,20 +51,21 @@ impl Membership {
     /// nodes may stop at once, but remain voters until the new nodes catch up. So if any new voter
     /// must catch up, more than half of the current voters must stay and be reachable.
     #[must_use]
-    pub fn goes_on_through(&self, change: &Change) -> bool {
+    pub fn keeps_quorum_during(&self, change: &Change) -> bool {
         let main = self.local.main();
         let state = main.state();
         let Some(centres) = state.centres() else {
             return true;
         };
         let (voters, voting) = (main.group().membership().voters, centres.voting());
-        let goes = |node: &NodeId| change.remove.contains(node) || centres.of_node(*node).is_none();
-        let comes = |node: &NodeId| !goes(node) && !voters.contains(node);
+        let leaves =
+            |node: &NodeId| change.remove.contains(node) || centres.of_node(*node).is_none();
+        let joins = |node: &NodeId| !leaves(node) && !voters.contains(node);
         let is_waited_for = (change.centre == voting.name && !change.add.is_empty())
-            || voting.nodes.iter().any(|node| comes(&node.id));
+            || voting.nodes.iter().any(|node| joins(&node.id));
         let stay = voters
             .iter()
-            .filter(|voter| !goes(voter) && self.monitor.hears(**voter));
+            .filter(|voter| !leaves(voter) && self.monitor.is_reachable(**voter));
         let stay = stay.count();
         !is_waited_for || 2 * stay > voters.len()
     }
@@ -72,14 +73,14 @@ impl Membership {
     /// Resolves with the new id once this node was replaced and its data is marked for wiping. The
     /// caller must then reopen the node.
     #[crate::boxed]
-    pub async fn another_life(&self) -> NodeId {
-        let mut life = self.another_life.subscribe();
+    pub async fn replacement_id(&self) -> NodeId {
+        let mut new_id = self.replacement_id.subscribe();
         loop {
-            if let Some(id) = *life.borrow_and_update() {
+            if let Some(id) = *new_id.borrow_and_update() {
                 return id;
             }
             // Cannot fail, because `self` owns the sender.
-            let _closed = life.changed().await;
+            let _closed = new_id.changed().await;
         }
     }
 }
@@ -87,7 +88,7 @@ impl Membership {
 /// Completes a membership change; the leader calls this repeatedly. Proposes `NodesSettled` once
 /// the secondary's old and new majorities have the change. Then removes learners that belong to no
 /// centre.
-pub(crate) async fn settle(node: &Node, main: &Line) -> Result<(), Error> {
+pub(crate) async fn complete_change(node: &Node, main: &Line) -> Result<(), Error> {
     let state = main.state();
     let Some(centres) = state.centres() else {
         return Ok(());
@@ -104,18 +105,19 @@ pub(crate) async fn settle(node: &Node, main: &Line) -> Result<(), Error> {
     if members.joint {
         return Ok(());
     }
-    let strangers = members.learners.iter().copied();
-    let strangers = strangers.filter(|learner| centres.of_node(*learner).is_none());
-    let strangers: BTreeSet<NodeId> = strangers.collect();
-    if strangers.is_empty() {
+    let unregistered = members.learners.iter().copied();
+    let unregistered = unregistered.filter(|learner| centres.of_node(*learner).is_none());
+    let unregistered: BTreeSet<NodeId> = unregistered.collect();
+    if unregistered.is_empty() {
         return Ok(());
     }
     // The applied state may be stale, so confirm it before removing any node.
-    main.lead_and_apply(Instant::now() + PATIENCE).await?;
+    main.lead_and_apply(Instant::now() + DEFAULT_TIMEOUT)
+        .await?;
     if main.state().centres() != Some(centres) {
         return Ok(());
     }
-    let nodes: Vec<String> = strangers.iter().map(ToString::to_string).collect();
+    let nodes: Vec<String> = unregistered.iter().map(ToString::to_string).collect();
     tracing::info!(nodes = %nodes.join(","), "removing learners that no longer belong to a centre");
-    main.group().remove(&strangers).await
+    main.group().remove(&unregistered).await
 }

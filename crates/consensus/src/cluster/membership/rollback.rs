@@ -140,7 +140,7 @@ pub(crate) async fn admit(node: &Node, vote: &Vote) -> Result<(), Status> {
     let sender = NodeId(vote.leader_id.node_id);
     if !node.disk.opened_empty() {
         let first = *lock(&guard.first_contact)
-            .entry(sender.place())
+            .entry(sender.slot())
             .or_insert_with(Instant::now);
         let mut check = guard.check.subscribe();
         let compared =
@@ -163,13 +163,13 @@ pub(crate) fn detect(node: &Node) -> Option<RolledBack> {
 
 fn reports(node: &Node) -> Vec<peer::GetNodeStatusResponse> {
     let peers = node.peers().others().into_iter();
-    let heard = peers.filter_map(|peer| node.monitor().heard().from(peer.node));
-    heard.map(|(_, report)| report).collect()
+    let statuses = peers.filter_map(|peer| node.monitor().statuses().latest(peer.node));
+    statuses.map(|(_, report)| report).collect()
 }
 
 fn compare(node: &Node, reports: &[peer::GetNodeStatusResponse]) -> Option<RolledBack> {
     let (_, last) = node.main().inner.shared.log().bounds();
-    if last.is_none() && node.has_yet_to_begin() {
+    if last.is_none() && node.is_empty_bootstrap_node() {
         // An empty first node refuses Raft messages anyway, and waits to be replaced (`join`).
         return None;
     }
@@ -178,7 +178,7 @@ fn compare(node: &Node, reports: &[peer::GetNodeStatusResponse]) -> Option<Rolle
         let own = report
             .peer_progress
             .iter()
-            .find(|of| of.node == node.id().0);
+            .find(|entry| entry.node == node.id().0);
         own.is_some_and(|own| own.batches > node.disk.batches())
             || lines.any(|line| lacks_acknowledged_entry(&line, node.id(), report))
     })?;
@@ -189,7 +189,7 @@ fn compare(node: &Node, reports: &[peer::GetNodeStatusResponse]) -> Option<Rolle
 }
 
 fn lacks_acknowledged_entry(line: &Line, me: NodeId, report: &peer::GetNodeStatusResponse) -> bool {
-    let named = Some(line.named());
+    let named = Some(line.wire_ref());
     let statuses = report.lines.iter().filter(|status| status.line == named);
     let mut acknowledged = statuses.flat_map(|status| &status.acknowledged);
     let own = acknowledged.find(|of| of.node == me.0);
@@ -209,14 +209,14 @@ fn lacks_acknowledged_entry(line: &Line, me: NodeId, report: &peer::GetNodeStatu
 /// Checks every report and records peers' progress, for as long as the node runs.
 pub(crate) async fn watch(node: Node) {
     let guard = &node.rollback();
-    let mut heard = node.monitor().heard().watch();
+    let mut status_changes = node.monitor().statuses().watch();
     if !node.disk.opened_empty() {
         // The first sender may not know of the rollback, so poll all peers before admitting it.
-        node.monitor().hear().await;
+        node.monitor().poll_peers().await;
     }
     let (mut unsaved, mut save_at) = (false, Instant::now());
     let found = loop {
-        heard.mark_unchanged();
+        status_changes.mark_unchanged();
         let reports = reports(&node);
         if let Some(found) = compare(&node, &reports) {
             break found;
@@ -233,7 +233,7 @@ pub(crate) async fn watch(node: Node) {
             unsaved = !save(&node, PROGRESS, progress).await;
             save_at = Instant::now() + SAVE_EVERY;
         }
-        let _elapsed = tokio::time::timeout(SAVE_EVERY, heard.changed()).await;
+        let _elapsed = tokio::time::timeout(SAVE_EVERY, status_changes.changed()).await;
     };
     tracing::error!("{found}");
     // Save a marker, because the peers that know of the rollback may be down at the next start.

@@ -48,11 +48,11 @@ impl Membership {
     /// replication.
     #[must_use]
     pub fn has_seen(&self, node: NodeId) -> bool {
-        self.seen.nodes().contains(&node) || self.reached().any(|reached| reached == node)
+        self.seen.nodes().contains(&node) || self.replicated_nodes().any(|peer| peer == node)
     }
 
     /// The nodes that have acknowledged main-line entries to this node as the leader.
-    fn reached(&self) -> impl Iterator<Item = NodeId> {
+    fn replicated_nodes(&self) -> impl Iterator<Item = NodeId> {
         let replication = self.local.main().group().replication().into_iter();
         replication.filter_map(|(node, upto)| upto.map(|_| node))
     }
@@ -61,18 +61,22 @@ impl Membership {
     ///
     /// # Errors
     /// Disk errors. The set is then unchanged.
-    pub(crate) async fn note_seen(&self) -> Result<(), Error> {
+    pub(crate) async fn record_seen(&self) -> Result<(), Error> {
         let mut nodes = self.seen.nodes().clone();
         let known = nodes.len();
         let peers = self.local.peers().others().into_iter();
         nodes.extend(peers.map(|peer| peer.node).filter(|node| {
-            let said = self.monitor.heard().from(*node).map(|(_, said)| said);
-            said.is_some_and(|said| {
-                let mut lines = said.lines.iter();
-                said.node == node.0 && lines.any(|line| line.applied.is_some())
+            let status = self
+                .monitor
+                .statuses()
+                .latest(*node)
+                .map(|(_, status)| status);
+            status.is_some_and(|status| {
+                let mut lines = status.lines.iter();
+                status.node == node.0 && lines.any(|line| line.applied.is_some())
             })
         }));
-        nodes.extend(self.reached());
+        nodes.extend(self.replicated_nodes());
         if nodes.len() == known {
             return Ok(());
         }

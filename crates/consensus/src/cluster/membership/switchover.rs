@@ -12,14 +12,14 @@ use tokio::time::Instant;
 
 use crate::cluster::Node;
 use crate::replication::line::{Error, propose};
-use crate::replication::{Line, PATIENCE, Proposal};
+use crate::replication::{DEFAULT_TIMEOUT, Line, Proposal};
 
 /// How long the target centre has to catch up before the switchover is cancelled. Neither centre
 /// serves during that time.
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
 /// The lag in entries that still counts as caught up. The joint change waits for the rest.
 const LAG_MAX: u64 = 64;
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_EVERY: Duration = Duration::from_millis(20);
 
 /// Changes the Raft voters to match the state, then completes any switchover.
 pub(crate) async fn drive(node: &Node, main: &Line) -> Result<(), Error> {
@@ -29,8 +29,8 @@ pub(crate) async fn drive(node: &Node, main: &Line) -> Result<(), Error> {
         return Ok(());
     };
     let wanted: BTreeSet<NodeId> = centres.voting().nodes.iter().map(|node| node.id).collect();
-    let there = !members.joint && members.voters == wanted;
-    if there && centres.switch.is_none() {
+    let voters_match = !members.joint && members.voters == wanted;
+    if voters_match && centres.switch.is_none() {
         // A leader that has become a learner would keep leading from the other centre.
         if !members.voters.contains(&node.id()) {
             main.group().hand_over().await;
@@ -38,11 +38,12 @@ pub(crate) async fn drive(node: &Node, main: &Line) -> Result<(), Error> {
         return Ok(());
     }
     // The applied state may be stale, so confirm it before changing the voters.
-    main.lead_and_apply(Instant::now() + PATIENCE).await?;
+    main.lead_and_apply(Instant::now() + DEFAULT_TIMEOUT)
+        .await?;
     if main.state().centres() != Some(centres) {
         return Ok(());
     }
-    if !there {
+    if !voters_match {
         if !members.joint {
             match &centres.switch {
                 Some(switch) if !caught_up(main, centres, &wanted).await => {
@@ -50,14 +51,15 @@ pub(crate) async fn drive(node: &Node, main: &Line) -> Result<(), Error> {
                     return propose(node, main, Command::SwitchGivenUp { to }).await;
                 }
                 // A new node becomes a voter only after it has caught up.
-                None if !near(main, wanted.difference(&members.voters)) => return Ok(()),
+                None if !all_caught_up(main, wanted.difference(&members.voters)) => return Ok(()),
                 Some(_) | None => {}
             }
         }
         tracing::info!(to = %centres.voting().name, "changing the voters of the main line");
         // The change waits indefinitely for both majorities. After a timeout, the next round
         // retries.
-        let changed = tokio::time::timeout(PATIENCE, main.group().change_voters(&wanted)).await;
+        let changed =
+            tokio::time::timeout(DEFAULT_TIMEOUT, main.group().change_voters(&wanted)).await;
         changed.map_err(|_| Error::OutcomeUnknown)??;
     }
     match &centres.switch {
@@ -77,23 +79,23 @@ async fn caught_up(main: &Line, centres: &Centres, wanted: &BTreeSet<NodeId>) ->
     loop {
         let last = main.last_log_index().unwrap_or(0);
         let replication = main.group().replication();
-        let near = wanted.iter().filter(|node| {
+        let up_to_date = wanted.iter().filter(|node| {
             let reached = replication.get(node).copied().flatten();
             reached.is_some_and(|reached| reached.index.saturating_add(LAG_MAX) >= last)
         });
-        if near.count() >= needed {
+        if up_to_date.count() >= needed {
             return true;
         }
         if Instant::now() >= deadline || !main.is_leader() {
             tracing::warn!(to = %centres.voting().name, last, "the target centre has not caught up; cancelling the switchover");
             return false;
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_EVERY).await;
     }
 }
 
 /// Whether each of the nodes is within `LAG_MAX` entries of the end of the log.
-fn near<'a>(main: &Line, nodes: impl Iterator<Item = &'a NodeId>) -> bool {
+fn all_caught_up<'a>(main: &Line, nodes: impl Iterator<Item = &'a NodeId>) -> bool {
     let last = main.last_log_index().unwrap_or(0);
     let replication = main.group().replication();
     let mut reached = nodes.map(|node| replication.get(node).copied().flatten());
@@ -103,7 +105,7 @@ fn near<'a>(main: &Line, nodes: impl Iterator<Item = &'a NodeId>) -> bool {
 /// Proposes without forwarding, so that a former leader's stale step cannot reach the new leader.
 pub(crate) async fn propose(node: &Node, main: &Line, command: Command) -> Result<(), Error> {
     let proposal = Proposal::by_node(node.id(), domain::Command::Centre(command.clone()));
-    let attempt = main.write(proposal, Instant::now() + PATIENCE).await;
+    let attempt = main.write(proposal, Instant::now() + DEFAULT_TIMEOUT).await;
     let (at, outcome) = attempt.into_result()?;
     tracing::debug!(%at, command = command.method(), result = %propose::outcome_name(&outcome), "proposed a membership step");
     Ok(())

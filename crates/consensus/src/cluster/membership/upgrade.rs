@@ -4,7 +4,7 @@ use domain::topology::cluster;
 use domain::{Command, NodeId};
 
 use crate::cluster::Node;
-use crate::cluster::monitor::clock_check::WORD_AGE_MAX;
+use crate::cluster::monitor::clock_check::STATUS_AGE_MAX;
 use crate::replication::line::Error;
 use crate::replication::{Line, Proposal};
 
@@ -17,7 +17,7 @@ pub(crate) async fn raise(node: &Node, main: &Line) -> Result<(), Error> {
     }
     let centres = node.centres();
     let others = centres.all().flat_map(|centre| &centre.nodes);
-    let others = others.map(|one| one.id).filter(|id| *id != node.id());
+    let others = others.map(|member| member.id).filter(|id| *id != node.id());
     // A node with no recent status may not have been upgraded.
     let known = others
         .map(|id| rules_of(node, id))
@@ -42,6 +42,6 @@ pub(crate) async fn raise(node: &Node, main: &Line) -> Result<(), Error> {
 }
 
 fn rules_of(node: &Node, id: NodeId) -> Option<u32> {
-    let (ago, said) = node.monitor().heard().from(id)?;
-    (ago <= WORD_AGE_MAX).then_some(said.rules)
+    let (ago, status) = node.monitor().statuses().latest(id)?;
+    (ago <= STATUS_AGE_MAX).then_some(status.rules)
 }

@@ -29,7 +29,7 @@ struct Canary {
 
 /// The latest acknowledgement from a member.
 #[derive(Debug, Clone, Copy)]
-struct Answered {
+struct MemberAck {
     /// The send time of the latest message that the member acknowledged.
     sent: raft::Instant,
     /// The last index that the member has persisted.
@@ -38,27 +38,25 @@ struct Answered {
 
 /// The canary state of one member.
 #[derive(Debug, Clone, Copy, Default)]
-struct Flight {
+struct CanaryTracker {
     /// The send time of the latest canary that has arrived.
     arrived: Option<Instant>,
-    under_way: Option<Canary>,
+    in_flight: Option<Canary>,
 }
 
-impl Flight {
-    fn look(self, answered: Option<Answered>, next: Canary) -> Self {
-        let arrived = self.under_way.filter(|canary| {
-            answered.is_some_and(|answered| {
-                canary.left <= answered.sent && canary.index <= answered.upto
-            })
+impl CanaryTracker {
+    fn advance(self, ack: Option<MemberAck>, next: Canary) -> Self {
+        let arrived = self.in_flight.filter(|canary| {
+            ack.is_some_and(|ack| canary.left <= ack.sent && canary.index <= ack.upto)
         });
         match arrived {
             Some(canary) => Self {
                 arrived: Some(canary.at),
-                under_way: Some(next),
+                in_flight: Some(next),
             },
             None => Self {
                 arrived: self.arrived,
-                under_way: self.under_way.or(Some(next)),
+                in_flight: self.in_flight.or(Some(next)),
             },
         }
     }
@@ -72,7 +70,7 @@ pub(crate) struct Canaries(Mutex<LeaderCanaries>);
 struct LeaderCanaries {
     /// The epoch and term of this node's leadership. `None` if it is not the leader.
     since: Option<(u64, u64)>,
-    flights: BTreeMap<NodeId, Flight>,
+    trackers: BTreeMap<NodeId, CanaryTracker>,
 }
 
 impl Canaries {
@@ -82,7 +80,7 @@ impl Canaries {
 }
 
 /// Each member's latest acknowledgement. Empty unless this node is the leader.
-fn answered(line: &Line) -> BTreeMap<NodeId, Option<Answered>> {
+fn acknowledged(line: &Line) -> BTreeMap<NodeId, Option<MemberAck>> {
     let metrics = line.inner.raft.data_metrics();
     let metrics = metrics.borrow_watched();
     let members = metrics.replication.iter().flatten();
@@ -90,18 +88,18 @@ fn answered(line: &Line) -> BTreeMap<NodeId, Option<Answered>> {
         .map(|(node, upto)| {
             let sent = metrics.heartbeat.as_ref().and_then(|sent| sent.get(node));
             let sent = sent.and_then(Option::as_ref);
-            let answered = sent.zip(upto.as_ref()).map(|(sent, upto)| Answered {
+            let acknowledged = sent.zip(upto.as_ref()).map(|(sent, upto)| MemberAck {
                 sent: **sent,
                 upto: raft::log_id(upto).index,
             });
-            (NodeId(*node), answered)
+            (NodeId(*node), acknowledged)
         })
         .collect()
 }
 
 impl PeerMonitor {
     /// Records the canaries that have arrived, and sends the next ones. Only the leader does this.
-    pub(crate) fn look_for_canaries(&self) {
+    pub(crate) fn update_canaries(&self) {
         let main = self.local.main();
         if !main.is_leader() {
             *self.canaries.led() = LeaderCanaries::default();
@@ -110,15 +108,15 @@ impl PeerMonitor {
         let since = Some((main.reference().epoch, main.term()));
         if self.canaries.led().since != since {
             // Inherit the previous leader's ages, so that an absent node's lag is not reset.
-            let flights = self.canaries_heard().into_iter().map(|(node, age)| {
-                let flight = Flight {
+            let trackers = self.canaries_from_peers().into_iter().map(|(node, age)| {
+                let tracker = CanaryTracker {
                     arrived: Instant::now().checked_sub(age),
-                    under_way: None,
+                    in_flight: None,
                 };
-                (node, flight)
+                (node, tracker)
             });
-            let flights = flights.collect();
-            *self.canaries.led() = LeaderCanaries { since, flights };
+            let trackers = trackers.collect();
+            *self.canaries.led() = LeaderCanaries { since, trackers };
         }
         // Read the time first, so that the index covers every write acknowledged before that time.
         let (at, left) = (Instant::now(), raft::now());
@@ -128,72 +126,72 @@ impl PeerMonitor {
             at,
             index: applied.map_or(0, |at| at.index),
         };
-        let answered = answered(&main);
+        let acknowledged = acknowledged(&main);
         let mut led = self.canaries.led();
-        let flights = answered.into_iter().map(|(node, answered)| {
-            let flight = led.flights.get(&node).copied().unwrap_or_default();
-            (node, flight.look(answered, next))
+        let trackers = acknowledged.into_iter().map(|(node, acknowledged)| {
+            let tracker = led.trackers.get(&node).copied().unwrap_or_default();
+            (node, tracker.advance(acknowledged, next))
         });
-        let flights = flights.collect();
-        led.flights = flights;
+        let trackers = trackers.collect();
+        led.trackers = trackers;
     }
 
     /// The age of each node's latest arrived canary, as measured by the most recently known leader.
     /// A node at which none has arrived is omitted.
     #[must_use]
     pub fn canaries(&self) -> BTreeMap<NodeId, Duration> {
-        let own = self.canaries_sent();
+        let own = self.own_canaries();
         if own.is_empty() {
-            self.canaries_heard()
+            self.canaries_from_peers()
         } else {
             own
         }
     }
 
     /// The canary ages for this node's status report. Empty unless it is the leader.
-    pub(crate) fn canaries_told(&self) -> Vec<peer::CanaryAge> {
-        let told = self.canaries_sent().into_iter();
-        told.map(|(node, age)| peer::CanaryAge {
+    pub(crate) fn canary_report(&self) -> Vec<peer::CanaryAge> {
+        let ages = self.own_canaries().into_iter();
+        ages.map(|(node, age)| peer::CanaryAge {
             node: node.0,
             age_ms: u64::try_from(age.as_millis()).unwrap_or(u64::MAX),
         })
         .collect()
     }
 
-    fn canaries_sent(&self) -> BTreeMap<NodeId, Duration> {
+    fn own_canaries(&self) -> BTreeMap<NodeId, Duration> {
         let led = self.canaries.led();
         if led.since.is_none() {
             return BTreeMap::new();
         }
         let others = led
-            .flights
+            .trackers
             .iter()
             .filter(|(node, _)| **node != self.local.id());
-        let others = others.filter_map(|(node, flight)| Some((*node, flight.arrived?.elapsed())));
+        let others = others.filter_map(|(node, tracker)| Some((*node, tracker.arrived?.elapsed())));
         // The leader has no lag by definition.
         others.chain([(self.local.id(), Duration::ZERO)]).collect()
     }
 
-    fn canaries_heard(&self) -> BTreeMap<NodeId, Duration> {
+    fn canaries_from_peers(&self) -> BTreeMap<NodeId, Duration> {
         let others = self.local.peers().others().into_iter();
-        let words = others.filter_map(|peer| self.heard().from(peer.node));
-        let leaders = words.filter(|(_, said)| !said.canaries.is_empty());
+        let statuses = others.filter_map(|peer| self.statuses().latest(peer.node));
+        let leaders = statuses.filter(|(_, status)| !status.canaries.is_empty());
         // An isolated node may still consider itself the leader, so take the latest epoch and term.
-        let latest = leaders.max_by_key(|(_, said)| {
-            let main = said.lines.first();
+        let latest = leaders.max_by_key(|(_, status)| {
+            let main = status.lines.first();
             main.map(|main| {
                 let epoch = main.line.as_ref().map_or(0, |line| line.epoch);
                 (epoch, main.term)
             })
         });
-        let told = latest.into_iter().flat_map(|(ago, said)| {
-            let ages = said.canaries.into_iter();
-            ages.map(move |told| {
-                let age = ago.saturating_add(Duration::from_millis(told.age_ms));
-                (NodeId(told.node), age)
+        let reported = latest.into_iter().flat_map(|(ago, status)| {
+            let ages = status.canaries.into_iter();
+            ages.map(move |reported| {
+                let age = ago.saturating_add(Duration::from_millis(reported.age_ms));
+                (NodeId(reported.node), age)
             })
         });
-        told.collect()
+        reported.collect()
     }
 }
 
@@ -211,20 +209,20 @@ mod tests {
             at: at(ms),
             index,
         };
-        let answered = |ms, upto| {
+        let acknowledged = |ms, upto| {
             let sent = left(ms);
-            Some(Answered { sent, upto })
+            Some(MemberAck { sent, upto })
         };
-        let away = Flight::default().look(None, canary(0, 7));
+        let away = CanaryTracker::default().advance(None, canary(0, 7));
         assert_eq!(away.arrived, None);
         // A member that has every entry, but has stopped responding.
-        let silent = away.look(answered(0, 7), canary(1, 7));
-        let silent = silent.look(answered(0, 7), canary(9_000, 7));
+        let silent = away.advance(acknowledged(0, 7), canary(1, 7));
+        let silent = silent.advance(acknowledged(0, 7), canary(9_000, 7));
         assert_eq!(silent.arrived, Some(at(0)));
         // A member that responds, but lacks an entry.
-        let behind = away.look(answered(500, 6), canary(600, 9));
+        let behind = away.advance(acknowledged(500, 6), canary(600, 9));
         assert_eq!(behind.arrived, None);
-        let there = behind.look(answered(700, 7), canary(800, 9));
+        let there = behind.advance(acknowledged(700, 7), canary(800, 9));
         assert_eq!(there.arrived, Some(at(0)), "the one that left first");
     }
 }

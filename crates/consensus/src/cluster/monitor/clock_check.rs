@@ -17,19 +17,19 @@ use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 use tonic::{Code, Status};
 
-use crate::cluster::failover::standing::Standing;
+use crate::cluster::failover::standing::EpochStanding;
 use crate::replication::Peers;
-use crate::runtime::clock::{Clock, ClockVerdict, LastGood, Reading, signed};
+use crate::runtime::clock::{Clock, ClockVerdict, LastGoodReading, Reading, signed};
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
 /// The poll interval until the first result, short for a quick start.
 const POLL_EVERY_AT_FIRST: Duration = Duration::from_millis(100);
-const ANSWER_MAX: Duration = Duration::from_secs(1);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// The number of recent calls from which a peer's round trip is taken.
 const ROUND_TRIPS_KEPT: usize = 5;
 
 /// The maximum age of a peer's status report that still counts as current.
-pub const WORD_AGE_MAX: Duration = Duration::from_secs(5);
+pub const STATUS_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// The latest status report from each peer, with its arrival time.
 #[derive(Debug, Clone, Default)]
@@ -43,7 +43,7 @@ pub struct PeerStatuses {
 impl PeerStatuses {
     /// A node's latest status and its age. `None` if the node has never responded.
     #[must_use]
-    pub fn from(&self, node: NodeId) -> Option<(Duration, GetNodeStatusResponse)> {
+    pub fn latest(&self, node: NodeId) -> Option<(Duration, GetNodeStatusResponse)> {
         self.latest
             .read()
             .unwrap_or_else(PoisonError::into_inner)
@@ -60,7 +60,7 @@ impl PeerStatuses {
         all.get(&node)?.iter().min().copied()
     }
 
-    fn note_round_trip(&self, node: NodeId, took: Duration) {
+    fn record_round_trip(&self, node: NodeId, took: Duration) {
         let all = self.round_trips.write();
         let mut all = all.unwrap_or_else(PoisonError::into_inner);
         let recent = all.entry(node).or_default();
@@ -78,7 +78,7 @@ impl PeerStatuses {
             .cloned()
     }
 
-    fn note_refusal(&self, node: NodeId, refused: &Status) {
+    fn record_refusal(&self, node: NodeId, refused: &Status) {
         let mut refusals = self
             .refusals
             .write()
@@ -95,7 +95,7 @@ impl PeerStatuses {
         }
     }
 
-    fn note(&self, node: NodeId, status: GetNodeStatusResponse) {
+    fn record(&self, node: NodeId, status: GetNodeStatusResponse) {
         self.refusals
             .write()
             .unwrap_or_else(PoisonError::into_inner)
@@ -117,12 +117,12 @@ impl PeerStatuses {
 /// Compares the clocks periodically, until `verdict` has no receivers.
 pub(crate) async fn watch(
     peers: Peers,
-    last_good: LastGood,
-    heard: PeerStatuses,
-    promised: watch::Receiver<Standing>,
+    last_good: LastGoodReading,
+    statuses: PeerStatuses,
+    standing: watch::Receiver<EpochStanding>,
     verdict: watch::Sender<ClockVerdict>,
 ) {
-    let course = LastGood::none_yet(Arc::clone(&last_good.base));
+    let baseline = LastGoodReading::none_yet(Arc::clone(&last_good.base));
     let mut quick = tokio::time::interval(POLL_EVERY_AT_FIRST);
     let mut steady = tokio::time::interval(POLL_EVERY);
     quick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -135,14 +135,14 @@ pub(crate) async fn watch(
         }
         // Read before polling, so that a step during the poll is not recorded as good.
         let reading = last_good.read();
-        let ahead = poll(&peers, last_good.base.as_ref(), &heard).await;
-        let enough = enough(&peers, &founders(&promised.borrow()), &ahead);
+        let ahead = poll(&peers, last_good.base.as_ref(), &statuses).await;
+        let enough = enough(&peers, &promotion_voters(&standing.borrow()), &ahead);
         let found = if enough {
             let nodes = peers.all().len();
-            judge(&ahead, nodes, reading, &last_good, &course, &heard)
+            derive_verdict(&ahead, nodes, reading, &last_good, &baseline, &statuses)
         } else {
             // Too few peers responded, so only a step of the local clock can change the verdict.
-            let own = last_good.ahead_ms().map(ClockVerdict::of);
+            let own = last_good.ahead_ms().map(ClockVerdict::from_offset);
             own.unwrap_or(*verdict.borrow())
         };
         // Peers ahead of the held time: this machine was paused, or they have accepted the step.
@@ -160,37 +160,37 @@ pub(crate) async fn watch(
 pub(crate) async fn poll(
     peers: &Peers,
     base: &dyn Clock,
-    heard: &PeerStatuses,
+    statuses: &PeerStatuses,
 ) -> BTreeMap<NodeId, i64> {
-    let asked = peers.others().into_iter().map(|peer| async move {
+    let requests = peers.others().into_iter().map(|peer| async move {
         let mut client = peers.client(peer.node)?;
         let request = GetNodeStatusRequest {
             cluster: peers.cluster().0.to_vec().into(),
         };
         let before = Instant::now();
-        let said = tokio::time::timeout(ANSWER_MAX, client.get_node_status(request)).await;
-        let status = match said.ok()? {
+        let response = tokio::time::timeout(STATUS_TIMEOUT, client.get_node_status(request)).await;
+        let status = match response.ok()? {
             Ok(status) => status.into_inner(),
             Err(refused) => {
-                heard.note_refusal(peer.node, &refused);
+                statuses.record_refusal(peer.node, &refused);
                 return None;
             }
         };
-        heard.note_round_trip(peer.node, before.elapsed());
+        statuses.record_round_trip(peer.node, before.elapsed());
         // The response was written about half a round trip ago.
         let age_ms = u64::try_from(before.elapsed().as_millis() / 2).unwrap_or(u64::MAX);
         let theirs = signed(status.clock_base_ms.saturating_add(age_ms));
         let ahead = signed(base.now().0).saturating_sub(theirs);
-        heard.note(peer.node, status);
+        statuses.record(peer.node, status);
         Some((peer.node, ahead))
     });
-    join_all(asked).await.into_iter().flatten().collect()
+    join_all(requests).await.into_iter().flatten().collect()
 }
 
 /// The voters in the accepted promotion order. They may be all that is left of their centre, if two
 /// operators declared the other nodes dead.
-fn founders(promised: &Standing) -> Vec<NodeId> {
-    let terms = promised.accepted.iter().map(|accepted| &accepted.terms);
+fn promotion_voters(standing: &EpochStanding) -> Vec<NodeId> {
+    let terms = standing.accepted.iter().map(|accepted| &accepted.terms);
     terms
         .flat_map(|terms| terms.voters.keys().copied())
         .collect()
@@ -198,18 +198,18 @@ fn founders(promised: &Standing) -> Vec<NodeId> {
 
 /// Whether this node and the responders are a majority of the cluster, of this node's centre, or of
 /// the promotion's voters including this node. An isolated centre must be able to continue.
-fn enough(peers: &Peers, founders: &[NodeId], answered: &BTreeMap<NodeId, i64>) -> bool {
+fn enough(peers: &Peers, promotion_voters: &[NodeId], responders: &BTreeMap<NodeId, i64>) -> bool {
     let majority = |nodes: &[NodeId]| {
         let present = nodes
             .iter()
-            .filter(|node| **node == peers.me() || answered.contains_key(node))
+            .filter(|node| **node == peers.me() || responders.contains_key(node))
             .count();
         present > nodes.len() / 2
     };
     let all: Vec<NodeId> = peers.all().into_iter().map(|peer| peer.node).collect();
     let centre = peers.get(peers.me()).map(|me| peers.of_centre(&me.centre));
-    let founds = founders.contains(&peers.me()) && majority(founders);
-    majority(&all) || founds || centre.is_some_and(|centre| majority(&centre))
+    let has_voter_majority = promotion_voters.contains(&peers.me()) && majority(promotion_voters);
+    majority(&all) || has_voter_majority || centre.is_some_and(|centre| majority(&centre))
 }
 
 /// Derives the verdict from the clock differences to a quorum. `nodes` is the cluster's size.
@@ -217,62 +217,69 @@ fn enough(peers: &Peers, founders: &[NodeId], answered: &BTreeMap<NodeId, i64>) 
 /// If the clocks agree, updates `last_good`. `baseline` is a more strictly confirmed reading, which
 /// shows which of two disagreeing halves has stepped. A clock that has stepped is good again once
 /// most of the cluster agrees with it, or no responder disagrees.
-fn judge(
+fn derive_verdict(
     ahead: &BTreeMap<NodeId, i64>,
     nodes: usize,
     reading: Reading,
-    last_good: &LastGood,
-    course: &LastGood,
-    heard: &PeerStatuses,
+    last_good: &LastGoodReading,
+    baseline: &LastGoodReading,
+    statuses: &PeerStatuses,
 ) -> ClockVerdict {
-    let mut told: Vec<i64> = ahead.values().copied().collect();
-    if course.ahead_ms().is_some() && !course.holds() {
+    let mut offsets: Vec<i64> = ahead.values().copied().collect();
+    if baseline.ahead_ms().is_some() && !baseline.is_steady() {
         // Assume that silent nodes agree with the responder that differs most.
         let farthest = ahead.values().max_by_key(|ahead| ahead.unsigned_abs());
         let silent = nodes.saturating_sub(ahead.len() + 1);
-        told.extend(repeat_n(farthest.copied().unwrap_or(0), silent));
+        offsets.extend(repeat_n(farthest.copied().unwrap_or(0), silent));
     }
     // A node that has just started cannot know which half stepped, so it uses its peers' verdicts.
-    let is_vouched_for = course.ahead_ms().is_none() && vouched_for(ahead, heard);
-    let found = compared(told.iter().copied(), course.holds() || is_vouched_for);
+    let is_vouched_for = baseline.ahead_ms().is_none() && vouched_for(ahead, statuses);
+    let found = compare_with_median(
+        offsets.iter().copied(),
+        baseline.is_steady() || is_vouched_for,
+    );
     if is_vouched_for && found.is_good() {
-        last_good.note(reading);
-        course.note(reading);
+        last_good.record(reading);
+        baseline.record(reading);
     }
     // Keep the old readings unless a majority agrees with this clock.
-    if !compared(told.iter().copied(), false).is_good() {
+    if !compare_with_median(offsets.iter().copied(), false).is_good() {
         return found;
     }
-    last_good.note(reading);
-    let near = ahead.values().map(|ahead| ClockVerdict::of(*ahead));
+    last_good.record(reading);
+    let near = ahead
+        .values()
+        .map(|ahead| ClockVerdict::from_offset(*ahead));
     let near = near.filter(|near| near.is_good()).count();
     // Clocks that stepped together look like a majority when one other node is silent. So move the
     // baseline only if most of the cluster agrees, or this clock has not stepped. For a first
     // baseline, it is also enough that all responders agree.
     let are_most = near >= nodes / 2;
-    let begins = course.ahead_ms().is_none() && near == ahead.len();
-    if are_most || begins || course.holds() {
-        course.note(reading);
+    let begins = baseline.ahead_ms().is_none() && near == ahead.len();
+    if are_most || begins || baseline.is_steady() {
+        baseline.record(reading);
     }
     found
 }
 
 /// Whether some peers report a good clock, and all of those agree with this clock.
-fn vouched_for(ahead: &BTreeMap<NodeId, i64>, heard: &PeerStatuses) -> bool {
-    let says_good = |node: NodeId| {
-        let said = heard.from(node);
-        said.is_some_and(|(_, said)| said.clock_verdict() == peer::ClockVerdict::Good)
+fn vouched_for(ahead: &BTreeMap<NodeId, i64>, statuses: &PeerStatuses) -> bool {
+    let reports_good = |node: NodeId| {
+        let status = statuses.latest(node);
+        status.is_some_and(|(_, status)| status.clock_verdict() == peer::ClockVerdict::Good)
     };
-    let good = ahead.iter().filter(|(node, _)| says_good(**node));
-    let good: Vec<ClockVerdict> = good.map(|(_, ahead)| ClockVerdict::of(*ahead)).collect();
+    let good = ahead.iter().filter(|(node, _)| reports_good(**node));
+    let good: Vec<ClockVerdict> = good
+        .map(|(_, ahead)| ClockVerdict::from_offset(*ahead))
+        .collect();
     !good.is_empty() && good.iter().all(|near| near.is_good())
 }
 
 /// Compares this clock with the median of all clocks, including its own. Two equal halves that
 /// disagree, such as two centres, give two medians. The half whose clocks stepped is then wrong.
-fn compared(ahead: impl Iterator<Item = i64>, has_gone_on: bool) -> ClockVerdict {
-    let [near, far] = middles(ahead).map(ClockVerdict::of);
-    if near.is_good() && has_gone_on {
+fn compare_with_median(ahead: impl Iterator<Item = i64>, is_steady: bool) -> ClockVerdict {
+    let [near, far] = middles(ahead).map(ClockVerdict::from_offset);
+    if near.is_good() && is_steady {
         near
     } else {
         far
@@ -296,8 +303,8 @@ mod tests {
 
     const YEAR: i64 = 31_536_000_000;
 
-    fn is_good(ahead: &[i64], has_gone_on: bool) -> bool {
-        compared(ahead.iter().copied(), has_gone_on).is_good()
+    fn is_good(ahead: &[i64], is_steady: bool) -> bool {
+        compare_with_median(ahead.iter().copied(), is_steady).is_good()
     }
 
     #[test]
@@ -327,14 +334,22 @@ mod tests {
     #[test]
     fn stepped_half_stays_off_when_nodes_of_the_other_half_are_silent() {
         let clock = OffsetClock::default();
-        let last_good = LastGood::none_yet(Arc::new(clock.clone()));
-        let course = LastGood::none_yet(Arc::new(clock.clone()));
+        let last_good = LastGoodReading::none_yet(Arc::new(clock.clone()));
+        let baseline = LastGoodReading::none_yet(Arc::new(clock.clone()));
         // `others` has the differences to the responding peers, in a cluster of six.
         let found_good = |others: &[i64]| {
             let others = others.iter().copied();
             let ahead: BTreeMap<NodeId, i64> = (2..).map(NodeId).zip(others).collect();
-            let heard = PeerStatuses::default();
-            judge(&ahead, 6, last_good.read(), &last_good, &course, &heard).is_good()
+            let statuses = PeerStatuses::default();
+            derive_verdict(
+                &ahead,
+                6,
+                last_good.read(),
+                &last_good,
+                &baseline,
+                &statuses,
+            )
+            .is_good()
         };
         assert!(found_good(&[1, -2, 0, 2, -1]));
         // This clock steps together with two peers. The other three do not.
@@ -358,26 +373,27 @@ mod tests {
         let ahead = (2..).map(NodeId).zip([1, -2, 30_000, 30_001, 30_002]);
         let ahead: BTreeMap<NodeId, i64> = ahead.collect();
         let found_good = |good: &[u64]| {
-            let heard = PeerStatuses::default();
+            let statuses = PeerStatuses::default();
             for node in ahead.keys() {
                 let verdict = match good.contains(&node.0) {
                     true => peer::ClockVerdict::Good,
                     false => peer::ClockVerdict::Off,
                 };
-                let said = GetNodeStatusResponse {
+                let status = GetNodeStatusResponse {
                     clock_verdict: verdict.into(),
                     ..GetNodeStatusResponse::default()
                 };
-                heard.note(*node, said);
+                statuses.record(*node, status);
             }
-            let [last_good, course] = [(); 2].map(|()| LastGood::none_yet(Arc::new(clock.clone())));
-            let judged = || {
+            let [last_good, baseline] =
+                [(); 2].map(|()| LastGoodReading::none_yet(Arc::new(clock.clone())));
+            let check = || {
                 let reading = last_good.read();
-                judge(&ahead, 6, reading, &last_good, &course, &heard).is_good()
+                derive_verdict(&ahead, 6, reading, &last_good, &baseline, &statuses).is_good()
             };
-            let is_good = judged();
-            assert_eq!(judged(), is_good, "and stays so");
-            assert_eq!(last_good.holds(), is_good);
+            let is_good = check();
+            assert_eq!(check(), is_good, "and stays so");
+            assert_eq!(last_good.is_steady(), is_good);
             is_good
         };
         assert!(found_good(&[2, 3]));
@@ -394,24 +410,24 @@ mod tests {
     #[test]
     fn clock_step_invalidates_the_last_good_reading() {
         let clock = OffsetClock::default();
-        let last_good = LastGood::none_yet(Arc::new(clock.clone()));
-        assert!(!last_good.holds());
-        last_good.note(last_good.read());
-        assert!(last_good.holds());
+        let last_good = LastGoodReading::none_yet(Arc::new(clock.clone()));
+        assert!(!last_good.is_steady());
+        last_good.record(last_good.read());
+        assert!(last_good.is_steady());
         for step in [YEAR, -YEAR, 10_000, -10_000] {
             clock.set_offset_ms(step);
-            assert!(!last_good.holds(), "{step}");
+            assert!(!last_good.is_steady(), "{step}");
         }
         // The peers stepped too, so the new reading is recorded as good.
-        last_good.note(last_good.read());
-        assert!(last_good.holds());
+        last_good.record(last_good.read());
+        assert!(last_good.is_steady());
     }
 
     #[test]
     fn difference_above_two_seconds_is_off() {
         let limit = signed(AHEAD_MS_MAX);
-        assert!(ClockVerdict::of(limit).is_good());
-        assert!(!ClockVerdict::of(limit + 1).is_good());
-        assert!(!ClockVerdict::of(-limit - 1).is_good());
+        assert!(ClockVerdict::from_offset(limit).is_good());
+        assert!(!ClockVerdict::from_offset(limit + 1).is_good());
+        assert!(!ClockVerdict::from_offset(-limit - 1).is_good());
     }
 }

@@ -20,7 +20,7 @@ pub struct DiskSpace {
 
 /// The expiry of an X.509 certificate that the node uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Certificate {
+pub struct CertificateExpiry {
     /// The certificate's purpose: `node`, or `anchor/` followed by the trust anchor's name.
     pub name: String,
     /// The expiry time.
@@ -41,35 +41,35 @@ pub enum FenceHook {
 
 /// The facts that a node reports about its host.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Facts {
+pub struct HostFacts {
     /// The disk space, if it could be read.
-    pub room: Option<DiskSpace>,
+    pub disk: Option<DiskSpace>,
     /// The certificates that the node uses.
-    pub certificates: Vec<Certificate>,
+    pub certificates: Vec<CertificateExpiry>,
     /// The problem with the node's key file, if any.
     pub key_problem: Option<String>,
     /// The state of the fence hook.
     pub fence_hook: FenceHook,
 }
 
-impl Facts {
+impl HostFacts {
     /// Converts from the wire form.
     #[must_use]
-    pub fn read(said: peer::NodeFacts) -> Self {
-        let certificates = said.certificates.into_iter().take(CERTIFICATES_MAX);
+    pub fn read(message: peer::NodeFacts) -> Self {
+        let certificates = message.certificates.into_iter().take(CERTIFICATES_MAX);
         Self {
-            room: (said.disk_total_bytes > 0).then_some(DiskSpace {
-                free_bytes: said.disk_free_bytes,
-                total_bytes: said.disk_total_bytes,
+            disk: (message.disk_total_bytes > 0).then_some(DiskSpace {
+                free_bytes: message.disk_free_bytes,
+                total_bytes: message.disk_total_bytes,
             }),
             certificates: certificates
-                .map(|one| Certificate {
-                    name: one.name,
-                    not_after: UnixMs(one.not_after_ms),
+                .map(|certificate| CertificateExpiry {
+                    name: certificate.name,
+                    not_after: UnixMs(certificate.not_after_ms),
                 })
                 .collect(),
-            key_problem: Some(said.key_problem).filter(|what| !what.is_empty()),
-            fence_hook: match (said.fence_hook, said.fence_hook_problem) {
+            key_problem: Some(message.key_problem).filter(|problem| !problem.is_empty()),
+            fence_hook: match (message.fence_hook, message.fence_hook_problem) {
                 (false, _) => FenceHook::None,
                 (true, problem) if problem.is_empty() => FenceHook::Ok,
                 (true, problem) => FenceHook::Problem(problem),
@@ -80,16 +80,16 @@ impl Facts {
     /// Converts to the wire form.
     #[must_use]
     pub fn message(self) -> peer::NodeFacts {
-        let (fence_hook, fence_hook_problem) = self.fence_hook.told();
+        let (fence_hook, fence_hook_problem) = self.fence_hook.wire_fields();
         peer::NodeFacts {
-            disk_free_bytes: self.room.map_or(0, |room| room.free_bytes),
-            disk_total_bytes: self.room.map_or(0, |room| room.total_bytes),
+            disk_free_bytes: self.disk.map_or(0, |disk| disk.free_bytes),
+            disk_total_bytes: self.disk.map_or(0, |disk| disk.total_bytes),
             certificates: self
                 .certificates
                 .into_iter()
-                .map(|one| peer::CertificateFact {
-                    name: one.name,
-                    not_after_ms: one.not_after.0,
+                .map(|certificate| peer::CertificateFact {
+                    name: certificate.name,
+                    not_after_ms: certificate.not_after.0,
                 })
                 .collect(),
             key_problem: self.key_problem.unwrap_or_default(),
@@ -102,7 +102,7 @@ impl Facts {
 impl FenceHook {
     /// The wire fields: whether a hook is configured, and its problem or an empty string.
     #[must_use]
-    pub fn told(&self) -> (bool, String) {
+    pub fn wire_fields(&self) -> (bool, String) {
         match self {
             Self::None => (false, String::new()),
             Self::Ok => (true, String::new()),
@@ -117,24 +117,27 @@ mod tests {
 
     #[test]
     fn host_facts_round_trip_through_the_wire_form() {
-        let facts = Facts {
-            room: Some(DiskSpace {
+        let facts = HostFacts {
+            disk: Some(DiskSpace {
                 free_bytes: 1,
                 total_bytes: 2,
             }),
-            certificates: vec![Certificate {
+            certificates: vec![CertificateExpiry {
                 name: "node".to_owned(),
                 not_after: UnixMs(3),
             }],
             key_problem: Some("gone".to_owned()),
             fence_hook: FenceHook::Problem("gone too".to_owned()),
         };
-        assert_eq!(Facts::read(facts.clone().message()), facts);
-        let well = Facts {
+        assert_eq!(HostFacts::read(facts.clone().message()), facts);
+        let healthy = HostFacts {
             fence_hook: FenceHook::Ok,
-            ..Facts::default()
+            ..HostFacts::default()
         };
-        assert_eq!(Facts::read(well.clone().message()), well);
-        assert_eq!(Facts::read(peer::NodeFacts::default()), Facts::default());
+        assert_eq!(HostFacts::read(healthy.clone().message()), healthy);
+        assert_eq!(
+            HostFacts::read(peer::NodeFacts::default()),
+            HostFacts::default()
+        );
     }
 }

@@ -12,7 +12,7 @@ use crate::replication::{Line, wire};
 use crate::runtime::clock::ClockVerdict;
 
 /// Builds the node's current status report.
-pub(crate) fn of(node: &Node) -> peer::GetNodeStatusResponse {
+pub(crate) fn build(node: &Node) -> peer::GetNodeStatusResponse {
     let verdict = match node.clock_verdict() {
         ClockVerdict::Unknown => peer::ClockVerdict::Unknown,
         ClockVerdict::Good { .. } => peer::ClockVerdict::Good,
@@ -25,7 +25,7 @@ pub(crate) fn of(node: &Node) -> peer::GetNodeStatusResponse {
         clock_verdict: verdict.into(),
         lines: node
             .running_lines()
-            .map(|line| of_line(node, &line))
+            .map(|line| line_status(node, &line))
             .collect(),
         geneses: node
             .branches()
@@ -64,7 +64,7 @@ pub(crate) fn of(node: &Node) -> peer::GetNodeStatusResponse {
             .iter()
             .map(|order| encoding::encode(order).into())
             .collect(),
-        canaries: node.monitor().canaries_told(),
+        canaries: node.monitor().canary_report(),
         fenced: node.failover().is_fenced(),
         frozen: Some(node.failover().standing().releasable().is_some()),
         clock_step_held_ms: node.clock_step_held_ms(),
@@ -83,7 +83,7 @@ fn registered(node: &Node) -> Vec<u64> {
     nodes.map(|node| node.id.0).collect()
 }
 
-fn of_line(node: &Node, line: &Line) -> peer::LineStatus {
+fn line_status(node: &Node, line: &Line) -> peer::LineStatus {
     let applied: Option<LogId> = *line.applied().borrow();
     let digests = applied.and_then(|log_id| line.digests_at(log_id));
     let head = line.state().header().audit;
@@ -96,7 +96,7 @@ fn of_line(node: &Node, line: &Line) -> peer::LineStatus {
         Role::Stopped => peer::LineRole::Unspecified,
     };
     peer::LineStatus {
-        line: Some(line.named()),
+        line: Some(line.wire_ref()),
         applied: applied.map(wire::log_id),
         term: line.term(),
         leader: line.leader().map_or(0, |node| node.0),

@@ -16,9 +16,9 @@ use crate::replication::Shared;
 use crate::replication::machine::Hook;
 
 /// How often the plan is checked while a genesis waits to be written.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_EVERY: Duration = Duration::from_millis(100);
 /// The time allowed for a branch's first election.
-const SETTLES_IN: Duration = Duration::from_millis(500);
+const FIRST_ELECTION_TIME: Duration = Duration::from_millis(500);
 /// The longest delay before a genesis is written, so that an absent node cannot block the write.
 const WRITE_AFTER_MAX: Duration = Duration::from_secs(5);
 
@@ -70,15 +70,21 @@ pub(crate) fn hook(boundaries: Sender, line: Arc<OnceLock<Arc<Shared>>>) -> Hook
 }
 
 /// Background task that writes the genesis files.
-pub(crate) async fn keep(node: Node, mut passed: mpsc::UnboundedReceiver<AppliedBoundary>) {
+pub(crate) async fn run_genesis_writer(
+    node: Node,
+    mut passed: mpsc::UnboundedReceiver<AppliedBoundary>,
+) {
     node.branches().find_geneses().await;
-    if let Err(error) = make_up(&node).await {
+    if let Err(error) = recover_pinned(&node).await {
         tracing::error!(%error, "cannot rebuild a genesis locally; it will be fetched from a peer");
     }
     while let Some(boundary) = passed.recv().await {
-        if is_wanted(&node, &boundary.session) {
-            node.branches()
-                .note_fork(&boundary.session, boundary.at, boundary.state.clone());
+        if needs_genesis(&node, &boundary.session) {
+            node.branches().cache_boundary_state(
+                &boundary.session,
+                boundary.at,
+                boundary.state.clone(),
+            );
             // Write after the opening. The branch starts from memory, and the pin protects the
             // state.
             wait_for_the_branch(&node, &boundary.session).await;
@@ -98,16 +104,16 @@ async fn wait_for_the_branch(node: &Node, session: &SessionId) {
     };
     let begun = async {
         while opening() {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_EVERY).await;
         }
         // Leave time for the branch's first entries, which follow its confirmation.
-        tokio::time::sleep(SETTLES_IN).await;
+        tokio::time::sleep(FIRST_ELECTION_TIME).await;
     };
     let _late = tokio::time::timeout(WRITE_AFTER_MAX, begun).await;
 }
 
 async fn write(node: &Node, boundary: &AppliedBoundary) -> Result<(), Error> {
-    if is_wanted(node, &boundary.session) {
+    if needs_genesis(node, &boundary.session) {
         node.branches()
             .fork(&boundary.session, boundary.at, &boundary.state)
             .await?;
@@ -116,7 +122,7 @@ async fn write(node: &Node, boundary: &AppliedBoundary) -> Result<(), Error> {
 }
 
 /// Crash recovery: writes the genesis of each pinned boundary that has no file yet.
-async fn make_up(node: &Node) -> Result<(), Error> {
+async fn recover_pinned(node: &Node) -> Result<(), Error> {
     let shared = Arc::clone(&node.main().inner.shared);
     for pin in shared.log().pins() {
         let state = shared.state();
@@ -127,7 +133,7 @@ async fn make_up(node: &Node) -> Result<(), Error> {
         let Some(session) = plan.map(|plan| plan.session.id.clone()) else {
             continue;
         };
-        if is_wanted(node, &session) && !node.branches().has_written(&session, pin.boundary) {
+        if needs_genesis(node, &session) && !node.branches().has_written(&session, pin.boundary) {
             let rebuilding = Arc::clone(&shared);
             let at = pin.boundary;
             rebuilding.log().barrier().await?;
@@ -146,7 +152,7 @@ async fn release(node: &Node, at: LogId) -> Result<(), Error> {
 /// Whether this boundary's genesis is still needed. It is not for a session that has ended (a
 /// restart reapplies old entries), unless its evidence is outstanding. An unplanned session has its
 /// own boundary.
-fn is_wanted(node: &Node, session: &SessionId) -> bool {
+fn needs_genesis(node: &Node, session: &SessionId) -> bool {
     if node.order_store().order(session).is_some() {
         return false;
     }

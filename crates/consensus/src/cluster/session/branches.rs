@@ -9,18 +9,18 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use domain::state::State;
 use domain::{Digest, LineId, LineRef, LogId, NodeId, SessionId};
 
-use crate::cluster::audit::foreign;
+use crate::cluster::audit::audit_error;
 use crate::cluster::{Error, LocalNode, OrderStore, blocking, events};
 use crate::replication::{Line, Machine, machine};
-use crate::runtime::blocking::to_its_end;
-use crate::storage::genesis::{self, Verified};
+use crate::runtime::blocking::run_to_completion;
+use crate::storage::genesis::{self, VerifiedGenesis};
 use crate::storage::{files, layout};
 
 const REFUSED: &str = "refused";
 
 /// The state at a boundary, kept in memory as an O(1) clone.
 #[derive(Debug, Clone)]
-pub(crate) struct Fork {
+pub(crate) struct BoundaryState {
     /// The boundary entry.
     pub(crate) at: LogId,
     /// The state right after that entry.
@@ -37,9 +37,9 @@ pub struct Branches {
     /// Held while a branch is started or dropped.
     pub(crate) change: Arc<tokio::sync::Mutex<()>>,
     /// The states at the boundaries that this node has applied since it started.
-    forks: Arc<Mutex<BTreeMap<SessionId, Fork>>>,
+    forks: Arc<Mutex<BTreeMap<SessionId, BoundaryState>>>,
     /// The verified genesis files on this node.
-    geneses: Arc<Mutex<BTreeMap<SessionId, Verified>>>,
+    geneses: Arc<Mutex<BTreeMap<SessionId, VerifiedGenesis>>>,
 }
 
 impl Branches {
@@ -87,31 +87,31 @@ impl Branches {
             .collect()
     }
 
-    fn genesis_files(&self) -> MutexGuard<'_, BTreeMap<SessionId, Verified>> {
+    fn genesis_files(&self) -> MutexGuard<'_, BTreeMap<SessionId, VerifiedGenesis>> {
         let known = &self.geneses;
         known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Keeps a boundary's state in memory, so that the branch can start without waiting for the
     /// disk. After a crash, the pinned log rebuilds it (replication.md, Opening).
-    pub(crate) fn note_fork(&self, session: &SessionId, at: LogId, state: State) {
+    pub(crate) fn cache_boundary_state(&self, session: &SessionId, at: LogId, state: State) {
         let digest = state.digests().full;
         let mut forks = self.forks();
-        forks.insert(session.clone(), Fork { at, state, digest });
+        forks.insert(session.clone(), BoundaryState { at, state, digest });
     }
 
-    fn forks(&self) -> MutexGuard<'_, BTreeMap<SessionId, Fork>> {
+    fn forks(&self) -> MutexGuard<'_, BTreeMap<SessionId, BoundaryState>> {
         let forks = &self.forks;
         forks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The sessions whose genesis this node has verified, in memory or on disk.
     #[must_use]
-    pub fn verified(&self) -> BTreeMap<SessionId, Verified> {
+    pub fn verified(&self) -> BTreeMap<SessionId, VerifiedGenesis> {
         let mut verified = self.genesis_files().clone();
         for (session, fork) in self.forks().iter() {
             let (boundary, digest) = (fork.at, fork.digest);
-            verified.insert(session.clone(), Verified { boundary, digest });
+            verified.insert(session.clone(), VerifiedGenesis { boundary, digest });
         }
         verified
     }
@@ -131,9 +131,9 @@ impl Branches {
             .is_some_and(|file| file.boundary == boundary)
     }
 
-    pub(crate) fn note_genesis(&self, session: &SessionId, boundary: LogId, digest: Digest) {
+    pub(crate) fn record_genesis(&self, session: &SessionId, boundary: LogId, digest: Digest) {
         self.genesis_files()
-            .insert(session.clone(), Verified { boundary, digest });
+            .insert(session.clone(), VerifiedGenesis { boundary, digest });
     }
 
     /// Durably writes a boundary's state as the session's genesis, and returns its full digest. An
@@ -160,7 +160,7 @@ impl Branches {
             Ok(())
         })
         .await?;
-        self.note_genesis(session, boundary, full);
+        self.record_genesis(session, boundary, full);
         Ok(full)
     }
 
@@ -175,7 +175,7 @@ impl Branches {
         session: &SessionId,
     ) -> Result<Option<(State, LogId, Digest)>, Error> {
         let fork = self.forks().get(session).cloned();
-        if let Some(Fork { at, state, digest }) = fork {
+        if let Some(BoundaryState { at, state, digest }) = fork {
             return Ok(Some((state, at, digest)));
         }
         let path = genesis::path(self.local.data(), session);
@@ -190,7 +190,7 @@ impl Branches {
             return Ok(None);
         };
         let boundary = image.header.last.unwrap_or_default();
-        self.note_genesis(session, boundary, image.digests.full);
+        self.record_genesis(session, boundary, image.digests.full);
         Ok(Some((image.state, boundary, image.digests.full)))
     }
 
@@ -230,10 +230,10 @@ impl Branches {
     ) -> Result<Line, Error> {
         // Run to completion: a cancelled caller must not leave a Raft group that cannot be stopped.
         let (this, session, voters) = (self.clone(), session.clone(), voters.clone());
-        to_its_end(async move { this.start_whole(&session, genesis, &voters).await }).await
+        run_to_completion(async move { this.start_inner(&session, genesis, &voters).await }).await
     }
 
-    async fn start_whole(
+    async fn start_inner(
         &self,
         session: &SessionId,
         genesis: State,
@@ -264,7 +264,7 @@ impl Branches {
             let log = disk.log(&opened)?;
             // A branch has no boundaries, so it needs only the logging hook.
             let hook = events::hook(&log);
-            let trail = trails.of(&opened).map_err(machine::Error::from)?;
+            let trail = trails.for_line(&opened).map_err(machine::Error::from)?;
             let machine = Machine::open(log.clone(), trail, genesis, hook)?;
             Ok((log, machine))
         })
@@ -289,7 +289,7 @@ impl Branches {
     async fn stop_running(&self, session: &SessionId) {
         let running = {
             let mut branch = self.local.branch_slot();
-            branch.take_if(|line| is_of(&line.reference(), session))
+            branch.take_if(|line| is_branch_of(&line.reference(), session))
         };
         if let Some(line) = running {
             line.stop().await;
@@ -320,15 +320,15 @@ impl Branches {
         }
         self.stop_running(session).await;
         let lines = self.local.disk.lines();
-        for line in lines.iter().filter(|line| is_of(line, session)) {
+        for line in lines.iter().filter(|line| is_branch_of(line, session)) {
             // Fsync the trail first: without the log, its last rows cannot be rebuilt.
             self.sync_audit(line).await?;
-            self.local.disk.forget(line).await?;
+            self.local.disk.remove_line(line).await?;
         }
         // A crash may have deleted a log but left its snapshots.
-        let (data, of) = (self.local.data().to_owned(), session.clone());
+        let (data, id) = (self.local.data().to_owned(), session.clone());
         blocking(move || {
-            for folder in layout::branch_snapshots(&data, &of) {
+            for folder in layout::branch_snapshots(&data, &id) {
                 layout::remove_folder(&folder)?;
             }
             Ok(())
@@ -349,13 +349,13 @@ impl Branches {
     #[crate::boxed]
     pub async fn refuse_branch(&self, session: &SessionId) -> Result<(), Error> {
         let (this, session) = (self.clone(), session.clone());
-        to_its_end(async move { this.refuse_whole(&session).await }).await
+        run_to_completion(async move { this.refuse_inner(&session).await }).await
     }
 
-    async fn refuse_whole(&self, session: &SessionId) -> Result<(), Error> {
+    async fn refuse_inner(&self, session: &SessionId) -> Result<(), Error> {
         let _one_at_a_time = self.change.lock().await;
         let lines = self.local.disk.lines();
-        if lines.iter().any(|line| is_of(line, session)) {
+        if lines.iter().any(|line| is_branch_of(line, session)) {
             return Err(Error::Branch(format!(
                 "the branch of {session} has already started on this node"
             )));
@@ -392,14 +392,14 @@ impl Branches {
             return Ok(());
         }
         let (trails, line) = (self.local.trails.clone(), line.clone());
-        let trail = blocking(move || trails.of(&line).map_err(foreign)).await?;
-        blocking(move || trail.sync().map_err(foreign)).await
+        let trail = blocking(move || trails.for_line(&line).map_err(audit_error)).await?;
+        blocking(move || trail.sync().map_err(audit_error)).await
     }
 }
 
-pub(super) fn is_of(line: &LineRef, session: &SessionId) -> bool {
+pub(super) fn is_branch_of(line: &LineRef, session: &SessionId) -> bool {
     match &line.line {
         LineId::Main => false,
-        LineId::Branch { session: of, .. } => of == session,
+        LineId::Branch { session: id, .. } => id == session,
     }
 }

@@ -16,8 +16,8 @@ use tonic::Status;
 use crate::cluster::{Branches, Error, LocalNode, blocking};
 use crate::replication::transport::network;
 use crate::replication::transport::peers::CHUNK_BYTES;
-use crate::replication::transport::transfer::Count;
-use crate::replication::{PATIENCE, wire};
+use crate::replication::transport::transfer::LengthCheck;
+use crate::replication::{DEFAULT_TIMEOUT, wire};
 use crate::storage::{FIRST_EPOCH, files, genesis, image, layout};
 
 /// The size limit for a fetched genesis. It is far above any state that fits in a node's memory.
@@ -56,7 +56,7 @@ impl Branches {
         };
         match checked {
             Ok(image) => {
-                self.note_genesis(session, boundary, full);
+                self.record_genesis(session, boundary, full);
                 Ok(image.state)
             }
             Err(error) => {
@@ -72,7 +72,7 @@ impl Branches {
         branch: &LineRef,
     ) -> Result<(Arc<files::File>, u64), Status> {
         let LineId::Branch { session, genesis } = &branch.line else {
-            return self.open_beginning(branch);
+            return self.open_initial_state(branch);
         };
         let here = self.geneses().into_iter().any(|(known, digest)| {
             known == *session && digest == *genesis && branch.cluster == self.local.cluster()
@@ -83,18 +83,18 @@ impl Branches {
                 branch.line
             )));
         }
-        opened(&genesis::path(self.local.data(), session))
+        open_with_length(&genesis::path(self.local.data(), session))
     }
 
-    fn open_beginning(&self, main: &LineRef) -> Result<(Arc<files::File>, u64), Status> {
+    fn open_initial_state(&self, main: &LineRef) -> Result<(Arc<files::File>, u64), Status> {
         if main.cluster != self.local.cluster() || main.epoch <= FIRST_EPOCH {
             return Err(Status::invalid_argument("the main line has no genesis"));
         }
-        opened(&layout::beginning(self.local.data(), main))
+        open_with_length(&layout::epoch_genesis(self.local.data(), main))
     }
 }
 
-fn opened(path: &Path) -> Result<(Arc<files::File>, u64), Status> {
+fn open_with_length(path: &Path) -> Result<(Arc<files::File>, u64), Status> {
     let file = files::File::open(path)?;
     let length = file.metadata()?.len();
     Ok((Arc::new(file), length))
@@ -103,10 +103,10 @@ fn opened(path: &Path) -> Result<(Arc<files::File>, u64), Status> {
 /// Awaits a peer's response for at most `limit`. A failure or a timeout becomes a message.
 async fn within<T>(
     limit: Duration,
-    answer: impl Future<Output = Result<T, Status>>,
+    response: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, String> {
-    match tokio::time::timeout(limit, answer).await {
-        Ok(answer) => answer.map_err(|status| status.message().to_owned()),
+    match tokio::time::timeout(limit, response).await {
+        Ok(response) => response.map_err(|status| status.message().to_owned()),
         Err(_) => Err("the request took too long".to_owned()),
     }
 }
@@ -126,13 +126,13 @@ async fn append(file: Option<files::File>, chunk: Vec<u8>) -> io::Result<Option<
 
 /// Fetches the initial state of a promoted main line, and stores it only if it matches the
 /// promotion terms.
-pub(crate) async fn receive_beginning(
+pub(crate) async fn receive_initial_state(
     local: &LocalNode,
     reference: &LineRef,
     terms: &Terms,
     from: NodeId,
 ) -> Result<State, Error> {
-    let path = layout::beginning(local.data(), reference);
+    let path = layout::epoch_genesis(local.data(), reference);
     layout::create_parent(&path)?;
     let fetched = path.with_extension(format!("fetched-{from}"));
     receive_file(local, reference, from, &fetched).await?;
@@ -176,7 +176,7 @@ async fn receive_file(
         Ok::<_, Status>((parts, first))
     };
     // The first part has the total length, which determines the timeout.
-    let (mut parts, first) = within(PATIENCE, begin).await.map_err(unreachable)?;
+    let (mut parts, first) = within(DEFAULT_TIMEOUT, begin).await.map_err(unreachable)?;
     let length = first.length;
     if length > GENESIS_BYTES_MAX {
         return Err(unreachable(format!(
@@ -184,7 +184,7 @@ async fn receive_file(
         )));
     }
     let receive = async {
-        let mut count = Count::new(length);
+        let mut count = LengthCheck::new(length);
         let mut next = Some(first);
         while let Some(part) = next {
             count.add(&part.chunk)?;

@@ -11,7 +11,7 @@ use domain::schedule::session::Plan;
 use domain::{NodeId, SessionId, UnixMs};
 use tokio::time::Instant;
 
-use crate::cluster::monitor::clock_check::WORD_AGE_MAX;
+use crate::cluster::monitor::clock_check::STATUS_AGE_MAX;
 use crate::cluster::{LocalNode, PeerMonitor};
 
 /// How long an ended branch is kept for its notices, by the main line's clock. It matches a mail
@@ -27,7 +27,7 @@ const SESSIONS_MAX: usize = 16;
 #[derive(Debug, Default)]
 struct MailState {
     /// Whether this node mails notices.
-    attended: bool,
+    mails_notices: bool,
     /// The sessions whose notices were all sent.
     mailed: BTreeSet<SessionId>,
     /// The time since which too few nodes have had each branch to elect a leader.
@@ -39,9 +39,9 @@ struct MailState {
 struct MailProgress(Mutex<MailState>);
 
 impl MailProgress {
-    pub(crate) fn new(attended: bool) -> Self {
+    pub(crate) fn new(mails_notices: bool) -> Self {
         Self(Mutex::new(MailState {
-            attended,
+            mails_notices,
             ..MailState::default()
         }))
     }
@@ -63,7 +63,7 @@ impl MailProgress {
 }
 
 /// Whether the plan's branch ended at least `KEPT_FOR_MS_MAX` ago.
-fn was_kept(plan: &Plan, now: UnixMs) -> bool {
+fn retention_expired(plan: &Plan, now: UnixMs) -> bool {
     let ended = plan.sealed.as_ref().map(|sealed| sealed.at);
     ended.is_some_and(|ended| now.since(ended) >= KEPT_FOR_MS_MAX)
 }
@@ -89,7 +89,7 @@ impl BranchMail {
     }
 
     /// Records that the branch has no more notices to send.
-    pub fn note_mailed(&self, session: &SessionId) {
+    pub fn mark_mailed(&self, session: &SessionId) {
         let mut known = self.mailed.known();
         known.alone.remove(session);
         known.mailed.insert(session.clone());
@@ -106,17 +106,17 @@ impl BranchMail {
     /// Whether the plan's ended branch can be dropped without waiting for its notices.
     pub(crate) fn needs_no_mail(&self, plan: &Plan, voters: &BTreeSet<NodeId>) -> bool {
         let session = &plan.session.id;
-        if !self.mailed.known().attended || self.mailed().contains(session) {
+        if !self.mailed.known().mails_notices || self.mailed().contains(session) {
             return true;
         }
-        let said = |node: &NodeId| {
-            let heard = self.monitor.heard().from(*node);
-            let mut mailed = heard.into_iter().flat_map(|(_, status)| status.mailed);
-            mailed.any(|of| of == session.as_str())
+        let reports_mailed = |node: &NodeId| {
+            let report = self.monitor.statuses().latest(*node);
+            let mut mailed = report.into_iter().flat_map(|(_, status)| status.mailed);
+            mailed.any(|entry| entry == session.as_str())
         };
-        if voters.iter().any(said) {
+        if voters.iter().any(reports_mailed) {
             // Repeat it in this node's status, because other nodes may not reach the reporter.
-            self.note_mailed(session);
+            self.mark_mailed(session);
             return true;
         }
         let is_alone = self.is_alone(session, voters);
@@ -124,20 +124,20 @@ impl BranchMail {
             tracing::info!(%session, "most nodes have dropped the branch, so it can mail no more notices");
             return true;
         }
-        let was_kept = was_kept(plan, self.local.time());
-        if was_kept {
+        let retention_expired = retention_expired(plan, self.local.time());
+        if retention_expired {
             tracing::error!(%session, "dropping the branch although some of its notices were not mailed");
         }
-        was_kept
+        retention_expired
     }
 
     /// Whether so many other voters lack the session's branch that it cannot elect a leader.
     fn is_alone(&self, session: &SessionId, voters: &BTreeSet<NodeId>) -> bool {
         let has_none = |node: &&NodeId| {
-            let heard = self.monitor.heard().from(**node);
-            heard.is_some_and(|(age, status)| {
+            let report = self.monitor.statuses().latest(**node);
+            report.is_some_and(|(age, status)| {
                 let mut geneses = status.geneses.iter();
-                age <= WORD_AGE_MAX && !geneses.any(|of| of.session == session.as_str())
+                age <= STATUS_AGE_MAX && !geneses.any(|entry| entry.session == session.as_str())
             })
         };
         let others = voters.iter().filter(|node| **node != self.local.id());

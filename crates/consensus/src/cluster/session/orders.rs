@@ -71,7 +71,7 @@ impl OrderStore {
             .collect()
     }
 
-    pub(crate) async fn keep_record(
+    pub(crate) async fn store_record(
         &self,
         session: &SessionId,
         record: Record,
@@ -104,9 +104,9 @@ impl OrderStore {
         });
         let state = main.state();
         is_own
-            && state
-                .plan(session)
-                .is_none_or(|plan| plan.gives_way() || plan.is_unplanned_and_stands())
+            && state.plan(session).is_none_or(|plan| {
+                plan.is_replaceable_by_order() || plan.is_unplanned_and_unfinished()
+            })
     }
 }
 

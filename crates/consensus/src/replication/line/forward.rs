@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use crate::replication::line::propose::{self, Attempt, Proposal};
-use crate::replication::line::{Line, PATIENCE, PROPOSALS_MAX};
+use crate::replication::line::{DEFAULT_TIMEOUT, Line, PROPOSALS_MAX};
 use crate::replication::transport::peers::Client;
 use crate::replication::transport::wire;
 
@@ -21,14 +21,14 @@ use crate::replication::transport::wire;
 const MESSAGE_BYTES: usize = 1 << 20;
 
 /// A proposal that waits for the leader's response.
-pub(crate) struct Waiting {
+pub(crate) struct QueuedProposal {
     leader: NodeId,
     proposal: peer::Proposal,
-    answer: oneshot::Sender<Attempt>,
+    reply: oneshot::Sender<Attempt>,
 }
 
 /// Queues proposals for the task that sends them to the leader.
-pub(super) struct Forwarder(pub(super) mpsc::Sender<Waiting>);
+pub(super) struct Forwarder(pub(super) mpsc::Sender<QueuedProposal>);
 
 impl Forwarder {
     /// Sends a proposal to the leader, and waits for the result until `deadline`.
@@ -38,16 +38,16 @@ impl Forwarder {
         proposal: peer::Proposal,
         deadline: Instant,
     ) -> Attempt {
-        let (answer, answered) = oneshot::channel();
-        let waiting = Waiting {
+        let (reply, receiver) = oneshot::channel();
+        let waiting = QueuedProposal {
             leader,
             proposal,
-            answer,
+            reply,
         };
         if self.0.send(waiting).await.is_err() {
-            return Attempt::Again;
+            return Attempt::Retry;
         }
-        match tokio::time::timeout_at(deadline, answered).await {
+        match tokio::time::timeout_at(deadline, receiver).await {
             Ok(Ok(attempt)) => attempt,
             // The proposal may have been sent, but the response is lost or late.
             Ok(Err(_)) | Err(_) => Attempt::Unclear,
@@ -56,7 +56,7 @@ impl Forwarder {
 }
 
 /// Sends the queued proposals, for as long as the line runs.
-pub(crate) async fn run(line: Line, mut queue: mpsc::Receiver<Waiting>) {
+pub(crate) async fn run(line: Line, mut queue: mpsc::Receiver<QueuedProposal>) {
     let mut waiting = Vec::new();
     while queue.recv_many(&mut waiting, PROPOSALS_MAX).await > 0 {
         // Yield once, so that concurrent callers can join this batch.
@@ -64,24 +64,24 @@ pub(crate) async fn run(line: Line, mut queue: mpsc::Receiver<Waiting>) {
         while let Ok(next) = queue.try_recv() {
             waiting.push(next);
         }
-        for (leader, together) in messages(mem::take(&mut waiting)) {
+        for (leader, batch) in messages(mem::take(&mut waiting)) {
             let client = line.inner.peers.client(leader);
             // The task must not hold the line, which may be stopped and reopened before the
             // response.
-            tokio::spawn(send(client, line.named(), together));
+            tokio::spawn(send(client, line.wire_ref(), batch));
         }
     }
 }
 
 /// Groups proposals into messages by leader and size. Drops those whose caller has gone.
-fn messages(waiting: Vec<Waiting>) -> Vec<(NodeId, Vec<Waiting>)> {
-    let mut messages: Vec<(NodeId, Vec<Waiting>)> = Vec::new();
+fn messages(waiting: Vec<QueuedProposal>) -> Vec<(NodeId, Vec<QueuedProposal>)> {
+    let mut messages: Vec<(NodeId, Vec<QueuedProposal>)> = Vec::new();
     let mut bytes = 0;
-    for next in waiting.into_iter().filter(|next| !next.answer.is_closed()) {
+    for next in waiting.into_iter().filter(|next| !next.reply.is_closed()) {
         let size = next.proposal.command.len();
         match messages.last_mut() {
-            Some((leader, together)) if *leader == next.leader && bytes < MESSAGE_BYTES => {
-                together.push(next);
+            Some((leader, batch)) if *leader == next.leader && bytes < MESSAGE_BYTES => {
+                batch.push(next);
                 bytes += size;
             }
             Some(_) | None => {
@@ -93,14 +93,14 @@ fn messages(waiting: Vec<Waiting>) -> Vec<(NodeId, Vec<Waiting>)> {
     messages
 }
 
-async fn send(client: Option<Client>, line: peer::LineRef, together: Vec<Waiting>) {
-    let (proposals, mut waiting): (Vec<_>, Vec<_>) = together
+async fn send(client: Option<Client>, line: peer::LineRef, batch: Vec<QueuedProposal>) {
+    let (proposals, mut waiting): (Vec<_>, Vec<_>) = batch
         .into_iter()
-        .map(|one| (one.proposal, Some(one.answer)))
+        .map(|queued| (queued.proposal, Some(queued.reply)))
         .unzip();
     let not_sent = |waiting: Vec<Option<oneshot::Sender<Attempt>>>| {
-        for waits in waiting.into_iter().flatten() {
-            let _gone = waits.send(Attempt::Again);
+        for sender in waiting.into_iter().flatten() {
+            let _gone = sender.send(Attempt::Retry);
         }
     };
     let Some(mut client) = client else {
@@ -110,44 +110,45 @@ async fn send(client: Option<Client>, line: peer::LineRef, together: Vec<Waiting
         line: Some(line),
         proposals,
     };
-    let mut answers = match tokio::time::timeout(PATIENCE, client.propose(message)).await {
-        Ok(Ok(answers)) => answers.into_inner(),
+    let mut responses = match tokio::time::timeout(DEFAULT_TIMEOUT, client.propose(message)).await {
+        Ok(Ok(responses)) => responses.into_inner(),
         Ok(Err(status)) if propose::was_not_sent(&status) => return not_sent(waiting),
         // Dropping the senders makes each caller's outcome unclear.
         Ok(Err(_)) | Err(_) => return,
     };
-    while let Ok(Ok(Some(answer))) = tokio::time::timeout(PATIENCE, answers.message()).await {
-        let place = usize::try_from(answer.place).unwrap_or(usize::MAX);
-        if let Some(waits) = waiting.get_mut(place).and_then(Option::take) {
-            let _gone = waits.send(propose::read_answer(answer));
+    while let Ok(Ok(Some(reply))) = tokio::time::timeout(DEFAULT_TIMEOUT, responses.message()).await
+    {
+        let place = usize::try_from(reply.place).unwrap_or(usize::MAX);
+        if let Some(sender) = waiting.get_mut(place).and_then(Option::take) {
+            let _gone = sender.send(propose::decode_response(reply));
         }
     }
 }
 
 /// Executes a forwarded batch on this node. Fails unless `authorise` accepts every actor.
-pub(crate) fn attempts(
+pub(crate) fn execute_batch(
     line: &Line,
     proposals: Vec<peer::Proposal>,
-    may_speak: impl Fn(&Actor) -> Result<(), Status>,
+    authorise: impl Fn(&Actor) -> Result<(), Status>,
 ) -> Result<BoxStream<'static, Result<peer::ProposeResponse, Status>>, Status> {
-    let attempts = FuturesUnordered::new();
+    let pending = FuturesUnordered::new();
     for (place, message) in (0..).zip(proposals) {
         let deadline = wire::deadline(message.deadline_ms);
         let proposal = read(&message);
         if let Ok(proposal) = &proposal {
-            may_speak(&proposal.actor)?;
+            authorise(&proposal.actor)?;
         }
         let line = line.clone();
-        attempts.push(async move {
+        pending.push(async move {
             let attempt = match proposal {
                 Ok(proposal) => line.write(proposal, deadline).await,
                 // Let the sender retry: a later leader of another version may be able to decode it.
-                Err(_) => Attempt::Again,
+                Err(_) => Attempt::Retry,
             };
-            Ok(propose::answer(place, attempt, line.leader()))
+            Ok(propose::encode_response(place, attempt, line.leader()))
         });
     }
-    Ok(Box::pin(attempts))
+    Ok(Box::pin(pending))
 }
 
 fn read(message: &peer::Proposal) -> Result<Proposal, Undecodable> {

@@ -91,7 +91,7 @@ impl Group {
 
     /// Whether the group has voters and none of `nodes` is one, in either half of a joint change.
     #[must_use]
-    pub fn is_not_led_by(&self, mut nodes: impl Iterator<Item = NodeId>) -> bool {
+    pub fn has_no_voter_among(&self, mut nodes: impl Iterator<Item = NodeId>) -> bool {
         let metrics = self.raft.server_metrics();
         let stored = Arc::clone(&metrics.borrow_watched().membership_config);
         // Avoid `voter_ids`, which builds a set: every request runs this check.
@@ -143,7 +143,7 @@ impl Group {
     /// `NoLeader` when this node is not the leader, or another change is not committed yet.
     pub(crate) async fn change_voters(&self, voters: &BTreeSet<NodeId>) -> Result<(), Error> {
         let voters: BTreeSet<u64> = voters.iter().map(|node| node.0).collect();
-        self.changed_members(voters, true).await
+        self.change_membership(voters, true).await
     }
 
     /// Removes learners from the group. Only the leader may call this.
@@ -153,10 +153,10 @@ impl Group {
     pub(crate) async fn remove(&self, nodes: &BTreeSet<NodeId>) -> Result<(), Error> {
         let nodes = nodes.iter().map(|node| node.0).collect();
         let change = ChangeMembers::RemoveNodes(nodes);
-        self.changed_members(change, false).await
+        self.change_membership(change, false).await
     }
 
-    async fn changed_members(
+    async fn change_membership(
         &self,
         change: impl Into<ChangeMembers<u64, raft::Peer>>,
         retain: bool,

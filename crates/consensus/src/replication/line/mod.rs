@@ -31,7 +31,7 @@ use crate::replication::machine::{Machine, Raft, Shared};
 use crate::replication::transport::network::Network;
 use crate::replication::transport::peers::Peers;
 use crate::replication::transport::wire;
-use crate::runtime::clock::{Clock, LastGood};
+use crate::runtime::clock::{Clock, LastGoodReading};
 use crate::runtime::tasks::TaskSet;
 use crate::storage::raft::TypeConfig;
 use crate::storage::store::Log;
@@ -40,7 +40,7 @@ use crate::storage::store::Log;
 /// mebibyte, so it always fits into `peers::MESSAGE_BYTES_MAX`.
 pub const ENVELOPE_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// The maximum number of entries in one append.
-pub const ENTRIES_EACH_APPEND: u64 = 300;
+pub const ENTRIES_PER_APPEND: u64 = 300;
 /// The maximum number of this node's proposals in flight on one line.
 pub const PROPOSALS_MAX: usize = 4096;
 
@@ -129,7 +129,7 @@ pub enum Role {
 }
 
 /// The settings with which a line is started.
-pub struct Start {
+pub struct LineConfig {
     /// The line's identity.
     pub reference: LineRef,
     /// The directory of nodes; this node is `peers.me()`.
@@ -139,7 +139,7 @@ pub struct Start {
     /// Whether this node's clock agreed with its peers' at the last check.
     pub clock_is_ok: bool,
     /// The clock's last good reading, which reveals later steps.
-    pub last_good: LastGood,
+    pub last_good: LastGoodReading,
     /// The line's log on this node's disk.
     pub log: Log,
     /// The line's state machine.
@@ -148,7 +148,7 @@ pub struct Start {
     pub builders: Arc<Semaphore>,
 }
 
-impl fmt::Debug for Start {
+impl fmt::Debug for LineConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Start")
             .field("reference", &self.reference)
@@ -173,12 +173,12 @@ pub(crate) struct Inner {
     pub(crate) peers: Peers,
     pub(crate) proposals: Semaphore,
     forwarder: Forwarder,
-    pub(crate) reads: mpsc::Sender<read::Waiting>,
-    pub(crate) rounds: mpsc::Sender<read::Round>,
-    pub(crate) recent: Mutex<Option<read::Recent>>,
+    pub(crate) reads: mpsc::Sender<read::ReadReply>,
+    pub(crate) rounds: mpsc::Sender<read::ReadRound>,
+    pub(crate) recent: Mutex<Option<read::CachedRead>>,
     pub(crate) persisted: watch::Sender<Persisted>,
     clock_is_ok: AtomicBool,
-    last_good: LastGood,
+    last_good: LastGoodReading,
     stopped: watch::Sender<bool>,
     tasks: TaskSet,
 }
@@ -197,23 +197,26 @@ impl Line {
     /// # Errors
     /// `Storage` when the disk cannot be read.
     #[crate::boxed]
-    pub async fn start(start: Start) -> Result<Self, Error> {
-        Self::start_as(start, None).await
+    pub async fn start(start: LineConfig) -> Result<Self, Error> {
+        Self::start_with_digest(start, None).await
     }
 
     /// Like `start`, with the digest that identifies a promoted main line.
-    pub(crate) async fn start_as(start: Start, beginning: Option<Digest>) -> Result<Self, Error> {
+    pub(crate) async fn start_with_digest(
+        start: LineConfig,
+        beginning: Option<Digest>,
+    ) -> Result<Self, Error> {
         // Boxed, because the future holds a state machine across awaits.
-        Box::pin(Self::start_whole(start, beginning)).await
+        Box::pin(Self::start_inner(start, beginning)).await
     }
 
-    async fn start_whole(start: Start, beginning: Option<Digest>) -> Result<Self, Error> {
+    async fn start_inner(start: LineConfig, beginning: Option<Digest>) -> Result<Self, Error> {
         let config = config(&start.reference, start.clock_is_ok)?;
         let shared = start.machine.shared();
         let stopped = watch::Sender::new(false);
         let network = Network::new(
             start.peers.clone(),
-            wire::line_ref_from(&start.reference, beginning),
+            wire::line_ref_with_digest(&start.reference, beginning),
             start.log.clone(),
             stopped.subscribe(),
             protection::heartbeat_pacing(&start.reference.line, Arc::clone(&shared)),
@@ -323,8 +326,8 @@ impl Line {
     }
 
     /// The line's identity in its wire form.
-    pub(crate) fn named(&self) -> proto::peer::v1::LineRef {
-        wire::line_ref_from(&self.inner.reference, self.inner.beginning)
+    pub(crate) fn wire_ref(&self) -> proto::peer::v1::LineRef {
+        wire::line_ref_with_digest(&self.inner.reference, self.inner.beginning)
     }
 
     /// The line's identity.
@@ -335,7 +338,7 @@ impl Line {
 
     /// The audit head in the line's initial state, inherited from another line or from a backup.
     #[must_use]
-    pub fn began_with(&self) -> Head {
+    pub fn initial_audit_head(&self) -> Head {
         self.inner.shared.base().header().audit
     }
 
@@ -441,7 +444,7 @@ impl Line {
     /// since.
     #[must_use]
     pub fn clock_is_ok(&self) -> bool {
-        self.clock_was_ok() && self.inner.last_good.holds()
+        self.clock_was_ok() && self.inner.last_good.is_steady()
     }
 
     /// Whether this node's clock agreed with its peers' at the last check.
@@ -462,7 +465,7 @@ impl Line {
     ///
     /// # Errors
     /// `Stopped` and `Storage`.
-    pub(crate) async fn stand(&self) -> Result<(), Error> {
+    pub(crate) async fn trigger_election(&self) -> Result<(), Error> {
         Ok(self.inner.raft.trigger().elect(true).await?)
     }
 
@@ -538,7 +541,7 @@ fn config(reference: &LineRef, clock_is_ok: bool) -> Result<openraft::Config, Er
         election_timeout_min: ELECTION_MIN_MS,
         election_timeout_max: ELECTION_MAX_MS,
         install_snapshot_timeout: SNAPSHOT_TIMEOUT_MS,
-        max_payload_entries: ENTRIES_EACH_APPEND,
+        max_payload_entries: ENTRIES_PER_APPEND,
         replication_lag_threshold: LAG_MAX,
         // openraft would snapshot at the same index on every node; `snapshot_policy` staggers them.
         snapshot_policy: SnapshotPolicy::Never,
@@ -557,4 +560,4 @@ fn config(reference: &LineRef, clock_is_ok: bool) -> Result<openraft::Config, Er
 }
 
 /// The default timeout, for operations that have no specific one.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
+pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -18,12 +18,12 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::protection;
-use crate::replication::line::{ENVELOPE_BYTES_MAX, Error, Line, PATIENCE};
+use crate::replication::line::{DEFAULT_TIMEOUT, ENVELOPE_BYTES_MAX, Error, Line};
 use crate::replication::transport::wire;
 use crate::storage::raft::{self, Proposed};
 
 /// The longest wait for a leader change before the next attempt.
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const RETRY_AFTER: Duration = Duration::from_millis(50);
 
 /// A command to execute, with its actor and request id.
 #[derive(Debug, Clone)]
@@ -53,7 +53,7 @@ pub(crate) enum Attempt {
     /// Executed, at this log id.
     Done(LogId, Outcome),
     /// Not executed, and worth retrying.
-    Again,
+    Retry,
     /// The command may have been executed, or may still be.
     Unclear,
     /// Not executed, and not worth retrying.
@@ -65,7 +65,7 @@ impl Attempt {
     pub(crate) fn into_result(self) -> Result<(LogId, Outcome), Error> {
         match self {
             Self::Done(at, outcome) => Ok((at, outcome)),
-            Self::Again => Err(Error::NoLeader),
+            Self::Retry => Err(Error::NoLeader),
             Self::Unclear => Err(Error::OutcomeUnknown),
             Self::Refused(error) => Err(error),
         }
@@ -80,7 +80,7 @@ impl Line {
     /// `OutcomeUnknown` when the command may have been executed; all others mean that it was not.
     #[crate::boxed]
     pub async fn propose(&self, proposal: Proposal) -> Result<Outcome, Error> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + DEFAULT_TIMEOUT;
         if !self.clock_was_ok() {
             return Err(Error::ClockOff);
         }
@@ -113,14 +113,14 @@ impl Line {
                     }
                     return Ok(outcome);
                 }
-                Attempt::Again => {}
+                Attempt::Retry => {}
                 Attempt::Unclear if proposal.request.is_some() => unclear = true,
                 Attempt::Unclear => return Err(Error::OutcomeUnknown),
                 Attempt::Refused(_) if unclear => return Err(Error::OutcomeUnknown),
                 Attempt::Refused(error) => return Err(error),
             }
             // Right after an election the leader is not known yet, or has no lease.
-            let _elapsed = tokio::time::timeout(LOOK_AGAIN, self.changed()).await;
+            let _elapsed = tokio::time::timeout(RETRY_AFTER, self.changed()).await;
         }
         Err(if unclear {
             Error::OutcomeUnknown
@@ -151,7 +151,7 @@ impl Line {
             }
             Some(_) | None => self
                 .running()
-                .map_or_else(Attempt::Refused, |()| Attempt::Again),
+                .map_or_else(Attempt::Refused, |()| Attempt::Retry),
         }
     }
 
@@ -174,16 +174,16 @@ impl Line {
             return Attempt::Refused(error);
         }
         if !self.has_begun() && !matches!(proposal.command, Command::Promote(_)) {
-            return Attempt::Again;
+            return Attempt::Retry;
         }
         let Some(_in_flight) = self.group().begin_write() else {
-            return Attempt::Again;
+            return Attempt::Retry;
         };
         let now = self.inner.clock.now();
         // Check after reading the time, so that a stepped clock never timestamps an entry. The next
         // clock check shows whether the peers stepped too, or this node must stop leading.
         if !self.clock_is_ok() {
-            return Attempt::Again;
+            return Attempt::Retry;
         }
         // Timestamps never go back, even across leaders. But do not copy a line clock that awaits
         // repair, or an entry queued behind the repair would move it ahead again.
@@ -210,7 +210,7 @@ impl Line {
         if let Some(advance) = self.advance(&envelope) {
             // Without that entry, the command would be rejected as a clock jump.
             let Attempt::Done(..) = self.submit(advance, deadline).await else {
-                return Attempt::Again;
+                return Attempt::Retry;
             };
         }
         match self.submit(envelope, deadline).await {
@@ -221,7 +221,7 @@ impl Line {
                     Err(_) => Attempt::Unclear,
                 }
             }
-            other @ (Attempt::Again | Attempt::Unclear | Attempt::Refused(_)) => other,
+            other @ (Attempt::Retry | Attempt::Unclear | Attempt::Refused(_)) => other,
         }
     }
 
@@ -271,7 +271,7 @@ impl Line {
                 Some(outcome) => Attempt::Done(raft::log_id(&written.log_id), outcome),
                 None => Attempt::Unclear,
             },
-            Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => Attempt::Again,
+            Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => Attempt::Retry,
             Ok(Err(RaftError::APIError(
                 ClientWriteError::LogEntryDiscarded(_)
                 | ClientWriteError::ChangeMembershipError(_)
@@ -306,8 +306,8 @@ pub(crate) fn was_not_sent(status: &Status) -> bool {
 }
 
 /// Decodes the leader's response to a forwarded proposal.
-pub(crate) fn read_answer(answer: peer::ProposeResponse) -> Attempt {
-    match answer.result {
+pub(crate) fn decode_response(response: peer::ProposeResponse) -> Attempt {
+    match response.result {
         Some(peer::propose_response::Result::Done(done)) => {
             match (done.log_id, encoding::decode(&done.outcome)) {
                 (Some(log_id), Ok(outcome)) => Attempt::Done(wire::read_log_id(log_id), outcome),
@@ -320,7 +320,7 @@ pub(crate) fn read_answer(answer: peer::ProposeResponse) -> Attempt {
                 // Retry: a leader with a bad clock hands over, and one with a failed disk has
                 // stopped.
                 Reason::NotLeader | Reason::ClockOff | Reason::Stopped | Reason::Storage => {
-                    Attempt::Again
+                    Attempt::Retry
                 }
                 Reason::OutcomeUnknown | Reason::SecondaryUnreachable | Reason::Unspecified => {
                     Attempt::Unclear
@@ -335,7 +335,7 @@ pub(crate) fn read_answer(answer: peer::ProposeResponse) -> Attempt {
 }
 
 /// Encodes the result of an attempt for the node that forwarded the proposal.
-pub(crate) fn answer(
+pub(crate) fn encode_response(
     place: u32,
     attempt: Attempt,
     leader: Option<NodeId>,
@@ -355,7 +355,7 @@ pub(crate) fn answer(
                 outcome: encoding::encode(&outcome).into(),
             })
         }
-        Attempt::Again => refusal(Reason::NotLeader, String::new()),
+        Attempt::Retry => refusal(Reason::NotLeader, String::new()),
         Attempt::Unclear => refusal(Reason::OutcomeUnknown, String::new()),
         Attempt::Refused(error) => match error {
             Error::NoLeader | Error::WrongLine { .. } => {

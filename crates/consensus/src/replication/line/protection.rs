@@ -20,16 +20,16 @@ use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::replication::line::propose::{Attempt, Proposal};
-use crate::replication::line::{Error, Line, PATIENCE};
+use crate::replication::line::{DEFAULT_TIMEOUT, Error, Line};
 use crate::replication::machine::Shared;
 use crate::replication::transport::heartbeat::{self, Pacing};
 use crate::storage::raft;
 
 /// How often the leader checks the secondary's progress.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const CHECK_EVERY: Duration = Duration::from_millis(100);
 /// How many consecutive checks must find the secondary caught up before synchronous replication
 /// resumes. This keeps a flapping link from degrading the line repeatedly.
-const STEADY_LOOKS: u32 = 10;
+const STEADY_CHECKS: u32 = 10;
 /// The secondary counts as caught up if it has the log as it was this many checks ago. Under load it
 /// always trails by one round trip.
 const LAG_CHECKS: usize = 5;
@@ -63,7 +63,7 @@ pub(crate) async fn protect(
     }
     let mut persisted = line.inner.persisted.subscribe();
     let mut applied = line.applied();
-    let asked = Instant::now();
+    let started = Instant::now();
     loop {
         let known = *persisted.borrow_and_update();
         let last = *applied.borrow_and_update();
@@ -72,8 +72,8 @@ pub(crate) async fn protect(
         let needed = promise.needed(state.policy().protection, at.index);
         let confirmed = known.term == term && known.index >= needed;
         if needed == 0 || confirmed {
-            let gave_up = promise.degraded_since.is_some();
-            return Ok(last.filter(|_| gave_up).unwrap_or(at).max(at));
+            let is_degraded = promise.degraded_since.is_some();
+            return Ok(last.filter(|_| is_degraded).unwrap_or(at).max(at));
         }
         let moved = async {
             tokio::select! {
@@ -84,7 +84,7 @@ pub(crate) async fn protect(
         };
         let early = planted::is(Fault::LateDegrade) && state.policy().protection == Mode::Sync;
         let until = match early {
-            true => deadline.min(asked + LOOK_EVERY),
+            true => deadline.min(started + CHECK_EVERY),
             false => deadline,
         };
         match tokio::time::timeout_at(until, moved).await {
@@ -106,7 +106,7 @@ pub(crate) async fn protect(
 /// As `protect`.
 pub(crate) async fn followed_since(
     line: &Line,
-    asked: raft::Instant,
+    since: raft::Instant,
     term: u64,
     deadline: Instant,
 ) -> Result<(), Error> {
@@ -115,7 +115,7 @@ pub(crate) async fn followed_since(
     }
     tokio::select! {
         biased;
-        confirmed = heartbeats_since(line, asked, term, deadline) => confirmed,
+        confirmed = heartbeats_since(line, since, term, deadline) => confirmed,
         Some(()) = probe_secondary(line, term) => Ok(()),
     }
 }
@@ -142,7 +142,7 @@ async fn probe_secondary(line: &Line, term: u64) -> Option<()> {
         .map(|node| async move {
             let named = peer::LineRef {
                 node: node.0,
-                ..line.named()
+                ..line.wire_ref()
             };
             let accepted = heartbeat::probe(line.inner.peers.client(node)?, named, vote).await;
             accepted.then_some((node.0, 1))
@@ -158,21 +158,21 @@ async fn probe_secondary(line: &Line, term: u64) -> Option<()> {
 /// Like `followed_since`, but uses only the responses to openraft's own heartbeats.
 async fn heartbeats_since(
     line: &Line,
-    asked: raft::Instant,
+    since: raft::Instant,
     term: u64,
     deadline: Instant,
 ) -> Result<(), Error> {
     let mut metrics = line.inner.raft.metrics();
     loop {
-        let answered: Vec<(u64, u64)> = {
+        let acknowledged: Vec<(u64, u64)> = {
             let metrics = metrics.borrow_and_update();
             let sent = metrics.heartbeat.iter().flatten();
             let sent = sent.filter_map(|(node, sent)| Some((*node, **sent.as_ref()?)));
-            sent.map(|(node, sent)| (node, u64::from(sent >= asked)))
+            sent.map(|(node, sent)| (node, u64::from(sent >= since)))
                 .collect()
         };
         let is_strict = line.state().policy().protection == Mode::Strict;
-        if !is_strict || confirmed(line, &answered) > 0 {
+        if !is_strict || confirmed(line, &acknowledged) > 0 {
             return Ok(());
         }
         let moved = tokio::time::timeout_at(deadline, metrics.changed()).await;
@@ -258,20 +258,20 @@ fn reached(nodes: impl Iterator<Item = NodeId>, replicated: &[(u64, u64)]) -> u6
 /// Background task of the leader. Degrades to asynchronous replication when the secondary
 /// acknowledges nothing for too long, and recovers once it has caught up.
 pub(crate) async fn guard(line: Line) {
-    let mut clock = tokio::time::interval(LOOK_EVERY);
+    let mut clock = tokio::time::interval(CHECK_EVERY);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut seen = SecondaryProgress::now(&line);
+    let mut progress = SecondaryProgress::now(&line);
     loop {
         if !line.is_leader() {
             line.until_leader().await;
-            seen = SecondaryProgress::now(&line);
+            progress = SecondaryProgress::now(&line);
         }
         clock.tick().await;
-        seen.look(&line);
-        let Some(command) = seen.due(&line) else {
+        progress.update(&line);
+        let Some(command) = progress.due(&line) else {
             continue;
         };
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + DEFAULT_TIMEOUT;
         let proposal = Proposal::by_node(line.inner.peers.me(), Command::Protection(command));
         let committed = matches!(line.write(proposal, deadline).await, Attempt::Done(..));
         match command {
@@ -286,7 +286,7 @@ pub(crate) async fn guard(line: Line) {
                 );
             }
         }
-        seen = SecondaryProgress::now(&line);
+        progress = SecondaryProgress::now(&line);
     }
 }
 
@@ -312,7 +312,7 @@ impl SecondaryProgress {
         }
     }
 
-    fn look(&mut self, line: &Line) {
+    fn update(&mut self, line: &Line) {
         let Some(persisted) = line.persisted_by_secondary() else {
             *self = Self::now(line);
             return;
@@ -341,7 +341,7 @@ impl SecondaryProgress {
         if promise.degraded_since.is_some() {
             // Right after a promotion there is no secondary, so the line cannot recover.
             state.secondary_nodes().next()?;
-            return (self.caught_up >= STEADY_LOOKS).then_some(protection::Command::Recover);
+            return (self.caught_up >= STEADY_CHECKS).then_some(protection::Command::Recover);
         }
         let limit = Duration::from_millis(state.policy().degrade_after_ms);
         let held_up = match mode {

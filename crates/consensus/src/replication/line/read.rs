@@ -18,7 +18,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use super::protection;
-use crate::replication::line::{Error, Line, PATIENCE};
+use crate::replication::line::{DEFAULT_TIMEOUT, Error, Line};
 use crate::replication::transport::wire;
 use crate::storage::raft;
 
@@ -26,7 +26,7 @@ use crate::storage::raft;
 pub(crate) const READS_QUEUED_MAX: usize = 8192;
 /// The timeout of one round, including the search for a leader.
 const ROUND_MAX: Duration = Duration::from_secs(2);
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const RETRY_AFTER: Duration = Duration::from_millis(50);
 /// The leader's pause after a confirmation that several callers shared. Under load this makes
 /// larger batches, and each confirmation costs a message to every member.
 const PAUSE: Duration = Duration::from_millis(1);
@@ -36,22 +36,22 @@ const OVERLAP_AFTER: Duration = Duration::from_millis(20);
 pub(crate) const CONFIRMATIONS_QUEUED_MAX: usize = 256;
 /// How long before the deadline the leader reports an unreachable secondary, so that the error
 /// arrives in time.
-const WORD_MAX: Duration = Duration::from_millis(400);
+const REPLY_MARGIN: Duration = Duration::from_millis(400);
 
 /// A cached linearizable read, with the time at which it started.
-pub(crate) struct Recent {
-    asked: Instant,
+pub(crate) struct CachedRead {
+    started: Instant,
     state: Arc<State>,
 }
 
 /// The reply channel of a caller that waits for a round.
-pub(crate) type Waiting = oneshot::Sender<Result<LogId, Error>>;
+pub(crate) type ReadReply = oneshot::Sender<Result<LogId, Error>>;
 
 /// A node's read round that waits for this node to confirm its leadership.
-pub(crate) struct Round {
+pub(crate) struct ReadRound {
     callers: u32,
     deadline: Instant,
-    told: Waiting,
+    reply_to: ReadReply,
 }
 
 impl Line {
@@ -63,8 +63,8 @@ impl Line {
     /// protected. `Stopped` and `Storage`.
     #[crate::boxed]
     pub async fn read_index(&self) -> Result<LogId, Error> {
-        let deadline = Instant::now() + PATIENCE;
-        let mut why = Error::NoLeader;
+        let deadline = Instant::now() + DEFAULT_TIMEOUT;
+        let mut last_error = Error::NoLeader;
         while Instant::now() < deadline {
             let (sender, receiver) = oneshot::channel();
             let queued = tokio::time::timeout_at(deadline, self.inner.reads.send(sender)).await;
@@ -78,11 +78,11 @@ impl Line {
             match round.map_err(|_| Error::Stopped)? {
                 Ok(log_id) if self.wait_applied(log_id.index, deadline).await => return Ok(log_id),
                 Ok(_) => {}
-                Err(error @ (Error::NoLeader | Error::SecondaryUnreachable)) => why = error,
+                Err(error @ (Error::NoLeader | Error::SecondaryUnreachable)) => last_error = error,
                 Err(error) => return Err(error),
             }
         }
-        Err(why)
+        Err(last_error)
     }
 
     /// A linearizable read: the state includes everything that was committed before this call, and
@@ -115,25 +115,25 @@ impl Line {
     #[crate::boxed]
     pub async fn read_recent(&self, age_max: Duration) -> Result<Arc<State>, Error> {
         let recent = self.recent().as_ref().and_then(|recent| {
-            let is_new = recent.asked.elapsed() <= age_max;
+            let is_new = recent.started.elapsed() <= age_max;
             is_new.then(|| Arc::clone(&recent.state))
         });
         if let Some(state) = recent {
             return Ok(state);
         }
-        let asked = Instant::now();
+        let started = Instant::now();
         let state = self.read_state().await?;
-        let latest = Recent {
-            asked,
+        let latest = CachedRead {
+            started,
             state: Arc::clone(&state),
         };
         if self.recent().replace(latest).is_none() {
-            tokio::spawn(forget(self.clone(), age_max));
+            tokio::spawn(expire_cached_read(self.clone(), age_max));
         }
         Ok(state)
     }
 
-    fn recent(&self) -> MutexGuard<'_, Option<Recent>> {
+    fn recent(&self) -> MutexGuard<'_, Option<CachedRead>> {
         let recent = &self.inner.recent;
         recent.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -145,32 +145,32 @@ impl Line {
         callers: u32,
         deadline: Instant,
     ) -> Result<LogId, Error> {
-        let (told, answer) = oneshot::channel();
-        let round = Round {
+        let (reply_to, response) = oneshot::channel();
+        let round = ReadRound {
             callers,
             deadline,
-            told,
+            reply_to,
         };
-        let answer = async {
+        let response = async {
             let queued = self.inner.rounds.send(round).await;
             queued.map_err(|_| Error::Stopped)?;
-            answer.await.map_err(|_| Error::Stopped)?
+            response.await.map_err(|_| Error::Stopped)?
         };
-        let answered = tokio::time::timeout_at(deadline, answer).await;
-        answered.unwrap_or(Err(Error::NoLeader))
+        let result = tokio::time::timeout_at(deadline, response).await;
+        result.unwrap_or(Err(Error::NoLeader))
     }
 
     async fn confirm(&self, deadline: Instant) -> Result<LogId, Error> {
-        let (term, asked) = (self.term(), raft::now());
+        let (term, started) = (self.term(), raft::now());
         // Apply first: the protection that is needed depends on the entries up to the read index.
         let at = self.lead_and_apply(deadline).await?;
         if planted::is(Fault::UnprotectedRead) {
             return Ok(at);
         }
-        let until = deadline.checked_sub(WORD_MAX).unwrap_or(deadline);
+        let until = deadline.checked_sub(REPLY_MARGIN).unwrap_or(deadline);
         let protected = futures::future::try_join(
             protection::protect(self, at, term, until),
-            protection::followed_since(self, asked, term, until),
+            protection::followed_since(self, started, term, until),
         );
         let protected = protected.await.map(|(at, ())| at);
         protected.map_err(|error| match error {
@@ -208,29 +208,29 @@ impl Line {
         let callers = u32::try_from(callers).unwrap_or(u32::MAX);
         let deadline = Instant::now() + ROUND_MAX;
         while Instant::now() < deadline {
-            let asked = async {
+            let attempt = async {
                 if self.is_leader() {
                     return self.confirm_leading(callers, deadline).await;
                 }
                 match self.leader() {
                     Some(leader) if leader != self.inner.peers.me() => {
-                        self.ask_leader(leader, callers, deadline).await
+                        self.request_read_index(leader, callers, deadline).await
                     }
                     Some(_) | None => self.running().and(Err(Error::NoLeader)),
                 }
             };
-            match tokio::time::timeout_at(deadline, asked).await {
+            match tokio::time::timeout_at(deadline, attempt).await {
                 Ok(Ok(log_id)) => return Ok(log_id),
                 Ok(Err(Error::NoLeader)) => {}
                 Ok(Err(error)) => return Err(error),
                 Err(_) => break,
             }
-            let _elapsed = tokio::time::timeout(LOOK_AGAIN, self.changed()).await;
+            let _elapsed = tokio::time::timeout(RETRY_AFTER, self.changed()).await;
         }
         Err(Error::NoLeader)
     }
 
-    async fn ask_leader(
+    async fn request_read_index(
         &self,
         leader: NodeId,
         callers: u32,
@@ -238,16 +238,16 @@ impl Line {
     ) -> Result<LogId, Error> {
         let mut client = self.inner.peers.client(leader).ok_or(Error::NoLeader)?;
         let message = peer::ReadIndexRequest {
-            line: Some(self.named()),
+            line: Some(self.wire_ref()),
             deadline_ms: wire::millis_until(deadline),
             callers,
         };
-        let answer = client
+        let response = client
             .read_index(message)
             .await
             .map_err(|_| Error::NoLeader)?
             .into_inner();
-        match answer.result {
+        match response.result {
             Some(peer::read_index_response::Result::LogId(log_id)) => Ok(wire::read_log_id(log_id)),
             Some(peer::read_index_response::Result::Refusal(refusal)) => {
                 use peer::refusal::Reason;
@@ -268,13 +268,13 @@ impl Line {
 }
 
 /// Clears the cached read once it expires, because it keeps an old state in memory.
-async fn forget(line: Line, age_max: Duration) {
+async fn expire_cached_read(line: Line, age_max: Duration) {
     loop {
         tokio::time::sleep(age_max).await;
         let mut recent = line.recent();
         if recent
             .as_ref()
-            .is_none_or(|recent| recent.asked.elapsed() >= age_max)
+            .is_none_or(|recent| recent.started.elapsed() >= age_max)
         {
             *recent = None;
             return;
@@ -283,7 +283,7 @@ async fn forget(line: Line, age_max: Duration) {
 }
 
 /// Runs read rounds while the line runs. Each round serves all callers queued at its start.
-pub(crate) async fn rounds(line: Line, mut queue: mpsc::Receiver<Waiting>) {
+pub(crate) async fn rounds(line: Line, mut queue: mpsc::Receiver<ReadReply>) {
     while let Some(first) = queue.recv().await {
         let mut waiting = vec![first];
         while let Ok(next) = queue.try_recv() {
@@ -298,7 +298,7 @@ pub(crate) async fn rounds(line: Line, mut queue: mpsc::Receiver<Waiting>) {
     }
 }
 
-fn reply(waiting: Vec<Waiting>, result: &Result<LogId, Error>) {
+fn reply(waiting: Vec<ReadReply>, result: &Result<LogId, Error>) {
     for caller in waiting {
         // The caller may have timed out.
         let _gone = caller.send(result.clone());
@@ -316,15 +316,15 @@ async fn run_or_detach(line: &Line, round: impl Future<Output = ()> + Send + 'st
 }
 
 /// Confirms this node's leadership while the line runs, once for each batch of queued rounds.
-pub(crate) async fn confirmations(line: Line, mut queue: mpsc::Receiver<Round>) {
+pub(crate) async fn confirmations(line: Line, mut queue: mpsc::Receiver<ReadRound>) {
     while let Some(first) = queue.recv().await {
         // Use the earliest deadline, so that every caller gets an error in time.
         let (mut callers, mut deadline) = (first.callers, first.deadline);
-        let mut waiting = vec![first.told];
+        let mut waiting = vec![first.reply_to];
         while let Ok(next) = queue.try_recv() {
             callers = callers.saturating_add(next.callers);
             deadline = deadline.min(next.deadline);
-            waiting.push(next.told);
+            waiting.push(next.reply_to);
         }
         let owned = line.clone();
         let round = async move {

@@ -21,13 +21,13 @@ const ROWS_PER_ENTRY: u64 = 16;
 const ROWS_PER_ENTRY_BUSY: u64 = 2;
 /// The load is heavy if at least this many entries are applied between two checks.
 const BUSY_ENTRIES: u64 = 1_000;
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The longest wait for a snapshot before another line may build one.
 const BUILD_MAX: Duration = Duration::from_secs(120);
 
 /// Builds snapshots of the line for as long as it runs.
 pub(crate) async fn snapshots(line: Line, builders: Arc<Semaphore>) {
-    let mut clock = tokio::time::interval(LOOK_EVERY);
+    let mut clock = tokio::time::interval(CHECK_EVERY);
     clock.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut previous = 0;
     loop {
@@ -46,16 +46,16 @@ pub(crate) async fn snapshots(line: Line, builders: Arc<Semaphore>) {
             tracing::debug!(%error, "stopped building snapshots");
             return;
         }
-        built(&line, applied).await;
+        wait_until_built(&line, applied).await;
     }
 }
 
-async fn built(line: &Line, at_least: u64) {
+async fn wait_until_built(line: &Line, at_least: u64) {
     let mut metrics = line.inner.raft.data_metrics();
-    let built = async {
+    let finished = async {
         while line.snapshot_index() < Some(at_least) && metrics.changed().await.is_ok() {}
     };
-    if tokio::time::timeout(BUILD_MAX, built).await.is_err() {
+    if tokio::time::timeout(BUILD_MAX, finished).await.is_err() {
         tracing::warn!(line = %line.reference().line, "building a snapshot is taking unusually long");
     }
 }

@@ -55,12 +55,12 @@ pub(super) async fn suspend_while_following(line: Line) {
 async fn time_to_timeout(line: &Line) -> Option<Duration> {
     let (sender, receiver) = oneshot::channel();
     // `with_raft_state` would log an error if this task were cancelled meanwhile.
-    let asked = line.inner.raft.external_request(|state| {
+    let request = line.inner.raft.external_request(|state| {
         let _cancelled = sender.send(state.vote_last_modified());
     });
-    line.unless_stopped(asked).await?.ok()?;
-    let heard = receiver.await.ok()??;
+    line.unless_stopped(request).await?.ok()?;
+    let last_contact = receiver.await.ok()??;
     SHORTEST_TIMEOUT
-        .checked_sub(heard.elapsed())
+        .checked_sub(last_contact.elapsed())
         .filter(|rest| !rest.is_zero())
 }

@@ -4,22 +4,22 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use domain::LogId;
-use domain::state::{Digests, Undigested};
+use domain::state::{DigestInputs, Digests};
 
 /// The number of recent entries whose digests are kept.
 pub(crate) const LATEST: usize = 1024;
 
 /// The digests after each recent entry, and after selected entries that are never evicted.
 #[derive(Debug, Default)]
-pub(crate) struct Ring {
-    latest: VecDeque<(LogId, Undigested)>,
+pub(crate) struct DigestRing {
+    latest: VecDeque<(LogId, DigestInputs)>,
     wanted: BTreeSet<LogId>,
     kept: BTreeMap<LogId, Digests>,
 }
 
-impl Ring {
+impl DigestRing {
     /// Records the digest inputs for the newest entry. The digests are computed on demand.
-    pub(crate) fn note(&mut self, at: LogId, state: Undigested) {
+    pub(crate) fn record(&mut self, at: LogId, state: DigestInputs) {
         if self.wanted.remove(&at) {
             self.kept.insert(at, state.digests());
         }
@@ -43,7 +43,7 @@ impl Ring {
         let found = self.latest.binary_search_by_key(&at, |(id, _)| *id);
         found
             .ok()
-            .and_then(|place| self.latest.get(place))
+            .and_then(|position| self.latest.get(position))
             .map(|(_, state)| state.digests())
             .or_else(|| self.kept.get(&at).copied())
     }

@@ -15,11 +15,12 @@ use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use tokio::sync::watch;
 
-use crate::replication::machine::digests::Ring;
+use crate::replication::machine::digests::DigestRing;
 use crate::storage::audit::Trail;
 use crate::storage::image;
 use crate::storage::raft::{
-    self, Answer, Entry, Proposed, RaftLogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
+    self, ApplyResult, Entry, Proposed, RaftLogId, Snapshot, SnapshotMeta, StoredMembership,
+    TypeConfig,
 };
 use crate::storage::snapshot::{File, Folder};
 use crate::storage::store::{Durable, Log, Pin};
@@ -59,7 +60,7 @@ pub enum Error {
     "entry {at} raises the rules version to {rules}, but this binary supports up \
              to {known}: it needs the newer tidemark version; restart with that version"
 )]
-pub struct TooNew {
+pub struct UnsupportedRules {
     at: LogId,
     rules: u32,
     known: u32,
@@ -83,7 +84,7 @@ pub struct Shared {
     trail: Trail,
     state: RwLock<Arc<State>>,
     applied: watch::Sender<Option<LogId>>,
-    digests: Mutex<Ring>,
+    digests: Mutex<DigestRing>,
 }
 
 impl std::fmt::Debug for Machine {
@@ -130,7 +131,7 @@ impl Machine {
 
     /// Sets the highest supported rules version. An entry that exceeds it stops the state machine.
     #[must_use]
-    pub fn knowing(mut self, rules: u32) -> Self {
+    pub fn with_rules_version(mut self, rules: u32) -> Self {
         self.rules = rules;
         self
     }
@@ -141,13 +142,13 @@ impl Machine {
         Arc::clone(&self.shared)
     }
 
-    fn apply_entry(&mut self, entry: Entry, rows: &mut Vec<audit::Row>) -> io::Result<Answer> {
+    fn apply_entry(&mut self, entry: Entry, rows: &mut Vec<audit::Row>) -> io::Result<ApplyResult> {
         let at = raft::log_id(&entry.log_id);
         if let EntryPayload::Normal(Proposed(envelope)) = &entry.payload
             && let Command::Cluster(cluster::Command::RaiseRules { to }) = &envelope.command
             && *to > self.rules
         {
-            return Err(io::Error::other(TooNew {
+            return Err(io::Error::other(UnsupportedRules {
                 at,
                 rules: *to,
                 known: self.rules,
@@ -155,10 +156,10 @@ impl Machine {
         }
         self.last = Some(at);
         Ok(match entry.payload {
-            EntryPayload::Blank => Answer(None),
+            EntryPayload::Blank => ApplyResult(None),
             EntryPayload::Membership(membership) => {
                 self.membership = StoredMembership::new(Some(entry.log_id), membership);
-                Answer(None)
+                ApplyResult(None)
             }
             EntryPayload::Normal(Proposed(envelope)) => {
                 let line = &self.shared.log.reference().line;
@@ -167,7 +168,7 @@ impl Machine {
                 planted::alter_after(&envelope.command, &mut self.state);
                 rows.extend(audit);
                 (self.hook)(at, &envelope, &outcome, &self.state);
-                Answer(Some(outcome))
+                ApplyResult(Some(outcome))
             }
         })
     }
@@ -212,7 +213,7 @@ impl Shared {
         self.ring().keep(at);
     }
 
-    fn ring(&self) -> std::sync::MutexGuard<'_, Ring> {
+    fn ring(&self) -> std::sync::MutexGuard<'_, DigestRing> {
         self.digests.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -317,7 +318,7 @@ async fn blocking<T: Send + 'static>(
 
 impl RaftStateMachine<TypeConfig> for Machine {
     type SnapshotData = File;
-    type SnapshotBuilder = Builder;
+    type SnapshotBuilder = SnapshotWriter;
 
     async fn applied_state(&mut self) -> Result<(Option<RaftLogId>, StoredMembership), io::Error> {
         let last = self.last.map(raft::raft_log_id);
@@ -330,28 +331,28 @@ impl RaftStateMachine<TypeConfig> for Machine {
     {
         let mut ready = entries.ready_chunks(ENTRIES_MAX);
         while let Some(chunk) = ready.next().await {
-            let mut answers: Vec<(Option<ApplyResponder<TypeConfig>>, Answer)> = Vec::new();
+            let mut responses: Vec<(Option<ApplyResponder<TypeConfig>>, ApplyResult)> = Vec::new();
             let mut rows = Vec::new();
             for item in chunk {
                 let (entry, responder) = item?;
                 let at = raft::log_id(&entry.log_id);
-                let answer = self.apply_entry(entry, &mut rows)?;
-                self.shared.ring().note(at, self.state.undigested());
-                answers.push((responder, answer));
+                let response = self.apply_entry(entry, &mut rows)?;
+                self.shared.ring().record(at, self.state.digest_inputs());
+                responses.push((responder, response));
             }
             self.shared.trail.append(&rows)?;
             self.publish();
-            for (responder, answer) in answers {
+            for (responder, response) in responses {
                 if let Some(responder) = responder {
-                    responder.send(answer);
+                    responder.send(response);
                 }
             }
         }
         Ok(())
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
-        Builder {
+    async fn get_snapshot_builder(&mut self) -> SnapshotWriter {
+        SnapshotWriter {
             shared: self.shared(),
             state: self.state.clone(),
             last: self.last,
@@ -376,7 +377,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
         self.membership = meta.last_membership.clone();
         self.state = image.state;
         if let Some(last) = self.last {
-            self.shared.ring().note(last, self.state.undigested());
+            self.shared.ring().record(last, self.state.digest_inputs());
         }
         self.publish();
         self.shared().sweep().await
@@ -390,14 +391,14 @@ impl RaftStateMachine<TypeConfig> for Machine {
 }
 
 /// Writes a snapshot of the state as it was when the builder was made.
-pub struct Builder {
+pub struct SnapshotWriter {
     shared: Arc<Shared>,
     state: State,
     last: Option<LogId>,
     membership: StoredMembership,
 }
 
-impl RaftSnapshotBuilder<TypeConfig> for Builder {
+impl RaftSnapshotBuilder<TypeConfig> for SnapshotWriter {
     type SnapshotData = File;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {

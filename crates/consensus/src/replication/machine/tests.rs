@@ -40,7 +40,7 @@ impl Node {
         let log = Disk::open(data).unwrap().log(&line).unwrap();
         let (opening, trails) = (log.clone(), Trails::new(data));
         let open = move || {
-            let trail = trails.of(&line).unwrap();
+            let trail = trails.for_line(&line).unwrap();
             Machine::open(opening, trail, State::unfounded(), hook).unwrap()
         };
         let mut machine = tokio::task::spawn_blocking(open).await.unwrap();
@@ -107,7 +107,7 @@ async fn replay_and_snapshot_both_give_the_live_state() {
         let mut node = Node::open(folder.path(), no_hook()).await;
         node.commit(sample::history(30)).await;
         // The commit index is written to disk only with the next batch.
-        node.commit(vec![sample::enter(30, 9)]).await;
+        node.commit(vec![sample::add_participant(30, 9)]).await;
         node.commit(vec![sample::blank(31)]).await;
         node.digests()
     };
@@ -295,7 +295,7 @@ async fn genesis_verifies_only_with_its_own_boundary_and_digest() {
     let other = state_after(9).digests();
     assert!(matches!(
         genesis::verify(&path, sample::at(9), &other.full),
-        Err(image::Error::Other { .. })
+        Err(image::Error::Mismatch { .. })
     ));
     assert!(genesis::verify(&path, sample::at(8), &digests.full).is_err());
     genesis::remove(folder.path(), &session).unwrap();

@@ -39,17 +39,17 @@ use crate::storage::store::Log;
 /// The timeout for opening an append stream.
 const STREAM_SETUP_MAX: Duration = Duration::from_secs(2);
 /// The pause after a peer rejects a stream. It prevents a busy loop.
-const STREAM_AGAIN_AFTER: Duration = Duration::from_millis(100);
+const STREAM_RETRY_AFTER: Duration = Duration::from_millis(100);
 /// The number of consecutive empty requests to a lagging follower that ends the stream.
 const EMPTY_MAX: u32 = 3;
 /// The timeout for an append's response. It is long because the follower must fsync first, and
 /// disks stall under load.
-const APPEND_ANSWER_MAX: Duration = Duration::from_secs(4);
+const APPEND_TIMEOUT: Duration = Duration::from_secs(4);
 /// The base timeout for a snapshot, and the addition for each mebibyte.
 const SNAPSHOT_BASE: Duration = Duration::from_secs(60);
-const SNAPSHOT_EACH_MIB: Duration = Duration::from_secs(2);
+const SNAPSHOT_PER_MIB: Duration = Duration::from_secs(2);
 
-type Answer<T> = Result<T, RPCError<TypeConfig>>;
+type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 
 /// Creates the links from this node to the other members of one line.
 #[derive(Debug, Clone)]
@@ -134,7 +134,7 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    fn client(&self) -> Answer<Client> {
+    fn client(&self) -> RpcResult<Client> {
         self.peers
             .client(self.target)
             .ok_or_else(|| self.unreachable("the node's address is unknown"))
@@ -155,12 +155,12 @@ impl Link {
     }
 
     /// Awaits one RPC for at most `limit`, and decodes its response.
-    async fn ask<T: DeserializeOwned>(
+    async fn await_rpc<T: DeserializeOwned>(
         &self,
         action: RPCTypes,
         limit: Duration,
         call: impl Future<Output = Result<Vec<u8>, Status>>,
-    ) -> Answer<T> {
+    ) -> RpcResult<T> {
         let bytes = tokio::time::timeout(limit, call)
             .await
             .map_err(|_| self.timeout(action, limit))?
@@ -182,7 +182,7 @@ fn failed(target: NodeId, status: &Status) -> RPCError<TypeConfig> {
     .into()
 }
 
-fn decoded<T: DeserializeOwned>(bytes: &[u8]) -> Answer<T> {
+fn decoded<T: DeserializeOwned>(bytes: &[u8]) -> RpcResult<T> {
     encoding::decode(bytes).map_err(|error| NetworkError::from_string(error).into())
 }
 
@@ -193,12 +193,12 @@ impl RaftNetworkV2<TypeConfig> for Link {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Answer<AppendEntriesResponse<TypeConfig>> {
-        let unanswered = self.unreachable("the stream ended without a response");
-        let mut answers = self
+    ) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
+        let no_response = self.unreachable("the stream ended without a response");
+        let mut responses = self
             .stream_append(Box::pin(stream::once(async { request })), option)
             .await?;
-        let result = answers.next().await.unwrap_or(Err(unanswered))?;
+        let result = responses.next().await.unwrap_or(Err(no_response))?;
         Ok(result.into())
     }
 
@@ -206,7 +206,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         &'s mut self,
         input: S,
         _option: RPCOption,
-    ) -> BoxFuture<'s, Answer<BoxStream<'s, Answer<StreamAppendResult<TypeConfig>>>>>
+    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<StreamAppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
@@ -228,7 +228,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
                 Ok(client) => client,
                 Err(error) => {
                     // The member is not in the directory yet, or was removed from it.
-                    tokio::time::sleep(STREAM_AGAIN_AFTER).await;
+                    tokio::time::sleep(STREAM_RETRY_AFTER).await;
                     return Err(error);
                 }
             };
@@ -237,7 +237,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
             let line = self.line.clone();
             // End the request stream when the responses are dropped. Otherwise the transport keeps
             // waiting for a request, and holds on to openraft's log reader.
-            let (unanswered, dropped) = oneshot::channel::<()>();
+            let (request_guard, dropped) = oneshot::channel::<()>();
             let requests = until_purged(input).take_until(dropped).map(move |request| {
                 counted.fetch_add(1, Ordering::SeqCst);
                 peer::AppendRequest {
@@ -249,27 +249,26 @@ impl RaftNetworkV2<TypeConfig> for Link {
                 .await
                 .map_err(|_| self.timeout(RPCTypes::AppendEntries, STREAM_SETUP_MAX))?;
             let inbound = match begun {
-                Ok(answer) => answer.into_inner(),
+                Ok(response) => response.into_inner(),
                 Err(status) => {
                     // openraft's backoff is part of the request stream, which was never read, so
                     // pause here.
-                    tokio::time::sleep(STREAM_AGAIN_AFTER).await;
+                    tokio::time::sleep(STREAM_RETRY_AFTER).await;
                     return Err(failed(self.target, &status));
                 }
             };
             let link: &'s Self = self;
-            let answers = Answers {
+            let responses = AppendResponses {
                 link,
                 inbound,
                 sent,
                 received: 0,
-                _unanswered: unanswered,
+                _request_guard: request_guard,
             };
-            let answers = stream::unfold(
-                Some(answers),
-                |answers| async move { answers?.next().await },
-            );
-            Ok(answers.boxed())
+            let responses = stream::unfold(Some(responses), |responses| async move {
+                responses?.next().await
+            });
+            Ok(responses.boxed())
         })
     }
 
@@ -277,16 +276,16 @@ impl RaftNetworkV2<TypeConfig> for Link {
         &mut self,
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Answer<VoteResponse<TypeConfig>> {
-        self.ask_for_vote(&request, false, &option).await
+    ) -> RpcResult<VoteResponse<TypeConfig>> {
+        self.request_vote(&request, false, &option).await
     }
 
     async fn pre_vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Answer<VoteResponse<TypeConfig>> {
-        self.ask_for_vote(&request, true, &option).await
+    ) -> RpcResult<VoteResponse<TypeConfig>> {
+        self.request_vote(&request, true, &option).await
     }
 
     async fn full_snapshot(
@@ -322,26 +321,26 @@ impl RaftNetworkV2<TypeConfig> for Link {
             closed = cancel => return Err(closed.into()),
             sent = tokio::time::timeout(limit, client.install_snapshot(Box::pin(parts))) => sent,
         };
-        let answer = sent
+        let response = sent
             .map_err(|_| self.timeout(RPCTypes::InstallSnapshot, limit))?
             .map_err(|status| failed(self.target, &status))?
             .into_inner();
-        Ok(decoded(&answer.response)?)
+        Ok(decoded(&response.response)?)
     }
 
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Answer<TransferLeaderResponse<TypeConfig>> {
+    ) -> RpcResult<TransferLeaderResponse<TypeConfig>> {
         let mut client = self.client()?;
         let message = peer::TransferLeaderRequest {
             line: Some(self.line.clone()),
             request: encoding::encode(&request).into(),
         };
-        self.ask(RPCTypes::TransferLeader, option.hard_ttl(), async move {
-            let answer = client.transfer_leader(message).await?;
-            Ok(answer.into_inner().response.into())
+        self.await_rpc(RPCTypes::TransferLeader, option.hard_ttl(), async move {
+            let response = client.transfer_leader(message).await?;
+            Ok(response.into_inner().response.into())
         })
         .await
     }
@@ -352,7 +351,7 @@ impl Link {
     async fn heartbeat(
         &mut self,
         request: &AppendEntriesRequest<TypeConfig>,
-    ) -> Answer<StreamAppendResult<TypeConfig>> {
+    ) -> RpcResult<StreamAppendResult<TypeConfig>> {
         let message = peer::AppendRequest {
             line: Some(self.line.clone()),
             request: encoding::encode(request).into(),
@@ -370,7 +369,7 @@ impl Link {
         let (open, response) = match exchanged {
             Ok(exchanged) => exchanged,
             Err(status) => {
-                tokio::time::sleep(STREAM_AGAIN_AFTER).await;
+                tokio::time::sleep(STREAM_RETRY_AFTER).await;
                 return Err(failed(self.target, &status));
             }
         };
@@ -380,21 +379,21 @@ impl Link {
         Ok(result)
     }
 
-    async fn ask_for_vote(
+    async fn request_vote(
         &self,
         request: &VoteRequest<TypeConfig>,
         pre_vote: bool,
         option: &RPCOption,
-    ) -> Answer<VoteResponse<TypeConfig>> {
+    ) -> RpcResult<VoteResponse<TypeConfig>> {
         let mut client = self.client()?;
         let message = peer::VoteRequest {
             line: Some(self.line.clone()),
             request: encoding::encode(request).into(),
             pre_vote,
         };
-        self.ask(RPCTypes::Vote, option.hard_ttl(), async move {
-            let answer = client.vote(message).await?;
-            Ok(answer.into_inner().response.into())
+        self.await_rpc(RPCTypes::Vote, option.hard_ttl(), async move {
+            let response = client.vote(message).await?;
+            Ok(response.into_inner().response.into())
         })
         .await
     }
@@ -403,7 +402,7 @@ impl Link {
 /// The timeout for transferring a snapshot of this length.
 pub(crate) fn snapshot_limit(length: u64) -> Duration {
     let mebibytes = u32::try_from(length >> 20).unwrap_or(u32::MAX);
-    SNAPSHOT_BASE.saturating_add(SNAPSHOT_EACH_MIB.saturating_mul(mebibytes))
+    SNAPSHOT_BASE.saturating_add(SNAPSHOT_PER_MIB.saturating_mul(mebibytes))
 }
 
 /// Ends the request stream once this node follows another leader. The transport may poll it after
@@ -435,7 +434,7 @@ where
 
 /// Whether the request's entries are consecutive, starting right after `prev_log_id`. openraft
 /// checks this only in debug builds, and would otherwise accept a gap.
-pub(crate) fn has_no_hole(request: &AppendEntriesRequest<TypeConfig>) -> bool {
+pub(crate) fn is_contiguous(request: &AppendEntriesRequest<TypeConfig>) -> bool {
     let before = request.prev_log_id.as_ref();
     let first = before.map_or(0, |prev| raft::log_id(prev).index.saturating_add(1));
     let mut entries = (first..).zip(&request.entries);
@@ -443,36 +442,37 @@ pub(crate) fn has_no_hole(request: &AppendEntriesRequest<TypeConfig>) -> bool {
 }
 
 /// The response side of an append stream.
-struct Answers<'s> {
+struct AppendResponses<'s> {
     link: &'s Link,
     inbound: tonic::Streaming<peer::AppendResponse>,
     sent: Arc<AtomicU64>,
     received: u64,
     /// Dropping this ends the request stream.
-    _unanswered: oneshot::Sender<()>,
+    _request_guard: oneshot::Sender<()>,
 }
 
-impl<'s> Answers<'s> {
+impl<'s> AppendResponses<'s> {
     /// Returns the next response. The stream ends after an error or a rejection.
     async fn next(
         mut self,
-    ) -> Option<(Answer<StreamAppendResult<TypeConfig>>, Option<Answers<'s>>)> {
+    ) -> Option<(
+        RpcResult<StreamAppendResult<TypeConfig>>,
+        Option<AppendResponses<'s>>,
+    )> {
         loop {
             // The timeout applies only while a request is outstanding.
             let waiting = self.sent.load(Ordering::SeqCst) > self.received;
-            match tokio::time::timeout(APPEND_ANSWER_MAX, self.inbound.message()).await {
-                Ok(Ok(Some(answer))) => {
+            match tokio::time::timeout(APPEND_TIMEOUT, self.inbound.message()).await {
+                Ok(Ok(Some(response))) => {
                     self.received = self.received.saturating_add(1);
-                    let result = decoded::<StreamAppendResult<TypeConfig>>(&answer.result);
-                    let goes_on = matches!(result, Ok(Ok(_)));
-                    return Some((result, goes_on.then_some(self)));
+                    let result = decoded::<StreamAppendResult<TypeConfig>>(&response.result);
+                    let continues = matches!(result, Ok(Ok(_)));
+                    return Some((result, continues.then_some(self)));
                 }
                 Ok(Ok(None)) => return None,
                 Ok(Err(status)) => return Some((Err(failed(self.link.target, &status)), None)),
                 Err(_) if waiting => {
-                    let error = self
-                        .link
-                        .timeout(RPCTypes::AppendEntries, APPEND_ANSWER_MAX);
+                    let error = self.link.timeout(RPCTypes::AppendEntries, APPEND_TIMEOUT);
                     return Some((Err(error), None));
                 }
                 Err(_) => {}
@@ -524,10 +524,10 @@ mod tests {
 
     #[test]
     fn gap_in_append_entries_is_detected() {
-        assert!(has_no_hole(&request(3, &[], 3)));
-        assert!(has_no_hole(&request(3, &[4, 5], 3)));
-        assert!(!has_no_hole(&request(3, &[5, 6], 3)));
-        assert!(!has_no_hole(&request(3, &[4, 6], 3)));
+        assert!(is_contiguous(&request(3, &[], 3)));
+        assert!(is_contiguous(&request(3, &[4, 5], 3)));
+        assert!(!is_contiguous(&request(3, &[5, 6], 3)));
+        assert!(!is_contiguous(&request(3, &[4, 6], 3)));
     }
 
     #[tokio::test]
@@ -561,6 +561,6 @@ mod tests {
         let began = Instant::now();
         let option = RPCOption::new(STREAM_SETUP_MAX);
         assert!(link.stream_append(stream::empty(), option).await.is_err());
-        assert!(began.elapsed() >= STREAM_AGAIN_AFTER);
+        assert!(began.elapsed() >= STREAM_RETRY_AFTER);
     }
 }

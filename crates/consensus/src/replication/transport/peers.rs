@@ -12,7 +12,7 @@ use proto::peer::v1::peer_service_client::PeerServiceClient;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
 
-use crate::replication::transport::versions::{Speaks, Versions};
+use crate::replication::transport::versions::{ProtocolHeader, Versions};
 
 /// The largest message that a node accepts from another, in bytes. It is several times the largest
 /// envelope, because an append may hold more than one.
@@ -32,7 +32,7 @@ const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 const REQUESTS_QUEUED_MAX: usize = 1024;
 
 /// A peer service client that adds this node's protocol versions to each request.
-pub type Client = PeerServiceClient<InterceptedService<Channel, Speaks>>;
+pub type Client = PeerServiceClient<InterceptedService<Channel, ProtocolHeader>>;
 
 /// A node's entry in the directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -130,7 +130,7 @@ impl Dialer {
     /// # Errors
     /// `BadAddress` when the address is not a host and port, or the TLS settings are unusable.
     pub fn channel(&self, peer: &Peer) -> Result<Channel, BadAddress> {
-        let address = self.overrides.get(&peer.node.place());
+        let address = self.overrides.get(&peer.node.slot());
         let address = address.unwrap_or(&peer.address);
         let bad = |source| BadAddress {
             node: peer.node,
@@ -143,7 +143,7 @@ impl Dialer {
             }
             Security::Tls { config, name } => Endpoint::from_shared(format!("https://{address}"))
                 .map_err(bad)?
-                .tls_config(config.as_ref().clone().domain_name(name(peer.node.place())))
+                .tls_config(config.as_ref().clone().domain_name(name(peer.node.slot())))
                 .map_err(bad)?,
         };
         let endpoint = endpoint
@@ -174,12 +174,12 @@ struct Inner {
     me: NodeId,
     /// Locked while channels are created, so that none misses a change of the TLS settings.
     dialer: Mutex<Dialer>,
-    speaks: Speaks,
-    connected: RwLock<BTreeMap<NodeId, Connected>>,
+    version_header: ProtocolHeader,
+    connected: RwLock<BTreeMap<NodeId, PeerChannels>>,
 }
 
 #[derive(Debug, Clone)]
-struct Connected {
+struct PeerChannels {
     peer: Peer,
     /// Whether the node belongs to a centre. A retired node stays, so that its data can be fetched.
     member: bool,
@@ -187,7 +187,7 @@ struct Connected {
     files: Channel,
 }
 
-impl Connected {
+impl PeerChannels {
     fn new(dialer: &Dialer, peer: Peer, member: bool) -> Result<Self, BadAddress> {
         Ok(Self {
             messages: dialer.channel(&peer)?,
@@ -215,7 +215,7 @@ impl Peers {
                 cluster,
                 me,
                 dialer: Mutex::new(dialer),
-                speaks: Speaks::new(versions),
+                version_header: ProtocolHeader::new(versions),
                 connected: RwLock::new(BTreeMap::new()),
             }),
         };
@@ -231,22 +231,22 @@ impl Peers {
     /// `BadAddress` when the address is unusable. The directory is then unchanged.
     pub fn register(&self, peer: Peer) -> Result<(), BadAddress> {
         let dialer = self.dialer();
-        let connected = Connected::new(&dialer, peer, true)?;
+        let connected = PeerChannels::new(&dialer, peer, true)?;
         self.write(|directory| directory.insert(connected.peer.node, connected));
         Ok(())
     }
 
     /// Replaces the directory with these members and retired nodes. Keeps the channels of unchanged
     /// nodes, and skips any node whose address is unusable.
-    pub(crate) fn follow(&self, members: Vec<Peer>, gone: Vec<Peer>) {
+    pub(crate) fn replace_all(&self, members: Vec<Peer>, retired: Vec<Peer>) {
         let dialer = self.dialer();
         let mut wanted = BTreeMap::new();
-        let gone = gone.into_iter().map(|peer| (peer, false));
-        for (peer, member) in gone.chain(members.into_iter().map(|peer| (peer, true))) {
+        let retired = retired.into_iter().map(|peer| (peer, false));
+        for (peer, member) in retired.chain(members.into_iter().map(|peer| (peer, true))) {
             let known = self.read(|directory| directory.get(&peer.node).cloned());
             let connected = match known.filter(|known| known.peer == peer) {
-                Some(known) => Ok(Connected { member, ..known }),
-                None => Connected::new(&dialer, peer, member),
+                Some(known) => Ok(PeerChannels { member, ..known }),
+                None => PeerChannels::new(&dialer, peer, member),
             };
             match connected {
                 Ok(connected) => drop(wanted.insert(connected.peer.node, connected)),
@@ -269,7 +269,7 @@ impl Peers {
         }
         let mut renewed = self.read(BTreeMap::clone);
         for known in renewed.values_mut() {
-            *known = Connected::new(&next, known.peer.clone(), known.member)?;
+            *known = PeerChannels::new(&next, known.peer.clone(), known.member)?;
         }
         self.write(|directory| *directory = renewed);
         *dialer = next;
@@ -288,7 +288,7 @@ impl Peers {
         // `Join` only reads. TLS proves which node responds, and the call proves the listener.
         let call = client.join(JoinRequest {
             cluster: self.cluster().0.to_vec().into(),
-            place: self.me().place().0,
+            place: self.me().slot().0,
         });
         match tokio::time::timeout(PROBE_TIMEOUT, call).await {
             Ok(Ok(_)) => Ok(()),
@@ -322,8 +322,8 @@ impl Peers {
     #[must_use]
     pub fn all(&self) -> Vec<Peer> {
         self.read(|connected| {
-            let members = connected.values().filter(|one| one.member);
-            members.map(|one| one.peer.clone()).collect()
+            let members = connected.values().filter(|entry| entry.member);
+            members.map(|entry| entry.peer.clone()).collect()
         })
     }
 
@@ -331,7 +331,7 @@ impl Peers {
     #[must_use]
     pub fn others(&self) -> Vec<Peer> {
         self.read(|connected| {
-            let others = connected.values().map(|one| &one.peer);
+            let others = connected.values().map(|entry| &entry.peer);
             let others = others.filter(|peer| peer.node != self.inner.me);
             others.cloned().collect()
         })
@@ -350,7 +350,7 @@ impl Peers {
     /// A node's directory entry.
     #[must_use]
     pub fn get(&self, node: NodeId) -> Option<Peer> {
-        self.read(|connected| connected.get(&node).map(|one| one.peer.clone()))
+        self.read(|connected| connected.get(&node).map(|entry| entry.peer.clone()))
     }
 
     /// A client for messages to a node; none if the node is unknown.
@@ -359,7 +359,7 @@ impl Peers {
         self.read(|connected| {
             connected
                 .get(&node)
-                .map(|one| self.limited(one.messages.clone()))
+                .map(|entry| self.limited(entry.messages.clone()))
         })
     }
 
@@ -369,22 +369,22 @@ impl Peers {
         self.read(|connected| {
             connected
                 .get(&node)
-                .map(|one| self.limited(one.files.clone()))
+                .map(|entry| self.limited(entry.files.clone()))
         })
     }
 
     fn limited(&self, channel: Channel) -> Client {
-        PeerServiceClient::with_interceptor(channel, self.inner.speaks.clone())
+        PeerServiceClient::with_interceptor(channel, self.inner.version_header.clone())
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    fn write<T>(&self, change: impl FnOnce(&mut BTreeMap<NodeId, Connected>) -> T) -> T {
+    fn write<T>(&self, change: impl FnOnce(&mut BTreeMap<NodeId, PeerChannels>) -> T) -> T {
         let connected = self.inner.connected.write();
         change(&mut connected.unwrap_or_else(PoisonError::into_inner))
     }
 
-    fn read<T>(&self, take: impl FnOnce(&BTreeMap<NodeId, Connected>) -> T) -> T {
+    fn read<T>(&self, take: impl FnOnce(&BTreeMap<NodeId, PeerChannels>) -> T) -> T {
         take(
             &self
                 .inner

@@ -44,11 +44,11 @@ where
 
 /// Checks the received bytes against the announced length.
 #[derive(Debug)]
-pub(crate) struct Count {
+pub(crate) struct LengthCheck {
     left: u64,
 }
 
-impl Count {
+impl LengthCheck {
     /// Expects `length` bytes.
     pub(crate) fn new(length: u64) -> Self {
         Self { left: length }
@@ -84,7 +84,7 @@ pub(crate) async fn receive_snapshot(
     mut chunks: BoxStream<'static, Result<tonic::codegen::Bytes, Status>>,
 ) -> Result<Snapshot, Status> {
     let mut incoming = line.inner.shared.snapshots().incoming()?;
-    let mut count = Count::new(length);
+    let mut count = LengthCheck::new(length);
     while let Some(chunk) = chunks.next().await {
         let chunk = chunk?;
         count.add(&chunk)?;

@@ -65,15 +65,15 @@ fn read(named: &MetadataValue<Ascii>) -> Option<RangeInclusive<u32>> {
 
 /// A client interceptor that adds this node's protocol range to each request.
 #[derive(Debug, Clone)]
-pub struct Speaks(Option<MetadataValue<Ascii>>);
+pub struct ProtocolHeader(Option<MetadataValue<Ascii>>);
 
-impl Speaks {
+impl ProtocolHeader {
     pub(crate) fn new(versions: &Versions) -> Self {
         Self(versions.named().parse().ok())
     }
 }
 
-impl Interceptor for Speaks {
+impl Interceptor for ProtocolHeader {
     fn call(&mut self, mut message: Request<()>) -> Result<Request<()>, Status> {
         if let Some(named) = &self.0 {
             message.metadata_mut().insert(PROTOCOLS, named.clone());
@@ -84,9 +84,9 @@ impl Interceptor for Speaks {
 
 /// A server interceptor that rejects requests from peers with no protocol in common.
 #[derive(Debug, Clone)]
-pub struct Understands(pub(crate) Versions);
+pub struct ProtocolCheck(pub(crate) Versions);
 
-impl Interceptor for Understands {
+impl Interceptor for ProtocolCheck {
     fn call(&mut self, message: Request<()>) -> Result<Request<()>, Status> {
         self.0.check(message.metadata())?;
         Ok(message)
@@ -115,10 +115,10 @@ mod tests {
             (&old, &newer, false),
             (&newer, &old, false),
         ] {
-            let sent = Speaks::new(from).call(Request::new(())).unwrap();
-            let heard = Understands(to.clone()).call(sent);
-            assert_eq!(heard.is_ok(), understood, "{from:?} to {to:?}");
-            if let Err(refused) = heard {
+            let sent = ProtocolHeader::new(from).call(Request::new(())).unwrap();
+            let received = ProtocolCheck(to.clone()).call(sent);
+            assert_eq!(received.is_ok(), understood, "{from:?} to {to:?}");
+            if let Err(refused) = received {
                 assert!(refused.message().contains("upgrade the older"), "{refused}");
             }
         }

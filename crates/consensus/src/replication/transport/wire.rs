@@ -7,7 +7,7 @@ use proto::peer::v1 as peer;
 use tokio::time::Instant;
 use tonic::Status;
 
-use crate::replication::line::PATIENCE;
+use crate::replication::line::DEFAULT_TIMEOUT;
 
 /// A required field of a peer's message is missing or invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -42,7 +42,7 @@ pub fn line_ref(line: &LineRef) -> peer::LineRef {
 
 /// Encodes a line reference, with the digest that identifies a promoted main line.
 #[must_use]
-pub fn line_ref_from(line: &LineRef, beginning: Option<Digest>) -> peer::LineRef {
+pub fn line_ref_with_digest(line: &LineRef, beginning: Option<Digest>) -> peer::LineRef {
     let mut named = line_ref(line);
     if let (Some(peer::line_ref::Line::Main(main)), Some(beginning)) = (&mut named.line, beginning)
     {
@@ -121,7 +121,7 @@ pub fn read_log_id(log_id: peer::LogId) -> LogId {
 
 /// Converts a peer's remaining wait time to a local deadline, capped at the default timeout.
 pub(crate) fn deadline(millis: u32) -> Instant {
-    Instant::now() + Duration::from_millis(millis.into()).min(PATIENCE)
+    Instant::now() + Duration::from_millis(millis.into()).min(DEFAULT_TIMEOUT)
 }
 
 /// The milliseconds left until a deadline, for a request to a peer.

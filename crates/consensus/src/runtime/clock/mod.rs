@@ -10,7 +10,7 @@ mod holdover;
 mod verdict;
 
 pub use holdover::{HOLD, HoldoverClock};
-pub use verdict::{AHEAD_MS_MAX, ClockVerdict, LastGood};
+pub use verdict::{AHEAD_MS_MAX, ClockVerdict, LastGoodReading};
 pub(crate) use verdict::{Reading, signed};
 
 /// The source of the timestamps that the leader writes into envelopes.

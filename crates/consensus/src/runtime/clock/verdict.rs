@@ -39,7 +39,7 @@ impl ClockVerdict {
         }
     }
 
-    pub(crate) fn of(ahead_ms: i64) -> Self {
+    pub(crate) fn from_offset(ahead_ms: i64) -> Self {
         if ahead_ms.unsigned_abs() > AHEAD_MS_MAX {
             Self::Off { ahead_ms }
         } else {
@@ -51,7 +51,7 @@ impl ClockVerdict {
 /// The latest reading of this node's clock that agreed with its peers'. It reveals a later clock
 /// step immediately, before any entry gets a wrong timestamp.
 #[derive(Clone)]
-pub struct LastGood {
+pub struct LastGoodReading {
     pub(crate) base: Arc<dyn Clock>,
     reading: Arc<RwLock<Option<Reading>>>,
 }
@@ -62,13 +62,13 @@ pub(crate) struct Reading {
     shown: UnixMs,
 }
 
-impl fmt::Debug for LastGood {
+impl fmt::Debug for LastGoodReading {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("LastGood").field(&self.reading).finish()
     }
 }
 
-impl LastGood {
+impl LastGoodReading {
     /// Tracks `base`, with no good reading yet.
     #[must_use]
     pub fn none_yet(base: Arc<dyn Clock>) -> Self {
@@ -81,9 +81,9 @@ impl LastGood {
     /// Whether the clock is within `AHEAD_MS_MAX` of its last good reading plus the monotonic time
     /// since. False if there is no good reading yet.
     #[must_use]
-    pub fn holds(&self) -> bool {
+    pub fn is_steady(&self) -> bool {
         self.ahead_ms()
-            .is_some_and(|ahead_ms| ClockVerdict::of(ahead_ms).is_good())
+            .is_some_and(|ahead_ms| ClockVerdict::from_offset(ahead_ms).is_good())
     }
 
     /// How far the clock has stepped ahead since its last good reading.
@@ -102,7 +102,7 @@ impl LastGood {
         }
     }
 
-    pub(crate) fn note(&self, reading: Reading) {
+    pub(crate) fn record(&self, reading: Reading) {
         *self.reading.write().unwrap_or_else(PoisonError::into_inner) = Some(reading);
     }
 }

@@ -189,7 +189,7 @@ impl File {
         Ok(Self {
             path: self.path.clone(),
             inode: self.inode,
-            at: Mutex::new(self.place()),
+            at: Mutex::new(self.position()),
             append: self.append,
             holds_lock: Mutex::new(false),
         })
@@ -228,7 +228,7 @@ impl File {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn place(&self) -> u64 {
+    fn position(&self) -> u64 {
         *self.at.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -239,22 +239,22 @@ impl File {
     fn read_from(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
         self.on_disk(Change::Nothing, |disks| {
             let offset = usize::try_from(offset).unwrap_or(usize::MAX);
-            let there = disks.bytes(self.inode)?.get(offset..).unwrap_or_default();
-            let mut there = there;
-            there.read(buffer)
+            let contents = disks.bytes(self.inode)?.get(offset..).unwrap_or_default();
+            let mut contents = contents;
+            contents.read(buffer)
         })
     }
 
     fn write_to(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.on_disk(Change::Write, |disks| {
             let offset = usize::try_from(offset).map_err(io::Error::other)?;
-            let there = disks.bytes(self.inode)?;
+            let contents = disks.bytes(self.inode)?;
             let end = offset.saturating_add(bytes.len());
-            if there.len() < end {
-                there.resize(end, 0);
+            if contents.len() < end {
+                contents.resize(end, 0);
             }
-            if let Some(place) = there.get_mut(offset..end) {
-                place.copy_from_slice(bytes);
+            if let Some(position) = contents.get_mut(offset..end) {
+                position.copy_from_slice(bytes);
             }
             Ok(())
         })
@@ -269,7 +269,7 @@ impl Drop for File {
 
 impl Read for &File {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let at = self.place();
+        let at = self.position();
         let count = self.read_from(at, buffer)?;
         self.move_to(at + count as u64);
         Ok(count)
@@ -281,7 +281,7 @@ impl Write for &File {
         let at = if self.append {
             self.metadata()?.len()
         } else {
-            self.place()
+            self.position()
         };
         self.write_to(at, bytes)?;
         self.move_to(at + bytes.len() as u64);
@@ -298,7 +298,7 @@ impl Seek for &File {
         let at = match to {
             SeekFrom::Start(at) => at,
             SeekFrom::End(by) => self.metadata()?.len().saturating_add_signed(by),
-            SeekFrom::Current(by) => self.place().saturating_add_signed(by),
+            SeekFrom::Current(by) => self.position().saturating_add_signed(by),
         };
         self.move_to(at);
         Ok(at)

@@ -214,7 +214,7 @@ impl Disks {
         let below: Vec<usize> = match self.inode(inode) {
             Err(_) => return,
             Ok(Inode::File { now, durable, .. }) => {
-                *durable = remains(now, durable);
+                *durable = after_power_cut(now, durable);
                 now.clone_from(durable);
                 return;
             }
@@ -251,7 +251,7 @@ const SECTOR_BYTES: usize = 512;
 
 /// A file's contents after a power cut. An appended file ends at any sector of the new data, or is
 /// padded with zeros. An overwritten file has any mix of old and new sectors.
-fn remains(now: &[u8], durable: &[u8]) -> Vec<u8> {
+fn after_power_cut(now: &[u8], durable: &[u8]) -> Vec<u8> {
     let all = dice::once_in(2);
     if all || now.len() < durable.len() {
         return if all { now } else { durable }.to_vec();

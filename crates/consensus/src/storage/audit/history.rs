@@ -51,7 +51,7 @@ impl MainHistory {
         let mut history = Self {
             origin,
             earlier: Vec::new(),
-            trail: trails.of(&current)?,
+            trail: trails.for_line(&current)?,
             current,
             current_start,
             damage: None,
@@ -72,7 +72,7 @@ impl MainHistory {
         if !trails.has(&line) {
             return Ok(());
         }
-        let (trail, end) = (trails.of(&line)?, self.start());
+        let (trail, end) = (trails.for_line(&line)?, self.start());
         if let Some(start) = trail.run_leading_to(&end)? {
             let span = EpochSpan {
                 line,
@@ -172,7 +172,7 @@ pub(crate) fn store_earlier(trails: &Trails, line: &LineRef, rows: &[Row]) -> Re
         return Ok(());
     };
     let fill = || {
-        let trail = trails.of(line)?;
+        let trail = trails.for_line(line)?;
         trail.skip_to(last.head());
         let mut gaps = trail.missing().into_iter();
         let gap = gaps.find(|gap| gap.contains(&last.sequence));
@@ -181,7 +181,7 @@ pub(crate) fn store_earlier(trails: &Trails, line: &LineRef, rows: &[Row]) -> Re
         trail.fill(rows.split_at(stored).1)
     };
     match fill() {
-        Err(error @ Error::Foreign { .. }) => {
+        Err(error @ Error::ChainMismatch { .. }) => {
             let kept = trails.set_aside(line)?;
             tracing::warn!(%error, kept = %kept.display(), "set aside a diverged audit trail");
             fill()
@@ -209,7 +209,7 @@ mod tests {
     }
 
     fn write(trails: &Trails, epoch: u64, rows: &[Row]) {
-        let trail = trails.of(&line(epoch)).unwrap();
+        let trail = trails.for_line(&line(epoch)).unwrap();
         let start = Head {
             sequence: rows[0].sequence,
             hash: rows[0].previous,

@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use domain::audit::{Head, Row};
 
 use super::segment::{self, Segment};
-use super::{Error, Trail, chained};
+use super::{Error, Trail, verify_chain};
 use crate::storage::files::File;
 use crate::storage::layout;
 
@@ -22,7 +22,7 @@ impl Trail {
         let (Some(first), Some(last)) = (rows.first(), rows.last()) else {
             return Ok(());
         };
-        let foreign = |why| Error::Foreign {
+        let mismatch = |why| Error::ChainMismatch {
             sequence: last.sequence,
             why,
         };
@@ -30,27 +30,27 @@ impl Trail {
         let gap = gaps
             .iter()
             .find(|gap| gap.contains(&last.sequence))
-            .ok_or_else(|| foreign("the record is already stored"))?;
+            .ok_or_else(|| mismatch("the record is already stored"))?;
         let end = last.sequence + 1;
         let after = match inner.segments.get(&end) {
             Some(segment) => segment.previous,
             None if inner.next.sequence == end => inner.next.hash,
-            None => return Err(foreign("a gap must be filled from its end")),
+            None => return Err(mismatch("a gap must be filled from its end")),
         };
         let start = Head {
             sequence: first.sequence,
             hash: first.previous,
         };
-        if chained(rows, start)?.hash != after {
-            return Err(foreign("the hash chain diverges after it"));
+        if verify_chain(rows, start)?.hash != after {
+            return Err(mismatch("the hash chain diverges after it"));
         }
         if first.sequence < gap.start {
-            return Err(foreign("the record is already stored"));
+            return Err(mismatch("the record is already stored"));
         }
         let before = inner.segments.range(..end).next_back();
         let joined = before.map_or(inner.origin, |(_, segment)| segment.head);
         if first.sequence == gap.start && !first.follows(&joined) {
-            return Err(foreign("the hash chain diverges before it"));
+            return Err(mismatch("the hash chain diverges before it"));
         }
         let path = self.path(first.sequence);
         let bytes = (|| {
@@ -74,7 +74,7 @@ impl Trail {
             head: last.head(),
             bytes: u64::try_from(bytes).unwrap_or(u64::MAX),
             began: first.at,
-            backup: segment::backed_up(rows),
+            backup: segment::last_backup_time(rows),
         };
         self.add_segment(&mut inner, segment);
         if end == inner.next.sequence {
@@ -93,7 +93,7 @@ impl Trail {
         if let Some(last) = rows.last() {
             let end = last.head();
             if end.sequence > head.sequence || (end.sequence == head.sequence && end != *head) {
-                return Err(Error::Foreign {
+                return Err(Error::ChainMismatch {
                     sequence: last.sequence,
                     why: "it does not lead to the finalised head",
                 });
@@ -115,17 +115,17 @@ impl Trail {
             let upto = at.sequence.saturating_add(4096).min(head.sequence);
             let rows = self.rows(at.sequence..upto, usize::MAX)?;
             if rows.is_empty() {
-                return Err(Error::Foreign {
+                return Err(Error::ChainMismatch {
                     sequence: at.sequence,
                     why: "the record is missing",
                 });
             }
-            at = chained(&rows, at)?;
+            at = verify_chain(&rows, at)?;
         }
         if at == *head {
             Ok(at.sequence.saturating_sub(origin.sequence))
         } else {
-            Err(Error::Foreign {
+            Err(Error::ChainMismatch {
                 sequence: at.sequence.saturating_sub(1),
                 why: "the hash chain does not end at the expected head",
             })

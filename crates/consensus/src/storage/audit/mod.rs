@@ -40,7 +40,7 @@ use self::index::Index;
 use self::segment::Segment;
 use self::summary::{Inventory, Summaries, Verification};
 use crate::storage::files::File;
-use crate::storage::frame::Later;
+use crate::storage::frame::NewerVersion;
 use crate::storage::layout;
 
 /// A segment is closed when it reaches this size.
@@ -65,17 +65,17 @@ pub enum Error {
     },
     /// A newer tidemark version wrote the row.
     #[error("audit row {sequence} in {file}: {source}")]
-    Later {
+    NewerVersion {
         /// The segment file.
         file: PathBuf,
         /// The row's sequence number.
         sequence: u64,
         /// The part that this version cannot read.
-        source: Later,
+        source: NewerVersion,
     },
     /// The rows do not fit the trail's hash chain: they diverge from it, or leave a gap.
     #[error("audit row {sequence} does not belong to this trail: {why}")]
-    Foreign {
+    ChainMismatch {
         /// The row's sequence number.
         sequence: u64,
         /// A description of the mismatch.
@@ -103,7 +103,7 @@ impl Error {
 impl From<Error> for io::Error {
     fn from(error: Error) -> Self {
         let kind = match &error {
-            Error::Damaged { .. } | Error::Later { .. } | Error::Foreign { .. } => {
+            Error::Damaged { .. } | Error::NewerVersion { .. } | Error::ChainMismatch { .. } => {
                 io::ErrorKind::InvalidData
             }
             Error::File { source, .. } => source.kind(),
@@ -114,7 +114,7 @@ impl From<Error> for io::Error {
 
 /// The times in a trail that show how old the last backup is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Backups {
+pub struct BackupTimes {
     /// The time of the trail's first row. `None` if the trail is empty.
     pub began: Option<UnixMs>,
     /// The time of the last backup, if any.
@@ -123,13 +123,13 @@ pub struct Backups {
 
 /// A line's audit trail. Clones share the same trail.
 #[derive(Debug, Clone)]
-pub struct Trail(Arc<Held>);
+pub struct Trail(Arc<TrailShared>);
 
 #[derive(Debug)]
-struct Held {
+struct TrailShared {
     folder: PathBuf,
     line: String,
-    inner: Mutex<Inner>,
+    inner: Mutex<TrailState>,
     /// None for a trail that is not searched.
     index: Option<Arc<Index>>,
     /// Closed segments that are known only from their summaries.
@@ -140,7 +140,7 @@ struct Held {
 }
 
 #[derive(Debug)]
-struct Inner {
+struct TrailState {
     /// The segments, keyed by their first sequence number.
     segments: BTreeMap<u64, Segment>,
     /// The chain head before the first row. For a branch, the head at its boundary.
@@ -193,14 +193,14 @@ impl Trail {
         let next = segments
             .last_key_value()
             .map_or_else(Head::default, |(_, segment)| segment.head);
-        Ok(Self(Arc::new(Held {
+        Ok(Self(Arc::new(TrailShared {
             folder,
             line: name,
             index,
             unverified: Backlog::new(unverified, wake),
             unindexed: Backlog::new(closed, wake),
             damage: OnceLock::new(),
-            inner: Mutex::new(Inner {
+            inner: Mutex::new(TrailState {
                 full_at: SEGMENT_BYTES_MAX,
                 // An earlier process wrote the newest segment, and may not have fsynced it.
                 synced: segments.last_key_value().map_or(0, |(first, _)| *first),
@@ -212,7 +212,7 @@ impl Trail {
         })))
     }
 
-    fn inner(&self) -> MutexGuard<'_, Inner> {
+    fn inner(&self) -> MutexGuard<'_, TrailState> {
         self.0.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -229,7 +229,7 @@ impl Trail {
 
     /// Adds a segment, which closes the previously newest segment. A segment that fills a gap is
     /// closed itself instead. The closed segment must already be durable.
-    fn add_segment(&self, inner: &mut Inner, segment: Segment) {
+    fn add_segment(&self, inner: &mut TrailState, segment: Segment) {
         if let Some((_, newest)) = inner.segments.last_key_value() {
             let closed = std::cmp::min_by_key(newest, &segment, |segment| segment.first);
             if closed.has_rows() {
@@ -268,13 +268,13 @@ impl Trail {
 
     /// Returns the times of the first stored row and of the last recorded backup.
     #[must_use]
-    pub fn backups(&self) -> Backups {
+    pub fn backups(&self) -> BackupTimes {
         let inner = self.inner();
         let first = inner.segments.values().next();
         let began = first.map(|segment| segment.began);
         let mut latest_first = inner.segments.values().rev();
         let last = latest_first.find_map(|segment| segment.backup);
-        Backups { began, last }
+        BackupTimes { began, last }
     }
 
     /// Sets the chain head that precedes the first row: for a branch, the head at its boundary. By
@@ -287,7 +287,7 @@ impl Trail {
         if let Some((first, segment)) = inner.segments.first_key_value() {
             let breaks = *first == origin.sequence && segment.previous != origin.hash;
             if *first < origin.sequence || breaks {
-                return Err(Error::Foreign {
+                return Err(Error::ChainMismatch {
                     sequence: *first,
                     why: "the trail starts at a different record",
                 });
@@ -322,7 +322,7 @@ impl Trail {
         let (Some(first), Some(last)) = (new.first(), new.last()) else {
             return Ok(());
         };
-        let head = chained(new, inner.next)?;
+        let head = verify_chain(new, inner.next)?;
         let file = self.open_segment(&mut inner, first)?;
         let bytes = segment::encode(&self.0.line, new)
             .map_err(|source| Error::file(&self.0.folder, source))?;
@@ -338,20 +338,20 @@ impl Trail {
             let segment = segment.get_mut();
             segment.head = head;
             segment.bytes += u64::try_from(bytes.len()).unwrap_or(u64::MAX);
-            segment.backup = segment::backed_up(new).or(segment.backup);
+            segment.backup = segment::last_backup_time(new).or(segment.backup);
         }
         Ok(())
     }
 
     /// Returns the rows after the current head. Rejects a repeated row that contradicts the head.
-    fn new_rows<'a>(&self, inner: &Inner, rows: &'a [Row]) -> Result<&'a [Row], Error> {
+    fn new_rows<'a>(&self, inner: &TrailState, rows: &'a [Row]) -> Result<&'a [Row], Error> {
         let known = rows.partition_point(|row| row.sequence < inner.next.sequence);
         let (old, new) = rows.split_at(known);
         if let Some(row) = old.last()
             && row.sequence + 1 == inner.next.sequence
             && row.hash() != inner.next.hash
         {
-            return Err(Error::Foreign {
+            return Err(Error::ChainMismatch {
                 sequence: row.sequence,
                 why: "a different record has the same sequence number",
             });
@@ -366,7 +366,7 @@ impl Trail {
     }
 
     /// Returns the file to append `row` to: the newest segment, or a new segment.
-    fn open_segment(&self, inner: &mut Inner, row: &Row) -> Result<Arc<File>, Error> {
+    fn open_segment(&self, inner: &mut TrailState, row: &Row) -> Result<Arc<File>, Error> {
         let last = inner.segments.last_key_value().map(|(_, last)| last);
         let fits =
             last.filter(|last| last.head.sequence == row.sequence && last.bytes < inner.full_at);
@@ -521,7 +521,7 @@ fn resync(segment: &Path) -> io::Result<()> {
     layout::resync_tail(segment, 2 * SEGMENT_BYTES_MAX)
 }
 
-impl Inner {
+impl TrailState {
     fn gaps(&self) -> Vec<Range<u64>> {
         let mut gaps = Vec::new();
         let mut at = self.origin.sequence;
@@ -539,10 +539,10 @@ impl Inner {
 }
 
 /// Verifies that the rows continue the chain from `head`, and returns the new head.
-fn chained(rows: &[Row], mut head: Head) -> Result<Head, Error> {
+fn verify_chain(rows: &[Row], mut head: Head) -> Result<Head, Error> {
     for row in rows {
         if !row.follows(&head) {
-            return Err(Error::Foreign {
+            return Err(Error::ChainMismatch {
                 sequence: row.sequence,
                 why: "it does not chain to the previous record",
             });

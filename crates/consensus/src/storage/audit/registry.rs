@@ -47,15 +47,15 @@ impl Trails {
     ///
     /// # Errors
     /// As `Trail::open`, including damage that the background verification found.
-    pub fn of(&self, line: &LineRef) -> Result<Trail, Error> {
-        self.at(layout::audit(&self.0.data, line), layout::line_name(line))
+    pub fn for_line(&self, line: &LineRef) -> Result<Trail, Error> {
+        self.in_folder(layout::audit(&self.0.data, line), layout::line_name(line))
     }
 
     /// Returns the trail in `folder`, which need not belong to a line. The first call blocks.
     ///
     /// # Errors
     /// As `Trail::open_in`.
-    pub(crate) fn at(&self, folder: PathBuf, name: String) -> Result<Trail, Error> {
+    pub(crate) fn in_folder(&self, folder: PathBuf, name: String) -> Result<Trail, Error> {
         let slot = self.slot(&folder);
         let mut slot = slot.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(trail) = &*slot {
@@ -93,13 +93,15 @@ impl Trails {
     pub(crate) fn existing(&self, root: &Path, name: &str) -> Result<Option<Trail>, Error> {
         let folder = root.join(name);
         let exists = files::is_dir(&folder);
-        exists.then(|| self.at(folder, name.to_owned())).transpose()
+        exists
+            .then(|| self.in_folder(folder, name.to_owned()))
+            .transpose()
     }
 
     /// Renames the trail folder of a stopped line, so that the trail can be copied again from a
     /// peer. Returns the new path. Blocks.
     pub(crate) fn set_aside(&self, line: &LineRef) -> Result<PathBuf, Error> {
-        let head = self.of(line)?.head().hash;
+        let head = self.for_line(line)?.head().hash;
         let folder = layout::audit(&self.0.data, line);
         let aside = folder.with_file_name(format!("diverged.{}.{head}", layout::line_name(line)));
         let slot = self.slot(&folder);

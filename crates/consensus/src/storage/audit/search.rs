@@ -6,7 +6,7 @@ use domain::audit::Row;
 use domain::{AccountId, ParticipantId, UnixMs};
 
 use super::index::Block;
-use super::segment::{NextRow, Rows, Segment};
+use super::segment::{NextRow, RowReader, Segment};
 use super::{Error, Trail};
 
 /// The indexed conditions of a search. A row must meet all that are set.
@@ -64,9 +64,9 @@ impl Trail {
                 if wanted.is_empty() {
                     continue;
                 }
-                let mut file = Rows::open(&self.0.line, &segment.path, segment.first)?;
+                let mut file = RowReader::open(&self.0.line, &segment.path, segment.first)?;
                 file.seek(block.rows.start, block.offset)?;
-                file.pass_to(wanted.start)?;
+                file.skip_to(wanted.start)?;
                 for sequence in wanted {
                     match file.next()? {
                         NextRow::Row(row) => rows.push(*row),

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{EXTENSION, Error};
 use crate::storage::files::{self, File};
-use crate::storage::frame::{self, Later, Next, Unreadable};
+use crate::storage::frame::{self, NewerVersion, Next, Unreadable};
 
 /// The summary of a segment. Its field names are stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,7 +54,7 @@ pub(super) fn list(folder: &Path) -> Result<Vec<(u64, PathBuf)>, Error> {
 }
 
 /// Returns the time of the last successful backup that these rows record.
-pub(super) fn backed_up(rows: &[Row]) -> Option<UnixMs> {
+pub(super) fn last_backup_time(rows: &[Row]) -> Option<UnixMs> {
     let taken = |row: &&Row| row.kind == Kind::BackupTaken && row.verdict == Verdict::Done;
     rows.iter().rfind(taken).map(|row| row.at)
 }
@@ -93,15 +93,15 @@ pub(super) fn encode(line: &str, rows: &[Row]) -> io::Result<Vec<u8>> {
 const SECTOR_BYTES: u64 = 512;
 
 /// Reads the rows of a file one by one.
-pub(super) struct Rows<'a> {
+pub(super) struct RowReader<'a> {
     line: &'a str,
     path: &'a Path,
     from: BufReader<File>,
     sequence: u64,
     /// The file offset after the last complete row that was read.
-    good: u64,
+    valid_bytes: u64,
     /// The encoded payload of that row, as stored.
-    written: Vec<u8>,
+    last_payload: Vec<u8>,
 }
 
 pub(super) enum NextRow {
@@ -111,7 +111,7 @@ pub(super) enum NextRow {
     Torn,
 }
 
-impl<'a> Rows<'a> {
+impl<'a> RowReader<'a> {
     pub(super) fn open(line: &'a str, path: &'a Path, first: u64) -> Result<Self, Error> {
         let file = File::open(path).map_err(|source| Error::file(path, source))?;
         Ok(Self {
@@ -119,8 +119,8 @@ impl<'a> Rows<'a> {
             path,
             from: BufReader::new(file),
             sequence: first,
-            good: 0,
-            written: Vec::new(),
+            valid_bytes: 0,
+            last_payload: Vec::new(),
         })
     }
 
@@ -132,7 +132,7 @@ impl<'a> Rows<'a> {
                 sequence,
                 why,
             },
-            Unreadable::Later(source) => Error::Later {
+            Unreadable::NewerVersion(source) => Error::NewerVersion {
                 file,
                 sequence,
                 source,
@@ -158,34 +158,34 @@ impl<'a> Rows<'a> {
                 }
                 self.sequence += 1;
                 let length = payload.len() + frame::HEAD_BYTES + 4;
-                self.good += u64::try_from(length).unwrap_or(u64::MAX);
-                self.written = payload;
+                self.valid_bytes += u64::try_from(length).unwrap_or(u64::MAX);
+                self.last_payload = payload;
                 Ok(NextRow::Row(Box::new(row)))
             }
             Next::End => Ok(NextRow::End),
             Next::Torn => Ok(NextRow::Torn),
-            Next::Unreadable(Unreadable::Damaged(why)) => match self.never_arrived() {
+            Next::Unreadable(Unreadable::Damaged(why)) => match self.has_zeroed_tail() {
                 Ok(true) => Ok(NextRow::Torn),
                 Ok(false) => Err(self.damaged(why)),
                 Err(source) => Err(Error::file(self.path, source)),
             },
-            Next::Unreadable(later @ Unreadable::Later(_)) => Err(self.unreadable(later)),
+            Next::Unreadable(later @ Unreadable::NewerVersion(_)) => Err(self.unreadable(later)),
         }
     }
 
     /// Continues at the row that starts at this offset.
     pub(super) fn seek(&mut self, sequence: u64, offset: u64) -> Result<(), Error> {
         let sought = self.from.seek(SeekFrom::Start(offset));
-        self.good = sought.map_err(|source| Error::file(self.path, source))?;
+        self.valid_bytes = sought.map_err(|source| Error::file(self.path, source))?;
         self.sequence = sequence;
         Ok(())
     }
 
     /// Skips to the row with this sequence number, without decoding the rows before it.
-    pub(super) fn pass_to(&mut self, sequence: u64) -> Result<(), Error> {
+    pub(super) fn skip_to(&mut self, sequence: u64) -> Result<(), Error> {
         while self.sequence < sequence {
-            let passed = frame::pass(&mut self.from);
-            self.good += passed.map_err(|source| {
+            let passed = frame::skip(&mut self.from);
+            self.valid_bytes += passed.map_err(|source| {
                 if source.kind() == io::ErrorKind::UnexpectedEof {
                     self.cut_short()
                 } else {
@@ -205,10 +205,10 @@ impl<'a> Rows<'a> {
     /// Whether the file holds only zeros from the start of the unreadable row, or from a sector
     /// boundary inside it. A file can grow before its data is written, so a power cut or a full
     /// disk can leave such a tail.
-    fn never_arrived(&mut self) -> io::Result<bool> {
+    fn has_zeroed_tail(&mut self) -> io::Result<bool> {
         let row_end = self.from.stream_position()?;
-        let mut at = self.from.seek(SeekFrom::Start(self.good))?;
-        let mut arrived = None;
+        let mut at = self.from.seek(SeekFrom::Start(self.valid_bytes))?;
+        let mut last_non_zero = None;
         let mut buffer = [0_u8; 4096];
         loop {
             let count = self.from.read(&mut buffer)?;
@@ -218,12 +218,12 @@ impl<'a> Rows<'a> {
             let read = buffer.iter().take(count);
             for (byte, at) in read.zip(at..) {
                 if *byte != 0 {
-                    arrived = Some(at);
+                    last_non_zero = Some(at);
                 }
             }
             at += u64::try_from(count).unwrap_or(u64::MAX);
         }
-        Ok(arrived.is_none_or(|last| (last + 1).next_multiple_of(SECTOR_BYTES) < row_end))
+        Ok(last_non_zero.is_none_or(|last| (last + 1).next_multiple_of(SECTOR_BYTES) < row_end))
     }
 }
 
@@ -259,20 +259,20 @@ pub(super) fn visit(
     summary: &Segment,
     mut each: impl FnMut(&Row, u64),
 ) -> Result<(), Error> {
-    let mut rows = Rows::open(line, &summary.path, summary.first)?;
+    let mut rows = RowReader::open(line, &summary.path, summary.first)?;
     let mut head = Head {
         sequence: summary.first,
         hash: summary.previous,
     };
     while head.sequence < summary.head.sequence {
-        let offset = rows.good;
+        let offset = rows.valid_bytes;
         let NextRow::Row(row) = rows.next()? else {
             return Err(rows.cut_short());
         };
         if !row.follows(&head) {
             return Err(unchained(&summary.path, &row));
         }
-        head = row.head_from_encoding(&rows.written);
+        head = row.head_from_encoding(&rows.last_payload);
         each(&row, offset);
     }
     match head == summary.head {
@@ -288,17 +288,19 @@ pub(super) fn check(
     first: u64,
     tail: Tail,
 ) -> Result<Option<Segment>, Error> {
-    let mut rows = Rows::open(line, path, first)?;
+    let mut rows = RowReader::open(line, path, first)?;
     let mut segment: Option<Segment> = None;
     loop {
         match rows.next()? {
             NextRow::Row(row) => {
-                if encoding::encode(&row) != rows.written {
+                if encoding::encode(&row) != rows.last_payload {
                     // The row's hash covers unknown fields, so the chain would break.
-                    return Err(Error::Later {
+                    return Err(Error::NewerVersion {
                         file: path.to_owned(),
                         sequence: row.sequence,
-                        source: Later("it has fields that this version does not know".to_owned()),
+                        source: NewerVersion(
+                            "it has fields that this version does not know".to_owned(),
+                        ),
                     });
                 }
                 let known = segment.get_or_insert_with(|| Segment {
@@ -316,15 +318,15 @@ pub(super) fn check(
                 if !row.follows(&known.head) {
                     return Err(unchained(path, &row));
                 }
-                known.head = row.head_from_encoding(&rows.written);
-                known.bytes = rows.good;
-                known.backup = backed_up(std::slice::from_ref(&*row)).or(known.backup);
+                known.head = row.head_from_encoding(&rows.last_payload);
+                known.bytes = rows.valid_bytes;
+                known.backup = last_backup_time(std::slice::from_ref(&*row)).or(known.backup);
             }
             NextRow::End => return Ok(segment),
             NextRow::Torn => match tail {
                 Tail::MayBeTorn => {
                     let cut = File::options().write(true).open(path).and_then(|file| {
-                        file.set_len(rows.good)?;
+                        file.set_len(rows.valid_bytes)?;
                         file.sync_all()
                     });
                     cut.map_err(|source| Error::file(path, source))?;

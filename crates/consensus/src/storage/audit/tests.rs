@@ -14,7 +14,7 @@ use domain::state::State;
 use openraft::EntryPayload;
 use serde::Serialize;
 
-use super::{Backups, Error, Trail, Trails, segment};
+use super::{BackupTimes, Error, Trail, Trails, segment};
 use crate::storage::frame;
 use crate::storage::layout;
 use crate::storage::raft::Proposed;
@@ -129,12 +129,16 @@ fn reader_does_not_truncate_a_row_that_is_being_written() {
     let line = sample::main_line();
     let path = layout::audit(folder.path(), &line).join("00000000000000000000.audit");
     let trails = Trails::new(folder.path());
-    trails.of(&line).unwrap().append(&rows[..5]).unwrap();
+    trails.for_line(&line).unwrap().append(&rows[..5]).unwrap();
     let row = crate::storage::audit::segment::encode("main.e1", &rows[5..]).unwrap();
     let (begin, end) = row.split_at(row.len() / 2);
     let mut file = std::fs::File::options().append(true).open(&path).unwrap();
     file.write_all(begin).unwrap();
-    let read = trails.of(&line).unwrap().rows(0..100, usize::MAX).unwrap();
+    let read = trails
+        .for_line(&line)
+        .unwrap()
+        .rows(0..100, usize::MAX)
+        .unwrap();
     assert_eq!(read, rows[..5]);
     file.write_all(end).unwrap();
     let trail = Trail::open(folder.path(), &line).unwrap();
@@ -179,7 +183,7 @@ fn a_damaged_row_in_the_middle_is_reported() {
 
 /// A row with a field that this version does not know.
 #[derive(Serialize)]
-struct Longer<'a> {
+struct ExtendedRow<'a> {
     #[serde(flatten)]
     row: &'a Row,
     mood: &'a str,
@@ -202,23 +206,23 @@ fn row_from_newer_version_is_not_truncated_or_reported_as_damage() {
         frame::write(&mut framed, &context, row).unwrap();
         framed
     };
-    let longer = Longer {
+    let longer = ExtendedRow {
         row: &rows[5],
         mood: "good",
     };
     let (row, kind) = (encoding::encode(&rows[5]), rows[5].kind);
     for last in [
-        sample::later_frame(&context, &row),
+        sample::newer_version_frame(&context, &row),
         framed(&sample::with_unknown(&row, &format!("{kind:?}"))),
         framed(&encoding::encode(&longer)),
     ] {
         let written = [before.as_slice(), last.as_slice()].concat();
         std::fs::write(&path, &written).unwrap();
         let error = Trail::open(folder.path(), &line).unwrap_err();
-        let Error::Later { sequence: 5, .. } = &error else {
+        let Error::NewerVersion { sequence: 5, .. } = &error else {
             panic!("{error}");
         };
-        assert!(sample::names_the_later_program(&error.to_string()));
+        assert!(sample::reports_newer_version(&error.to_string()));
         assert_eq!(std::fs::read(&path).unwrap(), written);
     }
 }
@@ -241,10 +245,13 @@ fn gap_is_reported_and_filled_backwards_only_with_matching_rows() {
 
         let mut forged = rows[8..12].to_vec();
         forged[3].actor = "operator/somebody".to_owned();
-        assert!(matches!(trail.fill(&forged), Err(Error::Foreign { .. })));
+        assert!(matches!(
+            trail.fill(&forged),
+            Err(Error::ChainMismatch { .. })
+        ));
         assert!(matches!(
             trail.fill(&rows[4..8]),
-            Err(Error::Foreign { .. })
+            Err(Error::ChainMismatch { .. })
         ));
         trail.fill(&rows[8..12]).unwrap();
         assert_eq!(trail.missing(), vec![gap(4, 8)]);
@@ -271,7 +278,7 @@ fn last_backup_time_is_correct_after_gap_fill_and_restart() {
         row.previous = end.hash;
         end = row.head();
     }
-    let known = |last: usize| Backups {
+    let known = |last: usize| BackupTimes {
         began: Some(rows[0].at),
         last: Some(rows[last].at),
     };
@@ -297,15 +304,15 @@ fn copied_branch_trail_starts_at_boundary_and_rejects_rows_past_final_head() {
     let rows = rows(20);
     let trail = Trail::open(folder.path(), &line).unwrap();
     trail.begin_at(head(&rows[..5])).unwrap();
-    let sealed = head(&rows[..12]);
-    trail.append_copied(&rows[5..9], &sealed).unwrap();
-    trail.append_copied(&rows[7..12], &sealed).unwrap();
+    let final_head = head(&rows[..12]);
+    trail.append_copied(&rows[5..9], &final_head).unwrap();
+    trail.append_copied(&rows[7..12], &final_head).unwrap();
     assert!(matches!(
-        trail.append_copied(&rows[12..13], &sealed),
-        Err(Error::Foreign { sequence: 12, .. })
+        trail.append_copied(&rows[12..13], &final_head),
+        Err(Error::ChainMismatch { sequence: 12, .. })
     ));
     assert_eq!(trail.durable_up_to(), 12);
-    assert_eq!(trail.verify(&sealed).unwrap(), 7);
+    assert_eq!(trail.verify(&final_head).unwrap(), 7);
     assert!(trail.begin_at(Head::default()).is_ok());
     assert_eq!(trail.missing(), vec![gap(0, 5)]);
 }

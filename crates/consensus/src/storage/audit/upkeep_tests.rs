@@ -110,7 +110,7 @@ impl Fixture {
     fn new() -> Self {
         let data = tempfile::tempdir().unwrap();
         let (trails, rows) = (Trails::new(data.path()), chain(97));
-        write(&trails.of(&sample::main_line()).unwrap(), &rows);
+        write(&trails.for_line(&sample::main_line()).unwrap(), &rows);
         Self { trails, rows, data }
     }
 
@@ -136,7 +136,7 @@ impl Fixture {
     }
 
     fn open(&self) -> Result<Trail, Error> {
-        self.trails.of(&sample::main_line())
+        self.trails.for_line(&sample::main_line())
     }
 
     async fn pass(&self) -> PassReport {
@@ -326,8 +326,8 @@ async fn search_spans_epochs_and_filled_gaps() {
         ..sample::main_line()
     };
     // The first epoch goes on past the promotion, which is inside a closed segment.
-    write(&trails.of(&sample::main_line()).unwrap(), &rows);
-    let (trail, boundary) = (trails.of(&second).unwrap(), rows[399].head());
+    write(&trails.for_line(&sample::main_line()).unwrap(), &rows);
+    let (trail, boundary) = (trails.for_line(&second).unwrap(), rows[399].head());
     trail.begin_at(boundary).unwrap();
     trail.skip_to(rows[799].head());
     trail.append(&rows[800..]).unwrap();
@@ -416,7 +416,7 @@ fn missing_or_damaged_summaries_are_written_again() {
 async fn task_creates_no_index_until_a_segment_closes() {
     let data = tempfile::tempdir().unwrap();
     let (trails, rows) = (Trails::new(data.path()), chain(97));
-    let trail = trails.of(&sample::main_line()).unwrap();
+    let trail = trails.for_line(&sample::main_line()).unwrap();
     trail.append(&rows[..100]).unwrap();
     assert!(Upkeep::new(trails.clone()).pass().await.complete);
     assert!(!layout::audit_index(data.path()).exists());

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use domain::LineRef;
 
-use crate::storage::frame::{Later, Unreadable};
+use crate::storage::frame::{NewerVersion, Unreadable};
 use crate::storage::identity::{self, REPLACE_NODE};
 
 /// Why the store cannot be used.
@@ -37,7 +37,7 @@ pub enum Error {
         "the log of {line}{} in {file}: {source}",
         index.map_or_else(String::new, |index| format!(" at index {index}"))
     )]
-    Later {
+    NewerVersion {
         /// The line's name in the store.
         line: String,
         /// The first entry that cannot be read, if it is known.
@@ -45,7 +45,7 @@ pub enum Error {
         /// The file.
         file: PathBuf,
         /// The part that this version does not know.
-        source: Later,
+        source: NewerVersion,
     },
     /// Acknowledged records are missing from the end of the log.
     #[error(
@@ -61,10 +61,10 @@ pub enum Error {
         there: u64,
     },
     /// The log of this name belongs to another line, usually another cluster's.
-    #[error("the folder holds {found:?}, not {asked:?}")]
+    #[error("the folder holds {found:?}, not {requested:?}")]
     OtherLine {
         /// The requested line.
-        asked: Box<LineRef>,
+        requested: Box<LineRef>,
         /// The stored line.
         found: Box<LineRef>,
     },
@@ -117,7 +117,7 @@ impl Error {
                 file,
                 why,
             },
-            Unreadable::Later(source) => Self::Later {
+            Unreadable::NewerVersion(source) => Self::NewerVersion {
                 line,
                 index,
                 file,

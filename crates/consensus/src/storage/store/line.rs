@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use domain::LogId;
 
 use super::Error;
-use super::pin::{Kept, Pin};
+use super::pin::{Pin, PinnedRanges};
 use super::wal::LineWal;
 use crate::storage::frame::Unreadable;
 use crate::storage::raft::{self, Entry, Vote};
@@ -34,7 +34,7 @@ pub(super) struct Index {
     pub(super) vote: Option<Vote>,
     pub(super) committed: Option<LogId>,
     /// Whether the next batch still has to write `committed`.
-    committed_waits: bool,
+    commit_pending: bool,
     pub(super) pins: BTreeMap<LogId, Pin>,
     /// The latest entries: all unwritten entries, and some written entries as a cache.
     tail: BTreeMap<u64, CachedEntry>,
@@ -113,7 +113,7 @@ impl LineStore {
             let hot: Vec<(Entry, usize)> = index
                 .tail
                 .range(start..end)
-                .map(|(_, held)| (held.entry.clone(), held.bytes))
+                .map(|(_, cached)| (cached.entry.clone(), cached.bytes))
                 .collect();
             drop(index);
             let cold_end = hot.first().map_or(end, |(entry, _)| entry.log_id.index);
@@ -122,7 +122,7 @@ impl LineStore {
             if self.index().generation != generation {
                 continue;
             }
-            return bounded(cold?, hot, start, end, bytes_max);
+            return join_entries(cold?, hot, start, end, bytes_max);
         }
     }
 
@@ -131,12 +131,12 @@ impl LineStore {
     pub(super) fn take_committed(&self, ticket: u64) -> Option<LogId> {
         let mut index = self.index();
         let written = index.written.max(ticket);
-        let committed = index.committed.filter(|_| index.committed_waits)?;
-        let held = index.tail.get(&committed.index);
-        if held.is_some_and(|held| held.ticket > written) {
+        let committed = index.committed.filter(|_| index.commit_pending)?;
+        let cached = index.tail.get(&committed.index);
+        if cached.is_some_and(|cached| cached.ticket > written) {
             return None;
         }
-        index.committed_waits = false;
+        index.commit_pending = false;
         Some(committed)
     }
 
@@ -152,14 +152,14 @@ impl LineStore {
             if first.get().ticket > written {
                 break;
             }
-            let held = first.remove();
-            index.tail_bytes = index.tail_bytes.saturating_sub(held.bytes);
+            let cached = first.remove();
+            index.tail_bytes = index.tail_bytes.saturating_sub(cached.bytes);
         }
     }
 }
 
 /// Joins the entries from disk and from memory, and checks that none is missing.
-fn bounded(
+fn join_entries(
     cold: Vec<(Entry, usize)>,
     hot: Vec<(Entry, usize)>,
     start: u64,
@@ -205,12 +205,12 @@ impl Index {
             self.last = Some(id);
             self.tail_bytes += bytes;
             let ticket = self.ticket;
-            let held = CachedEntry {
+            let cached = CachedEntry {
                 entry,
                 bytes,
                 ticket,
             };
-            if let Some(former) = self.tail.insert(id.index, held) {
+            if let Some(former) = self.tail.insert(id.index, cached) {
                 self.tail_bytes = self.tail_bytes.saturating_sub(former.bytes);
             }
         }
@@ -224,8 +224,8 @@ impl Index {
             return None;
         }
         self.generation += 1;
-        let gone = self.tail.split_off(&from);
-        let bytes: usize = gone.values().map(|held| held.bytes).sum();
+        let removed = self.tail.split_off(&from);
+        let bytes: usize = removed.values().map(|cached| cached.bytes).sum();
         self.tail_bytes = self.tail_bytes.saturating_sub(bytes);
         self.last = after.max(self.purged);
         Some(from)
@@ -239,8 +239,8 @@ impl Index {
             self.last = Some(upto);
         }
         let rest = self.tail.split_off(&upto.index.saturating_add(1));
-        let gone = std::mem::replace(&mut self.tail, rest);
-        let bytes: usize = gone.values().map(|held| held.bytes).sum();
+        let removed = std::mem::replace(&mut self.tail, rest);
+        let bytes: usize = removed.values().map(|cached| cached.bytes).sum();
         self.tail_bytes = self.tail_bytes.saturating_sub(bytes);
     }
 
@@ -251,12 +251,12 @@ impl Index {
             return false;
         }
         self.committed = committed;
-        let waited = std::mem::replace(&mut self.committed_waits, committed.is_some());
-        self.committed_waits && !waited
+        let was_pending = std::mem::replace(&mut self.commit_pending, committed.is_some());
+        self.commit_pending && !was_pending
     }
 
     /// The index ranges that pins protect from a purge.
-    pub(super) fn kept(&self) -> Kept {
-        Kept::by(self.pins.values())
+    pub(super) fn pinned_ranges(&self) -> PinnedRanges {
+        PinnedRanges::from_pins(self.pins.values())
     }
 }

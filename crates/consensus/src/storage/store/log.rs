@@ -16,7 +16,7 @@ use super::Disk;
 use super::QUEUE_BYTES_MAX;
 use super::line::LineStore;
 use super::pin::Pin;
-use super::queue::{Done, Durable, Task, gone};
+use super::queue::{Completion, Durable, Task, writer_stopped};
 use super::record::{self, StoredVote};
 use super::wal::{Change, Item};
 use crate::storage::raft::{self, Entry, RaftLogId, TypeConfig, Vote};
@@ -101,7 +101,7 @@ impl Log {
         let mut index = self.line.index();
         index.pins.insert(pin.boundary, pin);
         // Queue under the lock, so that the writer sees purges and pins in the same order.
-        self.disk.ask(self.change(Change::Pinned(pin)))
+        self.disk.submit(self.change(Change::Pinned(pin)))
     }
 
     fn change(&self, change: Change) -> Task {
@@ -112,12 +112,12 @@ impl Log {
     pub fn release(&self, boundary: LogId) -> Durable {
         let mut index = self.line.index();
         index.pins.remove(&boundary);
-        self.disk.ask(self.change(Change::Unpinned(boundary)))
+        self.disk.submit(self.change(Change::Unpinned(boundary)))
     }
 
     /// Resolves when all earlier writes are durable.
     pub fn barrier(&self) -> Durable {
-        self.disk.ask(Task::Barrier)
+        self.disk.submit(Task::Barrier)
     }
 
     /// Returns the stored entries in `from..=to`, including purged entries that a pin keeps.
@@ -127,7 +127,10 @@ impl Log {
     pub fn entries(&self, from: u64, to: u64) -> io::Result<Vec<Entry>> {
         let (purged, kept) = {
             let index = self.line.index();
-            (index.purged.map_or(0, |id| id.index + 1), index.kept())
+            (
+                index.purged.map_or(0, |id| id.index + 1),
+                index.pinned_ranges(),
+            )
         };
         let end = to.saturating_add(1);
         let old = self.line.wal.read(from, end.min(purged), usize::MAX)?;
@@ -209,9 +212,9 @@ impl RaftLogStorage<TypeConfig> for Log {
         let (sender, receiver) = oneshot::channel();
         self.disk.push(
             self.change(Change::Vote(StoredVote::from(vote))),
-            Done::Voted(Arc::clone(&self.line), *vote, sender),
+            Completion::Voted(Arc::clone(&self.line), *vote, sender),
         );
-        receiver.await.unwrap_or_else(|_| Err(gone()))
+        receiver.await.unwrap_or_else(|_| Err(writer_stopped()))
     }
 
     async fn save_committed(&mut self, committed: Option<RaftLogId>) -> Result<(), io::Error> {
@@ -259,7 +262,7 @@ impl RaftLogStorage<TypeConfig> for Log {
             items: stored,
             ticket,
         };
-        self.disk.push(task, Done::Flushed(callback, permit));
+        self.disk.push(task, Completion::Flushed(callback, permit));
         drop(index);
         Ok(())
     }
@@ -269,7 +272,7 @@ impl RaftLogStorage<TypeConfig> for Log {
         if let Some(from) = index.truncate(last.map(|id| raft::log_id(&id))) {
             let task = self.change(Change::Truncated { from });
             // Any replacement entries are queued after this truncation.
-            self.disk.push(task, Done::Nobody);
+            self.disk.push(task, Completion::Silent);
         }
         drop(index);
         Ok(())
@@ -280,7 +283,7 @@ impl RaftLogStorage<TypeConfig> for Log {
         let purged = raft::log_id(&upto);
         index.purge(purged);
         let task = self.change(Change::Purged(purged));
-        self.disk.push(task, Done::Nobody);
+        self.disk.push(task, Completion::Silent);
         drop(index);
         Ok(())
     }

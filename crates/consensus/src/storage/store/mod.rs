@@ -33,9 +33,9 @@ pub use self::record::ENTRY_BYTES_MAX;
 
 use self::error::at;
 use self::line::LineStore;
-use self::queue::{Done, Queue, Task, Work};
+use self::queue::{Completion, Queue, QueuedTask, Task};
 use self::wal::{LineWal, RecoveredWal};
-use self::witness::Witness;
+use self::witness::AcknowledgedFile;
 use self::writer::{Writer, WriterHandle};
 use crate::storage::files::{File, TryLockError};
 use crate::storage::layout;
@@ -71,8 +71,8 @@ impl Drop for Inner {
         for line in std::mem::take(lines).into_values() {
             // Best effort: a saved commit mark spares the next start a wait for the leader.
             let task = Task::change(&line, None);
-            let done = Done::Nobody;
-            self.queue.push(Work { task, done });
+            let done = Completion::Silent;
+            self.queue.push(QueuedTask { task, done });
         }
         self.queue.close();
         if let Some(writer) = self.writer.take() {
@@ -92,7 +92,7 @@ impl Disk {
         let lock = take_lock(data)?;
         #[cfg(not(feature = "simulation"))]
         migration::run(data)?;
-        let recovered = RecoveredWal::read(&layout::wal(data), Witness::read(data)?)?;
+        let recovered = RecoveredWal::read(&layout::wal(data), AcknowledgedFile::read(data)?)?;
         let mut lines = BTreeMap::new();
         for wal in recovered.lines() {
             let line = LineStore::open(Arc::clone(wal))?;
@@ -100,7 +100,7 @@ impl Disk {
         }
         let writer = Writer {
             wal: recovered.resume()?,
-            witness: Witness::open(data)?,
+            witness: AcknowledgedFile::open(data)?,
             queue: Arc::default(),
             syncs: Arc::default(),
         };
@@ -162,7 +162,7 @@ impl Disk {
         if let Some(line) = lines.get(&name) {
             if line.wal.reference != *reference {
                 return Err(Error::OtherLine {
-                    asked: Box::new(reference.clone()),
+                    requested: Box::new(reference.clone()),
                     found: Box::new(line.wal.reference.clone()),
                 });
             }
@@ -174,7 +174,7 @@ impl Disk {
         let create = Task::Create {
             line: Arc::clone(&line),
         };
-        self.push(create, Done::Nobody);
+        self.push(create, Completion::Silent);
         Ok(Log::new(self.clone(), line))
     }
 
@@ -184,7 +184,7 @@ impl Disk {
     /// # Errors
     /// If a file system operation fails.
     #[crate::boxed]
-    pub async fn forget(&self, reference: &LineRef) -> io::Result<()> {
+    pub async fn remove_line(&self, reference: &LineRef) -> io::Result<()> {
         let name = layout::line_name(reference);
         let removed = {
             // Queued under the lock, so that a new line of this name is created afterwards.
@@ -193,22 +193,22 @@ impl Disk {
             // Write the commit marks first. A restart must replay the entry that ended the branch,
             // or the node would start the branch again.
             for line in lines.values() {
-                self.push(Task::change(line, None), Done::Nobody);
+                self.push(Task::change(line, None), Completion::Silent);
             }
-            self.ask(Task::Forget { name })
+            self.submit(Task::RemoveLine { name })
         };
         removed.await?;
         let snapshots = layout::snapshots(&self.0.data, reference);
         crate::runtime::blocking::run(move || layout::remove_folder(&snapshots)).await?
     }
 
-    fn push(&self, task: Task, done: Done) {
-        self.0.queue.push(Work { task, done });
+    fn push(&self, task: Task, done: Completion) {
+        self.0.queue.push(QueuedTask { task, done });
     }
 
-    fn ask(&self, task: Task) -> Durable {
+    fn submit(&self, task: Task) -> Durable {
         let (sender, durable) = Durable::new();
-        self.push(task, Done::Durable(sender));
+        self.push(task, Completion::Durable(sender));
         durable
     }
 }

@@ -26,16 +26,16 @@ impl Pin {
 
 /// The inclusive index ranges that pins protect from a purge.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Kept(Vec<(u64, u64)>);
+pub(super) struct PinnedRanges(Vec<(u64, u64)>);
 
-impl Kept {
-    pub(super) fn by<'a>(pins: impl IntoIterator<Item = &'a Pin>) -> Self {
-        let stretch = |pin: &Pin| (pin.first_index(), pin.boundary.index);
-        Self(pins.into_iter().map(stretch).collect())
+impl PinnedRanges {
+    pub(super) fn from_pins<'a>(pins: impl IntoIterator<Item = &'a Pin>) -> Self {
+        let range = |pin: &Pin| (pin.first_index(), pin.boundary.index);
+        Self(pins.into_iter().map(range).collect())
     }
 
     pub(super) fn contains(&self, index: u64) -> bool {
-        let mut stretches = self.0.iter();
-        stretches.any(|(first, last)| (*first..=*last).contains(&index))
+        let mut ranges = self.0.iter();
+        ranges.any(|(first, last)| (*first..=*last).contains(&index))
     }
 }

@@ -18,7 +18,7 @@ use crate::storage::raft::{TypeConfig, Vote};
 /// The size of entries at which a batch takes no more tasks.
 const BATCH_BYTES_MAX: usize = 8 << 20;
 /// The maximum number of tasks in a batch.
-const BATCH_WORKS_MAX: usize = 4096;
+const BATCH_TASKS_MAX: usize = 4096;
 /// How long the writer must be idle before it writes pending commit marks on their own.
 const IDLE: Duration = Duration::from_millis(100);
 
@@ -34,7 +34,7 @@ pub(super) enum Task {
     /// Adds an empty line.
     Create { line: Arc<LineStore> },
     /// Removes a line and all its files.
-    Forget { name: String },
+    RemoveLine { name: String },
     /// Only waits for the earlier tasks.
     Barrier,
 }
@@ -53,13 +53,13 @@ impl Task {
     fn bytes(&self) -> usize {
         match self {
             Self::Write { items, .. } => items.iter().map(Item::bytes).sum(),
-            Self::Create { .. } | Self::Forget { .. } | Self::Barrier => 0,
+            Self::Create { .. } | Self::RemoveLine { .. } | Self::Barrier => 0,
         }
     }
 }
 
 /// The notification to send when a task is durable or has failed.
-pub(super) enum Done {
+pub(super) enum Completion {
     /// Notifies openraft that entries are flushed, and releases their queue space.
     Flushed(IOFlushed<TypeConfig>, OwnedSemaphorePermit),
     /// Resolves a `Durable` future.
@@ -67,13 +67,13 @@ pub(super) enum Done {
     /// Updates the in-memory vote on success, then notifies the caller.
     Voted(Arc<LineStore>, Vote, oneshot::Sender<io::Result<()>>),
     /// Sends no notification.
-    Nobody,
+    Silent,
 }
 
 /// A task and its completion notification.
-pub(super) struct Work {
+pub(super) struct QueuedTask {
     pub(super) task: Task,
-    pub(super) done: Done,
+    pub(super) done: Completion,
 }
 
 /// Resolves when a queued write is durable. Dropping the future does not cancel the write.
@@ -94,11 +94,11 @@ impl Future for Durable {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         Pin::new(&mut self.0)
             .poll(context)
-            .map(|answer| answer.unwrap_or_else(|_| Err(gone())))
+            .map(|result| result.unwrap_or_else(|_| Err(writer_stopped())))
     }
 }
 
-pub(super) fn gone() -> io::Error {
+pub(super) fn writer_stopped() -> io::Error {
     io::Error::other("the store's writer thread has stopped")
 }
 
@@ -108,10 +108,10 @@ type Arrived = std::sync::Condvar;
 type Arrived = tokio::sync::Notify;
 
 #[derive(Default)]
-struct Waiting {
-    works: VecDeque<Work>,
+struct QueueState {
+    tasks: VecDeque<QueuedTask>,
     /// Lines whose commit mark is written once the writer has been idle for `IDLE`.
-    later: Vec<Arc<LineStore>>,
+    pending_commits: Vec<Arc<LineStore>>,
     closed: bool,
 }
 
@@ -119,19 +119,19 @@ struct Waiting {
 /// are awaited or rare.
 #[derive(Default)]
 pub(super) struct Queue {
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<QueueState>,
     arrived: Arrived,
 }
 
 impl Queue {
-    pub(super) fn push(&self, work: Work) {
+    pub(super) fn push(&self, work: QueuedTask) {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         if waiting.closed {
             drop(waiting);
-            work.done.tell(&Err(gone()));
+            work.done.notify(&Err(writer_stopped()));
             return;
         }
-        waiting.works.push_back(work);
+        waiting.tasks.push_back(work);
         drop(waiting);
         self.arrived.notify_one();
     }
@@ -139,10 +139,14 @@ impl Queue {
     /// Schedules writing the line's commit mark when the writer is idle, which may never happen.
     pub(super) fn commit_later(&self, line: &Arc<LineStore>) {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-        if waiting.later.iter().any(|other| Arc::ptr_eq(other, line)) {
+        if waiting
+            .pending_commits
+            .iter()
+            .any(|other| Arc::ptr_eq(other, line))
+        {
             return;
         }
-        waiting.later.push(Arc::clone(line));
+        waiting.pending_commits.push(Arc::clone(line));
         drop(waiting);
         self.arrived.notify_one();
     }
@@ -162,18 +166,18 @@ impl Queue {
 
     /// Waits for the next batch; empty once the queue is closed and drained. Single consumer.
     #[cfg(not(feature = "simulation"))]
-    pub(super) fn take(&self) -> Vec<Work> {
+    pub(super) fn take(&self) -> Vec<QueuedTask> {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         loop {
             if waiting.is_ready() {
                 return waiting.batch();
             }
-            if waiting.later.is_empty() {
+            if waiting.pending_commits.is_empty() {
                 let woken = self.arrived.wait(waiting);
                 waiting = woken.unwrap_or_else(PoisonError::into_inner);
                 continue;
             }
-            let idle = |waiting: &mut Waiting| !waiting.is_ready();
+            let idle = |waiting: &mut QueueState| !waiting.is_ready();
             let woken = self.arrived.wait_timeout_while(waiting, IDLE, idle);
             let (now, waited) = woken.unwrap_or_else(PoisonError::into_inner);
             waiting = now;
@@ -185,17 +189,17 @@ impl Queue {
 
     /// Waits for the next batch; empty once the queue is closed and drained. Single consumer.
     #[cfg(feature = "simulation")]
-    pub(super) async fn take(&self) -> Vec<Work> {
+    pub(super) async fn take(&self) -> Vec<QueuedTask> {
         loop {
-            let has_later = {
+            let has_pending_commits = {
                 let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
                 if waiting.is_ready() {
                     return waiting.batch();
                 }
-                !waiting.later.is_empty()
+                !waiting.pending_commits.is_empty()
             };
             let arrived = self.arrived.notified();
-            if !has_later {
+            if !has_pending_commits {
                 arrived.await;
             } else if tokio::time::timeout(IDLE, arrived).await.is_err() {
                 let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
@@ -205,25 +209,25 @@ impl Queue {
     }
 }
 
-impl Waiting {
+impl QueueState {
     fn is_ready(&self) -> bool {
-        self.closed || !self.works.is_empty()
+        self.closed || !self.tasks.is_empty()
     }
 
-    fn commits(&mut self) -> Vec<Work> {
-        let lines = std::mem::take(&mut self.later).into_iter();
-        let works = lines.map(|line| Work {
+    fn commits(&mut self) -> Vec<QueuedTask> {
+        let lines = std::mem::take(&mut self.pending_commits).into_iter();
+        let tasks = lines.map(|line| QueuedTask {
             task: Task::change(&line, None),
-            done: Done::Nobody,
+            done: Completion::Silent,
         });
-        works.collect()
+        tasks.collect()
     }
 
-    fn batch(&mut self) -> Vec<Work> {
+    fn batch(&mut self) -> Vec<QueuedTask> {
         let mut batch = Vec::new();
         let mut bytes = 0;
-        while bytes < BATCH_BYTES_MAX && batch.len() < BATCH_WORKS_MAX {
-            let Some(work) = self.works.pop_front() else {
+        while bytes < BATCH_BYTES_MAX && batch.len() < BATCH_TASKS_MAX {
+            let Some(work) = self.tasks.pop_front() else {
                 break;
             };
             bytes += work.task.bytes();
@@ -233,8 +237,8 @@ impl Waiting {
     }
 }
 
-impl Done {
-    pub(super) fn tell(self, result: &io::Result<()>) {
+impl Completion {
+    pub(super) fn notify(self, result: &io::Result<()>) {
         let result = match result {
             Ok(()) => Ok(()),
             Err(error) => Err(io::Error::new(error.kind(), error.to_string())),
@@ -252,7 +256,7 @@ impl Done {
                 }
                 drop(sender.send(result));
             }
-            Self::Nobody => {}
+            Self::Silent => {}
         }
     }
 }

@@ -64,7 +64,9 @@ impl StoreBuilder<TypeConfig, Log, Machine, TempDir> for Builder {
         let folder = tempfile::tempdir().unwrap();
         let log = open(folder.path());
         let hook = std::sync::Arc::new(|_, _: &_, _: &_, _: &_| ());
-        let trail = Trails::new(folder.path()).of(log.reference()).unwrap();
+        let trail = Trails::new(folder.path())
+            .for_line(log.reference())
+            .unwrap();
         let machine = Machine::open(log.clone(), trail, State::unfounded(), hook).unwrap();
         Ok((folder, log, machine))
     }
@@ -85,7 +87,7 @@ fn log_entry_encoding_matches_golden_bytes() {
         b"\x82\xa2id\x83\xa4term\x01\xa4node\x01\xa5index\x07\xa4body\xa5Blank"
     );
 
-    for entry in [sample::found(1), sample::members(2)] {
+    for entry in [sample::bootstrap(1), sample::members(2)] {
         let encoded = record::encode_entry(&entry).unwrap();
         assert_eq!(record::decode_entry(&encoded).unwrap(), entry);
     }
@@ -209,7 +211,7 @@ async fn entries_are_read_from_disk_and_memory_together() {
     let sizes = [100, 4_000, 300_000];
     let entry = |index: u64| {
         let size = usize::try_from(index).unwrap() % sizes.len();
-        sample::enter(index, sizes[size])
+        sample::add_participant(index, sizes[size])
     };
     let entries: Vec<_> = (0..300).map(entry).collect();
     {
@@ -262,10 +264,10 @@ async fn store_opens_with_short_or_zeroed_acknowledged_file() {
     std::fs::write(&file, damaged).unwrap();
     let error = Disk::open(folder.path()).unwrap_err().to_string();
     assert!(error.contains("checksum"), "{error}");
-    let later = frame::seal_as(frame::VERSION + 1, b"witness", b"more than a count");
+    let later = frame::wrap_as_version(frame::VERSION + 1, b"witness", b"more than a count");
     std::fs::write(&file, later).unwrap();
     let error = Disk::open(folder.path()).unwrap_err().to_string();
-    assert!(sample::names_the_later_program(&error), "{error}");
+    assert!(sample::reports_newer_version(&error), "{error}");
 }
 
 #[test]
@@ -364,8 +366,8 @@ async fn removing_a_line_deletes_its_log_and_is_idempotent() {
         let mut log = disk.log(&line).unwrap();
         append(&mut log, sample::history(5)).await.unwrap();
     }
-    disk.forget(&line).await.unwrap();
-    disk.forget(&line).await.unwrap();
+    disk.remove_line(&line).await.unwrap();
+    disk.remove_line(&line).await.unwrap();
     assert_eq!(disk.lines(), []);
     assert!(disk.log(&line).unwrap().is_pristine());
 }
@@ -382,7 +384,7 @@ async fn the_commit_mark_is_durable_before_another_line_is_removed() {
     log.disk().log(&other).unwrap();
     let committed = Some(raft_log_id(sample::at(2)));
     log.save_committed(committed).await.unwrap();
-    log.disk().forget(&other).await.unwrap();
+    log.disk().remove_line(&other).await.unwrap();
     let stored = log.disk().open_lines()["main.e1"].wal.metadata();
     assert_eq!(stored.committed, Some(sample::at(2)));
 }

@@ -11,19 +11,19 @@ use std::path::{Path, PathBuf};
 
 use super::error::{Error, at};
 use crate::storage::files::{File, FileExt as _};
-use crate::storage::frame::{self, Later, Unreadable};
+use crate::storage::frame::{self, NewerVersion, Unreadable};
 use crate::storage::layout;
 
 pub(super) const CONTEXT: &[u8] = b"witness";
 const FRAMED_BYTES: usize = frame::HEAD_BYTES + 8;
 
 /// The open `acknowledged` file.
-pub(super) struct Witness {
+pub(super) struct AcknowledgedFile {
     path: PathBuf,
     file: File,
 }
 
-impl Witness {
+impl AcknowledgedFile {
     /// Reads the count in a data folder; 0 if none has reached the disk.
     pub(super) fn read(data: &Path) -> Result<u64, Error> {
         let path = layout::witness(data);
@@ -54,12 +54,12 @@ impl Witness {
 
     /// Records that this batch is durable.
     pub(super) fn write(&self, batch: u64) -> Result<(), Error> {
-        let framed = frame::seal(CONTEXT, &batch.to_le_bytes());
+        let framed = frame::wrap(CONTEXT, &batch.to_le_bytes());
         at(&self.path, self.file.write_all_at(&framed, 0))
     }
 }
 
 pub(super) fn decode_count(payload: &[u8]) -> Result<u64, Unreadable> {
     let count = payload.try_into().map(u64::from_le_bytes);
-    count.map_err(|_| Later(format!("a count of {} bytes", payload.len())).into())
+    count.map_err(|_| NewerVersion(format!("a count of {} bytes", payload.len())).into())
 }

@@ -14,13 +14,13 @@ use futures::FutureExt as _;
 
 use super::error::Error;
 use super::line::LineStore;
-use super::queue::{Done, Queue, Task, Work};
+use super::queue::{Completion, Queue, QueuedTask, Task};
 use super::wal::{Change, Item, RECORD_BYTES, Wal};
-use super::witness::Witness;
+use super::witness::AcknowledgedFile;
 
 pub(super) struct Writer {
     pub(super) wal: Wal,
-    pub(super) witness: Witness,
+    pub(super) witness: AcknowledgedFile,
     pub(super) queue: Arc<Queue>,
     pub(super) syncs: Arc<AtomicU64>,
 }
@@ -95,19 +95,23 @@ impl Writer {
                 continue;
             }
             #[cfg(not(feature = "simulation"))]
-            let works = self.queue.take();
+            let batch = self.queue.take();
             #[cfg(feature = "simulation")]
-            let works = self.queue.take().await;
-            if works.is_empty() {
+            let batch = self.queue.take().await;
+            if batch.is_empty() {
                 return;
             }
-            let works = works.into_iter().map(|Work { task, done }| (task, done));
-            let (tasks, mut dones): (Vec<Task>, Vec<Done>) = works.unzip();
+            let batch = batch
+                .into_iter()
+                .map(|QueuedTask { task, done }| (task, done));
+            let (tasks, mut completions): (Vec<Task>, Vec<Completion>) = batch.unzip();
             if planted::is(Fault::EarlyAcknowledgement) {
-                dones.drain(..).for_each(|done| done.tell(&Ok(())));
+                completions.drain(..).for_each(|done| done.notify(&Ok(())));
             }
             let result = failure.guard(self.execute(tasks)).await;
-            dones.into_iter().for_each(|done| done.tell(&result));
+            completions
+                .into_iter()
+                .for_each(|done| done.notify(&result));
         }
     }
 
@@ -126,7 +130,7 @@ impl Writer {
                     self.wal.add_line(Arc::clone(&line.wal))?;
                     continue;
                 }
-                Task::Forget { name } => {
+                Task::RemoveLine { name } => {
                     self.flush(&mut pending).await?;
                     self.wal.remove_line(&name)?;
                     continue;

@@ -10,14 +10,14 @@ use domain::{Digest, LineId};
 
 /// Opens session 2 while node 4 is the secondary's only running node. Without a quorum, the branch
 /// cannot begin and the main line cannot confirm it.
-async fn forked_at_one() -> (Drill, Digest) {
+async fn forked_on_one_node() -> (Drill, Digest) {
     let mut drill = approved().await;
     drill.cluster.stop(5).await;
     drill.cluster.stop(6).await;
     let boundary = drill.plan(Command::Open { session: id("S2") }).await.at;
     started_at_4(&drill).await;
-    let own = drill.cluster.main(4).digests_at(boundary).unwrap().full;
-    (drill, own)
+    let genesis = drill.cluster.main(4).digests_at(boundary).unwrap().full;
+    (drill, genesis)
 }
 
 async fn started_at_4(drill: &Drill) {
@@ -31,8 +31,8 @@ async fn started_at_4(drill: &Drill) {
 }
 
 /// Asserts that the main line has the boundary, but no confirmed genesis digest.
-async fn is_unconfirmed(drill: &Drill) {
-    drill.cluster.agree().await;
+async fn assert_unconfirmed(drill: &Drill) {
+    drill.cluster.assert_nodes_agree().await;
     for node in drill.cluster.running.keys() {
         let state = drill.cluster.main(*node).state();
         let plan = state.plan(&id("S2")).unwrap();
@@ -42,38 +42,38 @@ async fn is_unconfirmed(drill: &Drill) {
 }
 
 /// Restarts nodes 5 and 6, checks the branch's genesis digest, and completes the drill.
-async fn goes_on(drill: &mut Drill, own: Digest) {
+async fn finish_drill(drill: &mut Drill, genesis: Digest) {
     for node in [5, 6] {
         drill.cluster.start(node).await;
     }
-    drill.phase("S2", Phase::Open).await;
-    assert_eq!(drill.branch_runs().await, own, "I1");
+    drill.wait_for_phase("S2", Phase::Open).await;
+    assert_eq!(drill.wait_for_branch().await, genesis, "I1");
     drill.serve_session_2().await;
     drill.suspend_on_branch(1).await;
     drill.roll_over().await;
-    drill.branch_is_gone().await;
+    drill.wait_for_branch_removal().await;
     drill.monday().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn branch_begins_once_if_node_crashes_before_its_first_entry() {
-    let (mut drill, own) = forked_at_one().await;
+    let (mut drill, genesis) = forked_on_one_node().await;
     crash(&mut drill.cluster, 4).await;
     started_at_4(&drill).await;
-    is_unconfirmed(&drill).await;
-    goes_on(&mut drill, own).await;
+    assert_unconfirmed(&drill).await;
+    finish_drill(&mut drill, genesis).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn next_leader_confirms_the_opening_after_a_leader_crash() {
-    let (mut drill, own) = forked_at_one().await;
+    let (mut drill, genesis) = forked_on_one_node().await;
     let leader = drill.cluster.wait_leader().await;
     drill.cluster.stop(leader).await;
     until("another one leads", async || {
         drill.cluster.leader().is_some()
     })
     .await;
-    is_unconfirmed(&drill).await;
+    assert_unconfirmed(&drill).await;
     drill.cluster.start(leader).await;
     // Next, restart every node that has the boundary.
     for node in 1..=4 {
@@ -84,6 +84,6 @@ async fn next_leader_confirms_the_opening_after_a_leader_crash() {
     }
     started_at_4(&drill).await;
     drill.cluster.wait_leader().await;
-    is_unconfirmed(&drill).await;
-    goes_on(&mut drill, own).await;
+    assert_unconfirmed(&drill).await;
+    finish_drill(&mut drill, genesis).await;
 }

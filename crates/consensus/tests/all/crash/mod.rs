@@ -8,13 +8,13 @@ mod promotion;
 mod rollover;
 mod switchover;
 
-use crate::harness::{Cluster, marking, until};
+use crate::harness::{Cluster, mark_proposal, until};
 use crate::promotion::has_mark;
-use crate::switchover::is_at;
+use crate::switchover::has_primary;
 
 /// Asserts that all nodes agree on the primary and its voters, exactly one of those voters leads,
 /// writes succeed, and no acknowledged mark is lost.
-pub(crate) async fn ends_at(
+pub(crate) async fn assert_converges(
     cluster: &Cluster,
     primary: &str,
     voters: &[u64],
@@ -22,15 +22,19 @@ pub(crate) async fn ends_at(
 ) {
     until("all nodes know the same primary", async || {
         let mut nodes = cluster.running.values();
-        nodes.all(|running| is_at(&running.node.main(), primary, voters))
+        nodes.all(|running| has_primary(&running.node.main(), primary, voters))
     })
     .await;
     until("a change is answered", async || {
         let last = *cluster.running.keys().next_back().unwrap();
-        cluster.main(last).propose(marking(9_000)).await.is_ok()
+        cluster
+            .main(last)
+            .propose(mark_proposal(9_000))
+            .await
+            .is_ok()
     })
     .await;
-    cluster.agree().await;
+    cluster.assert_nodes_agree().await;
     for id in cluster.running.keys() {
         for mark in acknowledged {
             assert!(has_mark(cluster, *id, *mark), "mark {mark} at node {id}");
@@ -50,6 +54,6 @@ pub(crate) async fn ends_at(
 /// Stops a node abruptly, clears its RPC faults, and restarts it from its disk.
 async fn crash(cluster: &mut Cluster, id: u64) {
     cluster.stop(id).await;
-    cluster.clear(id);
+    cluster.clear_faults(id);
     cluster.start(id).await;
 }

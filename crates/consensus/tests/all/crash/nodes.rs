@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::time::Duration;
 
-use super::ends_at;
-use crate::harness::hindrance::Hindrance;
-use crate::harness::{Cluster, marking, purged, until};
-use crate::nodes::{address_of, change, found_tail, has_members, ids, say};
-use crate::promotion::{certified, seal, serves, show, six};
+use super::assert_converges;
+use crate::harness::fault::RpcFault;
+use crate::harness::{Cluster, mark_proposal, snapshot_and_purge, until};
+use crate::nodes::{address_of, change, dropped_tail, ids, submit_change, wait_for_members};
+use crate::promotion::{freeze_west, send_order, signed_order, six, wait_for_epoch};
 use domain::NodeId;
-use domain::apply::outcome::Result as Came;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::topology::centre::nodes::Change;
 use domain::topology::protection::Mode;
 
@@ -27,7 +27,7 @@ const REMOVED: [&str; 6] = [
 /// Replaces node `id` with the id `id + 1000` at the same address, through node `at`.
 async fn replace(cluster: &Cluster, at: u64, centre: &str, id: u64) {
     let address = address_of(cluster, at, id);
-    say(
+    submit_change(
         cluster,
         at,
         &change(centre, &[(id + 1_000, address)], &[id]),
@@ -36,7 +36,7 @@ async fn replace(cluster: &Cluster, at: u64, centre: &str, id: u64) {
 }
 
 /// Performs the first `steps` removals of a wipe, as if a crash had interrupted it.
-fn wipe_begun(data: &Path, id: u64, steps: usize) {
+fn wipe_partly(data: &Path, id: u64, steps: usize) {
     assert!(data.join("wiping").is_file(), "the marker is durable");
     std::fs::rename(data.join("audit"), data.join(format!("audit.{id}"))).unwrap();
     for name in &REMOVED[..steps] {
@@ -50,9 +50,9 @@ fn wipe_begun(data: &Path, id: u64, steps: usize) {
 }
 
 /// Waits until a node has written its `wiping` marker, and then stops it.
-async fn marked_to_wipe(cluster: &mut Cluster, id: u64) {
-    let life = cluster.node(id).membership().another_life();
-    tokio::time::timeout(Duration::from_secs(30), life)
+async fn stop_at_wipe_marker(cluster: &mut Cluster, id: u64) {
+    let replaced = cluster.node(id).membership().replacement_id();
+    tokio::time::timeout(Duration::from_secs(30), replaced)
         .await
         .expect("the node hears of its other life");
     cluster.stop(id).await;
@@ -61,39 +61,39 @@ async fn marked_to_wipe(cluster: &mut Cluster, id: u64) {
 #[tokio::test(flavor = "multi_thread")]
 async fn node_replaced_while_down_rejoins_under_its_new_id() {
     let mut cluster = six(Mode::Sync).await;
-    cluster.main(1).propose(marking(1)).await.unwrap();
-    cluster.agree().await;
+    cluster.main(1).propose(mark_proposal(1)).await.unwrap();
+    cluster.assert_nodes_agree().await;
     // Node 5 is down while its replacement is committed.
     cluster.stop(5).await;
     replace(&cluster, 1, "west", 5).await;
     cluster.start(5).await;
     assert_eq!(cluster.node(5).id(), NodeId(5), "as its disk has it");
-    cluster.comes_back(5).await;
+    cluster.restart_as_replacement(5).await;
     assert_eq!(cluster.node(5).id(), NodeId(1_005));
-    has_members(&cluster, &[1, 2, 3], &[4, 6, 1_005]).await;
-    ends_at(&cluster, "east", &[1, 2, 3], &[1]).await;
+    wait_for_members(&cluster, &[1, 2, 3], &[4, 6, 1_005]).await;
+    assert_converges(&cluster, "east", &[1, 2, 3], &[1]).await;
 }
 
 /// The east is reinstated after the west's promotion. Each east node crashes at a different step.
 #[tokio::test(flavor = "multi_thread")]
 async fn old_primary_is_reinstated_despite_crashes_during_the_wipe() {
     let mut cluster = six(Mode::Sync).await;
-    cluster.main(1).propose(marking(1)).await.unwrap();
-    let found = seal(&cluster, 4).await;
-    cluster.main(1).propose(marking(2)).await.unwrap();
-    show(&cluster, 4, &certified(&cluster, 4, &found)).await;
-    serves(&cluster, &[4, 5, 6], 2).await;
+    cluster.main(1).propose(mark_proposal(1)).await.unwrap();
+    let found = freeze_west(&cluster, 4).await;
+    cluster.main(1).propose(mark_proposal(2)).await.unwrap();
+    send_order(&cluster, 4, &signed_order(&cluster, 4, &found)).await;
+    wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
     until("the old primary has stopped", async || {
         (1..=3).all(|id| cluster.main(id).running().is_err())
     })
     .await;
-    let tail = found_tail(&cluster, 6).await;
+    let tail = dropped_tail(&cluster, 6).await;
     let west = ids(&[4, 5, 6]).into_iter().collect();
     assert_eq!(
         cluster
             .node(6)
             .dropped_tails()
-            .have_tail_kept(&tail, west)
+            .replicate_tail(&tail, west)
             .await
             .len(),
         3
@@ -113,12 +113,12 @@ async fn old_primary_is_reinstated_despite_crashes_during_the_wipe() {
         tail: Some(Box::new(tail.clone())),
         ..change("east", &back, &[])
     };
-    say(&cluster, 4, &back).await;
+    submit_change(&cluster, 4, &back).await;
     // The nodes crash right after the marker, halfway, and just before the marker is removed.
     for (id, steps) in [(1, 0), (2, 3), (3, REMOVED.len())] {
-        marked_to_wipe(&mut cluster, id).await;
+        stop_at_wipe_marker(&mut cluster, id).await;
         if id > 1 {
-            wipe_begun(cluster.data(id), id, steps);
+            wipe_partly(cluster.data(id), id, steps);
         }
         cluster.start(id).await;
         assert_eq!(cluster.node(id).id(), NodeId(id + 1_000));
@@ -126,8 +126,8 @@ async fn old_primary_is_reinstated_despite_crashes_during_the_wipe() {
         assert!(data.join(format!("audit.{id}/main.e1")).is_dir());
         assert!(!data.join("wiping").exists());
     }
-    has_members(&cluster, &[4, 5, 6], &[1_001, 1_002, 1_003]).await;
-    ends_at(&cluster, "west", &[4, 5, 6], &[1]).await;
+    wait_for_members(&cluster, &[4, 5, 6], &[1_001, 1_002, 1_003]).await;
+    assert_converges(&cluster, "west", &[4, 5, 6], &[1]).await;
 }
 
 /// The number of dropped-tail records in one fetch.
@@ -136,24 +136,24 @@ const PAGE: u64 = 4_096;
 #[tokio::test(flavor = "multi_thread")]
 async fn copy_of_dropped_tail_resumes_after_a_crash() {
     let mut cluster = six(Mode::Async).await;
-    let found = seal(&cluster, 4).await;
+    let found = freeze_west(&cluster, 4).await;
     // With the west frozen in `async` mode, over a page of writes exists only in the east.
     let leader = cluster.wait_leader().await;
     let marks: Vec<u64> = (1..=PAGE + 100).collect();
     for some in marks.chunks(128) {
         let main = cluster.main(leader);
-        let all = some.iter().map(|mark| main.propose(marking(*mark)));
+        let all = some.iter().map(|mark| main.propose(mark_proposal(*mark)));
         for done in futures::future::join_all(all).await {
-            assert!(matches!(done.unwrap().result, Came::Done(_)));
+            assert!(matches!(done.unwrap().result, ApplyResult::Done(_)));
         }
     }
-    show(&cluster, 4, &certified(&cluster, 4, &found)).await;
-    serves(&cluster, &[4, 5, 6], 2).await;
+    send_order(&cluster, 4, &signed_order(&cluster, 4, &found)).await;
+    wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
     until("the old primary has stopped", async || {
         (1..=3).all(|id| cluster.main(id).running().is_err())
     })
     .await;
-    let tail = found_tail(&cluster, 6).await;
+    let tail = dropped_tail(&cluster, 6).await;
     assert!((PAGE + 1..2 * PAGE).contains(&tail.records()));
 
     let kept = async |cluster: &Cluster| {
@@ -166,11 +166,11 @@ async fn copy_of_dropped_tail_resumes_after_a_crash() {
         u64::try_from(rows.len()).unwrap()
     };
     // The first page arrives, and the second fetch stalls.
-    let giver = tail.node.0;
-    cluster.hinder(giver, "FetchAudit", Hindrance::StallsAfter(1));
+    let source = tail.node.0;
+    cluster.inject_fault(source, "FetchAudit", RpcFault::StallsAfter(1));
     let keeper = cluster.node(5).clone();
-    let asked = tail.clone();
-    let keeping = tokio::spawn(async move { keeper.dropped_tails().keep_tail(&asked).await });
+    let requested = tail.clone();
+    let keeping = tokio::spawn(async move { keeper.dropped_tails().keep_tail(&requested).await });
     until("a page is kept", async || kept(&cluster).await > 0).await;
     assert_eq!(kept(&cluster).await, PAGE);
     assert!(!keeping.is_finished(), "it waits for the rest");
@@ -180,7 +180,7 @@ async fn copy_of_dropped_tail_resumes_after_a_crash() {
     cluster.start(5).await;
     assert_eq!(kept(&cluster).await, PAGE, "it is on its disk");
     // Allow only one more page. That is enough only if the copy resumes.
-    cluster.hinder(giver, "FetchAudit", Hindrance::StallsAfter(1));
+    cluster.inject_fault(source, "FetchAudit", RpcFault::StallsAfter(1));
     let again = cluster.node(5).dropped_tails().keep_tail(&tail);
     let again = tokio::time::timeout(Duration::from_secs(30), again).await;
     again.expect("it began anew").unwrap();
@@ -190,46 +190,46 @@ async fn copy_of_dropped_tail_resumes_after_a_crash() {
 #[tokio::test(flavor = "multi_thread")]
 async fn wiped_node_retries_join_after_crashing_without_an_id() {
     let mut cluster = six(Mode::Sync).await;
-    cluster.main(1).propose(marking(1)).await.unwrap();
+    cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     replace(&cluster, 1, "west", 5).await;
-    marked_to_wipe(&mut cluster, 5).await;
+    stop_at_wipe_marker(&mut cluster, 5).await;
     let others = [1, 2, 3, 4, 6];
     for id in others {
-        cluster.hinder(id, "Join", Hindrance::Stalls);
+        cluster.inject_fault(id, "Join", RpcFault::Stalls);
     }
     // The node wipes its folder. No peer responds to `Join`, so it must wait for its new id.
-    let came = tokio::time::timeout(Duration::from_secs(2), cluster.start(5)).await;
-    assert!(came.is_err(), "nobody told it who it is");
+    let started = tokio::time::timeout(Duration::from_secs(2), cluster.start(5)).await;
+    assert!(started.is_err(), "nobody told it who it is");
     let data = cluster.data(5);
     assert!(!data.join("wal").exists() && !data.join("wiping").exists());
     assert!(data.join("audit.5/main.e1").is_dir());
     for id in others {
-        cluster.clear(id);
+        cluster.clear_faults(id);
     }
     cluster.start(5).await;
     assert_eq!(cluster.node(5).id(), NodeId(1_005));
-    has_members(&cluster, &[1, 2, 3], &[4, 6, 1_005]).await;
-    ends_at(&cluster, "east", &[1, 2, 3], &[1]).await;
+    wait_for_members(&cluster, &[1, 2, 3], &[4, 6, 1_005]).await;
+    assert_converges(&cluster, "east", &[1, 2, 3], &[1]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn joining_node_keeps_its_id_after_crashing_before_first_snapshot() {
     let mut cluster = six(Mode::Sync).await;
     for mark in 1..=5 {
-        cluster.main(1).propose(marking(mark)).await.unwrap();
+        cluster.main(1).propose(mark_proposal(mark)).await.unwrap();
     }
-    let upto = cluster.agree().await;
+    let upto = cluster.assert_nodes_agree().await;
     // Purge the log on all nodes, so that a joining node needs a snapshot.
     for id in 1..=6 {
-        purged(&cluster.main(id), upto.index).await;
+        snapshot_and_purge(&cluster.main(id), upto.index).await;
     }
-    cluster.hinder(5, "InstallSnapshot", Hindrance::Refuses);
+    cluster.inject_fault(5, "InstallSnapshot", RpcFault::Refuses);
     replace(&cluster, 1, "west", 5).await;
-    cluster.comes_back(5).await;
+    cluster.restart_as_replacement(5).await;
     assert_eq!(cluster.node(5).id(), NodeId(1_005));
     assert!(cluster.main(5).applied().borrow().is_none());
     super::crash(&mut cluster, 5).await;
     assert_eq!(cluster.node(5).id(), NodeId(1_005), "as its disk has it");
-    has_members(&cluster, &[1, 2, 3], &[4, 6, 1_005]).await;
-    ends_at(&cluster, "east", &[1, 2, 3], &[1, 2, 3, 4, 5]).await;
+    wait_for_members(&cluster, &[1, 2, 3], &[4, 6, 1_005]).await;
+    assert_converges(&cluster, "east", &[1, 2, 3], &[1, 2, 3, 4, 5]).await;
 }

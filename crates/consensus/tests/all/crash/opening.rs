@@ -1,12 +1,12 @@
 //! The secondary's nodes crash at each step of an unplanned opening (without the primary).
 
 use crate::harness::drill::Drill;
-use crate::harness::hindrance::Hindrance;
+use crate::harness::fault::RpcFault;
 use crate::harness::until;
-use crate::unplanned::{approved, order, primary_off, silent};
+use crate::unplanned::{approved, order, primary_off, wait_until_primary_unreachable};
 use domain::schedule::session::unplanned::Order;
 
-async fn opens(drill: &Drill, node: u64) -> Order {
+async fn open_with_retries(drill: &Drill, node: u64) -> Order {
     let mut opened = Err(String::new());
     until("the session opens", async || {
         opened = order(drill, node).await;
@@ -17,20 +17,20 @@ async fn opens(drill: &Drill, node: u64) -> Order {
 }
 
 /// Crashes and restarts all nodes of the secondary.
-async fn secondary_lost(drill: &mut Drill) {
+async fn crash_secondary(drill: &mut Drill) {
     for node in 4..=6 {
         drill.cluster.stop(node).await;
-        drill.cluster.clear(node);
+        drill.cluster.clear_faults(node);
     }
     for node in 4..=6 {
         drill.cluster.start(node).await;
     }
-    silent(drill).await;
+    wait_until_primary_unreachable(drill).await;
 }
 
-fn hinder(drill: &Drill, nodes: &[u64], method: &'static str, hindrance: Hindrance) {
+fn inject_faults(drill: &Drill, nodes: &[u64], method: &'static str, fault: RpcFault) {
     for node in nodes {
-        drill.cluster.hinder(*node, method, hindrance);
+        drill.cluster.inject_fault(*node, method, fault);
     }
 }
 
@@ -38,14 +38,14 @@ fn hinder(drill: &Drill, nodes: &[u64], method: &'static str, hindrance: Hindran
 async fn session_opens_once_if_nodes_crash_after_paxos_promises() {
     let mut drill = approved().await;
     primary_off(&mut drill).await;
-    hinder(&drill, &[5, 6], "PromiseUnplanned", Hindrance::Unheard);
+    inject_faults(&drill, &[5, 6], "PromiseUnplanned", RpcFault::LosesResponse);
     let cut = order(&drill, 4).await.unwrap_err();
     assert!(cut.contains("a majority is needed"), "{cut}");
-    secondary_lost(&mut drill).await;
+    crash_secondary(&mut drill).await;
     assert!((4..=6).all(|node| drill.cluster.node(node).branch().is_none()));
-    let opened = opens(&drill, 5).await;
-    assert_eq!(drill.branch_runs().await, opened.genesis);
-    assert_eq!(opens(&drill, 6).await, opened);
+    let opened = open_with_retries(&drill, 5).await;
+    assert_eq!(drill.wait_for_branch().await, opened.genesis);
+    assert_eq!(open_with_retries(&drill, 6).await, opened);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -53,29 +53,29 @@ async fn order_accepted_by_majority_survives_a_crash_before_the_decision() {
     let mut drill = approved().await;
     primary_off(&mut drill).await;
     // A majority stores the order durably, but the responses are lost.
-    hinder(&drill, &[5, 6], "AcceptUnplanned", Hindrance::Unheard);
+    inject_faults(&drill, &[5, 6], "AcceptUnplanned", RpcFault::LosesResponse);
     let first = drill.cluster.node(4).time();
     let cut = order(&drill, 4).await.unwrap_err();
     assert!(cut.contains("repeat it"), "{cut}");
     let last = drill.cluster.node(4).time();
-    secondary_lost(&mut drill).await;
+    crash_secondary(&mut drill).await;
     assert!((4..=6).all(|node| drill.cluster.node(node).order_store().orders().is_empty()));
-    let opened = opens(&drill, 6).await;
+    let opened = open_with_retries(&drill, 6).await;
     assert!(
         (first..=last).contains(&opened.at),
         "it is the order that a majority had"
     );
-    assert_eq!(drill.branch_runs().await, opened.genesis, "I1");
+    assert_eq!(drill.wait_for_branch().await, opened.genesis, "I1");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn decision_known_to_one_node_reaches_all_after_a_crash() {
     let mut drill = approved().await;
     primary_off(&mut drill).await;
-    hinder(&drill, &[5, 6], "DecideUnplanned", Hindrance::Refuses);
+    inject_faults(&drill, &[5, 6], "DecideUnplanned", RpcFault::Refuses);
     let opened = order(&drill, 4).await.unwrap();
-    secondary_lost(&mut drill).await;
-    assert_eq!(drill.branch_runs().await, opened.genesis, "I1");
+    crash_secondary(&mut drill).await;
+    assert_eq!(drill.wait_for_branch().await, opened.genesis, "I1");
     until("all know the order", async || {
         (4..=6).all(|node| drill.cluster.node(node).order_store().orders() == [opened.clone()])
     })

@@ -1,44 +1,46 @@
 //! Nodes crash at each step of a promotion.
 
-use super::{crash, ends_at};
-use crate::harness::hindrance::Hindrance;
-use crate::harness::{Cluster, marking, until};
-use crate::promotion::{certified, has_mark, seal, seal_of, serves, show, six};
+use super::{assert_converges, crash};
+use crate::harness::fault::RpcFault;
+use crate::harness::{Cluster, mark_proposal, until};
+use crate::promotion::{
+    freeze_nodes, freeze_west, has_mark, send_order, signed_order, six, wait_for_epoch,
+};
 use consensus::replication::line::Error;
 use domain::NodeId;
-use domain::apply::outcome::Result as Came;
-use domain::topology::promotion::SealId;
+use domain::apply::outcome::Result as ApplyResult;
+use domain::topology::promotion::FreezeId;
 use domain::topology::protection::Mode;
 
 const MARKS: [u64; 3] = [1, 2, 3];
 
 /// Starts six nodes in `strict` mode, and writes `MARKS`.
-async fn marked() -> Cluster {
+async fn cluster_with_marks() -> Cluster {
     let cluster = six(Mode::Strict).await;
     for mark in MARKS {
-        let done = cluster.main(2).propose(marking(mark)).await.unwrap();
-        assert!(matches!(done.result, Came::Done(_)));
+        let done = cluster.main(2).propose(mark_proposal(mark)).await.unwrap();
+        assert!(matches!(done.result, ApplyResult::Done(_)));
     }
     cluster
 }
 
-async fn primary_dead(cluster: &mut Cluster) {
+async fn stop_primary(cluster: &mut Cluster) {
     for id in 1..=3 {
         cluster.stop(id).await;
     }
 }
 
-fn refuses_certificates(cluster: &Cluster, nodes: &[u64]) {
+fn reject_orders(cluster: &Cluster, nodes: &[u64]) {
     for id in nodes {
-        cluster.hinder(*id, "ShowCertificate", Hindrance::Refuses);
+        cluster.inject_fault(*id, "ShowCertificate", RpcFault::Refuses);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_stays_frozen_after_crashing_before_its_response() {
-    let mut cluster = marked().await;
-    cluster.hinder(5, "Seal", Hindrance::Unheard);
-    let first = seal(&cluster, 4).await;
+    let mut cluster = cluster_with_marks().await;
+    cluster.inject_fault(5, "Seal", RpcFault::LosesResponse);
+    let first = freeze_west(&cluster, 4).await;
     assert!(!first.contains_key(&NodeId(5)), "it was not heard");
     crash(&mut cluster, 5).await;
     let promised = cluster
@@ -48,9 +50,9 @@ async fn node_stays_frozen_after_crashing_before_its_response() {
         .sealed
         .expect("it is sealed");
     // The primary still runs, but frozen nodes acknowledge none of its entries.
-    let alone = cluster.main(1).propose(marking(4)).await;
+    let alone = cluster.main(1).propose(mark_proposal(4)).await;
     assert_eq!(alone.unwrap_err(), Error::OutcomeUnknown);
-    let found = seal(&cluster, 4).await;
+    let found = freeze_west(&cluster, 4).await;
     assert_eq!(found.len(), 3);
     assert_eq!(
         found[&NodeId(5)].seal,
@@ -58,18 +60,18 @@ async fn node_stays_frozen_after_crashing_before_its_response() {
         "asked again, it is the same"
     );
     assert!((4..=6).all(|id| !has_mark(&cluster, id, 4)));
-    primary_dead(&mut cluster).await;
-    show(&cluster, 4, &certified(&cluster, 4, &found)).await;
-    serves(&cluster, &[4, 5, 6], 2).await;
-    ends_at(&cluster, "west", &[4, 5, 6], &MARKS).await;
+    stop_primary(&mut cluster).await;
+    send_order(&cluster, 4, &signed_order(&cluster, 4, &found)).await;
+    wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
+    assert_converges(&cluster, "west", &[4, 5, 6], &MARKS).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn frozen_nodes_report_the_same_log_end_after_a_crash() {
-    let mut cluster = marked().await;
-    primary_dead(&mut cluster).await;
-    let found = seal(&cluster, 6).await;
-    let certificate = certified(&cluster, 6, &found);
+    let mut cluster = cluster_with_marks().await;
+    stop_primary(&mut cluster).await;
+    let found = freeze_west(&cluster, 6).await;
+    let order = signed_order(&cluster, 6, &found);
     for id in 4..=6 {
         cluster.stop(id).await;
     }
@@ -81,65 +83,65 @@ async fn frozen_nodes_report_the_same_log_end_after_a_crash() {
         cluster.node(1).clock_verdict().is_good()
     })
     .await;
-    let alone = cluster.main(1).propose(marking(4)).await;
+    let alone = cluster.main(1).propose(mark_proposal(4)).await;
     assert_eq!(alone.unwrap_err(), Error::OutcomeUnknown);
-    let again = seal(&cluster, 5).await;
-    let what = |found: &std::collections::BTreeMap<
+    let again = freeze_west(&cluster, 5).await;
+    let summary = |found: &std::collections::BTreeMap<
         NodeId,
-        consensus::cluster::failover::promotion::Report,
+        consensus::cluster::failover::promotion::FreezeReport,
     >| {
         let reports = found.values();
-        let what = reports.map(|one| (one.node, one.seal, one.last, one.digest));
-        what.collect::<Vec<_>>()
+        let summary = reports.map(|one| (one.node, one.seal, one.last, one.digest));
+        summary.collect::<Vec<_>>()
     };
-    assert_eq!(what(&again), what(&found));
-    primary_dead(&mut cluster).await;
-    show(&cluster, 5, &certificate).await;
-    serves(&cluster, &[4, 5, 6], 2).await;
-    ends_at(&cluster, "west", &[4, 5, 6], &MARKS).await;
+    assert_eq!(summary(&again), summary(&found));
+    stop_primary(&mut cluster).await;
+    send_order(&cluster, 5, &order).await;
+    wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
+    assert_converges(&cluster, "west", &[4, 5, 6], &MARKS).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_keeps_accepted_order_after_crashing_before_its_response() {
-    let mut cluster = marked().await;
-    primary_dead(&mut cluster).await;
-    let found = seal(&cluster, 4).await;
-    let certificate = certified(&cluster, 4, &found);
-    cluster.hinder(6, "ShowCertificate", Hindrance::Unheard);
-    let shown = cluster
+    let mut cluster = cluster_with_marks().await;
+    stop_primary(&mut cluster).await;
+    let found = freeze_west(&cluster, 4).await;
+    let order = signed_order(&cluster, 4, &found);
+    cluster.inject_fault(6, "ShowCertificate", RpcFault::LosesResponse);
+    let response = cluster
         .node(4)
         .failover_client()
-        .show_certificate(NodeId(6), &certificate)
+        .send_order(NodeId(6), &order)
         .await;
-    assert!(shown.is_err(), "it was not heard");
+    assert!(response.is_err(), "it was not heard");
     cluster.stop(6).await;
-    cluster.clear(6);
+    cluster.clear_faults(6);
     // Only node 6 has the order, so the new line cannot have begun.
-    refuses_certificates(&cluster, &[4, 5]);
+    reject_orders(&cluster, &[4, 5]);
     cluster.start(6).await;
     let accepted = cluster.node(6).failover().standing().accepted;
-    assert_eq!(accepted.as_ref(), Some(&certificate));
+    assert_eq!(accepted.as_ref(), Some(&order));
     for id in 4..=5 {
-        cluster.clear(id);
+        cluster.clear_faults(id);
     }
-    show(&cluster, 4, &certificate).await;
-    serves(&cluster, &[4, 5, 6], 2).await;
-    ends_at(&cluster, "west", &[4, 5, 6], &MARKS).await;
+    send_order(&cluster, 4, &order).await;
+    wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
+    assert_converges(&cluster, "west", &[4, 5, 6], &MARKS).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_node_in_the_new_epoch_stays_there_after_a_crash() {
-    let mut cluster = marked().await;
-    primary_dead(&mut cluster).await;
-    let found = seal(&cluster, 4).await;
-    let certificate = certified(&cluster, 4, &found);
-    refuses_certificates(&cluster, &[5, 6]);
-    let shown = cluster
+    let mut cluster = cluster_with_marks().await;
+    stop_primary(&mut cluster).await;
+    let found = freeze_west(&cluster, 4).await;
+    let order = signed_order(&cluster, 4, &found);
+    reject_orders(&cluster, &[5, 6]);
+    let response = cluster
         .node(5)
         .failover_client()
-        .show_certificate(NodeId(4), &certificate)
+        .send_order(NodeId(4), &order)
         .await;
-    assert!(shown.is_ok(), "{shown:?}");
+    assert!(response.is_ok(), "{response:?}");
     until("the new main line runs there", async || {
         cluster.main(4).reference().epoch == 2
     })
@@ -148,121 +150,121 @@ async fn only_node_in_the_new_epoch_stays_there_after_a_crash() {
     assert_eq!(cluster.main(4).reference().epoch, 2, "from its disk");
     assert_eq!(cluster.main(4).state().header().epoch, 1, "nobody began it");
     // Epoch 2 has not begun here, so the node refuses to freeze for epoch 3.
-    let line = cluster.node(4).main_named();
+    let line = cluster.node(4).main_line_digest();
     let sealed = cluster
         .node(4)
         .failover()
-        .seal(3, SealId([9; 16]), line)
+        .freeze(3, FreezeId([9; 16]), line)
         .await;
     let why = sealed.map(drop).unwrap_err().to_string();
     assert!(why.contains("has not begun here"), "{why}");
     assert!(!cluster.node(4).failover().standing().stops(2));
     for id in 5..=6 {
         assert_eq!(cluster.main(id).reference().epoch, 1);
-        cluster.clear(id);
+        cluster.clear_faults(id);
     }
-    serves(&cluster, &[4, 5, 6], 2).await;
-    ends_at(&cluster, "west", &[4, 5, 6], &MARKS).await;
+    wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
+    assert_converges(&cluster, "west", &[4, 5, 6], &MARKS).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sole_survivor_completes_its_promotion_after_a_crash() {
-    let mut cluster = marked().await;
-    primary_dead(&mut cluster).await;
+    let mut cluster = cluster_with_marks().await;
+    stop_primary(&mut cluster).await;
     for id in 5..=6 {
         cluster.stop(id).await;
     }
-    let found = seal(&cluster, 4).await;
+    let found = freeze_west(&cluster, 4).await;
     let alone: Vec<NodeId> = found.keys().copied().collect();
     assert_eq!(alone, [NodeId(4)]);
-    show(&cluster, 4, &certified(&cluster, 4, &found)).await;
+    send_order(&cluster, 4, &signed_order(&cluster, 4, &found)).await;
     crash(&mut cluster, 4).await;
-    serves(&cluster, &[4], 2).await;
-    ends_at(&cluster, "west", &[4], &MARKS).await;
+    wait_for_epoch(&cluster, &[4], 2).await;
+    assert_converges(&cluster, "west", &[4], &MARKS).await;
     crash(&mut cluster, 4).await;
-    serves(&cluster, &[4], 2).await;
+    wait_for_epoch(&cluster, &[4], 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn promotion_order_spreads_between_peers_after_the_coordinator_crashes() {
-    let mut cluster = marked().await;
-    primary_dead(&mut cluster).await;
-    let found = seal(&cluster, 4).await;
-    let certificate = certified(&cluster, 4, &found);
-    refuses_certificates(&cluster, &[6]);
-    let shown = cluster
+    let mut cluster = cluster_with_marks().await;
+    stop_primary(&mut cluster).await;
+    let found = freeze_west(&cluster, 4).await;
+    let order = signed_order(&cluster, 4, &found);
+    reject_orders(&cluster, &[6]);
+    let response = cluster
         .node(4)
         .failover_client()
-        .show_certificate(NodeId(5), &certificate)
+        .send_order(NodeId(5), &order)
         .await;
-    assert!(shown.is_ok(), "{shown:?}");
+    assert!(response.is_ok(), "{response:?}");
     // Node 4, the coordinator, crashes before accepting the order, and loses its signed copy.
     cluster.stop(4).await;
-    cluster.clear(6);
-    serves(&cluster, &[5, 6], 2).await;
+    cluster.clear_faults(6);
+    wait_for_epoch(&cluster, &[5, 6], 2).await;
     // Node 4 restarts long after the operators' signatures have expired.
     for clock in cluster.clocks.values() {
         clock.set_offset_ms(3_600_000);
     }
     cluster.start(4).await;
-    serves(&cluster, &[4], 2).await;
-    ends_at(&cluster, "west", &[4, 5, 6], &MARKS).await;
+    wait_for_epoch(&cluster, &[4], 2).await;
+    assert_converges(&cluster, "west", &[4, 5, 6], &MARKS).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_whose_freeze_response_was_lost_joins_the_new_line() {
-    let mut cluster = marked().await;
-    primary_dead(&mut cluster).await;
-    cluster.hinder(5, "Seal", Hindrance::Unheard);
-    let found = seal(&cluster, 4).await;
+    let mut cluster = cluster_with_marks().await;
+    stop_primary(&mut cluster).await;
+    cluster.inject_fault(5, "Seal", RpcFault::LosesResponse);
+    let found = freeze_west(&cluster, 4).await;
     assert_eq!(found.len(), 2);
     cluster.stop(5).await;
-    cluster.clear(5);
-    show(&cluster, 4, &certified(&cluster, 4, &found)).await;
-    serves(&cluster, &[4, 6], 2).await;
+    cluster.clear_faults(5);
+    send_order(&cluster, 4, &signed_order(&cluster, 4, &found)).await;
+    wait_for_epoch(&cluster, &[4, 6], 2).await;
     cluster.start(5).await;
-    serves(&cluster, &[5], 2).await;
-    ends_at(&cluster, "west", &[4, 5, 6], &MARKS).await;
+    wait_for_epoch(&cluster, &[5], 2).await;
+    assert_converges(&cluster, "west", &[4, 5, 6], &MARKS).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn freeze_cannot_be_released_after_accepting_a_promotion_order() {
-    let mut cluster = marked().await;
-    primary_dead(&mut cluster).await;
-    let found = seal(&cluster, 4).await;
-    let certificate = certified(&cluster, 4, &found);
-    refuses_certificates(&cluster, &[4, 5]);
-    let shown = cluster.node(6).failover().accept(certificate.clone()).await;
-    assert!(shown.is_ok(), "{shown:?}");
+    let mut cluster = cluster_with_marks().await;
+    stop_primary(&mut cluster).await;
+    let found = freeze_west(&cluster, 4).await;
+    let order = signed_order(&cluster, 4, &found);
+    reject_orders(&cluster, &[4, 5]);
+    let response = cluster.node(6).failover().accept(order.clone()).await;
+    assert!(response.is_ok(), "{response:?}");
     let released = cluster
         .node(6)
         .failover()
-        .release(certificate.terms.voters[&NodeId(6)]);
-    let told = released.await.unwrap_err().to_string();
-    assert!(told.contains("has no freeze"), "{told}");
-    cluster.clear(4);
-    cluster.clear(5);
-    serves(&cluster, &[4, 5, 6], 2).await;
-    ends_at(&cluster, "west", &[4, 5, 6], &MARKS).await;
+        .release(order.terms.voters[&NodeId(6)]);
+    let error = released.await.unwrap_err().to_string();
+    assert!(error.contains("has no freeze"), "{error}");
+    cluster.clear_faults(4);
+    cluster.clear_faults(5);
+    wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
+    assert_converges(&cluster, "west", &[4, 5, 6], &MARKS).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_line_begins_once_if_all_nodes_crash_during_promotion() {
-    let mut cluster = marked().await;
-    primary_dead(&mut cluster).await;
-    let found = seal(&cluster, 4).await;
-    let certificate = certified(&cluster, 4, &found);
-    show(&cluster, 4, &certificate).await;
+    let mut cluster = cluster_with_marks().await;
+    stop_primary(&mut cluster).await;
+    let found = freeze_west(&cluster, 4).await;
+    let order = signed_order(&cluster, 4, &found);
+    send_order(&cluster, 4, &order).await;
     for id in 4..=6 {
         cluster.stop(id).await;
     }
     for id in 4..=6 {
         cluster.start(id).await;
     }
-    serves(&cluster, &[4, 5, 6], 2).await;
-    ends_at(&cluster, "west", &[4, 5, 6], &MARKS).await;
+    wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
+    assert_converges(&cluster, "west", &[4, 5, 6], &MARKS).await;
     let state = cluster.main(5).state();
-    assert_eq!(state.certificate(), Some(&certificate));
+    assert_eq!(state.promotion_order(), Some(&order));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -271,33 +273,33 @@ async fn node_with_a_conflicting_order_stops_instead_of_joining_the_new_line() {
     // Only node 4 of the west gets the last write.
     cluster.stop(5).await;
     cluster.stop(6).await;
-    cluster.main(1).propose(marking(1)).await.unwrap();
+    cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     until("node 4 has it", async || has_mark(&cluster, 4, 1)).await;
-    primary_dead(&mut cluster).await;
+    stop_primary(&mut cluster).await;
     cluster.start(5).await;
     cluster.start(6).await;
     // Node 4 accepts a promotion order that no other node receives, and then crashes.
-    let found = seal(&cluster, 4).await;
+    let found = freeze_west(&cluster, 4).await;
     assert_eq!(found.len(), 3);
-    let alone = certified(&cluster, 4, &found);
-    refuses_certificates(&cluster, &[5, 6]);
-    let shown = cluster
+    let alone = signed_order(&cluster, 4, &found);
+    reject_orders(&cluster, &[5, 6]);
+    let response = cluster
         .node(4)
         .failover_client()
-        .show_certificate(NodeId(4), &alone)
+        .send_order(NodeId(4), &alone)
         .await;
-    shown.unwrap();
+    response.unwrap();
     cluster.stop(4).await;
     // Nodes 5 and 6 are promoted without node 4 and its last write.
-    cluster.clear(5);
-    cluster.clear(6);
-    let found = seal(&cluster, 5).await;
+    cluster.clear_faults(5);
+    cluster.clear_faults(6);
+    let found = freeze_west(&cluster, 5).await;
     assert_eq!(found.len(), 2);
-    let other = certified(&cluster, 5, &found);
+    let other = signed_order(&cluster, 5, &found);
     assert_ne!(other.terms.genesis, alone.terms.genesis);
-    show(&cluster, 5, &other).await;
-    serves(&cluster, &[5, 6], 2).await;
-    cluster.main(5).propose(marking(50)).await.unwrap();
+    send_order(&cluster, 5, &other).await;
+    wait_for_epoch(&cluster, &[5, 6], 2).await;
+    cluster.main(5).propose(mark_proposal(50)).await.unwrap();
 
     cluster.start(4).await;
     until("node 4 has stopped", async || {
@@ -307,7 +309,7 @@ async fn node_with_a_conflicting_order_stops_instead_of_joining_the_new_line() {
     .await;
     // Node 4's line never had a quorum without nodes 5 and 6, so their line continues.
     assert!(other.terms.excludes(&alone.terms));
-    cluster.main(5).propose(marking(51)).await.unwrap();
+    cluster.main(5).propose(mark_proposal(51)).await.unwrap();
     assert!((5..=6).all(|id| cluster.node(id).failover().standing().conflicting.is_none()));
     assert!(!has_mark(&cluster, 4, 51));
 }
@@ -318,10 +320,10 @@ fn east() -> Vec<NodeId> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn frozen_old_primary_keeps_its_freeze_and_report_after_a_crash() {
-    let mut cluster = marked().await;
-    let found = seal(&cluster, 4).await;
-    cluster.hinder(2, "Seal", Hindrance::Unheard);
-    let read = seal_of(&cluster, 4, east()).await;
+    let mut cluster = cluster_with_marks().await;
+    let found = freeze_west(&cluster, 4).await;
+    cluster.inject_fault(2, "Seal", RpcFault::LosesResponse);
+    let read = freeze_nodes(&cluster, 4, east()).await;
     assert!(!read.contains_key(&NodeId(2)), "it was not heard");
     for id in 1..=3 {
         crash(&mut cluster, id).await;
@@ -336,7 +338,7 @@ async fn frozen_old_primary_keeps_its_freeze_and_report_after_a_crash() {
     cluster.stop(4).await;
     let mut again = std::collections::BTreeMap::new();
     until("all of the old primary are heard", async || {
-        again = seal_of(&cluster, 5, east()).await;
+        again = freeze_nodes(&cluster, 5, east()).await;
         again.len() == 3
     })
     .await;
@@ -345,59 +347,59 @@ async fn frozen_old_primary_keeps_its_freeze_and_report_after_a_crash() {
         let now = &again[node];
         assert_eq!((now.seal, now.last), (before.seal, before.last));
     }
-    let certificate = certified(&cluster, 5, &found);
+    let order = signed_order(&cluster, 5, &found);
     for (node, report) in &again {
         let seal = Some(report.seal.id);
-        let shown = cluster.node(5);
-        let shown = shown
+        let response = cluster.node(5);
+        let response = response
             .failover_client()
-            .show_unless_released(*node, &certificate, seal)
+            .send_order_if_frozen(*node, &order, seal)
             .await;
-        assert!(shown.unwrap().fenced, "node {node}");
+        assert!(response.unwrap().fenced, "node {node}");
     }
-    primary_dead(&mut cluster).await;
+    stop_primary(&mut cluster).await;
     cluster.start(4).await;
-    let shown = cluster.node(5).failover().accept(certificate.clone()).await;
-    assert!(shown.is_ok(), "{shown:?}");
-    serves(&cluster, &[4, 5, 6], 2).await;
-    ends_at(&cluster, "west", &[4, 5, 6], &MARKS).await;
+    let response = cluster.node(5).failover().accept(order.clone()).await;
+    assert!(response.is_ok(), "{response:?}");
+    wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
+    assert_converges(&cluster, "west", &[4, 5, 6], &MARKS).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn old_primary_stays_fenced_after_crashing_while_receiving_the_order() {
-    let mut cluster = marked().await;
-    let found = seal(&cluster, 4).await;
-    let read = seal_of(&cluster, 4, east()).await;
-    let certificate = certified(&cluster, 4, &found);
-    cluster.hinder(2, "ShowCertificate", Hindrance::Unheard);
-    let show_east = async |cluster: &Cluster, node: NodeId| {
-        let (shown, seal) = (cluster.node(4), Some(read[&node].seal.id));
-        let shown = shown
+    let mut cluster = cluster_with_marks().await;
+    let found = freeze_west(&cluster, 4).await;
+    let read = freeze_nodes(&cluster, 4, east()).await;
+    let order = signed_order(&cluster, 4, &found);
+    cluster.inject_fault(2, "ShowCertificate", RpcFault::LosesResponse);
+    let send_to_east = async |cluster: &Cluster, node: NodeId| {
+        let (response, seal) = (cluster.node(4), Some(read[&node].seal.id));
+        let response = response
             .failover_client()
-            .show_unless_released(node, &certificate, seal)
+            .send_order_if_frozen(node, &order, seal)
             .await;
-        shown.map(|accepted| accepted.fenced).ok()
+        response.map(|accepted| accepted.fenced).ok()
     };
-    assert_eq!(show_east(&cluster, NodeId(1)).await, Some(true));
-    assert_eq!(show_east(&cluster, NodeId(2)).await, None, "not heard");
+    assert_eq!(send_to_east(&cluster, NodeId(1)).await, Some(true));
+    assert_eq!(send_to_east(&cluster, NodeId(2)).await, None, "not heard");
     for id in 1..=3 {
         crash(&mut cluster, id).await;
     }
     // Node 3 is only frozen. Nodes 1 and 2 are fenced, so it can never form a quorum.
     for id in 1..=2 {
         let standing = cluster.node(id).failover().standing();
-        assert_eq!(standing.accepted.as_ref(), Some(&certificate), "node {id}");
+        assert_eq!(standing.accepted.as_ref(), Some(&order), "node {id}");
         assert_eq!(standing.releasable(), None, "node {id}");
     }
     assert!((1..=3).all(|id| cluster.main(id).running().is_err()));
     for node in east() {
         until("it says so again", async || {
-            show_east(&cluster, node).await == Some(true)
+            send_to_east(&cluster, node).await == Some(true)
         })
         .await;
     }
-    primary_dead(&mut cluster).await;
-    show(&cluster, 4, &certificate).await;
-    serves(&cluster, &[4, 5, 6], 2).await;
-    ends_at(&cluster, "west", &[4, 5, 6], &MARKS).await;
+    stop_primary(&mut cluster).await;
+    send_order(&cluster, 4, &order).await;
+    wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
+    assert_converges(&cluster, "west", &[4, 5, 6], &MARKS).await;
 }

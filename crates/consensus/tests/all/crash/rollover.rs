@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 
 use super::crash;
 use crate::harness::drill::{Drill, at, id};
-use crate::harness::hindrance::Hindrance;
-use crate::harness::{asked, until};
+use crate::harness::fault::RpcFault;
+use crate::harness::{operator_proposal, until};
 use consensus::replication::line::Error;
 use consensus::storage::store::Disk;
 use domain::schedule::session::{Command, Evidence, Phase, Reply};
 use domain::{LineId, NodeId};
 
 /// Runs a drill until session 2 is serving and one account is suspended on the branch.
-async fn served() -> Drill {
+async fn serving_drill() -> Drill {
     let drill = Drill::running().await;
     drill.open_session_2().await;
     drill.serve_session_2().await;
@@ -21,9 +21,9 @@ async fn served() -> Drill {
     drill
 }
 
-async fn closed(drill: &Drill) {
+async fn close_session(drill: &Drill) {
     drill.set_clocks(at(5));
-    drill.phase("S2", Phase::Closed).await;
+    drill.wait_for_phase("S2", Phase::Closed).await;
 }
 
 /// Waits until both centres have the branch's audit rows, and returns the evidence.
@@ -62,9 +62,9 @@ fn roll_over(evidence: &Evidence) -> domain::Command {
 
 /// Asserts that the rollover recorded this evidence, and that its trail is complete on a majority
 /// of the east and all of the west. The rest of the branch is gone, and Monday opens normally.
-async fn is_over(drill: &Drill, evidence: &Evidence) {
-    drill.phase("S2", Phase::RolledOver).await;
-    drill.branch_is_gone().await;
+async fn assert_rolled_over(drill: &Drill, evidence: &Evidence) {
+    drill.wait_for_phase("S2", Phase::RolledOver).await;
+    drill.wait_for_branch_removal().await;
     for running in drill.cluster.running.values() {
         let state = running.node.main().state();
         let sealed = state.plan(&id("S2")).unwrap().sealed.clone().unwrap();
@@ -92,33 +92,37 @@ async fn is_over(drill: &Drill, evidence: &Evidence) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn committed_rollover_completes_if_leader_crashes_before_responding() {
-    let mut drill = served().await;
-    closed(&drill).await;
+    let mut drill = serving_drill().await;
+    close_session(&drill).await;
     let evidence = gathered(&drill).await;
     let leader = drill.cluster.wait_leader().await;
-    drill.cluster.hinder(leader, "Propose", Hindrance::Unheard);
+    drill
+        .cluster
+        .inject_fault(leader, "Propose", RpcFault::LosesResponse);
     let other = (1..=3).find(|node| *node != leader).unwrap();
     let main = drill.cluster.main(other);
-    let ordered = asked(&main, "op1", roll_over(&evidence));
-    let answer = main.propose(ordered).await;
-    assert_eq!(answer.unwrap_err(), Error::OutcomeUnknown);
+    let ordered = operator_proposal(&main, "op1", roll_over(&evidence));
+    let result = main.propose(ordered).await;
+    assert_eq!(result.unwrap_err(), Error::OutcomeUnknown);
     crash(&mut drill.cluster, leader).await;
-    is_over(&drill, &evidence).await;
+    assert_rolled_over(&drill, &evidence).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_copy_of_evidence_at_the_primary_survives_a_crash() {
-    let mut drill = served().await;
+    let mut drill = serving_drill().await;
     let all = |drill: &Drill, hindered: bool| {
         for node in 4..=6 {
             match hindered {
-                true => drill.cluster.hinder(node, "FetchAudit", Hindrance::Refuses),
-                false => drill.cluster.clear(node),
+                true => drill
+                    .cluster
+                    .inject_fault(node, "FetchAudit", RpcFault::Refuses),
+                false => drill.cluster.clear_faults(node),
             }
         }
     };
     all(&drill, true);
-    closed(&drill).await;
+    close_session(&drill).await;
     for node in [2, 3] {
         drill.cluster.stop(node).await;
     }
@@ -154,11 +158,11 @@ async fn only_copy_of_evidence_at_the_primary_survives_a_crash() {
     let evidence = gathered(&drill).await;
     assert_eq!(evidence, found.evidence);
     drill.operator("op1", roll_over(&evidence)).await;
-    is_over(&drill, &evidence).await;
+    assert_rolled_over(&drill, &evidence).await;
 }
 
 /// Simulates a crash while dropping the branch: removes its log, and its snapshots if `snapshots`.
-async fn drop_begun(drill: &Drill, node: u64, snapshots: bool) {
+async fn drop_branch_partly(drill: &Drill, node: u64, snapshots: bool) {
     let data = drill.cluster.data(node);
     let mut disk = None;
     until("the folder is free", async || {
@@ -171,7 +175,7 @@ async fn drop_begun(drill: &Drill, node: u64, snapshots: bool) {
     let branch = lines.iter().find(|line| line.line != LineId::Main);
     let branch = branch.expect("it is there still").clone();
     let folder = consensus::storage::layout::snapshots(data, &branch);
-    disk.forget(&branch).await.unwrap();
+    disk.remove_line(&branch).await.unwrap();
     assert!(!folder.exists());
     if !snapshots {
         std::fs::create_dir_all(&folder).unwrap();
@@ -181,8 +185,8 @@ async fn drop_begun(drill: &Drill, node: u64, snapshots: bool) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn voters_finish_dropping_the_branch_after_a_crash() {
-    let mut drill = served().await;
-    closed(&drill).await;
+    let mut drill = serving_drill().await;
+    close_session(&drill).await;
     let evidence = gathered(&drill).await;
     for node in 4..=6 {
         drill.cluster.stop(node).await;
@@ -190,12 +194,12 @@ async fn voters_finish_dropping_the_branch_after_a_crash() {
     // The primary rolls over without the secondary.
     drill.operator("op1", roll_over(&evidence)).await;
     // Node 4 has dropped nothing, node 5 the log, and node 6 the log and the snapshots.
-    drop_begun(&drill, 5, false).await;
-    drop_begun(&drill, 6, true).await;
+    drop_branch_partly(&drill, 5, false).await;
+    drop_branch_partly(&drill, 6, true).await;
     for node in 4..=6 {
         drill.cluster.start(node).await;
     }
-    is_over(&drill, &evidence).await;
+    assert_rolled_over(&drill, &evidence).await;
     for node in 4..=6 {
         drill.cluster.stop(node).await;
         let folder = drill.cluster.data(node).join("snapshots");

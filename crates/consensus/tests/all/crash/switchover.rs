@@ -1,32 +1,34 @@
 //! The leader crashes at each step of a switchover.
 
-use super::{crash, ends_at};
-use crate::harness::hindrance::Hindrance;
-use crate::harness::{Cluster, asked, marking, until};
+use super::{assert_converges, crash};
+use crate::harness::fault::RpcFault;
+use crate::harness::{Cluster, mark_proposal, operator_proposal, until};
 use crate::promotion::six;
-use crate::switchover::start_to;
-use domain::apply::outcome::Result as Came;
+use crate::switchover::switchover_command;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::topology::protection::Mode;
 
 async fn begin(cluster: &Cluster) {
     let leader = cluster.wait_leader().await;
     let main = cluster.main(leader);
-    let begun = main.propose(asked(&main, "op1", start_to("west"))).await;
-    assert!(matches!(begun.unwrap().result, Came::Done(_)));
+    let begun = main
+        .propose(operator_proposal(&main, "op1", switchover_command("west")))
+        .await;
+    assert!(matches!(begun.unwrap().result, ApplyResult::Done(_)));
 }
 
 async fn mark(cluster: &Cluster, marks: std::ops::RangeInclusive<u64>) {
     for mark in marks {
-        let done = cluster.main(2).propose(marking(mark)).await.unwrap();
-        assert!(matches!(done.result, Came::Done(_)), "{done:?}");
+        let done = cluster.main(2).propose(mark_proposal(mark)).await.unwrap();
+        assert!(matches!(done.result, ApplyResult::Done(_)), "{done:?}");
     }
 }
 
 /// Blocks replication to the west's nodes.
-fn hold_up(cluster: &Cluster) {
+fn block_replication(cluster: &Cluster) {
     for id in 4..=6 {
-        cluster.hinder(id, "Append", Hindrance::Refuses);
-        cluster.hinder(id, "InstallSnapshot", Hindrance::Refuses);
+        cluster.inject_fault(id, "Append", RpcFault::Refuses);
+        cluster.inject_fault(id, "InstallSnapshot", RpcFault::Refuses);
     }
 }
 
@@ -34,9 +36,9 @@ fn hold_up(cluster: &Cluster) {
 async fn leader_crash_before_voter_change_completes_or_cancels_the_switchover() {
     let mut cluster = six(Mode::Async).await;
     // The west lags too far to become voters, so this leader and the next must wait for it.
-    hold_up(&cluster);
+    block_replication(&cluster);
     for id in 4..=6 {
-        crash_held(&mut cluster, id).await;
+        restart_keeping_faults(&mut cluster, id).await;
     }
     mark(&cluster, 1..=100).await;
     begin(&cluster).await;
@@ -45,7 +47,7 @@ async fn leader_crash_before_voter_change_completes_or_cancels_the_switchover() 
     cluster.stop(leader).await;
     cluster.start(leader).await;
     for id in 4..=6 {
-        cluster.clear(id);
+        cluster.clear_faults(id);
     }
     let known = (1..=6).find(|id| *id != leader).unwrap();
     until("the switchover is over", async || {
@@ -56,21 +58,23 @@ async fn leader_crash_before_voter_change_completes_or_cancels_the_switchover() 
     let state = cluster.main(known).state();
     let marks: Vec<u64> = (1..=100).collect();
     match state.primary().unwrap().name.as_str() {
-        "east" => ends_at(&cluster, "east", &[1, 2, 3], &marks).await,
-        _ => return ends_at(&cluster, "west", &[4, 5, 6], &marks).await,
+        "east" => assert_converges(&cluster, "east", &[1, 2, 3], &marks).await,
+        _ => return assert_converges(&cluster, "west", &[4, 5, 6], &marks).await,
     }
     // The switchover was cancelled, and can be repeated.
     until("it begins again", async || {
         let main = cluster.main(known);
-        let begun = main.propose(asked(&main, "op1", start_to("west"))).await;
-        begun.is_ok_and(|outcome| matches!(outcome.result, Came::Done(_)))
+        let begun = main
+            .propose(operator_proposal(&main, "op1", switchover_command("west")))
+            .await;
+        begun.is_ok_and(|outcome| matches!(outcome.result, ApplyResult::Done(_)))
     })
     .await;
-    ends_at(&cluster, "west", &[4, 5, 6], &marks).await;
+    assert_converges(&cluster, "west", &[4, 5, 6], &marks).await;
 }
 
 /// Restarts a node to close its open streams, and keeps its RPC faults.
-async fn crash_held(cluster: &mut Cluster, id: u64) {
+async fn restart_keeping_faults(cluster: &mut Cluster, id: u64) {
     cluster.stop(id).await;
     cluster.start(id).await;
 }
@@ -79,9 +83,9 @@ async fn crash_held(cluster: &mut Cluster, id: u64) {
 async fn next_leader_completes_switchover_after_a_crash_in_the_joint_phase() {
     let mut cluster = six(Mode::Async).await;
     mark(&cluster, 1..=5).await;
-    cluster.agree().await;
+    cluster.assert_nodes_agree().await;
     // The west is close enough to become voters, but stops responding from here on.
-    hold_up(&cluster);
+    block_replication(&cluster);
     for id in 4..=6 {
         cluster.stop(id).await;
     }
@@ -94,11 +98,11 @@ async fn next_leader_completes_switchover_after_a_crash_in_the_joint_phase() {
     let leader = cluster.wait_leader().await;
     cluster.stop(leader).await;
     for id in 4..=6 {
-        cluster.clear(id);
+        cluster.clear_faults(id);
         cluster.start(id).await;
     }
     cluster.start(leader).await;
-    ends_at(&cluster, "west", &[4, 5, 6], &[1, 2, 3, 4, 5]).await;
+    assert_converges(&cluster, "west", &[4, 5, 6], &[1, 2, 3, 4, 5]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -107,8 +111,8 @@ async fn next_leader_completes_switchover_after_a_crash_following_the_voter_chan
     mark(&cluster, 1..=5).await;
     // No west node can become leader, and the old leader steps down at the last membership change.
     for id in 4..=6 {
-        cluster.hinder(id, "Vote", Hindrance::Refuses);
-        cluster.hinder(id, "TransferLeader", Hindrance::Refuses);
+        cluster.inject_fault(id, "Vote", RpcFault::Refuses);
+        cluster.inject_fault(id, "TransferLeader", RpcFault::Refuses);
     }
     let leader = cluster.wait_leader().await;
     begin(&cluster).await;
@@ -127,5 +131,5 @@ async fn next_leader_completes_switchover_after_a_crash_following_the_voter_chan
     for id in 4..=6 {
         crash(&mut cluster, id).await;
     }
-    ends_at(&cluster, "west", &[4, 5, 6], &[1, 2, 3, 4, 5]).await;
+    assert_converges(&cluster, "west", &[4, 5, 6], &[1, 2, 3, 4, 5]).await;
 }

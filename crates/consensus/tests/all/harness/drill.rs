@@ -13,7 +13,7 @@ use domain::{
     SessionId, UnixMs,
 };
 
-use super::{Cluster, asked, until};
+use super::{Cluster, operator_proposal, until};
 
 pub const TIMETABLE: &str = r#"
 [[weekly]]
@@ -52,7 +52,7 @@ pub fn id(text: &str) -> SessionId {
     SessionId::parse(text).unwrap()
 }
 
-pub fn who(number: u32) -> AccountId {
+pub fn account_id(number: u32) -> AccountId {
     AccountId::parse(&format!("U{number}")).unwrap()
 }
 
@@ -81,10 +81,10 @@ impl Drill {
         for node in 1..=6 {
             drill.cluster.start(node).await;
         }
-        drill.cluster.founded().await;
+        drill.cluster.wait_bootstrapped().await;
         let firm = ParticipantId::parse("A").unwrap();
         let accounts = (1..=4).map(|number| Imported {
-            id: who(number),
+            id: account_id(number),
             participant: firm.clone(),
             class: Class::User,
             title: format!("user {number}"),
@@ -114,7 +114,10 @@ impl Drill {
         let good = running.find(|(_, running)| running.node.clock_verdict().is_good());
         let running = *good.unwrap().0;
         let main = self.cluster.main(running);
-        let outcome = main.propose(asked(&main, name, command)).await.unwrap();
+        let outcome = main
+            .propose(operator_proposal(&main, name, command))
+            .await
+            .unwrap();
         assert!(
             matches!(outcome.result, outcome::Result::Done(_)),
             "{outcome:?}"
@@ -127,14 +130,14 @@ impl Drill {
             .await
     }
 
-    pub async fn phase(&self, session: &str, phase: Phase) {
+    pub async fn wait_for_phase(&self, session: &str, expected: Phase) {
         let session = id(session);
         until(
-            &format!("{session} is {phase:?} on all nodes"),
+            &format!("{session} is {expected:?} on all nodes"),
             async || {
                 self.cluster.running.values().all(|running| {
                     let state = running.node.main().state();
-                    state.plan(&session).map(|plan| plan.phase) == Some(phase)
+                    state.plan(&session).map(|plan| plan.phase) == Some(expected)
                 })
             },
         )
@@ -169,17 +172,17 @@ impl Drill {
     /// Advances to the time between the primary's session and the secondary's.
     pub async fn end_session_1(&self) {
         self.set_clocks(at(0));
-        self.phase("S1", Phase::Open).await;
+        self.wait_for_phase("S1", Phase::Open).await;
         self.set_clocks(at(2));
-        self.phase("S1", Phase::Closed).await;
+        self.wait_for_phase("S1", Phase::Closed).await;
     }
 
     /// Opens session 2, waits for its confirmed branch, and returns the genesis digest.
     pub async fn open_session_2(&self) -> Digest {
         self.end_session_1().await;
         let boundary = self.approve_and_open().await.at;
-        self.phase("S2", Phase::Open).await;
-        let digest = self.branch_runs().await;
+        self.wait_for_phase("S2", Phase::Open).await;
+        let digest = self.wait_for_branch().await;
         for running in self.cluster.running.values() {
             let main = running.node.main();
             let own = main.digests_at(boundary).map(|digests| digests.full);
@@ -188,7 +191,7 @@ impl Drill {
         digest
     }
 
-    pub async fn branch_runs(&self) -> Digest {
+    pub async fn wait_for_branch(&self) -> Digest {
         until(
             "the branch runs and has begun on the secondary",
             async || {
@@ -225,7 +228,7 @@ impl Drill {
     }
 
     /// Waits until the branch of session 2 has ended on the secondary.
-    pub async fn branch_has_ended(&self) {
+    pub async fn wait_for_branch_end(&self) {
         until("the branch has ended", async || {
             let mut running = self.cluster.running.range(4..);
             running.all(|(_, running)| {
@@ -244,7 +247,7 @@ impl Drill {
             actor: Actor::Operator(OperatorId::parse("op1").unwrap()),
             request: None,
             command: domain::Command::Account(account::Command::Suspend {
-                account: who(number),
+                account: account_id(number),
                 token: None,
                 reason: "test".into(),
             }),
@@ -265,20 +268,20 @@ impl Drill {
     }
 
     pub async fn roll_over(&self) {
-        let command = self.to_roll_over().await;
+        let command = self.close_and_prepare_rollover().await;
         self.plan(command).await;
-        self.phase("S2", Phase::RolledOver).await;
+        self.wait_for_phase("S2", Phase::RolledOver).await;
     }
 
     /// Closes session 2, and returns the command that rolls it over.
-    pub async fn to_roll_over(&self) -> Command {
+    pub async fn close_and_prepare_rollover(&self) -> Command {
         self.set_clocks(at(5));
-        self.phase("S2", Phase::Closed).await;
-        self.rollover_of("S2").await
+        self.wait_for_phase("S2", Phase::Closed).await;
+        self.rollover_command("S2").await
     }
 
     /// Returns the rollover command for a closed session, with all must-repeat items waived.
-    pub async fn rollover_of(&self, session: &str) -> Command {
+    pub async fn rollover_command(&self, session: &str) -> Command {
         let mut gathered = None;
         until("the evidence is in both centres", async || {
             gathered = self
@@ -311,9 +314,9 @@ impl Drill {
     }
 
     /// Advances past the end of session 2, and has both operators abandon it.
-    pub async fn give_up(&self) {
+    pub async fn abandon_session_2(&self) {
         self.set_clocks(at(5).plus(60_000));
-        self.phase("S2", Phase::Closed).await;
+        self.wait_for_phase("S2", Phase::Closed).await;
         let state = self.cluster.main(1).state();
         let planned = state.plan(&id("S2")).unwrap().session.clone();
         for operator in ["op1", "op2"] {
@@ -332,7 +335,7 @@ impl Drill {
         .await;
     }
 
-    pub async fn branch_is_gone(&self) {
+    pub async fn wait_for_branch_removal(&self) {
         until("nothing of the branch is left but its audit", async || {
             self.cluster.running.values().all(|running| {
                 let snapshots = running.node.data().join("genesis");
@@ -350,8 +353,8 @@ impl Drill {
 
     pub async fn monday(&self) {
         self.set_clocks(at(38));
-        self.phase("day-2023-06-12", Phase::Open).await;
-        self.cluster.agree().await;
+        self.wait_for_phase("day-2023-06-12", Phase::Open).await;
+        self.cluster.assert_nodes_agree().await;
         let state = self.cluster.main(1).state();
         assert!(state.accounts().all(account::Account::active), "I10");
     }

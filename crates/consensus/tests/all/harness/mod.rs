@@ -7,7 +7,7 @@
 )]
 
 pub mod drill;
-pub mod hindrance;
+pub mod fault;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -21,7 +21,7 @@ use consensus::replication::transport::peers::Dialer;
 use consensus::replication::transport::versions::Versions;
 use consensus::runtime::clock::OffsetClock;
 use consensus::{Line, Node, Proposal};
-use domain::access::approval::{Act, Approval, LIFE_MS_MAX, Signed};
+use domain::access::approval::{Act, Approval, Signed, TTL_MS_MAX};
 use domain::access::policy::Policy;
 use domain::directory::account::{self, Imported, import};
 use domain::directory::participant::Participant;
@@ -30,7 +30,7 @@ use domain::topology::cluster::{self, Centre, Founding, KeyPin, Operator};
 use domain::{
     Actor, CentreName, ClusterId, Command, LogId, NodeId, OperatorId, ParticipantId, State,
 };
-use hindrance::{Hindered, Hindrance, Hindrances};
+use fault::{FaultyService, RpcFault, RpcFaults};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
@@ -49,9 +49,9 @@ pub struct Cluster {
     folders: BTreeMap<u64, TempDir>,
     addresses: BTreeMap<u64, String>,
     pub clocks: BTreeMap<u64, OffsetClock>,
-    pub running: BTreeMap<u64, Running>,
+    pub running: BTreeMap<u64, RunningNode>,
     /// The faults injected into each node's peer service.
-    pub hindrances: BTreeMap<u64, Hindrances>,
+    pub faults: BTreeMap<u64, RpcFaults>,
     /// The TLS certificates. `None` if the nodes use plaintext.
     pub certificates: Option<Certificates>,
     /// Per-node overrides of the supported protocol and rules versions.
@@ -108,16 +108,16 @@ impl Certificates {
     }
 }
 
-pub struct Running {
+pub struct RunningNode {
     pub node: Node,
     shutdown: oneshot::Sender<()>,
     served: JoinHandle<()>,
-    gone: Arc<AtomicBool>,
+    is_stopped: Arc<AtomicBool>,
 }
 
 /// Runs a scenario with a planted fault, and returns whether the scenario failed. Shortens the
 /// timeouts, because the fault makes some waits fail.
-pub fn is_seen<F: Future<Output = ()>>(
+pub fn is_detected<F: Future<Output = ()>>(
     fault: domain::apply::planted::Fault,
     scenario: impl FnOnce() -> F + std::panic::UnwindSafe,
 ) -> bool {
@@ -135,10 +135,10 @@ pub fn is_seen<F: Future<Output = ()>>(
 
 pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let deadline = Duration::from_millis(WAIT_MS.load(std::sync::atomic::Ordering::SeqCst));
-    let mut look = tokio::time::interval(Duration::from_millis(20));
+    let mut poll = tokio::time::interval(Duration::from_millis(20));
     let waited = tokio::time::timeout(deadline, async {
         while !holds().await {
-            look.tick().await;
+            poll.tick().await;
         }
     });
     assert!(waited.await.is_ok(), "not in time: {what}");
@@ -177,11 +177,11 @@ async fn centre(name: &str, nodes: impl Iterator<Item = u64>) -> Centre {
 impl Cluster {
     /// Creates three stopped nodes in each of two centres.
     pub async fn six() -> Self {
-        Self::of(3, 3).await
+        Self::with_nodes(3, 3).await
     }
 
     /// Creates stopped nodes in both centres. If `west` is 0, there is no secondary.
-    pub async fn of(east: u64, west: u64) -> Self {
+    pub async fn with_nodes(east: u64, west: u64) -> Self {
         let all = east + west;
         let secondary = match west {
             0 => None,
@@ -216,7 +216,7 @@ impl Cluster {
                 .collect(),
             clocks: (1..=all).map(|id| (id, OffsetClock::default())).collect(),
             running: BTreeMap::new(),
-            hindrances: (1..=all).map(|id| (id, Hindrances::default())).collect(),
+            faults: (1..=all).map(|id| (id, RpcFaults::default())).collect(),
             certificates: None,
             base: domain::State::unfounded(),
             versions: BTreeMap::new(),
@@ -229,7 +229,7 @@ impl Cluster {
         for id in 1..=6 {
             cluster.start(id).await;
         }
-        cluster.founded().await;
+        cluster.wait_bootstrapped().await;
         cluster
     }
 
@@ -248,17 +248,17 @@ impl Cluster {
             mails_notices: self.mails_notices,
             versions: self.versions.get(&id).cloned().unwrap_or_default(),
             // Test approvals have no signatures, so accept them all.
-            judge: Arc::new(|_, _| Ok(())),
+            order_verifier: Arc::new(|_, _| Ok(())),
         }
     }
 
     /// Adds a machine that was not part of the bootstrap. Returns its address.
-    pub async fn machine(&mut self, id: u64) -> String {
+    pub async fn add_machine(&mut self, id: u64) -> String {
         let address = free_address().await;
         self.addresses.insert(id, address.clone());
         self.folders.insert(id, tempfile::tempdir().unwrap());
         self.clocks.insert(id, OffsetClock::default());
-        self.hindrances.insert(id, Hindrances::default());
+        self.faults.insert(id, RpcFaults::default());
         address
     }
 
@@ -272,8 +272,8 @@ impl Cluster {
     }
 
     /// Waits until a node learns that it was replaced, and restarts it under its new id.
-    pub async fn comes_back(&mut self, id: u64) {
-        let life = self.node(id).membership().another_life();
+    pub async fn restart_as_replacement(&mut self, id: u64) {
+        let life = self.node(id).membership().replacement_id();
         tokio::time::timeout(Duration::from_secs(30), life)
             .await
             .expect("the node hears of its other life");
@@ -312,11 +312,11 @@ impl Cluster {
         .await;
         let node = opened.unwrap();
         let (shutdown, stopped) = oneshot::channel();
-        let gone = Arc::new(AtomicBool::new(false));
-        let service = Hindered {
+        let is_stopped = Arc::new(AtomicBool::new(false));
+        let service = FaultyService {
             service: Service::server(node.clone()),
-            hindrances: Arc::clone(&self.hindrances[&id]),
-            gone: Arc::clone(&gone),
+            faults: Arc::clone(&self.faults[&id]),
+            stopped: Arc::clone(&is_stopped),
         };
         let mut server = Server::builder();
         if let Some(certificates) = &self.certificates {
@@ -333,11 +333,11 @@ impl Cluster {
         });
         self.running.insert(
             id,
-            Running {
+            RunningNode {
                 node,
                 shutdown,
                 served,
-                gone,
+                is_stopped,
             },
         );
     }
@@ -345,7 +345,7 @@ impl Cluster {
     pub async fn stop(&mut self, id: u64) {
         let running = self.running.remove(&id).unwrap();
         running.node.stop().await;
-        running.gone.store(true, Ordering::SeqCst);
+        running.is_stopped.store(true, Ordering::SeqCst);
         let _gone = running.shutdown.send(());
         running.served.abort();
         // Once the task has ended, the listener's port is free.
@@ -365,7 +365,7 @@ impl Cluster {
         self.node(id).main()
     }
 
-    pub async fn founded(&self) {
+    pub async fn wait_bootstrapped(&self) {
         until("the cluster is founded on all nodes", async || {
             self.running
                 .values()
@@ -384,14 +384,14 @@ impl Cluster {
     }
 
     /// Injects a fault into one method of a node's peer service.
-    pub fn hinder(&self, id: u64, method: &'static str, hindrance: Hindrance) {
-        let mut hindrances = self.hindrances[&id].lock().unwrap();
-        hindrances.insert(method, hindrance);
+    pub fn inject_fault(&self, id: u64, method: &'static str, fault: RpcFault) {
+        let mut faults = self.faults[&id].lock().unwrap();
+        faults.insert(method, fault);
     }
 
     /// Removes all injected faults from a node.
-    pub fn clear(&self, id: u64) {
-        self.hindrances[&id].lock().unwrap().clear();
+    pub fn clear_faults(&self, id: u64) {
+        self.faults[&id].lock().unwrap().clear();
     }
 
     /// Returns the first node that considers itself the main line's leader.
@@ -409,7 +409,7 @@ impl Cluster {
     }
 
     /// Waits until all running nodes have applied every committed entry, and asserts equal digests.
-    pub async fn agree(&self) -> LogId {
+    pub async fn assert_nodes_agree(&self) -> LogId {
         let mut latest = None;
         for running in self.running.values() {
             latest = latest.max(Some(running.node.main().read_index().await.unwrap()));
@@ -433,19 +433,24 @@ impl Cluster {
 
 /// Builds an operator's proposal. For a two-person operation, adds the approval that the server
 /// would have verified.
-pub fn asked(main: &Line, name: &str, command: Command) -> Proposal {
+pub fn operator_proposal(main: &Line, name: &str, command: Command) -> Proposal {
     Proposal {
         actor: Actor::Operator(OperatorId::parse(name).unwrap()),
         request: None,
-        command: signed(&main.state(), shown(main), name, command),
+        command: signed(&main.state(), applied_index(main), name, command),
     }
 }
 
 /// Adds the operator's approval, based on log index `applied_index`, if the command needs one.
-pub fn signed(state: &State, shown: u64, name: &str, command: Command) -> Command {
-    match Act::of(state, &command) {
+pub fn signed(state: &State, applied_index: u64, name: &str, command: Command) -> Command {
+    match Act::from_command(state, &command) {
         Some(act) => Command::Signed(Box::new(Signed {
-            approval: approval(state, shown, &OperatorId::parse(name).unwrap(), &act),
+            approval: approval(
+                state,
+                applied_index,
+                &OperatorId::parse(name).unwrap(),
+                &act,
+            ),
             command,
         })),
         None => command,
@@ -453,27 +458,27 @@ pub fn signed(state: &State, shown: u64, name: &str, command: Command) -> Comman
 }
 
 /// The last applied index, as a status reports it. Entries without a command count too.
-fn shown(main: &Line) -> u64 {
+fn applied_index(main: &Line) -> u64 {
     main.applied().borrow().map_or(0, |at| at.index)
 }
 
 /// Returns an operator's unsigned approval of an operation.
 pub fn approved_by(main: &Line, name: &str, act: &Act) -> (OperatorId, Approval) {
     let operator = OperatorId::parse(name).unwrap();
-    let approval = approval(&main.state(), shown(main), &operator, act);
+    let approval = approval(&main.state(), applied_index(main), &operator, act);
     (operator, approval)
 }
 
-fn approval(state: &State, shown: u64, operator: &OperatorId, act: &Act) -> Approval {
+fn approval(state: &State, applied_index: u64, operator: &OperatorId, act: &Act) -> Approval {
     let founding = state.founding().unwrap();
     let named = (founding.cluster, state.header().epoch);
-    let expires_at = state.header().clock.plus(LIFE_MS_MAX / 2);
+    let expires_at = state.header().clock.plus(TTL_MS_MAX / 2);
     let known = founding
         .operators
         .iter()
         .find(|known| known.id == *operator);
     Approval {
-        statement: act.statement(named, shown, expires_at),
+        statement: act.statement(named, applied_index, expires_at),
         key: known.unwrap().key,
         certificate: Vec::new(),
         signature: Vec::new(),
@@ -487,20 +492,24 @@ pub fn import_of(parts: Vec<(Vec<Participant>, Vec<Imported>)>) -> (Command, Vec
     let digest = |(firms, people): &(Vec<Participant>, Vec<Imported>)| {
         let firms = firms.iter();
         let firms = firms.map(|firm| (firm.id.as_str(), firm.title.as_str()));
-        import::part_digest(firms, people.iter().map(import::Row::of), &verifiers)
+        import::part_digest(
+            firms,
+            people.iter().map(import::Row::from_imported),
+            &verifiers,
+        )
     };
     let terms = import::Terms {
         participants: count(parts.iter().map(|(firms, _)| firms.len()).sum()),
         accounts: count(parts.iter().map(|(_, people)| people.len()).sum()),
         parts: parts.iter().map(digest).collect(),
     };
-    let of = terms.id();
+    let import_id = terms.id();
     let entries = (0..).zip(parts).map(|(index, (participants, accounts))| {
         Command::Account(account::Command::Import {
             participants,
             accounts,
             part: Some(import::Part {
-                import: of,
+                import: import_id,
                 index,
                 verifiers,
             }),
@@ -514,7 +523,7 @@ pub fn import_of(parts: Vec<(Vec<Participant>, Vec<Imported>)>) -> (Command, Vec
 }
 
 /// A test write (a "mark") that adds the participant `MARK<mark>`. Repeating a mark is rejected.
-pub fn marking(mark: u64) -> Proposal {
+pub fn mark_proposal(mark: u64) -> Proposal {
     let id = ParticipantId::parse(&format!("MARK{mark:04}")).unwrap();
     let participant = Participant::new(id, format!("mark {mark}"));
     Proposal {
@@ -529,7 +538,7 @@ pub fn marking(mark: u64) -> Proposal {
 }
 
 /// Takes a snapshot and purges the log up to `upto`, so that a lagging node needs the snapshot.
-pub async fn purged(line: &Line, upto: u64) {
+pub async fn snapshot_and_purge(line: &Line, upto: u64) {
     line.trigger_snapshot().await.unwrap();
     until("the snapshot is built", async || {
         line.snapshot_index() >= Some(upto)
@@ -543,7 +552,7 @@ pub async fn purged(line: &Line, upto: u64) {
 }
 
 /// Returns the title of the highest mark, or an empty string if there is none.
-pub fn mark_of(line: &Line) -> String {
+pub fn last_mark(line: &Line) -> String {
     let state = line.state();
     let last = state.participants().last();
     last.map(|last| last.title.clone()).unwrap_or_default()

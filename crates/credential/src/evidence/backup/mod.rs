@@ -94,19 +94,19 @@ struct Header {
 }
 
 /// The file's key, and the state from which each piece's nonce and associated data are derived.
-struct Lock {
+struct PieceCipher {
     key: LessSafeKey,
     /// The digest of everything before the first piece.
     before: Digest,
     pieces: u64,
 }
 
-impl Lock {
-    fn of(keyring: &Keyring, header: &Header, before: &[u8]) -> Result<Self, Error> {
+impl PieceCipher {
+    fn derive(keyring: &Keyring, header: &Header, before: &[u8]) -> Result<Self, Error> {
         let id = header.backup.keys.first().copied().unwrap_or_default();
         let missing = Error::Key { key: id };
-        let key = keyring.get(id).filter(|key| key.seals());
-        let key = key.and_then(|key| key.of_backup(&header.salt));
+        let key = keyring.get(id).filter(|key| key.is_encryption_key());
+        let key = key.and_then(|key| key.backup_file_key(&header.salt));
         Ok(Self {
             key: key.ok_or(missing)?,
             before: Digest::of("tidemark backup header", &[before]),
@@ -122,8 +122,8 @@ impl Lock {
             .number(u64::from(last))
             .finish();
         let mut nonce = [0; ring::aead::NONCE_LEN];
-        if let Some((_, place)) = nonce.split_last_chunk_mut::<8>() {
-            place.copy_from_slice(&self.pieces.to_be_bytes());
+        if let Some((_, counter)) = nonce.split_last_chunk_mut::<8>() {
+            counter.copy_from_slice(&self.pieces.to_be_bytes());
         }
         self.pieces += 1;
         (Nonce::assume_unique_for_key(nonce), statement)
@@ -131,12 +131,12 @@ impl Lock {
 }
 
 /// Encrypts and encodes a backup file, piece by piece.
-pub struct Sealer {
-    lock: Lock,
+pub struct BackupWriter {
+    cipher: PieceCipher,
     sum: Hasher,
 }
 
-impl Sealer {
+impl BackupWriter {
     /// Returns a writer that encrypts with the first of `backup.keys`, and the file's first bytes.
     ///
     /// # Errors
@@ -158,10 +158,10 @@ impl Sealer {
         let mut bytes = BEGINNING.to_vec();
         bytes.extend_from_slice(&length(content.len()));
         bytes.extend_from_slice(&content);
-        let lock = Lock::of(keyring, &header, &bytes)?;
+        let cipher = PieceCipher::derive(keyring, &header, &bytes)?;
         let mut sum = Hasher::default();
         sum.add(&bytes);
-        Ok((Self { lock, sum }, bytes))
+        Ok((Self { cipher, sum }, bytes))
     }
 
     /// Encrypts `content` as the file's next piece.
@@ -169,7 +169,7 @@ impl Sealer {
     /// # Errors
     /// If `content` is longer than `PIECE_BYTES_MAX`.
     pub fn piece(&mut self, content: &[u8]) -> io::Result<Vec<u8>> {
-        self.seal(PIECE, content)
+        self.encrypt_piece(PIECE, content)
     }
 
     /// Returns the file's last piece and checksum.
@@ -177,28 +177,28 @@ impl Sealer {
     /// # Errors
     /// If encryption fails, which cannot happen for the empty last piece.
     pub fn end(mut self) -> io::Result<Vec<u8>> {
-        let mut bytes = self.seal(LAST, &[])?;
+        let mut bytes = self.encrypt_piece(LAST, &[])?;
         bytes.push(SUM);
         self.sum.add(&[SUM]);
         bytes.extend_from_slice(&self.sum.digest().0);
         Ok(bytes)
     }
 
-    fn seal(&mut self, kind: u8, content: &[u8]) -> io::Result<Vec<u8>> {
+    fn encrypt_piece(&mut self, kind: u8, content: &[u8]) -> io::Result<Vec<u8>> {
         if content.len() > PIECE_BYTES_MAX {
             return Err(io::Error::other("a backup piece is too long"));
         }
-        let (nonce, statement) = self.lock.next(kind == LAST);
-        let mut sealed = Vec::with_capacity(content.len() + TAG_BYTES);
-        sealed.extend_from_slice(content);
-        self.lock
+        let (nonce, statement) = self.cipher.next(kind == LAST);
+        let mut ciphertext = Vec::with_capacity(content.len() + TAG_BYTES);
+        ciphertext.extend_from_slice(content);
+        self.cipher
             .key
-            .seal_in_place_append_tag(nonce, Aad::from(statement), &mut sealed)
+            .seal_in_place_append_tag(nonce, Aad::from(statement), &mut ciphertext)
             .map_err(|_| io::Error::other("cannot encrypt a backup piece"))?;
-        let mut bytes = Vec::with_capacity(sealed.len() + 5);
+        let mut bytes = Vec::with_capacity(ciphertext.len() + 5);
         bytes.push(kind);
-        bytes.extend_from_slice(&length(sealed.len()));
-        bytes.extend_from_slice(&sealed);
+        bytes.extend_from_slice(&length(ciphertext.len()));
+        bytes.extend_from_slice(&ciphertext);
         self.sum.add(&bytes);
         Ok(bytes)
     }
@@ -209,7 +209,7 @@ fn length(bytes: usize) -> [u8; 4] {
 }
 
 /// Reads a backup file's records without decrypting them, and verifies the checksum.
-struct Records<R> {
+struct RecordReader<R> {
     from: R,
     sum: Hasher,
     header: Header,
@@ -218,24 +218,24 @@ struct Records<R> {
 }
 
 /// A record after the header: an encrypted piece, or the verified checksum (`End`).
-enum Next {
+enum NextRecord {
     Piece(Vec<u8>),
     Last(Vec<u8>),
     End,
 }
 
-impl<R: Read> Records<R> {
+impl<R: Read> RecordReader<R> {
     fn open(mut from: R) -> Result<Self, Error> {
         let mut beginning = [0; BEGINNING.len()];
         if !fill(&mut from, &mut beginning)? || beginning != *BEGINNING {
             return Err(Error::NotABackup);
         }
         let damaged = |why| Error::Damaged { piece: 0, why };
-        let mut long = [0; 4];
-        if !fill(&mut from, &mut long)? {
+        let mut length_bytes = [0; 4];
+        if !fill(&mut from, &mut length_bytes)? {
             return Err(damaged("the file is truncated"));
         }
-        let bytes = usize::try_from(u32::from_be_bytes(long)).unwrap_or(usize::MAX);
+        let bytes = usize::try_from(u32::from_be_bytes(length_bytes)).unwrap_or(usize::MAX);
         if bytes > HEADER_BYTES_MAX {
             return Err(damaged("its header is too long"));
         }
@@ -244,7 +244,7 @@ impl<R: Read> Records<R> {
             return Err(damaged("the file is truncated"));
         }
         let header = encoding::decode(&content).map_err(|_| damaged("its header is invalid"))?;
-        let before = [&beginning, long.as_slice(), &content].concat();
+        let before = [&beginning, length_bytes.as_slice(), &content].concat();
         let mut sum = Hasher::default();
         sum.add(&before);
         Ok(Self {
@@ -271,7 +271,7 @@ impl<R: Read> Records<R> {
         }
     }
 
-    fn next(&mut self) -> Result<Next, Error> {
+    fn next(&mut self) -> Result<NextRecord, Error> {
         let mut kind = [0];
         self.fill(&mut kind)?;
         self.sum.add(&kind);
@@ -286,26 +286,26 @@ impl<R: Read> Records<R> {
             if fill(&mut self.from, &mut [0])? {
                 return Err(self.damaged("there is data after the checksum"));
             }
-            return Ok(Next::End);
+            return Ok(NextRecord::End);
         }
         if kind != PIECE && kind != LAST {
             return Err(self.damaged("its type is unknown"));
         }
-        let mut long = [0; 4];
-        self.fill(&mut long)?;
-        let bytes = usize::try_from(u32::from_be_bytes(long)).unwrap_or(usize::MAX);
+        let mut length_bytes = [0; 4];
+        self.fill(&mut length_bytes)?;
+        let bytes = usize::try_from(u32::from_be_bytes(length_bytes)).unwrap_or(usize::MAX);
         if bytes > PIECE_BYTES_MAX + TAG_BYTES {
             return Err(self.damaged("it is too long"));
         }
-        let mut sealed = vec![0; bytes];
-        self.fill(&mut sealed)?;
-        self.sum.add(&long);
-        self.sum.add(&sealed);
+        let mut ciphertext = vec![0; bytes];
+        self.fill(&mut ciphertext)?;
+        self.sum.add(&length_bytes);
+        self.sum.add(&ciphertext);
         self.pieces += 1;
         Ok(if kind == LAST {
-            Next::Last(sealed)
+            NextRecord::Last(ciphertext)
         } else {
-            Next::Piece(sealed)
+            NextRecord::Piece(ciphertext)
         })
     }
 }
@@ -323,8 +323,8 @@ fn fill(from: &mut impl Read, buffer: &mut [u8]) -> io::Result<bool> {
 ///
 /// # Errors
 /// `NotABackup`, `Damaged`, or an I/O error.
-pub fn show(from: impl Read) -> Result<Backup, Error> {
-    Ok(Records::open(from)?.header.backup)
+pub fn read_header(from: impl Read) -> Result<Backup, Error> {
+    Ok(RecordReader::open(from)?.header.backup)
 }
 
 /// Verifies a file's structure and checksum without a key. This detects only accidental damage: a
@@ -333,41 +333,41 @@ pub fn show(from: impl Read) -> Result<Backup, Error> {
 /// # Errors
 /// `NotABackup`, `Damaged`, or an I/O error.
 pub fn check(from: impl Read) -> Result<Backup, Error> {
-    let mut records = Records::open(from)?;
+    let mut records = RecordReader::open(from)?;
     let mut ended = false;
     loop {
         match records.next()? {
-            Next::Piece(_) | Next::Last(_) if ended => {
+            NextRecord::Piece(_) | NextRecord::Last(_) if ended => {
                 return Err(records.damaged("there is data after the last piece"));
             }
-            Next::Piece(_) => {}
-            Next::Last(_) => ended = true,
-            Next::End if ended => return Ok(records.header.backup),
-            Next::End => return Err(records.damaged("the last piece is missing")),
+            NextRecord::Piece(_) => {}
+            NextRecord::Last(_) => ended = true,
+            NextRecord::End if ended => return Ok(records.header.backup),
+            NextRecord::End => return Err(records.damaged("the last piece is missing")),
         }
     }
 }
 
 /// Decrypts a backup file. Reports end of file only after the whole file is authenticated.
-pub struct Opener<R> {
-    records: Records<R>,
-    lock: Lock,
+pub struct BackupReader<R> {
+    records: RecordReader<R>,
+    cipher: PieceCipher,
     piece: Zeroizing<Vec<u8>>,
     read: usize,
     ended: bool,
 }
 
-impl<R: Read> Opener<R> {
+impl<R: Read> BackupReader<R> {
     /// Reads the header and derives the file's key.
     ///
     /// # Errors
     /// `NotABackup`, `Damaged`, `Key`, or an I/O error.
     pub fn open(keyring: &Keyring, from: R) -> Result<Self, Error> {
-        let records = Records::open(from)?;
-        let lock = Lock::of(keyring, &records.header, &records.before)?;
+        let records = RecordReader::open(from)?;
+        let cipher = PieceCipher::derive(keyring, &records.header, &records.before)?;
         Ok(Self {
             records,
-            lock,
+            cipher,
             piece: Zeroizing::default(),
             read: 0,
             ended: false,
@@ -387,16 +387,16 @@ impl<R: Read> Opener<R> {
     }
 
     fn advance(&mut self) -> Result<(), Error> {
-        let (last, sealed) = match self.records.next()? {
-            Next::Piece(sealed) => (false, sealed),
-            Next::Last(sealed) => (true, sealed),
-            Next::End => return Err(self.records.damaged("the last piece is missing")),
+        let (last, ciphertext) = match self.records.next()? {
+            NextRecord::Piece(ciphertext) => (false, ciphertext),
+            NextRecord::Last(ciphertext) => (true, ciphertext),
+            NextRecord::End => return Err(self.records.damaged("the last piece is missing")),
         };
-        let (nonce, statement) = self.lock.next(last);
-        self.piece = Zeroizing::new(sealed);
+        let (nonce, statement) = self.cipher.next(last);
+        self.piece = Zeroizing::new(ciphertext);
         self.read = 0;
         let opened = self
-            .lock
+            .cipher
             .key
             .open_in_place(nonce, Aad::from(statement), &mut self.piece)
             .map(|opened| opened.len());
@@ -410,8 +410,8 @@ impl<R: Read> Opener<R> {
         self.piece.truncate(length);
         if last {
             match self.records.next()? {
-                Next::End => self.ended = true,
-                Next::Piece(_) | Next::Last(_) => {
+                NextRecord::End => self.ended = true,
+                NextRecord::Piece(_) | NextRecord::Last(_) => {
                     return Err(self.records.damaged("there is data after the last piece"));
                 }
             }
@@ -420,7 +420,7 @@ impl<R: Read> Opener<R> {
     }
 }
 
-impl<R: Read> Read for Opener<R> {
+impl<R: Read> Read for BackupReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.read >= self.piece.len() {
             if self.ended {

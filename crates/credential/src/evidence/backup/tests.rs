@@ -18,11 +18,11 @@ use crate::entropy::SeededEntropy;
 use crate::keys::key_file;
 
 fn keyring(seed: u64) -> Keyring {
-    let text = key_file::found(UnixMs(0), &SeededEntropy::new(seed));
+    let text = key_file::generate(UnixMs(0), &SeededEntropy::new(seed));
     Keyring::parse(&text).ok().unwrap()
 }
 
-fn of(index: u64) -> Backup {
+fn backup_at(index: u64) -> Backup {
     Backup {
         id: BackupId([9; 16]),
         cluster: ClusterId([7; 16]),
@@ -51,18 +51,18 @@ const PIECES: [&[u8]; 4] = [b"one", b"", b"three is longer", b"four"];
 
 /// Returns a backup file in parts: the header, each piece, the last piece and the checksum.
 fn parts(keyring: &Keyring, index: u64, salt: u64) -> Vec<Vec<u8>> {
-    let (mut sealer, header) =
-        Sealer::begin(keyring, of(index), None, &SeededEntropy::new(salt)).unwrap();
+    let (mut writer, header) =
+        BackupWriter::begin(keyring, backup_at(index), None, &SeededEntropy::new(salt)).unwrap();
     let mut parts = vec![header];
-    parts.extend(PIECES.map(|piece| sealer.piece(piece).unwrap()));
-    let mut end = sealer.end().unwrap();
+    parts.extend(PIECES.map(|piece| writer.piece(piece).unwrap()));
+    let mut end = writer.end().unwrap();
     let sum = end.split_off(end.len() - 33);
     parts.extend([end, sum]);
     parts
 }
 
 /// Joins the parts and appends a matching checksum, as a forger would.
-fn summed(parts: &[Vec<u8>]) -> Vec<u8> {
+fn with_checksum(parts: &[Vec<u8>]) -> Vec<u8> {
     let mut all = parts.concat();
     all.push(SUM);
     let mut sum = Hasher::default();
@@ -73,7 +73,7 @@ fn summed(parts: &[Vec<u8>]) -> Vec<u8> {
 
 fn open(keyring: &Keyring, file: &[u8]) -> Result<Vec<u8>, io::Error> {
     let mut content = Vec::new();
-    Opener::open(keyring, file)?.read_to_end(&mut content)?;
+    BackupReader::open(keyring, file)?.read_to_end(&mut content)?;
     Ok(content)
 }
 
@@ -81,11 +81,13 @@ fn open(keyring: &Keyring, file: &[u8]) -> Result<Vec<u8>, io::Error> {
 fn backup_decrypts_with_its_key_and_checksum_verifies_without_one() {
     let file = parts(&keyring(1), 4, 1).concat();
     assert_eq!(open(&keyring(1), &file).unwrap(), PIECES.concat());
-    assert_eq!(check(file.as_slice()).unwrap(), of(4));
-    assert_eq!(show(file.as_slice()).unwrap(), of(4));
+    assert_eq!(check(file.as_slice()).unwrap(), backup_at(4));
+    assert_eq!(read_header(file.as_slice()).unwrap(), backup_at(4));
     assert_eq!(
-        Opener::open(&keyring(1), file.as_slice()).unwrap().backup(),
-        &of(4)
+        BackupReader::open(&keyring(1), file.as_slice())
+            .unwrap()
+            .backup(),
+        &backup_at(4)
     );
 }
 
@@ -127,34 +129,46 @@ fn tampered_pieces_are_detected_despite_a_valid_checksum() {
     let ours = keyring(1);
     let mut whole = parts(&ours, 4, 1);
     whole.pop();
-    assert!(open(&ours, &summed(&whole)).is_ok());
+    assert!(open(&ours, &with_checksum(&whole)).is_ok());
     let another = parts(&ours, 4, 2);
     for at in 0..whole.len() {
         let mut parts = whole.clone();
         let last = parts[at].len() - 1;
         parts[at][last] ^= 1;
-        assert!(open(&ours, &summed(&parts)).is_err(), "{at} altered");
+        assert!(open(&ours, &with_checksum(&parts)).is_err(), "{at} altered");
         let mut parts = whole.clone();
         parts.remove(at);
-        assert!(open(&ours, &summed(&parts)).is_err(), "{at} left out");
+        assert!(
+            open(&ours, &with_checksum(&parts)).is_err(),
+            "{at} left out"
+        );
         let mut parts = whole.clone();
         parts.insert(at, whole[at].clone());
-        assert!(open(&ours, &summed(&parts)).is_err(), "{at} twice");
+        assert!(open(&ours, &with_checksum(&parts)).is_err(), "{at} twice");
         let mut parts = whole.clone();
         parts[at].clone_from(&another[at]);
-        assert!(open(&ours, &summed(&parts)).is_err(), "{at} from another");
+        assert!(
+            open(&ours, &with_checksum(&parts)).is_err(),
+            "{at} from another"
+        );
         if at > 0 {
             let mut parts = whole.clone();
             parts.swap(at - 1, at);
-            assert!(open(&ours, &summed(&parts)).is_err(), "{at} moved");
+            assert!(open(&ours, &with_checksum(&parts)).is_err(), "{at} moved");
         }
     }
     // Truncate after each piece, then also append the original last piece.
     for length in 1..whole.len() - 1 {
         let mut parts = whole[..length].to_vec();
-        assert!(open(&ours, &summed(&parts)).is_err(), "{length} pieces");
+        assert!(
+            open(&ours, &with_checksum(&parts)).is_err(),
+            "{length} pieces"
+        );
         parts.push(whole[whole.len() - 1].clone());
-        assert!(open(&ours, &summed(&parts)).is_err(), "{length} pieces");
+        assert!(
+            open(&ours, &with_checksum(&parts)).is_err(),
+            "{length} pieces"
+        );
     }
 }
 
@@ -165,8 +179,8 @@ fn replaced_header_fails_decryption() {
     whole.pop();
     // The same salt gives the same file key.
     whole[0].clone_from(&parts(&ours, 5, 1)[0]);
-    let file = summed(&whole);
-    assert_eq!(check(file.as_slice()).unwrap(), of(5));
+    let file = with_checksum(&whole);
+    assert_eq!(check(file.as_slice()).unwrap(), backup_at(5));
     assert!(open(&ours, &file).is_err());
 }
 
@@ -174,14 +188,14 @@ fn replaced_header_fails_decryption() {
 fn backup_needs_the_matching_encryption_key() {
     let file = parts(&keyring(1), 4, 1).concat();
     assert!(open(&keyring(2), &file).is_err());
-    let mut lacking = of(4);
+    let mut lacking = backup_at(4);
     lacking.keys = vec![7];
-    let refused = Sealer::begin(&keyring(1), lacking, None, &SeededEntropy::new(1));
+    let refused = BackupWriter::begin(&keyring(1), lacking, None, &SeededEntropy::new(1));
     assert!(matches!(refused, Err(Error::Key { key: 7 })));
     // Key 2 is not an encryption key, so it cannot encrypt a backup.
-    let mut digest = of(4);
+    let mut digest = backup_at(4);
     digest.keys = vec![2];
-    let refused = Sealer::begin(&keyring(1), digest, None, &SeededEntropy::new(1));
+    let refused = BackupWriter::begin(&keyring(1), digest, None, &SeededEntropy::new(1));
     assert!(matches!(refused, Err(Error::Key { key: 2 })));
 }
 

@@ -162,7 +162,9 @@ impl<R: Read + Seek> Bundle<R> {
             Ok(())
         })?;
         let signed = statement(&end.content);
-        let key = keys.iter().find(|key| key.accepts(&signed, &end.signature));
+        let key = keys
+            .iter()
+            .find(|key| key.verifies(&signed, &end.signature));
         let key = *key.ok_or(BundleError::Signature)?;
         let facts = facts.and_then(|bytes| encoding::decode::<ClusterFacts>(&bytes).ok());
         let facts = facts.ok_or(BundleError::Unreadable)?;

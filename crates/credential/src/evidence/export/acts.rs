@@ -10,14 +10,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use domain::access::approval::{
-    Approval, LIFE_MS_MAX, is_carried_out_as, is_recorded_as, takes_approvals,
+    Approval, TTL_MS_MAX, is_executed_as, is_recorded_as, requires_approvals,
 };
 use domain::access::canary;
 use domain::audit::{Kind, Row, Verdict};
 use domain::{Digest, LogId, ParticipantId, UnixMs};
 
 /// Record kinds that must directly follow the approval of a change request, in the same log entry.
-const GIVEN: [Kind; 8] = [
+const NEEDS_CHANGE_REQUEST: [Kind; 8] = [
     Kind::AccountCreated,
     Kind::AccountResumed,
     Kind::AccountUnlocked,
@@ -41,25 +41,25 @@ struct ApprovedOperation {
 
 /// The approvals, grants and change requests found in the trail so far.
 #[derive(Debug, Default)]
-pub(super) struct Acts {
-    given: BTreeMap<Digest, ApprovedOperation>,
+pub(super) struct TwoPersonVerifier {
+    approved_operations: BTreeMap<Digest, ApprovedOperation>,
     granted: BTreeSet<Digest>,
     /// Whether operators have ever enabled canaries.
     canaries_enabled: bool,
     /// The maker of each change request, by request id.
-    asked: BTreeMap<String, String>,
+    makers: BTreeMap<String, String>,
     /// The time of the first row or of the last restore, if earlier records may be missing.
     begins_late: Option<UnixMs>,
     last: Option<(LogId, Kind)>,
 }
 
-impl Acts {
+impl TwoPersonVerifier {
     /// Checks a row against the two-person rule. `with` holds the row's attached approvals and
     /// their signers; the caller has already verified their signatures.
     ///
     /// # Errors
     /// A description of the violation.
-    pub(super) fn follow(
+    pub(super) fn verify_row(
         &mut self,
         row: &Row,
         with: &[(String, &Approval)],
@@ -73,28 +73,35 @@ impl Acts {
         if row.verdict != Verdict::Done {
             return Ok(());
         }
-        self.requests(row, last)?;
-        if takes_approvals(row) || row.approved.is_some() {
+        self.verify_change_request(row, last)?;
+        if requires_approvals(row) || row.approved.is_some() {
             self.approved(row, with)?;
         }
         if let Some(signed) = &row.approval
             && is_recorded_as(row.kind, &signed.statement.act) == Some(true)
         {
-            let given = self.given.entry(signed.statement.arguments).or_default();
-            given.name.clone_from(&signed.statement.act);
+            let approved_operations = self
+                .approved_operations
+                .entry(signed.statement.arguments)
+                .or_default();
+            approved_operations.name.clone_from(&signed.statement.act);
             let until = signed.statement.expires_at;
-            given.by.insert(row.actor.clone(), until);
+            approved_operations.by.insert(row.actor.clone(), until);
         }
         Ok(())
     }
 
-    fn requests(&mut self, row: &Row, last: Option<(LogId, Kind)>) -> Result<(), &'static str> {
+    fn verify_change_request(
+        &mut self,
+        row: &Row,
+        last: Option<(LogId, Kind)>,
+    ) -> Result<(), &'static str> {
         let said = row.detail.as_deref().and_then(request_id);
         match (row.kind, said) {
             (Kind::ChangeRequested, Some(id)) => {
-                self.asked.insert(id.to_owned(), row.by.clone());
+                self.makers.insert(id.to_owned(), row.by.clone());
             }
-            (Kind::ChangeApproved, said) => match said.and_then(|id| self.asked.get(id)) {
+            (Kind::ChangeApproved, said) => match said.and_then(|id| self.makers.get(id)) {
                 Some(maker) if *maker == row.by => {
                     return Err("the change request was approved by its own maker");
                 }
@@ -109,9 +116,9 @@ impl Acts {
                     return Err("it creates a canary account, but canaries were never enabled");
                 }
             }
-            (kind, _) if GIVEN.contains(&kind) => {
-                let beside = Some((row.log, Kind::ChangeApproved));
-                if last != beside && last.is_some() {
+            (kind, _) if NEEDS_CHANGE_REQUEST.contains(&kind) => {
+                let expected = Some((row.log, Kind::ChangeApproved));
+                if last != expected && last.is_some() {
                     return Err("it grants access without an approved change request");
                 }
             }
@@ -127,38 +134,41 @@ impl Acts {
         let mut by = BTreeSet::new();
         for (signer, approval) in with {
             let statement = &approval.statement;
-            if statement.arguments != approved.act || !is_carried_out_as(row.kind, &statement.act) {
+            if statement.arguments != approved.act || !is_executed_as(row.kind, &statement.act) {
                 return Err("an attached approval is for a different operation");
             }
             by.insert(signer.as_str());
         }
-        if let Some(given) = self.given.get(&approved.act) {
-            if !is_carried_out_as(row.kind, &given.name) {
+        if let Some(approved_operations) = self.approved_operations.get(&approved.act) {
+            if !is_executed_as(row.kind, &approved_operations.name) {
                 return Err("a different operation was approved");
             }
-            let counts = given.by.iter().filter(|(_, until)| row.at < **until);
+            let counts = approved_operations
+                .by
+                .iter()
+                .filter(|(_, until)| row.at < **until);
             by.extend(counts.map(|(who, _)| who.as_str()));
         }
         let by_script = row.actor.starts_with("script/") && self.granted.contains(&approved.act);
-        if by.len() < OPERATORS_MIN && !by_script && !self.may_stand_before(row) {
+        if by.len() < OPERATORS_MIN && !by_script && !self.approval_may_precede_export(row) {
             return Err("it lacks the approvals of two operators");
         }
         if row.kind == Kind::ScriptGranted {
             self.granted.insert(approved.act);
         }
-        self.canaries_enabled |= row.kind == Kind::ParticipantResumed && is_of_canaries(row);
+        self.canaries_enabled |= row.kind == Kind::ParticipantResumed && is_canary_participant(row);
         Ok(())
     }
 
     /// Whether the row's approvals or grant could precede the start of this export.
-    fn may_stand_before(&self, row: &Row) -> bool {
+    fn approval_may_precede_export(&self, row: &Row) -> bool {
         let by_script = row.actor.starts_with("script/");
         self.begins_late
-            .is_some_and(|at| by_script || row.at.since(at) <= LIFE_MS_MAX)
+            .is_some_and(|at| by_script || row.at.since(at) <= TTL_MS_MAX)
     }
 }
 
-fn is_of_canaries(row: &Row) -> bool {
+fn is_canary_participant(row: &Row) -> bool {
     let participant = row.participant.as_ref();
     participant.is_some_and(ParticipantId::is_canary)
 }
@@ -166,7 +176,7 @@ fn is_of_canaries(row: &Row) -> bool {
 /// Whether a script acted on an account of the canary pool. No real account can have such an id.
 fn is_script_on_canary(row: &Row) -> bool {
     row.actor.starts_with("script/")
-        && is_of_canaries(row)
+        && is_canary_participant(row)
         && canary::account_ids().any(|id| row.account.as_ref() == Some(&id))
 }
 

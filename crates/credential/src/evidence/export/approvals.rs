@@ -9,18 +9,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use domain::Digest;
-use domain::access::approval::{Approval, LIFE_MS_MAX, is_carried_out_as, is_recorded_as};
+use domain::access::approval::{Approval, TTL_MS_MAX, is_executed_as, is_recorded_as};
 use domain::audit::{Kind, Row, Verdict};
 use domain::primitives::id::ClusterId;
 use domain::topology::cluster::KeyPin;
 
-use super::acts::Acts;
+use super::acts::TwoPersonVerifier;
 use crate::evidence::approval;
 use crate::pki::certificate::{self, Holder};
 
 /// Verifies the approvals in a trail, row by row.
 #[derive(Debug, Default)]
-pub(super) struct Approvals {
+pub(super) struct ApprovalVerifier {
     /// The key that each operator signs with.
     keys: BTreeMap<String, KeyPin>,
     /// The operator, key and operation of each recorded approval that can open a session. An
@@ -28,17 +28,17 @@ pub(super) struct Approvals {
     openings: BTreeSet<(String, KeyPin, Digest)>,
     cluster: Option<ClusterId>,
     count: u64,
-    acts: Acts,
+    two_person: TwoPersonVerifier,
 }
 
-impl Approvals {
+impl ApprovalVerifier {
     /// The number of approvals verified so far.
     pub(super) fn count(&self) -> u64 {
         self.count
     }
 
     /// Whether all approvals so far are for this cluster.
-    pub(super) fn are_of(&self, cluster: ClusterId) -> bool {
+    pub(super) fn match_cluster(&self, cluster: ClusterId) -> bool {
         self.cluster.is_none_or(|own| own == cluster)
     }
 
@@ -46,10 +46,10 @@ impl Approvals {
     ///
     /// # Errors
     /// A description of the violation.
-    pub(super) fn follow(&mut self, row: &Row) -> Result<(), &'static str> {
-        let came = row.approved.as_ref().map(|approved| approved.by.as_slice());
+    pub(super) fn verify_row(&mut self, row: &Row) -> Result<(), &'static str> {
+        let attached = row.approved.as_ref().map(|approved| approved.by.as_slice());
         let mut with = Vec::new();
-        for signed in came.unwrap_or_default() {
+        for signed in attached.unwrap_or_default() {
             let signer = self.signer(signed)?;
             let recorded = (signer.clone(), signed.key, signed.statement.arguments);
             if !self.openings.contains(&recorded) {
@@ -59,7 +59,7 @@ impl Approvals {
             self.count += 1;
         }
         self.own(row)?;
-        self.acts.follow(row, &with)?;
+        self.two_person.verify_row(row, &with)?;
         self.note_registration(row);
         Ok(())
     }
@@ -81,10 +81,10 @@ impl Approvals {
             None => {}
             Some(true) => {
                 let left = statement.expires_at.since(row.at);
-                if row.at >= statement.expires_at || left > LIFE_MS_MAX {
+                if row.at >= statement.expires_at || left > TTL_MS_MAX {
                     return Err("its approval was not valid at that time");
                 }
-                if is_carried_out_as(Kind::SessionAdopted, &statement.act) {
+                if is_executed_as(Kind::SessionAdopted, &statement.act) {
                     let recorded = (row.actor.clone(), signed.key, statement.arguments);
                     self.openings.insert(recorded);
                 }
@@ -106,7 +106,7 @@ impl Approvals {
 
     /// Verifies the signature, and returns the operator named in the approval's certificate.
     fn signer(&mut self, signed: &Approval) -> Result<String, &'static str> {
-        approval::check(signed).map_err(|error| match error {
+        approval::verify_signature(signed).map_err(|error| match error {
             approval::Error::OtherKey => "its approval's certificate has a different key",
             approval::Error::Certificate(_) => "its approval's certificate cannot be read",
             approval::Error::Signature
@@ -124,7 +124,7 @@ impl Approvals {
             }
         };
         let cluster = signed.statement.cluster;
-        if peer.identity.cluster != cluster || !self.are_of(cluster) {
+        if peer.identity.cluster != cluster || !self.match_cluster(cluster) {
             return Err("its approval is for a different cluster");
         }
         self.cluster = Some(cluster);
@@ -142,11 +142,11 @@ impl Approvals {
 
     /// If the row registers an operator, expects the registered key in their later approvals.
     fn note_registration(&mut self, row: &Row) {
-        let said = row.detail.as_deref().unwrap_or_default();
+        let detail = row.detail.as_deref().unwrap_or_default();
         if row.kind != Kind::CallerRegistered {
             return;
         }
-        let Some((holder, rest)) = said.split_once(", key ") else {
+        let Some((holder, rest)) = detail.split_once(", key ") else {
             return;
         };
         let key = rest.split(':').next().unwrap_or_default();

@@ -14,7 +14,7 @@ use domain::{LineId, LogId, UnixMs};
 mod acts;
 mod approvals;
 
-use approvals::Approvals;
+use approvals::ApprovalVerifier;
 
 use crate::keys::checkpoint::{Checkpoint, Claim, PublicKey, Trail};
 
@@ -159,22 +159,22 @@ impl Reader {
         let Some(content) = rest.get(..length) else {
             return Ok(None);
         };
-        let (record, again) = match *kind {
+        let (record, canonical) = match *kind {
             ROW => {
                 let row: Row = encoding::decode(content).map_err(|error| unreadable(&error))?;
-                let again = encoding::encode(&row);
-                (Record::Row(Box::new(row)), again)
+                let canonical = encoding::encode(&row);
+                (Record::Row(Box::new(row)), canonical)
             }
             CHECKPOINT => {
                 let checkpoint: Checkpoint =
                     encoding::decode(content).map_err(|error| unreadable(&error))?;
-                let again = encoding::encode(&checkpoint);
-                (Record::Checkpoint(Box::new(checkpoint)), again)
+                let canonical = encoding::encode(&checkpoint);
+                (Record::Checkpoint(Box::new(checkpoint)), canonical)
             }
             other => return Err(unreadable(&format_args!("its kind is {other}"))),
         };
         // Hashes and signatures cover the decoded content, so only its canonical encoding is valid.
-        if again != content {
+        if canonical != content {
             return Err(unreadable(&"its encoding is not canonical"));
         }
         Ok(Some((record, 1 + LENGTH_BYTES + length)))
@@ -195,7 +195,7 @@ impl Reader {
 
 /// Verifies an export incrementally: the hash chain, operators' approvals and checkpoints.
 #[derive(Debug, Default)]
-pub struct Chain {
+pub struct ExportVerifier {
     reader: Reader,
     keys: Vec<PublicKey>,
     trail: Option<Trail>,
@@ -205,15 +205,15 @@ pub struct Chain {
     epochs: Vec<u64>,
     /// Whether log ids have restarted. If so, the next checkpoint must name a later epoch.
     log_restarted: bool,
-    last: Option<Last>,
+    last: Option<LastRow>,
     rows: u64,
     checkpoints: u64,
     ended_at: Option<UnixMs>,
-    approvals: Approvals,
+    approvals: ApprovalVerifier,
 }
 
 #[derive(Debug)]
-struct Last {
+struct LastRow {
     head: Head,
     log: LogId,
     at: UnixMs,
@@ -247,7 +247,7 @@ fn main_epoch(trail: &Trail) -> Option<u64> {
 
 /// The summary of a verified export.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Whole {
+pub struct ExportSummary {
     /// The trail that the checkpoints name, if any.
     pub trail: Option<Trail>,
     /// The number of rows.
@@ -268,7 +268,7 @@ pub struct Whole {
     pub ended_at: Option<UnixMs>,
 }
 
-impl Whole {
+impl ExportSummary {
     /// Whether this is a main-line export that lacks the rows before `first`.
     #[must_use]
     pub fn starts_late(&self) -> bool {
@@ -276,11 +276,11 @@ impl Whole {
     }
 }
 
-impl Chain {
+impl ExportVerifier {
     /// Creates a verifier that trusts checkpoints signed by any of `keys`. With no keys, it checks
     /// the rows but not the checkpoints' signatures.
     #[must_use]
-    pub fn believing(keys: &[PublicKey]) -> Self {
+    pub fn trusting(keys: &[PublicKey]) -> Self {
         Self {
             keys: keys.to_vec(),
             ..Self::default()
@@ -294,14 +294,14 @@ impl Chain {
     pub fn take(&mut self, part: &[u8]) -> Result<(), Fault> {
         for record in self.reader.take(part)? {
             match record {
-                Record::Row(row) => self.follow(&row)?,
-                Record::Checkpoint(checkpoint) => self.sealed(&checkpoint)?,
+                Record::Row(row) => self.verify_row(&row)?,
+                Record::Checkpoint(checkpoint) => self.verify_checkpoint(&checkpoint)?,
             }
         }
         Ok(())
     }
 
-    fn follow(&mut self, row: &Row) -> Result<(), Fault> {
+    fn verify_row(&mut self, row: &Row) -> Result<(), Fault> {
         let wrong = |why| {
             Err(Fault::Row {
                 sequence: row.sequence,
@@ -335,10 +335,10 @@ impl Chain {
                 self.restored = row.kind == Kind::Restored;
             }
         }
-        if let Err(why) = self.approvals.follow(row) {
+        if let Err(why) = self.approvals.verify_row(row) {
             return wrong(why);
         }
-        self.last = Some(Last {
+        self.last = Some(LastRow {
             head: row.head(),
             log: row.log,
             at: row.at,
@@ -349,7 +349,7 @@ impl Chain {
         Ok(())
     }
 
-    fn sealed(&mut self, checkpoint: &Checkpoint) -> Result<(), Fault> {
+    fn verify_checkpoint(&mut self, checkpoint: &Checkpoint) -> Result<(), Fault> {
         let head = self.last.as_ref().map(|last| last.head).unwrap_or_default();
         let wrong = |why| {
             Err(Fault::Checkpoint {
@@ -367,7 +367,7 @@ impl Chain {
         if seen.head != head {
             return wrong("it signs different rows from those in the file");
         }
-        if !self.approvals.are_of(seen.trail.cluster()) {
+        if !self.approvals.match_cluster(seen.trail.cluster()) {
             return wrong("earlier approvals are for a different cluster");
         }
         match &self.trail {
@@ -411,7 +411,7 @@ impl Chain {
     ///
     /// # Errors
     /// `CutShort` if the file is truncated.
-    pub fn end(self) -> Result<Whole, Fault> {
+    pub fn end(self) -> Result<ExportSummary, Fault> {
         let cut = |why| {
             Err(Fault::CutShort {
                 rows: self.rows,
@@ -424,7 +424,7 @@ impl Chain {
         if self.ended_at.is_none() {
             return cut("the final checkpoint is missing");
         }
-        Ok(Whole {
+        Ok(ExportSummary {
             trail: self.trail,
             rows: self.rows,
             first: self.first.unwrap_or_default(),

@@ -53,7 +53,7 @@ impl Case {
         self.chain.iter().map(|one| decoded(one)).collect()
     }
 
-    fn log_in(&self, chain: &[Vec<u8>], user_id: &str) -> Result<Proved, Error> {
+    fn log_in(&self, chain: &[Vec<u8>], user_id: &str) -> Result<VerifiedCard, Error> {
         let challenge = Challenge {
             line: LineRef {
                 cluster: ClusterId([7; 16]),

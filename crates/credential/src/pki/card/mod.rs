@@ -133,7 +133,7 @@ impl Error {
 
 /// A card that has passed verification.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Proved {
+pub struct VerifiedCard {
     /// The identity in its certificate.
     pub number: CardNumber,
     /// The card's certificate and the intermediates. The caller must check them for revocation.
@@ -152,7 +152,7 @@ pub fn verify(
     challenge: &Challenge,
     signature: &[u8],
     now: UnixMs,
-) -> Result<Proved, Error> {
+) -> Result<VerifiedCard, Error> {
     verify_as(
         CardIdentity::default(),
         anchors,
@@ -177,7 +177,7 @@ pub fn verify_as(
     challenge: &Challenge,
     signature: &[u8],
     now: UnixMs,
-) -> Result<Proved, Error> {
+) -> Result<VerifiedCard, Error> {
     if now >= challenge.expires_at {
         return Err(Error::Expired);
     }
@@ -202,7 +202,7 @@ pub fn verify_chain(
     anchors: &Anchors,
     chain: &[impl AsRef<[u8]>],
     now: UnixMs,
-) -> Result<Proved, Error> {
+) -> Result<VerifiedCard, Error> {
     validate(identity, anchors, chain, now).map(|(_, proved)| proved)
 }
 
@@ -211,7 +211,7 @@ fn validate(
     anchors: &Anchors,
     chain: &[impl AsRef<[u8]>],
     now: UnixMs,
-) -> Result<(ParsedCertificate, Proved), Error> {
+) -> Result<(ParsedCertificate, VerifiedCard), Error> {
     let Some((der, others)) = chain.split_first().filter(|_| chain.len() <= CHAIN_MAX) else {
         return Err(Error::ChainLength);
     };
@@ -229,7 +229,7 @@ fn validate(
         .map_err(Error::Chain)?;
     check_usage(&card)?;
     let number = identity.number(&card).ok_or(Error::Number)?;
-    let proved = Proved {
+    let proved = VerifiedCard {
         number,
         chain: path.for_revocation().map_err(Error::Chain)?,
         certificate: crate::digest::digest_of(ring::digest::digest(

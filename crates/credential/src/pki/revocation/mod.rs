@@ -235,8 +235,12 @@ mod tests {
     #[test]
     fn list_from_an_intermediate_needs_the_full_chain_to_the_anchor() {
         let root = Authority::create_root("test root CA", VALIDITY).unwrap();
-        let middle = root.create_below("test middle CA", VALIDITY).unwrap();
-        let issuing = middle.create_below("test card CA", VALIDITY).unwrap();
+        let middle = root
+            .create_intermediate("test middle CA", VALIDITY)
+            .unwrap();
+        let issuing = middle
+            .create_intermediate("test card CA", VALIDITY)
+            .unwrap();
         let pem = issuing.revoke(7, &[serial(&[5])], DAY).unwrap();
         let anchors = root.certificate_pem();
         let (own, above) = (issuing.certificate_pem(), middle.certificate_pem());

@@ -9,7 +9,7 @@ use x509_cert::name::Name;
 
 use domain::Digest;
 use domain::auth::revocation::{Issuer, IssuerId, NAME_LETTERS_MAX};
-use domain::primitives::text::misleads;
+use domain::primitives::text::is_misleading;
 
 use super::der::{self, DerElement};
 use super::signature::{PublicKey, SignatureError, SignedData};
@@ -180,6 +180,6 @@ impl ParsedCertificate {
 
 /// Text from a certificate or list, made safe and short enough to show to operators.
 pub(crate) fn displayable(text: &str) -> String {
-    let safe = text.chars().filter(|letter| !misleads(*letter));
+    let safe = text.chars().filter(|letter| !is_misleading(*letter));
     safe.take(NAME_LETTERS_MAX).collect()
 }

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 mod sealed;
 
-pub use sealed::{Place, Resealed};
-pub(crate) use sealed::{carried_by, values_by};
+pub use sealed::{Resealed, SecretLocation};
+pub(crate) use sealed::{encrypted_values, encrypted_values_in};
 
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
@@ -195,7 +195,7 @@ impl Command {
 }
 
 /// Builds the key table at bootstrap. The lowest id of each purpose is activated at once.
-pub(crate) fn founded(proofs: &[KeyProof], at: UnixMs) -> Table<Key> {
+pub(crate) fn initial_keys(proofs: &[KeyProof], at: UnixMs) -> Table<Key> {
     let mut used: Vec<Purpose> = Vec::new();
     let mut sorted: Vec<&KeyProof> = proofs.iter().collect();
     sorted.sort_by_key(|proof| proof.id);
@@ -233,12 +233,12 @@ fn announced(proof: &KeyProof, at: UnixMs) -> Key {
 /// # Errors
 /// If the key is unknown, already retired, or still needed by a stored value or a branch.
 pub fn may_retire_key(state: &State, id: u32, now: UnixMs) -> Result<(), Rejection> {
-    let key = found(state, id)?;
+    let key = find_key(state, id)?;
     match (key.stage, key.purpose) {
         (Stage::Retired, _) => Err(Rejection::AlreadySo),
         (Stage::InUse, _) => Err(Rejection::KeyInUse {
             key: id,
-            values: state.values_sealed_by(id),
+            values: state.values_encrypted_by(id),
             until: None,
         }),
         // The key has never been used.
@@ -250,7 +250,7 @@ pub fn may_retire_key(state: &State, id: u32, now: UnixMs) -> Result<(), Rejecti
                     session: session.clone(),
                 });
             }
-            unused(state, now, key, purpose)
+            check_unused(state, now, key, purpose)
         }
     }
 }
@@ -282,28 +282,28 @@ fn detail(command: &Command) -> String {
 
 /// Checks that the actor is an operator and that this is the main line. An open branch is no
 /// obstacle: it has its own copy of the keys, and its values are never re-encrypted.
-fn by_operator(state: &State, context: &Context<'_>) -> Result<(), Rejection> {
+fn require_operator_on_main(state: &State, context: &Context<'_>) -> Result<(), Rejection> {
     match context.actor {
-        Actor::Operator(_) => on_main(state),
+        Actor::Operator(_) => require_main_line(state),
         Actor::FrontEnd(_) | Actor::BackEnd(_) | Actor::Node(_) | Actor::Script(_) => {
             Err(Rejection::NotAllowed)
         }
     }
 }
 
-fn on_main(state: &State) -> Result<(), Rejection> {
+fn require_main_line(state: &State) -> Result<(), Rejection> {
     match state.header.line {
         LineId::Main => Ok(()),
         LineId::Branch { .. } => Err(Rejection::MainLineOnly),
     }
 }
 
-fn found(state: &State, id: u32) -> Result<&Key, Rejection> {
+fn find_key(state: &State, id: u32) -> Result<&Key, Rejection> {
     state.keys.get(&id).ok_or(Rejection::NoSuchKey { key: id })
 }
 
 fn announce(state: &mut State, context: &Context<'_>, key: &KeyProof) -> Result<(), Rejection> {
-    by_operator(state, context)?;
+    require_operator_on_main(state, context)?;
     if let Some(known) = state.keys.get(&key.id) {
         return Err(match known.stage {
             Stage::Announced if known.reference() == *key => Rejection::AlreadySo,
@@ -320,7 +320,7 @@ fn announce(state: &mut State, context: &Context<'_>, key: &KeyProof) -> Result<
 }
 
 fn prove(state: &mut State, context: &Context<'_>, id: u32, code: Digest) -> Result<(), Rejection> {
-    on_main(state)?;
+    require_main_line(state)?;
     let node = match context.actor {
         Actor::Node(node) if state.key_holders().contains(node) => *node,
         Actor::Node(_)
@@ -331,7 +331,7 @@ fn prove(state: &mut State, context: &Context<'_>, id: u32, code: Digest) -> Res
             return Err(Rejection::NotAllowed);
         }
     };
-    let mut key = found(state, id)?.clone();
+    let mut key = find_key(state, id)?.clone();
     if key.stage != Stage::Announced || key.proofs.get(&node) == Some(&code) {
         return Err(Rejection::AlreadySo);
     }
@@ -346,8 +346,8 @@ fn use_key(
     id: u32,
     checked: &BTreeMap<NodeId, Digest>,
 ) -> Result<(), Rejection> {
-    by_operator(state, context)?;
-    let mut key = found(state, id)?.clone();
+    require_operator_on_main(state, context)?;
+    let mut key = find_key(state, id)?.clone();
     match key.stage {
         Stage::Announced => {
             let missing: Vec<NodeId> = state
@@ -390,12 +390,12 @@ fn use_key(
 }
 
 fn reseal(state: &mut State, context: &Context<'_>, key: u32, values: &[Resealed]) -> Effect {
-    let asked = Event::new(Kind::ValuesResealed);
+    let event = Event::new(Kind::ValuesResealed);
     let refused = |rejection| {
         let detail = format!("{} values with key {key}", values.len());
         Effect::rejected(rejection, Event::new(Kind::ValuesResealed).detail(detail))
     };
-    if let Err(rejection) = on_main(state) {
+    if let Err(rejection) = require_main_line(state) {
         return refused(rejection);
     }
     if !matches!(context.actor, Actor::Node(_)) {
@@ -416,18 +416,18 @@ fn reseal(state: &mut State, context: &Context<'_>, key: u32, values: &[Resealed
         }
     }
     let detail = format!("{count} of {} values with key {key}", values.len());
-    Effect::done(Answer::Resealed { count }, asked.detail(detail))
+    Effect::done(Answer::Resealed { count }, event.detail(detail))
 }
 
 fn retire(state: &mut State, context: &Context<'_>, id: u32) -> Result<(), Rejection> {
-    by_operator(state, context)?;
+    require_operator_on_main(state, context)?;
     may_retire_key(state, id, context.now)?;
     state.keys.change(&id, |key| key.stage = Stage::Retired);
     Ok(())
 }
 
 /// Checks that nothing in the state still depends on the old key.
-fn unused(state: &State, now: UnixMs, key: &Key, purpose: Purpose) -> Result<(), Rejection> {
+fn check_unused(state: &State, now: UnixMs, key: &Key, purpose: Purpose) -> Result<(), Rejection> {
     let in_use = |values, until| {
         Err(Rejection::KeyInUse {
             key: key.id,
@@ -436,7 +436,7 @@ fn unused(state: &State, now: UnixMs, key: &Key, purpose: Purpose) -> Result<(),
         })
     };
     match purpose {
-        Purpose::Seal => match state.values_sealed_by(key.id) {
+        Purpose::Seal => match state.values_encrypted_by(key.id) {
             0 => Ok(()),
             values => in_use(values, None),
         },
@@ -450,7 +450,10 @@ fn unused(state: &State, now: UnixMs, key: &Key, purpose: Purpose) -> Result<(),
 
 /// Returns the id of a retired key that encrypted a value in the command, if any. This happens if
 /// the server encrypted the value before it saw the retirement. No node could decrypt it.
-pub(crate) fn retired_in(state: &State, command: &crate::apply::envelope::Command) -> Option<u32> {
+pub(crate) fn retired_key_in(
+    state: &State,
+    command: &crate::apply::envelope::Command,
+) -> Option<u32> {
     let retired: Vec<u32> = state
         .keys
         .iter()
@@ -460,7 +463,7 @@ pub(crate) fn retired_in(state: &State, command: &crate::apply::envelope::Comman
     if retired.is_empty() {
         return None;
     }
-    carried_by(command)
+    encrypted_values_in(command)
         .into_iter()
         .map(|sealed| sealed.key)
         .find(|key| retired.contains(key))

@@ -9,7 +9,7 @@ use crate::access::script;
 use crate::apply::envelope::Command;
 use crate::auth::change::{self, Procedure};
 use crate::auth::factor::{Channel, Method, NewChannel, Password, Sealed};
-use crate::auth::initiation::{self, Activation, Setting};
+use crate::auth::initiation::{self, Activation, SetUpTarget};
 use crate::auth::login::{self, Login};
 use crate::directory::account::{self, Account};
 use crate::directory::change_request::{self, Act, ChangeRequest};
@@ -20,7 +20,7 @@ use crate::state::State;
 
 /// The location of an encrypted value in the state. It determines the AEAD associated data.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Place {
+pub enum SecretLocation {
     /// The verifier of one of an account's passwords, even if that password has been reset.
     Verifier {
         /// The account that owns the password.
@@ -77,7 +77,7 @@ pub enum Place {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resealed {
     /// The value's location in the state.
-    pub place: Place,
+    pub place: SecretLocation,
     /// The digest of the old ciphertext. If the stored value has changed since, it is not replaced.
     pub was: Digest,
     /// The new ciphertext.
@@ -93,62 +93,68 @@ impl Sealed {
 }
 
 /// Returns every encrypted value in the state whose key id satisfies the predicate.
-pub(crate) fn values_by<'a>(
+pub(crate) fn encrypted_values<'a>(
     state: &'a State,
     by: impl Fn(u32) -> bool + Copy + 'a,
-) -> impl Iterator<Item = (Place, &'a Sealed)> + 'a {
-    let short = &state.short;
+) -> impl Iterator<Item = (SecretLocation, &'a Sealed)> + 'a {
+    let short = &state.short_lived;
     let accounts = state.accounts.iter().flat_map(move |account| {
         let verifier = move |method, password: &'a Password| {
-            let place = move || Place::Verifier {
+            let place = move || SecretLocation::Verifier {
                 account: account.id.clone(),
                 method,
             };
-            fitting(&password.verifier, by).map(|sealed| (place(), sealed))
+            if_key_matches(&password.verifier, by).map(|sealed| (place(), sealed))
         };
         let card = account.card.as_ref();
         let card = card.and_then(|card| verifier(Method::Smartcard, &card.password));
         let otp = account.otp.as_ref();
         let password = otp.and_then(|otp| verifier(Method::Otp, &otp.password));
         let seed = otp.and_then(|otp| seed_of(&otp.channel));
-        let seed = seed.and_then(|seed| fitting(seed, by)).map(|seed| {
+        let seed = seed.and_then(|seed| if_key_matches(seed, by)).map(|seed| {
             let account = account.id.clone();
-            (Place::Seed { account }, seed)
+            (SecretLocation::Seed { account }, seed)
         });
         card.into_iter().chain(password).chain(seed)
     });
-    let activations = short.activations.iter().flat_map(move |of| {
-        let account = || of.account.clone();
-        let mailed = of.mailed.as_ref().and_then(|half| fitting(half, by));
-        let mailed = mailed.map(|half| (Place::MailedHalf { account: account() }, half));
-        let issued = of.issued.as_ref().and_then(|half| fitting(half, by));
-        let issued = issued.map(|half| (Place::IssuedHalf { account: account() }, half));
+    let activations = short.activations.iter().flat_map(move |record| {
+        let account = || record.account.clone();
+        let mailed = record
+            .mailed
+            .as_ref()
+            .and_then(|half| if_key_matches(half, by));
+        let mailed = mailed.map(|half| (SecretLocation::MailedHalf { account: account() }, half));
+        let issued = record
+            .issued
+            .as_ref()
+            .and_then(|half| if_key_matches(half, by));
+        let issued = issued.map(|half| (SecretLocation::IssuedHalf { account: account() }, half));
         mailed.into_iter().chain(issued)
     });
-    let asked_for = state.change_requests.iter().filter_map(move |request| {
-        let sealed = fitting(card_asked_for(&request.act)?, by)?;
-        let place = Place::AskedFor {
+    let requested_cards = state.change_requests.iter().filter_map(move |request| {
+        let sealed = if_key_matches(requested_card_verifier(&request.act)?, by)?;
+        let place = SecretLocation::AskedFor {
             request: request.id,
             account: request.account.clone(),
         };
         Some((place, sealed))
     });
-    let procedures = short.procedures.iter().filter_map(move |of| {
-        let (kind, sealed) = in_procedure(&of.kind)?;
-        let (procedure, account) = (of.id, of.account.clone());
+    let procedures = short.procedures.iter().filter_map(move |record| {
+        let (kind, sealed) = in_procedure(&record.kind)?;
+        let (procedure, account) = (record.id, record.account.clone());
         let place = match kind {
-            InProcedure::Seed => Place::ProcedureSeed { procedure, account },
-            InProcedure::Code => Place::ProcedureCode { procedure, account },
+            ProcedureSecret::Seed => SecretLocation::ProcedureSeed { procedure, account },
+            ProcedureSecret::Code => SecretLocation::ProcedureCode { procedure, account },
         };
-        Some((place, fitting(sealed, by)?))
+        Some((place, if_key_matches(sealed, by)?))
     });
-    let logins = short.logins.iter().filter_map(move |of| {
+    let logins = short.logins.iter().filter_map(move |record| {
         // Skip unknown user ids: their code is never decrypted, and expires with the login.
-        let account = of.subject.account()?.clone();
-        let sealed = fitting(of.code.as_ref()?, by)?;
+        let account = record.subject.account()?.clone();
+        let sealed = if_key_matches(record.code.as_ref()?, by)?;
         Some((
-            Place::LoginCode {
-                login: of.id,
+            SecretLocation::LoginCode {
+                login: record.id,
                 account,
             },
             sealed,
@@ -156,12 +162,12 @@ pub(crate) fn values_by<'a>(
     });
     accounts
         .chain(activations)
-        .chain(asked_for)
+        .chain(requested_cards)
         .chain(procedures)
         .chain(logins)
 }
 
-fn fitting(sealed: &Sealed, by: impl Fn(u32) -> bool) -> Option<&Sealed> {
+fn if_key_matches(sealed: &Sealed, by: impl Fn(u32) -> bool) -> Option<&Sealed> {
     Some(sealed).filter(|sealed| by(sealed.key))
 }
 
@@ -172,7 +178,7 @@ fn seed_of(channel: &Channel) -> Option<&Sealed> {
     }
 }
 
-fn card_asked_for(act: &Act) -> Option<&Sealed> {
+fn requested_card_verifier(act: &Act) -> Option<&Sealed> {
     match act {
         Act::Create(imported) => imported.card.as_ref().map(|(_, sealed)| sealed),
         Act::RegisterCard { password, .. } => Some(password),
@@ -187,30 +193,30 @@ fn card_asked_for(act: &Act) -> Option<&Sealed> {
     }
 }
 
-enum InProcedure {
+enum ProcedureSecret {
     Seed,
     Code,
 }
 
-fn in_channel(channel: &NewChannel) -> (InProcedure, &Sealed) {
+fn in_channel(channel: &NewChannel) -> (ProcedureSecret, &Sealed) {
     match channel {
-        NewChannel::Authenticator { seed } => (InProcedure::Seed, seed),
-        NewChannel::Email { code } => (InProcedure::Code, code),
+        NewChannel::Authenticator { seed } => (ProcedureSecret::Seed, seed),
+        NewChannel::Email { code } => (ProcedureSecret::Code, code),
     }
 }
 
-fn in_procedure(kind: &change::Kind) -> Option<(InProcedure, &Sealed)> {
+fn in_procedure(kind: &change::Kind) -> Option<(ProcedureSecret, &Sealed)> {
     match kind {
         change::Kind::SetUp { setting, .. } => in_setting(setting),
-        change::Kind::StepUp { code, .. } => Some((InProcedure::Code, code.as_ref()?)),
+        change::Kind::StepUp { code, .. } => Some((ProcedureSecret::Code, code.as_ref()?)),
         change::Kind::Replacement { channel, .. } => Some(in_channel(channel)),
     }
 }
 
-fn in_setting(setting: &Setting) -> Option<(InProcedure, &Sealed)> {
+fn in_setting(setting: &SetUpTarget) -> Option<(ProcedureSecret, &Sealed)> {
     match setting {
-        Setting::Channel(channel) => Some(in_channel(channel)),
-        Setting::Password { code } => Some((InProcedure::Code, code.as_ref()?)),
+        SetUpTarget::Channel(channel) => Some(in_channel(channel)),
+        SetUpTarget::Password { code } => Some((ProcedureSecret::Code, code.as_ref()?)),
     }
 }
 
@@ -225,12 +231,12 @@ pub(super) fn replace(state: &mut State, value: &Resealed) -> bool {
     };
     let mut done = false;
     match &value.place {
-        Place::Verifier { account, method } => {
+        SecretLocation::Verifier { account, method } => {
             done = in_account(state, account, |found| {
                 with(password_mut(found, *method).map(|password| &mut password.verifier))
             });
         }
-        Place::Seed { account } => {
+        SecretLocation::Seed { account } => {
             done = in_account(state, account, |found| {
                 with(
                     found
@@ -240,25 +246,28 @@ pub(super) fn replace(state: &mut State, value: &Resealed) -> bool {
                 )
             });
         }
-        Place::MailedHalf { account } => {
-            let change = |of: &mut Activation| done = with(of.mailed.as_mut());
-            state.short.activations.change(account, change);
+        SecretLocation::MailedHalf { account } => {
+            let change = |record: &mut Activation| done = with(record.mailed.as_mut());
+            state.short_lived.activations.change(account, change);
         }
-        Place::IssuedHalf { account } => {
-            let change = |of: &mut Activation| done = with(of.issued.as_mut());
-            state.short.activations.change(account, change);
+        SecretLocation::IssuedHalf { account } => {
+            let change = |record: &mut Activation| done = with(record.issued.as_mut());
+            state.short_lived.activations.change(account, change);
         }
-        Place::AskedFor { request, .. } => {
-            let change = |of: &mut ChangeRequest| done = with(card_asked_for_mut(&mut of.act));
+        SecretLocation::AskedFor { request, .. } => {
+            let change = |record: &mut ChangeRequest| {
+                done = with(requested_card_verifier_mut(&mut record.act))
+            };
             state.change_requests.change(request, change);
         }
-        Place::ProcedureSeed { procedure, .. } | Place::ProcedureCode { procedure, .. } => {
-            let change = |of: &mut Procedure| done = with(in_procedure_mut(&mut of.kind));
-            state.short.procedures.change(procedure, change);
+        SecretLocation::ProcedureSeed { procedure, .. }
+        | SecretLocation::ProcedureCode { procedure, .. } => {
+            let change = |record: &mut Procedure| done = with(in_procedure_mut(&mut record.kind));
+            state.short_lived.procedures.change(procedure, change);
         }
-        Place::LoginCode { login, .. } => {
-            let change = |of: &mut Login| done = with(of.code.as_mut());
-            state.short.logins.change(login, change);
+        SecretLocation::LoginCode { login, .. } => {
+            let change = |record: &mut Login| done = with(record.code.as_mut());
+            state.short_lived.logins.change(login, change);
         }
     }
     done
@@ -293,7 +302,7 @@ fn seed_mut(channel: &mut Channel) -> Option<&mut Sealed> {
     }
 }
 
-fn card_asked_for_mut(act: &mut Act) -> Option<&mut Sealed> {
+fn requested_card_verifier_mut(act: &mut Act) -> Option<&mut Sealed> {
     match act {
         Act::Create(imported) => imported.card.as_mut().map(|(_, sealed)| sealed),
         Act::RegisterCard { password, .. } => Some(password),
@@ -318,8 +327,8 @@ fn in_channel_mut(channel: &mut NewChannel) -> &mut Sealed {
 fn in_procedure_mut(kind: &mut change::Kind) -> Option<&mut Sealed> {
     match kind {
         change::Kind::SetUp { setting, .. } => match setting {
-            Setting::Channel(channel) => Some(in_channel_mut(channel)),
-            Setting::Password { code } => code.as_mut(),
+            SetUpTarget::Channel(channel) => Some(in_channel_mut(channel)),
+            SetUpTarget::Password { code } => code.as_mut(),
         },
         change::Kind::StepUp { code, .. } => code.as_mut(),
         change::Kind::Replacement { channel, .. } => Some(in_channel_mut(channel)),
@@ -327,11 +336,11 @@ fn in_procedure_mut(kind: &mut change::Kind) -> Option<&mut Sealed> {
 }
 
 /// Returns every encrypted value that the command would add to the state.
-pub(crate) fn carried_by(command: &Command) -> Vec<&Sealed> {
+pub(crate) fn encrypted_values_in(command: &Command) -> Vec<&Sealed> {
     match command {
-        Command::Account(command) => by_administrators(command),
+        Command::Account(command) => in_account_command(command),
         Command::ChangeRequest(change_request::Command::Make { act, .. }) => {
-            card_asked_for(act).into_iter().collect()
+            requested_card_verifier(act).into_iter().collect()
         }
         Command::Login(command) => match command {
             login::Command::Begin { code, .. } | login::Command::Resend { code, .. } => {
@@ -387,14 +396,14 @@ pub(crate) fn carried_by(command: &Command) -> Vec<&Sealed> {
         | Command::Participant(_)
         | Command::Registration(_)
         | Command::Script(_) => Vec::new(),
-        Command::Signed(signed) => carried_by(&signed.command),
+        Command::Signed(signed) => encrypted_values_in(&signed.command),
     }
 }
 
-fn by_administrators(command: &account::Command) -> Vec<&Sealed> {
+fn in_account_command(command: &account::Command) -> Vec<&Sealed> {
     match command {
         account::Command::Import { accounts, .. } => {
-            let cards = accounts.iter().filter_map(|of| of.card.as_ref());
+            let cards = accounts.iter().filter_map(|record| record.card.as_ref());
             cards.map(|(_, sealed)| sealed).collect()
         }
         account::Command::IssueActivationCode { code, .. } => vec![code],

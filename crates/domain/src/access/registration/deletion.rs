@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Holder, may_set, reason_fits};
+use super::{CallerId, may_set, validate_reason};
 use crate::access::approval::{self, Act};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
@@ -16,14 +16,14 @@ pub struct Deleted {
     /// When the caller was deleted.
     pub at: UnixMs,
     /// The operators' signed approvals.
-    pub approvals: approval::By,
+    pub approvals: approval::ApprovalMap,
     /// The reason that the last approver gave.
     pub reason: String,
 }
 
 /// Returns the key under which the caller's deletion waits for approvals.
 #[must_use]
-pub fn about(holder: &Holder) -> String {
+pub fn pending_key(holder: &CallerId) -> String {
     format!("delete {holder}")
 }
 
@@ -31,19 +31,19 @@ pub fn about(holder: &Holder) -> String {
 pub(super) fn delete(
     state: &mut State,
     context: &Context<'_>,
-    holder: &Holder,
+    holder: &CallerId,
     reason: &str,
 ) -> Effect {
-    let said = format!("delete {holder}: {reason}");
-    let event = Event::new(Kind::RegistrationApproved).detail(said.clone());
-    let judged = may_set(state, context)
-        .and_then(|()| reason_fits(reason))
-        .and_then(|()| judge(state, holder));
-    if let Err(rejection) = judged {
+    let detail = format!("delete {holder}: {reason}");
+    let event = Event::new(Kind::RegistrationApproved).detail(detail.clone());
+    let validated = may_set(state, context)
+        .and_then(|()| validate_reason(reason))
+        .and_then(|()| validate_deletion(state, holder));
+    if let Err(rejection) = validated {
         return Effect::rejected(rejection, event);
     }
     let act = Act::DeleteCaller(holder.clone());
-    let counted = match approval::note(state, context, about(holder), act) {
+    let counted = match approval::record_approval(state, context, pending_key(holder), act) {
         Ok(counted) => counted,
         Err(rejection) => return Effect::rejected(rejection, event),
     };
@@ -59,14 +59,14 @@ pub(super) fn delete(
             .registrations
             .change(holder, |known| known.deleted = Some(deleted));
         let done = Event::new(Kind::CallerDeleted)
-            .detail(said)
+            .detail(detail)
             .approved(counted.act);
         effect.events.push(done);
     }
     effect
 }
 
-fn judge(state: &State, holder: &Holder) -> Result<(), Rejection> {
+fn validate_deletion(state: &State, holder: &CallerId) -> Result<(), Rejection> {
     match state.registrations.get(holder) {
         None => Err(Rejection::NoSuchCaller),
         Some(known) if known.deleted.is_some() => Err(Rejection::AlreadySo),

@@ -9,7 +9,7 @@ use std::str::FromStr;
 
 mod deletion;
 
-pub use deletion::{Deleted, about as deletion_of};
+pub use deletion::{Deleted, pending_key as deletion_of};
 
 use serde::{Deserialize, Serialize};
 
@@ -36,7 +36,7 @@ pub const OPERATORS_MIN: u32 = 2;
 
 /// A caller's identity: its role and id.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Holder {
+pub enum CallerId {
     /// Staff of the clearing house.
     Operator(OperatorId),
     /// A web server that logs people in.
@@ -47,7 +47,7 @@ pub enum Holder {
     Script(ScriptId),
 }
 
-impl fmt::Display for Holder {
+impl fmt::Display for CallerId {
     /// Uses the same form as client certificates: `operator/alice`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -62,27 +62,36 @@ impl fmt::Display for Holder {
 /// The error for text that is not a valid caller id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("write a caller as operator/ID, front-end/ID, back-end/ID or script/ID")]
-pub struct NoHolder;
+pub struct ParseCallerIdError;
 
-impl FromStr for Holder {
-    type Err = NoHolder;
+impl FromStr for CallerId {
+    type Err = ParseCallerIdError;
 
-    fn from_str(text: &str) -> Result<Self, NoHolder> {
-        let (role, id) = text.split_once('/').ok_or(NoHolder)?;
+    fn from_str(text: &str) -> Result<Self, ParseCallerIdError> {
+        let (role, id) = text.split_once('/').ok_or(ParseCallerIdError)?;
         match role {
-            "operator" => id.parse().map(Self::Operator).map_err(|_| NoHolder),
-            "front-end" => id.parse().map(Self::FrontEnd).map_err(|_| NoHolder),
-            "back-end" => id.parse().map(Self::BackEnd).map_err(|_| NoHolder),
-            "script" => id.parse().map(Self::Script).map_err(|_| NoHolder),
-            _ => Err(NoHolder),
+            "operator" => id
+                .parse()
+                .map(Self::Operator)
+                .map_err(|_| ParseCallerIdError),
+            "front-end" => id
+                .parse()
+                .map(Self::FrontEnd)
+                .map_err(|_| ParseCallerIdError),
+            "back-end" => id
+                .parse()
+                .map(Self::BackEnd)
+                .map_err(|_| ParseCallerIdError),
+            "script" => id.parse().map(Self::Script).map_err(|_| ParseCallerIdError),
+            _ => Err(ParseCallerIdError),
         }
     }
 }
 
-impl Holder {
+impl CallerId {
     /// Returns the actor's caller id, or `None` for a node.
     #[must_use]
-    pub fn of(actor: &Actor) -> Option<Self> {
+    pub fn from_actor(actor: &Actor) -> Option<Self> {
         match actor {
             Actor::Operator(id) => Some(Self::Operator(id.clone())),
             Actor::FrontEnd(id) => Some(Self::FrontEnd(id.clone())),
@@ -95,16 +104,16 @@ impl Holder {
 
 /// The arguments for registering a caller.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Registering {
+pub struct RegistrationTerms {
     /// The caller to register.
-    pub holder: Holder,
+    pub holder: CallerId,
     /// The fingerprint of the key in the caller's certificate.
     pub key: KeyPin,
     /// The portals that a front end serves; empty for other roles.
     pub portals: Vec<Portal>,
 }
 
-impl Registering {
+impl RegistrationTerms {
     /// Returns the arguments that operators sign.
     pub(crate) fn arguments(&self) -> Vec<(&'static str, String)> {
         let portals = self.portals.iter().map(|portal| match portal {
@@ -122,15 +131,18 @@ impl Registering {
         let mut problems = Vec::new();
         let ordered = self.portals.is_sorted_by(|one, next| one < next);
         match &self.holder {
-            Holder::FrontEnd(_) if self.portals.is_empty() || !ordered => {
+            CallerId::FrontEnd(_) if self.portals.is_empty() || !ordered => {
                 problems.push("a front end has one portal or more, each once, in order".to_owned());
             }
-            Holder::Operator(_) | Holder::BackEnd(_) | Holder::Script(_)
+            CallerId::Operator(_) | CallerId::BackEnd(_) | CallerId::Script(_)
                 if !self.portals.is_empty() =>
             {
                 problems.push("only a front end has portals".to_owned());
             }
-            Holder::FrontEnd(_) | Holder::Operator(_) | Holder::BackEnd(_) | Holder::Script(_) => {}
+            CallerId::FrontEnd(_)
+            | CallerId::Operator(_)
+            | CallerId::BackEnd(_)
+            | CallerId::Script(_) => {}
         }
         problems
     }
@@ -151,7 +163,7 @@ pub struct Retired {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Registration {
     /// The caller's role and id.
-    pub holder: Holder,
+    pub holder: CallerId,
     /// The fingerprint of the key in the caller's certificate.
     pub key: KeyPin,
     /// The portals that a front end serves.
@@ -159,7 +171,7 @@ pub struct Registration {
     /// When the caller was registered, by the line's clock.
     pub since: UnixMs,
     /// The operators' signed approvals; empty for callers registered at bootstrap.
-    pub approvals: approval::By,
+    pub approvals: approval::ApprovalMap,
     /// Set if the caller is retired.
     pub retired: Option<Retired>,
     /// Set if the caller is permanently deleted. A deleted caller is also retired.
@@ -168,9 +180,9 @@ pub struct Registration {
 }
 
 impl Record for Registration {
-    type Key = Holder;
+    type Key = CallerId;
     const TABLE: &'static str = "registration";
-    fn key(&self) -> Holder {
+    fn key(&self) -> CallerId {
         self.holder.clone()
     }
 }
@@ -182,21 +194,21 @@ pub enum Command {
     /// approved the same arguments.
     Register {
         /// The caller, its key and its portals.
-        registering: Registering,
+        registering: RegistrationTerms,
         /// The reason, for the audit trail.
         reason: String,
     },
     /// Removes a caller's access immediately.
     Retire {
         /// The caller to retire.
-        holder: Holder,
+        holder: CallerId,
         /// The reason, for the audit trail.
         reason: String,
     },
     /// Approves the permanent deletion of a retired caller. Takes effect with enough approvals.
     Delete {
         /// The caller to delete.
-        holder: Holder,
+        holder: CallerId,
         /// The reason, for the audit trail.
         reason: String,
     },
@@ -220,17 +232,17 @@ impl Command {
 }
 
 /// Registers the callers listed in the bootstrap configuration.
-pub(crate) fn found(state: &mut State, founding: &Founding, now: UnixMs) {
+pub(crate) fn register_initial_callers(state: &mut State, founding: &Founding, now: UnixMs) {
     let operators = founding.operators.iter().map(|operator| {
-        let holder = Holder::Operator(operator.id.clone());
+        let holder = CallerId::Operator(operator.id.clone());
         (holder, operator.key, Vec::new())
     });
     let front_ends = founding.front_ends.iter().map(|front_end| {
-        let holder = Holder::FrontEnd(front_end.id.clone());
+        let holder = CallerId::FrontEnd(front_end.id.clone());
         (holder, front_end.key, front_end.portals.clone())
     });
     let back_ends = founding.back_ends.iter().map(|back_end| {
-        let holder = Holder::BackEnd(back_end.id.clone());
+        let holder = CallerId::BackEnd(back_end.id.clone());
         (holder, back_end.key, Vec::new())
     });
     for (holder, key, portals) in operators.chain(front_ends).chain(back_ends) {
@@ -239,7 +251,7 @@ pub(crate) fn found(state: &mut State, founding: &Founding, now: UnixMs) {
             key,
             portals,
             since: now,
-            approvals: approval::By::new(),
+            approvals: approval::ApprovalMap::new(),
             retired: None,
             deleted: None,
         });
@@ -247,19 +259,19 @@ pub(crate) fn found(state: &mut State, founding: &Founding, now: UnixMs) {
 }
 
 /// Finds a caller in the bootstrap configuration whose id is deleted in the restored state.
-pub(crate) fn used_up(state: &State, founding: &Founding) -> Option<Holder> {
+pub(crate) fn find_deleted_caller(state: &State, founding: &Founding) -> Option<CallerId> {
     let operators = founding
         .operators
         .iter()
-        .map(|one| Holder::Operator(one.id.clone()));
+        .map(|one| CallerId::Operator(one.id.clone()));
     let front_ends = founding
         .front_ends
         .iter()
-        .map(|one| Holder::FrontEnd(one.id.clone()));
+        .map(|one| CallerId::FrontEnd(one.id.clone()));
     let back_ends = founding
         .back_ends
         .iter()
-        .map(|one| Holder::BackEnd(one.id.clone()));
+        .map(|one| CallerId::BackEnd(one.id.clone()));
     operators.chain(front_ends).chain(back_ends).find(|holder| {
         let known = state.registrations.get(holder);
         known.is_some_and(|known| known.deleted.is_some())
@@ -267,7 +279,7 @@ pub(crate) fn used_up(state: &State, founding: &Founding) -> Option<Holder> {
 }
 
 /// Removes all registrations except deleted ones, whose ids must stay reserved.
-pub(crate) fn forget(state: &mut State) {
+pub(crate) fn retain_only_deleted(state: &mut State) {
     let known = std::mem::take(&mut state.registrations);
     for gone in known.iter().filter(|known| known.deleted.is_some()) {
         state.registrations.set(gone.clone());
@@ -276,8 +288,12 @@ pub(crate) fn forget(state: &mut State) {
 
 /// Checks that the actor may send this kind of command. A retired caller may send nothing, and a
 /// script only commands that a grant can cover.
-pub(crate) fn may_ask(state: &State, actor: &Actor, command: &AnyCommand) -> Result<(), Rejection> {
-    let Some(holder) = Holder::of(actor) else {
+pub(crate) fn check_caller_allowed(
+    state: &State,
+    actor: &Actor,
+    command: &AnyCommand,
+) -> Result<(), Rejection> {
+    let Some(holder) = CallerId::from_actor(actor) else {
         return Ok(());
     };
     let known = state.registrations.get(&holder);
@@ -288,7 +304,7 @@ pub(crate) fn may_ask(state: &State, actor: &Actor, command: &AnyCommand) -> Res
             if super::canary::covers(command) {
                 return super::canary::authorise(state, script);
             }
-            scripted(command)
+            is_grantable(command)
                 .then_some(())
                 .ok_or(Rejection::ScriptMayNot)
         }
@@ -300,7 +316,7 @@ pub(crate) fn may_ask(state: &State, actor: &Actor, command: &AnyCommand) -> Res
 }
 
 /// Whether a grant can ever cover this command.
-fn scripted(command: &AnyCommand) -> bool {
+fn is_grantable(command: &AnyCommand) -> bool {
     match command {
         AnyCommand::Session(command) => match command {
             session::Command::Open { .. } | session::Command::Close { .. } => true,
@@ -359,7 +375,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
     }
 }
 
-pub(crate) fn reason_fits(reason: &str) -> Result<(), Rejection> {
+pub(crate) fn validate_reason(reason: &str) -> Result<(), Rejection> {
     if (1..=REASON_BYTES_MAX).contains(&reason.len()) {
         return Ok(());
     }
@@ -370,20 +386,25 @@ pub(crate) fn reason_fits(reason: &str) -> Result<(), Rejection> {
 fn register(
     state: &mut State,
     context: &Context<'_>,
-    registering: &Registering,
+    registering: &RegistrationTerms,
     reason: &str,
 ) -> Effect {
     let holder = &registering.holder;
-    let said = format!("{holder}, key {}: {reason}", registering.key);
-    let event = Event::new(Kind::RegistrationApproved).detail(said.clone());
-    let judged = may_set(state, context)
-        .and_then(|()| reason_fits(reason))
-        .and_then(|()| judge(state, registering));
-    if let Err(rejection) = judged {
+    let detail = format!("{holder}, key {}: {reason}", registering.key);
+    let event = Event::new(Kind::RegistrationApproved).detail(detail.clone());
+    let validated = may_set(state, context)
+        .and_then(|()| validate_reason(reason))
+        .and_then(|()| validate_registration(state, registering));
+    if let Err(rejection) = validated {
         return Effect::rejected(rejection, event);
     }
     let about = format!("register {holder}");
-    let counted = match approval::note(state, context, about, Act::Register(registering.clone())) {
+    let counted = match approval::record_approval(
+        state,
+        context,
+        about,
+        Act::Register(registering.clone()),
+    ) {
         Ok(counted) => counted,
         Err(rejection) => return Effect::rejected(rejection, event),
     };
@@ -403,14 +424,14 @@ fn register(
             deleted: None,
         });
         let done = Event::new(Kind::CallerRegistered)
-            .detail(said)
+            .detail(detail)
             .approved(counted.act);
         effect.events.push(done);
     }
     effect
 }
 
-fn judge(state: &State, registering: &Registering) -> Result<(), Rejection> {
+fn validate_registration(state: &State, registering: &RegistrationTerms) -> Result<(), Rejection> {
     let problems = registering.problems();
     if !problems.is_empty() {
         return Err(Rejection::BadValues(problems));
@@ -429,7 +450,7 @@ fn judge(state: &State, registering: &Registering) -> Result<(), Rejection> {
         // A retired operator must return with the same key, because nobody could verify later that
         // a new key belongs to the same person. Servers and scripts may change their keys.
         Some(known)
-            if matches!(holder, Holder::Operator(_))
+            if matches!(holder, CallerId::Operator(_))
                 && known.retired.is_some()
                 && known.key != registering.key =>
         {
@@ -449,7 +470,7 @@ fn judge(state: &State, registering: &Registering) -> Result<(), Rejection> {
 }
 
 /// Removes a caller's access on every line. A paused main line accepts this command too.
-fn retire(state: &mut State, context: &Context<'_>, holder: &Holder, reason: &str) -> Effect {
+fn retire(state: &mut State, context: &Context<'_>, holder: &CallerId, reason: &str) -> Effect {
     let event = Event::new(Kind::CallerRetired).detail(format!("{holder}: {reason}"));
     let by = match may_retire(state, context, holder, reason) {
         Ok(by) => by,
@@ -464,31 +485,31 @@ fn retire(state: &mut State, context: &Context<'_>, holder: &Holder, reason: &st
         .registrations
         .change(holder, |known| known.retired = Some(retired));
     let count = match holder {
-        Holder::FrontEnd(front_end) => state.short.tokens.end_at(front_end),
-        Holder::Operator(_) | Holder::BackEnd(_) | Holder::Script(_) => 0,
+        CallerId::FrontEnd(front_end) => state.short_lived.tokens.end_for_front_end(front_end),
+        CallerId::Operator(_) | CallerId::BackEnd(_) | CallerId::Script(_) => 0,
     };
     let effect = Effect::done(Answer::TokensEnded { count }, event);
-    review::note(state, context, &By::Operator(by), effect)
+    review::add_for_review(state, context, &By::Operator(by), effect)
 }
 
 fn may_retire(
     state: &State,
     context: &Context<'_>,
-    holder: &Holder,
+    holder: &CallerId,
     reason: &str,
 ) -> Result<OperatorId, Rejection> {
     let operator = session::operator(context)?;
     if state.header.line != LineId::Main {
         return Err(Rejection::MainLineOnly);
     }
-    reason_fits(reason)?;
+    validate_reason(reason)?;
     let known = state.registrations.get(holder);
     match known {
         None => return Err(Rejection::NoSuchCaller),
         Some(known) if known.retired.is_some() => return Err(Rejection::AlreadySo),
         Some(_) => {}
     }
-    if matches!(holder, Holder::Operator(_)) {
+    if matches!(holder, CallerId::Operator(_)) {
         let need = state.policy.approvals.max(OPERATORS_MIN);
         let left = u32::try_from(state.operators().count()).unwrap_or(u32::MAX);
         if left <= need {

@@ -5,7 +5,7 @@ use crate::access::canary;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
-use crate::audit::{Event, Repeat};
+use crate::audit::{Event, RepeatReason};
 use crate::auth::card;
 use crate::auth::factor::{CodeProof, Method, NewChannel, Otp, Sealed, Verdict};
 use crate::auth::login;
@@ -17,7 +17,7 @@ use crate::primitives::time::UnixMs;
 use crate::state::State;
 
 /// Returns the procedure, if it is in progress and belongs to this front end.
-pub(crate) fn own<'a>(
+pub(crate) fn own_procedure<'a>(
     state: &'a State,
     context: &Context<'_>,
     front_end: &FrontEndId,
@@ -32,9 +32,9 @@ pub(crate) fn own<'a>(
 pub(crate) fn count_failure(state: &mut State, mut procedure: Procedure) {
     procedure.tries = procedure.tries.saturating_add(1);
     if procedure.tries >= TRIES_MAX {
-        state.short.procedures.remove(&procedure.id);
+        state.short_lived.procedures.remove(&procedure.id);
     } else {
-        state.short.procedures.set(procedure);
+        state.short_lived.procedures.set(procedure);
     }
 }
 
@@ -79,7 +79,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             };
             let ends_at = context.now.plus(state.policy.step_up_life_ms);
             if code.is_some()
-                && let Some(until) = email_held(&person.account, context.now)
+                && let Some(until) = email_hold_until(&person.account, context.now)
             {
                 let rejection = Rejection::EmailJustChanged { until };
                 return Effect::rejected(rejection, person.event);
@@ -87,7 +87,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             if code.is_some() && !login::may_mail(state, &person.account.id, context.now) {
                 return Effect::rejected(Rejection::TooMany, person.event);
             }
-            open(state, &person, *procedure, kind, ends_at)
+            open_procedure(state, &person, *procedure, kind, ends_at)
         }
         Command::VerifyStepUp {
             procedure, proof, ..
@@ -101,7 +101,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             reason,
         } => {
             if let (NewChannel::Email { .. }, Some(until)) =
-                (channel, email_held(&person.account, context.now))
+                (channel, email_hold_until(&person.account, context.now))
             {
                 let rejection = Rejection::EmailJustChanged { until };
                 return Effect::rejected(rejection, person.event);
@@ -127,7 +127,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
 }
 
 /// Returns when the hold on a recently changed e-mail address ends, if it is on hold.
-fn email_held(account: &Account, now: UnixMs) -> Option<UnixMs> {
+fn email_hold_until(account: &Account, now: UnixMs) -> Option<UnixMs> {
     let email = account.email.as_ref()?;
     (!email.gets_codes(now)).then_some(email.codes_from)
 }
@@ -137,11 +137,11 @@ fn person(state: &State, context: &Context<'_>, command: &Command) -> Result<Per
     let token = if matches!(context.actor, Actor::Script(_)) {
         canary::token(state, command.token(), context.now).ok_or(Rejection::TokenEnded)?
     } else {
-        token::shown(state, context, command.token())?
+        token::presented(state, context, command.token())?
     };
     let account = state.account(&token.account).ok_or(Rejection::TokenEnded)?;
     Ok(Person {
-        event: Event::of(command.kind(), account)
+        event: Event::for_account(command.kind(), account)
             .at(token.portal(), token.method())
             .by(&account.id),
         account: account.clone(),
@@ -150,7 +150,7 @@ fn person(state: &State, context: &Context<'_>, command: &Command) -> Result<Per
 }
 
 /// Returns `repeat` if the change is a must-repeat item: made on a branch, and not routine.
-fn repeat(state: &State, reason: Reason, repeat: Repeat) -> Option<Repeat> {
+fn repeat(state: &State, reason: Reason, repeat: RepeatReason) -> Option<RepeatReason> {
     match (state.header.line.carry(), reason) {
         (Carry::DiscardedAtRollover, Reason::LostOrCompromised) => Some(repeat),
         (Carry::DiscardedAtRollover | Carry::CarriedForward, _) => None,
@@ -183,8 +183,8 @@ fn set_password(
             }
         }
     }
-    let repeat = repeat(state, reason, Repeat::PasswordCompromised);
-    settle(state, person, repeat)
+    let repeat = repeat(state, reason, RepeatReason::PasswordCompromised);
+    commit_change(state, person, repeat)
 }
 
 /// Checks the method's current password. Counts a wrong password, but not a throttled attempt.
@@ -203,7 +203,7 @@ fn check_password(
     }
     let right = account
         .password(method)
-        .is_some_and(|password| verdict.fits(password));
+        .is_some_and(|password| verdict.matches(password));
     if right && !account.locked(method) {
         return Ok(());
     }
@@ -216,23 +216,23 @@ fn check_password(
 }
 
 /// Stores the changed account and ends its other tokens.
-fn settle(state: &mut State, person: Person, repeat: Option<Repeat>) -> Effect {
+fn commit_change(state: &mut State, person: Person, repeat: Option<RepeatReason>) -> Effect {
     let others: Vec<TokenId> = state
-        .short
+        .short_lived
         .tokens
-        .of(&person.account.id, UnixMs(0))
+        .for_account(&person.account.id, UnixMs(0))
         .map(|token| token.id)
         .filter(|id| !person.may_use(id))
         .collect();
     for id in &others {
-        state.short.tokens.end(id);
+        state.short_lived.tokens.end(id);
     }
     state.put_account(person.account);
     let carry = state.header.line.carry();
     Effect::done(Answer::Changed { carry }, person.event.repeat(repeat))
 }
 
-fn open(
+fn open_procedure(
     state: &mut State,
     person: &Person,
     id: ProcedureId,
@@ -240,10 +240,10 @@ fn open(
     ends_at: UnixMs,
 ) -> Effect {
     let event = person.event.clone();
-    if state.short.procedures.len() >= PROCEDURES_MAX {
+    if state.short_lived.procedures.len() >= PROCEDURES_MAX {
         return Effect::rejected(Rejection::TooMany, event);
     }
-    let proves = person.account.otp.is_some()
+    let has_second_factor = person.account.otp.is_some()
         || match &kind {
             // An administrator who has not set up 2FA can step up with a card.
             Kind::StepUp {
@@ -257,14 +257,14 @@ fn open(
             | Kind::Replacement { .. }
             | Kind::SetUp { .. } => false,
         };
-    if !proves {
+    if !has_second_factor {
         return Effect::rejected(Rejection::InitiationRequired, event);
     }
     // A token has one procedure at a time, so end the previous one.
-    if let Some(former) = state.short.tokens.set_procedure(&person.token.id, id) {
-        state.short.procedures.remove(&former);
+    if let Some(former) = state.short_lived.tokens.set_procedure(&person.token.id, id) {
+        state.short_lived.procedures.remove(&former);
     }
-    state.short.procedures.set(Procedure {
+    state.short_lived.procedures.set(Procedure {
         id,
         account: person.account.id.clone(),
         front_end: person.token.front_end.clone(),
@@ -282,7 +282,7 @@ fn verify_step_up(
     id: &ProcedureId,
     proof: &StepUpProof,
 ) -> Effect {
-    let found = own(state, context, &person.token.front_end, id).cloned();
+    let found = own_procedure(state, context, &person.token.front_end, id).cloned();
     let Some(mut procedure) = found else {
         return Effect::rejected(Rejection::ProcedureEnded, person.event);
     };
@@ -298,7 +298,7 @@ fn verify_step_up(
     if !person.may_use(token) || *verified {
         return Effect::rejected(Rejection::ProcedureEnded, person.event);
     }
-    let steps = state.steps(context.now);
+    let steps = state.totp_window(context.now);
     let account = &mut person.account;
     let card_rejection = match proof {
         StepUpProof::Card(shown) => card::check(state, account, shown.as_ref(), context.now).err(),
@@ -323,14 +323,14 @@ fn verify_step_up(
     let ends_at = procedure.ends_at;
     state.put_account(person.account);
     if right {
-        state.short.procedures.set(procedure);
+        state.short_lived.procedures.set(procedure);
         return Effect::done(Answer::ProcedureOpened { ends_at }, person.event);
     }
     match proof {
         StepUpProof::Code(_) => count_failure(state, procedure),
         // A card's nonce can be used only once (S36).
         StepUpProof::Card(_) | StepUpProof::RejectedCard(_) => {
-            drop(state.short.procedures.remove(id))
+            drop(state.short_lived.procedures.remove(id))
         }
     }
     let event = card::with_reason(state, person.event, card_rejection);
@@ -345,7 +345,9 @@ fn is_stepped_up(
     step_up: &ProcedureId,
     wanted: &Act,
 ) -> bool {
-    own(state, context, &by.front_end, step_up).is_some_and(|procedure| match &procedure.kind {
+    own_procedure(state, context, &by.front_end, step_up).is_some_and(|procedure| match &procedure
+        .kind
+    {
         Kind::StepUp {
             token,
             act,
@@ -366,12 +368,12 @@ pub(crate) fn use_step_up(
     token: &TokenId,
     act: &Act,
 ) -> Result<(), Rejection> {
-    let token = token::shown(state, context, token)?;
+    let token = token::presented(state, context, token)?;
     let step_up = token.procedure.ok_or(Rejection::StepUpRequired)?;
     if !is_stepped_up(state, context, token, &step_up, act) {
         return Err(Rejection::StepUpRequired);
     }
-    state.short.procedures.remove(&step_up);
+    state.short_lived.procedures.remove(&step_up);
     Ok(())
 }
 
@@ -391,7 +393,7 @@ fn begin_replacement(
     }
     let ends_at = context.now.plus(state.policy.code_life_ms);
     // The new procedure replaces the step-up, which consumes it.
-    open(state, &person, id, kind, ends_at).with_secret()
+    open_procedure(state, &person, id, kind, ends_at).with_secret()
 }
 
 fn confirm_replacement(
@@ -401,7 +403,7 @@ fn confirm_replacement(
     id: &ProcedureId,
     proof: CodeProof,
 ) -> Effect {
-    let found = own(state, context, &person.token.front_end, id).cloned();
+    let found = own_procedure(state, context, &person.token.front_end, id).cloned();
     let Some(procedure) = found else {
         return Effect::rejected(Rejection::ProcedureEnded, person.event);
     };
@@ -421,7 +423,7 @@ fn confirm_replacement(
     else {
         return Effect::rejected(Rejection::ProcedureEnded, person.event);
     };
-    let Some(channel) = channel.confirmed(proof, state.steps(context.now)) else {
+    let Some(channel) = channel.confirmed(proof, state.totp_window(context.now)) else {
         count_failure(state, procedure);
         return Effect::failed(Answer::CredentialsRejected, person.event);
     };
@@ -431,7 +433,7 @@ fn confirm_replacement(
         changed_at: context.now,
         ..Otp::clone(otp)
     };
-    let repeat = repeat(state, *reason, Repeat::ChannelCompromised);
-    state.short.procedures.remove(id);
-    settle(state, person, repeat)
+    let repeat = repeat(state, *reason, RepeatReason::ChannelCompromised);
+    state.short_lived.procedures.remove(id);
+    commit_change(state, person, repeat)
 }

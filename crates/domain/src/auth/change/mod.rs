@@ -4,12 +4,12 @@ use serde::{Deserialize, Serialize};
 
 mod carry_out;
 
-pub(crate) use carry_out::{apply, count_failure, own, use_step_up};
+pub(crate) use carry_out::{apply, count_failure, own_procedure, use_step_up};
 
 use crate::audit::{self};
 use crate::auth::card::CardRejection;
 use crate::auth::factor::{CardProof, CodeProof, NewChannel, Sealed, Verdict};
-use crate::auth::initiation::Setting;
+use crate::auth::initiation::SetUpTarget;
 use crate::auth::token::TokenId;
 use crate::primitives::id::{AccountId, ChangeRequestId, FrontEndId, ProcedureId};
 use crate::primitives::table::{Expires, Record};
@@ -72,7 +72,7 @@ pub enum Kind {
     /// An initiation, or a set-up after a reset, whose activation codes have been verified.
     SetUp {
         /// The factor to confirm.
-        setting: Setting,
+        setting: SetUpTarget,
         /// The account's `passwords_set` at the start. If it changes, this procedure is stale.
         passwords_set: u64,
     },

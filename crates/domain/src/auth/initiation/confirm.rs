@@ -1,6 +1,6 @@
 //! Completes a set-up atomically, once a code has verified the channel.
 
-use super::{Setting, fits};
+use super::{SetUpTarget, sets_up_missing_factor};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
@@ -21,7 +21,7 @@ pub(super) fn confirm(
     password: Option<&Sealed>,
 ) -> Effect {
     let event = Event::new(Kind::Initiated);
-    let found = change::own(state, context, front_end, id).cloned();
+    let found = change::own_procedure(state, context, front_end, id).cloned();
     let Some(procedure) = found else {
         return Effect::rejected(Rejection::ProcedureEnded, event);
     };
@@ -34,22 +34,24 @@ pub(super) fn confirm(
     };
     let account = state
         .account(&procedure.account)
-        .filter(|account| login::may_set_up(state, account) && fits(account, &procedure.kind))
+        .filter(|account| {
+            login::may_set_up(state, account) && sets_up_missing_factor(account, &procedure.kind)
+        })
         .filter(|account| account.passwords_set == *passwords_set)
         .cloned();
     let Some(mut account) = account else {
         return Effect::rejected(Rejection::ProcedureEnded, event);
     };
     let now = context.now;
-    let steps = state.steps(now);
+    let steps = state.totp_window(now);
     let kind = match account.set_up() {
         Some(SetUp::Password) => Kind::PasswordChanged,
         Some(SetUp::Channel) => Kind::ChannelReplaced,
         Some(SetUp::Both) | None => Kind::Initiated,
     };
-    let event = Event::of(kind, &account).by(&account.id);
+    let event = Event::for_account(kind, &account).by(&account.id);
     let set = match (setting, password, account.otp.clone()) {
-        (Setting::Channel(channel), Some(password), None) => {
+        (SetUpTarget::Channel(channel), Some(password), None) => {
             let channel = channel.confirmed(proof, steps);
             channel.map(|channel| Otp {
                 password: account.next_password(password.clone(), now),
@@ -61,7 +63,7 @@ pub(super) fn confirm(
                 spent_steps: None,
             })
         }
-        (Setting::Channel(channel), None, Some(otp)) => {
+        (SetUpTarget::Channel(channel), None, Some(otp)) => {
             let channel = channel.confirmed(proof, steps);
             channel.map(|channel| Otp {
                 channel,
@@ -71,7 +73,7 @@ pub(super) fn confirm(
                 ..*otp
             })
         }
-        (Setting::Password { code }, Some(password), Some(mut otp)) => {
+        (SetUpTarget::Password { code }, Some(password), Some(mut otp)) => {
             let right = !otp.locked() && login::code_proved(&otp, proof, steps, code.is_some());
             if right {
                 login::use_step(&mut otp.channel, proof);
@@ -89,7 +91,7 @@ pub(super) fn confirm(
                 None
             }
         }
-        (Setting::Channel(_) | Setting::Password { .. }, _, _) => {
+        (SetUpTarget::Channel(_) | SetUpTarget::Password { .. }, _, _) => {
             let problem = "a new password belongs to an initiation and to a password's reset";
             let rejection = Rejection::BadValues(vec![problem.to_owned()]);
             return Effect::rejected(rejection, event);
@@ -99,7 +101,7 @@ pub(super) fn confirm(
         change::count_failure(state, procedure);
         return Effect::failed(Answer::CredentialsRejected, event);
     };
-    state.short.procedures.remove(id);
+    state.short_lived.procedures.remove(id);
     let event = event.detail(format!("{:?}", otp.channel.kind()));
     account.attempts.remove(&Method::Otp);
     account.otp = Some(Box::new(otp));

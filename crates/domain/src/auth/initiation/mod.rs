@@ -124,7 +124,7 @@ impl Activation {
 
 /// The factor being set up, with the secret that verifies the confirmation code.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Setting {
+pub enum SetUpTarget {
     /// An OTP channel: with a password at initiation, or alone after a channel reset.
     Channel(NewChannel),
     /// Only the password. The existing channel authenticates the person.
@@ -180,7 +180,7 @@ pub enum Command {
         /// The proof that accompanies the mailed code.
         second: SecondProof,
         /// The factor to set up.
-        setting: Setting,
+        setting: SetUpTarget,
     },
     /// Presents a code from the channel, and completes the set-up.
     Confirm {
@@ -240,13 +240,13 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
                     passwords_set: 0,
                 },
             };
-            let shown = Shown {
+            let proofs = ActivationProofs {
                 address: *address,
                 serial: *serial,
                 code_matched: *code_matched,
                 second,
             };
-            begin(state, context, opened, &shown)
+            begin(state, context, opened, &proofs)
         }
         Command::Confirm {
             procedure,
@@ -313,7 +313,7 @@ fn request(
             activation.challenge = Some(Challenge { nonce, ends_at });
             activation.mailed_count = activation.mailed_count.saturating_add(1);
             activation.tries = 0;
-            state.short.activations.set(activation);
+            state.short_lived.activations.set(activation);
             send_code = true;
         }
     }
@@ -321,7 +321,7 @@ fn request(
 }
 
 /// The results of the server's checks of the activation codes.
-struct Shown<'a> {
+struct ActivationProofs<'a> {
     address: Option<IpAddr>,
     serial: u32,
     code_matched: bool,
@@ -332,46 +332,46 @@ fn begin(
     state: &mut State,
     context: &Context<'_>,
     mut procedure: Procedure,
-    shown: &Shown<'_>,
+    proofs: &ActivationProofs<'_>,
 ) -> Effect {
     let now = context.now;
     let subject = Subject::Known(procedure.account.clone());
     let event = login::event_about(state, Kind::InitiationBegun, &subject);
-    if state.short.procedures.len() >= PROCEDURES_MAX {
+    if state.short_lived.procedures.len() >= PROCEDURES_MAX {
         return Effect::rejected(Rejection::TooMany, event);
     }
     let account = state
         .account(&procedure.account)
         .filter(|account| login::may_set_up(state, account))
-        .filter(|account| fits(account, &procedure.kind))
+        .filter(|account| sets_up_missing_factor(account, &procedure.kind))
         .filter(|account| login::serves_class(state, &procedure.front_end, account.class))
         .cloned();
     let activation = state
         .activation(&procedure.account, now)
-        .filter(|activation| activation.serial == shown.serial)
+        .filter(|activation| activation.serial == proofs.serial)
         .cloned();
     let (Some(mut account), Some(mut activation)) = (account, activation) else {
         return Effect::failed(Answer::CredentialsRejected, event);
     };
     // Check the mailed code first. Throttling or counting a password failure for someone without it
     // would reveal that the account exists (S23).
-    let code_right = shown.code_matched && activation.mailed(now).is_some();
+    let code_right = proofs.code_matched && activation.mailed(now).is_some();
     if !code_right {
         activation.tries = activation.tries.saturating_add(1);
-        state.short.activations.set(activation);
+        state.short_lived.activations.set(activation);
         return Effect::failed(Answer::CredentialsRejected, event);
     }
-    if let Some(method) = shown.second.guessed()
-        && let Some(until) = account.wait_until(method, shown.address, now)
+    if let Some(method) = proofs.second.password_method()
+        && let Some(until) = account.wait_until(method, proofs.address, now)
     {
         return Effect::rejected(Rejection::RateLimited { until }, event);
     }
-    let second_right = second_right(state, &mut account, &activation, shown, now);
+    let second_right = second_right(state, &mut account, &activation, proofs, now);
     if !second_right {
-        let reason = shown.second.card_rejection(state, &account, now);
+        let reason = proofs.second.card_rejection(state, &account, now);
         let event = card::with_reason(state, event, reason);
         activation.tries = activation.tries.saturating_add(1);
-        state.short.activations.set(activation);
+        state.short_lived.activations.set(activation);
         state.put_account(account);
         return Effect::failed(Answer::CredentialsRejected, event);
     }
@@ -379,14 +379,14 @@ fn begin(
     if let change::Kind::SetUp { passwords_set, .. } = &mut procedure.kind {
         *passwords_set = account.passwords_set;
     }
-    state.short.activations.remove(&procedure.account);
-    state.short.procedures.set(procedure);
+    state.short_lived.activations.remove(&procedure.account);
+    state.short_lived.procedures.set(procedure);
     Effect::done(Answer::ProcedureOpened { ends_at }, event).with_secret()
 }
 
 impl SecondProof {
     /// Returns the login method whose password this proof tries, if it is a password.
-    fn guessed(&self) -> Option<Method> {
+    fn password_method(&self) -> Option<Method> {
         match self {
             Self::CardPassword(_) => Some(Method::Smartcard),
             Self::CurrentPassword(_) => Some(Method::Otp),
@@ -402,7 +402,9 @@ impl SecondProof {
         now: UnixMs,
     ) -> Option<CardRejection> {
         match self {
-            Self::CardSignature(shown) => card::check(state, account, shown.as_ref(), now).err(),
+            Self::CardSignature(card_proof) => {
+                card::check(state, account, card_proof.as_ref(), now).err()
+            }
             Self::RejectedCard(reason) => Some(*reason),
             Self::CardPassword(_) | Self::CurrentPassword(_) | Self::IssuedHalf { .. } => None,
         }
@@ -410,14 +412,14 @@ impl SecondProof {
 }
 
 /// Whether the procedure sets up the factor that the account lacks.
-fn fits(account: &Account, kind: &change::Kind) -> bool {
+fn sets_up_missing_factor(account: &Account, kind: &change::Kind) -> bool {
     let change::Kind::SetUp { setting, .. } = kind else {
         return false;
     };
     match (account.set_up(), setting) {
-        (Some(SetUp::Both | SetUp::Channel), Setting::Channel(_))
-        | (Some(SetUp::Password), Setting::Password { .. }) => true,
-        (Some(_) | None, Setting::Channel(_) | Setting::Password { .. }) => false,
+        (Some(SetUp::Both | SetUp::Channel), SetUpTarget::Channel(_))
+        | (Some(SetUp::Password), SetUpTarget::Password { .. }) => true,
+        (Some(_) | None, SetUpTarget::Channel(_) | SetUpTarget::Password { .. }) => false,
     }
 }
 
@@ -426,13 +428,13 @@ fn second_right(
     state: &State,
     account: &mut Account,
     activation: &Activation,
-    shown: &Shown<'_>,
+    proofs: &ActivationProofs<'_>,
     now: UnixMs,
 ) -> bool {
     let channel_alone = account.set_up() == Some(SetUp::Channel);
-    match shown.second {
+    match proofs.second {
         SecondProof::CurrentPassword(verdict) if channel_alone => {
-            password_right(account, Method::Otp, *verdict, shown.address, now)
+            password_right(account, Method::Otp, *verdict, proofs.address, now)
         }
         // After a channel reset, only the remaining OTP password is accepted.
         SecondProof::CardPassword(_)
@@ -444,7 +446,7 @@ fn second_right(
         }
         SecondProof::CurrentPassword(_) | SecondProof::RejectedCard(_) => false,
         SecondProof::CardPassword(verdict) => {
-            password_right(account, Method::Smartcard, *verdict, shown.address, now)
+            password_right(account, Method::Smartcard, *verdict, proofs.address, now)
         }
         SecondProof::CardSignature(proof) => {
             card::check(state, account, proof.as_ref(), now).is_ok()
@@ -467,7 +469,7 @@ fn password_right(
     let Some(password) = account.password(method) else {
         return false;
     };
-    let right = verdict.fits(password);
+    let right = verdict.matches(password);
     if account.locked(method) {
         return false;
     }

@@ -260,7 +260,7 @@ pub(crate) fn end_changed_logins(state: &mut State, next: &Policy) {
     if changed.is_empty() {
         return;
     }
-    let short = &mut state.short;
+    let short = &mut state.short_lived;
     short
         .tokens
         .end_where(|token| changed.contains(&token.option));

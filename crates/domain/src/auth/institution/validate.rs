@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{Application, Audience, Institution, Language};
 use crate::primitives::id::{NAME_BYTES_MAX, well_formed};
-use crate::primitives::text::misleads;
+use crate::primitives::text::is_misleading;
 
 /// The name is in an authenticator's URI twice, which must fit a QR code.
 const INSTITUTION_NAME_BYTES_MAX: usize = 64;
@@ -125,5 +125,5 @@ fn label_problem(owner: &str, english: &str, chinese: &str) -> Option<String> {
 }
 
 fn is_line(text: &str, bytes_max: usize) -> bool {
-    !text.trim().is_empty() && text.len() <= bytes_max && !text.contains(misleads)
+    !text.trim().is_empty() && text.len() <= bytes_max && !text.contains(is_misleading)
 }

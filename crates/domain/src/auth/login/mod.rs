@@ -12,7 +12,7 @@ pub(crate) use verify::{code_proved, use_step};
 use verify::{own_login, verify};
 
 use crate::access::canary;
-use crate::access::registration::Holder;
+use crate::access::registration::CallerId;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{self, Context, Effect};
@@ -28,7 +28,7 @@ use crate::primitives::digest::Digest;
 use crate::primitives::id::{AccountId, FrontEndId, LoginId};
 use crate::primitives::table::{Expires, Record};
 use crate::primitives::time::UnixMs;
-use crate::schedule::session::Whose;
+use crate::schedule::session::AccessTarget;
 use crate::state::State;
 
 /// Maximum number of logins in progress on a line.
@@ -42,9 +42,9 @@ pub const CODES_MAX: u8 = 3;
 /// unknown id's throttling ends while a real one's does not (S23).
 pub const UNKNOWN_MAX: usize = 50_000;
 /// Maximum number of codes mailed to one account per hour.
-pub const MAILS_AN_HOUR_MAX: u32 = 20;
+pub const MAILS_PER_HOUR_MAX: u32 = 20;
 /// Maximum number of addresses in one `Command::Unheard`.
-pub const UNHEARD_MAX: usize = 64;
+pub const UNCHECKED_ADDRESSES_MAX: usize = 64;
 /// The window of the rate limit on mailed codes.
 const HOUR_MS: u64 = 3_600_000;
 
@@ -114,7 +114,7 @@ impl Expires for Login {
 
 /// The rate-limit counter for codes mailed to an account.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Mailed {
+pub struct MailCounter {
     /// The recipient's account.
     pub account: AccountId,
     /// The number of codes mailed in the current window.
@@ -123,7 +123,7 @@ pub struct Mailed {
     pub ends_at: UnixMs,
 }
 
-impl Record for Mailed {
+impl Record for MailCounter {
     type Key = AccountId;
     const TABLE: &'static str = "mailed";
     fn key(&self) -> AccountId {
@@ -131,7 +131,7 @@ impl Record for Mailed {
     }
 }
 
-impl Expires for Mailed {
+impl Expires for MailCounter {
     fn expires(&self) -> UnixMs {
         self.ends_at
     }
@@ -139,16 +139,16 @@ impl Expires for Mailed {
 
 /// Whether another code may be mailed to the account. If so, counts it.
 pub(crate) fn may_mail(state: &mut State, account: &AccountId, now: UnixMs) -> bool {
-    let mailed = state.short.mailed.get(account, now).cloned();
-    let mut mailed = mailed.unwrap_or_else(|| Mailed {
+    let mailed = state.short_lived.mailed.get(account, now).cloned();
+    let mut mailed = mailed.unwrap_or_else(|| MailCounter {
         account: account.clone(),
         count: 0,
         ends_at: now.plus(HOUR_MS),
     });
     mailed.count = mailed.count.saturating_add(1);
-    let may = mailed.count <= MAILS_AN_HOUR_MAX;
+    let may = mailed.count <= MAILS_PER_HOUR_MAX;
     if may {
-        state.short.mailed.set(mailed);
+        state.short_lived.mailed.set(mailed);
     }
     may
 }
@@ -305,7 +305,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             codes,
             token,
         } => verify(state, context, (login, *codes), proof, token),
-        Command::Unheard { counts } => unheard(context, counts),
+        Command::Unheard { counts } => record_unchecked_attempts(context, counts),
         Command::Rehash {
             account,
             method,
@@ -316,10 +316,10 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
 }
 
 /// Writes one audit record per address. The entry without an address covers all the others.
-fn unheard(context: &Context<'_>, counts: &[(Option<IpAddr>, u32)]) -> Effect {
+fn record_unchecked_attempts(context: &Context<'_>, counts: &[(Option<IpAddr>, u32)]) -> Effect {
     let event = Event::new(Kind::AttemptsUnheard);
     match context.actor {
-        Actor::Node(_) if counts.len() <= UNHEARD_MAX && !counts.is_empty() => {}
+        Actor::Node(_) if counts.len() <= UNCHECKED_ADDRESSES_MAX && !counts.is_empty() => {}
         Actor::Node(_)
         | Actor::FrontEnd(_)
         | Actor::BackEnd(_)
@@ -349,10 +349,10 @@ pub(crate) fn front_end<'a>(context: &Context<'a>) -> Result<&'a FrontEndId, Rej
 pub(crate) fn event_about(state: &State, kind: Kind, subject: &Subject) -> Event {
     match subject {
         Subject::Known(id) => match state.account(id) {
-            Some(account) => Event::of(kind, account).by(id),
+            Some(account) => Event::for_account(kind, account).by(id),
             None => Event::new(kind).by(id),
         },
-        Subject::Unknown(id) => Event::new(kind).by(apply::shown(id)),
+        Subject::Unknown(id) => Event::new(kind).by(apply::unknown_id_label(id)),
     }
 }
 
@@ -368,7 +368,7 @@ fn serves(state: &State, front_end: &FrontEndId, portal: Portal) -> bool {
         return true;
     }
     state
-        .registered(&Holder::FrontEnd(front_end.clone()))
+        .registered(&CallerId::FrontEnd(front_end.clone()))
         .is_some_and(|known| known.portals.contains(&portal))
 }
 
@@ -385,7 +385,7 @@ pub fn wait_until(
 ) -> Option<UnixMs> {
     match subject {
         Subject::Known(id) => state.account(id)?.wait_until(method, address, now),
-        Subject::Unknown(id) => [*id, kin(id)]
+        Subject::Unknown(id) => [*id, shared_counter_id(id)]
             .into_iter()
             .filter_map(|id| state.unknown(&(id, method), now))
             .filter_map(|unknown| unknown.attempts.wait_until(address, now))
@@ -417,7 +417,7 @@ fn begin(
     {
         return Effect::rejected(rejection, event);
     }
-    if state.short.logins.len() >= LOGINS_MAX {
+    if state.short_lived.logins.len() >= LOGINS_MAX {
         return Effect::rejected(Rejection::TooMany, event);
     }
     if let Some(until) = wait_until(state, &login.subject, method, login.address, context.now) {
@@ -433,7 +433,7 @@ fn begin(
         send_code,
     };
     let right = login.password_right.is_some();
-    state.short.logins.set(login);
+    state.short_lived.logins.set(login);
     if right {
         Effect::done(answer, event)
     } else {
@@ -449,7 +449,7 @@ fn check_password(state: &mut State, now: UnixMs, login: &Login, verdict: Verdic
             let mut account = state.account(id)?.clone();
             let right = account
                 .password(method)
-                .filter(|password| verdict.fits(password) && !account.locked(method))
+                .filter(|password| verdict.matches(password) && !account.locked(method))
                 .map(|password| password.version);
             if right.is_none() {
                 account.attempts_mut(method).fail(login.address, now);
@@ -466,7 +466,7 @@ fn check_password(state: &mut State, now: UnixMs, login: &Login, verdict: Verdic
 
 /// Maps an unknown user id to one of 65,536 shared counters, by the first two bytes of its digest.
 /// Its failures are counted there when there is no room for its own counter.
-fn kin(id: &Digest) -> Digest {
+fn shared_counter_id(id: &Digest) -> Digest {
     let [first, second, ..] = id.0;
     let mut shared = [0; 32];
     for (byte, kept) in shared.iter_mut().zip([first, second]) {
@@ -481,13 +481,17 @@ fn has_room(state: &mut State, now: UnixMs) -> bool {
         return true;
     }
     let recent = now.plus(FORGOTTEN_AFTER_MS - HOUR_MS);
-    let may_go = |first: &Unknown| first.ends_at <= recent;
-    state.unknown.first().is_some_and(may_go) && state.unknown.remove_first().is_some()
+    let is_evictable = |first: &Unknown| first.ends_at <= recent;
+    state.unknown.first().is_some_and(is_evictable) && state.unknown.remove_first().is_some()
 }
 
 fn count_unknown(state: &mut State, now: UnixMs, id: UnknownId, address: Option<IpAddr>) {
-    let apart = state.unknown(&id, now).is_some() || has_room(state, now);
-    let id = if apart { id } else { (kin(&id.0), id.1) };
+    let has_own_counter = state.unknown(&id, now).is_some() || has_room(state, now);
+    let id = if has_own_counter {
+        id
+    } else {
+        (shared_counter_id(&id.0), id.1)
+    };
     let mut unknown = state.unknown(&id, now).cloned().unwrap_or_else(|| Unknown {
         id: id.0,
         method: id.1,
@@ -529,13 +533,13 @@ fn mails_codes(state: &State, subject: &Subject, method: Method, now: UnixMs) ->
 /// separately, because it is reported only after authentication.
 #[must_use]
 pub fn may_log_in(state: &State, account: &Account) -> bool {
-    let hold = Whose::Account(account.id.clone());
-    account.active() && !state.gone(account) && state.holds.get(&hold).is_none()
+    let hold = AccessTarget::Account(account.id.clone());
+    account.active() && !state.is_deleted(account) && state.holds.get(&hold).is_none()
 }
 
 /// Whether the account may set up 2FA: `may_log_in` holds, and its participant allows logins.
 pub(crate) fn may_set_up(state: &State, account: &Account) -> bool {
-    may_log_in(state, account) && participant::lets_in(state, account)
+    may_log_in(state, account) && participant::allows_login(state, account)
 }
 
 fn resend(state: &mut State, context: &Context<'_>, id: &LoginId, code: Option<&Sealed>) -> Effect {
@@ -559,6 +563,6 @@ fn resend(state: &mut State, context: &Context<'_>, id: &LoginId, code: Option<&
         ends_at: login.ends_at,
         send_code,
     };
-    state.short.logins.set(login);
+    state.short_lived.logins.set(login);
     Effect::done(answer, event)
 }

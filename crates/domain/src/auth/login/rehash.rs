@@ -27,12 +27,12 @@ pub(super) fn rehash(
     let Some(mut account) = state.account(id).cloned() else {
         return Effect::rejected(Rejection::NoSuchAccount, event);
     };
-    let mut event = Event::of(Kind::PasswordRehashed, &account).by(id);
+    let mut event = Event::for_account(Kind::PasswordRehashed, &account).by(id);
     event.method = Some(method);
     let locked = account.locked(method);
     let password = password_mut(&mut account, method);
     // The check did not match the current password, or the password is locked: keep the verifier.
-    let Some(password) = password.filter(|password| verdict.fits(password) && !locked) else {
+    let Some(password) = password.filter(|password| verdict.matches(password) && !locked) else {
         return Effect::rejected(Rejection::ChangedSince, event);
     };
     password.verifier = verifier.clone();

@@ -2,13 +2,13 @@
 
 use super::{Login, Proof, TRIES_MAX, event_about, front_end, may_log_in};
 use crate::access::canary;
-use crate::apply::outcome::{Answer, Functions, Issued, Rejection};
+use crate::apply::outcome::{Answer, BusinessFunctions, IssuedToken, Rejection};
 use crate::apply::planted::{self, Fault};
 use crate::apply::rules;
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::auth::card;
-use crate::auth::factor::{Channel, CodeProof, Method, Otp, Steps};
+use crate::auth::factor::{Channel, CodeProof, Method, Otp, TotpWindow};
 use crate::auth::migration;
 use crate::auth::portal::Portal;
 use crate::auth::revocation;
@@ -54,18 +54,24 @@ pub(super) fn verify(
     if let Err(rejection) = canary::admit_method(state, context, method) {
         return Effect::rejected(rejection, event);
     }
-    if state.short.tokens.live().len() >= TOKENS_MAX {
+    if state.short_lived.tokens.live().len() >= TOKENS_MAX {
         return Effect::rejected(Rejection::TooMany, event);
     }
     // A duplicate token, from a faulty random source, would log one person in as another.
-    if state.short.tokens.live().get(token, UnixMs(0)).is_some() {
+    if state
+        .short_lived
+        .tokens
+        .live()
+        .get(token, UnixMs(0))
+        .is_some()
+    {
         return Effect::rejected(Rejection::AlreadyDone, event);
     }
     let account = login
         .subject
         .account()
         .and_then(|id| state.account(id))
-        .filter(|account| password_stands(account, &login))
+        .filter(|account| password_still_valid(account, &login))
         .cloned();
     let code_right = account.as_ref().is_some_and(|account| {
         let current = login.codes == codes;
@@ -78,32 +84,32 @@ pub(super) fn verify(
         let event = with_card_reason(state, event, &login, proof);
         match account.filter(|_| !code_right) {
             Some(account) => count_code_failure(state, account, method),
-            None => work_as_much(state, &login),
+            None => equalise_timing(state, &login),
         }
         login.tries = login.tries.saturating_add(1);
         // A card's nonce can be used only once, whatever the result (S36).
         if login.tries >= TRIES_MAX || method == Method::Smartcard {
-            state.short.logins.remove(id);
+            state.short_lived.logins.remove(id);
         } else {
-            state.short.logins.set(login);
+            state.short_lived.logins.set(login);
         }
         return Effect::failed(Answer::CredentialsRejected, event);
     };
-    state.short.logins.remove(id);
+    state.short_lived.logins.remove(id);
     // Reveal account-specific refusals only now, after authentication. The code is used up anyway.
-    let told = if account.class != portal.class() {
+    let refusal = if account.class != portal.class() {
         Some(Rejection::WrongPortal)
     } else {
         participant::refusal(state, account)
             .or_else(|| migration::refusal(state, account, method, &session, context.now))
             .or_else(|| overdue(state, proof, context.now))
     };
-    let account = note_success(account.clone(), &login, proof, context.now);
+    let account = record_success(account.clone(), &login, proof, context.now);
     state.put_account(account.clone());
-    match told {
-        Some(told) => {
-            let event = event.detail(format!("refused: {}", told.code()));
-            Effect::failed(Answer::Refused(Box::new(told)), event)
+    match refusal {
+        Some(refusal) => {
+            let event = event.detail(format!("refused: {}", refusal.code()));
+            Effect::failed(Answer::Refused(Box::new(refusal)), event)
         }
         None => issue(state, context.now, &account, &login, &session, token, event),
     }
@@ -115,8 +121,8 @@ fn with_card_reason(state: &State, event: Event, login: &Login, proof: &Proof) -
     let account = login.subject.account().and_then(|id| state.account(id));
     let reason = match (proof, account) {
         (Proof::RejectedCard(reason), _) => Some(*reason),
-        (Proof::Card(shown), Some(account)) => {
-            card::check_holder(state, account, shown.as_ref()).err()
+        (Proof::Card(card_proof), Some(account)) => {
+            card::check_holder(state, account, card_proof.as_ref()).err()
         }
         (Proof::Card(_), None) | (Proof::Code(_) | Proof::None, _) => return event,
     };
@@ -127,7 +133,7 @@ fn with_card_reason(state: &State, event: Event, login: &Login, proof: &Proof) -
 }
 
 /// Whether the login's password was right, and has not been changed or locked since.
-fn password_stands(account: &Account, login: &Login) -> bool {
+fn password_still_valid(account: &Account, login: &Login) -> bool {
     let method = login.option.method();
     let version = account.password(method).map(|password| password.version);
     login.password_right.is_some() && login.password_right == version && !account.locked(method)
@@ -143,7 +149,9 @@ fn factor_proved(
 ) -> bool {
     match login.option.method() {
         Method::Smartcard => match proof {
-            Proof::Card(shown) => card::check_holder(state, account, shown.as_ref()).is_ok(),
+            Proof::Card(card_proof) => {
+                card::check_holder(state, account, card_proof.as_ref()).is_ok()
+            }
             Proof::Code(_) | Proof::RejectedCard(_) | Proof::None => false,
         },
         Method::Otp => account.otp.as_ref().is_some_and(|otp| {
@@ -151,7 +159,7 @@ fn factor_proved(
                 && match proof {
                     Proof::Code(proof) => {
                         let mailed = current && login.code.is_some() && now < login.code_ends;
-                        code_proved(otp, *proof, state.steps(now), mailed)
+                        code_proved(otp, *proof, state.totp_window(now), mailed)
                     }
                     Proof::Card(_) | Proof::RejectedCard(_) | Proof::None => false,
                 }
@@ -162,13 +170,13 @@ fn factor_proved(
 /// Rejects a verified card whose revocation lists are overdue. Its issuer is not known earlier.
 fn overdue(state: &State, proof: &Proof, now: UnixMs) -> Option<Rejection> {
     match proof {
-        Proof::Card(shown) => revocation::overdue(state, shown.as_ref(), now),
+        Proof::Card(card_proof) => revocation::overdue(state, card_proof.as_ref(), now),
         Proof::Code(_) | Proof::RejectedCard(_) | Proof::None => None,
     }
 }
 
 /// Whether the one-time password is valid for the channel and has not been used before (S5).
-pub(crate) fn code_proved(otp: &Otp, proof: CodeProof, steps: Steps, mailed: bool) -> bool {
+pub(crate) fn code_proved(otp: &Otp, proof: CodeProof, steps: TotpWindow, mailed: bool) -> bool {
     match (&otp.channel, proof) {
         (Channel::Authenticator { last_step, .. }, CodeProof::Step(Some(step))) => {
             let spent = otp.spent_steps.as_ref();
@@ -201,7 +209,7 @@ fn count_code_failure(state: &mut State, mut account: Account, method: Method) {
 
 /// Rewrites an account unchanged, to take as long as counting a failure. Otherwise the response
 /// time would reveal whether the password was right (S23).
-fn work_as_much(state: &mut State, login: &Login) {
+fn equalise_timing(state: &mut State, login: &Login) {
     let own = login.subject.account().and_then(|id| state.account(id));
     let account = own.or_else(|| state.accounts().next()).cloned();
     if let (Method::Otp, Some(account)) = (login.option.method(), account) {
@@ -209,7 +217,7 @@ fn work_as_much(state: &mut State, login: &Login) {
     }
 }
 
-fn note_success(mut account: Account, login: &Login, proof: &Proof, now: UnixMs) -> Account {
+fn record_success(mut account: Account, login: &Login, proof: &Proof, now: UnixMs) -> Account {
     let attempts = account.attempts_mut(login.option.method());
     attempts.succeed(login.address, now);
     if let (Some(otp), Proof::Code(proof)) = (&mut account.otp, proof) {
@@ -239,15 +247,15 @@ fn issue(
     };
     let ends_at = session.closes.min(now.plus(state.policy.token_life_ms));
     let functions = match (session.business_functions_open, portal) {
-        (true, _) => Functions::Open,
-        (false, Portal::Ccms) => Functions::NotAvailable,
-        (false, Portal::Dms) => Functions::Completed,
+        (true, _) => BusinessFunctions::Open,
+        (false, Portal::Ccms) => BusinessFunctions::NotAvailable,
+        (false, Portal::Dms) => BusinessFunctions::Completed,
     };
-    let tests = match session.purpose {
+    let is_test_session = match session.purpose {
         Purpose::Business => false,
         Purpose::ConnectivityTest | Purpose::Drill => true,
     };
-    state.short.tokens.issue(Token {
+    state.short_lived.tokens.issue(Token {
         id: *id,
         account: account.id.clone(),
         participant: account.participant.clone(),
@@ -266,11 +274,11 @@ fn issue(
         idle_until: now.plus(state.policy.token_idle_ms),
     });
     if planted::take(Fault::DivergentToken) {
-        state.short.tokens.touch(id, ends_at);
+        state.short_lived.tokens.touch(id, ends_at);
     }
     let event = crate::auth::institution::with_option(event, login.option);
     let mut effect = Effect::done(
-        Answer::TokenIssued(Box::new(Issued {
+        Answer::TokenIssued(Box::new(IssuedToken {
             account: account.id.clone(),
             participant: account.participant.clone(),
             class: account.class,
@@ -286,8 +294,8 @@ fn issue(
         event,
     )
     .with_secret();
-    if tests && !planted::is(Fault::MissingCompletionRecord) {
-        let completed = Event::of(Kind::ConnectivityCompleted, account)
+    if is_test_session && !planted::is(Fault::MissingCompletionRecord) {
+        let completed = Event::for_account(Kind::ConnectivityCompleted, account)
             .by(&account.id)
             .at(portal, method);
         effect.events.push(completed);

@@ -1,8 +1,8 @@
 //! Collects operators' approvals of go-live and login method changes, and applies them.
 
 use super::{
-    Change, Command, ENROLMENTS_MAX, Enrolment, GoLive, Migration, PROPOSALS_MAX, Proposal,
-    REFERENCE_BYTES_MAX, Subject, Switch, Terms, Topic,
+    Change, Command, ENROLMENTS_MAX, Enrolment, GoLive, Migration, PROPOSALS_MAX, ParticipantTerms,
+    Proposal, REFERENCE_BYTES_MAX, Subject, Switch, Topic,
 };
 use crate::access::approval;
 use crate::apply::outcome::{Answer, Rejection};
@@ -18,7 +18,7 @@ use crate::topology::cluster;
 
 pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command) -> Effect {
     match command {
-        Command::Say { change, reason } => say(state, context, change, reason),
+        Command::Say { change, reason } => approve(state, context, change, reason),
         Command::Enrol {
             participant,
             session,
@@ -27,7 +27,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
     }
 }
 
-fn said(change: &Change, reason: &str, zone: &Zone) -> String {
+fn describe(change: &Change, reason: &str, zone: &Zone) -> String {
     let what = match change {
         Change::Schedule { date } => format!("go-live on {date}"),
         Change::Approve { date, reference } => format!("go-live on {date} approved: {reference}"),
@@ -51,9 +51,9 @@ fn said(change: &Change, reason: &str, zone: &Zone) -> String {
 }
 
 /// Records an operator's approval, and applies the change once there are enough.
-fn say(state: &mut State, context: &Context<'_>, change: &Change, reason: &str) -> Effect {
+fn approve(state: &mut State, context: &Context<'_>, change: &Change, reason: &str) -> Effect {
     let mut event =
-        Event::new(Kind::MigrationProposed).detail(said(change, reason, &state.calendar.zone));
+        Event::new(Kind::MigrationProposed).detail(describe(change, reason, &state.calendar.zone));
     match change {
         Change::Switch {
             of: Subject::Participant(id),
@@ -69,17 +69,19 @@ fn say(state: &mut State, context: &Context<'_>, change: &Change, reason: &str) 
         | Change::Withdraw => {}
     }
     let now = context.now;
-    let judged = cluster::may_set(state, context)
-        .and_then(|()| reason_fits(reason))
-        .and_then(|()| judge(state, now, change))
-        .and_then(|()| approval::given(state, context, &approval::Act::Migration(change.clone())));
-    let (operator, approval) = match judged {
+    let validated = cluster::may_set(state, context)
+        .and_then(|()| validate_reason(reason))
+        .and_then(|()| validate_change(state, now, change))
+        .and_then(|()| {
+            approval::current_approval(state, context, &approval::Act::Migration(change.clone()))
+        });
+    let (operator, approval) = match validated {
         Ok(given) => given,
         Err(rejection) => return Effect::rejected(rejection, event),
     };
     let topic = change.topic();
     // Approving a different change on the same topic restarts the count.
-    let mut by = alike(state, &topic, change, now);
+    let mut by = matching_approvals(state, &topic, change, now);
     by.insert(operator, approval);
     let have = u32::try_from(by.len()).unwrap_or(u32::MAX);
     let need = state.policy.approvals;
@@ -94,49 +96,56 @@ fn say(state: &mut State, context: &Context<'_>, change: &Change, reason: &str) 
             topic,
             change: change.clone(),
             by,
-            ends_at: now.plus(approval::LIFE_MS_MAX),
+            ends_at: now.plus(approval::TTL_MS_MAX),
         });
         return effect;
     }
     state.proposals.remove(&topic);
-    carry_out(state, now, change);
+    apply_change(state, now, change);
     let act = approval::Act::Migration(change.clone()).digest();
     let mut done = Event::new(change.kind())
-        .detail(said(change, reason, &state.calendar.zone))
+        .detail(describe(change, reason, &state.calendar.zone))
         .approved(act);
-    if let Some(asked) = effect.events.first() {
-        done.participant.clone_from(&asked.participant);
+    if let Some(approval_event) = effect.events.first() {
+        done.participant.clone_from(&approval_event.participant);
     }
     effect.events.push(done);
     effect
 }
 
-fn bad(problem: impl Into<String>) -> Rejection {
+fn invalid(problem: impl Into<String>) -> Rejection {
     Rejection::BadValues(vec![problem.into()])
 }
 
-fn reason_fits(reason: &str) -> Result<(), Rejection> {
+fn validate_reason(reason: &str) -> Result<(), Rejection> {
     if (1..=REASON_BYTES_MAX).contains(&reason.len()) {
         return Ok(());
     }
-    Err(bad(format!("a reason has 1 to {REASON_BYTES_MAX} bytes")))
+    Err(invalid(format!(
+        "a reason has 1 to {REASON_BYTES_MAX} bytes"
+    )))
 }
 
 /// Returns the still valid approvals of exactly this change.
-fn alike(state: &State, topic: &Topic, change: &Change, now: UnixMs) -> approval::By {
+fn matching_approvals(
+    state: &State,
+    topic: &Topic,
+    change: &Change,
+    now: UnixMs,
+) -> approval::ApprovalMap {
     let same = state
         .proposals
         .get(topic, now)
         .filter(|proposal| proposal.change == *change);
-    same.map(|proposal| approval::counted(state, now, &proposal.by))
+    same.map(|proposal| approval::still_valid(state, now, &proposal.by))
         .unwrap_or_default()
 }
 
 /// Checks that the change is valid in the current state.
-fn judge(state: &State, now: UnixMs, change: &Change) -> Result<(), Rejection> {
+fn validate_change(state: &State, now: UnixMs, change: &Change) -> Result<(), Rejection> {
     let (planned, zone) = (state.migration.go_live.as_ref(), &state.calendar.zone);
     match (change, planned) {
-        (Change::Schedule { date }, None) => to_come(*date, now, zone),
+        (Change::Schedule { date }, None) => require_future_date(*date, now, zone),
         (Change::Schedule { .. }, Some(planned)) => {
             Err(Rejection::GoLiveScheduled { date: planned.date })
         }
@@ -144,16 +153,16 @@ fn judge(state: &State, now: UnixMs, change: &Change) -> Result<(), Rejection> {
             Err(Rejection::NoGoLive)
         }
         (Change::Approve { date, reference }, Some(planned)) => {
-            approvable(planned, *date, reference, now, zone)
+            validate_regulator_approval(planned, *date, reference, now, zone)
         }
         (Change::Postpone { date }, Some(planned)) if planned.date == *date => {
             Err(Rejection::AlreadySo)
         }
-        (Change::Postpone { date }, Some(_)) => to_come(*date, now, zone),
+        (Change::Postpone { date }, Some(_)) => require_future_date(*date, now, zone),
         (Change::Withdraw, Some(_)) => Ok(()),
         (Change::Switch { of, method, switch }, _) => {
-            let kept = kept(state, of, *method)?;
-            if kept.is_so(*switch, now) {
+            let current_switch = current_switch(state, of, *method)?;
+            if current_switch.already_equals(*switch, now) {
                 return Err(Rejection::AlreadySo);
             }
             Ok(())
@@ -162,11 +171,11 @@ fn judge(state: &State, now: UnixMs, change: &Change) -> Result<(), Rejection> {
 }
 
 /// Rejects a date that has already begun, because go-live starts at midnight.
-fn to_come(date: Day, now: UnixMs, zone: &Zone) -> Result<(), Rejection> {
+fn require_future_date(date: Day, now: UnixMs, zone: &Zone) -> Result<(), Rejection> {
     if zone.start_of(date).is_some_and(|start| now < start) {
         return Ok(());
     }
-    Err(bad(format!(
+    Err(invalid(format!(
         "go-live begins at 00:00 of its day, and {} has begun: choose a later one",
         date.long()
     )))
@@ -174,7 +183,7 @@ fn to_come(date: Day, now: UnixMs, zone: &Zone) -> Result<(), Rejection> {
 
 /// Validates the regulator's approval. It must be for the planned date and arrive before that day
 /// begins, so that cards are never disabled in the middle of a day.
-fn approvable(
+fn validate_regulator_approval(
     planned: &GoLive,
     date: Day,
     reference: &str,
@@ -186,19 +195,19 @@ fn approvable(
     }
     if !(1..=REFERENCE_BYTES_MAX).contains(&reference.len()) {
         let problem = format!("the approval's reference has 1 to {REFERENCE_BYTES_MAX} bytes");
-        return Err(bad(problem));
+        return Err(invalid(problem));
     }
     if planned.approval.as_deref() == Some(reference) {
         return Err(Rejection::AlreadySo);
     }
-    to_come(date, now, zone)
+    require_future_date(date, now, zone)
 }
 
 /// Returns the method's current setting.
-fn kept(state: &State, of: &Subject, method: Method) -> Result<Switch, Rejection> {
+fn current_switch(state: &State, of: &Subject, method: Method) -> Result<Switch, Rejection> {
     match (of, method) {
         (Subject::Service, Method::Otp) => Ok(state.migration.otp),
-        (Subject::Service, Method::Smartcard) => Err(bad(
+        (Subject::Service, Method::Smartcard) => Err(invalid(
             "the smartcard goes off for everybody by an approved go-live, and by nothing else",
         )),
         (Subject::Participant(id), method) => {
@@ -209,7 +218,7 @@ fn kept(state: &State, of: &Subject, method: Method) -> Result<Switch, Rejection
     }
 }
 
-fn carry_out(state: &mut State, now: UnixMs, change: &Change) {
+fn apply_change(state: &mut State, now: UnixMs, change: &Change) {
     let mut migration = Migration::clone(&state.migration);
     match change {
         // A new date needs a new approval from the regulator.
@@ -227,7 +236,7 @@ fn carry_out(state: &mut State, now: UnixMs, change: &Change) {
         }
         Change::Withdraw => migration.go_live = None,
         Change::Switch { of, method, switch } => {
-            let switch = switch.carried_out(now);
+            let switch = switch.to_stored(now);
             match of {
                 Subject::Service => migration.otp = switch,
                 Subject::Participant(id) => {
@@ -241,9 +250,9 @@ fn carry_out(state: &mut State, now: UnixMs, change: &Change) {
     state.migration = Digested::new(migration);
 }
 
-fn terms(state: &State, participant: &ParticipantId) -> Terms {
+fn terms(state: &State, participant: &ParticipantId) -> ParticipantTerms {
     let terms = state.terms(participant).cloned();
-    terms.unwrap_or_else(|| Terms::new(participant.clone()))
+    terms.unwrap_or_else(|| ParticipantTerms::new(participant.clone()))
 }
 
 fn enrol(

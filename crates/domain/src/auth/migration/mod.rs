@@ -63,7 +63,7 @@ impl Switch {
     }
 
     /// Returns the form in which the setting is stored.
-    pub(crate) fn carried_out(self, now: UnixMs) -> Self {
+    pub(crate) fn to_stored(self, now: UnixMs) -> Self {
         match self {
             Self::Off => Self::OffFrom(now),
             Self::On | Self::OffFrom(_) | Self::OnFrom(_) => self,
@@ -71,11 +71,11 @@ impl Switch {
     }
 
     /// Whether applying `requested` at `now` would change nothing.
-    pub(crate) fn is_so(self, asked: Self, now: UnixMs) -> bool {
-        match (asked, self) {
+    pub(crate) fn already_equals(self, requested: Self, now: UnixMs) -> bool {
+        match (requested, self) {
             (Self::Off, Self::OffFrom(from)) => from <= now,
             (Self::On, Self::OnFrom(from)) => from <= now,
-            (asked, kept) => asked == kept,
+            (requested, kept) => requested == kept,
         }
     }
 }
@@ -158,7 +158,7 @@ impl Migration {
 
 /// A participant's login method settings and session enrolments.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Terms {
+pub struct ParticipantTerms {
     /// The participant's id.
     pub participant: ParticipantId,
     /// The participant's login method settings.
@@ -167,7 +167,7 @@ pub struct Terms {
     pub enrolled: BTreeSet<SessionId>,
 }
 
-impl Record for Terms {
+impl Record for ParticipantTerms {
     type Key = ParticipantId;
     const TABLE: &'static str = "terms";
     fn key(&self) -> ParticipantId {
@@ -175,7 +175,7 @@ impl Record for Terms {
     }
 }
 
-impl Terms {
+impl ParticipantTerms {
     /// Returns the defaults: both methods enabled, and no enrolments.
     #[must_use]
     pub fn new(participant: ParticipantId) -> Self {
@@ -271,7 +271,7 @@ pub struct Proposal {
     /// The proposed change.
     pub change: Change,
     /// The signed approvals so far.
-    pub by: approval::By,
+    pub by: approval::ApprovalMap,
     /// When the proposal expires.
     pub ends_at: UnixMs,
 }

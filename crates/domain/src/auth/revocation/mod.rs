@@ -28,7 +28,7 @@ pub use crate::primitives::card_number::SERIAL_BYTES_MAX;
 use crate::primitives::digest::Digest;
 use crate::primitives::table::Record;
 use crate::primitives::time::UnixMs;
-use crate::schedule::session::{self, Whose};
+use crate::schedule::session::{self, AccessTarget};
 use crate::state::State;
 
 /// Maximum number of lists on a line, including those of former authorities.
@@ -203,7 +203,7 @@ impl List {
     #[must_use]
     pub fn is_superseded(&self, state: &State, now: UnixMs) -> bool {
         self.next_update <= now
-            && of_issuer(state, self.issuer.id).any(|other| {
+            && issuer_lists(state, self.issuer.id).any(|other| {
                 let partition = other.partition.as_ref();
                 now < other.next_update
                     && other.this_update > self.this_update
@@ -214,7 +214,10 @@ impl List {
     /// Returns the stored list with the same issuer and partition, if any.
     #[must_use]
     pub fn counterpart<'a>(&self, state: &'a State) -> Option<&'a Self> {
-        state.revocations.get(&self.key()).map(|kept| &kept.list)
+        state
+            .revocations
+            .get(&self.key())
+            .map(|stored| &stored.list)
     }
 
     pub(crate) fn is_newer_than(&self, other: &Self) -> bool {
@@ -258,14 +261,14 @@ impl List {
 
 /// A revocation list as stored in a line's state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Kept {
+pub struct StoredList {
     /// The revocation list.
     pub list: List,
     /// Whether the list survives rollover. Only a list that was set on a branch does not.
     pub carry: Carry,
 }
 
-impl Record for Kept {
+impl Record for StoredList {
     type Key = (IssuerId, Option<Digest>);
     const TABLE: &'static str = "revocations";
     fn key(&self) -> ListKey {
@@ -289,9 +292,9 @@ pub fn bytes_in(command: &Command) -> usize {
 }
 
 /// The line's lists of one issuer. A complete list comes before the partitions.
-pub fn of_issuer(state: &State, issuer: IssuerId) -> impl Iterator<Item = &List> {
+pub fn issuer_lists(state: &State, issuer: IssuerId) -> impl Iterator<Item = &List> {
     let from = state.revocations.iter_from(&(issuer, None));
-    from.map(|kept| &kept.list)
+    from.map(|stored| &stored.list)
         .take_while(move |list| list.issuer.id == issuer)
 }
 
@@ -302,7 +305,7 @@ pub fn of_issuer(state: &State, issuer: IssuerId) -> impl Iterator<Item = &List>
 /// the policy requires lists.
 pub fn admit(state: &State, issuer: &IssuerId, now: UnixMs) -> Result<(), Rejection> {
     let policy = state.policy();
-    if of_issuer(state, *issuer).any(|list| now < list.usable_until(policy)) {
+    if issuer_lists(state, *issuer).any(|list| now < list.usable_until(policy)) {
         return Ok(());
     }
     let first = state.revocation_list(issuer);
@@ -320,7 +323,7 @@ pub fn admit(state: &State, issuer: &IssuerId, now: UnixMs) -> Result<(), Reject
 /// `Revoked` or `AuthorityRevoked`.
 pub fn check_chain(state: &State, chain: &[Certificate]) -> Result<(), CardRejection> {
     let revoked = chain.iter().position(|shown| {
-        let mut lists = of_issuer(state, shown.issuer).chain(held(state));
+        let mut lists = issuer_lists(state, shown.issuer).chain(lists_on_hold(state));
         lists.any(|list| list.revokes(shown))
     });
     match revoked {
@@ -334,14 +337,14 @@ pub fn check_chain(state: &State, chain: &[Certificate]) -> Result<(), CardRejec
 pub(crate) fn overdue(state: &State, shown: Option<&CardProof>, now: UnixMs) -> Option<Rejection> {
     let mut chain = shown.into_iter().flat_map(|shown| &shown.chain);
     chain.find_map(|shown| {
-        let lists = of_issuer(state, shown.issuer);
+        let lists = issuer_lists(state, shown.issuer);
         shown.check_lists_current(lists, state.policy(), now).err()
     })
 }
 
 /// Returns the lists from discarded branches that an automatic rollover put on hold.
-fn held(state: &State) -> impl Iterator<Item = &List> {
-    let hold = state.holds.get(&Whose::Cards);
+fn lists_on_hold(state: &State) -> impl Iterator<Item = &List> {
+    let hold = state.holds.get(&AccessTarget::Cards);
     let sessions = hold.into_iter().flat_map(|hold| &hold.items);
     sessions
         .filter_map(|(session, _)| state.plan(session)?.sealed.as_ref()?.evidence.as_ref())
@@ -349,8 +352,8 @@ fn held(state: &State) -> impl Iterator<Item = &List> {
 }
 
 /// Returns the lists that were set on this branch. Empty on the main line.
-pub fn of_branch(state: &State) -> impl Iterator<Item = &List> {
-    let kept = state.revocations.iter();
-    let own = kept.filter(|kept| kept.carry == Carry::DiscardedAtRollover);
-    own.map(|kept| &kept.list)
+pub fn branch_lists(state: &State) -> impl Iterator<Item = &List> {
+    let stored = state.revocations.iter();
+    let own = stored.filter(|stored| stored.carry == Carry::DiscardedAtRollover);
+    own.map(|stored| &stored.list)
 }

@@ -1,14 +1,15 @@
 //! Applies `SetRevocationList`: a newer list replaces the one of the same issuer and partition.
 
 use super::{
-    BRANCH_BYTES_MAX, Kept, LINE_REVOKED_MAX, LISTS_MAX, LISTS_MAX_V1, List, NAME_LETTERS_MAX,
-    POINT_NAMES_MAX, REVOKED_MAX, REVOKED_MAX_V1, SERIAL_BYTES_MAX, Serial, of_branch,
+    BRANCH_BYTES_MAX, LINE_REVOKED_MAX, LISTS_MAX, LISTS_MAX_V1, List, NAME_LETTERS_MAX,
+    POINT_NAMES_MAX, REVOKED_MAX, REVOKED_MAX_V1, SERIAL_BYTES_MAX, Serial, StoredList,
+    branch_lists,
 };
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::rules;
 use crate::apply::{Context, Effect};
-use crate::audit::{Event, Kind, Repeat};
+use crate::audit::{Event, Kind, RepeatReason};
 use crate::line::Carry;
 use crate::primitives::time::UnixMs;
 use crate::state::State;
@@ -28,11 +29,11 @@ pub(crate) fn set(state: &mut State, context: &Context<'_>, list: &List) -> Effe
         return Effect::rejected(rejection, event);
     }
     let carry = state.header.line.carry();
-    state.revocations.set(Kept {
+    state.revocations.set(StoredList {
         list: list.clone(),
         carry,
     });
-    let repeat = (carry == Carry::DiscardedAtRollover).then_some(Repeat::RevocationList);
+    let repeat = (carry == Carry::DiscardedAtRollover).then_some(RepeatReason::RevocationList);
     Effect::done(Answer::Nothing, event.repeat(repeat))
 }
 
@@ -55,10 +56,10 @@ fn may_set(state: &State, context: &Context<'_>, list: &List) -> Result<(), Reje
 /// `AlreadySo`, `RevocationListOlder`, or `BadValues` for its dates or its size.
 pub fn check_update(state: &State, now: UnixMs, list: &List) -> Result<(), Rejection> {
     match list.counterpart(state) {
-        Some(held) if held == list => return Err(Rejection::AlreadySo),
-        Some(held) if !list.is_newer_than(held) => {
+        Some(stored) if stored == list => return Err(Rejection::AlreadySo),
+        Some(stored) if !list.is_newer_than(stored) => {
             return Err(Rejection::RevocationListOlder {
-                number: held.number,
+                number: stored.number,
             });
         }
         Some(_) | None => {}
@@ -119,7 +120,7 @@ fn problems(state: &State, now: UnixMs, list: &List) -> Vec<String> {
 }
 
 fn size_problem_v1(state: &State, list: &List) -> Option<String> {
-    let others = of_branch(state).filter(|other| other.issuer.id != list.issuer.id);
+    let others = branch_lists(state).filter(|other| other.issuer.id != list.issuer.id);
     let others: usize = others.map(|other| other.serials.len()).sum();
     (list.serials.len() + others > REVOKED_MAX_V1).then(|| {
         format!(
@@ -139,7 +140,10 @@ fn size_problem(state: &State, list: &List) -> Option<String> {
              {BRANCH_BYTES_MAX} bytes; ask the authority for partitioned lists"
         ));
     }
-    let on_branch: usize = of_branch(state).filter(stays).map(List::encoded_size).sum();
+    let on_branch: usize = branch_lists(state)
+        .filter(stays)
+        .map(List::encoded_size)
+        .sum();
     if bytes + on_branch > BRANCH_BYTES_MAX {
         return Some(format!(
             "the lists set on this branch would exceed {BRANCH_BYTES_MAX} bytes; set it on the \

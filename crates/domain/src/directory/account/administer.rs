@@ -7,7 +7,7 @@ use super::{Account, By, Class, Command, Status, import, review};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
-use crate::audit::{Event, Kind, Repeat};
+use crate::audit::{Event, Kind, RepeatReason};
 use crate::auth::change;
 use crate::auth::factor::{Method, Sealed};
 use crate::auth::initiation::Activation;
@@ -27,19 +27,19 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             participants,
             accounts,
             part,
-        } => import::carry_out(state, context, participants, accounts, part.as_ref()),
+        } => import::import_part(state, context, participants, accounts, part.as_ref()),
         Command::Suspend {
             account,
             token,
             reason,
         } => {
             let event = Event::new(Kind::AccountSuspended);
-            match administer(state, context, account, token.as_ref()) {
+            match authorise_target(state, context, account, token.as_ref()) {
                 Ok((account, by)) => {
                     let effect = suspend(state, context, account, by.clone(), reason);
-                    review::note(state, context, &by, effect)
+                    review::add_for_review(state, context, &by, effect)
                 }
-                Err(rejection) => refused(rejection, event, account),
+                Err(rejection) => reject_for_account(rejection, event, account),
             }
         }
         Command::RevokeOtp { account, reason } => revoke_otp(state, context, account, reason),
@@ -47,12 +47,12 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             account,
             token,
             reason,
-        } => match administer(state, context, account, token.as_ref()) {
+        } => match authorise_target(state, context, account, token.as_ref()) {
             Ok((account, by)) => {
                 let effect = revoke_card(state, context, account, &by, reason);
-                review::note(state, context, &by, effect)
+                review::add_for_review(state, context, &by, effect)
             }
-            Err(rejection) => refused(rejection, Event::new(Kind::CardRevoked), account),
+            Err(rejection) => reject_for_account(rejection, Event::new(Kind::CardRevoked), account),
         },
         Command::DisableMethod {
             account,
@@ -60,14 +60,14 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             method,
             from,
             reason,
-        } => match administer(state, context, account, token.as_ref()) {
+        } => match authorise_target(state, context, account, token.as_ref()) {
             Ok((account, by)) => {
                 let switch = from.map_or(Switch::Off, Switch::OffFrom);
                 let effect =
                     disable_method(state, context, account, &by, (*method, switch), reason);
-                review::note(state, context, &by, effect)
+                review::add_for_review(state, context, &by, effect)
             }
-            Err(rejection) => refused(rejection, Event::new(Kind::MethodsSet), account),
+            Err(rejection) => reject_for_account(rejection, Event::new(Kind::MethodsSet), account),
         },
         Command::SetTitle {
             account,
@@ -75,16 +75,18 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             title,
             seen,
         } => {
-            let target = administer(state, context, account, token.as_ref())
-                .and_then(|found| looked_after(state, found, &[]))
-                .and_then(|found| open_for_people(state, context).map(|()| found))
+            let target = authorise_target(state, context, account, token.as_ref())
+                .and_then(|found| check_operator_scope(state, found, &[]))
+                .and_then(|found| check_may_grant_access(state, context).map(|()| found))
                 .and_then(|found| match seen {
                     Some(seen) if *seen != found.0.etag() => Err(Rejection::ChangedSince),
                     Some(_) | None => Ok(found),
                 });
             match target {
                 Ok((account, by)) => set_title(state, account, &by, title),
-                Err(rejection) => refused(rejection, Event::new(Kind::AccountRenamed), account),
+                Err(rejection) => {
+                    reject_for_account(rejection, Event::new(Kind::AccountRenamed), account)
+                }
             }
         }
         Command::SetParticipant {
@@ -98,20 +100,20 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             code,
         } => {
             let event = Event::new(Kind::ActivationIssued);
-            let target = administer(state, context, account, token.as_ref())
+            let target = authorise_target(state, context, account, token.as_ref())
                 .and_then(|found| {
                     let email = found.0.email.clone();
-                    let held = email
+                    let restricted = email
                         .as_ref()
-                        .map_or(&[][..], |email| email.held(context.now));
-                    looked_after(state, found, held)
+                        .map_or(&[][..], |email| email.restricted_people(context.now));
+                    check_operator_scope(state, found, restricted)
                 })
-                .and_then(|found| open_for_people(state, context).map(|()| found));
+                .and_then(|found| check_may_grant_access(state, context).map(|()| found));
             match target {
                 Ok((account, by)) => {
                     issue_activation(state, context, &account, &by, token.as_ref(), code)
                 }
-                Err(rejection) => refused(rejection, event, account),
+                Err(rejection) => reject_for_account(rejection, event, account),
             }
         }
         Command::EndTokens {
@@ -119,15 +121,15 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             one,
             token,
             reason,
-        } => match administer(state, context, account, token.as_ref()) {
+        } => match authorise_target(state, context, account, token.as_ref()) {
             Ok((account, by)) => end_tokens(state, context, &account, &by, (one.as_ref(), reason)),
-            Err(rejection) => refused(rejection, Event::new(Kind::TokensEnded), account),
+            Err(rejection) => reject_for_account(rejection, Event::new(Kind::TokensEnded), account),
         },
         Command::Review { act, token } => review::review(state, context, *act, token.as_ref()),
     }
 }
 
-fn refused(rejection: Rejection, mut event: Event, account: &AccountId) -> Effect {
+fn reject_for_account(rejection: Rejection, mut event: Event, account: &AccountId) -> Effect {
     event.account = Some(account.clone());
     Effect::rejected(rejection, event)
 }
@@ -135,7 +137,7 @@ fn refused(rejection: Rejection, mut event: Event, account: &AccountId) -> Effec
 /// Returns the target account and the authorised actor. An operator may remove anyone's access. A
 /// delegated administrator may manage only its own participant's users (R9, R47), and cannot
 /// distinguish other accounts from missing ones.
-fn administer(
+fn authorise_target(
     state: &State,
     context: &Context<'_>,
     account: &AccountId,
@@ -145,18 +147,18 @@ fn administer(
         (Actor::Operator(operator), None) => {
             let account = state
                 .account(account)
-                .filter(|account| !state.gone(account))
+                .filter(|account| !state.is_deleted(account))
                 .ok_or(Rejection::NoSuchAccount)?;
             Ok((account.clone(), By::Operator(operator.clone())))
         }
         (Actor::FrontEnd(_), Some(token)) => {
-            let token = token::shown(state, context, token)?;
+            let token = token::presented(state, context, token)?;
             if token.class != Class::DelegatedAdmin {
                 return Err(Rejection::NotAllowed);
             }
             let account = state
                 .account(account)
-                .filter(|account| account.class == Class::User && !state.gone(account))
+                .filter(|account| account.class == Class::User && !state.is_deleted(account))
                 .filter(|account| account.participant == token.participant)
                 .ok_or(Rejection::OtherParticipant)?;
             Ok((account.clone(), By::Account(token.account.clone())))
@@ -174,14 +176,14 @@ fn administer(
 
 /// Rejects an operator who renames a user or grants access, unless the participant has no delegated
 /// administrator other than those in `excluded` (R9).
-fn looked_after(
+fn check_operator_scope(
     state: &State,
     found: (Account, By),
-    may_not: &[By],
+    excluded: &[By],
 ) -> Result<(Account, By), Rejection> {
     let (account, by) = found;
     match (&by, account.class) {
-        (By::Operator(_), Class::User) if state.has_admin(&account.participant, may_not) => {
+        (By::Operator(_), Class::User) if state.has_admin(&account.participant, excluded) => {
             Err(Rejection::LookedAfterByAdmins)
         }
         (By::Operator(_) | By::Account(_), Class::User | Class::DelegatedAdmin) => {
@@ -191,7 +193,7 @@ fn looked_after(
 }
 
 /// Granting access needs an open session or, for an operator, a main line that is not paused.
-fn open_for_people(state: &State, context: &Context<'_>) -> Result<(), Rejection> {
+fn check_may_grant_access(state: &State, context: &Context<'_>) -> Result<(), Rejection> {
     match context.actor {
         Actor::Operator(_) if state.header.line == LineId::Main => match &state.header.fence {
             Some(session) => Err(Rejection::BranchOpen {
@@ -216,7 +218,7 @@ fn suspend(
     by: By,
     reason: &str,
 ) -> Effect {
-    let event = Event::of(Kind::AccountSuspended, &account)
+    let event = Event::for_account(Kind::AccountSuspended, &account)
         .by(&by)
         .detail(reason);
     if !account.active() {
@@ -227,10 +229,10 @@ fn suspend(
         by,
     };
     account.taken_at = Some(context.now);
-    state.short.tokens.end_of(&account.id);
+    state.short_lived.tokens.end_for_account(&account.id);
     state.put_account(account);
     let carry = state.header.line.carry();
-    let repeat = (carry == Carry::DiscardedAtRollover).then_some(Repeat::Suspension);
+    let repeat = (carry == Carry::DiscardedAtRollover).then_some(RepeatReason::Suspension);
     Effect::done(Answer::Changed { carry }, event.repeat(repeat))
 }
 
@@ -241,22 +243,22 @@ fn revoke_otp(
     reason: &str,
 ) -> Effect {
     let event = Event::new(Kind::OtpRevoked);
-    let (mut account, by) = match administer(state, context, account, None) {
+    let (mut account, by) = match authorise_target(state, context, account, None) {
         Ok(found) => found,
-        Err(rejection) => return refused(rejection, event, account),
+        Err(rejection) => return reject_for_account(rejection, event, account),
     };
-    let event = Event::of(Kind::OtpRevoked, &account).detail(reason);
+    let event = Event::for_account(Kind::OtpRevoked, &account).detail(reason);
     if account.otp.is_none() {
         return Effect::rejected(Rejection::AlreadySo, event);
     }
     account.revoke_otp();
     account.taken_at = Some(context.now);
-    state.short.tokens.end_of(&account.id);
+    state.short_lived.tokens.end_for_account(&account.id);
     state.put_account(account);
     let carry = state.header.line.carry();
-    let repeat = (carry == Carry::DiscardedAtRollover).then_some(Repeat::OtpRevocation);
+    let repeat = (carry == Carry::DiscardedAtRollover).then_some(RepeatReason::OtpRevocation);
     let effect = Effect::done(Answer::Changed { carry }, event.repeat(repeat));
-    review::note(state, context, &by, effect)
+    review::add_for_review(state, context, &by, effect)
 }
 
 /// Ends one or all of the account's tokens. A review is needed only if a token was ended.
@@ -267,21 +269,21 @@ fn end_tokens(
     by: &By,
     (one, reason): (Option<&TokenId>, &str),
 ) -> Effect {
-    let tokens = &mut state.short.tokens;
+    let tokens = &mut state.short_lived.tokens;
     let count = match one {
-        None => tokens.end_of(&account.id),
+        None => tokens.end_for_account(&account.id),
         Some(one) => {
             let own = tokens.get(one, context.now);
             let own = own.is_some_and(|own| own.account == account.id);
             u32::from(own && tokens.end(one))
         }
     };
-    let mut event = Event::of(Kind::TokensEnded, account).by(by);
+    let mut event = Event::for_account(Kind::TokensEnded, account).by(by);
     event.detail = (!reason.is_empty()).then(|| reason.to_owned());
     let effect = Effect::done(Answer::TokensEnded { count }, event);
     match count {
         0 => effect,
-        _ => review::note(state, context, by, effect),
+        _ => review::add_for_review(state, context, by, effect),
     }
 }
 
@@ -292,17 +294,19 @@ fn revoke_card(
     by: &By,
     reason: &str,
 ) -> Effect {
-    let event = Event::of(Kind::CardRevoked, &account).by(by).detail(reason);
+    let event = Event::for_account(Kind::CardRevoked, &account)
+        .by(by)
+        .detail(reason);
     if account.card.take().is_none() {
         return Effect::rejected(Rejection::AlreadySo, event);
     }
     account.taken_at = Some(context.now);
     account.attempts.remove(&Method::Smartcard);
-    account.outdate_procedures();
-    state.short.tokens.end_of(&account.id);
+    account.invalidate_procedures();
+    state.short_lived.tokens.end_for_account(&account.id);
     state.put_account(account);
     let carry = state.header.line.carry();
-    let repeat = (carry == Carry::DiscardedAtRollover).then_some(Repeat::CardRevocation);
+    let repeat = (carry == Carry::DiscardedAtRollover).then_some(RepeatReason::CardRevocation);
     Effect::done(Answer::Changed { carry }, event.repeat(repeat))
 }
 
@@ -315,14 +319,18 @@ fn disable_method(
     (method, switch): (Method, Switch),
     reason: &str,
 ) -> Effect {
-    let mut event = Event::of(Kind::MethodsSet, &account).by(by);
+    let mut event = Event::for_account(Kind::MethodsSet, &account).by(by);
     event.method = Some(method);
     let when = match switch {
         Switch::OffFrom(at) => format!(" from {}", state.calendar.zone.format(at)),
         Switch::Off | Switch::On | Switch::OnFrom(_) => String::new(),
     };
     let event = event.detail(format!("{method:?} off{when}: {reason}"));
-    if account.methods.get(method).is_so(switch, context.now) {
+    if account
+        .methods
+        .get(method)
+        .already_equals(switch, context.now)
+    {
         return Effect::rejected(Rejection::AlreadySo, event);
     }
     // If the method is already off, a future start time would enable it again until then.
@@ -332,16 +340,16 @@ fn disable_method(
     {
         return Effect::rejected(Rejection::AlreadySo, event);
     }
-    account.methods.set(method, switch.carried_out(context.now));
+    account.methods.set(method, switch.to_stored(context.now));
     account.taken_at = Some(context.now);
     state.put_account(account);
     let carry = state.header.line.carry();
-    let repeat = (carry == Carry::DiscardedAtRollover).then_some(Repeat::MethodDisabled);
+    let repeat = (carry == Carry::DiscardedAtRollover).then_some(RepeatReason::MethodDisabled);
     Effect::done(Answer::Changed { carry }, event.repeat(repeat))
 }
 
 fn set_title(state: &mut State, mut account: Account, by: &By, title: &str) -> Effect {
-    let event = Event::of(Kind::AccountRenamed, &account).by(by);
+    let event = Event::for_account(Kind::AccountRenamed, &account).by(by);
     if account.title == title {
         return Effect::rejected(Rejection::AlreadySo, event);
     }
@@ -364,14 +372,16 @@ fn set_participant(
         return Effect::rejected(rejection, event);
     }
     let rejection = match (state.participants.get(&participant.id), new) {
-        (Some(there), true) if there.deleted() => Some(Rejection::ParticipantIdUsed),
+        (Some(existing), true) if existing.deleted() => Some(Rejection::ParticipantIdUsed),
         (Some(_), true) => Some(Rejection::AlreadySo),
         (None, false) => Some(Rejection::OtherParticipant),
-        (Some(there), false) if there.deleted() => Some(Rejection::OtherParticipant),
-        (Some(there), false) if seen.is_some_and(|seen| seen != there.etag()) => {
+        (Some(existing), false) if existing.deleted() => Some(Rejection::OtherParticipant),
+        (Some(existing), false) if seen.is_some_and(|seen| seen != existing.etag()) => {
             Some(Rejection::ChangedSince)
         }
-        (Some(there), false) if there.title == participant.title => Some(Rejection::AlreadySo),
+        (Some(existing), false) if existing.title == participant.title => {
+            Some(Rejection::AlreadySo)
+        }
         (Some(_), false) | (None, true) => None,
     };
     if let Some(rejection) = rejection {
@@ -379,9 +389,9 @@ fn set_participant(
     }
     let title = participant.title.clone();
     let firm = match state.participants.get(&participant.id) {
-        Some(there) => Participant {
+        Some(existing) => Participant {
             title,
-            ..there.clone()
+            ..existing.clone()
         },
         None => Participant::new(participant.id.clone(), title),
     };
@@ -398,7 +408,7 @@ fn issue_activation(
     token: Option<&TokenId>,
     code: &Sealed,
 ) -> Effect {
-    let event = Event::of(Kind::ActivationIssued, account).by(by);
+    let event = Event::for_account(Kind::ActivationIssued, account).by(by);
     if account.set_up().is_none() {
         return Effect::rejected(Rejection::AlreadyInitiated, event);
     }
@@ -406,10 +416,10 @@ fn issue_activation(
     match &account.email {
         None => return Effect::rejected(Rejection::NoEmail, event),
         // Otherwise one person could control both halves of the code (accounts.md, "Initiation").
-        Some(email) if email.held_for(by, now) && email.unproved => {
+        Some(email) if email.restricts(by, now) && email.unproved => {
             return Effect::rejected(Rejection::IssuerChoseEmail, event);
         }
-        Some(email) if email.held_for(by, now) => {
+        Some(email) if email.restricts(by, now) => {
             let until = email.codes_from;
             return Effect::rejected(Rejection::EmailJustChanged { until }, event);
         }
@@ -431,7 +441,7 @@ fn issue_activation(
     activation.serial = activation.serial.saturating_add(1);
     activation.issued_ends = ends_at;
     activation.tries = 0;
-    state.short.activations.set(activation);
+    state.short_lived.activations.set(activation);
     let carry = state.header.line.carry();
     Effect::done(Answer::HalfIssued { ends_at, carry }, event).with_secret()
 }

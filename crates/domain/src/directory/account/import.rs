@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::{By, Class, IMPORT_ROWS_MAX, Imported};
-use crate::access::approval::{self, Act, Pending};
+use crate::access::approval::{self, Act, PendingApproval};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
@@ -21,9 +21,9 @@ use crate::topology::cluster;
 /// Maximum log entries per import: about a million rows.
 pub const PARTS_MAX: usize = 2_048;
 /// Maximum total entries of all imports with an unexpired approval, partial or complete.
-pub const PARTS_LATELY_MAX: usize = 16 * PARTS_MAX;
+pub const PENDING_PARTS_MAX: usize = 16 * PARTS_MAX;
 /// Maximum conflicts listed in a rejection.
-const CONFLICTS_NAMED: usize = 20;
+const CONFLICTS_LISTED_MAX: usize = 20;
 
 /// An import as operators approve it: row counts, and the digest of each entry's rows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,7 +92,7 @@ pub struct Row<'a> {
 impl<'a> Row<'a> {
     /// Returns the row of an imported account.
     #[must_use]
-    pub fn of(account: &'a Imported) -> Self {
+    pub fn from_imported(account: &'a Imported) -> Self {
         Self {
             id: account.id.as_str(),
             participant: account.participant.as_str(),
@@ -160,28 +160,29 @@ pub(super) fn approve(state: &mut State, context: &Context<'_>, terms: &Terms) -
     let (firms, people) = (terms.participants, terms.accounts);
     let detail = format!("import {import}: {firms} participants, {people} accounts");
     let event = Event::new(Kind::ActApproved).detail(detail);
-    let judged = cluster::may_set(state, context).and_then(|()| judge(state, context, terms));
-    if let Err(rejection) = judged {
+    let checked =
+        cluster::may_set(state, context).and_then(|()| check_limits(state, context, terms));
+    if let Err(rejection) = checked {
         return Effect::rejected(rejection, event);
     }
     let about = about(&import);
-    let counted = match approval::note(state, context, about.clone(), terms.act()) {
+    let counted = match approval::record_approval(state, context, about.clone(), terms.act()) {
         Ok(counted) => counted,
         Err(rejection) => return Effect::rejected(rejection, event),
     };
     let (have, need) = (counted.have, counted.need);
     if have >= need {
-        state.pending.set(Pending {
+        state.pending.set(PendingApproval {
             about,
             act: terms.act(),
             by: counted.by,
-            ends_at: context.now.plus(approval::LIFE_MS_MAX),
+            ends_at: context.now.plus(approval::TTL_MS_MAX),
         });
     }
     Effect::done(Answer::Approved { have, need }, event)
 }
 
-fn judge(state: &State, context: &Context<'_>, terms: &Terms) -> Result<(), Rejection> {
+fn check_limits(state: &State, context: &Context<'_>, terms: &Terms) -> Result<(), Rejection> {
     if !(1..=PARTS_MAX).contains(&terms.parts.len()) {
         let problem = format!("an import has 1 to {PARTS_MAX} entries");
         return Err(Rejection::BadValues(vec![problem]));
@@ -193,7 +194,7 @@ fn judge(state: &State, context: &Context<'_>, terms: &Terms) -> Result<(), Reje
         };
         (waiting.about != about).then_some(other.parts.len())
     });
-    match others.sum::<usize>() + terms.parts.len() <= PARTS_LATELY_MAX {
+    match others.sum::<usize>() + terms.parts.len() <= PENDING_PARTS_MAX {
         true => Ok(()),
         false => Err(Rejection::TooMany),
     }
@@ -210,7 +211,7 @@ fn approved(
     let need = state.policy.approvals;
     let part = part.ok_or(Rejection::NotApproved { have: 0, need })?;
     let waiting = state.pending.get(&about(&part.import), context.now);
-    let by = waiting.map(|waiting| approval::counted(state, context.now, &waiting.by));
+    let by = waiting.map(|waiting| approval::still_valid(state, context.now, &waiting.by));
     let by: Vec<By> = by
         .into_iter()
         .flatten()
@@ -227,7 +228,11 @@ fn approved(
     let firms = participants
         .iter()
         .map(|firm| (firm.id.as_str(), firm.title.as_str()));
-    let rows = part_digest(firms, accounts.iter().map(Row::of), &part.verifiers);
+    let rows = part_digest(
+        firms,
+        accounts.iter().map(Row::from_imported),
+        &part.verifiers,
+    );
     let index = usize::try_from(part.index).unwrap_or(usize::MAX);
     match terms.parts.get(index) {
         Some(known) if *known == rows => Ok((terms.act().digest(), by)),
@@ -236,7 +241,7 @@ fn approved(
 }
 
 /// Imports an entry's rows atomically.
-pub(super) fn carry_out(
+pub(super) fn import_part(
     state: &mut State,
     context: &Context<'_>,
     participants: &[Participant],
@@ -288,8 +293,8 @@ fn conflicts(state: &State, participants: &[Participant], accounts: &[Imported])
     let mut cards = BTreeSet::new();
     let firms: BTreeSet<_> = participants.iter().map(|row| &row.id).collect();
     for firm in &firms {
-        let there = state.participants.get(*firm);
-        if there.is_some_and(Participant::deleted) {
+        let existing = state.participants.get(*firm);
+        if existing.is_some_and(Participant::deleted) {
             conflicts.push(format!(
                 "{firm}: the participant was deleted, and its id is used up"
             ));
@@ -309,7 +314,7 @@ fn conflicts(state: &State, participants: &[Participant], accounts: &[Imported])
         {
             conflicts.push(format!("{id}: the card {card} belongs to another account"));
         }
-        if conflicts.len() >= CONFLICTS_NAMED {
+        if conflicts.len() >= CONFLICTS_LISTED_MAX {
             break;
         }
     }

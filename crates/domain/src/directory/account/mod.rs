@@ -129,20 +129,20 @@ impl Email {
     /// After a change, this lasts for a waiting period, so that the old address can be warned. If
     /// the account was never initiated, there is no owner to warn, so it does not expire.
     #[must_use]
-    pub fn held_for(&self, by: &By, now: UnixMs) -> bool {
-        self.holds(now) && self.changed_by.contains(by)
+    pub fn restricts(&self, by: &By, now: UnixMs) -> bool {
+        self.restriction_active(now) && self.changed_by.contains(by)
     }
 
     /// Returns the people to whom `restricts` applies at `now`.
     #[must_use]
-    pub fn held(&self, now: UnixMs) -> &[By] {
-        match self.holds(now) {
+    pub fn restricted_people(&self, now: UnixMs) -> &[By] {
+        match self.restriction_active(now) {
             true => &self.changed_by,
             false => &[],
         }
     }
 
-    fn holds(&self, now: UnixMs) -> bool {
+    fn restriction_active(&self, now: UnixMs) -> bool {
         self.unproved || !self.gets_codes(now)
     }
 }
@@ -264,11 +264,11 @@ impl Account {
     pub(crate) fn revoke_otp(&mut self) {
         self.otp = None;
         self.attempts.remove(&Method::Otp);
-        self.outdate_procedures();
+        self.invalidate_procedures();
     }
 
     /// Invalidates logins and other procedures that are in progress for this account.
-    pub(crate) fn outdate_procedures(&mut self) {
+    pub(crate) fn invalidate_procedures(&mut self) {
         self.passwords_set = self.passwords_set.saturating_add(1);
     }
 

@@ -28,7 +28,7 @@ use crate::state::State;
 pub const REVIEWS_MAX: usize = 10_000;
 /// When the list is full, a participant with this many entries evicts its own, so that it cannot
 /// flush other participants' entries.
-pub const A_FIRMS_SHARE: usize = REVIEWS_MAX / 10;
+pub const PARTICIPANT_SHARE: usize = REVIEWS_MAX / 10;
 /// The retention time of an entry after its review.
 pub const KEPT_MS: u64 = 30 * 24 * 3_600_000;
 
@@ -77,7 +77,7 @@ pub struct Review {
 impl Review {
     /// Whether the target is a user of `firm`, whose delegated administrators may then review.
     #[must_use]
-    pub fn is_of_user_of(&self, firm: &ParticipantId) -> bool {
+    pub fn concerns_user_of(&self, firm: &ParticipantId) -> bool {
         self.participant.as_ref() == Some(firm) && self.class == Some(Class::User)
     }
 
@@ -113,7 +113,7 @@ impl Expires for Review {
 
 /// Adds a successful removal to the review list, in the same log entry. The first event of `effect`
 /// must be the removal's own.
-pub(crate) fn note(
+pub(crate) fn add_for_review(
     state: &mut State,
     context: &Context<'_>,
     by: &By,
@@ -135,12 +135,12 @@ pub(crate) fn note(
         reviewed: None,
     };
     while state.reviews.len() >= REVIEWS_MAX {
-        let Some(gone) = make_room(state, review.participant.as_ref()) else {
+        let Some(evicted) = evict_one(state, review.participant.as_ref()) else {
             break;
         };
-        if gone.reviewed.is_none() {
+        if evicted.reviewed.is_none() {
             // Omit the current actor: the record's readers may belong to another participant.
-            let unreviewed = gone.event(Kind::ActUnreviewed, "; nobody reviewed it in time");
+            let unreviewed = evicted.event(Kind::ActUnreviewed, "; nobody reviewed it in time");
             effect.events.push(unreviewed);
         }
     }
@@ -149,15 +149,15 @@ pub(crate) fn note(
 }
 
 /// Evicts one entry to make room for a removal at `firm` (`None` if the target is a caller).
-fn make_room(state: &mut State, firm: Option<&ParticipantId>) -> Option<Arc<Review>> {
-    let alike = || {
+fn evict_one(state: &mut State, firm: Option<&ParticipantId>) -> Option<Arc<Review>> {
+    let same_participant = || {
         let all = state.reviews.iter();
         all.filter(|review| review.participant.as_ref() == firm)
     };
-    if alike().count() < A_FIRMS_SHARE {
+    if same_participant().count() < PARTICIPANT_SHARE {
         return state.reviews.remove_first();
     }
-    let first = alike()
+    let first = same_participant()
         .min_by_key(|review| (review.expires(), review.id))?
         .id;
     state.reviews.remove(&first)
@@ -177,7 +177,7 @@ pub(super) fn review(
     let found = state
         .reviews
         .get(&act, context.now)
-        .filter(|review| firm.is_none_or(|firm| review.is_of_user_of(&firm)));
+        .filter(|review| firm.is_none_or(|firm| review.concerns_user_of(&firm)));
     let Some(review) = found.cloned() else {
         return Effect::rejected(Rejection::NoSuchReview, event.by(&by));
     };
@@ -205,7 +205,7 @@ fn reviewer(
     match (context.actor, token) {
         (Actor::Operator(operator), None) => Ok((By::Operator(operator.clone()), None)),
         (Actor::FrontEnd(_), Some(token)) => {
-            let token = token::shown(state, context, token)?;
+            let token = token::presented(state, context, token)?;
             match token.class {
                 Class::DelegatedAdmin => {
                     let by = By::Account(token.account.clone());

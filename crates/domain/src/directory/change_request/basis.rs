@@ -9,7 +9,7 @@ use crate::primitives::id::AccountId;
 use crate::state::State;
 
 /// Hashes the current value of the fields that `act` changes. `None` for a new account.
-pub(super) fn of(state: &State, account: &AccountId, act: &Act) -> Option<Digest> {
+pub(super) fn current_digest(state: &State, account: &AccountId, act: &Act) -> Option<Digest> {
     let account = state.account(account)?;
     let part = match act {
         Act::Create(_) => return None,
@@ -50,6 +50,6 @@ pub(super) fn outdated(state: &State, request: &ChangeRequest) -> bool {
         | Act::AllowMethod(_) => taken_at.is_some_and(|at| request.made_at < at),
     };
     // Requests made by older versions have no basis.
-    let is = of(state, &request.account, &request.act);
-    taken || (request.basis.is_some() && request.basis != is)
+    let current = current_digest(state, &request.account, &request.act);
+    taken || (request.basis.is_some() && request.basis != current)
 }

@@ -2,7 +2,7 @@
 
 use super::{Act, ChangeRequest};
 use crate::apply::outcome::Rejection;
-use crate::audit::{Event, Repeat};
+use crate::audit::{Event, RepeatReason};
 use crate::auth::attempts::Attempts;
 use crate::auth::change::Reason;
 use crate::auth::factor::{Card, Method, Reset};
@@ -15,7 +15,7 @@ use crate::state::State;
 
 /// Checks that the change is possible and that `by` may take part in it. Runs on creation, and
 /// again for maker and checker on approval, because the account may have changed.
-pub(super) fn judge(
+pub(super) fn validate(
     state: &State,
     now: UnixMs,
     request: &ChangeRequest,
@@ -25,44 +25,44 @@ pub(super) fn judge(
         return Err(Rejection::NotAllowed);
     }
     if let Some(account) = request.act.new_account() {
-        return judge_new(state, account);
+        return validate_new_account(state, account);
     }
     let account = state
         .account(&request.account)
-        .filter(|account| !state.gone(account))
+        .filter(|account| !state.is_deleted(account))
         .ok_or(Rejection::NoSuchAccount)?;
-    let unless = |so: bool| match so {
+    let reject_if_unchanged = |unchanged: bool| match unchanged {
         true => Err(Rejection::AlreadySo),
         false => Ok(()),
     };
     match &request.act {
         Act::Create(_) | Act::Delete => {}
-        Act::Resume => unless(account.active())?,
+        Act::Resume => reject_if_unchanged(account.active())?,
         Act::Unlock(method) => {
             let failures = account.attempts.get(method);
-            unless(failures.is_none_or(Attempts::clear))?;
+            reject_if_unchanged(failures.is_none_or(Attempts::is_clear))?;
         }
         Act::SetEmail(address) => {
-            unless(
+            reject_if_unchanged(
                 account
                     .email
                     .as_ref()
                     .is_some_and(|email| email.address == *address),
             )?;
         }
-        Act::RegisterCard { number, .. } => card_free(state, number, Some(account))?,
+        Act::RegisterCard { number, .. } => check_card_unused(state, number, Some(account))?,
         Act::ResetPassword => may_reset(account, Reset::Password)?,
         Act::ResetChannel => may_reset(account, Reset::Channel)?,
         Act::AllowMethod(method) => {
-            let is = account.methods.get(*method);
-            unless(is.is_so(Switch::On, now))?;
+            let current = account.methods.get(*method);
+            reject_if_unchanged(current.already_equals(Switch::On, now))?;
         }
         Act::ResetBoth => {
             account.otp.as_ref().ok_or(Rejection::InitiationRequired)?;
         }
     }
     match &account.email {
-        Some(email) if request.act.resets() && email.held_for(by, now) => {
+        Some(email) if request.act.resets() && email.restricts(by, now) => {
             Err(Rejection::EmailJustChanged {
                 until: email.codes_from,
             })
@@ -71,12 +71,12 @@ pub(super) fn judge(
     }
 }
 
-fn judge_new(
+fn validate_new_account(
     state: &State,
     account: &crate::directory::account::Imported,
 ) -> Result<(), Rejection> {
     match state.account(&account.id) {
-        Some(there) if there.deleted() => return Err(Rejection::IdUsedBefore),
+        Some(existing) if existing.deleted() => return Err(Rejection::IdUsedBefore),
         Some(_) => return Err(Rejection::AccountExists),
         None => {}
     }
@@ -84,12 +84,12 @@ fn judge_new(
         return Err(Rejection::OtherParticipant);
     }
     match &account.card {
-        Some((number, _)) => card_free(state, number, None),
+        Some((number, _)) => check_card_unused(state, number, None),
         None => Ok(()),
     }
 }
 
-fn card_free(
+fn check_card_unused(
     state: &State,
     number: &CardNumber,
     account: Option<&Account>,
@@ -104,13 +104,13 @@ fn card_free(
 
 /// Checks a reset of one factor, during which the other factor authenticates the person. The
 /// account needs an e-mail address to receive the code.
-fn may_reset(account: &Account, what: Reset) -> Result<(), Rejection> {
+fn may_reset(account: &Account, factor: Reset) -> Result<(), Rejection> {
     let otp = account.otp.as_ref().ok_or(Rejection::InitiationRequired)?;
     if account.email.is_none() {
         return Err(Rejection::NoEmail);
     }
     match otp.reset {
-        Some(reset) if reset == what => Err(Rejection::AlreadySo),
+        Some(reset) if reset == factor => Err(Rejection::AlreadySo),
         Some(_) | None => Ok(()),
     }
 }
@@ -122,9 +122,9 @@ pub(super) fn carry_out(
     request: &ChangeRequest,
     checker: &By,
 ) -> Event {
-    let two = vec![request.maker.clone(), checker.clone()];
+    let maker_and_checker = vec![request.maker.clone(), checker.clone()];
     let account = match request.act.new_account() {
-        Some(account) => Some(account.clone().into_account(now, two.clone())),
+        Some(account) => Some(account.clone().into_account(now, maker_and_checker.clone())),
         None => state.account(&request.account).cloned(),
     };
     let event = Event::new(request.act.kind());
@@ -132,13 +132,13 @@ pub(super) fn carry_out(
         return event;
     };
     let repeat = repeat(state, request, &account);
-    let event = Event::of(request.act.kind(), &account).repeat(repeat);
+    let event = Event::for_account(request.act.kind(), &account).repeat(repeat);
     match &request.act {
         Act::Create(_) => {}
         Act::Resume => account.status = Status::Active,
         Act::Unlock(method) => account.attempts_mut(*method).unlock(now),
         Act::SetEmail(address) => {
-            let first = Email::first(address.clone(), now, two);
+            let first = Email::first(address.clone(), now, maker_and_checker);
             account.email = Some(match &account.email {
                 None => first,
                 Some(former) => Email {
@@ -148,8 +148,8 @@ pub(super) fn carry_out(
                 },
             });
             // Invalidate procedures that were started with the old address.
-            account.outdate_procedures();
-            state.short.activations.remove(&account.id);
+            account.invalidate_procedures();
+            state.short_lived.activations.remove(&account.id);
         }
         Act::RegisterCard { number, password } => {
             account.attempts.remove(&Method::Smartcard);
@@ -166,8 +166,8 @@ pub(super) fn carry_out(
     }
     if request.act.resets() || account.deleted() || matches!(request.act, Act::RegisterCard { .. })
     {
-        state.short.tokens.end_of(&account.id);
-        state.short.activations.remove(&account.id);
+        state.short_lived.tokens.end_for_account(&account.id);
+        state.short_lived.activations.remove(&account.id);
     }
     state.put_account(account);
     event.detail(request.reason.clone())
@@ -175,19 +175,19 @@ pub(super) fn carry_out(
 
 /// Returns the must-repeat item for a change on a branch that removes access, or replaces something
 /// that may be compromised.
-fn repeat(state: &State, request: &ChangeRequest, account: &Account) -> Option<Repeat> {
+fn repeat(state: &State, request: &ChangeRequest, account: &Account) -> Option<RepeatReason> {
     if state.header.line.carry() == Carry::CarriedForward {
         return None;
     }
     let was_lost = request.change_reason == Reason::LostOrCompromised;
     match &request.act {
-        Act::Delete => Some(Repeat::Deletion),
-        Act::ResetBoth => Some(Repeat::OtpRevocation),
-        Act::ResetPassword => was_lost.then_some(Repeat::PasswordReset),
-        Act::ResetChannel => was_lost.then_some(Repeat::ChannelReset),
+        Act::Delete => Some(RepeatReason::Deletion),
+        Act::ResetBoth => Some(RepeatReason::OtpRevocation),
+        Act::ResetPassword => was_lost.then_some(RepeatReason::PasswordReset),
+        Act::ResetChannel => was_lost.then_some(RepeatReason::ChannelReset),
         // A first address does not replace a compromised one.
         Act::SetEmail(_) => {
-            (was_lost && account.email.is_some()).then_some(Repeat::EmailCompromised)
+            (was_lost && account.email.is_some()).then_some(RepeatReason::EmailCompromised)
         }
         Act::Create(_)
         | Act::Resume
@@ -198,10 +198,10 @@ fn repeat(state: &State, request: &ChangeRequest, account: &Account) -> Option<R
 }
 
 /// Resets one factor. If the other is already reset, the account must be initiated again.
-fn reset(account: &mut Account, what: Reset) {
-    account.outdate_procedures();
+fn reset(account: &mut Account, factor: Reset) {
+    account.invalidate_procedures();
     match &mut account.otp {
-        Some(otp) if otp.reset.is_none() => otp.reset = Some(what),
+        Some(otp) if otp.reset.is_none() => otp.reset = Some(factor),
         Some(_) | None => account.revoke_otp(),
     }
 }

@@ -1,11 +1,11 @@
 //! Authorises and applies the creation, approval, rejection and withdrawal of change requests.
 
 use super::{
-    Act, ChangeRequest, Command, Decision, REASON_BYTES_MAX, REQUESTS_A_PARTICIPANT_MAX, basis,
+    Act, ChangeRequest, Command, Decision, REASON_BYTES_MAX, REQUESTS_PER_PARTICIPANT_MAX, basis,
     carry_out,
 };
 use crate::access::approval;
-use crate::access::registration::Holder;
+use crate::access::registration::CallerId;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
@@ -30,7 +30,7 @@ struct Person {
 impl Person {
     /// Checks that this person manages accounts of this participant and class (R9). A delegated
     /// administrator cannot distinguish other accounts from missing ones.
-    fn looks_after(
+    fn check_manages(
         &self,
         participant: &ParticipantId,
         class: Class,
@@ -64,7 +64,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             seen,
             ..
         } => {
-            let asked = NewRequest {
+            let new_request = NewRequest {
                 id: *id,
                 account,
                 act,
@@ -73,7 +73,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
                 change_reason: *change_reason,
                 seen: *seen,
             };
-            make(state, context.now, &person, &asked, event)
+            make(state, context.now, &person, &new_request, event)
         }
         Command::Approve { id, token } => {
             approve(state, context, &person, (id, token.as_ref()), event)
@@ -83,7 +83,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
                 reason: reason.clone(),
             };
             let found = found(state, context.now, &person, id).and_then(|request| {
-                reason_fits(reason)?;
+                check_reason_length(reason)?;
                 may_check(state, &person, &request)?;
                 Ok(request)
             });
@@ -123,7 +123,7 @@ fn person(
         }
         (Actor::FrontEnd(_), Some(token)) => {
             state.open_session(context.now)?;
-            let token = token::shown(state, context, token)?;
+            let token = token::presented(state, context, token)?;
             if token.class != Class::DelegatedAdmin {
                 return Err(Rejection::NotAllowed);
             }
@@ -158,12 +158,12 @@ fn make(
     state: &mut State,
     now: UnixMs,
     person: &Person,
-    asked: &NewRequest<'_>,
+    new_request: &NewRequest<'_>,
     event: Event,
 ) -> Effect {
-    let (participant, class) = match asked.act.new_account() {
+    let (participant, class) = match new_request.act.new_account() {
         Some(account) => (account.participant.clone(), account.class),
-        None => match state.account(asked.account) {
+        None => match state.account(new_request.account) {
             Some(account) => (account.participant.clone(), account.class),
             None if person.firm.is_some() => {
                 return Effect::rejected(Rejection::OtherParticipant, event);
@@ -171,30 +171,30 @@ fn make(
             None => return Effect::rejected(Rejection::NoSuchAccount, event),
         },
     };
-    if let Err(rejection) = person.looks_after(&participant, class, asked.act) {
+    if let Err(rejection) = person.check_manages(&participant, class, new_request.act) {
         return Effect::rejected(rejection, event);
     }
     let request = ChangeRequest {
-        id: asked.id,
-        account: asked.account.clone(),
+        id: new_request.id,
+        account: new_request.account.clone(),
         participant,
         class,
-        act: asked.act.clone(),
-        verifier: asked.verifier,
-        basis: basis::of(state, asked.account, asked.act),
-        reason: asked.reason.to_owned(),
-        change_reason: asked.change_reason,
+        act: new_request.act.clone(),
+        verifier: new_request.verifier,
+        basis: basis::current_digest(state, new_request.account, new_request.act),
+        reason: new_request.reason.to_owned(),
+        change_reason: new_request.change_reason,
         maker: person.by.clone(),
         made_at: now,
         expires_at: now.plus(state.policy.change_request_life_ms),
         decided: None,
     };
-    let event = about(event, &request);
-    let may = reason_fits(asked.reason)
-        .and_then(|()| verifier_named(&request))
-        .and_then(|()| fresh(state, now, &request, asked.seen))
-        .and_then(|()| carry_out::judge(state, now, &request, &person.by));
-    match may {
+    let event = describe_request(event, &request);
+    let checked = check_reason_length(new_request.reason)
+        .and_then(|()| check_verifier_digest(&request))
+        .and_then(|()| check_preconditions(state, now, &request, new_request.seen))
+        .and_then(|()| carry_out::validate(state, now, &request, &person.by));
+    match checked {
         Ok(()) => {
             state.change_requests.set(request);
             let carry = state.header.line.carry();
@@ -204,7 +204,7 @@ fn make(
     }
 }
 
-fn reason_fits(reason: &str) -> Result<(), Rejection> {
+fn check_reason_length(reason: &str) -> Result<(), Rejection> {
     if (1..=REASON_BYTES_MAX).contains(&reason.len()) {
         return Ok(());
     }
@@ -214,7 +214,7 @@ fn reason_fits(reason: &str) -> Result<(), Rejection> {
 
 /// Requires a verifier digest with a card, and only then. The checker must approve the verifier
 /// too, or the maker alone could choose the password (S25).
-fn verifier_named(request: &ChangeRequest) -> Result<(), Rejection> {
+fn check_verifier_digest(request: &ChangeRequest) -> Result<(), Rejection> {
     if request.act.brings_card() == request.verifier.is_some() {
         return Ok(());
     }
@@ -223,24 +223,26 @@ fn verifier_named(request: &ChangeRequest) -> Result<(), Rejection> {
 }
 
 /// Checks the participant's request limit, that the id is unused, and the account's etag.
-fn fresh(
+fn check_preconditions(
     state: &State,
     now: UnixMs,
     request: &ChangeRequest,
     seen: Option<Digest>,
 ) -> Result<(), Rejection> {
     let first = ChangeRequestId([0; 16]);
-    let of_firm = state.change_requests.of(&request.participant, first, now);
-    if of_firm.count() >= REQUESTS_A_PARTICIPANT_MAX {
+    let of_firm = state
+        .change_requests
+        .by_participant_from(&request.participant, first, now);
+    if of_firm.count() >= REQUESTS_PER_PARTICIPANT_MAX {
         return Err(Rejection::TooMany);
     }
     if state.change_requests.get(&request.id, now).is_some() {
         return Err(Rejection::AlreadySo);
     }
-    let is = state
+    let current_etag = state
         .account(&request.account)
         .map(crate::directory::account::Account::etag);
-    if seen.is_some() && seen != is {
+    if seen.is_some() && seen != current_etag {
         return Err(Rejection::ChangedSince);
     }
     Ok(())
@@ -283,16 +285,16 @@ fn may_check(state: &State, person: &Person, request: &ChangeRequest) -> Result<
 
 /// Whether the maker still has the right to make the request. An operator who has been registered
 /// again since, even with the same key, must make a new request.
-fn maker_stands(state: &State, request: &ChangeRequest) -> bool {
+fn maker_still_authorised(state: &State, request: &ChangeRequest) -> bool {
     match &request.maker {
         By::Account(id) => state.account(id).is_some_and(|account| {
             account.active()
-                && participant::lets_in(state, account)
+                && participant::allows_login(state, account)
                 && account.class == Class::DelegatedAdmin
                 && account.participant == request.participant
         }),
         By::Operator(id) => state
-            .registered(&Holder::Operator(id.clone()))
+            .registered(&CallerId::Operator(id.clone()))
             .is_some_and(|known| known.since <= request.made_at),
     }
 }
@@ -309,28 +311,28 @@ fn approve(
         Ok(request) => request,
         Err(rejection) => return Effect::rejected(rejection, event),
     };
-    let event = about(event, &request);
+    let event = describe_request(event, &request);
     if let Some((Decision::Approved, by, _)) = &request.decided
         && *by == person.by
     {
         let carry = state.header.line.carry();
         return Effect::done(Answer::Changed { carry }, event);
     }
-    let may = still_open(&request, now)
+    let checked = still_open(&request, now)
         .and_then(|()| may_check(state, person, &request))
-        .and_then(|()| match maker_stands(state, &request) {
+        .and_then(|()| match maker_still_authorised(state, &request) {
             true => Ok(()),
             false => Err(Rejection::MakerNotActive),
         })
-        .and_then(|()| carry_out::judge(state, now, &request, &request.maker))
-        .and_then(|()| carry_out::judge(state, now, &request, &person.by))
+        .and_then(|()| carry_out::validate(state, now, &request, &request.maker))
+        .and_then(|()| carry_out::validate(state, now, &request, &person.by))
         .and_then(|()| match basis::outdated(state, &request) {
             true => Err(Rejection::ChangeRequestOutdated),
             false => Ok(()),
         })
         // This check comes last because it consumes the step-up.
-        .and_then(|()| proved(state, context, token, &request));
-    if let Err(rejection) = may {
+        .and_then(|()| verify_proof(state, context, token, &request));
+    if let Err(rejection) = checked {
         return Effect::rejected(rejection, event);
     }
     let done = carry_out::carry_out(state, now, &request, &person.by);
@@ -345,7 +347,7 @@ fn approve(
 }
 
 /// Verifies the checker's proof: a delegated administrator's step-up, or an operator's signature.
-fn proved(
+fn verify_proof(
     state: &mut State,
     context: &Context<'_>,
     token: Option<&TokenId>,
@@ -356,7 +358,7 @@ fn proved(
             let act = change::Act::ApproveChange(request.id);
             change::use_step_up(state, context, token, &act)
         }
-        None => approval::given(state, context, &request.approved_as()).map(|_| ()),
+        None => approval::current_approval(state, context, &request.approved_as()).map(|_| ()),
     }
 }
 
@@ -381,7 +383,7 @@ fn decide(
         Ok(request) => request,
         Err(rejection) => return Effect::rejected(rejection, event),
     };
-    let event = about(event, &request);
+    let event = describe_request(event, &request);
     if let Err(rejection) = still_open(&request, now) {
         return Effect::rejected(rejection, event);
     }
@@ -393,7 +395,7 @@ fn decide(
     Effect::done(Answer::Changed { carry }, event)
 }
 
-fn about(mut event: Event, request: &ChangeRequest) -> Event {
+fn describe_request(mut event: Event, request: &ChangeRequest) -> Event {
     event.account = Some(request.account.clone());
     event.participant = Some(request.participant.clone());
     event.class = Some(request.class);

@@ -26,7 +26,7 @@ use crate::primitives::table::{Expires, Expiring, Record};
 use crate::primitives::time::UnixMs;
 
 /// Maximum requests per participant, including decided ones.
-pub const REQUESTS_A_PARTICIPANT_MAX: usize = 2_000;
+pub const REQUESTS_PER_PARTICIPANT_MAX: usize = 2_000;
 /// The retention time of a request after its decision or expiry.
 pub const KEPT_MS: u64 = 30 * 24 * 3_600_000;
 /// Maximum length of a reason, in bytes.
@@ -216,20 +216,20 @@ impl ChangeRequest {
     /// meanwhile, so only its digest is included.
     #[must_use]
     pub fn content(&self) -> Digest {
-        let unsealed = Sealed {
+        let placeholder = Sealed {
             key: 0,
             nonce: [0; 12],
             bytes: Vec::new(),
         };
-        let mut named = Self {
+        let mut normalised = Self {
             decided: None,
             ..self.clone()
         };
-        match &mut named.act {
-            Act::RegisterCard { password, .. } => *password = unsealed,
+        match &mut normalised.act {
+            Act::RegisterCard { password, .. } => *password = placeholder,
             Act::Create(account) => {
                 if let Some((_, password)) = &mut account.card {
-                    *password = unsealed;
+                    *password = placeholder;
                 }
             }
             Act::Resume
@@ -243,7 +243,7 @@ impl ChangeRequest {
         }
         Digest::of(
             "tidemark change request",
-            &[&crate::primitives::encoding::encode(&named)],
+            &[&crate::primitives::encoding::encode(&normalised)],
         )
     }
 }
@@ -286,7 +286,7 @@ impl ChangeRequests {
     }
 
     /// Returns a participant's requests in id order, starting at `from`.
-    pub fn of<'a>(
+    pub fn by_participant_from<'a>(
         &'a self,
         participant: &'a ParticipantId,
         from: ChangeRequestId,

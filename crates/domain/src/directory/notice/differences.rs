@@ -6,34 +6,34 @@ use crate::auth::factor::{Channel, Method, Otp, Reset};
 use crate::directory::account::{Account, Status};
 
 /// Returns the notices for a change to an account, each with its recipient's address.
-pub(super) fn told<'a>(former: &'a Account, now: &'a Account) -> Vec<(Kind, &'a str)> {
+pub(super) fn notices<'a>(former: &'a Account, now: &'a Account) -> Vec<(Kind, &'a str)> {
     let address = |account: &'a Account| account.email.as_ref().map(|email| &*email.address);
     let (old, new) = (address(former), address(now));
     if now.deleted() {
         // Deletion erases the address, so use the old one.
-        let told = old.filter(|_| !former.deleted());
-        return told.map(|to| (Kind::Deleted, to)).into_iter().collect();
+        let notices = old.filter(|_| !former.deleted());
+        return notices.map(|to| (Kind::Deleted, to)).into_iter().collect();
     }
     let mut kinds = Vec::new();
-    kinds.extend(status_told(&former.status, &now.status));
-    kinds.extend(otp_told(former.otp.as_deref(), now.otp.as_deref()));
-    kinds.extend(card_told(former, now));
-    kinds.extend(attempts_told(former, now));
-    kinds.extend(unlocked(former, now));
+    kinds.extend(status_notice(&former.status, &now.status));
+    kinds.extend(otp_notices(former.otp.as_deref(), now.otp.as_deref()));
+    kinds.extend(card_notice(former, now));
+    kinds.extend(failure_notices(former, now));
+    kinds.extend(unlock_notices(former, now));
     kinds.extend((former.methods != now.methods).then_some(Kind::MethodsChanged));
-    let mut told = Vec::new();
+    let mut notices = Vec::new();
     // Notify the old address first: the new one may be an intruder's.
     if old != new {
-        told.extend(old.map(|to| (Kind::EmailChanged, to)));
-        told.extend(new.map(|to| (Kind::EmailChanged, to)));
+        notices.extend(old.map(|to| (Kind::EmailChanged, to)));
+        notices.extend(new.map(|to| (Kind::EmailChanged, to)));
     }
     if let Some(to) = new {
-        told.extend(kinds.into_iter().map(|kind| (kind, to)));
+        notices.extend(kinds.into_iter().map(|kind| (kind, to)));
     }
-    told
+    notices
 }
 
-fn status_told(former: &Status, now: &Status) -> Option<Kind> {
+fn status_notice(former: &Status, now: &Status) -> Option<Kind> {
     match (former, now) {
         (Status::Active, Status::Suspended { .. }) => Some(Kind::Suspended),
         (Status::Suspended { .. }, Status::Active) => Some(Kind::Resumed),
@@ -44,7 +44,7 @@ fn status_told(former: &Status, now: &Status) -> Option<Kind> {
     }
 }
 
-fn otp_told(former: Option<&Otp>, now: Option<&Otp>) -> Vec<Kind> {
+fn otp_notices(former: Option<&Otp>, now: Option<&Otp>) -> Vec<Kind> {
     match (former, now) {
         (None, None) => Vec::new(),
         (None, Some(_)) => vec![Kind::Initiated],
@@ -58,7 +58,7 @@ fn otp_told(former: Option<&Otp>, now: Option<&Otp>) -> Vec<Kind> {
                 Some(_) | None => None,
             };
             let password = former.password.version != now.password.version;
-            let channel = replaced(former, now);
+            let channel = channel_replaced(former, now);
             [
                 password.then_some(Kind::PasswordChanged(Method::Otp)),
                 channel.then_some(Kind::ChannelReplaced),
@@ -72,7 +72,7 @@ fn otp_told(former: Option<&Otp>, now: Option<&Otp>) -> Vec<Kind> {
 }
 
 /// Whether the OTP channel was replaced. Re-encrypting the same seed does not count.
-fn replaced(former: &Otp, now: &Otp) -> bool {
+fn channel_replaced(former: &Otp, now: &Otp) -> bool {
     match (&former.channel, &now.channel) {
         (Channel::Email, Channel::Email) => {
             former.reset == Some(Reset::Channel) && now.reset.is_none()
@@ -85,7 +85,7 @@ fn replaced(former: &Otp, now: &Otp) -> bool {
     }
 }
 
-fn card_told(former: &Account, now: &Account) -> Option<Kind> {
+fn card_notice(former: &Account, now: &Account) -> Option<Kind> {
     match (&former.card, &now.card) {
         (None, None) => None,
         (None, Some(_)) => Some(Kind::CardRegistered),
@@ -97,9 +97,9 @@ fn card_told(former: &Account, now: &Account) -> Option<Kind> {
 }
 
 /// Returns notices for password or code failures that have just crossed a threshold.
-fn attempts_told(former: &Account, now: &Account) -> Vec<Kind> {
+fn failure_notices(former: &Account, now: &Account) -> Vec<Kind> {
     let failures = |account: &Account, method: Method| {
-        let passwords = account.attempts.get(&method).map_or(0, worst);
+        let passwords = account.attempts.get(&method).map_or(0, max_failures);
         match method {
             Method::Otp => passwords.max(failures_of_codes(account)),
             Method::Smartcard => passwords,
@@ -109,20 +109,20 @@ fn attempts_told(former: &Account, now: &Account) -> Vec<Kind> {
         let codes = failures_of_codes(account) >= CONSECUTIVE_FAILURES_MAX;
         account.locked(method) || (method == Method::Otp && codes)
     };
-    let mut told = Vec::new();
+    let mut notices = Vec::new();
     for method in [Method::Smartcard, Method::Otp] {
         if !locked(former, method) && locked(now, method) {
-            told.push(Kind::Locked);
+            notices.push(Kind::Locked);
         } else if failures(former, method) < FREE_FAILURES && FREE_FAILURES <= failures(now, method)
         {
-            told.push(Kind::SuspiciousAttempts);
+            notices.push(Kind::SuspiciousAttempts);
         }
     }
-    told
+    notices
 }
 
 /// Returns a notice for each unlocked password, unless it was replaced, which has its own notice.
-fn unlocked(former: &Account, now: &Account) -> impl Iterator<Item = Kind> {
+fn unlock_notices(former: &Account, now: &Account) -> impl Iterator<Item = Kind> {
     let version = |account: &Account, method| account.password(method).map(|one| one.version);
     [Method::Smartcard, Method::Otp]
         .into_iter()
@@ -137,7 +137,7 @@ fn failures_of_codes(account: &Account) -> u32 {
 
 /// Returns the highest failure count over all sources. A successful login by the owner resets the
 /// consecutive count, but not the count for unknown addresses.
-fn worst(attempts: &Attempts) -> u32 {
+fn max_failures(attempts: &Attempts) -> u32 {
     attempts
         .known
         .values()

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Kind, tells_of};
+use super::{Kind, notifies_when_discarded};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
@@ -18,36 +18,36 @@ use crate::schedule::session::Plan;
 use crate::state::State;
 
 /// Maximum accounts notified by one log entry.
-pub const TOLD_MAX: usize = 1_000;
+pub const BATCH_ACCOUNTS_MAX: usize = 1_000;
 
 /// The kinds of change made to each account on a branch, with the last time of each.
 pub type Changes = BTreeMap<AccountId, BTreeMap<audit::Kind, UnixMs>>;
 
 /// The progress of the notices about a discarded branch.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Telling {
+pub struct NotificationProgress {
     /// The last account that was notified, or `None` before the first.
     pub after: Option<AccountId>,
 }
 
 /// Collects the next batch of accounts to notify from a branch's audit records.
 #[derive(Debug)]
-pub struct Gathering {
+pub struct BatchCollector {
     after: Option<AccountId>,
     accounts_max: usize,
     changes: Changes,
-    is_whole: bool,
+    is_last: bool,
 }
 
-impl Gathering {
+impl BatchCollector {
     /// Starts a batch of at most `accounts_max` accounts, after the last one notified.
     #[must_use]
-    pub fn new(telling: &Telling, accounts_max: usize) -> Self {
+    pub fn new(telling: &NotificationProgress, accounts_max: usize) -> Self {
         Self {
             after: telling.after.clone(),
             accounts_max,
             changes: Changes::new(),
-            is_whole: true,
+            is_last: true,
         }
     }
 
@@ -56,7 +56,10 @@ impl Gathering {
         let Some(account) = row.account.as_ref() else {
             return;
         };
-        if !row.is_change() || !tells_of(row.kind) || self.after.as_ref() >= Some(account) {
+        if !row.is_change()
+            || !notifies_when_discarded(row.kind)
+            || self.after.as_ref() >= Some(account)
+        {
             return;
         }
         let changes = self.changes.entry(account.clone()).or_default();
@@ -64,20 +67,20 @@ impl Gathering {
         if self.changes.len() > self.accounts_max {
             // A later pass over the records collects this account.
             self.changes.pop_last();
-            self.is_whole = false;
+            self.is_last = false;
         }
     }
 
     /// Returns the batch, and whether it is the last one.
     #[must_use]
-    pub fn done(self) -> (Changes, bool) {
-        (self.changes, self.is_whole)
+    pub fn finish(self) -> (Changes, bool) {
+        (self.changes, self.is_last)
     }
 }
 
 /// One batch of notices about a discarded branch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Part {
+pub struct NoticeBatch {
     /// The session whose branch was discarded.
     pub session: SessionId,
     /// The discarded changes. The accounts must sort after those already notified.
@@ -86,7 +89,7 @@ pub struct Part {
     pub last: bool,
 }
 
-fn judge(state: &State, context: &Context<'_>, part: &Part) -> Result<(), Rejection> {
+fn validate(state: &State, context: &Context<'_>, part: &NoticeBatch) -> Result<(), Rejection> {
     match context.actor {
         Actor::Node(_) => {}
         Actor::FrontEnd(_) | Actor::BackEnd(_) | Actor::Operator(_) | Actor::Script(_) => {
@@ -95,7 +98,7 @@ fn judge(state: &State, context: &Context<'_>, part: &Part) -> Result<(), Reject
     }
     let plan = state.plan(&part.session).ok_or(Rejection::NoSuchSession)?;
     let telling = plan.telling().ok_or(Rejection::AlreadySo)?;
-    if part.changes.len() > TOLD_MAX {
+    if part.changes.len() > BATCH_ACCOUNTS_MAX {
         return Err(Rejection::TooMany);
     }
     match part.changes.keys().next() {
@@ -106,8 +109,13 @@ fn judge(state: &State, context: &Context<'_>, part: &Part) -> Result<(), Reject
     }
 }
 
-pub(super) fn apply(state: &mut State, context: &Context<'_>, event: Event, part: &Part) -> Effect {
-    if let Err(rejection) = judge(state, context, part) {
+pub(super) fn apply(
+    state: &mut State,
+    context: &Context<'_>,
+    event: Event,
+    part: &NoticeBatch,
+) -> Effect {
+    if let Err(rejection) = validate(state, context, part) {
         return Effect::rejected(rejection, event);
     }
     for (id, changes) in &part.changes {
@@ -123,7 +131,7 @@ pub(super) fn apply(state: &mut State, context: &Context<'_>, event: Event, part
     let through = part.changes.keys().next_back().cloned();
     state.plans.change(&part.session, |plan: &mut Plan| {
         if let Some(sealing) = &mut plan.sealed {
-            sealing.telling = (!part.last).then_some(Telling { after: through });
+            sealing.telling = (!part.last).then_some(NotificationProgress { after: through });
         }
     });
     let count = part.changes.len();

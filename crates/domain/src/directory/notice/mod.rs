@@ -26,7 +26,7 @@ mod differences;
 pub mod forgotten;
 mod remind;
 
-pub use remind::{REMINDED_MAX, REMINDERS_ROOM, is_to_be_reminded};
+pub use remind::{REMINDED_MAX, REMINDERS_ROOM, needs_reminder};
 
 /// Maximum queued notices. Beyond this, the oldest is dropped and counted.
 pub const NOTICES_MAX: usize = 100_000;
@@ -35,7 +35,7 @@ pub const SETTLED_MAX: usize = 256;
 /// The window of the per-account rate limit on notices.
 pub const HOUR_MS: u64 = 3_600_000;
 /// Maximum notices of one kind per account and hour.
-pub const AN_HOUR_MAX: u32 = 10;
+pub const PER_HOUR_MAX: u32 = 10;
 
 /// Identifies a notice on its line. Recipients see the id, so that a support desk can find the
 /// entry in the audit trail (R11).
@@ -146,7 +146,7 @@ impl Kind {
             | Self::CardRevoked
             | Self::Unlocked(_)
             | Self::MethodsChanged
-            | Self::NotCarriedForward { .. } => AN_HOUR_MAX,
+            | Self::NotCarriedForward { .. } => PER_HOUR_MAX,
         }
     }
 
@@ -236,7 +236,7 @@ pub struct Counts {
 
 /// A notice produced by the entry being applied, which has no id yet.
 #[derive(Debug, Clone)]
-struct Due {
+struct StagedNotice {
     account: AccountId,
     address: String,
     kind: Kind,
@@ -246,10 +246,10 @@ struct Due {
 #[derive(Debug, Clone, Default)]
 pub struct Outbox {
     notices: Table<Notice>,
-    told: Expiring<NoticeHistory>,
+    history: Expiring<NoticeHistory>,
     counts: Counts,
     /// Filled while an entry is applied, and drained at its end. Empty between entries.
-    due: Vec<Due>,
+    due: Vec<StagedNotice>,
 }
 
 impl Outbox {
@@ -280,7 +280,7 @@ impl Outbox {
     #[must_use]
     pub fn was_reminded(&self, account: &AccountId, now: UnixMs) -> bool {
         let key = (account.clone(), Kind::Reminder.name().to_owned());
-        self.told.get(&key, now).is_some()
+        self.history.get(&key, now).is_some()
     }
 
     /// Returns the counters of discarded notices.
@@ -289,12 +289,12 @@ impl Outbox {
         self.counts
     }
 
-    pub(crate) fn told(&self) -> impl Iterator<Item = &NoticeHistory> {
-        self.told.iter()
+    pub(crate) fn history(&self) -> impl Iterator<Item = &NoticeHistory> {
+        self.history.iter()
     }
 
     pub(crate) fn hashes(&self) -> [&SetHash; 2] {
-        [self.notices.hash(), self.told.hash()]
+        [self.notices.hash(), self.history.hash()]
     }
 
     /// Inserts a stored notice unchanged.
@@ -302,8 +302,8 @@ impl Outbox {
         self.notices.set(notice);
     }
 
-    pub(crate) fn restore_told(&mut self, told: NoticeHistory) {
-        self.told.set(told);
+    pub(crate) fn restore_history(&mut self, history: NoticeHistory) {
+        self.history.set(history);
     }
 
     pub(crate) fn set_counts(&mut self, counts: Counts) {
@@ -324,9 +324,9 @@ impl Outbox {
 
     /// Stages the notices for a change to an account.
     pub(crate) fn note_change(&mut self, former: &Account, now: &Account) {
-        let differences = differences::told(former, now);
+        let differences = differences::notices(former, now);
         self.due
-            .extend(differences.into_iter().map(|(kind, address)| Due {
+            .extend(differences.into_iter().map(|(kind, address)| StagedNotice {
                 account: now.id.clone(),
                 address: address.to_owned(),
                 kind,
@@ -336,7 +336,7 @@ impl Outbox {
     /// Stages a notice for the account, if it has an e-mail address.
     pub(crate) fn note(&mut self, account: &Account, kind: Kind) {
         if let Some(email) = &account.email {
-            self.due.push(Due {
+            self.due.push(StagedNotice {
                 account: account.id.clone(),
                 address: email.address.clone(),
                 kind,
@@ -345,9 +345,9 @@ impl Outbox {
     }
 
     /// Queues the staged notices with ids under `entry`, applying the rate and size limits.
-    pub(crate) fn stamp(&mut self, entry: LogId, at: UnixMs, zone: &Zone) {
+    pub(crate) fn enqueue_staged(&mut self, entry: LogId, at: UnixMs, zone: &Zone) {
         for (part, due) in (0..).zip(std::mem::take(&mut self.due)) {
-            if !self.may_tell(&due, at, zone) {
+            if !self.check_rate_limit(&due, at, zone) {
                 self.counts.withheld = self.counts.withheld.saturating_add(1);
                 continue;
             }
@@ -367,31 +367,35 @@ impl Outbox {
     }
 
     /// Whether the rate limit allows this notice. If so, counts it.
-    fn may_tell(&mut self, due: &Due, at: UnixMs, zone: &Zone) -> bool {
+    fn check_rate_limit(&mut self, due: &StagedNotice, at: UnixMs, zone: &Zone) -> bool {
         let key = (due.account.clone(), due.kind.name().to_owned());
-        let mut told = self.told.get(&key, at).cloned().unwrap_or(NoticeHistory {
-            account: key.0,
-            kind: key.1,
-            until: due.kind.counted_until(at, zone),
-            count: 0,
-        });
-        told.count = told.count.saturating_add(1);
-        let may = told.count <= due.kind.count_max();
-        if may {
-            self.told.set(told);
+        let mut history = self
+            .history
+            .get(&key, at)
+            .cloned()
+            .unwrap_or(NoticeHistory {
+                account: key.0,
+                kind: key.1,
+                until: due.kind.counted_until(at, zone),
+                count: 0,
+            });
+        history.count = history.count.saturating_add(1);
+        let allowed = history.count <= due.kind.count_max();
+        if allowed {
+            self.history.set(history);
         }
-        may
+        allowed
     }
 
     pub(crate) fn remove_ended(&mut self, now: UnixMs, limit: usize) {
-        self.told.remove_ended(now, limit);
+        self.history.remove_ended(now, limit);
     }
 }
 
 /// Whether the account holder is notified when a rollover discards this kind of change. Change
 /// requests that were not applied concern only administrators.
 #[must_use]
-pub fn tells_of(kind: audit::Kind) -> bool {
+pub fn notifies_when_discarded(kind: audit::Kind) -> bool {
     use audit::Kind as Audited;
     kind.changes_account()
         && !matches!(
@@ -419,7 +423,7 @@ pub enum Command {
         reason: String,
     },
     /// The main line's leader queues notices about changes that a rollover discarded.
-    TellForgotten(forgotten::Part),
+    TellForgotten(forgotten::NoticeBatch),
     /// The line's leader removes finished notices from the queue.
     Sent {
         /// Notices that a mail server has accepted.
@@ -474,15 +478,15 @@ fn settle(
     if sent.len() + given_up.len() > SETTLED_MAX {
         return Effect::rejected(Rejection::TooMany, event);
     }
-    let named = sent.iter().map(|id| (id, audit::Kind::NoticeSent));
-    let named = named.chain(given_up.iter().map(|id| (id, audit::Kind::NoticeGivenUp)));
+    let outcomes = sent.iter().map(|id| (id, audit::Kind::NoticeSent));
+    let outcomes = outcomes.chain(given_up.iter().map(|id| (id, audit::Kind::NoticeGivenUp)));
     let mut events = Vec::new();
-    for (id, kind) in named {
+    for (id, kind) in outcomes {
         // Another leader may already have reported this notice.
         if let Some(notice) = state.outbox.notices.remove(id) {
             let detail = format!("{} ({id})", notice.kind.name());
             events.push(match state.account(&notice.account) {
-                Some(account) => Event::of(kind, account).detail(detail),
+                Some(account) => Event::for_account(kind, account).detail(detail),
                 None => Event::new(kind).detail(detail),
             });
         }

@@ -34,14 +34,14 @@ pub(super) fn day_ends(at: UnixMs, zone: &Zone) -> UnixMs {
 
 /// Whether the account is active and ready for initiation, but not initiated.
 #[must_use]
-pub fn is_to_be_reminded(account: &Account) -> bool {
+pub fn needs_reminder(account: &Account) -> bool {
     match account.stage() {
         Stage::EmailRegistered => account.active(),
         Stage::NoEmail | Stage::Initiated | Stage::TwoFactorOnly => false,
     }
 }
 
-fn judge(
+fn validate(
     state: &State,
     context: &Context<'_>,
     accounts: &[AccountId],
@@ -66,14 +66,14 @@ pub(super) fn apply(
     accounts: &[AccountId],
     reason: &str,
 ) -> Effect {
-    if let Err(rejection) = judge(state, context, accounts, reason) {
+    if let Err(rejection) = validate(state, context, accounts, reason) {
         return Effect::rejected(rejection, event);
     }
-    let named: BTreeSet<&AccountId> = accounts.iter().collect();
-    let due: Vec<Account> = named
+    let requested: BTreeSet<&AccountId> = accounts.iter().collect();
+    let due: Vec<Account> = requested
         .iter()
         .filter_map(|id| state.account(id))
-        .filter(|account| is_to_be_reminded(account) && participant::lets_in(state, account))
+        .filter(|account| needs_reminder(account) && participant::allows_login(state, account))
         .filter(|account| !state.outbox().was_reminded(&account.id, context.now))
         .cloned()
         .collect();
@@ -81,11 +81,11 @@ pub(super) fn apply(
         state.outbox.note(account, Kind::Reminder);
     }
     let count = u32::try_from(due.len()).unwrap_or(u32::MAX);
-    let through = named.last().map(|id| (*id).clone());
-    let whom = match (named.first(), &through) {
+    let through = requested.last().map(|id| (*id).clone());
+    let range = match (requested.first(), &through) {
         (Some(first), Some(last)) => format!(" from {first} to {last}"),
         (None, _) | (_, None) => String::new(),
     };
-    let event = event.detail(format!("{count} reminded{whom}: {reason}"));
+    let event = event.detail(format!("{count} reminded{range}: {reason}"));
     Effect::done(Answer::Reminded { count, through }, event)
 }

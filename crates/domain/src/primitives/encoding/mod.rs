@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use deserializer::Deserializer;
 
 /// The initial buffer capacity, large enough to encode most values without reallocating.
-const USUAL_BYTES: usize = 1024;
+const INITIAL_CAPACITY: usize = 1024;
 
 /// The error for bytes that do not decode as the expected type.
 #[derive(Debug, thiserror::Error)]
@@ -29,7 +29,7 @@ pub struct Undecodable {
 #[must_use]
 #[inline(never)] // See `decode`.
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(USUAL_BYTES);
+    let mut bytes = Vec::with_capacity(INITIAL_CAPACITY);
     match rmp_serde::encode::write_named(&mut bytes, value) {
         Ok(()) => bytes,
         Err(_) => Vec::new(),

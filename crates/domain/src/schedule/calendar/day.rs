@@ -11,7 +11,7 @@ use crate::UnixMs;
 
 /// An error in parsing a date, weekday, time of day or time zone.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Wrong {
+pub enum DateTimeError {
     /// Not a date in the expected format.
     #[error("\"{text}\" is not a date: write it as {form}")]
     Date {
@@ -98,10 +98,10 @@ impl fmt::Display for Weekday {
 }
 
 impl FromStr for Weekday {
-    type Err = Wrong;
+    type Err = DateTimeError;
 
     /// Reads the English name or its first three letters, in any case.
-    fn from_str(text: &str) -> Result<Self, Wrong> {
+    fn from_str(text: &str) -> Result<Self, DateTimeError> {
         Self::ALL
             .into_iter()
             .find(|day| {
@@ -111,7 +111,7 @@ impl FromStr for Weekday {
                         .get(..3)
                         .is_some_and(|short| short.eq_ignore_ascii_case(text))
             })
-            .ok_or_else(|| Wrong::NoWeekday(text.to_owned()))
+            .ok_or_else(|| DateTimeError::NoWeekday(text.to_owned()))
     }
 }
 
@@ -200,9 +200,9 @@ impl Day {
     ///
     /// # Errors
     /// If the date is malformed, or the weekday does not match it (R13).
-    pub fn from_heading(heading: &str) -> Result<(Self, Option<String>), Wrong> {
+    pub fn from_heading(heading: &str) -> Result<(Self, Option<String>), DateTimeError> {
         const FORM: &str = "10 June 2023 (Saturday)";
-        let malformed = || Wrong::Date {
+        let malformed = || DateTimeError::Date {
             text: heading.to_owned(),
             form: FORM,
         };
@@ -213,7 +213,7 @@ impl Day {
         let day = Self(day);
         let stated: Weekday = stated.trim().parse()?;
         if day.weekday() != stated {
-            return Err(Wrong::Weekday {
+            return Err(DateTimeError::Weekday {
                 date,
                 actual: day.weekday(),
                 stated,
@@ -229,11 +229,11 @@ impl Day {
 }
 
 impl FromStr for Day {
-    type Err = Wrong;
+    type Err = DateTimeError;
 
     /// Parses exactly the format `2023-06-12`.
-    fn from_str(text: &str) -> Result<Self, Wrong> {
-        let wrong = || Wrong::Date {
+    fn from_str(text: &str) -> Result<Self, DateTimeError> {
+        let wrong = || DateTimeError::Date {
             text: text.to_owned(),
             form: "2023-06-12",
         };
@@ -248,8 +248,8 @@ impl FromStr for Day {
 }
 
 impl TryFrom<String> for Day {
-    type Error = Wrong;
-    fn try_from(text: String) -> Result<Self, Wrong> {
+    type Error = DateTimeError;
+    fn try_from(text: String) -> Result<Self, DateTimeError> {
         text.parse()
     }
 }
@@ -287,10 +287,10 @@ impl TimeOfDay {
 }
 
 impl FromStr for TimeOfDay {
-    type Err = Wrong;
+    type Err = DateTimeError;
 
-    fn from_str(text: &str) -> Result<Self, Wrong> {
-        let wrong = || Wrong::Time(text.to_owned());
+    fn from_str(text: &str) -> Result<Self, DateTimeError> {
+        let wrong = || DateTimeError::Time(text.to_owned());
         let time = Self(civil::Time::strptime("%H:%M", text).map_err(|_| wrong())?);
         if time.to_string() == text {
             Ok(time)
@@ -301,8 +301,8 @@ impl FromStr for TimeOfDay {
 }
 
 impl TryFrom<String> for TimeOfDay {
-    type Error = Wrong;
-    fn try_from(text: String) -> Result<Self, Wrong> {
+    type Error = DateTimeError;
+    fn try_from(text: String) -> Result<Self, DateTimeError> {
         text.parse()
     }
 }

@@ -28,7 +28,7 @@ impl Calendar {
         for (name, tables) in [
             ("weekly", weekly.collect::<Vec<_>>()),
             ("day", days.collect()),
-            ("link", self.links.iter().map(link::written).collect()),
+            ("link", self.links.iter().map(link::to_toml).collect()),
         ] {
             if !tables.is_empty() {
                 file.insert(name.to_owned(), Value::Array(tables));
@@ -88,7 +88,7 @@ fn session(session: &Session, zone: &Zone) -> Value {
     if session.is_overnight(zone) {
         set(&mut table, "overnight", true);
     }
-    set(&mut table, "purpose", session.purpose.word());
+    set(&mut table, "purpose", session.purpose.keyword());
     if let Some(source) = &session.source {
         set(&mut table, "source", source.as_str());
     }

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
 use super::Day;
-use super::timetable::{Fields, Presence, Problem, told};
+use super::timetable::{FieldReader, Presence, Problem, display_text};
 use crate::UnixMs;
 use crate::auth::portal::Portal;
 use crate::primitives::id::LinkId;
@@ -38,7 +38,7 @@ const SCHEME: &str = "https://";
 #[error(
     "must be an address such as https://www.example.com/guide, in ASCII, of at most {URL_BYTES_MAX} bytes"
 )]
-pub struct Malformed;
+pub struct InvalidUrl;
 
 /// An `https` URL that is safe inside an HTML attribute.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,10 +54,10 @@ impl Url {
 }
 
 impl FromStr for Url {
-    type Err = Malformed;
+    type Err = InvalidUrl;
 
-    fn from_str(text: &str) -> Result<Self, Malformed> {
-        let rest = text.strip_prefix(SCHEME).ok_or(Malformed)?;
+    fn from_str(text: &str) -> Result<Self, InvalidUrl> {
+        let rest = text.strip_prefix(SCHEME).ok_or(InvalidUrl)?;
         let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
         let (host, port) = match authority.split_once(':') {
             Some((host, port)) => (host, Some(port)),
@@ -67,16 +67,16 @@ impl FromStr for Url {
             let plain = |b: u8| b.is_ascii_alphanumeric() || b == b'-';
             !label.is_empty() && label.bytes().all(plain)
         };
-        let shown =
+        let is_safe =
             |b: u8| b.is_ascii_graphic() && !matches!(b, b'"' | b'\'' | b'<' | b'>' | b'\\' | b'`');
         if text.len() <= URL_BYTES_MAX
-            && text.bytes().all(shown)
+            && text.bytes().all(is_safe)
             && host.split('.').all(label)
             && port.is_none_or(|port| port.parse::<u16>().is_ok())
         {
             Ok(Self(Arc::from(text)))
         } else {
-            Err(Malformed)
+            Err(InvalidUrl)
         }
     }
 }
@@ -88,8 +88,8 @@ impl fmt::Display for Url {
 }
 
 impl TryFrom<Arc<str>> for Url {
-    type Error = Malformed;
-    fn try_from(text: Arc<str>) -> Result<Self, Malformed> {
+    type Error = InvalidUrl;
+    fn try_from(text: Arc<str>) -> Result<Self, InvalidUrl> {
         text.parse()
     }
 }
@@ -129,10 +129,10 @@ impl Link {
 
 /// Parses one `[[link]]` table. Returns `None` and adds to `problems` if it is invalid.
 pub(super) fn read(at: String, table: &Table, problems: &mut Vec<Problem>) -> Option<Link> {
-    let mut fields = Fields::new(at, table, problems);
+    let mut fields = FieldReader::new(at, table, problems);
     let id = fields.parsed("id", Presence::Required);
-    let text = told(&mut fields, "text", Presence::Required);
-    let text_zh_hant = told(&mut fields, "text_zh_hant", Presence::Optional);
+    let text = display_text(&mut fields, "text", Presence::Required);
+    let text_zh_hant = display_text(&mut fields, "text_zh_hant", Presence::Optional);
     let url = fields.parsed("url", Presence::Required);
     let from = fields.parsed("from", Presence::Required);
     let portals = portals(&mut fields);
@@ -149,7 +149,7 @@ pub(super) fn read(at: String, table: &Table, problems: &mut Vec<Problem>) -> Op
     })
 }
 
-fn portals(fields: &mut Fields<'_, '_>) -> BTreeSet<Portal> {
+fn portals(fields: &mut FieldReader<'_, '_>) -> BTreeSet<Portal> {
     let both = BTreeSet::from([Portal::Ccms, Portal::Dms]);
     let Some(value) = fields.value("portals", Presence::Optional) else {
         return both;
@@ -170,7 +170,7 @@ fn portals(fields: &mut Fields<'_, '_>) -> BTreeSet<Portal> {
 }
 
 /// Converts the link to its `[[link]]` table.
-pub(super) fn written(link: &Link) -> Value {
+pub(super) fn to_toml(link: &Link) -> Value {
     let mut table = Table::new();
     let mut set = |name: &str, text: String| table.insert(name.to_owned(), Value::String(text));
     set("id", link.id.to_string());

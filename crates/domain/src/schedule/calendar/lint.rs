@@ -14,7 +14,7 @@ use crate::state::State;
 use crate::topology::centre::Centres;
 
 /// Maximum sessions listed in one finding.
-const NAMED_MAX: usize = 10;
+const SESSIONS_LISTED_MAX: usize = 10;
 const OVERNIGHT_HINT: &str = "to cross midnight, add overnight = true";
 
 /// The severity of a finding.
@@ -350,23 +350,24 @@ pub fn lint_for_cluster(state: &State, calendar: &Calendar, now: UnixMs) -> Vec<
         findings.push(Finding::new(Severity::Warning, "SESSION_NOT_OPENED", what));
     }
     // Skip sessions that have started: they cannot move.
-    let coming = calendar.timetable.iter();
-    let coming = coming.filter(|one| one.closes > now && state.plan(&one.id).is_none());
-    let coming: Vec<&Session> = coming.collect();
+    let upcoming = calendar.timetable.iter();
+    let upcoming = upcoming.filter(|one| one.closes > now && state.plan(&one.id).is_none());
+    let upcoming: Vec<&Session> = upcoming.collect();
     // Warn about swapped roles only for the calendar in force, not for a proposed one.
-    let has_turned = centres.timetable_of.is_some() && *calendar == *state.calendar;
+    let roles_swapped = centres.timetable_of.is_some() && *calendar == *state.calendar;
     for centre in centres.all() {
-        let here = coming.iter().filter(|one| one.centre == centre.name);
+        let here = upcoming.iter().filter(|one| one.centre == centre.name);
         if centre.nodes.is_empty() {
             let rules = calendar.weekly.iter();
             let rules = rules.filter(|rule| rule.centre.as_ref() == Some(&centre.name));
             let all = here.map(|one| &one.id).chain(rules.map(|rule| &rule.id));
-            findings.extend(named(all).map(|all| nowhere(centres, &centre.name, &all)));
-        } else if has_turned {
+            findings
+                .extend(join_ids(all).map(|all| centre_without_nodes(centres, &centre.name, &all)));
+        } else if roles_swapped {
             // Business sessions have already moved with the primary role.
             let tests = here.filter(|one| one.purpose != Purpose::Business);
-            let tests = named(tests.map(|one| &one.id));
-            findings.extend(tests.map(|tests| turned(centres, &centre.name, &tests)));
+            let tests = join_ids(tests.map(|one| &one.id));
+            findings.extend(tests.map(|tests| role_has_moved(centres, &centre.name, &tests)));
         }
     }
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
@@ -374,10 +375,10 @@ pub fn lint_for_cluster(state: &State, calendar: &Calendar, now: UnixMs) -> Vec<
 }
 
 /// Joins the session ids into a truncated list. Returns `None` if there are none.
-fn named<'a>(sessions: impl Iterator<Item = &'a SessionId>) -> Option<String> {
+fn join_ids<'a>(sessions: impl Iterator<Item = &'a SessionId>) -> Option<String> {
     let mut names: Vec<&str> = sessions.map(SessionId::as_str).collect();
-    let more = names.len().saturating_sub(NAMED_MAX);
-    names.truncate(NAMED_MAX);
+    let more = names.len().saturating_sub(SESSIONS_LISTED_MAX);
+    names.truncate(SESSIONS_LISTED_MAX);
     let text = names.join(", ");
     match (names.is_empty(), more) {
         (true, _) => None,
@@ -387,7 +388,7 @@ fn named<'a>(sessions: impl Iterator<Item = &'a SessionId>) -> Option<String> {
 }
 
 /// Reports sessions that cannot open because their centre has no nodes.
-fn nowhere(centres: &Centres, centre: &CentreName, sessions: &str) -> Finding {
+fn centre_without_nodes(centres: &Centres, centre: &CentreName, sessions: &str) -> Finding {
     let primary = &centres.primary.name;
     let what = format!(
         "{sessions}: scheduled at {centre}, which has no nodes, so nobody could log in; move it \
@@ -397,7 +398,7 @@ fn nowhere(centres: &Centres, centre: &CentreName, sessions: &str) -> Finding {
 }
 
 /// Reports sessions whose centre has changed role since the timetable was set.
-fn turned(centres: &Centres, centre: &CentreName, sessions: &str) -> Finding {
+fn role_has_moved(centres: &Centres, centre: &CentreName, sessions: &str) -> Finding {
     let is_now = if *centre == centres.primary.name {
         "now the primary, so changes will be kept"
     } else {

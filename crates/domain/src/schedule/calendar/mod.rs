@@ -25,7 +25,7 @@ mod weekly;
 mod zone;
 
 pub use always_open::due_session;
-pub use day::{Day, TimeOfDay, Weekday, Wrong};
+pub use day::{DateTimeError, Day, TimeOfDay, Weekday};
 pub use diff::SessionChange;
 pub use holidays::{parse as parse_holidays, parse_in as parse_holidays_in};
 pub use link::{LINKS_MAX, Link, URL_BYTES_MAX, Url};
@@ -431,16 +431,16 @@ impl Calendar {
         from: &CentreName,
         to: &CentreName,
         now: UnixMs,
-        which: Which,
+        which: SessionsToMove,
     ) -> (Self, usize) {
         let mut calendar = self.clone();
         let mut changed = 0;
         for session in &mut calendar.timetable {
-            let goes = match which {
-                Which::All => true,
-                Which::Business => session.purpose == Purpose::Business,
+            let selected = match which {
+                SessionsToMove::All => true,
+                SessionsToMove::Business => session.purpose == Purpose::Business,
             };
-            if goes && session.centre == *from && session.closes > now {
+            if selected && session.centre == *from && session.closes > now {
                 session.centre = to.clone();
                 changed += 1;
             }
@@ -457,7 +457,7 @@ impl Calendar {
 
 /// Selects the sessions that move to the other centre.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Which {
+pub enum SessionsToMove {
     /// All sessions.
     All,
     /// Business sessions only. Drills and tests stay at their centre.

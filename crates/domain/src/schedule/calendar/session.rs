@@ -23,7 +23,7 @@ pub enum Purpose {
 impl Purpose {
     /// Returns the keyword used in the timetable file.
     #[must_use]
-    pub fn word(self) -> &'static str {
+    pub fn keyword(self) -> &'static str {
         match self {
             Self::Business => "business",
             Self::ConnectivityTest => "connectivity-test",

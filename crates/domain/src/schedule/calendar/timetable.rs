@@ -49,7 +49,7 @@ use super::{Calendar, SESSIONS_MAX, Zone};
 use crate::UnixMs;
 
 /// Maximum length of a user-facing text, in bytes. It may be sent in a gRPC status.
-const TOLD_BYTES_MAX: usize = 512;
+const DISPLAY_TEXT_BYTES_MAX: usize = 512;
 
 /// An error in a timetable or holidays file, with its location.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -104,7 +104,7 @@ impl Timetable {
             .map_err(|error: toml::de::Error| vec![syntax(text, &error)])?;
         let mut problems = Vec::new();
 
-        let mut file = Fields::new("the file".to_owned(), &table, &mut problems);
+        let mut file = FieldReader::new("the file".to_owned(), &table, &mut problems);
         let mut timetable = Self {
             zone: file.parsed("zone", Presence::Optional),
             weekend: file.weekdays("weekend", Presence::Optional),
@@ -145,7 +145,7 @@ impl Timetable {
         seen: &mut BTreeSet<Day>,
         problems: &mut Vec<Problem>,
     ) {
-        let mut fields = Fields::new(format!("day {number}"), table, problems);
+        let mut fields = FieldReader::new(format!("day {number}"), table, problems);
         let read = date_and_title(&mut fields);
         let business = fields.flag("business");
         let tables = fields.tables("session");
@@ -185,7 +185,7 @@ pub(super) fn keeps_weekly_by_default<'a>(
 }
 
 /// Reads a day's `date` and `title`, or its `heading`. If it has both, they must agree.
-fn date_and_title(fields: &mut Fields<'_, '_>) -> Option<(Day, Option<String>)> {
+fn date_and_title(fields: &mut FieldReader<'_, '_>) -> Option<(Day, Option<String>)> {
     let date: Option<Day> = fields.parsed("date", Presence::Optional);
     let title = fields.text("title", Presence::Optional).map(str::to_owned);
     let heading = fields.text("heading", Presence::Optional);
@@ -220,7 +220,7 @@ fn session(
     zone: &Zone,
     problems: &mut Vec<Problem>,
 ) -> Option<Session> {
-    let mut fields = Fields::new(at, table, problems);
+    let mut fields = FieldReader::new(at, table, problems);
     let id = fields.parsed("id", Presence::Required);
     let centre = fields.parsed("centre", Presence::Required);
     let opens: Option<TimeOfDay> = fields.parsed("opens", Presence::Required);
@@ -241,9 +241,9 @@ fn session(
     let open = fields.flag("business_functions_open");
     let enrolled_only = fields.flag("enrolled_only").unwrap_or(false);
     let enrol_by: Option<Day> = fields.parsed("enrol_by", Presence::Optional);
-    let not_enrolled_text = told(&mut fields, "not_enrolled_text", Presence::Optional);
+    let not_enrolled_text = display_text(&mut fields, "not_enrolled_text", Presence::Optional);
     let not_enrolled_text_zh_hant =
-        told(&mut fields, "not_enrolled_text_zh_hant", Presence::Optional);
+        display_text(&mut fields, "not_enrolled_text_zh_hant", Presence::Optional);
     if not_enrolled_text.is_none() && not_enrolled_text_zh_hant.is_some() {
         fields.wrong(
             "not_enrolled_text_zh_hant",
@@ -263,8 +263,9 @@ fn session(
         .unwrap_or_default();
     let (day, day_title) = heading?;
     let last_day = if overnight { day.tomorrow()? } else { *day };
-    let opens = opens.and_then(|time| moment(&mut fields, "opens", zone, *day, time));
-    let closes = closes.and_then(|time| moment(&mut fields, "closes", zone, last_day, time));
+    let opens = opens.and_then(|time| local_timestamp(&mut fields, "opens", zone, *day, time));
+    let closes =
+        closes.and_then(|time| local_timestamp(&mut fields, "closes", zone, last_day, time));
     if !fields.finish() {
         return None;
     }
@@ -288,7 +289,7 @@ fn session(
 
 /// Reads `overnight`. It is explicit, so that swapped times do not make a session of 23 hours.
 fn overnight(
-    fields: &mut Fields<'_, '_>,
+    fields: &mut FieldReader<'_, '_>,
     opens: Option<TimeOfDay>,
     closes: Option<TimeOfDay>,
 ) -> bool {
@@ -301,8 +302,8 @@ fn overnight(
 }
 
 /// Converts a session's local time to a timestamp. Reports a time that a clock change skips.
-fn moment(
-    fields: &mut Fields<'_, '_>,
+fn local_timestamp(
+    fields: &mut FieldReader<'_, '_>,
     field: &str,
     zone: &Zone,
     day: Day,
@@ -318,15 +319,15 @@ fn moment(
 }
 
 /// Reads a user-facing text and checks its length.
-pub(super) fn told(
-    fields: &mut Fields<'_, '_>,
+pub(super) fn display_text(
+    fields: &mut FieldReader<'_, '_>,
     name: &'static str,
     presence: Presence,
 ) -> Option<String> {
     let text = fields.text(name, presence).map(str::to_owned);
-    let too_long = |text: &String| text.is_empty() || text.len() > TOLD_BYTES_MAX;
+    let too_long = |text: &String| text.is_empty() || text.len() > DISPLAY_TEXT_BYTES_MAX;
     if text.as_ref().is_some_and(too_long) {
-        let what = format!("must have 1 to {TOLD_BYTES_MAX} bytes");
+        let what = format!("must have 1 to {DISPLAY_TEXT_BYTES_MAX} bytes");
         fields.wrong(name, &what);
     }
     text
@@ -334,7 +335,7 @@ pub(super) fn told(
 
 /// Parses one `[[weekly]]`. Returns `None` if the table is invalid.
 fn weekly_rule(at: String, table: &Table, problems: &mut Vec<Problem>) -> Option<WeeklyRule> {
-    let mut fields = Fields::new(at, table, problems);
+    let mut fields = FieldReader::new(at, table, problems);
     let id = fields.parsed("id", Presence::Required);
     let label = fields.text("label", Presence::Optional).map(str::to_owned);
     let opens = fields.parsed("opens", Presence::Required);
@@ -372,7 +373,7 @@ pub(super) enum Presence {
 }
 
 /// Reads the fields of a TOML table and collects problems. Unread fields are reported as unknown.
-pub(super) struct Fields<'t, 'p> {
+pub(super) struct FieldReader<'t, 'p> {
     at: String,
     table: &'t Table,
     read: BTreeSet<&'static str>,
@@ -380,7 +381,7 @@ pub(super) struct Fields<'t, 'p> {
     problems_before: usize,
 }
 
-impl<'t, 'p> Fields<'t, 'p> {
+impl<'t, 'p> FieldReader<'t, 'p> {
     pub(super) fn new(at: String, table: &'t Table, problems: &'p mut Vec<Problem>) -> Self {
         // An id is easier to find in the file than a position.
         let at = match table.get("id").and_then(Value::as_str) {

@@ -11,7 +11,7 @@ use jiff::civil::DateTime;
 use jiff::tz::{Offset, TimeZone};
 use serde::{Deserialize, Serialize};
 
-use super::day::{Day, TimeOfDay, Wrong};
+use super::day::{DateTimeError, Day, TimeOfDay};
 use crate::UnixMs;
 use crate::primitives::time::ZONE;
 
@@ -51,8 +51,8 @@ impl Zone {
     ///
     /// # Errors
     /// If the database has no such zone.
-    pub fn named(name: &str) -> Result<Self, Wrong> {
-        let unknown = || Wrong::Zone(name.to_owned());
+    pub fn named(name: &str) -> Result<Self, DateTimeError> {
+        let unknown = || DateTimeError::Zone(name.to_owned());
         let zone = TimeZone::get(name).map_err(|_| unknown())?;
         let start = Timestamp::from_second(STORED_SECONDS.start).map_err(|_| unknown())?;
         let transitions = zone
@@ -197,9 +197,9 @@ impl Zone {
 }
 
 impl FromStr for Zone {
-    type Err = Wrong;
+    type Err = DateTimeError;
 
-    fn from_str(name: &str) -> Result<Self, Wrong> {
+    fn from_str(name: &str) -> Result<Self, DateTimeError> {
         Self::named(name)
     }
 }

@@ -1,9 +1,9 @@
 //! Authorises session operations and counts their approvals (S34).
 
-use super::plan::{Moved, may_open, plan_of};
+use super::plan::{TransitionResult, may_open, plan_of};
 use super::{Act, Approvals, Plan};
 use crate::access::approval;
-use crate::access::script::{self, Deed};
+use crate::access::script::{self, ScriptOperation};
 use crate::apply::Context;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
@@ -31,14 +31,14 @@ pub(super) fn operator_or_node(context: &Context<'_>) -> Result<(), Rejection> {
 
 /// Allows operators, nodes (which follow the timetable), and scripts that have a grant for this
 /// step.
-pub(super) fn may(
+pub(super) fn authorise(
     state: &State,
     context: &Context<'_>,
     session: &SessionId,
-    deed: Deed,
+    deed: ScriptOperation,
 ) -> Result<(), Rejection> {
     match context.actor {
-        Actor::Script(_) => script::may(state, context, Some(session), deed),
+        Actor::Script(_) => script::check_granted(state, context, Some(session), deed),
         Actor::Operator(_) | Actor::FrontEnd(_) | Actor::BackEnd(_) | Actor::Node(_) => {
             operator_or_node(context)
         }
@@ -50,7 +50,7 @@ pub(super) fn approve(
     context: &Context<'_>,
     act: &Act,
     digest: Digest,
-) -> Moved {
+) -> TransitionResult {
     operator(context)?;
     let session = match act {
         Act::Open(session) => may_open(state, context, session)?,
@@ -63,10 +63,10 @@ pub(super) fn approve(
     let mut approvals = Approvals {
         act: act.clone(),
         plan: digest,
-        by: approved_lately(state, context.now, act, digest),
+        by: valid_approvals(state, context.now, act, digest),
     };
     let signed = approval::Act::Session(act.clone(), digest);
-    let (operator, approval) = approval::given(state, context, &signed)?;
+    let (operator, approval) = approval::current_approval(state, context, &signed)?;
     approvals.by.insert(operator, approval);
     let have = u32::try_from(approvals.by.len()).unwrap_or(u32::MAX);
     state.approvals.set(approvals);
@@ -77,12 +77,12 @@ pub(super) fn approve(
 }
 
 /// Returns the approvals of this operation and plan digest that are valid at `now`.
-fn approved_lately(state: &State, now: UnixMs, act: &Act, plan: Digest) -> approval::By {
+fn valid_approvals(state: &State, now: UnixMs, act: &Act, plan: Digest) -> approval::ApprovalMap {
     state
         .approvals
         .get(act)
         .filter(|approvals| approvals.plan == plan)
-        .map(|approvals| approval::counted(state, now, &approvals.by))
+        .map(|approvals| approval::still_valid(state, now, &approvals.by))
         .unwrap_or_default()
 }
 
@@ -92,7 +92,7 @@ pub(super) fn approved(
     context: &Context<'_>,
     act: &Act,
     session: &calendar::Session,
-) -> Result<approval::By, Rejection> {
+) -> Result<approval::ApprovalMap, Rejection> {
     approved_at(state, context.now, act, session)
 }
 
@@ -102,8 +102,8 @@ pub(super) fn approved_at(
     now: UnixMs,
     act: &Act,
     session: &calendar::Session,
-) -> Result<approval::By, Rejection> {
-    let by = approved_lately(state, now, act, Plan::digest_of(session));
+) -> Result<approval::ApprovalMap, Rejection> {
+    let by = valid_approvals(state, now, act, Plan::digest_of(session));
     let have = u32::try_from(by.len()).unwrap_or(u32::MAX);
     let need = state.policy.approvals;
     if have < need {

@@ -5,8 +5,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::{MustRepeat, Whose};
-use crate::audit::Repeat;
+use super::{AccessTarget, MustRepeat};
+use crate::audit::RepeatReason;
 use crate::primitives::id::ParticipantId;
 
 /// Maximum length of the must-repeat list. Beyond it, the participants with the most items get one
@@ -17,22 +17,22 @@ pub const MUST_REPEAT_MAX: usize = 1_000;
 pub(super) fn listed(items: Vec<(Option<ParticipantId>, MustRepeat)>) -> Vec<MustRepeat> {
     let mut count = items.len();
     let mut listed = Vec::new();
-    let mut of_firms: BTreeMap<ParticipantId, Vec<MustRepeat>> = BTreeMap::new();
+    let mut by_participant: BTreeMap<ParticipantId, Vec<MustRepeat>> = BTreeMap::new();
     for (firm, item) in items {
-        let is_of_account = matches!(item.of, Whose::Account(_));
+        let is_of_account = matches!(item.of, AccessTarget::Account(_));
         match firm.filter(|_| is_of_account) {
-            Some(firm) => of_firms.entry(firm).or_default().push(item),
+            Some(firm) => by_participant.entry(firm).or_default().push(item),
             None => listed.push(item),
         }
     }
-    let mut firms: Vec<(ParticipantId, Vec<MustRepeat>)> = of_firms.into_iter().collect();
+    let mut firms: Vec<(ParticipantId, Vec<MustRepeat>)> = by_participant.into_iter().collect();
     firms.sort_by_key(|(_, items)| Reverse(items.len()));
     for (firm, items) in firms {
         if count <= MUST_REPEAT_MAX || items.len() == 1 {
             listed.extend(items);
         } else {
             count -= items.len() - 1;
-            listed.extend(as_one(firm, items));
+            listed.extend(combine(firm, items));
         }
     }
     listed
@@ -40,12 +40,12 @@ pub(super) fn listed(items: Vec<(Option<ParticipantId>, MustRepeat)>) -> Vec<Mus
 
 /// Combines a participant's items into one. Repeating it suspends the participant, and until it is
 /// answered, none of the participant's accounts can log in.
-fn as_one(firm: ParticipantId, items: Vec<MustRepeat>) -> Option<MustRepeat> {
+fn combine(firm: ParticipantId, items: Vec<MustRepeat>) -> Option<MustRepeat> {
     let changes = items.len() as u64;
     let latest = items.into_iter().max_by_key(|item| item.sequence)?;
     Some(MustRepeat {
-        of: Whose::Participant(firm),
-        kind: Repeat::ParticipantSuspension,
+        of: AccessTarget::Participant(firm),
+        kind: RepeatReason::ParticipantSuspension,
         method: None,
         stands_for: Some(changes),
         ..latest

@@ -16,8 +16,8 @@ pub(crate) use agreed::operator;
 pub use listed::MUST_REPEAT_MAX;
 pub(crate) use plan::{apply, planned};
 pub(crate) use reschedule::reschedule;
-pub use rollover::stands;
-pub(crate) use rollover::{DROPPED, end_without_evidence, give_up};
+pub use rollover::is_repeated;
+pub(crate) use rollover::{DROPPED, close_and_abandon, end_without_evidence};
 pub use unplanned::may_open_unplanned;
 
 use crate::access::approval;
@@ -79,11 +79,11 @@ pub struct Plan {
     /// The time of closing. `None` while open, even if a promotion has dropped the branch.
     pub closed_at: Option<UnixMs>,
     /// The approvers and their signed statements, for a secondary session.
-    pub approved_by: approval::By,
+    pub approved_by: approval::ApprovalMap,
     /// The boundary, for a secondary session.
     pub boundary: Option<Boundary>,
     /// The final record of the branch, written at rollover or abandonment.
-    pub sealed: Option<Sealing>,
+    pub sealed: Option<BranchRecord>,
     /// Set if the session was opened without the primary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unplanned: Option<Box<unplanned::Unplanned>>,
@@ -110,7 +110,7 @@ impl Plan {
     #[must_use]
     pub fn awaits_evidence(&self, main: &State) -> bool {
         let ends = self.session.closes.plus(main.policy().clock_skew_ms);
-        let may_have_served = |sealed: &Sealing| ends <= sealed.at || self.unplanned.is_some();
+        let may_have_served = |sealed: &BranchRecord| ends <= sealed.at || self.unplanned.is_some();
         self.awaits_evidence_of_dropped(main)
             || self.ended_without_evidence().is_some_and(may_have_served)
     }
@@ -126,7 +126,7 @@ impl Plan {
         self.ended_without_evidence().is_some() && self.boundary.is_some_and(has_moved)
     }
 
-    fn ended_without_evidence(&self) -> Option<&Sealing> {
+    fn ended_without_evidence(&self) -> Option<&BranchRecord> {
         let sealed = self.sealed.as_ref();
         sealed.filter(|sealed| self.phase == Phase::Abandoned && sealed.evidence.is_none())
     }
@@ -143,14 +143,14 @@ impl Plan {
 
     /// Returns the progress of the notices about discarded changes, while some remain to be queued.
     #[must_use]
-    pub fn telling(&self) -> Option<&forgotten::Telling> {
+    pub fn telling(&self) -> Option<&forgotten::NotificationProgress> {
         self.sealed.as_ref()?.telling.as_ref()
     }
 
     /// Whether a promotion dropped the branch before the session closed. The session then continues
     /// on the main line, according to the timetable.
     #[must_use]
-    pub fn goes_on_without_its_branch(&self) -> bool {
+    pub fn continues_without_branch(&self) -> bool {
         self.phase == Phase::Abandoned && self.closed_at.is_none()
     }
 
@@ -179,7 +179,7 @@ pub struct Approvals {
     /// The digest of the approved plan.
     pub plan: Digest,
     /// The approvers and their signed statements.
-    pub by: approval::By,
+    pub by: approval::ApprovalMap,
 }
 
 impl Record for Approvals {
@@ -192,7 +192,7 @@ impl Record for Approvals {
 
 /// The target of a change on the branch that removed access.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Whose {
+pub enum AccessTarget {
     /// One account.
     Account(AccountId),
     /// All accounts of a participant.
@@ -201,7 +201,7 @@ pub enum Whose {
     Cards,
 }
 
-impl Whose {
+impl AccessTarget {
     /// Returns the target of an audited change, if it has one.
     #[must_use]
     pub fn of(row: &audit::Row) -> Option<Self> {
@@ -209,14 +209,14 @@ impl Whose {
             (Some(account), _) => Some(Self::Account(account.clone())),
             (None, Some(firm)) => Some(Self::Participant(firm.clone())),
             (None, None) => {
-                let is_list = row.repeat == Some(audit::Repeat::RevocationList);
+                let is_list = row.repeat == Some(audit::RepeatReason::RevocationList);
                 is_list.then_some(Self::Cards)
             }
         }
     }
 }
 
-impl fmt::Display for Whose {
+impl fmt::Display for AccessTarget {
     /// Writes an account's user id, a participant's resource name, or `smartcards`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -231,15 +231,15 @@ impl fmt::Display for Whose {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hold {
     /// The blocked target.
-    pub of: Whose,
+    pub of: AccessTarget,
     /// The unanswered items, as session and sequence number.
     pub items: BTreeSet<(SessionId, u64)>,
 }
 
 impl Record for Hold {
-    type Key = Whose;
+    type Key = AccessTarget;
     const TABLE: &'static str = "hold";
-    fn key(&self) -> Whose {
+    fn key(&self) -> AccessTarget {
         self.of.clone()
     }
 }
@@ -250,9 +250,9 @@ pub struct MustRepeat {
     /// The audit record's sequence number on the branch.
     pub sequence: u64,
     /// The target of the change.
-    pub of: Whose,
+    pub of: AccessTarget,
     /// The kind of change.
-    pub kind: audit::Repeat,
+    pub kind: audit::RepeatReason,
     /// The login method, if the change concerned one.
     pub method: Option<Method>,
     /// The time of the change.
@@ -318,7 +318,7 @@ impl Evidence {
         for row in rows.filter(|row| row.is_change()) {
             *self.forgotten.entry(row.kind).or_insert(0) += 1;
             accounts.extend(&row.account);
-            if let (Some(kind), Some(of)) = (row.repeat, Whose::of(row)) {
+            if let (Some(kind), Some(of)) = (row.repeat, AccessTarget::of(row)) {
                 // Repeated changes of one kind produce a single item.
                 let item = MustRepeat {
                     sequence: row.sequence,
@@ -340,7 +340,7 @@ impl Evidence {
 
 /// The main line's final record of a branch: its evidence and the must-repeat answers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sealing {
+pub struct BranchRecord {
     /// The evidence, or `None` if the session was abandoned without any.
     pub evidence: Option<Evidence>,
     /// The answers, by item sequence number.
@@ -355,7 +355,7 @@ pub struct Sealing {
     pub gap_accepted: Option<String>,
     /// The progress of the notices about discarded changes. `None` once all are queued.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub telling: Option<forgotten::Telling>,
+    pub telling: Option<forgotten::NotificationProgress>,
 }
 
 /// A command that advances a session's plan.

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::agreed::{approve, approved, may, operator, operator_or_node};
+use super::agreed::{approve, approved, authorise, operator, operator_or_node};
 use super::rollover::{abandon, answer_holds, roll_over};
 use super::unplanned::{self, BoundaryOutcome};
 use super::{Act, Boundary, Command, PLANS_MAX, Phase, Plan};
 use crate::access::approval;
-use crate::access::script::{self, Deed};
+use crate::access::script::{self, ScriptOperation};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::planted::{self, Fault};
@@ -27,7 +27,7 @@ pub(crate) fn apply(
     command: &Command,
 ) -> Effect {
     let event = Event::new(command.kind());
-    let result = on_its_line(line, command).and_then(|()| match command {
+    let result = check_line(line, command).and_then(|()| match command {
         Command::Approve { act, plan } => approve(state, context, act, *plan),
         Command::Open { session } => open(state, context, session),
         Command::ConfirmOpen {
@@ -66,7 +66,7 @@ pub(crate) fn apply(
     if result.is_ok()
         && let Some(deed) = deed_of(command)
     {
-        script::count(
+        script::use_run(
             state,
             context.actor,
             context.now,
@@ -75,13 +75,13 @@ pub(crate) fn apply(
         );
     }
     match result {
-        Ok(answer) => Effect::done(answer, named(state, command, event)),
+        Ok(answer) => Effect::done(answer, with_approvals(state, command, event)),
         Err(rejection) => Effect::rejected(rejection, event),
     }
 }
 
 /// Links the audit event to the approvals that authorised the command.
-fn named(state: &State, command: &Command, event: Event) -> Event {
+fn with_approvals(state: &State, command: &Command, event: Event) -> Event {
     let plan = state.plan(command.session());
     match command {
         // If a script opened the session, these are the approvals of its grant.
@@ -117,11 +117,11 @@ fn named(state: &State, command: &Command, event: Event) -> Event {
 }
 
 /// Returns the script permission that covers this command, if there is one.
-fn deed_of(command: &Command) -> Option<Deed> {
+fn deed_of(command: &Command) -> Option<ScriptOperation> {
     match command {
-        Command::Open { .. } => Some(Deed::Open),
-        Command::Close { .. } => Some(Deed::Close),
-        Command::RollOver { .. } => Some(Deed::RollOver),
+        Command::Open { .. } => Some(ScriptOperation::Open),
+        Command::Close { .. } => Some(ScriptOperation::Close),
+        Command::RollOver { .. } => Some(ScriptOperation::RollOver),
         Command::Approve { .. }
         | Command::ConfirmOpen { .. }
         | Command::BranchStart { .. }
@@ -185,10 +185,10 @@ impl Command {
     }
 }
 
-pub(super) type Moved = Result<Answer, Rejection>;
+pub(super) type TransitionResult = Result<Answer, Rejection>;
 
 /// Checks the command's line. A branch accepts only its first entry, `Start` and `Close`.
-fn on_its_line(line: &LineId, command: &Command) -> Result<(), Rejection> {
+fn check_line(line: &LineId, command: &Command) -> Result<(), Rejection> {
     match (line, command) {
         (_, Command::Start { .. } | Command::Close { .. })
         | (LineId::Branch { .. }, Command::BranchStart { .. } | Command::BeginUnplanned { .. }) => {
@@ -228,7 +228,7 @@ pub(super) fn need(plan: &Plan, phases: &[Phase]) -> Result<(), Rejection> {
     }
 }
 
-pub(super) fn moved(session: &SessionId, phase: Phase) -> Moved {
+pub(super) fn plan_answer(session: &SessionId, phase: Phase) -> TransitionResult {
     Ok(Answer::Plan {
         session: session.clone(),
         phase,
@@ -269,16 +269,16 @@ pub(super) fn may_open(
 }
 
 /// Opens a session at the secondary: this entry is the boundary.
-fn open(state: &mut State, context: &Context<'_>, id: &SessionId) -> Moved {
+fn open(state: &mut State, context: &Context<'_>, id: &SessionId) -> TransitionResult {
     match context.actor {
-        Actor::Script(_) => script::may(state, context, Some(id), Deed::Open)?,
+        Actor::Script(_) => script::check_granted(state, context, Some(id), ScriptOperation::Open)?,
         Actor::Operator(_) | Actor::FrontEnd(_) | Actor::BackEnd(_) | Actor::Node(_) => {
             operator(context).map(|_| ())?;
         }
     }
     let session = may_open(state, context, id)?;
     let primary = primary(state)?.clone();
-    if let Some(pending) = state.standing_branch() {
+    if let Some(pending) = state.active_branch() {
         return Err(Rejection::RolloverPending {
             session: pending.clone(),
         });
@@ -304,7 +304,8 @@ fn open(state: &mut State, context: &Context<'_>, id: &SessionId) -> Moved {
     let approved_by = match context.actor {
         // The operators who signed the grant approved this exact plan.
         Actor::Script(script) => {
-            let grant = script::granted(state, context.now, script, Some(id), Deed::Open)?;
+            let grant =
+                script::granted(state, context.now, script, Some(id), ScriptOperation::Open)?;
             grant.approvals.clone()
         }
         Actor::Operator(_) | Actor::FrontEnd(_) | Actor::BackEnd(_) | Actor::Node(_) => {
@@ -312,7 +313,7 @@ fn open(state: &mut State, context: &Context<'_>, id: &SessionId) -> Moved {
         }
     };
     state.approvals.remove(&act);
-    make_room(state);
+    evict_finished_plans(state);
     state.plans.set(Plan {
         session,
         phase: Phase::Opening,
@@ -331,7 +332,7 @@ fn open(state: &mut State, context: &Context<'_>, id: &SessionId) -> Moved {
     state.header.fence = Some(id.clone());
     state.header.line_since = context.now;
     line::end_short_lived(state, context.now);
-    moved(id, Phase::Opening)
+    plan_answer(id, Phase::Opening)
 }
 
 fn has_closed(state: &State, session: &calendar::Session, now: UnixMs) -> bool {
@@ -343,7 +344,7 @@ fn has_closed(state: &State, session: &calendar::Session, now: UnixMs) -> bool {
 }
 
 /// Evicts the oldest finished plans until there is room for a new one.
-pub(super) fn make_room(state: &mut State) {
+pub(super) fn evict_finished_plans(state: &mut State) {
     while state.plans.len() >= PLANS_MAX {
         let oldest = state
             .plans
@@ -366,7 +367,7 @@ fn confirm_open(
     id: &SessionId,
     digest: Digest,
     verified: &[NodeId],
-) -> Moved {
+) -> TransitionResult {
     operator_or_node(context)?;
     let mut plan = plan_of(state, id)?.clone();
     let known = plan.boundary.and_then(|boundary| boundary.digest);
@@ -388,14 +389,16 @@ fn confirm_open(
     }
     let phase = plan.phase;
     state.plans.set(plan);
-    moved(id, phase)
+    plan_answer(id, phase)
 }
 
 /// Whether `nodes` includes a majority of the centre's nodes.
 pub(super) fn is_majority(state: &State, centre: &CentreName, nodes: &[NodeId]) -> bool {
-    let named: BTreeSet<NodeId> = nodes.iter().copied().collect();
+    let with_approvals: BTreeSet<NodeId> = nodes.iter().copied().collect();
     let registered: Vec<NodeId> = state.nodes_of(centre).collect();
-    let known = registered.iter().filter(|node| named.contains(node));
+    let known = registered
+        .iter()
+        .filter(|node| with_approvals.contains(node));
     known.count() > registered.len() / 2
 }
 
@@ -405,7 +408,7 @@ fn branch_start(
     context: &Context<'_>,
     id: &SessionId,
     genesis: Digest,
-) -> Moved {
+) -> TransitionResult {
     operator_or_node(context)?;
     if state.header.line != LineId::Main || state.header.fence.as_ref() != Some(id) {
         return Err(Rejection::AlreadySo);
@@ -420,11 +423,11 @@ fn branch_start(
     }
     line::start_branch(state, id.clone(), genesis);
     state.header.line_since = context.now;
-    moved(id, Phase::Opening)
+    plan_answer(id, Phase::Opening)
 }
 
 /// Starts serving the session on this line.
-fn start(state: &mut State, context: &Context<'_>, id: &SessionId) -> Moved {
+fn start(state: &mut State, context: &Context<'_>, id: &SessionId) -> TransitionResult {
     operator_or_node(context)?;
     let now = context.now;
     if let Some(current) = &state.header.current {
@@ -446,7 +449,7 @@ fn start(state: &mut State, context: &Context<'_>, id: &SessionId) -> Moved {
     let mut plan = match (known, on_branch) {
         (Some(plan), true) => plan,
         (Some(plan), false)
-            if plan.goes_on_without_its_branch() && plan.session.centre == *primary(state)? =>
+            if plan.continues_without_branch() && plan.session.centre == *primary(state)? =>
         {
             plan
         }
@@ -469,11 +472,11 @@ fn start(state: &mut State, context: &Context<'_>, id: &SessionId) -> Moved {
     plan.started_at = Some(now);
     if !on_branch {
         state.header.business_day = state.header.business_day.max(Some(plan.session.day));
-        make_room(state);
+        evict_finished_plans(state);
     }
     state.plans.set(plan);
     state.header.current = Some(id.clone());
-    moved(id, phase)
+    plan_answer(id, phase)
 }
 
 fn new_primary_plan(
@@ -497,21 +500,21 @@ fn new_primary_plan(
         opened_at: context.now,
         started_at: None,
         closed_at: None,
-        approved_by: approval::By::new(),
+        approved_by: approval::ApprovalMap::new(),
         boundary: None,
         sealed: None,
         unplanned: None,
     })
 }
 
-fn close(state: &mut State, context: &Context<'_>, id: &SessionId) -> Moved {
-    may(state, context, id, Deed::Close)?;
+fn close(state: &mut State, context: &Context<'_>, id: &SessionId) -> TransitionResult {
+    authorise(state, context, id, ScriptOperation::Close)?;
     let mut plan = plan_of(state, id)?.clone();
     if plan.phase == Phase::Closed {
         return Err(Rejection::AlreadySo);
     }
     let is_current = state.header.current.as_ref() == Some(id);
-    if !(is_current && plan.goes_on_without_its_branch()) {
+    if !(is_current && plan.continues_without_branch()) {
         need(&plan, &[Phase::Opening, Phase::Open])?;
         plan.phase = Phase::Closed;
     }
@@ -526,5 +529,5 @@ fn close(state: &mut State, context: &Context<'_>, id: &SessionId) -> Moved {
     }
     // The close is a branch's last entry. The evidence is taken from this state.
     state.header.ended = matches!(state.header.line, LineId::Branch { .. });
-    moved(id, phase)
+    plan_answer(id, phase)
 }

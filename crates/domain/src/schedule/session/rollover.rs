@@ -2,21 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::agreed::{approved, may, operator};
-use super::plan::{Moved, is_majority, moved, need, plan_of};
+use super::agreed::{approved, authorise, operator};
+use super::plan::{TransitionResult, is_majority, need, plan_answer, plan_of};
 use super::{
-    Act, Evidence, Hold, MustRepeat, Phase, Plan, REASON_BYTES_MAX, Reply, Sealing, Whose,
+    AccessTarget, Act, BranchRecord, Evidence, Hold, MustRepeat, Phase, Plan, REASON_BYTES_MAX,
+    Reply,
 };
-use crate::access::script::Deed;
+use crate::access::script::ScriptOperation;
 use crate::apply::Context;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::Rejection;
 use crate::apply::planted::{self, Fault};
 use crate::apply::rules;
-use crate::audit::Repeat;
+use crate::audit::RepeatReason;
 use crate::auth::factor::{Method, Otp, Password, Reset};
 use crate::auth::migration::Switch;
-use crate::directory::notice::forgotten::Telling;
+use crate::directory::notice::forgotten::NotificationProgress;
 use crate::line;
 use crate::primitives::id::{NodeId, SessionId};
 use crate::primitives::time::UnixMs;
@@ -32,8 +33,8 @@ pub(super) fn roll_over(
     evidence: &Evidence,
     replies: &BTreeMap<u64, Reply>,
     gap_accepted: Option<&String>,
-) -> Moved {
-    may(state, context, id, Deed::RollOver)?;
+) -> TransitionResult {
+    authorise(state, context, id, ScriptOperation::RollOver)?;
     let plan = plan_of(state, id)?.clone();
     let sealed = plan
         .sealed
@@ -50,8 +51,8 @@ pub(super) fn roll_over(
         let problem = format!("a gap is accepted in 1 to {REASON_BYTES_MAX} bytes");
         return Err(Rejection::BadValues(vec![problem]));
     }
-    let of = (evidence, plan.opened_at);
-    let held = check_replies(state, context, of, &evidence.must_repeat, replies)?;
+    let source = (evidence, plan.opened_at);
+    let held = check_replies(state, context, source, &evidence.must_repeat, replies)?;
     for item in evidence
         .must_repeat
         .iter()
@@ -62,14 +63,14 @@ pub(super) fn roll_over(
     // Keep the reason for the abandonment.
     let before = plan.sealed.as_ref();
     let before = before.and_then(|sealing| sealing.gap_accepted.clone());
-    let sealing = Sealing {
+    let sealing = BranchRecord {
         evidence: Some(evidence.clone()),
         replies: replies.clone(),
         held,
         at: context.now,
         log: context.at,
         gap_accepted: gap_accepted.cloned().or(before),
-        telling: (evidence.accounts > 0).then(Telling::default),
+        telling: (evidence.accounts > 0).then(NotificationProgress::default),
     };
     if plan.phase == Phase::Abandoned {
         // A dropped branch may have served briefly afterwards, but never past its closing time.
@@ -79,7 +80,7 @@ pub(super) fn roll_over(
             sealed: Some(sealing),
             ..plan
         });
-        return moved(id, Phase::Abandoned);
+        return plan_answer(id, Phase::Abandoned);
     }
     if planted::is(Fault::RolloverLosesInitiations) {
         let accounts: Vec<_> = state.accounts().cloned().collect();
@@ -90,7 +91,7 @@ pub(super) fn roll_over(
     }
     let closed_at = closing_time(state, context, evidence);
     end_plan(state, context, plan, Phase::RolledOver, sealing, closed_at);
-    moved(id, Phase::RolledOver)
+    plan_answer(id, Phase::RolledOver)
 }
 
 /// Returns the branch's closing time. If that time came from a wrong clock that has since been
@@ -150,7 +151,7 @@ fn check_answers(items: &[MustRepeat], replies: &BTreeMap<u64, Reply>) -> Result
 fn check_replies(
     state: &State,
     context: &Context<'_>,
-    of: (&Evidence, UnixMs),
+    source: (&Evidence, UnixMs),
     items: &[MustRepeat],
     replies: &BTreeMap<u64, Reply>,
 ) -> Result<BTreeSet<u64>, Rejection> {
@@ -171,10 +172,10 @@ fn check_replies(
         | Actor::Node(_)
         | Actor::Script(_) => {}
     }
-    let untrue = items.iter().find(|item| {
-        replies.get(&item.sequence) == Some(&Reply::Repeated) && !stands(state, of, item)
+    let not_repeated = items.iter().find(|item| {
+        replies.get(&item.sequence) == Some(&Reply::Repeated) && !is_repeated(state, source, item)
     });
-    match untrue {
+    match not_repeated {
         Some(item) => Err(Rejection::NotRepeated {
             item: item.sequence,
         }),
@@ -185,20 +186,25 @@ fn check_replies(
 /// Whether the item has been repeated: the access is also removed on this line, or the credential
 /// was replaced here after `since`, the time at which the session opened.
 #[must_use]
-pub fn stands(state: &State, (evidence, since): (&Evidence, UnixMs), item: &MustRepeat) -> bool {
+pub fn is_repeated(
+    state: &State,
+    (evidence, since): (&Evidence, UnixMs),
+    item: &MustRepeat,
+) -> bool {
     let account = match &item.of {
-        Whose::Account(id) => state.account(id),
-        Whose::Participant(id) => {
+        AccessTarget::Account(id) => state.account(id),
+        AccessTarget::Participant(id) => {
             return state.firm(id).is_none_or(|firm| !firm.active());
         }
-        Whose::Cards => {
+        AccessTarget::Cards => {
             return evidence.revocations.iter().all(|list| {
                 let own = list.counterpart(state);
                 own.is_some_and(|own| !list.is_newer_than(own))
             });
         }
     };
-    let Some(account) = account.filter(|account| account.active() && !state.gone(account)) else {
+    let Some(account) = account.filter(|account| account.active() && !state.is_deleted(account))
+    else {
         return true;
     };
     let method = item.method.unwrap_or(Method::Otp);
@@ -206,32 +212,32 @@ pub fn stands(state: &State, (evidence, since): (&Evidence, UnixMs), item: &Must
     let initiated_since = |otp: &Otp| otp.initiated_at > since;
     match item.kind {
         // The account is active here. Participant and revocation list items were handled above.
-        Repeat::Suspension
-        | Repeat::Deletion
-        | Repeat::ParticipantSuspension
-        | Repeat::RevocationList => false,
-        Repeat::MethodDisabled => account.methods.get(method) != Switch::On,
-        Repeat::CardRevocation => account
+        RepeatReason::Suspension
+        | RepeatReason::Deletion
+        | RepeatReason::ParticipantSuspension
+        | RepeatReason::RevocationList => false,
+        RepeatReason::MethodDisabled => account.methods.get(method) != Switch::On,
+        RepeatReason::CardRevocation => account
             .card
             .as_ref()
             .is_none_or(|card| card.password.set_at > since),
-        Repeat::OtpRevocation => account.otp.as_deref().is_none_or(initiated_since),
+        RepeatReason::OtpRevocation => account.otp.as_deref().is_none_or(initiated_since),
         // A channel that has been reset cannot be used to log in.
-        Repeat::ChannelCompromised | Repeat::ChannelReset => account
+        RepeatReason::ChannelCompromised | RepeatReason::ChannelReset => account
             .otp
             .as_ref()
             .is_none_or(|otp| initiated_since(otp) || otp.reset == Some(Reset::Channel)),
-        Repeat::PasswordCompromised | Repeat::PasswordReset => {
+        RepeatReason::PasswordCompromised | RepeatReason::PasswordReset => {
             account.password(method).is_none_or(set_since)
         }
-        Repeat::EmailCompromised => account
+        RepeatReason::EmailCompromised => account
             .email
             .as_ref()
             .is_none_or(|email| email.since > since),
     }
 }
 
-fn hold(state: &mut State, session: &SessionId, of: &Whose, item: u64) {
+fn hold(state: &mut State, session: &SessionId, of: &AccessTarget, item: u64) {
     let mut hold = state.holds.get(of).cloned().unwrap_or_else(|| Hold {
         of: of.clone(),
         items: BTreeSet::new(),
@@ -246,7 +252,7 @@ fn end_plan(
     context: &Context<'_>,
     mut plan: Plan,
     phase: Phase,
-    sealing: Sealing,
+    sealing: BranchRecord,
     latest: UnixMs,
 ) {
     let primary = state.primary().filter(|_| state.has_rules(rules::V2));
@@ -273,7 +279,12 @@ fn end_plan(
 }
 
 /// Closes and abandons a secondary session whose branch is permanently unavailable.
-pub(crate) fn give_up(state: &mut State, context: &Context<'_>, mut plan: Plan, why: &str) {
+pub(crate) fn close_and_abandon(
+    state: &mut State,
+    context: &Context<'_>,
+    mut plan: Plan,
+    why: &str,
+) {
     plan.closed_at = plan.closed_at.or(Some(context.now));
     end_without_evidence(state, context, plan, why);
 }
@@ -286,7 +297,7 @@ pub(crate) fn end_without_evidence(
     plan: Plan,
     why: &str,
 ) {
-    let sealing = Sealing {
+    let sealing = BranchRecord {
         evidence: None,
         replies: BTreeMap::new(),
         held: BTreeSet::new(),
@@ -304,7 +315,7 @@ pub(super) fn abandon(
     id: &SessionId,
     refused: &[NodeId],
     reason: &str,
-) -> Moved {
+) -> TransitionResult {
     operator(context)?;
     let plan = plan_of(state, id)?.clone();
     if plan.phase == Phase::Abandoned {
@@ -327,8 +338,8 @@ pub(super) fn abandon(
     }
     let act = Act::Abandon(id.clone());
     approved(state, context, &act, &plan.session)?;
-    give_up(state, context, plan, reason);
-    moved(id, Phase::Abandoned)
+    close_and_abandon(state, context, plan, reason);
+    plan_answer(id, Phase::Abandoned)
 }
 
 pub(super) fn answer_holds(
@@ -336,7 +347,7 @@ pub(super) fn answer_holds(
     context: &Context<'_>,
     id: &SessionId,
     replies: &BTreeMap<u64, Reply>,
-) -> Moved {
+) -> TransitionResult {
     operator(context)?;
     let mut plan = plan_of(state, id)?.clone();
     let since = plan.opened_at;
@@ -364,16 +375,16 @@ pub(super) fn answer_holds(
         if let Some(reply) = replies.get(&item.sequence) {
             sealing.replies.insert(item.sequence, reply.clone());
         }
-        let mut left = false;
+        let mut has_items_left = false;
         state.holds.change(&item.of, |hold| {
             hold.items.remove(&(id.clone(), item.sequence));
-            left = !hold.items.is_empty();
+            has_items_left = !hold.items.is_empty();
         });
-        if !left {
+        if !has_items_left {
             state.holds.remove(&item.of);
         }
     }
     let phase = plan.phase;
     state.plans.set(plan);
-    moved(id, phase)
+    plan_answer(id, phase)
 }

@@ -9,11 +9,11 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::agreed::{approved_at, operator_or_node};
-use super::plan::{Moved, make_room, moved, planned, primary};
+use super::plan::{TransitionResult, evict_finished_plans, plan_answer, planned, primary};
 use super::rollover::{DROPPED, end_without_evidence};
 use super::{Act, Boundary, Phase, Plan, REASON_BYTES_MAX};
 use crate::access::approval;
-use crate::access::script::{self, Deed};
+use crate::access::script::{self, ScriptOperation};
 use crate::apply::Context;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::Rejection;
@@ -26,7 +26,7 @@ use crate::schedule::calendar;
 use crate::state::State;
 
 /// Maximum possibly uncommitted changes that an order lists individually.
-pub const USED_MAX: usize = 200;
+pub const UNCOMMITTED_LISTED_MAX: usize = 200;
 
 /// An order to open a session at the secondary without the primary.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,14 +44,14 @@ pub struct Order {
     /// The last entry that the secondary knows to be committed.
     pub committed: LogId,
     /// The included changes after `committed`, oldest first. At most `UNCOMMITTED_LISTED_MAX`.
-    pub used: Vec<Used>,
+    pub used: Vec<UncommittedChange>,
     /// The total number of included changes after `committed`.
     pub used_count: u64,
     /// The time at which replication had degraded, if it had. Writes acknowledged after that may be
     /// missing from the branch.
     pub degraded_since: Option<UnixMs>,
     /// The operators who approved the opening, and their signed statements.
-    pub approved_by: approval::By,
+    pub approved_by: approval::ApprovalMap,
     /// The operator or authorised script that gave the order.
     pub by: Actor,
     /// The stated reason.
@@ -62,7 +62,7 @@ pub struct Order {
 
 /// A change that the branch includes but that may not be committed. Contains no secrets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Used {
+pub struct UncommittedChange {
     /// The log entry.
     pub at: LogId,
     /// The kind of change.
@@ -77,7 +77,7 @@ pub struct Used {
     pub by: String,
 }
 
-impl From<&audit::Row> for Used {
+impl From<&audit::Row> for UncommittedChange {
     fn from(row: &audit::Row) -> Self {
         Self {
             at: row.log,
@@ -168,7 +168,7 @@ impl Unplanned {
     }
 
     /// Returns the order's listed changes that are not on the main line.
-    pub fn lost(&self) -> impl Iterator<Item = &Used> {
+    pub fn lost(&self) -> impl Iterator<Item = &UncommittedChange> {
         let from = match self.found {
             Some(BoundaryOutcome::NotOnMainLine { from }) => Some(from),
             Some(BoundaryOutcome::OnMainLine) | None => None,
@@ -182,7 +182,7 @@ impl Plan {
     /// Whether the session was opened without the primary and is unfinished. Such a plan must reach
     /// rollover even if it has not paused the main line.
     #[must_use]
-    pub fn is_unplanned_and_stands(&self) -> bool {
+    pub fn is_unplanned_and_unfinished(&self) -> bool {
         self.unplanned.is_some()
             && match self.phase {
                 Phase::Opening | Phase::Open | Phase::Closed => true,
@@ -193,7 +193,7 @@ impl Plan {
     /// Whether an order may replace this plan: the primary began to open the session, but has no
     /// confirmation that a majority of the secondary has the genesis.
     #[must_use]
-    pub fn gives_way(&self) -> bool {
+    pub fn is_replaceable_by_order(&self) -> bool {
         self.unplanned.is_none()
             && self
                 .boundary
@@ -212,7 +212,7 @@ pub fn may_open_unplanned(
     now: UnixMs,
     by: &Actor,
     id: &SessionId,
-) -> Result<(calendar::Session, approval::By), Rejection> {
+) -> Result<(calendar::Session, approval::ApprovalMap), Rejection> {
     may_open_from(state, state.header.clock, now, by, id)
 }
 
@@ -223,13 +223,13 @@ fn may_open_from(
     now: UnixMs,
     by: &Actor,
     id: &SessionId,
-) -> Result<(calendar::Session, approval::By), Rejection> {
+) -> Result<(calendar::Session, approval::ApprovalMap), Rejection> {
     if state.header.line != LineId::Main {
         return Err(Rejection::MainLineOnly);
     }
     let (session, approved_by) = match state.plan(id) {
         // The primary began this opening, but the secondary never learnt that it was committed.
-        Some(plan) if plan.phase == Phase::Opening && plan.gives_way() => {
+        Some(plan) if plan.phase == Phase::Opening && plan.is_replaceable_by_order() => {
             (plan.session.clone(), Some(plan.approved_by.clone()))
         }
         Some(plan) => {
@@ -251,7 +251,7 @@ fn may_open_from(
             closes: session.closes,
         });
     }
-    if let Some(pending) = state.standing_branch().filter(|standing| *standing != id) {
+    if let Some(pending) = state.active_branch().filter(|standing| *standing != id) {
         return Err(Rejection::RolloverPending {
             session: pending.clone(),
         });
@@ -285,7 +285,8 @@ fn may_open_from(
     let approvals = match (by, approved_by) {
         // The operators who signed the grant approved this exact plan.
         (Actor::Script(script), known) => {
-            let grant = script::granted(state, now, script, Some(id), Deed::OpenUnplanned)?;
+            let grant =
+                script::granted(state, now, script, Some(id), ScriptOperation::OpenUnplanned)?;
             known.unwrap_or_else(|| grant.approvals.clone())
         }
         (Actor::Operator(_), Some(by)) => by,
@@ -311,7 +312,7 @@ pub(super) fn begin(
     line: &LineId,
     context: &Context<'_>,
     order: &Order,
-) -> Moved {
+) -> TransitionResult {
     operator_or_node(context)?;
     let id = &order.session.id;
     if state.header.line != LineId::Main {
@@ -325,7 +326,7 @@ pub(super) fn begin(
     if *line != own || context.genesis != Some(order.genesis) || order.epoch != state.header.epoch {
         return Err(Rejection::EvidenceDiffers);
     }
-    reason_fits(&order.reason)?;
+    check_reason_length(&order.reason)?;
     let (session, _) = may_open_from(state, order.clock, order.at, &order.by, id)?;
     if session != order.session {
         return Err(Rejection::PlanDiffers);
@@ -338,11 +339,11 @@ pub(super) fn begin(
         });
     }
     state.approvals.remove(&Act::Open(id.clone()));
-    make_room(state);
+    evict_finished_plans(state);
     state.plans.set(order.plan());
     state.header.line_since = context.now;
     line::end_short_lived(state, context.now);
-    moved(id, Phase::Opening)
+    plan_answer(id, Phase::Opening)
 }
 
 /// Records the plan on the main line, without any of the branch's state. A script's use of its
@@ -352,10 +353,16 @@ pub(super) fn adopt(
     context: &Context<'_>,
     order: &Order,
     found: BoundaryOutcome,
-) -> Moved {
+) -> TransitionResult {
     let moved = take_over(state, context, order, found)?;
     let session = Some(&order.session.id);
-    script::count(state, &order.by, order.at, session, Deed::OpenUnplanned);
+    script::use_run(
+        state,
+        &order.by,
+        order.at,
+        session,
+        ScriptOperation::OpenUnplanned,
+    );
     Ok(moved)
 }
 
@@ -364,11 +371,11 @@ fn take_over(
     context: &Context<'_>,
     order: &Order,
     found: BoundaryOutcome,
-) -> Moved {
+) -> TransitionResult {
     if !matches!(context.actor, Actor::Node(_)) {
         return Err(Rejection::NotAllowed);
     }
-    reason_fits(&order.reason)?;
+    check_reason_length(&order.reason)?;
     let id = order.session.id.clone();
     if order.epoch > state.header.epoch {
         return Err(Rejection::EvidenceDiffers);
@@ -383,7 +390,7 @@ fn take_over(
     match known {
         None => {}
         Some(known) if known.unplanned.is_some() => return Err(Rejection::AlreadySo),
-        Some(known) if known.gives_way() && known.phase == Phase::Abandoned => {
+        Some(known) if known.is_replaceable_by_order() && known.phase == Phase::Abandoned => {
             // Stay abandoned, but record the order so that evidence can still be attached.
             state.plans.set(Plan {
                 phase: known.phase,
@@ -392,9 +399,9 @@ fn take_over(
                 sealed: known.sealed,
                 ..plan
             });
-            return moved(&id, Phase::Abandoned);
+            return plan_answer(&id, Phase::Abandoned);
         }
-        Some(known) if known.gives_way() => {}
+        Some(known) if known.is_replaceable_by_order() => {}
         // The new primary started the session by the timetable before it learnt of the order.
         Some(known) if known.boundary.is_none() => {
             plan.started_at = known.started_at;
@@ -403,21 +410,21 @@ fn take_over(
         Some(known) => return Err(Rejection::WrongPhase { phase: known.phase }),
     }
     state.approvals.remove(&Act::Open(id.clone()));
-    make_room(state);
+    evict_finished_plans(state);
     if let Some(why) = dropped {
         end_without_evidence(state, context, plan, why);
-        return moved(&id, Phase::Abandoned);
+        return plan_answer(&id, Phase::Abandoned);
     }
     // If the main line is serving its own session, that session continues and is not paused.
-    let stands_alone = state.header.current.is_none() && state.header.fence.is_none();
-    if stands_alone {
+    let main_line_is_idle = state.header.current.is_none() && state.header.fence.is_none();
+    if main_line_is_idle {
         state.header.fence = Some(id.clone());
         state.header.line_since = context.now;
         line::end_short_lived(state, context.now);
     }
     plan.phase = Phase::Open;
     state.plans.set(plan);
-    moved(&id, Phase::Open)
+    plan_answer(&id, Phase::Open)
 }
 
 /// Returns the reason to drop the order's branch, if the primary role moved, or began to move,
@@ -435,7 +442,7 @@ fn why_dropped(state: &State, order: &Order) -> Option<&'static str> {
     (moves || was_held_on_main).then_some("dropped by a switchover")
 }
 
-fn reason_fits(reason: &str) -> Result<(), Rejection> {
+fn check_reason_length(reason: &str) -> Result<(), Rejection> {
     if reason.is_empty() || reason.len() > REASON_BYTES_MAX {
         let problem = format!("a reason of 1 to {REASON_BYTES_MAX} bytes is needed");
         return Err(Rejection::BadValues(vec![problem]));

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::access::script::{self, Deed};
+use crate::access::script::{self, ScriptOperation};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
@@ -15,7 +15,7 @@ use crate::audit::{Event, Kind};
 use crate::line::LineId;
 use crate::primitives::id::{CentreName, NodeId};
 use crate::primitives::time::UnixMs;
-use crate::schedule::calendar::Which;
+use crate::schedule::calendar::SessionsToMove;
 use crate::state::{Digested, State};
 use crate::topology::cluster::{Centre, Founding};
 
@@ -32,11 +32,11 @@ pub struct Centres {
     /// The secondary centre, or `None` in a single-centre cluster.
     pub secondary: Option<Centre>,
     /// The switchover in progress, if any.
-    pub switch: Option<Switch>,
+    pub switch: Option<PendingSwitchover>,
     /// The removed nodes. Their ids are never reused.
-    pub retired: BTreeMap<NodeId, Retired>,
+    pub retired: BTreeMap<NodeId, RetiredNode>,
     /// The secondary's previous members, while a membership change is in transition.
-    pub former: Option<nodes::Former>,
+    pub former: Option<nodes::FormerMembers>,
     /// The log index of the last membership change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed_at: Option<u64>,
@@ -47,7 +47,7 @@ pub struct Centres {
 
 /// The last known details of a removed node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Retired {
+pub struct RetiredNode {
     /// The node's centre.
     pub centre: CentreName,
     /// The host and port of the node's peer listener.
@@ -56,7 +56,7 @@ pub struct Retired {
 
 /// A switchover in progress. Neither centre serves logins.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Switch {
+pub struct PendingSwitchover {
     /// The centre that becomes the primary.
     pub to: CentreName,
     /// The start time.
@@ -66,7 +66,7 @@ pub struct Switch {
 impl Centres {
     /// Returns the initial centres from the bootstrap record.
     #[must_use]
-    pub fn founded(founding: &Founding) -> Self {
+    pub fn initial(founding: &Founding) -> Self {
         Self {
             primary: founding.primary.clone(),
             secondary: founding.secondary.clone(),
@@ -79,9 +79,9 @@ impl Centres {
     }
 
     /// Updates `timetable_of` after the primary role has moved away from `from`.
-    pub(crate) fn role_came_from(&mut self, from: &CentreName) {
-        let of = self.timetable_of.take().unwrap_or_else(|| from.clone());
-        self.timetable_of = Some(of).filter(|of| *of != self.primary.name);
+    pub(crate) fn record_role_move(&mut self, from: &CentreName) {
+        let original = self.timetable_of.take().unwrap_or_else(|| from.clone());
+        self.timetable_of = Some(original).filter(|original| *original != self.primary.name);
     }
 
     /// All centres, the primary first.
@@ -121,7 +121,7 @@ pub fn may_switch(state: &State, to: &CentreName) -> Result<(), Rejection> {
     if state.header.line != LineId::Main {
         return Err(Rejection::MainLineOnly);
     }
-    if let Some(session) = state.standing_branch() {
+    if let Some(session) = state.active_branch() {
         return Err(Rejection::BranchOpen {
             session: session.clone(),
         });
@@ -216,17 +216,17 @@ impl Command {
 
 pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command) -> Effect {
     let event = Event::new(command.kind());
-    let told = match command {
+    let detail = match command {
         Command::SwitchStart { to, reason } => start(state, context, to, reason),
-        Command::SwitchDone { to } => finish(state, context, to, Ending::Done),
-        Command::SwitchGivenUp { to } => finish(state, context, to, Ending::GivenUp),
+        Command::SwitchDone { to } => finish(state, context, to, SwitchoverOutcome::Done),
+        Command::SwitchGivenUp { to } => finish(state, context, to, SwitchoverOutcome::GivenUp),
         Command::ChangeNodes { change, reason } => {
             return nodes::change(state, context, change, reason);
         }
         Command::NodesSettled { until } => return nodes::settle(state, context, *until),
     };
-    match told {
-        Ok(told) => Effect::done(Answer::Nothing, event.detail(told)),
+    match detail {
+        Ok(detail) => Effect::done(Answer::Nothing, event.detail(detail)),
         Err(rejection) => Effect::rejected(rejection, event),
     }
 }
@@ -239,7 +239,9 @@ fn start(
 ) -> Result<String, Rejection> {
     match context.actor {
         Actor::Operator(_) => {}
-        Actor::Script(_) => script::may(state, context, None, Deed::SwitchOver)?,
+        Actor::Script(_) => {
+            script::check_granted(state, context, None, ScriptOperation::SwitchOver)?
+        }
         Actor::FrontEnd(_) | Actor::BackEnd(_) | Actor::Node(_) => {
             return Err(Rejection::NotAllowed);
         }
@@ -247,19 +249,25 @@ fn start(
     may_switch(state, to)?;
     let centres = state.centres().ok_or(Rejection::NotFounded)?;
     let centres = Centres {
-        switch: Some(Switch {
+        switch: Some(PendingSwitchover {
             to: to.clone(),
             since: context.now,
         }),
         ..centres.clone()
     };
     state.centres = Some(Digested::new(centres));
-    script::count(state, context.actor, context.now, None, Deed::SwitchOver);
+    script::use_run(
+        state,
+        context.actor,
+        context.now,
+        None,
+        ScriptOperation::SwitchOver,
+    );
     Ok(format!("to {to}: {reason}"))
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Ending {
+enum SwitchoverOutcome {
     Done,
     GivenUp,
 }
@@ -269,7 +277,7 @@ fn finish(
     state: &mut State,
     context: &Context<'_>,
     to: &CentreName,
-    ending: Ending,
+    ending: SwitchoverOutcome,
 ) -> Result<String, Rejection> {
     if !matches!(context.actor, Actor::Node(_)) {
         return Err(Rejection::NotAllowed);
@@ -278,32 +286,34 @@ fn finish(
     let switch = centres.switch.take().filter(|switch| switch.to == *to);
     let switch = switch.ok_or(Rejection::AlreadySo)?;
     let mut moved = String::new();
-    if ending == Ending::Done
+    if ending == SwitchoverOutcome::Done
         && let Some(secondary) = centres.secondary.take()
     {
         let former = std::mem::replace(&mut centres.primary, secondary);
-        centres.role_came_from(&former.name);
-        moved = business_follows(state, &former.name, &centres.primary.name, context.now);
+        centres.record_role_move(&former.name);
+        moved = move_business_sessions(state, &former.name, &centres.primary.name, context.now);
         centres.secondary = Some(former);
     }
-    let stays = &centres.primary.name;
-    let told = format!(
-        "{stays} is the primary; nobody served for {} ms{moved}",
+    let primary_name = &centres.primary.name;
+    let detail = format!(
+        "{primary_name} is the primary; nobody served for {} ms{moved}",
         context.now.since(switch.since)
     );
     state.centres = Some(Digested::new(centres));
-    Ok(told)
+    Ok(detail)
 }
 
 /// Moves the old primary's business sessions to the new primary, so that the next business day
 /// still opens. Returns a suffix for the audit detail, empty if nothing moved.
-pub(crate) fn business_follows(
+pub(crate) fn move_business_sessions(
     state: &mut State,
     from: &CentreName,
     to: &CentreName,
     now: UnixMs,
 ) -> String {
-    let (calendar, changed) = state.calendar.moved(from, to, now, Which::Business);
+    let (calendar, changed) = state
+        .calendar
+        .moved(from, to, now, SessionsToMove::Business);
     if changed == 0 {
         return String::new();
     }

@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Centres, Retired, address};
+use super::{Centres, RetiredNode, address};
 use crate::access::approval;
-use crate::access::registration::reason_fits;
+use crate::access::registration::validate_reason;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect, rules};
@@ -27,7 +27,7 @@ pub const ADDRESS_BYTES_MAX: usize = 256;
 /// Describes an old primary's entries that the new main line lacks. They are read and saved before
 /// its nodes are wiped.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Tail {
+pub struct DroppedTail {
     /// The old main line's epoch.
     pub epoch: u64,
     /// The source node: the one with the greatest last log id.
@@ -58,7 +58,7 @@ pub struct Change {
     /// The nodes to remove permanently.
     pub remove: BTreeSet<NodeId>,
     /// The entries that are dropped, if the change reinstates an old primary.
-    pub tail: Option<Box<Tail>>,
+    pub tail: Option<Box<DroppedTail>>,
     /// A node and its new address. A move cannot be combined with other changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moved: Option<Node>,
@@ -72,11 +72,11 @@ impl Change {
             return vec![("centre", self.centre.to_string()), ("move", movement)];
         }
         let tail = self.tail.as_ref();
-        let tail = tail.map_or_else(|| "nothing".to_owned(), |tail| tail.told());
+        let tail = tail.map_or_else(|| "nothing".to_owned(), |tail| tail.describe());
         vec![
             ("centre", self.centre.to_string()),
             ("add", self.added()),
-            ("remove", listed(self.remove.iter())),
+            ("remove", join_ids(self.remove.iter())),
             ("dropped", tail),
         ]
     }
@@ -95,17 +95,17 @@ impl Change {
     }
 }
 
-impl Tail {
+impl DroppedTail {
     /// Returns the number of audit records that only the old primary has.
     #[must_use]
     pub fn records(&self) -> u64 {
         self.head.sequence.saturating_sub(self.from)
     }
 
-    fn told(&self) -> String {
+    fn describe(&self) -> String {
         let lost = match self.lost.is_empty() {
             true => String::new(),
-            false => format!(", and not what node {} had", listed(self.lost.iter())),
+            false => format!(", and not what node {} had", join_ids(self.lost.iter())),
         };
         format!(
             "epoch {}, entries to {}, {} audit records from {} on, head {}, of node {}{lost}",
@@ -119,7 +119,7 @@ impl Tail {
     }
 }
 
-fn listed<'a>(nodes: impl Iterator<Item = &'a NodeId>) -> String {
+fn join_ids<'a>(nodes: impl Iterator<Item = &'a NodeId>) -> String {
     let nodes: Vec<String> = nodes.map(ToString::to_string).collect();
     nodes.join(", ")
 }
@@ -128,7 +128,7 @@ fn listed<'a>(nodes: impl Iterator<Item = &'a NodeId>) -> String {
 /// the new members until both sets have the change. Otherwise a promotion that knows only the old
 /// set could wrongly report no data loss.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Former {
+pub struct FormerMembers {
     /// The previous members.
     pub nodes: BTreeSet<NodeId>,
     /// The log index of the membership change.
@@ -138,18 +138,18 @@ pub struct Former {
 impl Centres {
     /// Returns the node that currently occupies this slot.
     #[must_use]
-    pub fn at_place(&self, place: NodeId) -> Option<&Node> {
+    pub fn node_in_slot(&self, place: NodeId) -> Option<&Node> {
         let mut nodes = self.all().flat_map(|centre| &centre.nodes);
-        nodes.find(|node| node.id.place() == place.place())
+        nodes.find(|node| node.id.slot() == place.slot())
     }
 
     /// Returns the id of this slot's next incarnation.
     #[must_use]
-    pub fn next_at(&self, place: NodeId) -> NodeId {
+    pub fn next_id_in_slot(&self, place: NodeId) -> NodeId {
         let used = self.all().flat_map(|centre| &centre.nodes);
         let used = used.map(|node| node.id).chain(self.retired.keys().copied());
-        let last = used.filter(|id| id.place() == place.place()).max();
-        last.map_or(place.place(), NodeId::next_life)
+        let last = used.filter(|id| id.slot() == place.slot()).max();
+        last.map_or(place.slot(), NodeId::next_incarnation)
     }
 
     /// Returns the reasons why the change is invalid, if any.
@@ -168,15 +168,15 @@ impl Centres {
         }
         let mut places = BTreeSet::new();
         for node in &change.add {
-            let stays = self.at_place(node.id);
+            let stays = self.node_in_slot(node.id);
             let stays = stays.filter(|other| !change.remove.contains(&other.id));
             if let Some(other) = stays {
                 problems.push(format!("node {} has the place of {}", other.id, node.id));
-            } else if node.id != self.next_at(node.id) {
-                let next = self.next_at(node.id);
+            } else if node.id != self.next_id_in_slot(node.id) {
+                let next = self.next_id_in_slot(node.id);
                 problems.push(format!("the next node at that place is {next}"));
             }
-            if !places.insert(node.id.place()) || node.id.place().0 == 0 {
+            if !places.insert(node.id.slot()) || node.id.slot().0 == 0 {
                 problems.push(format!("{} is no id for a new node", node.id));
             }
             let port = node.address.rsplit_once(':').map(|(_, port)| port.parse());
@@ -186,7 +186,7 @@ impl Centres {
             }
         }
         let stay = centre.nodes.len().saturating_sub(change.remove.len());
-        let reuses = |id: &NodeId| change.add.iter().any(|node| node.id.place() == id.place());
+        let reuses = |id: &NodeId| change.add.iter().any(|node| node.id.slot() == id.slot());
         // Reusing a slot wipes the old node's disk, so that node can no longer vote.
         if *centre == self.primary
             && change.remove.iter().any(reuses)
@@ -217,7 +217,7 @@ impl Centres {
         if let Some(secondary) = protects
             && !degraded
         {
-            centres.former = Some(Former {
+            centres.former = Some(FormerMembers {
                 nodes: secondary.nodes.iter().map(|node| node.id).collect(),
                 until: index,
             });
@@ -225,17 +225,17 @@ impl Centres {
         let mut retired = Vec::new();
         let all = std::iter::once(&mut centres.primary).chain(&mut centres.secondary);
         for centre in all.filter(|centre| centre.name == change.centre) {
-            let (go, mut stay): (Vec<Node>, Vec<Node>) = std::mem::take(&mut centre.nodes)
+            let (removed, mut stay): (Vec<Node>, Vec<Node>) = std::mem::take(&mut centre.nodes)
                 .into_iter()
                 .partition(|node| change.remove.contains(&node.id));
             stay.extend(change.add.iter().cloned());
             centre.nodes = stay;
-            retired = go;
+            retired = removed;
         }
         for node in retired {
             centres.retired.insert(
                 node.id,
-                Retired {
+                RetiredNode {
                     centre: change.centre.clone(),
                     address: node.address,
                 },
@@ -278,11 +278,13 @@ pub fn may_change_nodes(state: &State, change: &Change) -> Result<(), Rejection>
 /// Rejects an approval that was signed before the last membership change. The server checks that a
 /// quorum survives before it proposes the entry. With two concurrent changes, the second check may
 /// have counted voters whose disks have since been wiped.
-fn is_of_these(state: &State, context: &Context<'_>) -> Result<(), Rejection> {
+fn check_approval_is_current(state: &State, context: &Context<'_>) -> Result<(), Rejection> {
     let changed_at = state.centres().and_then(|centres| centres.changed_at);
-    let seen = context.approval.map(|approval| approval.statement.index);
-    match seen.zip(changed_at) {
-        Some((seen, changed_at)) if seen < changed_at => Err(Rejection::TooMany),
+    let signed_at_index = context.approval.map(|approval| approval.statement.index);
+    match signed_at_index.zip(changed_at) {
+        Some((signed_at_index, changed_at)) if signed_at_index < changed_at => {
+            Err(Rejection::TooMany)
+        }
         Some(_) | None => Ok(()),
     }
 }
@@ -299,21 +301,21 @@ pub(super) fn change(
         parts.push(format!("add {}", change.added()));
     }
     if !change.remove.is_empty() {
-        parts.push(format!("remove {}", listed(change.remove.iter())));
+        parts.push(format!("remove {}", join_ids(change.remove.iter())));
     }
     parts.extend(change.movement().map(|text| format!("move {text}")));
     let detail = format!("{}: {}: {reason}", change.centre, parts.join("; "));
     let event = Event::new(Kind::ActApproved).detail(format!("centre.nodes: {detail}"));
-    let judged = cluster::may_set(state, context)
-        .and_then(|()| reason_fits(reason))
+    let checked = cluster::may_set(state, context)
+        .and_then(|()| validate_reason(reason))
         .and_then(|()| may_change_nodes(state, change))
-        .and_then(|()| is_of_these(state, context));
-    if let Err(rejection) = judged {
+        .and_then(|()| check_approval_is_current(state, context));
+    if let Err(rejection) = checked {
         return Effect::rejected(rejection, event);
     }
     let about = format!("nodes of {}", change.centre);
     let act = approval::Act::Nodes(Box::new(change.clone()));
-    let counted = match approval::note(state, context, about, act) {
+    let counted = match approval::record_approval(state, context, about, act) {
         Ok(counted) => counted,
         Err(rejection) => return Effect::rejected(rejection, event),
     };
@@ -328,7 +330,7 @@ pub(super) fn change(
         state.centres = Some(Digested::new(centres));
     }
     let dropped = change.tail.as_ref().map_or_else(String::new, |tail| {
-        format!("; dropped, and kept apart: {}", tail.told())
+        format!("; dropped, and kept apart: {}", tail.describe())
     });
     let done = Event::new(Kind::NodesChanged)
         .detail(format!("{detail}{dropped}"))

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::happened::Happened;
-use super::{PASSWORDS, PEOPLE, Place, options};
+use super::coverage::Coverage;
+use super::{PASSWORDS, PEOPLE, PasswordKey, options};
 use crate::world::*;
 use domain::auth::change::{self, Reason};
 use domain::auth::factor::{ChannelKind, CodeProof, Method, NewChannel, Verdict};
-use domain::auth::initiation::{Command as Initiate, SecondProof, Setting};
+use domain::auth::initiation::{Command as Initiate, SecondProof, SetUpTarget};
 use domain::auth::portal::LandingOption;
 use domain::auth::token::{Token, TokenId};
 use domain::directory::account::{self, Class, Imported, SetUp};
@@ -30,7 +30,7 @@ impl Step {
 
 /// A login whose password was correct and which has not been completed.
 #[derive(Debug, Clone)]
-pub(super) struct Begun {
+pub(super) struct PendingLogin {
     pub(super) login: LoginId,
     pub(super) who: &'static str,
     pub(super) option: LandingOption,
@@ -39,28 +39,28 @@ pub(super) struct Begun {
 
 /// The reference model: expected facts, derived from the steps that succeeded.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Known {
+pub(super) struct ReferenceModel {
     /// The current password, by account and method.
-    pub(super) passwords: BTreeMap<Place, String>,
+    pub(super) passwords: BTreeMap<PasswordKey, String>,
     /// Disabled methods, by account.
-    pub(super) off: BTreeSet<Place>,
+    pub(super) off: BTreeSet<PasswordKey>,
     /// Logins that wait for their second factor.
-    pub(super) begun: Vec<Begun>,
+    pub(super) begun: Vec<PendingLogin>,
     /// Set-ups that wait for a code from the OTP channel.
     pub(super) set_ups: Vec<(&'static str, ProcedureId)>,
     /// Tokens that the test has observed as ended.
     pub(super) ended: BTreeSet<TokenId>,
 }
 
-impl Known {
+impl ReferenceModel {
     /// Builds the model for the imported accounts.
-    pub(super) fn of(world: &World) -> Self {
-        let mut known = Self::default();
+    pub(super) fn from_world(world: &World) -> Self {
+        let mut model = Self::default();
         for account in world.state.accounts().filter(|one| one.card.is_some()) {
-            let place = (account.id.as_str().to_owned(), Method::Smartcard);
-            known.passwords.insert(place, PASSWORDS[0].to_owned());
+            let key = (account.id.as_str().to_owned(), Method::Smartcard);
+            model.passwords.insert(key, PASSWORDS[0].to_owned());
         }
-        known
+        model
     }
 
     fn forget(&mut self, gone: impl Fn(&str) -> bool) {
@@ -84,11 +84,11 @@ impl Admins {
             other: Digest::ZERO,
             user: Digest::ZERO,
         };
-        nobody.still(world)
+        nobody.refresh(world)
     }
 
     /// Replaces ended tokens by logging in again.
-    pub(super) fn still(self, world: &mut World) -> Self {
+    pub(super) fn refresh(self, world: &mut World) -> Self {
         let mut token = |who: &str, held: TokenId| {
             if world.state.tokens().get(&held, world.now).is_some() {
                 return held;
@@ -106,7 +106,7 @@ impl Admins {
     }
 
     /// Returns the maker and the checker for changes to `who`.
-    pub(super) fn two(&self, who: &str) -> [(Actor, Option<TokenId>); 2] {
+    pub(super) fn maker_and_checker(&self, who: &str) -> [(Actor, Option<TokenId>); 2] {
         if is_admin(who) {
             ["ann", "ben"].map(|name| (operator(name), None))
         } else {
@@ -140,7 +140,7 @@ fn done_by_two(outcome: &Outcome) -> bool {
 }
 
 /// Finds an account whose password or channel was reset and is not set up again yet.
-fn reset_waits(world: &World) -> Option<&'static str> {
+fn account_awaiting_set_up(world: &World) -> Option<&'static str> {
     PEOPLE.into_iter().find(|who| {
         let account = world.state.account(&id(who));
         let otp = account.and_then(|account| account.otp.as_ref());
@@ -157,86 +157,89 @@ fn held(world: &World, by_otp: bool) -> Option<Token> {
     found.cloned()
 }
 
-pub(super) fn carry_out(
+pub(super) fn run_step(
     world: &mut World,
-    known: &mut Known,
+    model: &mut ReferenceModel,
     admins: &Admins,
     (step, passwords): (Step, &[&'static str]),
-    happened: &Happened,
+    coverage: &Coverage,
 ) {
     let who = step.who();
     let password = passwords[step.how % passwords.len()];
     let otp = (who.to_owned(), Method::Otp);
     let card = (who.to_owned(), Method::Smartcard);
-    let [(by, token), _] = admins.two(who);
+    let [(by, token), _] = admins.maker_and_checker(who);
     match step.what {
         0..=2 => {
-            let waits = reset_waits(world).filter(|_| step.what == 0);
+            let waits = account_awaiting_set_up(world).filter(|_| step.what == 0);
             let who = waits.unwrap_or(who);
             let otp = (who.to_owned(), Method::Otp);
             world.at(world.now.plus(MINUTE));
             let by_mail = step.how.is_multiple_of(2);
-            if sets_up(world, who, password, by_mail, happened) {
+            if complete_set_up(world, who, password, by_mail, coverage) {
                 let first = world.verdict(who, Method::Otp, password) != Verdict::Wrong;
                 if first {
-                    known.passwords.insert(otp, password.to_owned());
+                    model.passwords.insert(otp, password.to_owned());
                 }
             }
         }
         3..=5 => {
             let [by_card, by_otp] = options(world, who);
-            let initiated = known.passwords.contains_key(&otp);
+            let initiated = model.passwords.contains_key(&otp);
             let option = match step.how % 3 {
                 0 => by_card,
                 _ if initiated => by_otp,
                 _ => by_card,
             };
-            let counts = known.passwords.get(&(who.to_owned(), option.method()));
+            let counts = model.passwords.get(&(who.to_owned(), option.method()));
             let mut typed = counts.cloned().unwrap_or_else(|| password.to_owned());
             if step.how.is_multiple_of(5) {
                 typed = "mistyped".to_owned();
             }
-            happened.note_if(issued(&world.enter(who, option, &typed, None)), "logged in");
+            coverage.note_if(
+                issued(&world.login_later(who, option, &typed, None)),
+                "logged in",
+            );
         }
         6 | 7 => {
             let Some(held) = held(world, step.what == 7) else {
                 return;
             };
             let latest = held.id;
-            let place = (held.account.as_str().to_owned(), held.method());
-            let Some(current) = known.passwords.get(&place).cloned() else {
+            let key = (held.account.as_str().to_owned(), held.method());
+            let Some(current) = model.passwords.get(&key).cloned() else {
                 return;
             };
             if step.what == 7 && held.method() == Method::Otp {
                 world.at(world.now.plus(MINUTE));
                 let replaced = world.replace_channel(latest, &current, Reason::Routine);
-                happened.note_if(done(&replaced), "channel replaced");
+                coverage.note_if(done(&replaced), "channel replaced");
             } else if done(&world.change_password(latest, &current, password, Reason::Routine)) {
-                known.passwords.insert(place, password.to_owned());
-                happened.note("password changed");
+                model.passwords.insert(key, password.to_owned());
+                coverage.note("password changed");
             }
         }
         8 => {
             if done(&world.revoke_otp(who)) {
-                known.passwords.remove(&otp);
-                happened.note("OTP revoked");
+                model.passwords.remove(&otp);
+                coverage.note("OTP revoked");
             }
         }
         9 => {
             let suspended = done(&world.suspend(&by, token, who));
-            happened.note_if(suspended, "suspended");
-            happened.note_if(suspended && is_admin(who), "DA suspended");
+            coverage.note_if(suspended, "suspended");
+            coverage.note_if(suspended && is_admin(who), "DA suspended");
         }
-        10..=17 => by_two(world, known, admins, (step, password), happened),
+        10..=17 => run_approved_change(world, model, admins, (step, password), coverage),
         18 => {
             let command = Command::Account(account::Command::RevokeCard {
                 account: id(who),
                 token,
                 reason: "lost".into(),
             });
-            if done(&world.ask(&by, command)) {
-                known.passwords.remove(&card);
-                happened.note("card revoked");
+            if done(&world.submit(&by, command)) {
+                model.passwords.remove(&card);
+                coverage.note("card revoked");
             }
         }
         19 => {
@@ -248,34 +251,34 @@ pub(super) fn carry_out(
                 from: None,
                 reason: "cards returned".into(),
             });
-            if done(&world.ask(&by, command)) {
-                known.off.insert((who.to_owned(), method));
-                happened.note("method disabled");
+            if done(&world.submit(&by, command)) {
+                model.off.insert((who.to_owned(), method));
+                coverage.note("method disabled");
             }
         }
         20 => {
             if let Some(token) = token {
                 world.step_up(token, change::Act::IssueActivation(id(who)));
             }
-            happened.note_if(done(&world.issue(&by, token, who)), "half issued");
+            coverage.note_if(done(&world.issue(&by, token, who)), "half issued");
         }
         21 => {
             let account = newcomer(who, step.how.is_multiple_of(2));
             if done(&world.import(&[], std::slice::from_ref(&account))) {
-                happened.note("imported");
-                enters(known, &account);
+                coverage.note("imported");
+                record_new_account(model, &account);
             }
         }
         22 => {
             let option = options(world, who)[step.how % 2];
-            let place = (who.to_owned(), option.method());
-            let Some(password) = known.passwords.get(&place).cloned() else {
+            let key = (who.to_owned(), option.method());
+            let Some(password) = model.passwords.get(&key).cloned() else {
                 return;
             };
             let (login, outcome) = world.open_login(who, option, &password, None);
             if done(&outcome) {
-                happened.note("login begun");
-                known.begun.push(Begun {
+                coverage.note("login begun");
+                model.begun.push(PendingLogin {
                     login,
                     who,
                     option,
@@ -287,30 +290,32 @@ pub(super) fn carry_out(
             let code = NewChannel::Email {
                 code: sealed("proof"),
             };
-            if let Some(procedure) = begin_set_up(world, who, Setting::Channel(code)) {
-                happened.note("set-up begun");
-                known.set_ups.push((who, procedure));
+            if let Some(procedure) = begin_set_up(world, who, SetUpTarget::Channel(code)) {
+                coverage.note("set-up begun");
+                model.set_ups.push((who, procedure));
             }
         }
         // Keep this rare: an inactive firm blocks most other steps.
-        24 if step.how.is_multiple_of(3) => firm(world, known, step, happened),
+        24 if step.how.is_multiple_of(3) => change_firm(world, model, step, coverage),
         _ => world.at(world.now.plus(MINUTE)),
     }
 }
 
 /// Executes a change that needs a maker and a checker.
-fn by_two(
+fn run_approved_change(
     world: &mut World,
-    known: &mut Known,
+    model: &mut ReferenceModel,
     admins: &Admins,
     (step, password): (Step, &str),
-    happened: &Happened,
+    coverage: &Coverage,
 ) {
     let who = step.who();
-    let place = |method| (who.to_owned(), method);
+    let key = |method| (who.to_owned(), method);
     let is_there = world.state.account(&id(who)).is_some();
     let act = match (step.what, step.how % 12) {
-        (10..=12, of) if !is_there => Act::Create(Box::new(newcomer(who, of.is_multiple_of(2)))),
+        (10..=12, variant) if !is_there => {
+            Act::Create(Box::new(newcomer(who, variant.is_multiple_of(2))))
+        }
         (10..=12, _) => Act::Resume,
         (13, _) => {
             let number = format!("CARD-{who}-{}", world.log.len());
@@ -319,9 +324,9 @@ fn by_two(
                 password: sealed(password),
             }
         }
-        (14, of) => {
-            let off = known.off.iter().find(|(whose, _)| whose == who);
-            let any = [Method::Smartcard, Method::Otp][of % 2];
+        (14, variant) => {
+            let off = model.off.iter().find(|(whose, _)| whose == who);
+            let any = [Method::Smartcard, Method::Otp][variant % 2];
             Act::AllowMethod(off.map_or(any, |(_, method)| *method))
         }
         (_, 0 | 1) => {
@@ -334,7 +339,7 @@ fn by_two(
         (_, 5 | 6) => Act::ResetChannel,
         (_, 7 | 8) => Act::ResetBoth,
         (_, 9) => Act::Delete,
-        (_, of) => Act::Create(Box::new(newcomer(who, of.is_multiple_of(2)))),
+        (_, variant) => Act::Create(Box::new(newcomer(who, variant.is_multiple_of(2)))),
     };
     // Only operators may register cards.
     let brings_card = match &act {
@@ -344,47 +349,47 @@ fn by_two(
     };
     let [(maker, mine), (checker, other)] = match brings_card {
         true => ["ann", "ben"].map(|name| (operator(name), None)),
-        false => admins.two(who),
+        false => admins.maker_and_checker(who),
     };
     let (request, _) = world.make(&maker, mine, who, act.clone());
     if !done(&world.approve_change(&checker, other, request)) {
         return;
     }
     match act {
-        Act::Resume => happened.note("resumed"),
-        Act::Unlock(_) => happened.note("unlocked"),
-        Act::SetEmail(_) => happened.note("address set"),
-        Act::ResetChannel => happened.note("channel reset"),
+        Act::Resume => coverage.note("resumed"),
+        Act::Unlock(_) => coverage.note("unlocked"),
+        Act::SetEmail(_) => coverage.note("address set"),
+        Act::ResetChannel => coverage.note("channel reset"),
         Act::ResetPassword => {
-            known.passwords.remove(&place(Method::Otp));
-            happened.note("password reset");
+            model.passwords.remove(&key(Method::Otp));
+            coverage.note("password reset");
         }
         Act::ResetBoth => {
-            known.passwords.remove(&place(Method::Otp));
-            happened.note("both reset");
+            model.passwords.remove(&key(Method::Otp));
+            coverage.note("both reset");
         }
         Act::RegisterCard { .. } => {
-            let place = place(Method::Smartcard);
-            known.passwords.insert(place, password.to_owned());
-            happened.note("card registered");
+            let key = key(Method::Smartcard);
+            model.passwords.insert(key, password.to_owned());
+            coverage.note("card registered");
         }
         Act::AllowMethod(method) => {
-            known.off.remove(&place(method));
-            happened.note("method allowed");
+            model.off.remove(&key(method));
+            coverage.note("method allowed");
         }
         Act::Delete => {
-            known.forget(|gone| gone == who);
-            happened.note("deleted");
+            model.forget(|gone| gone == who);
+            coverage.note("deleted");
         }
         Act::Create(account) => {
-            happened.note("created");
-            enters(known, &account);
+            coverage.note("created");
+            record_new_account(model, &account);
         }
     }
     // If the password and the channel were reset one after the other, both must be set up again.
     let account = world.state.account(&id(who));
     if account.is_some_and(|account| account.password(Method::Otp).is_none()) {
-        known.passwords.remove(&place(Method::Otp));
+        model.passwords.remove(&key(Method::Otp));
     }
 }
 
@@ -404,26 +409,26 @@ pub(super) fn newcomer(who: &str, has_card: bool) -> Imported {
     }
 }
 
-fn enters(known: &mut Known, account: &Imported) {
+fn record_new_account(model: &mut ReferenceModel, account: &Imported) {
     if account.card.is_some() {
-        let place = (account.id.as_str().to_owned(), Method::Smartcard);
-        known.passwords.insert(place, PASSWORDS[0].to_owned());
+        let key = (account.id.as_str().to_owned(), Method::Smartcard);
+        model.passwords.insert(key, PASSWORDS[0].to_owned());
     }
 }
 
-fn firm(world: &mut World, known: &mut Known, step: Step, happened: &Happened) {
+fn change_firm(world: &mut World, model: &mut ReferenceModel, step: Step, coverage: &Coverage) {
     match step.how {
         0 | 3 => {
-            world.say_of_firm("ann", "A", ParticipantChange::Delete);
-            if done_by_two(&world.say_of_firm("ben", "A", ParticipantChange::Delete)) {
-                happened.note("firm deleted");
-                known.forget(|who| who.starts_with('A'));
+            world.approve_firm_change("ann", "A", ParticipantChange::Delete);
+            if done_by_two(&world.approve_firm_change("ben", "A", ParticipantChange::Delete)) {
+                coverage.note("firm deleted");
+                model.forget(|who| who.starts_with('A'));
             }
         }
-        6..=12 => happened.note_if(done(&world.suspend_firm("ann", "A")), "firm suspended"),
+        6..=12 => coverage.note_if(done(&world.suspend_firm("ann", "A")), "firm suspended"),
         _ => {
-            world.say_of_firm("ann", "A", ParticipantChange::Resume);
-            world.say_of_firm("ben", "A", ParticipantChange::Resume);
+            world.approve_firm_change("ann", "A", ParticipantChange::Resume);
+            world.approve_firm_change("ben", "A", ParticipantChange::Resume);
         }
     }
 }
@@ -451,9 +456,13 @@ fn second(world: &mut World, who: &str) -> SecondProof {
 }
 
 /// Begins a set-up with correct proofs. The channel's code is still to be confirmed.
-pub(super) fn begin_set_up(world: &mut World, who: &str, setting: Setting) -> Option<ProcedureId> {
+pub(super) fn begin_set_up(
+    world: &mut World,
+    who: &str,
+    setting: SetUpTarget,
+) -> Option<ProcedureId> {
     let subject = world.subject(who);
-    world.ask_activation(who);
+    world.request_activation(who);
     let procedure = ProcedureId(world.next_id());
     let begun = Initiate::Begin {
         procedure,
@@ -464,7 +473,7 @@ pub(super) fn begin_set_up(world: &mut World, who: &str, setting: Setting) -> Op
         code_matched: true,
         setting,
     };
-    done(&world.ask(&front(), Command::Initiation(begun))).then_some(procedure)
+    done(&world.submit(&front(), Command::Initiation(begun))).then_some(procedure)
 }
 
 /// Completes a set-up.
@@ -479,16 +488,16 @@ pub(super) fn confirm(
         proof,
         password: password.map(sealed),
     };
-    world.ask(&front(), Command::Initiation(confirm))
+    world.submit(&front(), Command::Initiation(confirm))
 }
 
 /// Sets up the password, the channel or both, as needed. Returns whether a password was set.
-fn sets_up(
+fn complete_set_up(
     world: &mut World,
     who: &str,
     password: &str,
     by_mail: bool,
-    happened: &Happened,
+    coverage: &Coverage,
 ) -> bool {
     let account = world.state.account(&id(who)).cloned();
     let lacks = account.as_ref().and_then(account::Account::set_up);
@@ -508,11 +517,11 @@ fn sets_up(
     let (setting, proof, password) = match lacks {
         Some(SetUp::Password) => {
             let code = (channel == Some(ChannelKind::Email)).then(|| sealed("proof"));
-            let setting = Setting::Password { code };
+            let setting = SetUpTarget::Password { code };
             (setting, world.code(who), Some(password))
         }
-        Some(SetUp::Channel) => (Setting::Channel(new), shown, None),
-        Some(SetUp::Both) | None => (Setting::Channel(new), shown, Some(password)),
+        Some(SetUp::Channel) => (SetUpTarget::Channel(new), shown, None),
+        Some(SetUp::Both) | None => (SetUpTarget::Channel(new), shown, Some(password)),
     };
     let Some(procedure) = begin_set_up(world, who, setting) else {
         return false;
@@ -520,9 +529,9 @@ fn sets_up(
     let set = done(&confirm(world, procedure, proof, password));
     if set {
         match lacks {
-            Some(SetUp::Both) | None if by_mail => happened.note("initiated by mail"),
-            Some(SetUp::Both) | None => happened.note("initiated"),
-            Some(SetUp::Password | SetUp::Channel) => happened.note("set up after a reset"),
+            Some(SetUp::Both) | None if by_mail => coverage.note("initiated by mail"),
+            Some(SetUp::Both) | None => coverage.note("initiated"),
+            Some(SetUp::Password | SetUp::Channel) => coverage.note("set up after a reset"),
         }
     }
     set && password.is_some()

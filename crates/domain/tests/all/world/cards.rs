@@ -18,7 +18,7 @@ fn authority(number: u8) -> Issuer {
 }
 
 /// A revocation list that is valid for a week from `now`.
-pub fn revoking(issuer: u8, number: u64, now: UnixMs, serials: &[u8]) -> List {
+pub fn revocation_list(issuer: u8, number: u64, now: UnixMs, serials: &[u8]) -> List {
     List {
         issuer: authority(issuer),
         anchor: authority(issuer).id,
@@ -33,7 +33,7 @@ pub fn revoking(issuer: u8, number: u64, now: UnixMs, serials: &[u8]) -> List {
 
 /// A card as verified by the server. `chain` holds the issuer and serial number of each certificate
 /// up to the trust anchor.
-pub fn shown(card: &str, chain: &[(u8, u8)]) -> CardProof {
+pub fn card_proof(card: &str, chain: &[(u8, u8)]) -> CardProof {
     let chain = chain.iter().map(|(issuer, serial)| Certificate {
         issuer: authority(*issuer).id,
         serial: Serial(vec![*serial]),

@@ -1,6 +1,6 @@
 //! Helpers that grant access: imports, step-ups, approvals and activation codes.
 
-use domain::apply::outcome::Result as Came;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::auth::change::{self, Act, Reason, StepUpProof};
 use domain::auth::factor::CardProof;
 use domain::auth::portal::LandingOption;
@@ -24,7 +24,7 @@ pub fn terms(parts: &[(&[Participant], &[Imported])]) -> Terms {
     let digest = |(firms, people): &(&[Participant], &[Imported])| {
         let firms = firms.iter();
         let firms = firms.map(|firm| (firm.id.as_str(), firm.title.as_str()));
-        import::part_digest(firms, people.iter().map(Row::of), &verifiers())
+        import::part_digest(firms, people.iter().map(Row::from_imported), &verifiers())
     };
     Terms {
         participants: count(parts.iter().map(|(firms, _)| firms.len()).sum()),
@@ -56,7 +56,7 @@ impl World {
     pub fn approve_import(&mut self, who: &str, terms: &Terms) -> Outcome {
         let terms = terms.clone();
         let command = account::Command::ApproveImport { terms };
-        self.ask(&operator(who), Command::Account(command))
+        self.submit(&operator(who), Command::Account(command))
     }
 
     /// Imports firms and accounts, with the approval of two operators.
@@ -66,13 +66,13 @@ impl World {
             self.approve_import(who, &terms);
         }
         let entry = entry(&terms, 0, participants, accounts);
-        self.ask(&operator("ann"), entry)
+        self.submit(&operator("ann"), entry)
     }
 
     /// Performs a step-up for `act`, with the account's card if it has one, or else an OTP.
     pub fn step_up(&mut self, token: TokenId, act: Act) -> Outcome {
         let procedure = domain::ProcedureId(self.next_id());
-        let begun = self.ask(
+        let begun = self.submit(
             &front(),
             Command::Change(change::Command::BeginStepUp {
                 procedure,
@@ -86,12 +86,15 @@ impl World {
         let Some(who) = held.map(|held| held.account.clone()) else {
             return begun;
         };
-        let card = self.state.account(&who).and_then(|of| of.card.clone());
+        let card = self
+            .state
+            .account(&who)
+            .and_then(|account| account.card.clone());
         let proof = match card {
             Some(card) => StepUpProof::Card(Some(CardProof::bare(card.number))),
             None => StepUpProof::Code(self.code(who.as_str())),
         };
-        self.ask(
+        self.submit(
             &front(),
             Command::Change(change::Command::VerifyStepUp {
                 procedure,
@@ -111,16 +114,16 @@ impl World {
         if let Some(token) = token {
             self.step_up(token, Act::ApproveChange(id));
         }
-        self.approve_as_it_is(by, token, id)
+        self.approve_without_step_up(by, token, id)
     }
 
     /// Makes and approves a change request, as the administrators or operators who manage `who`.
-    pub fn given(&mut self, who: &str, act: change_request::Act) {
-        self.given_for(who, act, Reason::LostOrCompromised);
+    pub fn apply_change(&mut self, who: &str, act: change_request::Act) {
+        self.apply_change_for(who, act, Reason::LostOrCompromised);
     }
 
     /// Like `apply_change`, with a reason that tells whether the old credential may be compromised.
-    pub fn given_for(&mut self, who: &str, act: change_request::Act, why: Reason) {
+    pub fn apply_change_for(&mut self, who: &str, act: change_request::Act, why: Reason) {
         let firm = who[..1].to_owned();
         let operators = || ["ann", "ben"].map(|name| (operator(name), None));
         let two = match self.state.account(&id(who)).unwrap().class {
@@ -133,20 +136,23 @@ impl World {
         };
         let [(maker, mine), (checker, other)] = two;
         let (request, made) = self.make_for(&maker, mine, who, (act, why));
-        assert!(matches!(made.result, Came::Done(_)), "{made:?}");
+        assert!(matches!(made.result, ApplyResult::Done(_)), "{made:?}");
         let approved = self.approve_change(&checker, other, request);
-        assert!(matches!(approved.result, Came::Done(_)), "{approved:?}");
+        assert!(
+            matches!(approved.result, ApplyResult::Done(_)),
+            "{approved:?}"
+        );
     }
 
     /// Approves a change request without a step-up.
-    pub fn approve_as_it_is(
+    pub fn approve_without_step_up(
         &mut self,
         by: &Actor,
         token: Option<TokenId>,
         id: ChangeRequestId,
     ) -> Outcome {
         let command = Command::ChangeRequest(change_request::Command::Approve { id, token });
-        self.ask(by, command)
+        self.submit(by, command)
     }
 
     /// Issues an activation code for `who`, as the token's holder or as an operator.
@@ -156,7 +162,7 @@ impl World {
             token,
             code: sealed("half"),
         };
-        self.ask(by, Command::Account(command))
+        self.submit(by, Command::Account(command))
     }
 
     /// Issues an activation code as an operator or, failing that, as the firm's administrator.
@@ -166,7 +172,7 @@ impl World {
         let admin = format!("{}D1", &who[..1]);
         let there = self.state.account(&id(&admin)).cloned();
         let may = there.is_some_and(|admin| admin.active() && admin.card.is_some());
-        if matches!(outcome.result, Came::Done(_)) || !may {
+        if matches!(outcome.result, ApplyResult::Done(_)) || !may {
             return outcome;
         }
         let held = self.tokens.len();
@@ -179,7 +185,7 @@ impl World {
         };
         self.step_up(token, Act::IssueActivation(id(who)));
         let outcome = self.issue(&front(), Some(token), who);
-        self.end(token);
+        self.end_token(token);
         outcome
     }
 }

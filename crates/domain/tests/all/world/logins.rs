@@ -28,7 +28,7 @@ impl World {
             code: Some(sealed("code")),
             nonce: [1; 16],
         });
-        (login, self.ask(&front(), command))
+        (login, self.submit(&front(), command))
     }
 
     /// Completes a login. `codes` is the number of codes sent when the server checked `proof`.
@@ -40,7 +40,7 @@ impl World {
             codes,
             token,
         });
-        let outcome = self.ask(&front(), command);
+        let outcome = self.submit(&front(), command);
         if issued(&outcome) {
             self.tokens.push(token);
         }
@@ -60,7 +60,7 @@ impl World {
     }
 
     /// Logs in with a correct second factor. First advances a minute, so that no code is reused.
-    pub fn enter(
+    pub fn login_later(
         &mut self,
         who: &str,
         option: LandingOption,

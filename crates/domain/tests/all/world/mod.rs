@@ -9,7 +9,7 @@ mod logins;
 mod people;
 mod seed;
 
-pub use cards::{revoking, shown};
+pub use cards::{card_proof, revocation_list};
 pub use drill::{abandon, close_both, drill};
 pub use giving::{entry, terms};
 pub use seed::runner;
@@ -18,8 +18,8 @@ use std::collections::BTreeMap;
 
 use domain::access::approval::{Act, Approval, Signed};
 use domain::access::policy;
-use domain::access::registration::Holder;
-use domain::apply::outcome::Result as Came;
+use domain::access::registration::CallerId;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::audit::Row;
 use domain::auth::portal::Portal;
 use domain::auth::revocation;
@@ -83,11 +83,11 @@ pub fn id(text: &str) -> AccountId {
 pub fn session(text: &str) -> domain::SessionId {
     domain::SessionId::parse(text).unwrap()
 }
-pub fn sealed(of: &str) -> Sealed {
+pub fn sealed(plaintext: &str) -> Sealed {
     Sealed {
         key: 1,
         nonce: [7; 12],
-        bytes: of.as_bytes().to_vec(),
+        bytes: plaintext.as_bytes().to_vec(),
     }
 }
 pub fn front() -> Actor {
@@ -219,7 +219,10 @@ impl World {
             }
         }
         let imported = world.import(&participants, &accounts);
-        assert!(matches!(imported.result, Came::Done(_)), "{imported:?}");
+        assert!(
+            matches!(imported.result, ApplyResult::Done(_)),
+            "{imported:?}"
+        );
         world
     }
 
@@ -256,7 +259,9 @@ impl World {
 
     /// Attaches the operator's signed approval, if the command needs one.
     fn signed(&self, actor: &Actor, command: Command) -> Command {
-        let (Actor::Operator(operator), Some(act)) = (actor, Act::of(&self.state, &command)) else {
+        let (Actor::Operator(operator), Some(act)) =
+            (actor, Act::from_command(&self.state, &command))
+        else {
             return command;
         };
         if matches!(command, Command::Signed(_)) {
@@ -268,7 +273,7 @@ impl World {
 
     /// Builds an operator's approval for the current state, as the server passes it on.
     pub fn approval(&self, operator: &str, act: &Act) -> Approval {
-        let holder = Holder::Operator(domain::OperatorId::parse(operator).unwrap());
+        let holder = CallerId::Operator(domain::OperatorId::parse(operator).unwrap());
         let mut known = self.state.registrations();
         let known = known.find(|known| known.holder == holder);
         let header = self.state.header();
@@ -290,7 +295,7 @@ impl World {
         }
     }
 
-    pub fn ask(&mut self, actor: &Actor, command: Command) -> Outcome {
+    pub fn submit(&mut self, actor: &Actor, command: Command) -> Outcome {
         self.propose(Envelope {
             at: self.now,
             actor: actor.clone(),
@@ -302,15 +307,15 @@ impl World {
     }
 
     pub fn done(&mut self, actor: &Actor, command: Command) -> Answer {
-        match self.ask(actor, command.clone()).result {
-            Came::Done(answer) => answer,
+        match self.submit(actor, command.clone()).result {
+            ApplyResult::Done(answer) => answer,
             other => panic!("{command:?} gave {other:?}"),
         }
     }
 
     pub fn rejected(&mut self, actor: &Actor, command: Command) -> Rejection {
-        match self.ask(actor, command.clone()).result {
-            Came::Rejected(rejection) => rejection,
+        match self.submit(actor, command.clone()).result {
+            ApplyResult::Rejected(rejection) => rejection,
             other => panic!("{command:?} gave {other:?}"),
         }
     }
@@ -318,7 +323,7 @@ impl World {
     /// Advances the test's time and the line's clock, as an idle leader does.
     pub fn at(&mut self, now: UnixMs) {
         self.now = self.now.max(now);
-        self.ask(
+        self.submit(
             &node(),
             Command::Cluster(cluster::Command::AdvanceClock {
                 to: self.now,
@@ -450,14 +455,14 @@ impl World {
             forgotten: BTreeMap::new(),
             accounts: 0,
             must_repeat: Vec::new(),
-            revocations: revocation::of_branch(&self.state).cloned().collect(),
+            revocations: revocation::branch_lists(&self.state).cloned().collect(),
         };
         evidence.count(self.rows.iter());
         evidence
     }
 
     pub fn roll_over(&mut self, evidence: Evidence, replies: BTreeMap<u64, Reply>) -> Outcome {
-        self.ask(
+        self.submit(
             &operator("ann"),
             Command::Session(session::Command::RollOver {
                 session: session("S2"),
@@ -471,7 +476,7 @@ impl World {
 
 /// Whether a token was issued.
 pub fn issued(outcome: &Outcome) -> bool {
-    matches!(outcome.result, Came::Done(Answer::TokenIssued(_)))
+    matches!(outcome.result, ApplyResult::Done(Answer::TokenIssued(_)))
 }
 
 /// Waives every must-repeat item.

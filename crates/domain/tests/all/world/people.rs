@@ -1,12 +1,12 @@
 //! Helpers for user and administrator operations. They submit the same commands as the server.
 
-use domain::apply::outcome::Result as Came;
+use domain::apply::outcome::Result as ApplyResult;
 use domain::apply::request;
 use domain::auth::change::{self, Act, Reason, StepUpProof};
 use domain::auth::factor::{CardProof, Channel, CodeProof, Method, NewChannel, Verdict};
 use domain::auth::login::{self, Proof, Subject};
 use domain::auth::portal::LandingOption;
-use domain::auth::token::{TokenId, Which};
+use domain::auth::token::{LogoutScope, TokenId};
 use domain::auth::{initiation, token, totp};
 use domain::directory::participant::{self, ParticipantChange};
 use domain::directory::{account, change_request};
@@ -34,7 +34,7 @@ impl World {
         let login = domain::LoginId(self.next_id());
         let verdict = self.verdict(who, option.method(), password);
         let subject = self.subject(who);
-        self.ask(
+        self.submit(
             &front(),
             Command::Login(login::Command::Begin {
                 login,
@@ -50,7 +50,7 @@ impl World {
 
     /// Replaces a password's verifier, as the server's rehash does after a correct password.
     pub fn rehash(&mut self, who: &str, method: Method, verdict: Verdict, to: &str) -> Outcome {
-        self.ask(
+        self.submit(
             &front(),
             Command::Login(login::Command::Rehash {
                 account: id(who),
@@ -65,7 +65,7 @@ impl World {
         let mut login = [0; 16];
         login[..8].copy_from_slice(&self.counter.to_be_bytes());
         let token = Digest::of("token", &[&self.next_id()]);
-        let outcome = self.ask(
+        let outcome = self.submit(
             &front(),
             Command::Login(login::Command::Verify {
                 login: domain::LoginId(login),
@@ -74,7 +74,7 @@ impl World {
                 token,
             }),
         );
-        if let Came::Done(_) = outcome.result {
+        if let ApplyResult::Done(_) = outcome.result {
             self.tokens.push(token);
         }
         outcome
@@ -83,7 +83,7 @@ impl World {
     /// Performs a complete login with a currently valid second factor.
     pub fn login(&mut self, who: &str, option: LandingOption, password: &str) -> Outcome {
         let begun = self.begin_login(who, option, password);
-        if matches!(begun.result, Came::Rejected(_)) {
+        if matches!(begun.result, ApplyResult::Rejected(_)) {
             return begun;
         }
         let proof = match option.method() {
@@ -112,24 +112,24 @@ impl World {
     }
 
     /// Requests an activation code.
-    pub fn ask_activation(&mut self, who: &str) -> Outcome {
-        self.ask_activation_at(&front(), who)
+    pub fn request_activation(&mut self, who: &str) -> Outcome {
+        self.request_activation_at(&front(), who)
     }
 
     /// Requests an activation code at this front end.
-    pub fn ask_activation_at(&mut self, front_end: &Actor, who: &str) -> Outcome {
+    pub fn request_activation_at(&mut self, front_end: &Actor, who: &str) -> Outcome {
         let command = initiation::Command::Request {
             subject: self.subject(who),
             code: Some(sealed("activation")),
             nonce: [5; 16],
         };
-        self.ask(front_end, Command::Initiation(command))
+        self.submit(front_end, Command::Initiation(command))
     }
 
     /// Sets up 2FA with an authenticator or e-mail. Returns the outcome of the last command.
     pub fn initiate(&mut self, who: &str, password: &str, by_mail: bool) -> Outcome {
         let subject = self.subject(who);
-        self.ask_activation(who);
+        self.request_activation(who);
         let procedure = domain::ProcedureId(self.next_id());
         let channel = if by_mail {
             NewChannel::Email {
@@ -155,7 +155,7 @@ impl World {
             self.issue_half(who);
             initiation::SecondProof::IssuedHalf { matched: true }
         };
-        let begun = self.ask(
+        let begun = self.submit(
             &front(),
             Command::Initiation(initiation::Command::Begin {
                 procedure,
@@ -164,10 +164,10 @@ impl World {
                 address: None,
                 code_matched: true,
                 second,
-                setting: initiation::Setting::Channel(channel),
+                setting: initiation::SetUpTarget::Channel(channel),
             }),
         );
-        if !matches!(begun.result, Came::Done(_)) {
+        if !matches!(begun.result, ApplyResult::Done(_)) {
             return begun;
         }
         let proof = if by_mail {
@@ -175,7 +175,7 @@ impl World {
         } else {
             CodeProof::Step(Some(totp::step(self.now)))
         };
-        self.ask(
+        self.submit(
             &front(),
             Command::Initiation(initiation::Command::Confirm {
                 procedure,
@@ -223,7 +223,7 @@ impl World {
             token,
             seen: None,
         });
-        (request, self.ask(by, command))
+        (request, self.submit(by, command))
     }
 
     /// The current serial number of the account's activation codes, or 0 if it has none.
@@ -244,7 +244,7 @@ impl World {
         let verdict = held.map_or(Verdict::Wrong, |held| {
             self.verdict(held.account.as_str(), held.method(), current)
         });
-        self.ask(
+        self.submit(
             &front(),
             Command::Change(change::Command::Password {
                 token,
@@ -258,10 +258,10 @@ impl World {
     pub fn replace_channel(&mut self, token: TokenId, password: &str, reason: Reason) -> Outcome {
         let step_up = domain::ProcedureId(self.next_id());
         let Some(held) = self.state.tokens().get(&token, self.now).cloned() else {
-            return self.end(token);
+            return self.end_token(token);
         };
         let who = held.account.as_str().to_owned();
-        self.ask(
+        self.submit(
             &front(),
             Command::Change(change::Command::BeginStepUp {
                 procedure: step_up,
@@ -272,7 +272,7 @@ impl World {
             }),
         );
         let proof = StepUpProof::Code(self.code(&who));
-        self.ask(
+        self.submit(
             &front(),
             Command::Change(change::Command::VerifyStepUp {
                 procedure: step_up,
@@ -282,7 +282,7 @@ impl World {
         );
         let procedure = domain::ProcedureId(self.next_id());
         let verdict = self.verdict(&who, Method::Otp, password);
-        self.ask(
+        self.submit(
             &front(),
             Command::Change(change::Command::BeginReplacement {
                 procedure,
@@ -296,7 +296,7 @@ impl World {
             }),
         );
         let step = totp::step(self.now);
-        self.ask(
+        self.submit(
             &front(),
             Command::Change(change::Command::ConfirmReplacement {
                 procedure,
@@ -306,12 +306,12 @@ impl World {
         )
     }
 
-    pub fn end(&mut self, token: TokenId) -> Outcome {
-        self.ask(
+    pub fn end_token(&mut self, token: TokenId) -> Outcome {
+        self.submit(
             &front(),
             Command::Token(token::Command::End {
                 token,
-                which: Which::This,
+                which: LogoutScope::This,
             }),
         )
     }
@@ -322,11 +322,16 @@ impl World {
             participant: ParticipantId::parse(firm).unwrap(),
             reason: "it did not pay".into(),
         };
-        self.ask(&operator(who), Command::Participant(command))
+        self.submit(&operator(who), Command::Participant(command))
     }
 
     /// Approves a change to a firm, such as resuming or deleting it, as operator `who`.
-    pub fn say_of_firm(&mut self, who: &str, firm: &str, wanted: ParticipantChange) -> Outcome {
+    pub fn approve_firm_change(
+        &mut self,
+        who: &str,
+        firm: &str,
+        wanted: ParticipantChange,
+    ) -> Outcome {
         let act = participant::Act {
             participant: ParticipantId::parse(firm).unwrap(),
             wanted,
@@ -336,11 +341,11 @@ impl World {
             act,
             reason: "as agreed".into(),
         };
-        self.ask(&operator(who), Command::Participant(command))
+        self.submit(&operator(who), Command::Participant(command))
     }
 
     pub fn suspend(&mut self, by: &Actor, token: Option<TokenId>, who: &str) -> Outcome {
-        self.ask(
+        self.submit(
             by,
             Command::Account(account::Command::Suspend {
                 account: id(who),
@@ -362,7 +367,7 @@ impl World {
     }
 
     pub fn revoke_otp(&mut self, who: &str) -> Outcome {
-        self.ask(
+        self.submit(
             &operator("ann"),
             Command::Account(account::Command::RevokeOtp {
                 account: id(who),

@@ -52,44 +52,44 @@ struct QueueState<J> {
 
 /// A bounded job queue that is fair between lanes.
 pub(super) struct FairQueue<J> {
-    room: Mutex<QueueState<J>>,
+    state: Mutex<QueueState<J>>,
     arrived: Condvar,
-    most: usize,
+    capacity: usize,
 }
 
 impl<J> FairQueue<J> {
     /// Creates a queue for at most `capacity` jobs.
-    pub(super) fn new(most: usize) -> Self {
+    pub(super) fn new(capacity: usize) -> Self {
         Self {
-            room: Mutex::new(QueueState {
+            state: Mutex::new(QueueState {
                 queue: Queue::new(String::new()),
                 open: true,
             }),
             arrived: Condvar::new(),
-            most,
+            capacity,
         }
     }
 
-    fn room(&self) -> MutexGuard<'_, QueueState<J>> {
-        self.room.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, QueueState<J>> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Enqueues a job, and returns the job that it evicted, if any.
     pub(super) fn push(&self, lane: &Lane, job: J) -> Result<Option<J>, (J, PushError)> {
-        let mut room = self.room();
-        if !room.open {
+        let mut state = self.state();
+        if !state.open {
             return Err((job, PushError::Closed));
         }
         let path = lane.path();
         let mut shed = None;
-        if room.queue.count >= self.most {
-            shed = room.queue.shed_for(&path);
+        if state.queue.count >= self.capacity {
+            shed = state.queue.shed_for(&path);
             if shed.is_none() {
                 return Err((job, PushError::Full));
             }
         }
-        room.queue.add(&path, job);
-        drop(room);
+        state.queue.add(&path, job);
+        drop(state);
         self.arrived.notify_one();
         Ok(shed)
     }
@@ -97,17 +97,17 @@ impl<J> FairQueue<J> {
     /// Blocks until a job is available. Returns `None` once the queue is closed and empty.
     #[cfg(not(feature = "simulation"))]
     pub(super) fn pop(&self) -> Option<J> {
-        let mut room = self.room();
+        let mut state = self.state();
         loop {
-            if let Some(job) = room.queue.take() {
+            if let Some(job) = state.queue.take() {
                 return Some(job);
             }
-            if !room.open {
+            if !state.open {
                 return None;
             }
-            room = self
+            state = self
                 .arrived
-                .wait(room)
+                .wait(state)
                 .unwrap_or_else(PoisonError::into_inner);
         }
     }
@@ -115,10 +115,12 @@ impl<J> FairQueue<J> {
     /// Like `pop`, but also returns `None` after `limit`.
     #[cfg(not(feature = "simulation"))]
     pub(super) fn pop_within(&self, limit: std::time::Duration) -> Option<J> {
-        let is_idle = |room: &mut QueueState<J>| room.open && room.queue.count == 0;
-        let woken = self.arrived.wait_timeout_while(self.room(), limit, is_idle);
-        let (mut room, _) = woken.unwrap_or_else(PoisonError::into_inner);
-        room.queue.take()
+        let is_idle = |state: &mut QueueState<J>| state.open && state.queue.count == 0;
+        let woken = self
+            .arrived
+            .wait_timeout_while(self.state(), limit, is_idle);
+        let (mut state, _) = woken.unwrap_or_else(PoisonError::into_inner);
+        state.queue.take()
     }
 
     /// The async form of `pop`, for the single worker task of a simulation.
@@ -126,11 +128,11 @@ impl<J> FairQueue<J> {
     pub(super) async fn next(&self) -> Option<J> {
         loop {
             {
-                let mut room = self.room();
-                if let Some(job) = room.queue.take() {
+                let mut state = self.state();
+                if let Some(job) = state.queue.take() {
                     return Some(job);
                 }
-                if !room.open {
+                if !state.open {
                     return None;
                 }
             }
@@ -140,7 +142,7 @@ impl<J> FairQueue<J> {
 
     /// Closes the queue and wakes the waiting workers.
     pub(super) fn close(&self) {
-        self.room().open = false;
+        self.state().open = false;
         #[cfg(not(feature = "simulation"))]
         self.arrived.notify_all();
         #[cfg(feature = "simulation")]
@@ -208,7 +210,7 @@ impl<J> Queue<J> {
         } else {
             self.lane(name)?.shed_for(rest)
         };
-        self.without(shed)
+        self.finish_eviction(shed)
     }
 
     /// Evicts the newest job of the longest lane.
@@ -217,10 +219,10 @@ impl<J> Queue<J> {
             None => self.jobs.pop_back(),
             Some(longest) => longest.shed(),
         };
-        self.without(shed)
+        self.finish_eviction(shed)
     }
 
-    fn without(&mut self, shed: Option<J>) -> Option<J> {
+    fn finish_eviction(&mut self, shed: Option<J>) -> Option<J> {
         let shed = shed?;
         self.count = self.count.saturating_sub(1);
         // Remove lanes that the eviction emptied.

@@ -41,11 +41,11 @@ pub enum Error {
     Failed(#[from] password::Error),
 }
 
-type Answer<T> = oneshot::Sender<Result<T, Error>>;
+type Reply<T> = oneshot::Sender<Result<T, Error>>;
 
 enum Job {
-    Verify(Box<Check>, Answer<Verdict>),
-    Hash(Box<Password>, Answer<Verifier>),
+    Verify(Box<PasswordCheck>, Reply<Verdict>),
+    Hash(Box<Password>, Reply<Verifier>),
 }
 
 impl Job {
@@ -53,18 +53,18 @@ impl Job {
     fn refuse(self, why: Error) {
         // Sending fails only if the caller has gone; ignore that.
         match self {
-            Self::Verify(_, answer) => drop(answer.send(Err(why))),
-            Self::Hash(_, answer) => drop(answer.send(Err(why))),
+            Self::Verify(_, reply) => drop(reply.send(Err(why))),
+            Self::Hash(_, reply) => drop(reply.send(Err(why))),
         }
     }
 }
 
 /// A password check. Without a verifier, the password is checked against a dummy (S23).
-struct Check {
+struct PasswordCheck {
     password: Password,
     verifier: Option<Verifier>,
     /// Receives a new verifier if the password is right and the stored one is outdated.
-    anew: Option<oneshot::Sender<Verifier>>,
+    rehash: Option<oneshot::Sender<Verifier>>,
 }
 
 /// A handle to the hashing threads. They stop when the last clone is dropped.
@@ -113,13 +113,13 @@ impl HashingPool {
         }));
         for index in 0..count {
             let mut memory = with_huge_pages(|| Memory::new(params))?;
-            let nobodys = Verifier::dummy(params, entropy.as_ref(), &mut memory)?;
+            let dummy = Verifier::dummy(params, entropy.as_ref(), &mut memory)?;
             let worker = Worker {
                 waiting: Arc::clone(&waiting),
                 hashed: Arc::clone(&hashed),
                 params,
                 memory,
-                nobodys,
+                dummy,
                 entropy: Arc::clone(&entropy),
             };
             worker.begin(index)?;
@@ -146,16 +146,16 @@ impl HashingPool {
         lane: &Lane,
         password: Password,
         verifier: Option<Verifier>,
-        anew: Option<oneshot::Sender<Verifier>>,
+        rehash: Option<oneshot::Sender<Verifier>>,
     ) -> Result<Verdict, Error> {
-        let (answer, asked) = oneshot::channel();
-        let check = Check {
+        let (reply, receiver) = oneshot::channel();
+        let check = PasswordCheck {
             password,
             verifier,
-            anew,
+            rehash,
         };
-        self.enqueue(lane, Job::Verify(Box::new(check), answer))?;
-        asked.await.map_err(|_| Error::Stopped)?
+        self.enqueue(lane, Job::Verify(Box::new(check), reply))?;
+        receiver.await.map_err(|_| Error::Stopped)?
     }
 
     /// Hashes a new password.
@@ -163,9 +163,9 @@ impl HashingPool {
     /// # Errors
     /// `QueueFull` if the queue is full, or a job from a shorter lane evicts this one.
     pub async fn hash(&self, lane: &Lane, password: Password) -> Result<Verifier, Error> {
-        let (answer, asked) = oneshot::channel();
-        self.enqueue(lane, Job::Hash(Box::new(password), answer))?;
-        asked.await.map_err(|_| Error::Stopped)?
+        let (reply, receiver) = oneshot::channel();
+        self.enqueue(lane, Job::Hash(Box::new(password), reply))?;
+        receiver.await.map_err(|_| Error::Stopped)?
     }
 
     fn enqueue(&self, lane: &Lane, job: Job) -> Result<(), Error> {
@@ -186,7 +186,7 @@ struct Worker {
     hashed: Arc<AtomicU64>,
     params: Params,
     memory: Memory,
-    nobodys: Verifier,
+    dummy: Verifier,
     entropy: Arc<dyn Entropy>,
 }
 
@@ -236,14 +236,14 @@ impl Worker {
         // Skip the job if its caller has gone. Ignore send errors too: the caller may leave during
         // hashing.
         match job {
-            Job::Verify(_, answer) if answer.is_closed() => {}
-            Job::Hash(_, answer) if answer.is_closed() => {}
-            Job::Verify(check, answer) => {
+            Job::Verify(_, reply) if reply.is_closed() => {}
+            Job::Hash(_, reply) if reply.is_closed() => {}
+            Job::Verify(check, reply) => {
                 self.hashed.fetch_add(1, Ordering::Relaxed);
-                let Check {
+                let PasswordCheck {
                     password,
                     verifier,
-                    anew,
+                    rehash,
                 } = *check;
                 let verdict = self.verify(&password, verifier.as_ref());
                 let due = match verdict {
@@ -253,15 +253,15 @@ impl Worker {
                     Ok(Verdict::RightAsTyped) => true,
                     Ok(Verdict::Wrong) | Err(_) => false,
                 };
-                let _gone = answer.send(verdict.map_err(Error::from));
+                let _gone = reply.send(verdict.map_err(Error::from));
                 // Rehash after replying, so that timing does not reveal a correct password.
-                if let (true, Some(anew)) = (due, anew) {
-                    self.renew(&password, anew);
+                if let (true, Some(rehash)) = (due, rehash) {
+                    self.rehash_password(&password, rehash);
                 }
             }
-            Job::Hash(password, answer) => {
+            Job::Hash(password, reply) => {
                 self.hashed.fetch_add(1, Ordering::Relaxed);
-                let _gone = answer.send(self.hash(&password).map_err(Error::from));
+                let _gone = reply.send(self.hash(&password).map_err(Error::from));
             }
         }
     }
@@ -272,12 +272,12 @@ impl Worker {
         verifier: Option<&Verifier>,
     ) -> Result<Verdict, password::Error> {
         let Some(verifier) = verifier else {
-            return password::verify(password, &self.nobodys, &mut self.memory)
+            return password::verify(password, &self.dummy, &mut self.memory)
                 .map(|_| Verdict::Wrong);
         };
         let verdict = password::verify(password, verifier, &mut self.memory)?;
         if let Some(missing) = self.params.padding_after(verifier.work_kib()) {
-            password::spend(password, missing, &mut self.memory)?;
+            password::hash_for_padding(password, missing, &mut self.memory)?;
         }
         Ok(verdict)
     }
@@ -291,10 +291,10 @@ impl Worker {
         )
     }
 
-    fn renew(&mut self, password: &Password, anew: oneshot::Sender<Verifier>) {
+    fn rehash_password(&mut self, password: &Password, rehash: oneshot::Sender<Verifier>) {
         match self.hash(password) {
             Ok(verifier) => {
-                let _gone = anew.send(verifier);
+                let _gone = rehash.send(verifier);
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot rehash a password; the next login will retry")
@@ -330,11 +330,12 @@ mod tests {
     }
 
     /// A verifier of "low tide at noon" with these parameters.
-    fn kept(params: Params) -> Verifier {
+    fn stored_verifier(params: Params) -> Verifier {
         let mut memory = Memory::new(params).unwrap();
         let entropy = SeededEntropy::new(2);
-        let kept = password::hash(&password("low tide at noon"), params, &entropy, &mut memory);
-        kept.ok().unwrap()
+        let stored_verifier =
+            password::hash(&password("low tide at noon"), params, &entropy, &mut memory);
+        stored_verifier.ok().unwrap()
     }
 
     fn cheaper() -> Params {
@@ -349,7 +350,7 @@ mod tests {
             waiting: Arc::new(FairQueue::new(1)),
             hashed: Arc::default(),
             params: ours(),
-            nobodys: Verifier::dummy(ours(), entropy.as_ref(), &mut memory)
+            dummy: Verifier::dummy(ours(), entropy.as_ref(), &mut memory)
                 .ok()
                 .unwrap(),
             memory,
@@ -358,8 +359,8 @@ mod tests {
         let salted_sha = Verifier::parse("{SSHA}nY3XciKCG/gkt6gc1cJg5fs8Uo8nxDgH").unwrap();
         for verifier in [
             None,
-            Some(kept(ours())),
-            Some(kept(cheaper())),
+            Some(stored_verifier(ours())),
+            Some(stored_verifier(cheaper())),
             Some(salted_sha),
         ] {
             // A password that normalisation changes is tried in both forms, for every account.
@@ -382,12 +383,12 @@ mod tests {
     fn idle_thread_frees_its_memory_and_busy_one_keeps_it() {
         let entropy: Arc<dyn Entropy> = Arc::new(SeededEntropy::new(1));
         let mut memory = Memory::new(ours()).unwrap();
-        let nobodys = Verifier::dummy(ours(), entropy.as_ref(), &mut memory);
+        let dummy = Verifier::dummy(ours(), entropy.as_ref(), &mut memory);
         let mut worker = Worker {
             waiting: Arc::new(FairQueue::new(1)),
             hashed: Arc::default(),
             params: ours(),
-            nobodys: nobodys.ok().unwrap(),
+            dummy: dummy.ok().unwrap(),
             memory,
             entropy,
         };
@@ -398,7 +399,7 @@ mod tests {
         worker.waiting.close();
         assert!(worker.next_job(KEEP_MEMORY).is_none());
         assert_eq!(worker.memory.worked_kib(), 0, "the memory was replaced");
-        let verifier = kept(ours());
+        let verifier = stored_verifier(ours());
         let verdict = worker.verify(&password("low tide at noon"), Some(&verifier));
         assert_eq!(verdict, Ok(Verdict::Right));
     }
@@ -412,14 +413,19 @@ mod tests {
             ("high tide at noon", cheaper(), false),
             ("low tide at noon", ours(), false),
         ] {
-            let (sender, anew) = oneshot::channel();
-            let verdict = pool.verify(&lane, password(text), Some(kept(params)), Some(sender));
+            let (sender, rehash) = oneshot::channel();
+            let verdict = pool.verify(
+                &lane,
+                password(text),
+                Some(stored_verifier(params)),
+                Some(sender),
+            );
             verdict.await.unwrap();
-            let anew = anew.await.ok();
-            assert_eq!(anew.is_some(), expected, "{text}");
-            if let Some(anew) = anew {
-                assert_eq!(anew.work_kib(), ours().work_kib());
-                let verdict = pool.verify(&lane, password(text), Some(anew), None).await;
+            let rehash = rehash.await.ok();
+            assert_eq!(rehash.is_some(), expected, "{text}");
+            if let Some(rehash) = rehash {
+                assert_eq!(rehash.work_kib(), ours().work_kib());
+                let verdict = pool.verify(&lane, password(text), Some(rehash), None).await;
                 assert_eq!(verdict, Ok(Verdict::Right));
             }
         }

@@ -3,10 +3,10 @@
 use domain::UnixMs;
 use tonic::Code;
 
-use super::shape::Shape;
+use super::spec::ErrorSpec;
 
-pub(super) fn approval_unsigned() -> Shape {
-    Shape::new(
+pub(super) fn approval_unsigned() -> ErrorSpec {
+    ErrorSpec::new(
         Code::PermissionDenied,
         "APPROVAL_UNSIGNED",
         "this operation needs an operator's signed approval; nothing was changed. Run it with \
@@ -14,16 +14,16 @@ pub(super) fn approval_unsigned() -> Shape {
     )
 }
 
-pub(super) fn approval_expired() -> Shape {
-    Shape::precondition(
+pub(super) fn approval_expired() -> ErrorSpec {
+    ErrorSpec::precondition(
         "APPROVAL_EXPIRED",
         "the approval has expired; nothing was changed. Review the operation and approve it again",
     )
     .about("approval")
 }
 
-pub(super) fn approval_too_long() -> Shape {
-    Shape::invalid(
+pub(super) fn approval_too_long() -> ErrorSpec {
+    ErrorSpec::invalid(
         "APPROVAL_TOO_LONG",
         "approval",
         "an approval is valid for at most 30 minutes; nothing was changed. Sign it with an \
@@ -31,8 +31,8 @@ pub(super) fn approval_too_long() -> Shape {
     )
 }
 
-pub(super) fn approval_other_key() -> Shape {
-    Shape::new(
+pub(super) fn approval_other_key() -> ErrorSpec {
+    ErrorSpec::new(
         Code::PermissionDenied,
         "APPROVAL_OTHER_KEY",
         "the approval was not signed with the operator's registered key; nothing was changed. \
@@ -40,8 +40,8 @@ pub(super) fn approval_other_key() -> Shape {
     )
 }
 
-pub(super) fn approval_differs() -> Shape {
-    Shape::precondition(
+pub(super) fn approval_differs() -> ErrorSpec {
+    ErrorSpec::precondition(
         "APPROVAL_DIFFERS",
         "the approval was signed for a different operation, arguments or state; nothing was \
          changed. Review the current state and approve again",
@@ -49,90 +49,90 @@ pub(super) fn approval_differs() -> Shape {
     .about("approval")
 }
 
-pub(super) fn retired() -> Shape {
-    Shape::new(
+pub(super) fn retired() -> ErrorSpec {
+    ErrorSpec::new(
         Code::PermissionDenied,
         "CALLER_NOT_REGISTERED",
         "this caller has been retired; ask the operators to register it again",
     )
 }
 
-pub(super) fn absent() -> Shape {
-    Shape::new(
+pub(super) fn absent() -> ErrorSpec {
+    ErrorSpec::new(
         Code::NotFound,
         "NO_SUCH_CALLER",
         "no such caller is registered; list the callers with `tidemark caller list`",
     )
 }
 
-pub(super) fn id_used() -> Shape {
-    Shape::new(
+pub(super) fn id_used() -> ErrorSpec {
+    ErrorSpec::new(
         Code::AlreadyExists,
         "CALLER_ID_USED",
         "this id belonged to a deleted caller and cannot be reused; choose another",
     )
 }
 
-pub(super) fn retired_with_another_key() -> Shape {
-    Shape::precondition(
+pub(super) fn retired_with_another_key() -> ErrorSpec {
+    ErrorSpec::precondition(
         "RETIRED_WITH_ANOTHER_KEY",
         "a retired operator can be registered again only with the same key; use a new id for a \
          new key",
     )
 }
 
-pub(super) fn not_retired() -> Shape {
-    Shape::precondition(
+pub(super) fn not_retired() -> ErrorSpec {
+    ErrorSpec::precondition(
         "CALLER_NOT_RETIRED",
         "the caller is still active; retire it first with `tidemark caller retire`",
     )
 }
 
-pub(super) fn key_pinned(holder: &str) -> Shape {
+pub(super) fn key_pinned(holder: &str) -> ErrorSpec {
     let message =
         format!("this key is already registered to {holder}; issue a certificate with a new key");
-    Shape::new(Code::AlreadyExists, "KEY_PINNED", message).with("caller", holder)
+    ErrorSpec::new(Code::AlreadyExists, "KEY_PINNED", message).with("caller", holder)
 }
 
-pub(super) fn last_operators(need: u32) -> Shape {
+pub(super) fn last_operators(need: u32) -> ErrorSpec {
     let message = format!(
         "at least {need} operators must remain to approve changes; register another one first"
     );
-    Shape::precondition("LAST_OPERATORS", message).with("need", need)
+    ErrorSpec::precondition("LAST_OPERATORS", message).with("need", need)
 }
 
-pub(super) fn script_may_not() -> Shape {
-    Shape::new(
+pub(super) fn script_may_not() -> ErrorSpec {
+    ErrorSpec::new(
         Code::PermissionDenied,
         "SCRIPT_MAY_NOT",
         "a script may only read and run the operations in its grants; use an operator's profile",
     )
 }
 
-pub(super) fn not_granted() -> Shape {
-    Shape::new(
+pub(super) fn not_granted() -> ErrorSpec {
+    ErrorSpec::new(
         Code::PermissionDenied,
         "NOT_GRANTED",
         "no active grant covers this operation; nothing was changed. See `tidemark script list`",
     )
 }
 
-pub(super) fn outside_window(from: UnixMs, until: UnixMs) -> Shape {
+pub(super) fn outside_window(from: UnixMs, until: UnixMs) -> ErrorSpec {
     let message = format!(
         "the grant is valid only from {from} to {until}; run the script then, or create a new \
          grant with `tidemark script grant`"
     );
-    Shape::precondition("OUTSIDE_WINDOW", message)
+    ErrorSpec::precondition("OUTSIDE_WINDOW", message)
         .about("grant")
         .with("from", from)
         .with("until", until)
 }
 
-pub(super) fn runs_used(runs: u32) -> Shape {
+pub(super) fn runs_used(runs: u32) -> ErrorSpec {
     let message = format!(
         "the grant's {runs} runs are used up; create a new grant with `tidemark script grant`"
     );
-    Shape::precondition("RUNS_USED", message)
+    ErrorSpec::precondition("RUNS_USED", message)
         .about("grant")
         .with("runs", runs)
 }

@@ -4,10 +4,10 @@ use domain::{CentreName, UnixMs};
 use tonic::Code;
 
 use super::RETRY_SOON;
-use super::shape::Shape;
+use super::spec::ErrorSpec;
 
-pub(super) fn switching(to: &CentreName) -> Shape {
-    Shape::retry(
+pub(super) fn switching(to: &CentreName) -> ErrorSpec {
+    ErrorSpec::retry(
         Code::Unavailable,
         "CENTRE_CHANGING",
         RETRY_SOON,
@@ -16,8 +16,8 @@ pub(super) fn switching(to: &CentreName) -> Shape {
     .with("to", to)
 }
 
-pub(super) fn absent() -> Shape {
-    Shape::new(
+pub(super) fn absent() -> ErrorSpec {
+    ErrorSpec::new(
         Code::NotFound,
         "NO_SUCH_CENTRE",
         "the centre does not exist or has no nodes; `tidemark status` lists the centres",
@@ -25,8 +25,8 @@ pub(super) fn absent() -> Shape {
     .about("centre")
 }
 
-pub(super) fn empty(centre: &CentreName) -> Shape {
-    Shape::precondition(
+pub(super) fn empty(centre: &CentreName) -> ErrorSpec {
+    ErrorSpec::precondition(
         "CENTRE_WITHOUT_NODES",
         format!(
             "{centre} has no nodes to serve the session; nothing was changed. Move the session \
@@ -37,8 +37,8 @@ pub(super) fn empty(centre: &CentreName) -> Shape {
     .with("centre", centre)
 }
 
-pub(super) fn degraded(since: UnixMs) -> Shape {
-    Shape::precondition(
+pub(super) fn degraded(since: UnixMs) -> ErrorSpec {
+    ErrorSpec::precondition(
         "DEGRADED",
         format!(
             "replication to the secondary has been degraded since {since}, so it lacks recent \

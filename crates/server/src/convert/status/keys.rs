@@ -3,32 +3,32 @@
 use domain::{NodeId, UnixMs};
 use tonic::Code;
 
-use super::shape::Shape;
+use super::spec::ErrorSpec;
 
-pub(super) fn absent(key: u32) -> Shape {
+pub(super) fn absent(key: u32) -> ErrorSpec {
     let text = format!("key {key} has not been announced; run `tidemark key announce` first");
-    Shape::new(Code::NotFound, "NO_SUCH_KEY", text).with("key", key)
+    ErrorSpec::new(Code::NotFound, "NO_SUCH_KEY", text).with("key", key)
 }
 
-pub(super) fn id_used(key: u32) -> Shape {
+pub(super) fn id_used(key: u32) -> ErrorSpec {
     let text = format!(
         "the cluster already has a different key {key}; create one with a new id with `tidemark \
          key add`"
     );
-    Shape::precondition("KEY_ID_USED", text).with("key", key)
+    ErrorSpec::precondition("KEY_ID_USED", text).with("key", key)
 }
 
-pub(super) fn retired(key: u32) -> Shape {
+pub(super) fn retired(key: u32) -> ErrorSpec {
     let text = format!(
         "key {key} is retired and cannot be used again; create a new one with `tidemark key add`"
     );
-    Shape::precondition("KEY_RETIRED", text).with("key", key)
+    ErrorSpec::precondition("KEY_RETIRED", text).with("key", key)
 }
 
-pub(super) fn not_proved(key: u32, nodes: &[NodeId]) -> Shape {
+pub(super) fn not_proved(key: u32, nodes: &[NodeId]) -> ErrorSpec {
     let names: Vec<String> = nodes.iter().map(ToString::to_string).collect();
     let names = names.join(", ");
-    Shape::precondition(
+    ErrorSpec::precondition(
         "KEY_NOT_PROVED",
         format!("key {key} cannot be used yet: node {names} has not proved that it holds the key"),
     )
@@ -41,7 +41,7 @@ pub(super) fn not_proved(key: u32, nodes: &[NodeId]) -> Shape {
     )
 }
 
-pub(super) fn in_use(key: u32, values: u64, until: Option<UnixMs>) -> Shape {
+pub(super) fn in_use(key: u32, values: u64, until: Option<UnixMs>) -> ErrorSpec {
     let why = match (values, until) {
         (0, None) => {
             "it is the active key; activate a newer one with `tidemark key use`".to_owned()
@@ -54,12 +54,12 @@ pub(super) fn in_use(key: u32, values: u64, until: Option<UnixMs>) -> Shape {
              `tidemark key list`"
         ),
     };
-    let shape = Shape::precondition("KEY_IN_USE", format!("key {key} cannot be retired: {why}"))
+    let spec = ErrorSpec::precondition("KEY_IN_USE", format!("key {key} cannot be retired: {why}"))
         .about("key")
         .with("key", key)
         .with("values", values);
     match until {
-        Some(until) => shape.with("until", until),
-        None => shape,
+        Some(until) => spec.with("until", until),
+        None => spec,
     }
 }

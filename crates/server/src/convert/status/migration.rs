@@ -5,15 +5,15 @@ use domain::auth::factor::Method;
 use domain::primitives::id::SessionId;
 use domain::schedule::calendar::Day;
 
-use super::shape::Shape;
+use super::spec::ErrorSpec;
 
-pub(super) fn revocation_list_older(number: u64) -> Shape {
+pub(super) fn revocation_list_older(number: u64) -> ErrorSpec {
     // `u64::MAX` also represents any list number that is too large for a `u64`.
     let held = match number {
         u64::MAX => "a list with the same or a greater number".to_owned(),
         _ => format!("list {number}"),
     };
-    Shape::precondition(
+    ErrorSpec::precondition(
         "REVOCATION_LIST_OLDER",
         format!(
             "{held} from the same authority is already installed; set a list with a greater number"
@@ -23,16 +23,16 @@ pub(super) fn revocation_list_older(number: u64) -> Shape {
     .with("number", number)
 }
 
-pub(super) fn no_go_live() -> Shape {
-    Shape::precondition(
+pub(super) fn no_go_live() -> ErrorSpec {
+    ErrorSpec::precondition(
         "NO_GO_LIVE",
         "no go-live is scheduled; schedule one with `tidemark method go-live`",
     )
     .about("go_live")
 }
 
-pub(super) fn go_live_scheduled(date: Day) -> Shape {
-    Shape::precondition(
+pub(super) fn go_live_scheduled(date: Day) -> ErrorSpec {
+    ErrorSpec::precondition(
         "GO_LIVE_SCHEDULED",
         format!(
             "go-live is already scheduled for {}; postpone or withdraw it with `tidemark method \
@@ -44,8 +44,8 @@ pub(super) fn go_live_scheduled(date: Day) -> Shape {
     .with("date", date)
 }
 
-pub(super) fn enrolment_closed(session: &SessionId, last: Day) -> Shape {
-    Shape::precondition(
+pub(super) fn enrolment_closed(session: &SessionId, last: Day) -> ErrorSpec {
+    ErrorSpec::precondition(
         "ENROLMENT_CLOSED",
         format!(
             "enrolment for {session} has closed: its last day was {}",
@@ -58,7 +58,7 @@ pub(super) fn enrolment_closed(session: &SessionId, last: Day) -> Shape {
 }
 
 /// The error for a disabled login method. It names the period and the method to use instead (R2).
-pub(super) fn method_off(method: Method, from: Option<UnixMs>, until: Option<UnixMs>) -> Shape {
+pub(super) fn method_off(method: Method, from: Option<UnixMs>, until: Option<UnixMs>) -> ErrorSpec {
     let (word, name, instead) = match method {
         Method::Smartcard => (
             "smartcard",
@@ -70,7 +70,7 @@ pub(super) fn method_off(method: Method, from: Option<UnixMs>, until: Option<Uni
     };
     let since = from.map_or_else(String::new, |from| format!(" since {from}"));
     let back = until.map_or_else(String::new, |until| format!(" until {until}"));
-    let mut shape = Shape::precondition(
+    let mut spec = ErrorSpec::precondition(
         "METHOD_OFF",
         format!("login by {name} is disabled{since}{back}: {instead}"),
     )
@@ -78,20 +78,20 @@ pub(super) fn method_off(method: Method, from: Option<UnixMs>, until: Option<Uni
     .with("method", word)
     .with("next", instead);
     if let Some(from) = from {
-        shape = shape.with("from", from);
+        spec = spec.with("from", from);
     }
     if let Some(until) = until {
-        shape = shape.with("until", until);
+        spec = spec.with("until", until);
     }
-    shape
+    spec
 }
 
-pub(super) fn overdue(since: Option<UnixMs>) -> Shape {
+pub(super) fn overdue(since: Option<UnixMs>) -> ErrorSpec {
     let why = since.map_or_else(
         || "its issuer's revocation list is missing".to_owned(),
         |since| format!("its issuer's next revocation list was due at {since}"),
     );
-    Shape::precondition(
+    ErrorSpec::precondition(
         "REVOCATION_LIST_OVERDUE",
         format!("the smartcard cannot be verified because {why}; log in with a one-time password"),
     )

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use consensus::replication::line;
-use domain::access::policy::Support;
+use domain::access::policy::SupportText;
 use domain::apply::outcome;
 use domain::primitives::id::{CentreName, NodeId, SessionId};
 use domain::schedule::calendar::Zone;
@@ -16,7 +16,7 @@ use tonic::Status;
 use tonic_types::{ErrorDetails, StatusExt};
 use uuid::Uuid;
 
-use shape::Extra;
+use spec::ErrorDetail;
 
 use crate::admission::hashing;
 use crate::identity;
@@ -26,7 +26,7 @@ mod centre;
 mod keys;
 mod migration;
 mod rejection;
-mod shape;
+mod spec;
 mod words;
 
 /// The domain of every `ErrorInfo`.
@@ -73,7 +73,7 @@ impl Field {
 
 /// The reason why a request was rejected before it reached its handler.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Unread {
+pub enum TransportRejection {
     /// The message is compressed with an unsupported algorithm.
     Compression,
     /// The message cannot be decoded as the RPC's request type.
@@ -110,7 +110,7 @@ pub enum Refusal {
     /// Password hashing failed or was refused.
     Hashing(hashing::Error),
     /// The request was rejected before it reached its handler.
-    Unread(Unread),
+    TransportRejection(TransportRejection),
     /// A request field is malformed.
     Malformed {
         /// The malformed field.
@@ -172,7 +172,7 @@ pub enum Refusal {
         why: String,
     },
     /// An unplanned open was refused because the primary is reachable.
-    PrimaryAnswers {
+    PrimaryReachable {
         /// The primary centre.
         centre: CentreName,
         /// The primary's reachable nodes.
@@ -186,12 +186,12 @@ pub enum Refusal {
         stopped: u32,
     },
     /// The switchover was cancelled because the target centre did not catch up in time.
-    SwitchoverGivenUp {
+    SwitchoverCancelled {
         /// The centre that did not become the primary.
         to: CentreName,
     },
     /// The session cannot be abandoned before its end, because its branch is running.
-    BranchRuns {
+    BranchRunning {
         /// The session's id.
         session: SessionId,
         /// The nodes that run the branch.
@@ -286,13 +286,13 @@ pub fn answer(outcome: Outcome) -> Result<outcome::Answer, Refusal> {
 
 /// Converts a refusal to a gRPC status that names the `support` contact.
 #[must_use]
-pub fn of(refusal: Refusal, support: &Support) -> Status {
-    in_zone(refusal, support, &Zone::default())
+pub fn from_refusal(refusal: Refusal, support: &SupportText) -> Status {
+    from_refusal_in_zone(refusal, support, &Zone::default())
 }
 
 /// As [`from_refusal`], but shows the times in the message in the time zone `zone`.
 #[must_use]
-pub fn in_zone(refusal: Refusal, support: &Support, zone: &Zone) -> Status {
+pub fn from_refusal_in_zone(refusal: Refusal, support: &SupportText, zone: &Zone) -> Status {
     #[cfg(not(feature = "simulation"))]
     let reference = Uuid::new_v4();
     // A random id would make two simulation runs with the same seed differ.
@@ -301,8 +301,8 @@ pub fn in_zone(refusal: Refusal, support: &Support, zone: &Zone) -> Status {
     if let Refusal::Internal(fault) = &refusal {
         tracing::error!(%reference, fault, "internal error in a request");
     }
-    let mut shape = shape::of(refusal);
-    shape.message = zone.localise(&shape.message);
+    let mut spec = spec::from_refusal(refusal);
+    spec.message = zone.localise(&spec.message);
     let mut details = ErrorDetails::new();
     let mut metadata = vec![
         ("reference".to_owned(), reference.to_string()),
@@ -310,44 +310,43 @@ pub fn in_zone(refusal: Refusal, support: &Support, zone: &Zone) -> Status {
         ("support_zh_hant".to_owned(), support.chinese.clone()),
     ];
     metadata.extend(
-        shape
-            .metadata
+        spec.metadata
             .iter()
             .map(|(key, value)| ((*key).to_owned(), value.clone())),
     );
     details.set_error_info(
-        shape.reason.clone(),
+        spec.reason.clone(),
         DOMAIN,
         metadata
             .into_iter()
             .collect::<std::collections::HashMap<_, _>>(),
     );
-    let ours = || words::chinese(&shape.reason).map(str::to_owned);
-    if let Some(text) = shape.chinese.clone().or_else(ours) {
+    let built_in = || words::chinese(&spec.reason).map(str::to_owned);
+    if let Some(text) = spec.chinese.clone().or_else(built_in) {
         details.set_localized_message("zh-Hant", text);
     }
-    match shape.extra {
-        Extra::None => {}
-        Extra::Retry(after) => {
+    match spec.extra {
+        ErrorDetail::None => {}
+        ErrorDetail::Retry(after) => {
             details.set_retry_info(Some(after));
         }
-        Extra::Precondition(subject) => {
+        ErrorDetail::Precondition(subject) => {
             details.add_precondition_failure_violation(
-                shape.reason.clone(),
+                spec.reason.clone(),
                 subject,
-                shape.message.clone(),
+                spec.message.clone(),
             );
         }
-        Extra::Fields(fields) => {
+        ErrorDetail::Fields(fields) => {
             for (field, what) in fields {
                 details.add_bad_request_violation(field, what);
             }
         }
-        Extra::Repeat(request_id) => {
+        ErrorDetail::Repeat(request_id) => {
             details.set_request_info(request_id, "");
         }
     }
-    Status::with_error_details(shape.code, shape.message, details)
+    Status::with_error_details(spec.code, spec.message, details)
 }
 
 #[cfg(test)]

@@ -6,69 +6,69 @@ use domain::schedule::session::Phase;
 use domain::{Rejection, UnixMs};
 use tonic::Code;
 
-use super::shape::{self, NAMED_MAX, Shape};
+use super::spec::{self, ErrorSpec, LIST_ITEMS_MAX};
 use super::{RETRY_LATER, RETRY_SOON, Refusal};
 use super::{caller, centre, keys, migration};
 
-pub(super) fn of(rejection: Rejection, clock: UnixMs) -> Shape {
+pub(super) fn from_rejection(rejection: Rejection, clock: UnixMs) -> ErrorSpec {
     use Rejection as R;
     match rejection {
-        R::NotFounded => Shape::retry(
+        R::NotFounded => ErrorSpec::retry(
             Code::Unavailable,
             "NOT_FOUNDED",
             RETRY_SOON,
             "the cluster is still initialising; try again shortly",
         ),
         R::AlreadyFounded => {
-            Shape::precondition("ALREADY_FOUNDED", "the cluster is already initialised")
+            ErrorSpec::precondition("ALREADY_FOUNDED", "the cluster is already initialised")
         }
-        R::LineChanged => Shape::new(
+        R::LineChanged => ErrorSpec::new(
             Code::Aborted,
             "LINE_CHANGED",
             "the service changed over while the request was in progress; nothing was changed. \
              Start again",
         ),
         R::LineEnded => {
-            Shape::precondition("SESSION_CLOSED", "the session has closed").about("session")
+            ErrorSpec::precondition("SESSION_CLOSED", "the session has closed").about("session")
         }
-        R::RequestIdMalformed => Shape::invalid(
+        R::RequestIdMalformed => ErrorSpec::invalid(
             "MALFORMED_REQUEST_ID",
             "request_id",
             "request_id must be a new UUIDv7",
         ),
-        R::RequestTooOld => Shape::new(
+        R::RequestTooOld => ErrorSpec::new(
             Code::Aborted,
             "REQUEST_TOO_OLD",
             "the request_id is too old to tell whether it was executed: check the result, and use a \
              new id; if new ids fail too, run `tidemark doctor` to check the clocks",
         ),
-        R::RequestFromTheFuture => Shape::invalid(
+        R::RequestFromTheFuture => ErrorSpec::invalid(
             "REQUEST_FROM_THE_FUTURE",
             "request_id",
             "the timestamp in request_id is in the future; correct the client's clock",
         ),
-        R::RequestBodyDiffers => Shape::invalid(
+        R::RequestBodyDiffers => ErrorSpec::invalid(
             "REQUEST_BODY_DIFFERS",
             "request_id",
             "this request_id was used for a different request; generate a new one",
         ),
-        R::AlreadyDone => Shape::new(
+        R::AlreadyDone => ErrorSpec::new(
             Code::Aborted,
             "ALREADY_DONE",
             "the request already succeeded, but its response held a secret and cannot be \
              repeated; start again",
         ),
-        R::ClockJump => Shape::precondition(
+        R::ClockJump => ErrorSpec::precondition(
             "CLOCK_JUMP",
             "the node's clock jumped further ahead than the policy allows; check the clocks with \
              `tidemark doctor`",
         ),
-        R::ClockNotSimulated => Shape::precondition(
+        R::ClockNotSimulated => ErrorSpec::precondition(
             "CLOCK_NOT_SIMULATED",
             "this cluster uses the real clock, which cannot be advanced",
         ),
         R::SessionClosed { next } => session_closed(next),
-        R::CentreNotServing { serving } => Shape::precondition(
+        R::CentreNotServing { serving } => ErrorSpec::precondition(
             "CENTRE_NOT_SERVING",
             format!("data centre {serving} is serving now"),
         )
@@ -79,7 +79,7 @@ pub(super) fn of(rejection: Rejection, clock: UnixMs) -> Shape {
         R::NoSuchCentre => centre::absent(),
         R::CentreWithoutNodes { centre } => centre::empty(&centre),
         R::Degraded { since } => centre::degraded(since),
-        R::BranchOpen { session } => Shape::precondition(
+        R::BranchOpen { session } => ErrorSpec::precondition(
             "BRANCH_OPEN",
             format!(
                 "session {session} is on a branch at the secondary; try again after its rollover"
@@ -87,37 +87,37 @@ pub(super) fn of(rejection: Rejection, clock: UnixMs) -> Shape {
         )
         .about("session")
         .with("session", session),
-        R::MainLineOnly => Shape::precondition(
+        R::MainLineOnly => ErrorSpec::precondition(
             "MAIN_LINE_ONLY",
             "this operation is available only on the main line; try again after the rollover",
         ),
-        R::BranchOnly => Shape::precondition(
+        R::BranchOnly => ErrorSpec::precondition(
             "BRANCH_ONLY",
             "this operation is available only on a branch, during a session at the secondary",
         ),
-        R::TooMany => Shape::retry(
+        R::TooMany => ErrorSpec::retry(
             Code::ResourceExhausted,
             "TOO_MANY",
             RETRY_LATER,
             "too many operations are pending; try again later",
         ),
-        R::RateLimited { until } => Shape::retry(
+        R::RateLimited { until } => ErrorSpec::retry(
             Code::ResourceExhausted,
             "RATE_LIMITED",
             Duration::from_millis(until.since(clock)),
             format!("too many attempts; try again after {until}"),
         ),
-        R::InitiationDenied => Shape::precondition(
+        R::InitiationDenied => ErrorSpec::precondition(
             "INITIATION_DENIED",
             "two-factor authentication cannot be set up in this session; try again in a later one",
         )
         .about("session"),
-        R::WrongPortal => Shape::precondition(
+        R::WrongPortal => ErrorSpec::precondition(
             "WRONG_PORTAL",
             "this account belongs to the other portal; log in there",
         )
         .about("account"),
-        R::NotEnrolled { text, text_zh_hant } => Shape::precondition(
+        R::NotEnrolled { text, text_zh_hant } => ErrorSpec::precondition(
             "NOT_ENROLLED",
             text.unwrap_or_else(|| "the participant is not enrolled for this session".to_owned()),
         )
@@ -138,128 +138,128 @@ pub(super) fn of(rejection: Rejection, clock: UnixMs) -> Shape {
         R::KeyNotProved { key, nodes } => keys::not_proved(key, &nodes),
         R::KeyInUse { key, values, until } => keys::in_use(key, values, until),
         R::KeyRetired { key } => keys::retired(key),
-        R::PortalNotRegistered => Shape::new(
+        R::PortalNotRegistered => ErrorSpec::new(
             Code::PermissionDenied,
             "PORTAL_NOT_REGISTERED",
             "this front end is not registered for the portal; an operator can add it with \
              `tidemark caller register`",
         ),
-        R::TokenEnded => Shape::new(
+        R::TokenEnded => ErrorSpec::new(
             Code::Unauthenticated,
             "TOKEN_EXPIRED",
             "your login has expired or was ended; log in again",
         ),
-        R::ProcedureEnded => Shape::precondition(
+        R::ProcedureEnded => ErrorSpec::precondition(
             "PROCEDURE_ENDED",
             "this step has expired or was never started; start again",
         ),
-        R::StepUpRequired => Shape::new(
+        R::StepUpRequired => ErrorSpec::new(
             Code::PermissionDenied,
             "STEP_UP_REQUIRED",
             "this operation needs a step-up; verify your current one-time password or smartcard \
              first",
         ),
-        R::InitiationRequired => Shape::precondition(
+        R::InitiationRequired => ErrorSpec::precondition(
             "INITIATION_REQUIRED",
             "set up your password and one-time password first",
         )
         .about("account"),
-        R::AlreadyInitiated => Shape::precondition(
+        R::AlreadyInitiated => ErrorSpec::precondition(
             "ALREADY_INITIATED",
             "two-factor authentication is already set up; log in with your password and one-time \
              password",
         )
         .about("account"),
-        R::NoEmail => Shape::precondition(
+        R::NoEmail => ErrorSpec::precondition(
             "NO_EMAIL",
             "the account has no e-mail address; an administrator must register one first",
         )
         .about("account"),
-        R::ParticipantSuspended => Shape::precondition(
+        R::ParticipantSuspended => ErrorSpec::precondition(
             "PARTICIPANT_SUSPENDED",
             "your participant is suspended, so none of its accounts can log in; contact support",
         )
         .about("participant"),
-        R::ParticipantIdUsed => Shape::new(
+        R::ParticipantIdUsed => ErrorSpec::new(
             Code::AlreadyExists,
             "PARTICIPANT_ID_USED",
             "this id belonged to a deleted participant and cannot be reused; choose another",
         ),
-        R::OtherParticipant => Shape::new(
+        R::OtherParticipant => ErrorSpec::new(
             Code::PermissionDenied,
             "OTHER_PARTICIPANT",
             "the account or participant does not exist, or is outside your participant; check the \
              name",
         ),
-        R::LookedAfterByAdmins => Shape::new(
+        R::LookedAfterByAdmins => ErrorSpec::new(
             Code::PermissionDenied,
             "LOOKED_AFTER_BY_ADMINS",
             "this user is managed by the participant's delegated administrators; ask one of them \
              to do this in the DMS portal. If there is none, create one with `tidemark account \
              create`",
         ),
-        R::NoSuchChangeRequest => Shape::new(
+        R::NoSuchChangeRequest => ErrorSpec::new(
             Code::NotFound,
             "NO_SUCH_CHANGE_REQUEST",
             "the change request does not exist or belongs to another participant; list the \
              requests to check its name",
         ),
-        R::UpgradeIncomplete { needed } => Shape::precondition(
+        R::UpgradeIncomplete { needed } => ErrorSpec::precondition(
             "UPGRADE_INCOMPLETE",
             format!(
                 "this needs rules version {needed}, which starts once every node of both centres \
                  runs this release, and on a branch with the next session; see `tidemark status`"
             ),
         ),
-        R::NoSuchReview => Shape::new(
+        R::NoSuchReview => ErrorSpec::new(
             Code::NotFound,
             "NO_SUCH_ACT_REVIEW",
             "the review does not exist or belongs to another participant; list the reviews to \
              check its name",
         ),
-        R::ChangeRequestDecided => Shape::precondition(
+        R::ChangeRequestDecided => ErrorSpec::precondition(
             "CHANGE_REQUEST_DECIDED",
             "the change request was already approved, rejected or withdrawn; nothing was changed",
         )
         .about("change_request"),
-        R::ChangeRequestExpired => Shape::precondition(
+        R::ChangeRequestExpired => ErrorSpec::precondition(
             "CHANGE_REQUEST_EXPIRED",
             "the change request has expired; create a new one",
         )
         .about("change_request"),
-        R::MakerIsChecker => Shape::new(
+        R::MakerIsChecker => ErrorSpec::new(
             Code::PermissionDenied,
             "MAKER_IS_CHECKER",
             "you cannot approve or review your own change; ask a second person",
         ),
-        R::MakerNotActive => Shape::precondition(
+        R::MakerNotActive => ErrorSpec::precondition(
             "MAKER_NOT_ACTIVE",
             "the request's maker has lost access or was registered again since; create a new \
              request",
         )
         .about("change_request"),
-        R::ChangeRequestOutdated => Shape::precondition(
+        R::ChangeRequestOutdated => ErrorSpec::precondition(
             "CHANGE_REQUEST_OUTDATED",
             "the account has changed since the request was made; review it, and create a new \
              request if the change is still needed",
         )
         .about("change_request"),
-        R::AccountExists => Shape::new(
+        R::AccountExists => ErrorSpec::new(
             Code::AlreadyExists,
             "ACCOUNT_EXISTS",
             "an account with this user id already exists; choose another id",
         ),
-        R::IdUsedBefore => Shape::new(
+        R::IdUsedBefore => ErrorSpec::new(
             Code::AlreadyExists,
             "ID_USED_BEFORE",
             "this user id belonged to a deleted account and cannot be reused; choose another",
         ),
-        R::CardInUse => Shape::new(
+        R::CardInUse => ErrorSpec::new(
             Code::AlreadyExists,
             "CARD_IN_USE",
             "the card belongs to another account; revoke it there first",
         ),
-        R::EmailJustChanged { until } => Shape::precondition(
+        R::EmailJustChanged { until } => ErrorSpec::precondition(
             "EMAIL_JUST_CHANGED",
             format!(
                 "the e-mail address was changed recently; until {until} no codes are sent to it, \
@@ -268,40 +268,40 @@ pub(super) fn of(rejection: Rejection, clock: UnixMs) -> Shape {
         )
         .about("account")
         .with("until", until),
-        R::IssuerChoseEmail => Shape::new(
+        R::IssuerChoseEmail => ErrorSpec::new(
             Code::PermissionDenied,
             "ISSUER_CHOSE_EMAIL",
             "you entered or approved this account's first e-mail address, so you cannot issue its \
              activation code; ask another administrator of the participant, or another operator \
              if it has none",
         ),
-        R::NoSuchAccount => Shape::new(
+        R::NoSuchAccount => ErrorSpec::new(
             Code::NotFound,
             "NO_SUCH_ACCOUNT",
             "there is no such account; check the user id",
         ),
-        R::NotAllowed => Shape::new(
+        R::NotAllowed => ErrorSpec::new(
             Code::PermissionDenied,
             "NOT_ALLOWED",
             "the caller is not permitted to do this; check its role and the account's status",
         ),
-        R::AlreadySo => Shape::precondition(
+        R::AlreadySo => ErrorSpec::precondition(
             "ALREADY_SO",
             "already in the requested state; nothing was changed",
         ),
-        R::ImportConflicts(rows) => Shape::problems("IMPORT_CONFLICTS", listed("rows", rows)),
-        R::BadValues(values) => Shape::problems("BAD_VALUES", listed("values", values)),
-        R::NoSuchSession => Shape::new(
+        R::ImportConflicts(rows) => ErrorSpec::problems("IMPORT_CONFLICTS", listed("rows", rows)),
+        R::BadValues(values) => ErrorSpec::problems("BAD_VALUES", listed("values", values)),
+        R::NoSuchSession => ErrorSpec::new(
             Code::NotFound,
             "NO_SUCH_SESSION",
             "the calendar has no such session; see `tidemark session list`",
         ),
-        R::NotAtSecondary => Shape::precondition(
+        R::NotAtSecondary => ErrorSpec::precondition(
             "NOT_AT_SECONDARY",
             "the session is held at the primary and opens automatically by the timetable",
         )
         .about("session"),
-        R::EarlierSessionOpen { session } => Shape::precondition(
+        R::EarlierSessionOpen { session } => ErrorSpec::precondition(
             "EARLIER_SESSION_OPEN",
             format!(
                 "session {session} is still open; close it with `tidemark session close`, or wait \
@@ -310,7 +310,7 @@ pub(super) fn of(rejection: Rejection, clock: UnixMs) -> Shape {
         )
         .about("session")
         .with("session", session),
-        R::RolloverPending { session } => Shape::precondition(
+        R::RolloverPending { session } => ErrorSpec::precondition(
             "ROLLOVER_PENDING",
             format!(
                 "session {session} has not been rolled over; run `tidemark session rollover \
@@ -318,11 +318,11 @@ pub(super) fn of(rejection: Rejection, clock: UnixMs) -> Shape {
             ),
         )
         .with("session", session),
-        R::OutsideSession { opens, closes } => Shape::precondition(
+        R::OutsideSession { opens, closes } => ErrorSpec::precondition(
             "OUTSIDE_SESSION",
             format!("the session runs from {opens} to {closes}; try again within those times"),
         ),
-        R::NotApproved { have, need } => Shape::precondition(
+        R::NotApproved { have, need } => ErrorSpec::precondition(
             "NOT_APPROVED",
             format!(
                 "{have} of {need} operators have approved; each must run `tidemark session \
@@ -347,19 +347,19 @@ pub(super) fn of(rejection: Rejection, clock: UnixMs) -> Shape {
         R::NotGranted => caller::not_granted(),
         R::OutsideWindow { from, until } => caller::outside_window(from, until),
         R::RunsUsed { runs } => caller::runs_used(runs),
-        R::ChangedSince => shape::of(Refusal::EtagMismatch),
-        R::PlanDiffers => Shape::precondition(
+        R::ChangedSince => spec::from_refusal(Refusal::EtagMismatch),
+        R::PlanDiffers => ErrorSpec::precondition(
             "PLAN_DIFFERS",
             "the session's plan changed after it was approved; review it and approve it again",
         ),
         R::WrongPhase { phase } => wrong_phase(phase),
-        R::EvidenceDiffers => Shape::new(
+        R::EvidenceDiffers => ErrorSpec::new(
             Code::DataLoss,
             "DIGEST_MISMATCH",
             "the branch's evidence does not match the session's boundary; change nothing and run \
              `tidemark doctor`",
         ),
-        R::Unanswered(items) => Shape {
+        R::Unanswered(items) => ErrorSpec {
             metadata: vec![
                 ("items", joined(&items)),
                 (
@@ -367,7 +367,7 @@ pub(super) fn of(rejection: Rejection, clock: UnixMs) -> Shape {
                     "answer each item with --repeat or --waive".to_owned(),
                 ),
             ],
-            ..Shape::precondition(
+            ..ErrorSpec::precondition(
                 "MUST_REPEAT_UNANSWERED",
                 format!(
                     "items {} need a decision; repeat or waive each",
@@ -375,7 +375,7 @@ pub(super) fn of(rejection: Rejection, clock: UnixMs) -> Shape {
                 ),
             )
         },
-        R::NotRepeated { item } => Shape::precondition(
+        R::NotRepeated { item } => ErrorSpec::precondition(
             "NOT_REPEATED",
             format!(
                 "item {item} is marked as repeated, but the main line does not have the change; \
@@ -387,7 +387,7 @@ pub(super) fn of(rejection: Rejection, clock: UnixMs) -> Shape {
 }
 
 /// The error for an operation that is not allowed in the plan's current phase.
-fn wrong_phase(phase: Phase) -> Shape {
+fn wrong_phase(phase: Phase) -> ErrorSpec {
     let (reason, message) = match phase {
         Phase::Opening => (
             "SESSION_OPENING",
@@ -401,14 +401,14 @@ fn wrong_phase(phase: Phase) -> Shape {
         Phase::RolledOver => ("ROLLED_OVER", "the session was already rolled over"),
         Phase::Abandoned => ("ABANDONED", "the session was already abandoned"),
     };
-    Shape::precondition(reason, message)
+    ErrorSpec::precondition(reason, message)
         .about("session")
         .with("phase", format!("{phase:?}"))
 }
 
-fn session_closed(next: Option<(domain::SessionId, UnixMs)>) -> Shape {
+fn session_closed(next: Option<(domain::SessionId, UnixMs)>) -> ErrorSpec {
     match next {
-        Some((session, opens)) => Shape::precondition(
+        Some((session, opens)) => ErrorSpec::precondition(
             "SESSION_CLOSED",
             format!("the service is closed; it opens at {opens}"),
         )
@@ -416,7 +416,7 @@ fn session_closed(next: Option<(domain::SessionId, UnixMs)>) -> Shape {
         .with("next_session", session)
         .with("opens", opens)
         .with("next", "try again when it opens"),
-        None => Shape::precondition(
+        None => ErrorSpec::precondition(
             "SESSION_CLOSED",
             "the service is closed; no session is planned",
         )
@@ -432,9 +432,9 @@ fn listed(field: &str, texts: Vec<String>) -> Vec<(String, String)> {
 }
 
 fn joined(items: &[u64]) -> String {
-    let named = items.iter().take(NAMED_MAX).map(u64::to_string);
+    let named = items.iter().take(LIST_ITEMS_MAX).map(u64::to_string);
     let mut text = named.collect::<Vec<_>>().join(", ");
-    let more = items.len().saturating_sub(NAMED_MAX);
+    let more = items.len().saturating_sub(LIST_ITEMS_MAX);
     if more > 0 {
         text.push_str(&format!(" and {more} more"));
     }

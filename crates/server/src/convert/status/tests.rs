@@ -6,11 +6,11 @@ use tonic::Code;
 use super::*;
 
 fn status(refusal: Refusal) -> Status {
-    let support = Support {
+    let support = SupportText {
         english: "hotline 2211 6688".to_owned(),
         chinese: "熱線 2211 6688".to_owned(),
     };
-    of(refusal, &support)
+    from_refusal(refusal, &support)
 }
 
 fn rejected(rejection: Rejection) -> Status {
@@ -89,7 +89,7 @@ fn must_repeat_error_lists_the_unanswered_items() {
 }
 
 /// Every error that an end user can get during login, 2FA set-up or a factor change.
-fn told_to_people() -> Vec<Status> {
+fn end_user_errors() -> Vec<Status> {
     let session = SessionId::parse("S1").unwrap();
     let at = UnixMs(61_000);
     let serving = CentreName::parse("west").unwrap();
@@ -155,17 +155,17 @@ fn each_password_rule_has_a_chinese_message_s18_r12() {
         (Rule::Email, "電郵地址"),
         (Rule::Breached, "外洩"),
     ];
-    for (rule, said) in rules {
-        let told = status(Refusal::Password(rule)).get_details_localized_message();
-        let told = told.unwrap().message;
-        assert!(told.contains(said), "{rule:?}: {told}");
+    for (rule, expected) in rules {
+        let message = status(Refusal::Password(rule)).get_details_localized_message();
+        let message = message.unwrap().message;
+        assert!(message.contains(expected), "{rule:?}: {message}");
     }
 }
 
 #[test]
 fn end_user_errors_are_translated_and_no_translation_is_unused_r12() {
-    let mut told = std::collections::BTreeSet::new();
-    for status in told_to_people() {
+    let mut returned = std::collections::BTreeSet::new();
+    for status in end_user_errors() {
         let reason = reason(&status);
         assert!(!status.message().is_empty(), "{reason}");
         let local = status.get_details_localized_message();
@@ -177,11 +177,11 @@ fn end_user_errors_are_translated_and_no_translation_is_unused_r12() {
             "{reason}: {}",
             local.message
         );
-        told.insert(reason);
+        returned.insert(reason);
     }
     let known: Vec<_> = words::reasons().collect();
     for reason in &known {
-        assert!(told.contains(*reason), "nobody is told {reason}");
+        assert!(returned.contains(*reason), "nobody is told {reason}");
     }
     let mut once = known.clone();
     once.sort_unstable();
@@ -218,10 +218,10 @@ fn long_error_list_fits_in_headers_and_counts_omitted_items() {
         rejected(Rejection::BadValues(rows)),
         rejected(Rejection::Unanswered(items)),
     ] {
-        let told = status.message();
-        assert!(told.contains("and 9980 more"), "{told}");
-        let answer = status.clone().into_http::<()>();
-        let bytes: usize = answer
+        let message = status.message();
+        assert!(message.contains("and 9980 more"), "{message}");
+        let response = status.clone().into_http::<()>();
+        let bytes: usize = response
             .headers()
             .iter()
             .map(|(name, value)| name.as_str().len() + value.len() + 32)

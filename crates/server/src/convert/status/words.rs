@@ -37,16 +37,16 @@ const CHINESE: &[(&str, &str)] = &[
     ("WRONG_PORTAL", "此帳戶須使用另一入口"),
     ("EMAIL_JUST_CHANGED", "電郵地址剛更改，暫不發送驗證碼"),
     ("STEP_UP_REQUIRED", "請先驗證現有的途徑或智能卡"),
-    ("PROCEDURE_ENDED", ANEW),
-    ("ALREADY_DONE", ANEW),
-    ("LINE_CHANGED", ANEW),
+    ("PROCEDURE_ENDED", START_AGAIN),
+    ("ALREADY_DONE", START_AGAIN),
+    ("LINE_CHANGED", START_AGAIN),
 ];
 
 const BUSY: &str = "系統繁忙，請稍後再試";
-const ANEW: &str = "請重新開始";
+const START_AGAIN: &str = "請重新開始";
 
 /// Returns the Chinese message for a broken password rule (S18).
-pub(super) fn of_password(refusal: rules::Refusal) -> String {
+pub(super) fn password_rule(refusal: rules::Refusal) -> String {
     match refusal {
         rules::Refusal::TooShort { min } => return format!("密碼太短，請使用最少 {min} 個字元"),
         rules::Refusal::Common => "此密碼過於常見，請另選密碼",

@@ -1,6 +1,6 @@
 //! This node's view of the cluster: peers' reports, replication lag, and a branch's changes.
 
-pub(crate) mod heard;
 pub(crate) mod progress;
 pub(crate) mod revocation_fetches;
 pub(crate) mod tally;
+pub(crate) mod views;

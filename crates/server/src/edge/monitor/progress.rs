@@ -14,7 +14,7 @@ use domain::{LineId, LineRef, NodeId, SessionId};
 use proto::operator::v1 as operator;
 use tokio::time::Instant;
 
-use super::heard::{self, Heard, Known};
+use super::views::{self, LineView, NodeView};
 use crate::convert;
 use crate::edge::Edge;
 
@@ -74,7 +74,12 @@ impl ProgressTracker {
     }
 
     /// Records a sample. `open_session` names the branch that all its voters must be running.
-    pub(crate) fn record(&self, nodes: &[Known], open_session: Option<&SessionId>, now: Instant) {
+    pub(crate) fn record(
+        &self,
+        nodes: &[NodeView],
+        open_session: Option<&SessionId>,
+        now: Instant,
+    ) {
         let mut lags = self.lags();
         let mut current = Vec::new();
         for (leader, led) in leaders(nodes) {
@@ -91,7 +96,7 @@ impl ProgressTracker {
                     continue;
                 }
                 // Subtract the report's age, so that a silent peer does not look stalled.
-                let age = Duration::from_millis(node.heard_ms.unwrap_or(0));
+                let age = Duration::from_millis(node.last_contact_ms.unwrap_or(0));
                 let seen = now.checked_sub(age).unwrap_or(now);
                 let mut earlier = lags.iter();
                 let earlier = earlier.find(|lag| lag.is_at(node.id, &led.reference, applied));
@@ -109,9 +114,9 @@ impl ProgressTracker {
     }
 
     /// The lines on which a node is stalled. Progress since the last sample clears a stall.
-    pub(crate) fn stalls(&self, node: &Known) -> Vec<Lag> {
+    pub(crate) fn stalls(&self, node: &NodeView) -> Vec<Lag> {
         let is_current = |lag: &Lag| {
-            let applied = node.line(&lag.line).map_or(0, Heard::applied_index);
+            let applied = node.line(&lag.line).map_or(0, LineView::applied_index);
             node.is_reachable() && lag.is_at(node.id, &lag.line, applied)
         };
         let lags = self.lags();
@@ -133,14 +138,14 @@ impl ProgressTracker {
 
 /// The reachable leader of each line. A deposed leader may still claim the role, so the one that
 /// has applied most is taken.
-fn leaders(nodes: &[Known]) -> Vec<(NodeId, &Heard)> {
+fn leaders(nodes: &[NodeView]) -> Vec<(NodeId, &LineView)> {
     let reachable = nodes.iter().filter(|node| node.is_reachable());
-    let mut claims: Vec<(NodeId, &Heard)> = reachable
+    let mut claims: Vec<(NodeId, &LineView)> = reachable
         .flat_map(|node| node.lines.iter().map(|line| (node.id, line)))
         .filter(|(_, line)| line.running && line.role == operator::LineRole::Leader)
         .collect();
     claims.sort_by_key(|(_, line)| Reverse(line.applied_index()));
-    let mut leaders: Vec<(NodeId, &Heard)> = Vec::new();
+    let mut leaders: Vec<(NodeId, &LineView)> = Vec::new();
     for (node, line) in claims {
         if leaders
             .iter()
@@ -154,7 +159,7 @@ fn leaders(nodes: &[Known]) -> Vec<(NodeId, &Heard)> {
 
 /// The node's position on a line; none if it is not expected to follow that line. A line that has
 /// stopped is reported for that reason instead.
-fn applied_index(node: &Known, led: &Heard, open_session: Option<&SessionId>) -> Option<u64> {
+fn applied_index(node: &NodeView, led: &LineView, open_session: Option<&SessionId>) -> Option<u64> {
     match (node.line(&led.reference), &led.reference.line) {
         (Some(line), _) => line.running.then(|| line.applied_index()),
         (None, LineId::Branch { session, .. }) => {
@@ -164,7 +169,7 @@ fn applied_index(node: &Known, led: &Heard, open_session: Option<&SessionId>) ->
     }
 }
 
-fn reaches_quorum(nodes: &[Known], led: &Heard) -> bool {
+fn reaches_quorum(nodes: &[NodeView], led: &LineView) -> bool {
     let voters = nodes.iter().filter(|node| led.voters.contains(&node.id));
     voters.filter(|node| node.is_reachable()).count() > led.voters.len() / 2
 }
@@ -182,7 +187,7 @@ pub(crate) async fn track(edge: Edge) {
             .filter(|plan| plan.phase == Phase::Open);
         let open = open.map(|plan| &plan.session.id);
         edge.progress()
-            .record(&heard::nodes(&edge), open, Instant::now());
+            .record(&views::nodes(&edge), open, Instant::now());
         drop(state);
         let stopped = stopping.wait_for(|stop| *stop);
         if tokio::time::timeout(SAMPLE_EVERY, stopped).await.is_ok() {
@@ -200,13 +205,13 @@ pub(crate) async fn track(edge: Edge) {
 mod tests {
     use super::*;
 
-    fn cluster(applied: [u64; 3]) -> Vec<Known> {
+    fn cluster(applied: [u64; 3]) -> Vec<NodeView> {
         let nodes = (1..).zip(applied);
-        nodes.map(|(id, at)| Known::example(id, at)).collect()
+        nodes.map(|(id, at)| NodeView::example(id, at)).collect()
     }
 
     /// Returns the stalled nodes after two samples taken `apart` from each other.
-    fn stalled(first: &[Known], second: &[Known], apart: Duration) -> Vec<u64> {
+    fn stalled(first: &[NodeView], second: &[NodeView], apart: Duration) -> Vec<u64> {
         let (tracker, start) = (ProgressTracker::default(), Instant::now());
         tracker.record(first, None, start);
         tracker.record(second, None, start + apart);
@@ -233,10 +238,10 @@ mod tests {
     #[test]
     fn node_is_not_stalled_if_silent_or_without_a_leader() {
         let mut silent = cluster([9, 9, 8]);
-        silent[2].heard_ms = Some(4_000);
+        silent[2].last_contact_ms = Some(4_000);
         assert!(stalled(&cluster([9, 9, 8]), &silent, STALLED_AFTER).is_empty());
         let mut leaderless = cluster([9, 9, 8]);
-        leaderless[0].heard_ms = None;
+        leaderless[0].last_contact_ms = None;
         assert!(stalled(&leaderless, &leaderless, STALLED_AFTER).is_empty());
     }
 
@@ -245,7 +250,7 @@ mod tests {
         let mut nodes = cluster([9, 9, 9]);
         nodes[0].lines[0].last_index = 10;
         assert_eq!(stalled(&nodes, &nodes, STALLED_AFTER), [1]);
-        (nodes[1].heard_ms, nodes[2].heard_ms) = (None, None);
+        (nodes[1].last_contact_ms, nodes[2].last_contact_ms) = (None, None);
         assert!(stalled(&nodes, &nodes, STALLED_AFTER).is_empty());
     }
 

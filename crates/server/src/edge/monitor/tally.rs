@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use domain::audit::{Kind, Repeat, Row};
+use domain::audit::{Kind, RepeatReason, Row};
 use domain::auth::factor::Method;
 use domain::primitives::id::{AccountId, NodeId};
-use domain::schedule::session::Whose;
+use domain::schedule::session::AccessTarget;
 use domain::{LineId, LineRef};
 
 use crate::edge::Edge;
@@ -16,7 +16,7 @@ const PAGE: u32 = 4_096;
 /// Maximum number of pages that one status call reads. The next call continues from there.
 const PAGES_MAX: usize = 16;
 /// The timeout for fetching a page from a node of the branch, in addition to the round trips.
-const ANSWER_MAX: Duration = Duration::from_millis(500);
+const FETCH_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The running count of a branch's changes, and the position reached in its audit trail.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ pub(crate) struct Tally {
     begun: bool,
     changes: u64,
     accounts: BTreeSet<AccountId>,
-    repeats: BTreeSet<(Whose, Repeat, Option<Method>)>,
+    repeats: BTreeSet<(AccessTarget, RepeatReason, Option<Method>)>,
 }
 
 /// The numbers of changes, affected accounts and must-repeat items on a branch.
@@ -60,8 +60,8 @@ impl Tally {
             }
             self.changes = self.changes.saturating_add(1);
             self.accounts.extend(row.account.clone());
-            if let (Some(kind), Some(of)) = (row.repeat, Whose::of(row)) {
-                self.repeats.insert((of, kind, row.method));
+            if let (Some(kind), Some(subject)) = (row.repeat, AccessTarget::of(row)) {
+                self.repeats.insert((subject, kind, row.method));
             }
         }
     }
@@ -102,10 +102,10 @@ async fn rows(edge: &Edge, line: &LineRef, from: u64, voters: &[NodeId]) -> Opti
         return Some(rows);
     }
     // A first call also connects, which takes two more round trips.
-    let limit = ANSWER_MAX + node.monitor().longest_round_trip() * 3;
+    let limit = FETCH_TIMEOUT + node.monitor().longest_round_trip() * 3;
     for voter in voters.iter().filter(|voter| runs_at(edge, line, **voter)) {
-        let asked = node.audit().fetch_audit(line, from, PAGE, *voter);
-        if let Ok(Ok(rows)) = tokio::time::timeout(limit, asked).await {
+        let fetch = node.audit().fetch_audit(line, from, PAGE, *voter);
+        if let Ok(Ok(rows)) = tokio::time::timeout(limit, fetch).await {
             return Some(rows);
         }
     }
@@ -113,12 +113,12 @@ async fn rows(edge: &Edge, line: &LineRef, from: u64, voters: &[NodeId]) -> Opti
 }
 
 fn runs_at(edge: &Edge, line: &LineRef, node: NodeId) -> bool {
-    let heard = edge.node().monitor().heard().from(node);
-    let mut lines = heard.into_iter().flat_map(|(_, status)| status.lines);
+    let contact = edge.node().monitor().statuses().latest(node);
+    let mut lines = contact.into_iter().flat_map(|(_, status)| status.lines);
     let is_branch = matches!(line.line, LineId::Branch { .. });
     is_branch
-        && lines.any(|said| {
-            consensus::replication::transport::wire::read_line_ref(said.line)
-                .is_ok_and(|said| said == *line)
+        && lines.any(|reported| {
+            consensus::replication::transport::wire::read_line_ref(reported.line)
+                .is_ok_and(|reported| reported == *line)
         })
 }

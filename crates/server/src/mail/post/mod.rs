@@ -15,11 +15,11 @@ use tokio::sync::watch;
 use tokio::task::{self, JoinError, JoinSet};
 use tokio::time::Instant;
 
-use super::{About, DeliveryError, DeliveryStep, Letter, Notice, Outbox};
+use super::{DeliveryError, DeliveryStep, Letter, MailContext, Notice, Outbox};
 
 mod schedule;
 
-pub use schedule::Pace;
+pub use schedule::RetryPace;
 use schedule::{LineProgress, RelayHealth};
 
 /// The maximum number of concurrent deliveries per line.
@@ -37,7 +37,7 @@ pub const REFUSED_AFTER_CLOSE_MS_MAX: u64 = 10 * 60_000;
 pub(crate) async fn run(
     node: consensus::Node,
     outbox: Outbox,
-    pace: Pace,
+    pace: RetryPace,
     mut stopping: watch::Receiver<bool>,
 ) {
     let mut sender = NoticeSender {
@@ -87,7 +87,7 @@ impl NoticeAttempt {
 struct NoticeSender {
     node: consensus::Node,
     outbox: Outbox,
-    pace: Pace,
+    pace: RetryPace,
     relay: RelayHealth,
     /// The delivery progress of each line, by [`line_key`].
     lines: BTreeMap<String, LineProgress>,
@@ -158,8 +158,8 @@ impl NoticeSender {
         // The line's own clock stops when a branch closes.
         let now = self.node.time().max(state.header().clock);
         for notice in progress.take_due(state.outbox(), room) {
-            let letter = Letter::Notice(Notice::of(notice, &line.reference()));
-            let about = About::of(state, notice.id.entry);
+            let letter = Letter::Notice(Notice::for_line(notice, &line.reference()));
+            let about = MailContext::for_entry(state, notice.id.entry);
             let (outbox, to) = (self.outbox.clone(), notice.address.clone());
             let send = async move { outbox.send(&to, &letter, &about).await };
             let attempt = NoticeAttempt {
@@ -221,7 +221,7 @@ impl NoticeSender {
             if let LineId::Branch { session, .. } = &state.header().line
                 && progress.finished_all(state.outbox())
             {
-                self.node.branch_mail().note_mailed(session);
+                self.node.branch_mail().mark_mailed(session);
             }
             return;
         }

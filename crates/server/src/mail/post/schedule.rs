@@ -11,27 +11,27 @@ const PROBES_MAX: usize = 4;
 
 /// Exponential backoff between attempts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Pace {
+pub struct RetryPace {
     /// The first wait.
     pub first: Duration,
     /// The longest wait.
-    pub most: Duration,
+    pub max: Duration,
 }
 
-impl Default for Pace {
+impl Default for RetryPace {
     fn default() -> Self {
         Self {
             first: Duration::from_secs(1),
-            most: Duration::from_secs(300),
+            max: Duration::from_secs(300),
         }
     }
 }
 
-impl Pace {
+impl RetryPace {
     fn wait(self, failures: u32) -> Duration {
         let doubled = 2_u32.checked_pow(failures.saturating_sub(1));
         let wait = doubled.and_then(|factor| self.first.checked_mul(factor));
-        wait.map_or(self.most, |wait| wait.min(self.most))
+        wait.map_or(self.max, |wait| wait.min(self.max))
     }
 }
 
@@ -43,7 +43,7 @@ struct Backoff {
 }
 
 impl Backoff {
-    fn fail(&mut self, pace: Pace) {
+    fn fail(&mut self, pace: RetryPace) {
         self.failures = self.failures.saturating_add(1);
         self.not_before = Some(Instant::now() + pace.wait(self.failures));
     }
@@ -69,7 +69,7 @@ impl RelayHealth {
     /// Pauses all notices, unless a result was recorded after this attempt began. One outage then
     /// counts once, and one dead connection does not pause a working server. Returns whether the
     /// failure counted.
-    pub(super) fn record_failure(&mut self, attempt_began: Instant, pace: Pace) -> bool {
+    pub(super) fn record_failure(&mut self, attempt_began: Instant, pace: RetryPace) -> bool {
         let counts = self.updated_at.is_none_or(|at| at <= attempt_began);
         if counts {
             self.backoff.fail(pace);
@@ -152,7 +152,7 @@ impl LineProgress {
     }
 
     /// Makes the notice due again after its own backoff.
-    pub(super) fn defer(&mut self, id: NoticeId, pace: Pace) {
+    pub(super) fn defer(&mut self, id: NoticeId, pace: RetryPace) {
         self.in_flight.remove(&id);
         self.deferred.entry(id).or_default().fail(pace);
     }
@@ -183,15 +183,15 @@ mod tests {
 
     #[test]
     fn the_wait_doubles_up_to_five_minutes() {
-        let pace = Pace::default();
+        let pace = RetryPace::default();
         let waits: Vec<u64> = (1..=12).map(|n| pace.wait(n).as_secs()).collect();
         assert_eq!(waits, [1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300, 300]);
-        assert_eq!(pace.wait(u32::MAX), pace.most);
+        assert_eq!(pace.wait(u32::MAX), pace.max);
     }
 
     #[tokio::test(start_paused = true)]
     async fn only_a_failure_newer_than_the_last_result_pauses_notices() {
-        let (mut relay, pace) = (RelayHealth::default(), Pace::default());
+        let (mut relay, pace) = (RelayHealth::default(), RetryPace::default());
         let stuck_since = Instant::now();
         tokio::time::advance(pace.first).await;
         relay.record_success();

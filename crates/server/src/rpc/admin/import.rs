@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use credential::keys::associated::Associated;
+use credential::keys::associated::AssociatedData;
 use credential::password::Verifier;
 use domain::auth::factor::Method;
 use domain::directory::account::import::{Part, Terms};
@@ -32,21 +32,21 @@ service! {
 
 /// The parsed rows of an import, and the problems found in them.
 #[derive(Default)]
-struct Rows {
-    participants: Vec<Firm>,
-    accounts: Vec<Row>,
+struct ParsedRows {
+    participants: Vec<ParsedParticipant>,
+    accounts: Vec<ParsedAccount>,
     problems: Vec<admin::RowProblem>,
     firms: BTreeSet<ParticipantId>,
     ids: BTreeSet<AccountId>,
     cards: BTreeSet<CardNumber>,
 }
 
-struct Firm {
+struct ParsedParticipant {
     line: u32,
     row: Participant,
 }
 
-struct Row {
+struct ParsedAccount {
     line: u32,
     id: AccountId,
     participant: ParticipantId,
@@ -56,22 +56,22 @@ struct Row {
     card: Option<(CardNumber, Verifier)>,
 }
 
-impl Row {
+impl ParsedAccount {
     /// Whether the existing account matches this row. Ignores the verifier, which a login may
     /// rehash.
-    fn is(&self, there: &Account) -> bool {
-        let card = there.card.as_ref().map(|card| &card.number);
-        !there.deleted()
-            && there.participant == self.participant
-            && there.class == self.class
-            && there.title == self.title
-            && there.email.as_ref().map(|email| &email.address) == self.email.as_ref()
+    fn matches(&self, existing: &Account) -> bool {
+        let card = existing.card.as_ref().map(|card| &card.number);
+        !existing.deleted()
+            && existing.participant == self.participant
+            && existing.class == self.class
+            && existing.title == self.title
+            && existing.email.as_ref().map(|email| &email.address) == self.email.as_ref()
             && card == self.card.as_ref().map(|(number, _)| number)
     }
 }
 
-impl Rows {
-    fn wrong(&mut self, line: u32, column: &str, text: impl ToString) {
+impl ParsedRows {
+    fn add_problem(&mut self, line: u32, column: &str, text: impl ToString) {
         self.problems.push(admin::RowProblem {
             line,
             column: column.to_owned(),
@@ -83,15 +83,15 @@ impl Rows {
     fn title(&mut self, line: u32, title: &str) -> String {
         let title = title.trim();
         if title.is_empty() || title.len() > TITLE_BYTES_MAX {
-            self.wrong(
+            self.add_problem(
                 line,
                 "title",
                 format!("must have 1 to {TITLE_BYTES_MAX} bytes"),
             );
         }
-        if title.contains(domain::primitives::text::misleads) {
+        if title.contains(domain::primitives::text::is_misleading) {
             let text = "must be one line, without control characters or text direction marks";
-            self.wrong(line, "title", text);
+            self.add_problem(line, "title", text);
         }
         title.to_owned()
     }
@@ -99,14 +99,14 @@ impl Rows {
     fn participant(&mut self, row: &admin::ParticipantRow) {
         let title = self.title(row.line, &row.title);
         match ParticipantId::parse(&row.participant_id) {
-            Err(wrong) => self.wrong(row.line, "participant_id", wrong),
+            Err(error) => self.add_problem(row.line, "participant_id", error),
             Ok(id) if self.firms.insert(id.clone()) => {
-                self.participants.push(Firm {
+                self.participants.push(ParsedParticipant {
                     line: row.line,
                     row: Participant::new(id, title),
                 });
             }
-            Ok(id) => self.wrong(
+            Ok(id) => self.add_problem(
                 row.line,
                 "participant_id",
                 format!("{id} is in the file twice"),
@@ -124,14 +124,14 @@ impl Rows {
             Ok(AccountClass::DelegatedAdmin) => Some(Class::DelegatedAdmin),
             Ok(AccountClass::Unspecified) | Err(_) => None,
         };
-        if let Err(wrong) = &id {
-            self.wrong(row.line, "user_id", wrong);
+        if let Err(error) = &id {
+            self.add_problem(row.line, "user_id", error);
         }
-        if let Err(wrong) = &participant {
-            self.wrong(row.line, "participant_id", wrong);
+        if let Err(error) = &participant {
+            self.add_problem(row.line, "participant_id", error);
         }
         if class.is_none() {
-            self.wrong(
+            self.add_problem(
                 row.line,
                 "account_class",
                 "must be a user or a delegated administrator",
@@ -142,12 +142,12 @@ impl Rows {
         if let Ok(id) = &id
             && !self.ids.insert(id.clone())
         {
-            self.wrong(row.line, "user_id", format!("{id} is in the file twice"));
+            self.add_problem(row.line, "user_id", format!("{id} is in the file twice"));
         }
         if let (Ok(id), Ok(participant), Some(class)) = (id, participant, class)
             && self.problems.len() == before
         {
-            self.accounts.push(Row {
+            self.accounts.push(ParsedAccount {
                 line: row.line,
                 id,
                 participant,
@@ -166,7 +166,7 @@ impl Rows {
         }
         if let Err(error) = crate::mail::address::validate(address) {
             let text = format!("is not an e-mail address that can receive mail: {error}");
-            self.wrong(row.line, "email", text);
+            self.add_problem(row.line, "email", text);
             return None;
         }
         Some(address.to_owned())
@@ -176,7 +176,7 @@ impl Rows {
         match (row.card_number.trim(), row.card_verifier.as_str()) {
             ("", "") => None,
             ("", _) => {
-                self.wrong(
+                self.add_problem(
                     row.line,
                     "card_number",
                     "is required when card_verifier is set",
@@ -184,7 +184,7 @@ impl Rows {
                 None
             }
             (_, "") => {
-                self.wrong(
+                self.add_problem(
                     row.line,
                     "card_verifier",
                     "is required when card_number is set",
@@ -195,16 +195,16 @@ impl Rows {
                 let number = CardNumber::parse(number);
                 let verifier = Verifier::parse(verifier);
                 match &number {
-                    Err(wrong) => self.wrong(row.line, "card_number", wrong),
-                    Ok(number) if !self.cards.insert(number.clone()) => self.wrong(
+                    Err(error) => self.add_problem(row.line, "card_number", error),
+                    Ok(number) if !self.cards.insert(number.clone()) => self.add_problem(
                         row.line,
                         "card_number",
                         format!("{number} is in the file twice"),
                     ),
                     Ok(_) => {}
                 }
-                if let Err(wrong) = &verifier {
-                    self.wrong(row.line, "card_verifier", wrong);
+                if let Err(error) = &verifier {
+                    self.add_problem(row.line, "card_verifier", error);
                 }
                 Some((number.ok()?, verifier.ok()?))
             }
@@ -213,18 +213,19 @@ impl Rows {
 
     /// Reports all rows that conflict with the state, for a dry run. `apply` checks a real import.
     fn compare(&mut self, state: &State) {
-        let mut wrong = Vec::new();
+        let mut conflicts = Vec::new();
         let mut imported = Vec::new();
         for firm in &self.participants {
-            let there = state.participant(&firm.row.id);
-            if there.is_some_and(Participant::deleted) {
+            let existing = state.participant(&firm.row.id);
+            if existing.is_some_and(Participant::deleted) {
                 let text = format!("{} was deleted, and its id cannot be reused", firm.row.id);
-                wrong.push((firm.line, "participant_id", text));
+                conflicts.push((firm.line, "participant_id", text));
             }
         }
         for row in &self.accounts {
-            let there = state.account(&row.id);
-            if there.is_some_and(|there| row.is(there) && !state.gone(there)) {
+            let existing = state.account(&row.id);
+            if existing.is_some_and(|existing| row.matches(existing) && !state.is_deleted(existing))
+            {
                 imported.push(admin::RowProblem {
                     line: row.line,
                     column: "user_id".to_owned(),
@@ -235,27 +236,27 @@ impl Rows {
             }
             let firm = &row.participant;
             if state.firm(firm).is_none() && !self.firms.contains(firm) {
-                wrong.push((
+                conflicts.push((
                     row.line,
                     "participant_id",
                     format!("there is no participant {firm}"),
                 ));
             }
-            if there.is_some() {
-                wrong.push((row.line, "user_id", format!("{} exists already", row.id)));
+            if existing.is_some() {
+                conflicts.push((row.line, "user_id", format!("{} exists already", row.id)));
             }
             if let Some((card, _)) = &row.card
                 && state.account_of_card(card).is_some()
             {
-                wrong.push((
+                conflicts.push((
                     row.line,
                     "card_number",
                     format!("{card} belongs to another account"),
                 ));
             }
         }
-        for (line, column, text) in wrong {
-            self.wrong(line, column, text);
+        for (line, column, text) in conflicts {
+            self.add_problem(line, column, text);
         }
         self.problems.append(&mut imported);
         self.problems.sort_by_key(|problem| problem.line);
@@ -264,10 +265,10 @@ impl Rows {
 
 async fn approve(
     edge: &Edge,
-    ask: RpcCall<admin::ApproveImportRequest>,
+    call: RpcCall<admin::ApproveImportRequest>,
 ) -> Result<admin::ApproveImportResponse, Refusal> {
-    let body = &ask.body;
-    let call = approval_request!(edge, ask, false)?;
+    let body = &call.body;
+    let approval_request = approval_request!(edge, call, false)?;
     let digest = |bytes: &Vec<u8>| bytes.as_slice().try_into().map(Digest);
     let parts: Result<Vec<Digest>, _> = body.part_digests.iter().map(digest).collect();
     let terms = Terms {
@@ -279,7 +280,7 @@ async fn approve(
     let import = terms.id();
     let command = domain::directory::account::Command::ApproveImport { terms };
     let command = domain::Command::Account(command);
-    let (have, need) = approvals::approve(edge, &ask, call, command).await?;
+    let (have, need) = approvals::approve(edge, &call, approval_request, command).await?;
     Ok(admin::ApproveImportResponse {
         import_digest: import.to_string(),
         approval_count: have,
@@ -289,15 +290,15 @@ async fn approve(
 
 async fn import(
     edge: &Edge,
-    ask: RpcCall<admin::ImportAccountsRequest>,
+    call: RpcCall<admin::ImportAccountsRequest>,
 ) -> Result<admin::ImportAccountsResponse, Refusal> {
-    let body = &ask.body;
-    let key = ask.key(&body.request_id, edge.keyring())?;
-    let mut rows = Rows::default();
+    let body = &call.body;
+    let key = call.key(&body.request_id, edge.keyring())?;
+    let mut rows = ParsedRows::default();
     let count = body.participants.len().saturating_add(body.accounts.len());
     if count > IMPORT_ROWS_MAX {
         let text = format!("{count} rows; send at most {IMPORT_ROWS_MAX} per call");
-        rows.wrong(0, "", text);
+        rows.add_problem(0, "", text);
         return Err(refusal(rows.problems));
     }
     for row in &body.participants {
@@ -306,7 +307,7 @@ async fn import(
     for row in &body.accounts {
         rows.account(row);
     }
-    let (line, state) = edge.router().read_latest(&ask).await?;
+    let (line, state) = edge.router().read_latest(&call).await?;
     for (_, verifier) in rows.accounts.iter().filter_map(|row| row.card.as_ref()) {
         factor::require_verifiable(edge, &state, verifier)?;
     }
@@ -318,7 +319,7 @@ async fn import(
         // The response reveals which rows already exist, so record it as a read.
         let looked_up = rows.participants.len().saturating_add(rows.accounts.len());
         edge.reads().record(
-            &ask,
+            &call,
             &state,
             ReadRecord::new("dry run".to_owned(), looked_up),
         )?;
@@ -342,22 +343,22 @@ async fn import(
     }
     let mut accounts = Vec::with_capacity(rows.accounts.len());
     for row in rows.accounts {
-        accounts.push(sealed(edge, row)?);
+        accounts.push(encrypt_row(edge, row)?);
     }
     let command = domain::directory::account::Command::Import {
         participants: rows.participants.into_iter().map(|firm| firm.row).collect(),
         accounts,
         part,
     };
-    let settled = edge
-        .propose(&ask, &line, Some(key), domain::Command::Account(command))
+    let applied = edge
+        .propose(&call, &line, Some(key), domain::Command::Account(command))
         .await?;
     let Answer::Imported {
         participants,
         accounts,
-    } = settled.answer
+    } = applied.answer
     else {
-        return Err(edge::unexpected(&settled.answer));
+        return Err(edge::unexpected(&applied.answer));
     };
     Ok(admin::ImportAccountsResponse {
         participant_count: participants,
@@ -379,13 +380,13 @@ fn refusal(problems: Vec<admin::RowProblem>) -> Refusal {
     }
 }
 
-fn sealed(edge: &Edge, row: Row) -> Result<Imported, Refusal> {
+fn encrypt_row(edge: &Edge, row: ParsedAccount) -> Result<Imported, Refusal> {
     let card = match row.card {
         None => None,
         Some((number, verifier)) => {
-            let associated = Associated::verifier(&row.id, Method::Smartcard);
-            let sealed = factor::encrypt(edge, verifier.as_bytes(), &associated)?;
-            Some((number, sealed))
+            let associated = AssociatedData::verifier(&row.id, Method::Smartcard);
+            let encrypted = factor::encrypt(edge, verifier.as_bytes(), &associated)?;
+            Some((number, encrypted))
         }
     };
     Ok(Imported {

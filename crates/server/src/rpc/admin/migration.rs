@@ -21,14 +21,14 @@ pub(super) const OPERATORS_ONLY: &str =
 
 async fn approve_change<B>(
     edge: &Edge,
-    ask: &RpcCall<B>,
-    call: ApprovalRequest<'_>,
+    call: &RpcCall<B>,
+    approval_request: ApprovalRequest<'_>,
     change: Change,
     reason: &str,
 ) -> Result<(u32, u32), Refusal> {
-    let reason = ask.reason(reason)?;
+    let reason = call.reason(reason)?;
     let command = domain::Command::Migration(Command::Say { change, reason });
-    approvals::approve(edge, ask, call, command).await
+    approvals::approve(edge, call, approval_request, command).await
 }
 
 fn read_day(text: &str) -> Result<Day, Refusal> {
@@ -50,9 +50,9 @@ fn read_subject(name: &str) -> Result<Subject, Refusal> {
     }
 }
 
-fn read_switch(asked: &admin::SetLoginMethodsRequest) -> Result<Switch, Refusal> {
-    let from = read_optional_time(asked.effective_time.as_ref(), "effective_time")?;
-    match (asked.state(), from) {
+fn read_switch(request: &admin::SetLoginMethodsRequest) -> Result<Switch, Refusal> {
+    let from = read_optional_time(request.effective_time.as_ref(), "effective_time")?;
+    match (request.state(), from) {
         (account::MethodState::On, None) => Ok(Switch::On),
         (account::MethodState::On, Some(from)) => Ok(Switch::OnFrom(from)),
         (account::MethodState::Off, None) => Ok(Switch::Off),
@@ -66,18 +66,18 @@ fn read_switch(asked: &admin::SetLoginMethodsRequest) -> Result<Switch, Refusal>
 
 pub(super) async fn set_methods(
     edge: &Edge,
-    ask: RpcCall<admin::SetLoginMethodsRequest>,
+    call: RpcCall<admin::SetLoginMethodsRequest>,
 ) -> Result<admin::SetLoginMethodsResponse, Refusal> {
-    ask.require_operator(OPERATORS_ONLY)?;
-    let body = &ask.body;
+    call.require_operator(OPERATORS_ONLY)?;
+    let body = &call.body;
     let method = convert::required_method(body.method, "method")?;
     let of = read_subject(&body.name)?;
     let switch = read_switch(body)?;
     let change = Change::Switch { of, method, switch };
     let (approval_count, needed_count) = approve_change(
         edge,
-        &ask,
-        approval_request!(edge, ask)?,
+        &call,
+        approval_request!(edge, call)?,
         change,
         &body.reason,
     )
@@ -90,16 +90,16 @@ pub(super) async fn set_methods(
 
 pub(super) async fn schedule(
     edge: &Edge,
-    ask: RpcCall<admin::ScheduleGoLiveRequest>,
+    call: RpcCall<admin::ScheduleGoLiveRequest>,
 ) -> Result<admin::ScheduleGoLiveResponse, Refusal> {
-    ask.require_operator(OPERATORS_ONLY)?;
-    let body = &ask.body;
+    call.require_operator(OPERATORS_ONLY)?;
+    let body = &call.body;
     let date = read_day(&body.date)?;
     let change = Change::Schedule { date };
     let (approval_count, needed_count) = approve_change(
         edge,
-        &ask,
-        approval_request!(edge, ask)?,
+        &call,
+        approval_request!(edge, call)?,
         change,
         &body.reason,
     )
@@ -112,18 +112,18 @@ pub(super) async fn schedule(
 
 pub(super) async fn approve(
     edge: &Edge,
-    ask: RpcCall<admin::ApproveGoLiveRequest>,
+    call: RpcCall<admin::ApproveGoLiveRequest>,
 ) -> Result<admin::ApproveGoLiveResponse, Refusal> {
-    ask.require_operator(OPERATORS_ONLY)?;
-    let body = &ask.body;
+    call.require_operator(OPERATORS_ONLY)?;
+    let body = &call.body;
     let change = Change::Approve {
         date: read_day(&body.date)?,
         reference: body.reference.clone(),
     };
     let (approval_count, needed_count) = approve_change(
         edge,
-        &ask,
-        approval_request!(edge, ask)?,
+        &call,
+        approval_request!(edge, call)?,
         change,
         &body.reason,
     )
@@ -136,16 +136,16 @@ pub(super) async fn approve(
 
 pub(super) async fn postpone(
     edge: &Edge,
-    ask: RpcCall<admin::PostponeGoLiveRequest>,
+    call: RpcCall<admin::PostponeGoLiveRequest>,
 ) -> Result<admin::PostponeGoLiveResponse, Refusal> {
-    ask.require_operator(OPERATORS_ONLY)?;
-    let body = &ask.body;
+    call.require_operator(OPERATORS_ONLY)?;
+    let body = &call.body;
     let date = read_day(&body.date)?;
     let change = Change::Postpone { date };
     let (approval_count, needed_count) = approve_change(
         edge,
-        &ask,
-        approval_request!(edge, ask)?,
+        &call,
+        approval_request!(edge, call)?,
         change,
         &body.reason,
     )
@@ -158,14 +158,14 @@ pub(super) async fn postpone(
 
 pub(super) async fn withdraw(
     edge: &Edge,
-    ask: RpcCall<admin::WithdrawGoLiveRequest>,
+    call: RpcCall<admin::WithdrawGoLiveRequest>,
 ) -> Result<admin::WithdrawGoLiveResponse, Refusal> {
-    ask.require_operator(OPERATORS_ONLY)?;
-    let body = &ask.body;
+    call.require_operator(OPERATORS_ONLY)?;
+    let body = &call.body;
     let (approval_count, needed_count) = approve_change(
         edge,
-        &ask,
-        approval_request!(edge, ask)?,
+        &call,
+        approval_request!(edge, call)?,
         Change::Withdraw,
         &body.reason,
     )
@@ -178,10 +178,10 @@ pub(super) async fn withdraw(
 
 pub(super) async fn get(
     edge: &Edge,
-    ask: RpcCall<admin::GetMigrationRequest>,
+    call: RpcCall<admin::GetMigrationRequest>,
 ) -> Result<admin::GetMigrationResponse, Refusal> {
-    ask.require_operator(OPERATORS_ONLY)?;
-    let (_, state) = edge.router().read_latest(&ask).await?;
+    call.require_operator(OPERATORS_ONLY)?;
+    let (_, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
     let migration = state.migration();
     let live = migration
@@ -192,16 +192,16 @@ pub(super) async fn get(
         approval: planned.approval.clone().unwrap_or_default(),
         live,
     });
-    let of_service = Methods {
+    let service_methods = Methods {
         otp: migration.otp,
         ..Methods::default()
     };
     let proposals: Vec<_> = state.proposals(now).map(proposal).collect();
     let read = ReadRecord::new("proposals".to_owned(), proposals.len());
-    edge.reads().record(&ask, &state, read)?;
+    edge.reads().record(&call, &state, read)?;
     Ok(admin::GetMigrationResponse {
         go_live,
-        method_switches: convert::method_switches(&of_service),
+        method_switches: convert::method_switches(&service_methods),
         proposals,
         needed_count: state.policy().approvals,
     })
@@ -209,38 +209,38 @@ pub(super) async fn get(
 
 fn proposal(of: &Proposal) -> admin::MigrationProposal {
     admin::MigrationProposal {
-        change: in_words(&of.change, &of.topic),
+        change: describe_change(&of.change, &of.topic),
         operators: of.by.keys().map(ToString::to_string).collect(),
         expire_time: Some(convert::time(of.ends_at)),
     }
 }
 
 /// Describes a proposed change, so that another operator can approve the same one.
-fn in_words(change: &Change, topic: &Topic) -> String {
+fn describe_change(change: &Change, topic: &Topic) -> String {
     let what = match topic {
         Topic::GoLive => "go-live".to_owned(),
-        Topic::Method(of, method) => {
+        Topic::Method(subject, method) => {
             let method = match method {
                 Method::Smartcard => "smartcard",
                 Method::Otp => "otp",
             };
-            match of {
+            match subject {
                 Subject::Service => format!("{method} of the service"),
                 Subject::Participant(id) => format!("{method} of participant {id}"),
             }
         }
     };
-    let how = match change {
+    let effect = match change {
         Change::Schedule { date } => format!("on {date}"),
         Change::Approve { date, reference } => format!("on {date} approved: {reference}"),
         Change::Postpone { date } => format!("postponed to {date}"),
         Change::Withdraw => "withdrawn".to_owned(),
-        Change::Switch { switch, .. } => how(*switch),
+        Change::Switch { switch, .. } => describe_switch(*switch),
     };
-    format!("{what} {how}")
+    format!("{what} {effect}")
 }
 
-fn how(switch: Switch) -> String {
+fn describe_switch(switch: Switch) -> String {
     let from = |word: &str, at: UnixMs| format!("{word} from {at}");
     match switch {
         Switch::On => "on".to_owned(),

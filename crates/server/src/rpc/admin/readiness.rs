@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use domain::State;
 use domain::directory::account::{Account, Stage};
-use domain::directory::participant::lets_in;
+use domain::directory::participant::allows_login;
 use domain::primitives::id::ParticipantId;
 use proto::admin::v1 as admin;
 use proto::admin::v1::readiness_service_server::ReadinessService;
@@ -43,7 +43,7 @@ service! {
 fn unready_reason(state: &State, account: &Account) -> Option<admin::UnreadyReason> {
     match account.stage() {
         Stage::NoEmail => Some(admin::UnreadyReason::NoEmail),
-        Stage::EmailRegistered if !account.active() || !lets_in(state, account) => {
+        Stage::EmailRegistered if !account.active() || !allows_login(state, account) => {
             Some(admin::UnreadyReason::Shut)
         }
         Stage::EmailRegistered | Stage::Initiated | Stage::TwoFactorOnly => None,
@@ -57,12 +57,12 @@ fn state_of(state: &State, firm: &ParticipantId) -> admin::ParticipantState {
 
 async fn report(
     edge: &Edge,
-    ask: RpcCall<admin::GetReadinessReportRequest>,
+    call: RpcCall<admin::GetReadinessReportRequest>,
 ) -> Result<admin::GetReadinessReportResponse, Refusal> {
-    let (_, state) = edge.router().read_latest(&ask).await?;
+    let (_, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
-    let scope = AdminScope::of_caller(&ask, &state, now)?;
-    let participant = scope.participant(&ask.body.parent, now)?;
+    let scope = AdminScope::of_caller(&call, &state, now)?;
+    let participant = scope.participant(&call.body.parent, now)?;
     let mut firms: BTreeMap<ParticipantId, admin::ParticipantReadiness> = BTreeMap::new();
     for account in accounts(&state, &scope, participant.as_ref(), None) {
         let firm = firms.entry(account.participant.clone()).or_insert_with(|| {
@@ -87,9 +87,9 @@ async fn report(
         }
     }
     edge.reads().record(
-        &ask,
+        &call,
         &state,
-        ReadRecord::new(ask.body.parent.clone(), firms.len()),
+        ReadRecord::new(call.body.parent.clone(), firms.len()),
     )?;
     Ok(admin::GetReadinessReportResponse {
         participants: firms.into_values().collect(),
@@ -98,21 +98,21 @@ async fn report(
 
 async fn unready(
     edge: &Edge,
-    ask: RpcCall<admin::ListUnreadyAccountsRequest>,
+    call: RpcCall<admin::ListUnreadyAccountsRequest>,
 ) -> Result<admin::ListUnreadyAccountsResponse, Refusal> {
-    let size = paging::read_size(ask.body.page_size)?;
-    let after: Option<domain::AccountId> = paging::read_token(&ask.body.page_token)?;
-    let (_, state) = edge.router().read_latest(&ask).await?;
+    let size = paging::read_size(call.body.page_size)?;
+    let after: Option<domain::AccountId> = paging::read_token(&call.body.page_token)?;
+    let (_, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
-    let scope = AdminScope::of_caller(&ask, &state, now)?;
-    let participant = scope.participant(&ask.body.parent, now)?;
+    let scope = AdminScope::of_caller(&call, &state, now)?;
+    let participant = scope.participant(&call.body.parent, now)?;
     let found = accounts(&state, &scope, participant.as_ref(), after.as_ref())
         .filter_map(|account| Some((account, unready_reason(&state, account)?)));
     let (page, next_page_token) = paging::take(found, size, |(account, _)| account.id.to_string());
     edge.reads().record(
-        &ask,
+        &call,
         &state,
-        ReadRecord::new(ask.body.parent.clone(), page.len()),
+        ReadRecord::new(call.body.parent.clone(), page.len()),
     )?;
     Ok(admin::ListUnreadyAccountsResponse {
         accounts: page

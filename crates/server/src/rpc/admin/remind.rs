@@ -1,7 +1,7 @@
 //! Selects the accounts that get a reminder mail (R1, R8).
 
 use domain::directory::notice::{self, Command, REMINDED_MAX};
-use domain::directory::participant::lets_in;
+use domain::directory::participant::allows_login;
 use domain::primitives::id::{AccountId, ParticipantId};
 use domain::{Answer, State, UnixMs};
 use proto::admin::v1 as admin;
@@ -15,7 +15,7 @@ use crate::edge::{self, Edge};
 use crate::rpc::paging;
 use crate::rpc::scope::{AdminScope, accounts};
 
-struct Person {
+struct Recipient {
     id: AccountId,
     name: String,
 }
@@ -26,13 +26,13 @@ fn due(
     participant: Option<&ParticipantId>,
     after: Option<&AccountId>,
     now: UnixMs,
-    most: usize,
-) -> Vec<Person> {
+    limit: usize,
+) -> Vec<Recipient> {
     accounts(state, &AdminScope::All, participant, after)
-        .filter(|account| notice::is_to_be_reminded(account) && lets_in(state, account))
+        .filter(|account| notice::needs_reminder(account) && allows_login(state, account))
         .filter(|account| !state.outbox().was_reminded(&account.id, now))
-        .take(most)
-        .map(|account| Person {
+        .take(limit)
+        .map(|account| Recipient {
             id: account.id.clone(),
             name: convert::account_name(&account.participant, account.class, &account.id),
         })
@@ -41,15 +41,15 @@ fn due(
 
 pub(super) async fn send(
     edge: &Edge,
-    ask: RpcCall<admin::SendRemindersRequest>,
+    call: RpcCall<admin::SendRemindersRequest>,
 ) -> Result<admin::SendRemindersResponse, Refusal> {
-    ask.require_operator(OPERATORS_ONLY)?;
-    let body = &ask.body;
-    let key = ask.key(&body.request_id, edge.keyring())?;
+    call.require_operator(OPERATORS_ONLY)?;
+    let body = &call.body;
+    let key = call.key(&body.request_id, edge.keyring())?;
     let size = convert::page_size(body.page_size, REMINDED_MAX, REMINDED_MAX)?;
     let after: Option<AccountId> = paging::read_token(&body.page_token)?;
     let participant = convert::read_parent(&body.parent)?;
-    let (line, state) = edge.router().read_latest(&ask).await?;
+    let (line, state) = edge.router().read_latest(&call).await?;
     if let Some(id) = &participant
         && state.participant(id).is_none()
     {
@@ -59,7 +59,7 @@ pub(super) async fn send(
     }
     let now = edge.now(&state);
     let from =
-        |after: Option<&AccountId>, most| due(&state, participant.as_ref(), after, now, most);
+        |after: Option<&AccountId>, limit| due(&state, participant.as_ref(), after, now, limit);
     let mut page = from(after.as_ref(), size.saturating_add(1));
     let more = page.len() > size;
     page.truncate(size);
@@ -69,23 +69,23 @@ pub(super) async fn send(
     };
     if body.dry_run {
         edge.reads().record(
-            &ask,
+            &call,
             &state,
             ReadRecord::new(body.parent.clone(), page.len()),
         )?;
         return Ok(admin::SendRemindersResponse {
             reminded_count: u32::try_from(page.len()).unwrap_or(u32::MAX),
-            next_page_token: token(page.last().map(|one| &one.id), more),
-            accounts: page.into_iter().map(|one| one.name).collect(),
+            next_page_token: token(page.last().map(|recipient| &recipient.id), more),
+            accounts: page.into_iter().map(|recipient| recipient.name).collect(),
         });
     }
     let command = domain::Command::Notice(Command::Remind {
-        accounts: page.into_iter().map(|one| one.id).collect(),
-        reason: ask.reason(&body.reason)?,
+        accounts: page.into_iter().map(|recipient| recipient.id).collect(),
+        reason: call.reason(&body.reason)?,
     });
-    let settled = edge.propose(&ask, &line, Some(key), command).await?;
-    let Answer::Reminded { count, through } = settled.answer else {
-        return Err(edge::unexpected(&settled.answer));
+    let applied = edge.propose(&call, &line, Some(key), command).await?;
+    let Answer::Reminded { count, through } = applied.answer else {
+        return Err(edge::unexpected(&applied.answer));
     };
     // Continue after the committed entry's last account. A retry may compute a different page.
     let more = !from(through.as_ref(), 1).is_empty();

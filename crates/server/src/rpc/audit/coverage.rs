@@ -116,9 +116,12 @@ pub(super) async fn gaps(
     // Read before the files: a running branch stores its rows before it publishes its state.
     let running = edge.node().branch();
     let running = running.filter(|branch| layout::line_name(&branch.reference()) == name);
-    let applied = running.map(|at| at.began_with().sequence..at.state().header().audit.sequence);
+    let applied =
+        running.map(|at| at.initial_audit_head().sequence..at.state().header().audit.sequence);
     let sealed = catalog.sealed();
-    let sealed = sealed.iter().find(|of| layout::line_name(&of.line) == name);
+    let sealed = sealed
+        .iter()
+        .find(|trail| layout::line_name(&trail.line) == name);
     let expected = sealed.map(SealedTrail::rows).or(applied);
     let stored = catalog.stored(&name).await.map_err(unavailable)?;
     Ok(stored_gaps(edge, &stored, expected, line).await)
@@ -154,8 +157,8 @@ async fn ends_properly(edge: &Edge, stored: &StoredTrail) -> bool {
     };
     if is_dropped {
         let hash = head.hash.to_string();
-        let named = stored.name.rsplit('.').next();
-        return named.is_some_and(|named| hash.starts_with(named));
+        let hash_prefix = stored.name.rsplit('.').next();
+        return hash_prefix.is_some_and(|hash_prefix| hash.starts_with(hash_prefix));
     }
     let catalog = TrailCatalog::new(edge.node().audit());
     let last = catalog.stored_rows(&stored.name, head.sequence.saturating_sub(1), 1);
@@ -167,9 +170,9 @@ async fn ends_properly(edge: &Edge, stored: &StoredTrail) -> bool {
 /// Handles `ListAuditTrails`. The response names no person, so the read is not recorded.
 pub(super) async fn list_trails(
     edge: &Edge,
-    ask: RpcCall<wired::ListAuditTrailsRequest>,
+    call: RpcCall<wired::ListAuditTrailsRequest>,
 ) -> Result<wired::ListAuditTrailsResponse, Refusal> {
-    operators_only(&ask)?;
+    operators_only(&call)?;
     let catalog = TrailCatalog::new(edge.node().audit());
     let history = catalog.main_history().await.map_err(unavailable)?;
     let mut trails = vec![wired::AuditTrail {
@@ -190,7 +193,7 @@ pub(super) async fn list_trails(
         let session = layout::branch_session(&stored.name);
         let line = session.map_or_else(|| stored.name.clone(), |id| id.to_string());
         let mut sealed = sealed.iter();
-        let sealed = sealed.find(|of| layout::line_name(&of.line) == stored.name);
+        let sealed = sealed.find(|trail| layout::line_name(&trail.line) == stored.name);
         // A branch that was lost while running has no closing row on any node, so report no gap for
         // it. Callers compare the nodes' counts instead.
         let gaps = match sealed.is_some() || stored.damage.is_some() {

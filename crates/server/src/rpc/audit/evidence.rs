@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use consensus::cluster::audit::TrailCatalog;
 use credential::evidence::bundle::{BundleSubject, BundleWriter, ClusterFacts, Extract};
-use domain::access::script::{Deed, Grant};
+use domain::access::script::{Grant, ScriptOperation};
 use domain::audit::{Kind, Row, Verdict};
 use domain::schedule::session::Plan;
 use domain::{ParticipantId, Rejection, SessionId, State, UnixMs};
@@ -16,7 +16,7 @@ use futures::{StreamExt, stream};
 use proto::audit::v1::export_evidence_request::Subject;
 use proto::audit::v1::{self as wired, AuditGapKind};
 
-use super::{Parts, ROWS_AT_ONCE, Source, branch, coverage, operators_only, unavailable};
+use super::{ROWS_PER_READ, ResponseStream, Source, branch, coverage, operators_only, unavailable};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
@@ -134,8 +134,8 @@ impl Selection<'_> {
     async fn find_role_change(&self, skip: u32) -> Result<Row, Refusal> {
         let (mut end, mut found) = (self.head(), 0);
         while end > 0 {
-            let start = end.saturating_sub(u64::from(ROWS_AT_ONCE));
-            let rows = self.main.page(self.edge, start, ROWS_AT_ONCE).await?;
+            let start = end.saturating_sub(u64::from(ROWS_PER_READ));
+            let rows = self.main.page(self.edge, start, ROWS_PER_READ).await?;
             for row in rows.into_iter().rev() {
                 let moves = matches!(row.kind, Kind::Promoted | Kind::SwitchDone);
                 if moves && row.verdict == Verdict::Done && row.sequence < end {
@@ -169,7 +169,7 @@ impl Selection<'_> {
                 .await?;
             loss_listed = self.add_dropped(epoch).await?;
         }
-        let terms = self.state.certificate().map(|order| &order.terms);
+        let terms = self.state.promotion_order().map(|order| &order.terms);
         let terms = terms.filter(|terms| old_epoch.is_some_and(|old| old + 1 == terms.epoch));
         Ok(BundleSubject::RoleChange {
             sequence: row.sequence,
@@ -243,7 +243,7 @@ fn grants(
         BundleSubject::Period => {
             let terms = &grant.terms;
             matches!(caller, Caller::Script(script) if *script == terms.script)
-                && terms.deeds.contains(&Deed::SwitchOver)
+                && terms.deeds.contains(&ScriptOperation::SwitchOver)
                 && terms.from <= during.end
                 && during.start < terms.until
         }
@@ -270,12 +270,12 @@ fn participants(state: &State, subject: &BundleSubject) -> BTreeMap<ParticipantI
 
 pub(super) async fn export(
     edge: &Edge,
-    ask: RpcCall<wired::ExportEvidenceRequest>,
-) -> Result<Parts<wired::ExportEvidenceResponse>, Refusal> {
-    operators_only(&ask)?;
-    let body = &ask.body;
+    call: RpcCall<wired::ExportEvidenceRequest>,
+) -> Result<ResponseStream<wired::ExportEvidenceResponse>, Refusal> {
+    operators_only(&call)?;
+    let body = &call.body;
     let run_digest = convert::read_digest(&body.run_digest, "run_digest")?;
-    let (line, state) = edge.router().read_latest(&ask).await?;
+    let (line, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
     let since = read_time(body.since_time.as_ref(), "since_time")?.unwrap_or(now);
     let until = read_time(body.until_time.as_ref(), "until_time")?.unwrap_or(now);
@@ -322,13 +322,13 @@ pub(super) async fn export(
         simulated_clock: founding.simulated_clock,
         node: edge.node().id(),
         at: now,
-        caller: ask.caller.actor().to_string(),
+        caller: call.caller.actor().to_string(),
         run_digest,
         primary: centres.primary.name.clone(),
         secondary: centres.secondary.as_ref().map(|centre| centre.name.clone()),
         drill_rto_ms: state.policy().drill_rto_ms,
         drill_rpo_ms: state.policy().drill_rpo_ms,
-        grants: grants(&state, &subject, &ask.caller, since..until),
+        grants: grants(&state, &subject, &call.caller, since..until),
         participants: participants(&state, &subject),
         subject,
         gaps,
@@ -339,7 +339,7 @@ pub(super) async fn export(
         has_gaps: !facts.gaps.is_empty(),
         writer: Some(BundleWriter::new(&facts)),
         ranges,
-        watch: edge.reads().record_watch(&ask, &state, about)?,
+        watch: edge.reads().record_watch(&call, &state, about)?,
     };
     let keyring = edge.keyring();
     let keys = keyring.checkpoint_keys().map(|(_, key)| key.to_string());
@@ -381,7 +381,7 @@ impl BundleExport {
         };
         let page = range
             .source
-            .page(&self.edge, range.rows.start, ROWS_AT_ONCE);
+            .page(&self.edge, range.rows.start, ROWS_PER_READ);
         let mut rows = match page.await {
             // The bundle's `ClusterFacts` already list the missing trail as a gap.
             Err(_) if self.has_gaps && !range.source.is_main() => Vec::new(),

@@ -12,7 +12,10 @@ use domain::{LineRef, UnixMs};
 use futures::{StreamExt, stream};
 use proto::audit::v1::{self as wired, AuditGap, AuditGapKind};
 
-use super::{Parts, ROWS_AT_ONCE, Source, coverage, named, operators_only, page, unavailable};
+use super::{
+    ROWS_PER_READ, ResponseStream, Source, coverage, operators_only, page, resolve_name,
+    unavailable,
+};
 use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
@@ -21,7 +24,7 @@ use crate::edge::request::RpcCall;
 use crate::tasks::checkpoints;
 
 /// The number of rows in one streamed message.
-const ROWS_A_PART: usize = 256;
+const ROWS_PER_PART: usize = 256;
 
 /// Signs a checkpoint over a trail's head.
 ///
@@ -34,13 +37,13 @@ pub(super) fn sign(
     claim: Claim,
 ) -> Result<Checkpoint, Refusal> {
     let at = now(edge);
-    let seen = CheckpointBody {
+    let body = CheckpointBody {
         trail,
         head,
         at,
         claim,
     };
-    edge.keyring().sign_checkpoint(seen).ok_or_else(|| {
+    edge.keyring().sign_checkpoint(body).ok_or_else(|| {
         Refusal::Internal(
             "the key file has no key for signing checkpoints; run tidemark key list".to_owned(),
         )
@@ -54,7 +57,7 @@ fn now(edge: &Edge) -> UnixMs {
 fn signed_trail(edge: &Edge, name: &str) -> Result<Trail, Refusal> {
     match name {
         layout::READS => Ok(edge.reads().trail()),
-        name => named(edge, name).map(Trail::Line),
+        name => resolve_name(edge, name).map(Trail::Line),
     }
 }
 
@@ -73,10 +76,10 @@ async fn durable_head(edge: &Edge, trail: &Trail) -> Result<Head, Refusal> {
 /// Handles `GetCheckpoint`: returns the signed head of this node's copy of a trail.
 pub(super) async fn checkpoint(
     edge: &Edge,
-    ask: RpcCall<wired::GetCheckpointRequest>,
+    call: RpcCall<wired::GetCheckpointRequest>,
 ) -> Result<wired::GetCheckpointResponse, Refusal> {
-    operators_only(&ask)?;
-    let trail = signed_trail(edge, &ask.body.line)?;
+    operators_only(&call)?;
+    let trail = signed_trail(edge, &call.body.line)?;
     let head = durable_head(edge, &trail).await?;
     let signed = sign(edge, trail.clone(), head, Claim::End)?;
     let public_key = edge
@@ -84,9 +87,9 @@ pub(super) async fn checkpoint(
         .checkpoint_keys()
         .find(|(id, _)| *id == signed.key)
         .map(|(_, key)| key.to_string());
-    let read = ReadRecord::new(format!("line={}", ask.body.line), 1);
+    let read = ReadRecord::new(format!("line={}", call.body.line), 1);
     edge.reads()
-        .record(&ask, &edge.router().serving_line().state(), read)?;
+        .record(&call, &edge.router().serving_line().state(), read)?;
     Ok(wired::GetCheckpointResponse {
         line: match &trail {
             Trail::Line(line) => Some(convert::line_reference(line)),
@@ -149,8 +152,8 @@ impl Section {
 
     async fn rows(&self, edge: &Edge, from: u64) -> Result<Vec<Row>, Refusal> {
         let mut rows = match &self.trail {
-            Trail::Line(line) => page(edge, line, from, ROWS_AT_ONCE).await?,
-            Trail::Reads { .. } => edge.reads().page(from, ROWS_AT_ONCE).await?,
+            Trail::Line(line) => page(edge, line, from, ROWS_PER_READ).await?,
+            Trail::Reads { .. } => edge.reads().page(from, ROWS_PER_READ).await?,
         };
         rows.retain(|row| row.sequence < self.end);
         Ok(rows)
@@ -166,11 +169,11 @@ struct ExportPlan {
 }
 
 impl ExportPlan {
-    async fn new(edge: &Edge, ask: &RpcCall<wired::ExportAuditRequest>) -> Result<Self, Refusal> {
-        let name = &ask.body.line;
-        let source = Source::named(edge, name)?;
+    async fn new(edge: &Edge, call: &RpcCall<wired::ExportAuditRequest>) -> Result<Self, Refusal> {
+        let name = &call.body.line;
+        let source = Source::resolve_name(edge, name)?;
         if source.is_main() {
-            return Self::main_line(edge, ask).await;
+            return Self::main_line(edge, call).await;
         }
         let trail = signed_trail(edge, name)?;
         let mut section = Section::open(edge, trail, Head::default()).await?;
@@ -193,11 +196,11 @@ impl ExportPlan {
 
     async fn main_line(
         edge: &Edge,
-        ask: &RpcCall<wired::ExportAuditRequest>,
+        call: &RpcCall<wired::ExportAuditRequest>,
     ) -> Result<Self, Refusal> {
         let history = TrailCatalog::new(edge.node().audit()).main_history().await;
         let mut history = history.map_err(unavailable)?;
-        if !ask.body.all_epochs {
+        if !call.body.all_epochs {
             history.earlier.clear();
         }
         let mut sections = VecDeque::new();
@@ -211,10 +214,10 @@ impl ExportPlan {
         let durable = durable_head(edge, &current.trail).await?;
         current.end = durable
             .sequence
-            .min(edge.router().view_main(ask).await.records());
+            .min(edge.router().view_main(call).await.records());
         sections.push_back(current);
         let mut gaps = coverage::main_gaps(edge, &history);
-        if !ask.body.all_epochs {
+        if !call.body.all_epochs {
             let is_missing = |gap: &&mut AuditGap| gap.kind() == AuditGapKind::Missing;
             for gap in gaps.iter_mut().filter(is_missing) {
                 gap.description = "earlier epochs were not requested: set all_epochs".to_owned();
@@ -243,10 +246,10 @@ struct Export {
 /// Handles `ExportAudit`: streams this node's copy of a trail, then a signature over its head.
 pub(super) async fn export(
     edge: &Edge,
-    ask: RpcCall<wired::ExportAuditRequest>,
-) -> Result<Parts<wired::ExportAuditResponse>, Refusal> {
-    operators_only(&ask)?;
-    let mut plan = ExportPlan::new(edge, &ask).await?;
+    call: RpcCall<wired::ExportAuditRequest>,
+) -> Result<ResponseStream<wired::ExportAuditResponse>, Refusal> {
+    operators_only(&call)?;
+    let mut plan = ExportPlan::new(edge, &call).await?;
     let opening = wired::ExportAuditResponse {
         chunk: match plan.sections.len() {
             1 => form::BEGINNING.to_vec(),
@@ -266,7 +269,7 @@ pub(super) async fn export(
         done: false,
         watch: edge
             .reads()
-            .record_watch(&ask, &state, format!("line={}", ask.body.line))?,
+            .record_watch(&call, &state, format!("line={}", call.body.line))?,
         edge: edge.clone(),
     };
     let parts = stream::unfold(export, |mut export| async move {
@@ -299,7 +302,7 @@ impl Export {
         if rows.is_empty() {
             return Ok(vec![self.end_section()?]);
         }
-        rows.chunks(ROWS_A_PART)
+        rows.chunks(ROWS_PER_PART)
             .map(|rows| self.part(rows))
             .collect()
     }
@@ -317,7 +320,7 @@ impl Export {
     }
 
     /// Whether the checkpoint is for this trail and, if its key is still held, correctly signed.
-    fn is_ours(&self, signed: &Checkpoint) -> bool {
+    fn is_valid_checkpoint(&self, signed: &Checkpoint) -> bool {
         let keyring = self.edge.keyring();
         let mut keys = keyring.checkpoint_keys();
         let key = keys.find(|(id, _)| *id == signed.key);
@@ -341,15 +344,15 @@ impl Export {
             part.extend_from_slice(&form::row(row));
             self.watch.count(1);
             while let Some(signed) = self.section.signed.front() {
-                let seen = &signed.seen;
-                if seen.head.sequence > self.head.sequence {
+                let body = &signed.seen;
+                if body.head.sequence > self.head.sequence {
                     break;
                 }
-                if !self.is_ours(signed) {
+                if !self.is_valid_checkpoint(signed) {
                     return Err(self.damaged("a checkpoint signature is invalid"));
                 }
-                if seen.head.sequence == self.head.sequence {
-                    if seen.head.hash != self.head.hash {
+                if body.head.sequence == self.head.sequence {
+                    if body.head.hash != self.head.hash {
                         return Err(self.damaged("the records differ from those that were signed"));
                     }
                     part.extend_from_slice(&form::checkpoint(signed));

@@ -36,12 +36,12 @@ impl Filter {
     /// delegated administrators only those of their own participant.
     pub(super) fn read<B>(
         edge: &Edge,
-        ask: &RpcCall<B>,
+        call: &RpcCall<B>,
         state: &State,
         source: &Source,
-        asked: Option<&wired::AuditFilter>,
+        requested: Option<&wired::AuditFilter>,
     ) -> Result<Self, Refusal> {
-        let own = match AdminScope::of_caller(ask, state, edge.now(state))? {
+        let own = match AdminScope::of_caller(call, state, edge.now(state))? {
             AdminScope::All => None,
             AdminScope::UsersOf(_) if *source == Source::Reads => {
                 return Err(not_allowed(edge, state));
@@ -49,42 +49,42 @@ impl Filter {
             AdminScope::UsersOf(participant) => Some(participant),
         };
         let none = wired::AuditFilter::default();
-        let asked = asked.unwrap_or(&none);
-        if asked.kinds.len() > KINDS_MAX {
+        let requested = requested.unwrap_or(&none);
+        if requested.kinds.len() > KINDS_MAX {
             let should_be = format!("at most {KINDS_MAX}");
             return Err(Refusal::malformed(Field::Other("filter.kinds"), &should_be));
         }
-        let participant = asked.participant.strip_prefix("participants/");
-        let participant = participant.unwrap_or(&asked.participant);
+        let participant = requested.participant.strip_prefix("participants/");
+        let participant = participant.unwrap_or(&requested.participant);
         Ok(Self {
-            account: optional(&asked.account, "filter.account", |id| {
+            account: optional(&requested.account, "filter.account", |id| {
                 AccountId::from_stored(&identifier(id))
             })?,
             participant: optional(participant, "filter.participant", |id| {
                 ParticipantId::from_stored(&identifier(id))
             })?,
-            kinds: asked
+            kinds: requested
                 .kinds
                 .iter()
                 .map(|kind| read_kind(kind))
                 .collect::<Result<_, _>>()?,
-            from: read_optional_time(asked.from_time.as_ref(), "filter.from_time")?,
-            until: read_optional_time(asked.until_time.as_ref(), "filter.until_time")?,
-            session: optional(&asked.session, "filter.session", SessionId::parse)?,
+            from: read_optional_time(requested.from_time.as_ref(), "filter.from_time")?,
+            until: read_optional_time(requested.until_time.as_ref(), "filter.until_time")?,
+            session: optional(&requested.session, "filter.session", SessionId::parse)?,
             own,
         })
     }
 
     /// Whether the row matches. A row after the time range does not end a search, because times
     /// step back at a clock repair.
-    pub(super) fn fits(&self, row: &Row) -> bool {
-        fn is<T: PartialEq>(wanted: Option<&T>, found: Option<&T>) -> bool {
+    pub(super) fn matches(&self, row: &Row) -> bool {
+        fn accepts<T: PartialEq>(wanted: Option<&T>, found: Option<&T>) -> bool {
             wanted.is_none() || wanted == found
         }
-        is(self.own.as_ref(), row.participant.as_ref())
-            && is(self.account.as_ref(), row.account.as_ref())
-            && is(self.participant.as_ref(), row.participant.as_ref())
-            && is(self.session.as_ref(), row.session.as_ref())
+        accepts(self.own.as_ref(), row.participant.as_ref())
+            && accepts(self.account.as_ref(), row.account.as_ref())
+            && accepts(self.participant.as_ref(), row.participant.as_ref())
+            && accepts(self.session.as_ref(), row.session.as_ref())
             && (self.kinds.is_empty() || self.kinds.contains(&row.kind))
             && self.from.is_none_or(|from| row.at >= from)
             && self.until.is_none_or(|until| row.at < until)
@@ -107,16 +107,16 @@ impl Filter {
 
 impl std::fmt::Display for Filter {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let mut said = Vec::new();
-        said.extend(self.account.as_ref().map(|id| format!("account={id}")));
+        let mut terms = Vec::new();
+        terms.extend(self.account.as_ref().map(|id| format!("account={id}")));
         let firm = self.own.as_ref().or(self.participant.as_ref());
-        said.extend(firm.map(|id| format!("participant={id}")));
+        terms.extend(firm.map(|id| format!("participant={id}")));
         let kinds: Vec<_> = self.kinds.iter().map(Kind::to_string).collect();
-        said.extend((!kinds.is_empty()).then(|| format!("kinds={}", kinds.join(","))));
-        said.extend(self.from.map(|at| format!("from={}", at.0)));
-        said.extend(self.until.map(|at| format!("until={}", at.0)));
-        said.extend(self.session.as_ref().map(|id| format!("session={id}")));
-        f.write_str(&said.join(" "))
+        terms.extend((!kinds.is_empty()).then(|| format!("kinds={}", kinds.join(","))));
+        terms.extend(self.from.map(|at| format!("from={}", at.0)));
+        terms.extend(self.until.map(|at| format!("until={}", at.0)));
+        terms.extend(self.session.as_ref().map(|id| format!("session={id}")));
+        f.write_str(&terms.join(" "))
     }
 }
 
@@ -129,7 +129,7 @@ fn optional<T, E: std::fmt::Display>(
         "" => Ok(None),
         text => parse(text)
             .map(Some)
-            .map_err(|wrong| Refusal::malformed(Field::Other(field), &wrong.to_string())),
+            .map_err(|error| Refusal::malformed(Field::Other(field), &error.to_string())),
     }
 }
 

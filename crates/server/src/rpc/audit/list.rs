@@ -6,7 +6,7 @@ use domain::SessionId;
 use proto::audit::v1 as wired;
 
 use super::filter::Filter;
-use super::{ROWS_AT_ONCE, Source, coverage, event, operators_only, unavailable};
+use super::{ROWS_PER_READ, Source, coverage, event, operators_only, unavailable};
 use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
@@ -17,37 +17,37 @@ use crate::rpc::paging;
 const PAGE_DEFAULT: usize = 100;
 const PAGE_MAX: usize = 1_000;
 /// Maximum number of row batches that one call scans. It then returns the events found so far.
-const LOOKS_MAX: usize = 16;
+const SCANS_MAX: usize = 16;
 
 /// Returns a page of matching events. The page may be short if few rows match.
 pub(super) async fn list(
     edge: &Edge,
-    ask: RpcCall<wired::ListAuditEventsRequest>,
+    call: RpcCall<wired::ListAuditEventsRequest>,
 ) -> Result<wired::ListAuditEventsResponse, Refusal> {
-    let body = &ask.body;
+    let body = &call.body;
     let size = convert::page_size(body.page_size, PAGE_DEFAULT, PAGE_MAX)?;
     let mut from: u64 = paging::read_token(&body.page_token)?.unwrap_or(0);
-    let source = source(edge, &ask).await?;
+    let source = source(edge, &call).await?;
     let records = match source.is_main() {
-        true => edge.router().view_main(&ask).await.records(),
+        true => edge.router().view_main(&call).await.records(),
         false => u64::MAX,
     };
     let state = edge.router().serving_line().state();
-    let filter = Filter::read(edge, &ask, &state, &source, body.filter.as_ref())?;
+    let filter = Filter::read(edge, &call, &state, &source, body.filter.as_ref())?;
     // Read the gaps before the rows: the scan may skip rows of a gap that is filled meanwhile.
     let mut gaps = coverage::gaps(edge, &source, &body.line).await?;
     gaps.retain(|gap| gap.end_sequence.is_none_or(|end| end > from));
     let mut events = Vec::new();
     let mut next = None;
-    'looking: for _ in 0..LOOKS_MAX {
-        let found = source.search(edge, from, filter.selector(), ROWS_AT_ONCE);
+    'looking: for _ in 0..SCANS_MAX {
+        let found = source.search(edge, from, filter.selector(), ROWS_PER_READ);
         let found = found.await?;
         next = None;
         for row in &found.rows {
             if row.sequence >= records {
                 break 'looking;
             }
-            if filter.fits(row) {
+            if filter.matches(row) {
                 if events.len() >= size {
                     next = Some(row.sequence);
                     break 'looking;
@@ -63,7 +63,7 @@ pub(super) async fn list(
     }
     let about = format!("line={} {filter}", body.line);
     let read = ReadRecord::new(about, events.len()).about(filter.account());
-    edge.reads().record(&ask, &state, read)?;
+    edge.reads().record(&call, &state, read)?;
     Ok(wired::ListAuditEventsResponse {
         events,
         next_page_token: next.map(|at| at.to_string()).unwrap_or_default(),
@@ -74,14 +74,14 @@ pub(super) async fn list(
 /// The trail that the request names. Lists also reach trails that no line in the state refers to.
 async fn source(
     edge: &Edge,
-    ask: &RpcCall<wired::ListAuditEventsRequest>,
+    call: &RpcCall<wired::ListAuditEventsRequest>,
 ) -> Result<Source, Refusal> {
-    let name = &ask.body.line;
+    let name = &call.body.line;
     if layout::is_dropped(name) {
-        operators_only(ask)?;
+        operators_only(call)?;
         return Ok(Source::Folder(name.clone()));
     }
-    match (Source::named(edge, name), SessionId::parse(name)) {
+    match (Source::resolve_name(edge, name), SessionId::parse(name)) {
         (Err(refusal), Ok(session)) => {
             let folder = TrailCatalog::new(edge.node().audit())
                 .branch_folder(&session)

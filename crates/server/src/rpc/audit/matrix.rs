@@ -8,7 +8,7 @@ use domain::directory::account::Class;
 use domain::primitives::id::{AccountId, ParticipantId, SessionId};
 use proto::audit::v1 as wired;
 
-use super::{ROWS_AT_ONCE, Source, branch, coverage, operators_only};
+use super::{ROWS_PER_READ, Source, branch, coverage, operators_only};
 use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
@@ -20,12 +20,12 @@ type Cell = (SessionId, ParticipantId, AccountId, Class, Method);
 /// Handles `GetCompletionMatrix`: returns the cells that have an attempt or a completion.
 pub(super) async fn matrix(
     edge: &Edge,
-    ask: RpcCall<wired::GetCompletionMatrixRequest>,
+    call: RpcCall<wired::GetCompletionMatrixRequest>,
 ) -> Result<wired::GetCompletionMatrixResponse, Refusal> {
-    operators_only(&ask)?;
-    let look = edge.router().view_main(&ask).await;
-    let (records, state) = (look.records(), look.state);
-    let wanted = &ask.body.sessions;
+    operators_only(&call)?;
+    let view = edge.router().view_main(&call).await;
+    let (records, state) = (view.records(), view.state);
+    let wanted = &call.body.sessions;
     let main = Source::Line(edge.node().main().reference());
     let mut lines = vec![("main".to_owned(), main)];
     let sessions = state.plans().map(|plan| &plan.session.id);
@@ -37,23 +37,23 @@ pub(super) async fn matrix(
     let mut gaps = Vec::new();
     for (name, source) in &lines {
         gaps.extend(coverage::gaps(edge, source, name).await?);
-        let of_main = source.is_main();
+        let is_main = source.is_main();
         let mut from = 0;
         loop {
-            let rows = match source.page(edge, from, ROWS_AT_ONCE).await {
+            let rows = match source.page(edge, from, ROWS_PER_READ).await {
                 // A branch's rows may exist only on other nodes. `gaps` reports that.
-                Err(_) if !of_main => break,
+                Err(_) if !is_main => break,
                 found => found?,
             };
             let Some(last) = rows.last() else { break };
             from = last.sequence.saturating_add(1);
-            for row in rows.iter().filter(|row| !of_main || row.sequence < records) {
+            for row in rows.iter().filter(|row| !is_main || row.sequence < records) {
                 count(&mut cells, row, wanted);
             }
         }
     }
     let read = ReadRecord::new(format!("sessions={}", wanted.join(",")), cells.len());
-    edge.reads().record(&ask, &state, read)?;
+    edge.reads().record(&call, &state, read)?;
     Ok(wired::GetCompletionMatrixResponse {
         completions: cells.into_values().collect(),
         coverage: Some(wired::AuditCoverage { gaps }),

@@ -28,15 +28,15 @@ mod matrix;
 mod watch;
 
 /// The number of audit rows in one read.
-const ROWS_AT_ONCE: u32 = 4_096;
+const ROWS_PER_READ: u32 = 4_096;
 
-type Parts<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 service! {
     impl AuditService;
-    type ExportAuditStream = Parts<wired::ExportAuditResponse>;
-    type ExportEvidenceStream = Parts<wired::ExportEvidenceResponse>;
-    type WatchAuditEventsStream = Parts<wired::WatchAuditEventsResponse>;
+    type ExportAuditStream = ResponseStream<wired::ExportAuditResponse>;
+    type ExportEvidenceStream = ResponseStream<wired::ExportEvidenceResponse>;
+    type WatchAuditEventsStream = ResponseStream<wired::WatchAuditEventsResponse>;
     fn list_audit_events(wired::ListAuditEventsRequest)
         -> wired::ListAuditEventsResponse = list::list;
     fn watch_audit_events(wired::WatchAuditEventsRequest)
@@ -65,10 +65,10 @@ enum Source {
 
 impl Source {
     /// Resolves a trail name from a request: `main`, `reads`, or a session id for its branch.
-    fn named(edge: &Edge, name: &str) -> Result<Self, Refusal> {
+    fn resolve_name(edge: &Edge, name: &str) -> Result<Self, Refusal> {
         match name {
             layout::READS => Ok(Self::Reads),
-            name => named(edge, name).map(Self::Line),
+            name => resolve_name(edge, name).map(Self::Line),
         }
     }
 
@@ -110,7 +110,7 @@ impl Source {
 
 fn is_in_current_epoch(edge: &Edge, line: &LineRef, sequence: u64) -> bool {
     let main = edge.node().main();
-    main.reference() == *line && sequence >= main.began_with().sequence
+    main.reference() == *line && sequence >= main.initial_audit_head().sequence
 }
 
 fn unavailable(why: impl std::fmt::Display) -> Refusal {
@@ -120,8 +120,8 @@ fn unavailable(why: impl std::fmt::Display) -> Refusal {
 }
 
 /// Admits only operators and scripts. Other callers may read only one participant's events.
-fn operators_only<B>(ask: &RpcCall<B>) -> Result<(), Refusal> {
-    ask.require_operator("only operators can read whole audit trails")
+fn operators_only<B>(call: &RpcCall<B>) -> Result<(), Refusal> {
+    call.require_operator("only operators can read whole audit trails")
 }
 
 /// Returns up to `rows_max` local rows of one line and epoch, from sequence number `from`.
@@ -138,7 +138,7 @@ async fn page(edge: &Edge, line: &LineRef, from: u64, rows_max: u32) -> Result<V
 }
 
 /// Resolves a line name from a request: `main`, or a session id for its branch.
-pub(super) fn named(edge: &Edge, name: &str) -> Result<LineRef, Refusal> {
+pub(super) fn resolve_name(edge: &Edge, name: &str) -> Result<LineRef, Refusal> {
     let main = edge.node().main();
     if name == "main" {
         return Ok(main.reference());

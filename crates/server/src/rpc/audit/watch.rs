@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use consensus::cluster::audit::TrailCatalog;
-use domain::access::registration::Holder;
+use domain::access::registration::CallerId;
 use domain::primitives::id::SessionId;
 use domain::{LineId, LineRef, Rejection, State};
 use futures::{StreamExt, stream};
@@ -14,7 +14,7 @@ use proto::audit::v1::{self as wired, AuditGapKind};
 use tokio::time::Instant;
 
 use super::filter::Filter;
-use super::{Parts, Source, coverage, event, named, unavailable};
+use super::{ResponseStream, Source, coverage, event, resolve_name, unavailable};
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
 use crate::edge::read_log::WatchRecord;
@@ -23,11 +23,11 @@ use crate::identity::Caller;
 use crate::transport::gate::ReadConsistency;
 
 /// The number of rows in one read of a trail.
-const ROWS_AT_ONCE: u32 = 256;
+const ROWS_PER_READ: u32 = 256;
 /// Maximum number of trails in a position: the main line, its branch and one spare.
 const TRAILS_MAX: usize = 3;
 /// The poll interval while no entry is applied. A branch may start or end in that time.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The time that a watch waits for missing rows to be copied, before it reports and skips the gap.
 const GAP_WAIT: Duration = Duration::from_secs(5);
 
@@ -71,7 +71,7 @@ type Messages = Vec<wired::WatchAuditEventsResponse>;
 
 struct AuditWatch {
     edge: Edge,
-    ask: RpcCall<()>,
+    call: RpcCall<()>,
     filter: Filter,
     cursors: Vec<Cursor>,
     /// Whether the watch also follows branches that start later.
@@ -112,7 +112,7 @@ fn read_position(edge: &Edge, text: &str) -> Result<Vec<Cursor>, Refusal> {
         .map(|part| {
             let (name, place) = part.split_once('@').ok_or_else(malformed)?;
             let (epoch, next) = place.split_once(':').ok_or_else(malformed)?;
-            let source = Source::named(edge, name).map_err(|_| malformed())?;
+            let source = Source::resolve_name(edge, name).map_err(|_| malformed())?;
             let epoch: u64 = epoch.parse().map_err(|_| malformed())?;
             let next = next.parse().map_err(|_| malformed())?;
             let source = match source {
@@ -129,7 +129,7 @@ fn read_position(edge: &Edge, text: &str) -> Result<Vec<Cursor>, Refusal> {
 }
 
 /// The session and trail of the branch that runs on this node, if any.
-fn running(edge: &Edge) -> Option<(SessionId, Source)> {
+fn running_branch(edge: &Edge) -> Option<(SessionId, Source)> {
     let reference = edge.node().branch()?.reference();
     match reference.line.clone() {
         LineId::Branch { session, .. } => Some((session, Source::Line(reference))),
@@ -150,7 +150,7 @@ fn length(edge: &Edge, source: &Source) -> Option<u64> {
 }
 
 fn cursor(edge: &Edge, name: &str, from_start: bool) -> Result<Cursor, Refusal> {
-    let source = Source::named(edge, name)?;
+    let source = Source::resolve_name(edge, name)?;
     let next = if from_start {
         0
     } else {
@@ -161,66 +161,66 @@ fn cursor(edge: &Edge, name: &str, from_start: bool) -> Result<Cursor, Refusal> 
 
 pub(super) async fn watch(
     edge: &Edge,
-    ask: RpcCall<wired::WatchAuditEventsRequest>,
-) -> Result<Parts<wired::WatchAuditEventsResponse>, Refusal> {
-    let body = &ask.body;
+    call: RpcCall<wired::WatchAuditEventsRequest>,
+) -> Result<ResponseStream<wired::WatchAuditEventsResponse>, Refusal> {
+    let body = &call.body;
     let state = edge.router().serving_line().state();
     let all = body.line.is_empty();
     let cursors = if !body.position.is_empty() {
         read_position(edge, &body.position)?
     } else if all {
         let mut cursors = vec![cursor(edge, "main", body.from_start)?];
-        if let Some((session, source)) = running(edge) {
+        if let Some((session, source)) = running_branch(edge) {
             let next = length(edge, &source).filter(|_| !body.from_start);
             cursors.push(Cursor::new(session.to_string(), source, next.unwrap_or(0)));
         }
         cursors
     } else {
         // Reject an unknown line name with its own error.
-        named_or_reads(edge, &body.line)?;
+        check_trail_name(edge, &body.line)?;
         vec![cursor(edge, &body.line, body.from_start)?]
     };
     let mut filter = Filter::default();
     for cursor in &cursors {
-        filter = Filter::read(edge, &ask, &state, &cursor.source, body.filter.as_ref())?;
+        filter = Filter::read(edge, &call, &state, &cursor.source, body.filter.as_ref())?;
     }
     let names: Vec<_> = cursors.iter().map(|at| at.name.as_str()).collect();
     let about = format!("line={} {filter}", names.join(","));
-    let watch = edge.reads().record_watch(&ask, &state, about)?;
+    let watch = edge.reads().record_watch(&call, &state, about)?;
     let mut stopping = edge.parts().stopping.clone();
     let watching = AuditWatch {
         edge: edge.clone(),
-        ask: ask.map(()),
+        call: call.map(()),
         filter,
         cursors,
         all,
         ended: false,
         watch,
     };
-    let told = stream::unfold(watching, |mut watching| async move {
+    let messages = stream::unfold(watching, |mut watching| async move {
         if watching.ended {
             return None;
         }
-        let told = match watching.next().await {
-            Ok(told) => told.into_iter().map(Ok).collect(),
+        let messages = match watching.next().await {
+            Ok(messages) => messages.into_iter().map(Ok).collect(),
             Err(refusal) => {
                 watching.ended = true;
                 vec![Err(watching.edge.status(refusal))]
             }
         };
-        Some((stream::iter(told), watching))
+        Some((stream::iter(messages), watching))
     });
     let stopped = async move {
         // An error means that the sender was dropped, so the node has stopped too.
         let _stopped = stopping.wait_for(|stop| *stop).await;
     };
-    Ok(told.flatten().take_until(stopped).boxed())
+    Ok(messages.flatten().take_until(stopped).boxed())
 }
 
-fn named_or_reads(edge: &Edge, name: &str) -> Result<(), Refusal> {
+fn check_trail_name(edge: &Edge, name: &str) -> Result<(), Refusal> {
     match name {
         consensus::storage::layout::READS => Ok(()),
-        name => named(edge, name).map(drop),
+        name => resolve_name(edge, name).map(drop),
     }
 }
 
@@ -231,30 +231,30 @@ impl AuditWatch {
             let line = self.edge.router().serving_line();
             let mut applied = line.applied();
             applied.mark_unchanged();
-            self.may_go_on(&line.state())?;
-            let (told, more) = self.look().await?;
-            if !told.is_empty() || self.ended {
-                self.watch.count(told.len());
-                return Ok(told);
+            self.check_still_authorised(&line.state())?;
+            let (messages, more) = self.poll().await?;
+            if !messages.is_empty() || self.ended {
+                self.watch.count(messages.len());
+                return Ok(messages);
             }
             if !more {
-                let _either = tokio::time::timeout(LOOK_EVERY, applied.changed()).await;
+                let _either = tokio::time::timeout(POLL_INTERVAL, applied.changed()).await;
             }
         }
     }
 
     /// Checks that the caller is still authorised: its token is live, or it is still registered.
-    fn may_go_on(&self, state: &State) -> Result<(), Refusal> {
-        match &self.ask.caller {
+    fn check_still_authorised(&self, state: &State) -> Result<(), Refusal> {
+        match &self.call.caller {
             Caller::FrontEnd(..) => {
                 let now = self.edge.now(state);
-                self.ask.live_token(state, now).map(drop)
+                self.call.live_token(state, now).map(drop)
             }
             Caller::Operator(_) | Caller::BackEnd(_) | Caller::Node(_) | Caller::Script(_) => {
                 let main = self.edge.node().main().state();
-                let holder = Holder::of(&self.ask.caller.actor());
-                let known = holder.is_none_or(|holder| main.registered(&holder).is_some());
-                known.then_some(()).ok_or(Refusal::Rejected {
+                let holder = CallerId::from_actor(&self.call.caller.actor());
+                let is_registered = holder.is_none_or(|holder| main.registered(&holder).is_some());
+                is_registered.then_some(()).ok_or(Refusal::Rejected {
                     rejection: Rejection::CallerRetired,
                     clock: main.header().clock,
                 })
@@ -262,7 +262,7 @@ impl AuditWatch {
         }
     }
 
-    fn tell(&self, name: &str, what: What) -> wired::WatchAuditEventsResponse {
+    fn message(&self, name: &str, what: What) -> wired::WatchAuditEventsResponse {
         wired::WatchAuditEventsResponse {
             position: position(&self.cursors),
             line: name.to_owned(),
@@ -278,12 +278,13 @@ impl AuditWatch {
     }
 
     /// Reads every trail once. Returns the messages, and whether more rows are ready.
-    async fn look(&mut self) -> Result<(Messages, bool), Refusal> {
-        let mut told = Vec::new();
+    async fn poll(&mut self) -> Result<(Messages, bool), Refusal> {
+        let mut messages = Vec::new();
         let mut progress = Vec::new();
         for (index, mut cursor) in self.cursors.clone().into_iter().enumerate() {
-            self.follow_promotion(index, &mut cursor, &mut told).await?;
-            let made = self.advance(index, &mut cursor, &mut told).await?;
+            self.follow_promotion(index, &mut cursor, &mut messages)
+                .await?;
+            let made = self.advance(index, &mut cursor, &mut messages).await?;
             self.update(index, &cursor);
             progress.push((cursor.name, made));
         }
@@ -292,24 +293,25 @@ impl AuditWatch {
         let caught_up = !more && !any(Progress::Blocked);
         if caught_up && any(Progress::Fenced) {
             let gap = coverage::fencing_gap(&self.edge);
-            told.extend(gap.map(|gap| self.tell("main", What::Gap(gap))));
+            messages.extend(gap.map(|gap| self.message("main", What::Gap(gap))));
             self.ended = true;
-            return Ok((told, false));
+            return Ok((messages, false));
         }
         // Announce a branch only once the main line has caught up, so its boundary comes first.
-        if let Some((session, source)) = running(&self.edge).filter(|_| self.all && caught_up)
+        if let Some((session, source)) =
+            running_branch(&self.edge).filter(|_| self.all && caught_up)
             && self.cursors.iter().all(|at| at.source != source)
         {
             let name = session.to_string();
             self.cursors.push(Cursor::new(name.clone(), source, 0));
-            told.push(self.tell(&name, What::LineBegan(wired::LineBegan {})));
+            messages.push(self.message(&name, What::LineBegan(wired::LineBegan {})));
         }
         for (name, _) in progress.iter().filter(|(_, made)| *made == Progress::Ended) {
             self.cursors.retain(|at| at.name != *name);
-            told.push(self.tell(name, What::LineEnded(wired::LineEnded {})));
+            messages.push(self.message(name, What::LineEnded(wired::LineEnded {})));
             self.ended = self.cursors.is_empty();
         }
-        Ok((told, more))
+        Ok((messages, more))
     }
 
     /// Moves a cursor from an earlier epoch to the current one. A cursor past the promotion
@@ -318,7 +320,7 @@ impl AuditWatch {
         &mut self,
         index: usize,
         cursor: &mut Cursor,
-        told: &mut Messages,
+        messages: &mut Messages,
     ) -> Result<(), Refusal> {
         let epoch = epoch_of(&cursor.source);
         if !cursor.source.is_main() || epoch >= self.edge.node().main().reference().epoch {
@@ -335,7 +337,7 @@ impl AuditWatch {
         if !dropped.is_empty() {
             let cause = format!("in epoch {epoch} were dropped by a promotion");
             let gap = coverage::gap(&cursor.name, AuditGapKind::Dropped, dropped, &cause);
-            told.push(self.tell(&cursor.name, What::Gap(gap)));
+            messages.push(self.message(&cursor.name, What::Gap(gap)));
         }
         Ok(())
     }
@@ -345,11 +347,11 @@ impl AuditWatch {
         &mut self,
         index: usize,
         cursor: &mut Cursor,
-        told: &mut Messages,
+        messages: &mut Messages,
     ) -> Result<Progress, Refusal> {
         let is_main = cursor.source.is_main();
-        let known = length(&self.edge, &cursor.source);
-        match known {
+        let applied_count = length(&self.edge, &cursor.source);
+        match applied_count {
             Some(length) if length > cursor.next => {}
             Some(_) if is_main && self.edge.node().failover().is_fenced() => {
                 return Ok(Progress::Fenced);
@@ -360,19 +362,19 @@ impl AuditWatch {
             None => {}
         }
         let (records, unconfirmed) = if is_main {
-            let look = self.edge.router().view_main_unflagged().await;
-            (look.records(), look.consistency == ReadConsistency::Local)
+            let view = self.edge.router().view_main_unflagged().await;
+            (view.records(), view.consistency == ReadConsistency::Local)
         } else {
             (u64::MAX, false)
         };
-        let rows = cursor.source.page(&self.edge, cursor.next, ROWS_AT_ONCE);
+        let rows = cursor.source.page(&self.edge, cursor.next, ROWS_PER_READ);
         let rows = rows.await?;
         if rows.first().is_none_or(|row| row.sequence != cursor.next) {
             let first_stored = rows.first().map(|row| row.sequence);
-            if let Some(progress) = self.pass_gap(index, cursor, first_stored, told).await? {
+            if let Some(progress) = self.pass_gap(index, cursor, first_stored, messages).await? {
                 return Ok(progress);
             }
-            return Ok(match (first_stored, known) {
+            return Ok(match (first_stored, applied_count) {
                 // A branch's rows start at its boundary.
                 (Some(first), _) if !is_main && cursor.next == 0 => {
                     cursor.next = first;
@@ -392,15 +394,15 @@ impl AuditWatch {
                 return Ok(Progress::Blocked);
             }
             cursor.next = row.sequence.saturating_add(1);
-            if self.filter.fits(row) {
+            if self.filter.matches(row) {
                 self.update(index, cursor);
-                told.push(wired::WatchAuditEventsResponse {
+                messages.push(wired::WatchAuditEventsResponse {
                     unconfirmed,
-                    ..self.tell(&cursor.name, What::Event(event(row)))
+                    ..self.message(&cursor.name, What::Event(event(row)))
                 });
             }
         }
-        Ok(match rows.len() < ROWS_AT_ONCE as usize {
+        Ok(match rows.len() < ROWS_PER_READ as usize {
             true => Progress::CaughtUp,
             false => Progress::More,
         })
@@ -412,7 +414,7 @@ impl AuditWatch {
         index: usize,
         cursor: &mut Cursor,
         first_stored: Option<u64>,
-        told: &mut Messages,
+        messages: &mut Messages,
     ) -> Result<Option<Progress>, Refusal> {
         let gaps = coverage::gaps(&self.edge, &cursor.source, &cursor.name).await?;
         let is_next = |gap: &wired::AuditGap| {
@@ -430,7 +432,7 @@ impl AuditWatch {
         let end = gap.end_sequence;
         (cursor.next, cursor.blocked_since) = (end.unwrap_or(cursor.next), None);
         self.update(index, cursor);
-        told.push(self.tell(&cursor.name, What::Gap(gap)));
+        messages.push(self.message(&cursor.name, What::Gap(gap)));
         Ok(Some(end.map_or(Progress::Ended, |_| Progress::More)))
     }
 }

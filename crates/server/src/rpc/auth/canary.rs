@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use consensus::Line;
-use credential::keys::associated::{ActivationHalf, Associated};
+use credential::keys::associated::{ActivationHalf, AssociatedData};
 use credential::otp::code::Half;
 use domain::access::{canary, script};
 use domain::auth::factor::Channel;
@@ -47,11 +47,11 @@ service! {
 /// Looks up a user id among the canaries if the caller is a script, else among the real accounts.
 pub(super) fn claimed_user<B>(
     edge: &Edge,
-    ask: &RpcCall<B>,
+    call: &RpcCall<B>,
     state: &State,
     user_id: &str,
 ) -> Result<ClaimedUser, Refusal> {
-    if !matches!(ask.caller, Caller::Script(_)) {
+    if !matches!(call.caller, Caller::Script(_)) {
         return ClaimedUser::look_up(edge, state, user_id);
     }
     let id = read_user_id(user_id)?;
@@ -64,14 +64,14 @@ pub(super) fn claimed_user<B>(
 
 /// The call's live token: a canary's if the caller is a script, else one issued to the front end.
 pub(super) fn live_token<'a, B>(
-    ask: &RpcCall<B>,
+    call: &RpcCall<B>,
     state: &'a State,
     now: UnixMs,
 ) -> Result<&'a Token, Refusal> {
-    if !matches!(ask.caller, Caller::Script(_)) {
-        return ask.live_token(state, now);
+    if !matches!(call.caller, Caller::Script(_)) {
+        return call.live_token(state, now);
     }
-    canary::token(state, &ask.token()?, now).ok_or(Refusal::TokenExpired)
+    canary::token(state, &call.token()?, now).ok_or(Refusal::TokenExpired)
 }
 
 fn read_user_id(text: &str) -> Result<AccountId, Refusal> {
@@ -81,16 +81,16 @@ fn read_user_id(text: &str) -> Result<AccountId, Refusal> {
 
 /// Checks the caller before any password is hashed. The main line decides, because a branch does
 /// not learn that canaries were disabled or that the grant was withdrawn.
-async fn admit<B>(edge: &Edge, ask: &RpcCall<B>) -> Result<(Line, Arc<State>), Refusal> {
+async fn admit<B>(edge: &Edge, call: &RpcCall<B>) -> Result<(Line, Arc<State>), Refusal> {
     let not_allowed = |why: &str| Refusal::NotAllowed {
         why: why.to_owned(),
     };
-    let Caller::Script(script) = &ask.caller else {
+    let Caller::Script(script) = &call.caller else {
         return Err(not_allowed(
             "only a script can act as a canary; see `tidemark script grant --act canary`",
         ));
     };
-    let (line, state) = edge.router().read_latest(ask).await?;
+    let (line, state) = edge.router().read_latest(call).await?;
     let (main, clock) = (edge.node().main().state(), edge.now(&state));
     if !canary::is_enabled(&main) {
         return Err(not_allowed(
@@ -103,16 +103,16 @@ async fn admit<B>(edge: &Edge, ask: &RpcCall<B>) -> Result<(Line, Arc<State>), R
 }
 
 /// Copies the call with a different message, to pass it to an ordinary login handler.
-fn relayed<B, T>(ask: &RpcCall<B>, body: T) -> RpcCall<T> {
+fn relayed<B, T>(call: &RpcCall<B>, body: T) -> RpcCall<T> {
     RpcCall {
-        caller: ask.caller.clone(),
-        rpc: Arc::clone(&ask.rpc),
-        token: ask.token,
+        caller: call.caller.clone(),
+        rpc: Arc::clone(&call.rpc),
+        token: call.token,
         reason: None,
-        deadline: ask.deadline,
-        seen_at: None,
-        address: ask.address.clone(),
-        looked: Arc::clone(&ask.looked),
+        deadline: call.deadline,
+        proxied_address: None,
+        address: call.address.clone(),
+        read_consistency: Arc::clone(&call.read_consistency),
         body,
     }
 }
@@ -125,7 +125,7 @@ fn served_by(line: &Line, state: &State) -> operator::ServedBy {
     }
 }
 
-fn shown(account: &Account) -> operator::CanaryAccount {
+fn to_message(account: &Account) -> operator::CanaryAccount {
     let otp = account.otp.as_deref();
     operator::CanaryAccount {
         user_id: account.id.to_string(),
@@ -139,17 +139,17 @@ fn shown(account: &Account) -> operator::CanaryAccount {
 
 async fn get(
     edge: &Edge,
-    ask: RpcCall<operator::GetCanariesRequest>,
+    call: RpcCall<operator::GetCanariesRequest>,
 ) -> Result<operator::GetCanariesResponse, Refusal> {
-    let (line, state) = edge.router().read_latest(&ask).await?;
+    let (line, state) = edge.router().read_latest(&call).await?;
     let (main, now) = (edge.node().main().state(), edge.now(&state));
     let enabled = canary::is_enabled(&main);
     let accounts = canary::account_ids().filter_map(|id| state.account(&id));
-    let token = ask.token.and_then(|id| canary::token(&state, &id, now));
+    let token = call.token.and_then(|id| canary::token(&state, &id, now));
     Ok(operator::GetCanariesResponse {
         enabled,
-        granted: matches!(&ask.caller, Caller::Script(id) if canary::grant(&main, now, id).is_ok()),
-        accounts: accounts.map(shown).collect(),
+        granted: matches!(&call.caller, Caller::Script(id) if canary::grant(&main, now, id).is_ok()),
+        accounts: accounts.map(to_message).collect(),
         token_active: enabled && token.is_some(),
         totp_floor: state.header().totp_floor,
         clock_time: Some(convert::time(now)),
@@ -159,14 +159,15 @@ async fn get(
 
 async fn enable(
     edge: &Edge,
-    ask: RpcCall<operator::EnableCanariesRequest>,
+    call: RpcCall<operator::EnableCanariesRequest>,
 ) -> Result<operator::EnableCanariesResponse, Refusal> {
-    let call = approval_request!(edge, ask)?;
+    let approval_request = approval_request!(edge, call)?;
     let command = Command::Participant(participant::Command::Say {
         act: canary::enabling(),
-        reason: ask.reason(&ask.body.reason)?,
+        reason: call.reason(&call.body.reason)?,
     });
-    let (approval_count, needed_count) = approvals::approve(edge, &ask, call, command).await?;
+    let (approval_count, needed_count) =
+        approvals::approve(edge, &call, approval_request, command).await?;
     Ok(operator::EnableCanariesResponse {
         approval_count,
         needed_count,
@@ -175,17 +176,17 @@ async fn enable(
 
 async fn disable(
     edge: &Edge,
-    ask: RpcCall<operator::DisableCanariesRequest>,
+    call: RpcCall<operator::DisableCanariesRequest>,
 ) -> Result<operator::DisableCanariesResponse, Refusal> {
-    let body = &ask.body;
-    let key = ask.key(&body.request_id, edge.keyring())?;
+    let body = &call.body;
+    let key = call.key(&body.request_id, edge.keyring())?;
     let command = Command::Participant(participant::Command::Suspend {
         participant: ParticipantId::canary(),
-        reason: ask.reason(&body.reason)?,
+        reason: call.reason(&body.reason)?,
     });
-    let line = edge.router().line(&ask)?;
+    let line = edge.router().line(&call)?;
     let request = (Some(key), WriteMode::from_flag(body.validate_only));
-    edge.propose_or_validate(&ask, &line, request, command)
+    edge.propose_or_validate(&call, &line, request, command)
         .await?;
     Ok(operator::DisableCanariesResponse {})
 }
@@ -193,24 +194,28 @@ async fn disable(
 /// Starts a canary's initiation. Its activation code never leaves this handler.
 async fn begin_initiation(
     edge: &Edge,
-    ask: RpcCall<operator::BeginCanaryInitiationRequest>,
+    call: RpcCall<operator::BeginCanaryInitiationRequest>,
 ) -> Result<operator::BeginCanaryInitiationResponse, Refusal> {
-    let key = ask.key(&ask.body.request_id, edge.keyring())?;
-    let id = read_user_id(&ask.body.user_id)?;
-    let (line, _) = admit(edge, &ask).await?;
+    let key = call.key(&call.body.request_id, edge.keyring())?;
+    let id = read_user_id(&call.body.user_id)?;
+    let (line, _) = admit(edge, &call).await?;
     let (mailed, spoken) = (Half::random(edge.entropy()), Half::random(edge.entropy()));
     let encrypt = |half: &Half, kind| {
-        factor::encrypt(edge, half.as_bytes(), &Associated::activation(&id, kind))
+        factor::encrypt(
+            edge,
+            half.as_bytes(),
+            &AssociatedData::activation(&id, kind),
+        )
     };
     let reset = Command::Script(script::Command::ResetCanary {
         account: id.clone(),
         mailed: encrypt(&mailed, ActivationHalf::Mailed)?,
         issued: encrypt(&spoken, ActivationHalf::Spoken)?,
     });
-    edge.propose(&ask, &line, Some(key), reset).await?;
+    edge.propose(&call, &line, Some(key), reset).await?;
     let second_half = factor::plain(&spoken.text());
     let message = auth::BeginInitiationRequest {
-        request_id: ask.body.request_id.clone(),
+        request_id: call.body.request_id.clone(),
         user_id: id.to_string(),
         portal: account::Portal::Ccms.into(),
         activation_code: factor::plain(&mailed.text()),
@@ -220,7 +225,7 @@ async fn begin_initiation(
         channel: account::Channel::Authenticator.into(),
         ..Default::default()
     };
-    let begun = Box::pin(initiation::begin(edge, relayed(&ask, message))).await?;
+    let begun = Box::pin(initiation::begin(edge, relayed(&call, message))).await?;
     Ok(operator::BeginCanaryInitiationResponse {
         initiation_id: begun.initiation_id,
         secret_base32: begun.authenticator.unwrap_or_default().secret_base32,
@@ -229,26 +234,26 @@ async fn begin_initiation(
 
 async fn confirm_initiation(
     edge: &Edge,
-    ask: RpcCall<operator::ConfirmCanaryInitiationRequest>,
+    call: RpcCall<operator::ConfirmCanaryInitiationRequest>,
 ) -> Result<operator::ConfirmCanaryInitiationResponse, Refusal> {
-    admit(edge, &ask).await?;
+    admit(edge, &call).await?;
     let message = auth::ConfirmInitiationRequest {
-        request_id: ask.body.request_id.clone(),
-        initiation_id: ask.body.initiation_id.clone(),
-        code: ask.body.code.clone(),
-        new_password: ask.body.new_password.clone(),
+        request_id: call.body.request_id.clone(),
+        initiation_id: call.body.initiation_id.clone(),
+        code: call.body.code.clone(),
+        new_password: call.body.new_password.clone(),
         ..Default::default()
     };
-    Box::pin(initiation::confirm(edge, relayed(&ask, message))).await?;
+    Box::pin(initiation::confirm(edge, relayed(&call, message))).await?;
     Ok(operator::ConfirmCanaryInitiationResponse {})
 }
 
 async fn log_in(
     edge: &Edge,
-    ask: RpcCall<operator::LogInCanaryRequest>,
+    call: RpcCall<operator::LogInCanaryRequest>,
 ) -> Result<operator::LogInCanaryResponse, Refusal> {
-    let (line, state) = admit(edge, &ask).await?;
-    let body = &ask.body;
+    let (line, state) = admit(edge, &call).await?;
+    let body = &call.body;
     let message = auth::BeginLoginRequest {
         request_id: body.request_id.clone(),
         user_id: body.user_id.clone(),
@@ -256,14 +261,14 @@ async fn log_in(
         password: body.password.clone(),
         ..Default::default()
     };
-    let begun = Box::pin(login::begin(edge, relayed(&ask, message))).await?;
+    let begun = Box::pin(login::begin(edge, relayed(&call, message))).await?;
     let message = auth::VerifyFactorRequest {
         request_id: body.request_id.clone(),
         login_id: begun.login_id,
         factor: Some(auth::verify_factor_request::Factor::Code(body.code.clone())),
         ..Default::default()
     };
-    let issued = Box::pin(login::verify(edge, relayed(&ask, message))).await?;
+    let issued = Box::pin(login::verify(edge, relayed(&call, message))).await?;
     // The serving line may have changed between the admission and the first step.
     if issued.carry_forward() != convert::carry(line.reference().line.carry()) {
         return Err(Refusal::Rejected {
@@ -280,16 +285,16 @@ async fn log_in(
 
 async fn change_password(
     edge: &Edge,
-    ask: RpcCall<operator::ChangeCanaryPasswordRequest>,
+    call: RpcCall<operator::ChangeCanaryPasswordRequest>,
 ) -> Result<operator::ChangeCanaryPasswordResponse, Refusal> {
-    admit(edge, &ask).await?;
+    admit(edge, &call).await?;
     let message = auth::ChangePasswordRequest {
-        request_id: ask.body.request_id.clone(),
-        current_password: ask.body.current_password.clone(),
-        new_password: ask.body.new_password.clone(),
+        request_id: call.body.request_id.clone(),
+        current_password: call.body.current_password.clone(),
+        new_password: call.body.new_password.clone(),
         reason: account::ChangeReason::Routine.into(),
         ..Default::default()
     };
-    Box::pin(change::password(edge, relayed(&ask, message))).await?;
+    Box::pin(change::password(edge, relayed(&call, message))).await?;
     Ok(operator::ChangeCanaryPasswordResponse {})
 }

@@ -1,6 +1,6 @@
 //! Self-service changes: the password, and the OTP channel after a step-up (S19).
 
-use credential::keys::associated::Associated;
+use credential::keys::associated::AssociatedData;
 use credential::otp::code::Code;
 use credential::pki::card::Challenge;
 use domain::auth::change::{Act, Command, Kind, Procedure, StepUpProof};
@@ -13,7 +13,7 @@ use proto::auth::v1 as auth;
 use proto::auth::v1::verify_step_up_request::Factor;
 
 use super::canary;
-use super::initiation::{confirmed, opened, read_procedure};
+use super::initiation::{confirmation_proof, procedure_expiry, read_procedure};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
@@ -30,8 +30,8 @@ struct Person<'a> {
     account: &'a Account,
 }
 
-fn person<'a, B>(ask: &RpcCall<B>, state: &'a State, now: UnixMs) -> Result<Person<'a>, Refusal> {
-    let token = canary::live_token(ask, state, now)?;
+fn person<'a, B>(call: &RpcCall<B>, state: &'a State, now: UnixMs) -> Result<Person<'a>, Refusal> {
+    let token = canary::live_token(call, state, now)?;
     let account = state.account(&token.account).ok_or(Refusal::TokenExpired)?;
     Ok(Person { token, account })
 }
@@ -39,18 +39,18 @@ fn person<'a, B>(ask: &RpcCall<B>, state: &'a State, now: UnixMs) -> Result<Pers
 /// Changes the password of the login method that issued the token.
 pub(super) async fn password(
     edge: &Edge,
-    ask: RpcCall<auth::ChangePasswordRequest>,
+    call: RpcCall<auth::ChangePasswordRequest>,
 ) -> Result<auth::ChangePasswordResponse, Refusal> {
-    let body = &ask.body;
-    let (key, address) = edge.begin_write(&ask, &body.request_id, &body.client_address)?;
+    let body = &call.body;
+    let (key, address) = edge.begin_write(&call, &body.request_id, &body.client_address)?;
     let reason = convert::read_reason(body.reason, "reason")?;
     let current = factor::parse_password(&body.current_password, Field::Other("current_password"))?;
-    let (line, state) = edge.router().read_latest(&ask).await?;
+    let (line, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
-    let Person { token, account } = person(&ask, &state, now)?;
+    let Person { token, account } = person(&call, &state, now)?;
     let method = token.method();
     factor::check_wait(account, method, token.address, now)?;
-    let lane = ask.lane(address, account.id.as_str());
+    let lane = call.lane(address, account.id.as_str());
     let verdict = factor::verify_password(edge, &lane, current, Some(account), method).await?;
     let new = &body.new_password;
     let password = factor::new_password(edge, &lane, new, Some(account), method).await?;
@@ -60,10 +60,10 @@ pub(super) async fn password(
         password,
         reason,
     };
-    let settled = edge
-        .propose(&ask, &line, Some(key), domain::Command::Change(command))
+    let applied = edge
+        .propose(&call, &line, Some(key), domain::Command::Change(command))
         .await?;
-    let carry = carry_forward::carry(&settled)?;
+    let carry = carry_forward::carry(&applied)?;
     Ok(auth::ChangePasswordResponse {
         carry_forward: convert::carry(carry).into(),
         notice: edge.notice_text(carry),
@@ -116,19 +116,19 @@ fn challenge(
 /// Starts a step-up. Mails a code if the person logged in by OTP and the channel is e-mail.
 pub(super) async fn begin_step_up(
     edge: &Edge,
-    ask: RpcCall<auth::BeginStepUpRequest>,
+    call: RpcCall<auth::BeginStepUpRequest>,
 ) -> Result<auth::BeginStepUpResponse, Refusal> {
-    let (key, _) = edge.begin_write(&ask, &ask.body.request_id, &ask.body.client_address)?;
-    let act = read_act(&ask.body)?;
-    let (line, state) = edge.router().read_latest(&ask).await?;
-    let person = person(&ask, &state, edge.now(&state))?;
-    let procedure = ProcedureId(edge.derived("procedure id", &key));
-    let nonce = edge.derived("step-up nonce", &key);
+    let (key, _) = edge.begin_write(&call, &call.body.request_id, &call.body.client_address)?;
+    let act = read_act(&call.body)?;
+    let (line, state) = edge.router().read_latest(&call).await?;
+    let person = person(&call, &state, edge.now(&state))?;
+    let procedure = ProcedureId(edge.derive_bytes("procedure id", &key));
+    let nonce = edge.derive_bytes("step-up nonce", &key);
     let mails = person.token.method() == Method::Otp
         && person.account.otp.as_ref().map(|otp| otp.channel.kind()) == Some(ChannelKind::Email);
     let code = mails.then(|| Code::random(edge.entropy()));
-    let associated = Associated::procedure_code(&person.account.id, procedure);
-    let sealed = match &code {
+    let associated = AssociatedData::procedure_code(&person.account.id, procedure);
+    let encrypted = match &code {
         None => None,
         Some(code) => Some(factor::encrypt(edge, code.as_bytes(), &associated)?),
     };
@@ -136,32 +136,32 @@ pub(super) async fn begin_step_up(
         procedure,
         token: person.token.id,
         act: act.clone(),
-        code: sealed.clone(),
+        code: encrypted.clone(),
         nonce,
     };
-    let settled = edge
-        .propose(&ask, &line, Some(key), domain::Command::Change(command))
+    let applied = edge
+        .propose(&call, &line, Some(key), domain::Command::Change(command))
         .await?;
-    let ends_at = opened(settled.answer)?;
+    let ends_at = procedure_expiry(applied.answer)?;
     let after = line.state();
-    let kept = after
+    let stored = after
         .procedure(&procedure, edge.now(&after))
-        .and_then(sealed_code);
+        .and_then(encrypted_code);
     // A retry encrypts a new code that is not stored. Only the first call's code is mailed.
-    let is_first = sealed.is_some() && kept == sealed.as_ref();
+    let is_first = encrypted.is_some() && stored == encrypted.as_ref();
     if let (Some(code), Some(email), true) = (code, &person.account.email, is_first) {
         let letter = Letter::ConfirmationCode(code, ends_at);
-        edge.mail(email, letter, &line.state(), settled.at);
+        edge.mail(email, letter, &line.state(), applied.at);
     }
     let challenge = challenge(&line, &person, &act, nonce, ends_at);
     Ok(auth::BeginStepUpResponse {
         step_up_id: procedure.to_string(),
         expire_time: Some(convert::time(ends_at)),
-        card_challenge: Some(card::offer(edge, &ask.caller, &challenge)),
+        card_challenge: Some(card::offer(edge, &call.caller, &challenge)),
     })
 }
 
-fn sealed_code(procedure: &Procedure) -> Option<&domain::Sealed> {
+fn encrypted_code(procedure: &Procedure) -> Option<&domain::Sealed> {
     match &procedure.kind {
         Kind::StepUp { code, .. } => code.as_ref(),
         Kind::SetUp { .. } | Kind::Replacement { .. } => None,
@@ -171,13 +171,13 @@ fn sealed_code(procedure: &Procedure) -> Option<&domain::Sealed> {
 /// Completes a step-up by verifying a code from the current channel, or a card.
 pub(super) async fn verify_step_up(
     edge: &Edge,
-    ask: RpcCall<auth::VerifyStepUpRequest>,
+    call: RpcCall<auth::VerifyStepUpRequest>,
 ) -> Result<auth::VerifyStepUpResponse, Refusal> {
-    let (key, _) = edge.begin_write(&ask, &ask.body.request_id, &ask.body.client_address)?;
-    let id = read_procedure(&ask.body.step_up_id, "step_up_id")?;
-    let (line, state) = edge.router().read_latest(&ask).await?;
+    let (key, _) = edge.begin_write(&call, &call.body.request_id, &call.body.client_address)?;
+    let id = read_procedure(&call.body.step_up_id, "step_up_id")?;
+    let (line, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
-    let person = person(&ask, &state, now)?;
+    let person = person(&call, &state, now)?;
     let procedure = state
         .procedure(&id, now)
         .filter(|procedure| procedure.account == person.account.id);
@@ -192,12 +192,12 @@ pub(super) async fn verify_step_up(
         CardVerdict::verify(edge, &state, account, evidence, open.as_ref(), now)
             .into_proof(StepUpProof::Card, StepUpProof::RejectedCard)
     };
-    let proof = match &ask.body.factor {
+    let proof = match &call.body.factor {
         Some(Factor::Code(typed)) => {
-            let associated = Associated::procedure_code(&person.account.id, id);
+            let associated = AssociatedData::procedure_code(&person.account.id, id);
             let mailed = procedure
-                .and_then(sealed_code)
-                .map(|sealed| (sealed, &associated));
+                .and_then(encrypted_code)
+                .map(|encrypted| (encrypted, &associated));
             let proof = factor::own_code_proof(edge, person.account, mailed, typed, now)?;
             StepUpProof::Code(proof)
         }
@@ -215,10 +215,10 @@ pub(super) async fn verify_step_up(
         token: person.token.id,
         proof,
     };
-    let settled = edge
-        .propose(&ask, &line, Some(key), domain::Command::Change(command))
+    let applied = edge
+        .propose(&call, &line, Some(key), domain::Command::Change(command))
         .await?;
-    let ends_at = opened(settled.answer)?;
+    let ends_at = procedure_expiry(applied.answer)?;
     Ok(auth::VerifyStepUpResponse {
         expire_time: Some(convert::time(ends_at)),
     })
@@ -227,21 +227,21 @@ pub(super) async fn verify_step_up(
 /// Starts replacing the OTP channel. Needs the current password and a step-up.
 pub(super) async fn begin_replacement(
     edge: &Edge,
-    ask: RpcCall<auth::BeginReplaceChannelRequest>,
+    call: RpcCall<auth::BeginReplaceChannelRequest>,
 ) -> Result<auth::BeginReplaceChannelResponse, Refusal> {
-    let body = &ask.body;
-    let (key, address) = edge.begin_write(&ask, &body.request_id, &body.client_address)?;
+    let body = &call.body;
+    let (key, address) = edge.begin_write(&call, &body.request_id, &body.client_address)?;
     let reason = convert::read_reason(body.reason, "reason")?;
     let kind = convert::read_channel(body.channel)?;
     let step_up = read_procedure(&body.step_up_id, "step_up_id")?;
     let current = factor::parse_password(&body.current_password, Field::Other("current_password"))?;
-    let (line, state) = edge.router().read_latest(&ask).await?;
+    let (line, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
-    let Person { token, account } = person(&ask, &state, now)?;
+    let Person { token, account } = person(&call, &state, now)?;
     factor::check_wait(account, Method::Otp, token.address, now)?;
-    let lane = ask.lane(address, account.id.as_str());
+    let lane = call.lane(address, account.id.as_str());
     let verdict = factor::verify_password(edge, &lane, current, Some(account), Method::Otp).await?;
-    let procedure = ProcedureId(edge.derived("procedure id", &key));
+    let procedure = ProcedureId(edge.derive_bytes("procedure id", &key));
     let enrolment = factor::enrol(edge, &line.reference().line, &account.id, procedure, kind)?;
     let command = Command::BeginReplacement {
         procedure,
@@ -251,13 +251,13 @@ pub(super) async fn begin_replacement(
         channel: enrolment.channel,
         reason,
     };
-    let settled = edge
-        .propose(&ask, &line, Some(key), domain::Command::Change(command))
+    let applied = edge
+        .propose(&call, &line, Some(key), domain::Command::Change(command))
         .await?;
-    let ends_at = opened(settled.answer)?;
+    let ends_at = procedure_expiry(applied.answer)?;
     if let (Some(code), Some(email)) = (enrolment.code, &account.email) {
         let letter = Letter::ConfirmationCode(code, ends_at);
-        edge.mail(email, letter, &line.state(), settled.at);
+        edge.mail(email, letter, &line.state(), applied.at);
     }
     Ok(auth::BeginReplaceChannelResponse {
         replacement_id: procedure.to_string(),
@@ -269,14 +269,14 @@ pub(super) async fn begin_replacement(
 /// Verifies a code from the new channel, and makes it the account's channel.
 pub(super) async fn confirm_replacement(
     edge: &Edge,
-    ask: RpcCall<auth::ConfirmReplaceChannelRequest>,
+    call: RpcCall<auth::ConfirmReplaceChannelRequest>,
 ) -> Result<auth::ConfirmReplaceChannelResponse, Refusal> {
-    let body = &ask.body;
-    let (key, _) = edge.begin_write(&ask, &body.request_id, &body.client_address)?;
+    let body = &call.body;
+    let (key, _) = edge.begin_write(&call, &body.request_id, &body.client_address)?;
     let id = read_procedure(&body.replacement_id, "replacement_id")?;
-    let (line, state) = edge.router().read_latest(&ask).await?;
+    let (line, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
-    let Person { token, account } = person(&ask, &state, now)?;
+    let Person { token, account } = person(&call, &state, now)?;
     let channel = state
         .procedure(&id, now)
         .filter(|procedure| procedure.account == account.id)
@@ -287,12 +287,12 @@ pub(super) async fn confirm_replacement(
     let command = Command::ConfirmReplacement {
         procedure: id,
         token: token.id,
-        proof: confirmed(edge, Some(account), id, channel, &body.code, now)?,
+        proof: confirmation_proof(edge, Some(account), id, channel, &body.code, now)?,
     };
-    let settled = edge
-        .propose(&ask, &line, Some(key), domain::Command::Change(command))
+    let applied = edge
+        .propose(&call, &line, Some(key), domain::Command::Change(command))
         .await?;
-    let carry = carry_forward::carry(&settled)?;
+    let carry = carry_forward::carry(&applied)?;
     Ok(auth::ConfirmReplaceChannelResponse {
         carry_forward: convert::carry(carry).into(),
         notice: edge.notice_text(carry),

@@ -2,11 +2,11 @@
 
 use std::net::IpAddr;
 
-use credential::keys::associated::Associated;
+use credential::keys::associated::AssociatedData;
 use credential::otp::code::Code;
 use credential::pki::card::Challenge;
 use credential::secret::Token;
-use domain::apply::outcome::Issued;
+use domain::apply::outcome::IssuedToken;
 use domain::apply::request::Key;
 use domain::auth::factor::{Channel, CodeProof, Method, Verdict};
 use domain::auth::login::{Command, Login, Proof, wait_until};
@@ -33,22 +33,22 @@ type Verify = RpcCall<auth::VerifyFactorRequest>;
 type Resend = RpcCall<auth::ResendCodeRequest>;
 
 /// Starts a login. The response does not reveal whether the user id or password is correct.
-pub(super) async fn begin(edge: &Edge, ask: Begin) -> Result<auth::BeginLoginResponse, Refusal> {
-    let body = &ask.body;
-    let key = ask.key(&body.request_id, edge.keyring())?;
+pub(super) async fn begin(edge: &Edge, call: Begin) -> Result<auth::BeginLoginResponse, Refusal> {
+    let body = &call.body;
+    let key = call.key(&body.request_id, edge.keyring())?;
     let unknown = || Refusal::malformed(Field::Option, "an option returned by ListLandingOptions");
     let option = OptionId::try_from(body.option.clone()).map_err(|_| unknown())?;
-    let address = ask.client_address(&body.client_address)?;
+    let address = call.client_address(&body.client_address)?;
     let password = factor::parse_password(&body.password, Field::Password)?;
-    let (line, state) = edge.router().read_latest(&ask).await?;
+    let (line, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
     let offer = state.policy().institution().offer(option.as_str());
-    let is_canary = matches!(ask.caller, Caller::Script(_));
+    let is_canary = matches!(call.caller, Caller::Script(_));
     let option = match is_canary {
         true => LandingOption::OtpOnline,
         false => offer.ok_or_else(unknown)?.option(),
     };
-    let claimed = canary::claimed_user(edge, &ask, &state, &body.user_id)?;
+    let claimed = canary::claimed_user(edge, &call, &state, &body.user_id)?;
     let method = option.method();
     // A service-wide method switch is reported before any account check. The attempt is still
     // proposed, so that the state machine rejects it too and audits it.
@@ -56,14 +56,14 @@ pub(super) async fn begin(edge: &Edge, ask: Begin) -> Result<auth::BeginLoginRes
         && !is_canary
     {
         if edge.throttle().refused.recorded_singly(address) {
-            note_refused(edge, &ask, &line, option, &claimed, (key, address)).await?;
+            audit_refused_login(edge, &call, &line, option, &claimed, (key, address)).await?;
         }
         return Err(Refusal::Rejected {
             rejection,
             clock: now,
         });
     }
-    edge.throttle().charge(&ask, address)?;
+    edge.throttle().charge(&call, address)?;
     // Check the delay before hashing, so that a delayed attempt costs no hashing.
     if let Some(until) = wait_until(&state, &claimed.subject, method, address, now) {
         edge.throttle().refused.count(address);
@@ -72,41 +72,41 @@ pub(super) async fn begin(edge: &Edge, ask: Begin) -> Result<auth::BeginLoginRes
             clock: now,
         });
     }
-    let lane = ask.lane(address, &claimed.user_id);
-    let (verdict, anew) =
+    let lane = call.lane(address, &claimed.user_id);
+    let (verdict, rehashed) =
         factor::verify_and_rehash(edge, &lane, password, claimed.account.as_ref(), method).await?;
-    let login = LoginId(edge.derived("login id", &key));
-    let nonce = edge.derived("login nonce", &key);
+    let login = LoginId(edge.derive_bytes("login id", &key));
+    let nonce = edge.derive_bytes("login nonce", &key);
     // Generated and encrypted for every user id, but stored only if a code is to be mailed.
     let code = Code::random(edge.entropy());
-    let associated = Associated::login_code(&claimed.row(), login);
-    let sealed = factor::encrypt(edge, code.as_bytes(), &associated)?;
+    let associated = AssociatedData::login_code(&claimed.binding_id(), login);
+    let encrypted = factor::encrypt(edge, code.as_bytes(), &associated)?;
     let command = Command::Begin {
         login,
         subject: claimed.subject.clone(),
         option,
         address,
         verdict,
-        code: Some(sealed.clone()),
+        code: Some(encrypted.clone()),
         nonce,
     };
-    let settled = edge
-        .propose(&ask, &line, Some(key), domain::Command::Login(command))
+    let applied = edge
+        .propose(&call, &line, Some(key), domain::Command::Login(command))
         .await?;
-    let Answer::LoginOpened { ends_at, send_code } = settled.answer else {
-        return Err(edge::unexpected(&settled.answer));
+    let Answer::LoginOpened { ends_at, send_code } = applied.answer else {
+        return Err(edge::unexpected(&applied.answer));
     };
     if let Some(account) = &claimed.account {
-        let judged = VerifiedPassword {
+        let verified = VerifiedPassword {
             account: account.id.clone(),
             method,
             verdict,
         };
-        rehash::later(edge, &line, ask.caller.actor(), judged, anew);
+        rehash::spawn(edge, &line, call.caller.actor(), verified, rehashed);
     }
     let after = line.state();
     if send_code {
-        post_code(edge, &after, login, &sealed, code, settled.at);
+        mail_code(edge, &after, login, &encrypted, code, applied.at);
     }
     // The nonce derives from the request key, so a retry gets the same challenge.
     let challenge = Challenge {
@@ -120,31 +120,31 @@ pub(super) async fn begin(edge: &Edge, ask: Begin) -> Result<auth::BeginLoginRes
     Ok(auth::BeginLoginResponse {
         login_id: login.to_string(),
         expire_time: Some(convert::time(ends_at)),
-        card_challenge: Some(card::offer(edge, &ask.caller, &challenge)),
+        card_challenge: Some(card::offer(edge, &call.caller, &challenge)),
     })
 }
 
 /// Proposes a login that the state machine will reject whatever the password, only to create its
 /// audit record. No password is hashed.
-async fn note_refused(
+async fn audit_refused_login(
     edge: &Edge,
-    ask: &Begin,
+    call: &Begin,
     line: &consensus::Line,
     option: LandingOption,
     claimed: &ClaimedUser,
     (key, address): (Key, Option<IpAddr>),
 ) -> Result<(), Refusal> {
     let command = Command::Begin {
-        login: LoginId(edge.derived("login id", &key)),
+        login: LoginId(edge.derive_bytes("login id", &key)),
         subject: claimed.subject.clone(),
         option,
         address,
         verdict: Verdict::Wrong,
         code: None,
-        nonce: edge.derived("login nonce", &key),
+        nonce: edge.derive_bytes("login nonce", &key),
     };
     let command = domain::Command::Login(command);
-    match edge.propose(ask, line, Some(key), command).await {
+    match edge.propose(call, line, Some(key), command).await {
         // `Ok` means that the method was just enabled again, and a wrong password is counted. The
         // person still gets the method error, and retries.
         Ok(_) | Err(Refusal::Rejected { .. }) => Ok(()),
@@ -154,13 +154,13 @@ async fn note_refused(
 
 /// Mails the code only if the login holds it. On a retry, the login holds the first call's code,
 /// which was already sent.
-fn post_code(
+fn mail_code(
     edge: &Edge,
     state: &State,
     id: LoginId,
-    sealed: &Sealed,
+    encrypted: &Sealed,
     code: Code,
-    about: domain::LogId,
+    entry: domain::LogId,
 ) {
     let now = edge.now(state);
     let Some(login) = state.login(&id, now) else {
@@ -171,40 +171,40 @@ fn post_code(
         .account()
         .and_then(|id| state.account(id))
         .and_then(|account| account.email.as_ref());
-    if let (Some(email), true) = (email, login.code.as_ref() == Some(sealed)) {
+    if let (Some(email), true) = (email, login.code.as_ref() == Some(encrypted)) {
         let letter = Letter::LoginCode(code, login.code_ends);
-        edge.mail(email, letter, state, about);
+        edge.mail(email, letter, state, entry);
     }
 }
 
 /// Mails a new code if the login uses e-mail. The response is the same if it does not.
-pub(super) async fn resend(edge: &Edge, ask: Resend) -> Result<auth::ResendCodeResponse, Refusal> {
-    let key = ask.key(&ask.body.request_id, edge.keyring())?;
-    let address = ask.client_address(&ask.body.client_address)?;
-    let (line, state) = edge.router().read_latest(&ask).await?;
-    let read = read_login_id(&ask.body.login_id);
-    let found = under_way(&state, read.as_ref().ok(), &ask.caller, edge.now(&state));
+pub(super) async fn resend(edge: &Edge, call: Resend) -> Result<auth::ResendCodeResponse, Refusal> {
+    let key = call.key(&call.body.request_id, edge.keyring())?;
+    let address = call.client_address(&call.body.client_address)?;
+    let (line, state) = edge.router().read_latest(&call).await?;
+    let read = read_login_id(&call.body.login_id);
+    let found = login_in_progress(&state, read.as_ref().ok(), &call.caller, edge.now(&state));
     edge.throttle()
-        .charge_step(&ask, address, found.map(|login| login.id.0))?;
+        .charge_step(&call, address, found.map(|login| login.id.0))?;
     let login = read?;
-    let row = found
+    let binding_id = found
         .and_then(|login| login.subject.account().cloned())
-        .unwrap_or_else(|| factor::row(None));
+        .unwrap_or_else(|| factor::binding_id(None));
     let code = Code::random(edge.entropy());
-    let associated = Associated::login_code(&row, login);
-    let sealed = factor::encrypt(edge, code.as_bytes(), &associated)?;
+    let associated = AssociatedData::login_code(&binding_id, login);
+    let encrypted = factor::encrypt(edge, code.as_bytes(), &associated)?;
     let command = Command::Resend {
         login,
-        code: Some(sealed.clone()),
+        code: Some(encrypted.clone()),
     };
-    let settled = edge
-        .propose(&ask, &line, Some(key), domain::Command::Login(command))
+    let applied = edge
+        .propose(&call, &line, Some(key), domain::Command::Login(command))
         .await?;
-    let Answer::LoginOpened { ends_at, send_code } = settled.answer else {
-        return Err(edge::unexpected(&settled.answer));
+    let Answer::LoginOpened { ends_at, send_code } = applied.answer else {
+        return Err(edge::unexpected(&applied.answer));
     };
     if send_code {
-        post_code(edge, &line.state(), login, &sealed, code, settled.at);
+        mail_code(edge, &line.state(), login, &encrypted, code, applied.at);
     }
     Ok(auth::ResendCodeResponse {
         expire_time: Some(convert::time(ends_at)),
@@ -219,20 +219,20 @@ fn read_login_id(text: &str) -> Result<LoginId, Refusal> {
 /// Verifies the second factor. Returns a token, or the same rejection for any wrong credential.
 pub(super) async fn verify(
     edge: &Edge,
-    ask: Verify,
+    call: Verify,
 ) -> Result<auth::VerifyFactorResponse, Refusal> {
-    let key = ask.key(&ask.body.request_id, edge.keyring())?;
-    let address = ask.client_address(&ask.body.client_address)?;
-    let (line, state) = edge.router().read_latest(&ask).await?;
+    let key = call.key(&call.body.request_id, edge.keyring())?;
+    let address = call.client_address(&call.body.client_address)?;
+    let (line, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
-    let read = read_login_id(&ask.body.login_id);
-    let login = under_way(&state, read.as_ref().ok(), &ask.caller, now);
+    let read = read_login_id(&call.body.login_id);
+    let login = login_in_progress(&state, read.as_ref().ok(), &call.caller, now);
     edge.throttle()
-        .charge_step(&ask, address, login.map(|login| login.id.0))?;
+        .charge_step(&call, address, login.map(|login| login.id.0))?;
     let id = read?;
     // Propose even if the login is not found, so that a retry gets the first call's result.
     let proof = match login {
-        Some(login) => prove(edge, &state, login, ask.body.factor.as_ref(), &line, now)?,
+        Some(login) => prove(edge, &state, login, call.body.factor.as_ref(), &line, now)?,
         None => Proof::None,
     };
     let token = Token::random(edge.entropy());
@@ -243,14 +243,14 @@ pub(super) async fn verify(
         codes,
         token: token.digest(),
     };
-    let settled = edge
-        .propose(&ask, &line, Some(key), domain::Command::Login(command))
+    let applied = edge
+        .propose(&call, &line, Some(key), domain::Command::Login(command))
         .await
-        .map_err(rejected_alike)?;
-    let Answer::TokenIssued(issued) = settled.answer else {
-        return Err(edge::rejected_or_unexpected(&settled.answer));
+        .map_err(hide_unknown_login)?;
+    let Answer::TokenIssued(issued) = applied.answer else {
+        return Err(edge::rejected_or_unexpected(&applied.answer));
     };
-    edge.throttle().refund(&ask, address, &issued.account);
+    edge.throttle().refund(&call, address, &issued.account);
     // Take the scopes from the login, because the token may already have ended with the session.
     let scopes = login.map_or_else(Vec::new, |login| {
         state.policy().institution().scopes(login.option).to_vec()
@@ -260,18 +260,18 @@ pub(super) async fn verify(
 
 /// Returns the login if it is in progress and the caller started it. The attempt limit that ends a
 /// login is the same for all user ids.
-fn under_way<'a>(
+fn login_in_progress<'a>(
     state: &'a State,
     id: Option<&LoginId>,
     caller: &Caller,
     now: UnixMs,
 ) -> Option<&'a Login> {
     id.and_then(|id| state.login(id, now))
-        .filter(|login| is_callers(&login.front_end, caller))
+        .filter(|login| belongs_to_caller(&login.front_end, caller))
 }
 
 /// Whether the caller owns a login or procedure that was started through `front_end`.
-pub(super) fn is_callers(front_end: &FrontEndId, caller: &Caller) -> bool {
+pub(super) fn belongs_to_caller(front_end: &FrontEndId, caller: &Caller) -> bool {
     match caller {
         Caller::FrontEnd(id, _) => front_end == id,
         Caller::Script(_) => front_end.is_canary(),
@@ -280,7 +280,7 @@ pub(super) fn is_callers(front_end: &FrontEndId, caller: &Caller) -> bool {
 }
 
 /// Maps an unknown login to `CredentialsRejected`, so that it looks like any other failure.
-fn rejected_alike(refusal: Refusal) -> Refusal {
+fn hide_unknown_login(refusal: Refusal) -> Refusal {
     if refusal.rejection() == Some(&Rejection::ProcedureEnded) {
         return Refusal::CredentialsRejected;
     }
@@ -291,23 +291,24 @@ fn prove(
     edge: &Edge,
     state: &State,
     login: &Login,
-    given: Option<&Factor>,
+    submitted: Option<&Factor>,
     line: &consensus::Line,
     now: UnixMs,
 ) -> Result<Proof, Refusal> {
-    let card = match given {
+    let card = match submitted {
         Some(Factor::Card(signed)) => Some(CardEvidence::Signature(signed)),
         Some(Factor::BrowserCardProof(proof)) => Some(CardEvidence::Handshake(proof)),
         Some(Factor::Code(_)) | None => None,
     };
-    match (login.option.method(), card, given) {
+    match (login.option.method(), card, submitted) {
         (Method::Smartcard, Some(proof), _) => {
             let account = login.subject.account();
             let challenge = Challenge {
                 line: line.reference(),
                 portal: login.option.portal(),
                 option: login.option.id().to_owned(),
-                user_id: account.map_or_else(|| factor::row(None).to_string(), ToString::to_string),
+                user_id: account
+                    .map_or_else(|| factor::binding_id(None).to_string(), ToString::to_string),
                 nonce: login.nonce,
                 expires_at: login.ends_at,
             };
@@ -339,8 +340,11 @@ fn code_proof(
         .map(|otp| &otp.channel);
     match (account, channel) {
         (Some(account), Some(Channel::Email)) => {
-            let associated = Associated::login_code(&account.id, login.id);
-            let mailed = login.code.as_ref().map(|sealed| (sealed, &associated));
+            let associated = AssociatedData::login_code(&account.id, login.id);
+            let mailed = login
+                .code
+                .as_ref()
+                .map(|encrypted| (encrypted, &associated));
             factor::own_code_proof(edge, account, mailed, typed, now)
         }
         (Some(account), Some(Channel::Authenticator { .. })) => {
@@ -360,7 +364,7 @@ fn issued_token(
     edge: &Edge,
     state: &State,
     token: &Token,
-    issued: &Issued,
+    issued: &IssuedToken,
     scopes: Vec<String>,
 ) -> auth::VerifyFactorResponse {
     auth::VerifyFactorResponse {

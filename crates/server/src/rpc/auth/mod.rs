@@ -11,7 +11,7 @@ use domain::auth::factor::{ChannelKind, Method};
 use domain::auth::institution::Offer;
 use domain::auth::migration;
 use domain::auth::revocation;
-use domain::auth::token::{Command, Token, Which};
+use domain::auth::token::{Command, LogoutScope, Token};
 use domain::schedule::calendar::Session;
 use domain::{Answer, LineId, State};
 use proto::auth::v1 as auth;
@@ -106,9 +106,9 @@ pub(super) fn text(en: &str, zh_hant: &str) -> auth::Text {
 /// Returns the landing page's content. It is the same for all users.
 async fn landing_options(
     edge: &Edge,
-    ask: RpcCall<auth::ListLandingOptionsRequest>,
+    call: RpcCall<auth::ListLandingOptionsRequest>,
 ) -> Result<auth::ListLandingOptionsResponse, Refusal> {
-    let portal = convert::read_portal(ask.body.portal)?;
+    let portal = convert::read_portal(call.body.portal)?;
     let state = edge.router().serving_line().state();
     let now = edge.now(&state);
     // Hide methods that are off for the whole service. Per-account switches must not be revealed.
@@ -166,11 +166,11 @@ fn session_window(edge: &Edge) -> Option<auth::SessionWindow> {
     let state = line.state();
     let now = edge.now(&state);
     let primary = &state.primary()?.name;
-    let fenced = state.header().fence.as_ref().and_then(|id| state.plan(id));
+    let branch_plan = state.header().fence.as_ref().and_then(|id| state.plan(id));
     let open = state
         .open_session(now)
         .ok()
-        .or(fenced.filter(|plan| plan.session.holds(now)))
+        .or(branch_plan.filter(|plan| plan.session.holds(now)))
         .map(|plan| plan.session.clone());
     let is_open = open.is_some();
     let session = match open {
@@ -201,16 +201,16 @@ fn session_window(edge: &Edge) -> Option<auth::SessionWindow> {
 /// Ends the caller's token (R29).
 async fn logout(
     edge: &Edge,
-    ask: RpcCall<auth::LogoutRequest>,
+    call: RpcCall<auth::LogoutRequest>,
 ) -> Result<auth::LogoutResponse, Refusal> {
-    let (key, _) = edge.begin_write(&ask, &ask.body.request_id, &ask.body.client_address)?;
-    let token = ask.token()?;
-    let line = edge.router().line(&ask)?;
+    let (key, _) = edge.begin_write(&call, &call.body.request_id, &call.body.client_address)?;
+    let token = call.token()?;
+    let line = edge.router().line(&call)?;
     let command = Command::End {
         token,
-        which: Which::This,
+        which: LogoutScope::This,
     };
-    edge.propose(&ask, &line, Some(key), domain::Command::Token(command))
+    edge.propose(&call, &line, Some(key), domain::Command::Token(command))
         .await?;
     Ok(auth::LogoutResponse {})
 }
@@ -230,24 +230,24 @@ fn own_token(state: &State, token: &Token, current: bool) -> auth::OwnToken {
 
 async fn own_tokens(
     edge: &Edge,
-    ask: RpcCall<auth::ListOwnTokensRequest>,
+    call: RpcCall<auth::ListOwnTokensRequest>,
 ) -> Result<auth::ListOwnTokensResponse, Refusal> {
-    let size = convert::page_size(ask.body.page_size, PAGE_DEFAULT, PAGE_MAX)?;
-    let shown = ask.token()?;
-    let (_, state) = edge.router().read_latest(&ask).await?;
+    let size = convert::page_size(call.body.page_size, PAGE_DEFAULT, PAGE_MAX)?;
+    let current_id = call.token()?;
+    let (_, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
-    let current = ask.live_token(&state, now)?;
-    let after = match ask.body.page_token.as_str() {
+    let current = call.live_token(&state, now)?;
+    let after = match call.body.page_token.as_str() {
         "" => None,
         text => Some(convert::read_digest(text, "page_token")?),
     };
-    let mut tokens: Vec<&Token> = state.tokens().of(&current.account, now).collect();
+    let mut tokens: Vec<&Token> = state.tokens().for_account(&current.account, now).collect();
     tokens.sort_by_key(|token| token.id);
     let mut page: Vec<auth::OwnToken> = tokens
         .into_iter()
         .filter(|token| after.is_none_or(|after| token.id > after))
         .take(size.saturating_add(1))
-        .map(|token| own_token(&state, token, token.id == shown))
+        .map(|token| own_token(&state, token, token.id == current_id))
         .collect();
     let more = page.len() > size;
     page.truncate(size);
@@ -256,7 +256,7 @@ async fn own_tokens(
         .filter(|_| more)
         .map(|last| last.token_id.clone());
     let read = ReadRecord::new("own".to_owned(), page.len()).about(Some(current.account.clone()));
-    edge.reads().record(&ask, &state, read)?;
+    edge.reads().record(&call, &state, read)?;
     Ok(auth::ListOwnTokensResponse {
         tokens: page,
         next_page_token: next.unwrap_or_default(),
@@ -265,26 +265,26 @@ async fn own_tokens(
 
 async fn end_own_tokens(
     edge: &Edge,
-    ask: RpcCall<auth::EndOwnTokensRequest>,
+    call: RpcCall<auth::EndOwnTokensRequest>,
 ) -> Result<auth::EndOwnTokensResponse, Refusal> {
-    let (key, _) = edge.begin_write(&ask, &ask.body.request_id, &ask.body.client_address)?;
-    let token = ask.token()?;
-    let which = match ask.body.token_id.as_str() {
-        "" => Which::All,
+    let (key, _) = edge.begin_write(&call, &call.body.request_id, &call.body.client_address)?;
+    let token = call.token()?;
+    let which = match call.body.token_id.as_str() {
+        "" => LogoutScope::All,
         text => {
             let id = convert::read_digest(text, "token_id");
-            Which::One(id.map_err(|_| {
+            LogoutScope::One(id.map_err(|_| {
                 Refusal::malformed(Field::Other("token_id"), "an id returned by ListOwnTokens")
             })?)
         }
     };
-    let line = edge.router().line(&ask)?;
+    let line = edge.router().line(&call)?;
     let command = Command::End { token, which };
-    let settled = edge
-        .propose(&ask, &line, Some(key), domain::Command::Token(command))
+    let applied = edge
+        .propose(&call, &line, Some(key), domain::Command::Token(command))
         .await?;
-    let Answer::TokensEnded { count } = settled.answer else {
-        return Err(edge::unexpected(&settled.answer));
+    let Answer::TokensEnded { count } = applied.answer else {
+        return Err(edge::unexpected(&applied.answer));
     };
     Ok(auth::EndOwnTokensResponse { ended_count: count })
 }

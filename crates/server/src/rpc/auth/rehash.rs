@@ -4,7 +4,7 @@
 //! (S23). After a failure the next login tries again.
 
 use consensus::{Line, Proposal};
-use credential::keys::associated::Associated;
+use credential::keys::associated::AssociatedData;
 use credential::password::Verifier;
 use domain::Actor;
 use domain::apply::outcome;
@@ -24,17 +24,17 @@ pub(super) struct VerifiedPassword {
 }
 
 /// Spawns a task that proposes the new verifier when it arrives, if one does.
-pub(super) fn later(
+pub(super) fn spawn(
     edge: &Edge,
     line: &Line,
     actor: Actor,
-    judged: VerifiedPassword,
-    anew: oneshot::Receiver<Verifier>,
+    verified: VerifiedPassword,
+    rehashed: oneshot::Receiver<Verifier>,
 ) {
     let (edge, line) = (edge.clone(), line.clone());
     tokio::spawn(async move {
-        let Ok(verifier) = anew.await else { return };
-        if let Err(why) = propose(&edge, &line, actor, judged, &verifier).await {
+        let Ok(verifier) = rehashed.await else { return };
+        if let Err(why) = propose(&edge, &line, actor, verified, &verifier).await {
             tracing::info!(
                 why,
                 "cannot store a rehashed password; the next login will retry"
@@ -47,21 +47,21 @@ async fn propose(
     edge: &Edge,
     line: &Line,
     actor: Actor,
-    judged: VerifiedPassword,
+    verified: VerifiedPassword,
     verifier: &Verifier,
 ) -> Result<(), String> {
     let VerifiedPassword {
         account,
         method,
         verdict,
-    } = judged;
-    let associated = Associated::verifier(&account, method);
-    let sealed = factor::encrypt(edge, verifier.as_bytes(), &associated);
+    } = verified;
+    let associated = AssociatedData::verifier(&account, method);
+    let encrypted = factor::encrypt(edge, verifier.as_bytes(), &associated);
     let command = Command::Rehash {
         account,
         method,
         verdict,
-        verifier: sealed.map_err(|error| error.to_string())?,
+        verifier: encrypted.map_err(|error| error.to_string())?,
     };
     let proposal = Proposal {
         actor,

@@ -7,9 +7,9 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use consensus::storage::image;
-use credential::evidence::backup::{PIECE_BYTES_MAX, Sealer};
+use credential::evidence::backup::{BackupWriter, PIECE_BYTES_MAX};
 use domain::State;
-use domain::topology::backup::{Backup, BackupId, Taken};
+use domain::topology::backup::{Backup, BackupId, BackupOrigin};
 use domain::topology::cluster;
 use futures::{Stream, StreamExt, stream};
 use proto::operator::v1 as operator;
@@ -25,55 +25,59 @@ use crate::identity::Caller;
 use crate::rpc::service;
 
 /// Maximum number of chunks buffered for the client.
-const PIECES_WAITING_MAX: usize = 4;
+const CHUNKS_BUFFERED_MAX: usize = 4;
 /// Maximum number of backups that a node streams concurrently. Further calls wait.
-const AT_ONCE: usize = 2;
+const CONCURRENT_MAX: usize = 2;
 /// The backup is aborted if the client does not accept a chunk within this time.
-const STALLED: Duration = Duration::from_secs(60);
+const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 
-static STREAMED: Semaphore = Semaphore::const_new(AT_ONCE);
+static BACKUP_PERMITS: Semaphore = Semaphore::const_new(CONCURRENT_MAX);
 
-type Parts = Pin<Box<dyn Stream<Item = Result<operator::TakeBackupResponse, Status>> + Send>>;
+type BackupStream =
+    Pin<Box<dyn Stream<Item = Result<operator::TakeBackupResponse, Status>> + Send>>;
 
 service! {
     impl BackupService;
-    type TakeBackupStream = Parts;
+    type TakeBackupStream = BackupStream;
     fn take_backup(operator::TakeBackupRequest) -> Self::TakeBackupStream = take;
 }
 
-async fn take(edge: &Edge, ask: RpcCall<operator::TakeBackupRequest>) -> Result<Parts, Refusal> {
-    let key = ask.key(&ask.body.request_id, edge.keyring())?;
-    let validity = WriteMode::from_flag(ask.body.validate_only);
-    let reason = ask.reason(&ask.body.reason)?;
-    let by = match &ask.caller {
+async fn take(
+    edge: &Edge,
+    call: RpcCall<operator::TakeBackupRequest>,
+) -> Result<BackupStream, Refusal> {
+    let key = call.key(&call.body.request_id, edge.keyring())?;
+    let write_mode = WriteMode::from_flag(call.body.validate_only);
+    let reason = call.reason(&call.body.reason)?;
+    let by = match &call.caller {
         Caller::Operator(id) => id.clone(),
         Caller::FrontEnd(..) | Caller::BackEnd(_) | Caller::Node(_) | Caller::Script(_) => {
             let why = "only operators can take backups".to_owned();
             return Err(Refusal::NotAllowed { why });
         }
     };
-    let (line, _) = edge.router().read_latest(&ask).await?;
-    let turn = STREAMED.acquire().await;
-    let turn = turn.map_err(|closed| Refusal::Internal(closed.to_string()))?;
-    let id = BackupId(edge.derived("backup", &key));
+    let (line, _) = edge.router().read_latest(&call).await?;
+    let permit = BACKUP_PERMITS.acquire().await;
+    let permit = permit.map_err(|closed| Refusal::Internal(closed.to_string()))?;
+    let id = BackupId(edge.derive_bytes("backup", &key));
     let command = domain::Command::Cluster(cluster::Command::BackUp { id, reason });
-    edge.propose_or_validate(&ask, &line, (Some(key), validity), command)
+    edge.propose_or_validate(&call, &line, (Some(key), write_mode), command)
         .await?;
-    if validity == WriteMode::ValidateOnly {
+    if write_mode == WriteMode::ValidateOnly {
         return Ok(stream::empty().boxed());
     }
     // This state includes the backup's own entry, and nothing that the secondary could still lose.
     let state = line.read_state().await?;
-    let taken = Taken {
+    let taken = BackupOrigin {
         id,
         at: edge.now(&state),
         node: edge.node().id(),
         by,
     };
-    let backup = Backup::of(&state, taken, edge.keyring().sealing_key());
+    let backup = Backup::from_state(&state, taken, edge.keyring().encryption_key_id());
     let backup =
         backup.ok_or_else(|| Refusal::Internal("the cluster is not initialised yet".to_owned()))?;
-    let (to, from) = mpsc::channel(PIECES_WAITING_MAX);
+    let (to, from) = mpsc::channel(CHUNKS_BUFFERED_MAX);
     let header = image::Header {
         format: image::FORMAT,
         kind: image::Kind::Backup,
@@ -90,7 +94,7 @@ async fn take(edge: &Edge, ask: RpcCall<operator::TakeBackupRequest>) -> Result<
             // Sending fails if the client has disconnected; ignore that.
             let _gone = failed.try_send(Err(Status::internal(error.to_string())));
         }
-        drop(turn);
+        drop(permit);
     });
     Ok(until_stopped(edge, from))
 }
@@ -104,34 +108,35 @@ fn write(
 ) -> io::Result<()> {
     let digests = backup.digests;
     let deployment = edge.parts().deployment.clone();
-    let (sealer, beginning) = Sealer::begin(edge.keyring(), backup, deployment, edge.entropy())?;
-    let mut pieces = Pieces {
-        sealer,
-        waiting: Vec::with_capacity(PIECE_BYTES_MAX),
+    let (encryptor, beginning) =
+        BackupWriter::begin(edge.keyring(), backup, deployment, edge.entropy())?;
+    let mut chunks = ChunkWriter {
+        encryptor,
+        buffer: Vec::with_capacity(PIECE_BYTES_MAX),
         to,
     };
-    pieces.send(beginning)?;
-    image::write_to(&mut pieces, header, state, digests)?;
-    pieces.flush()?;
-    let Pieces { sealer, to, .. } = pieces;
-    send(&to, sealer.end()?)
+    chunks.send(beginning)?;
+    image::write_to(&mut chunks, header, state, digests)?;
+    chunks.flush()?;
+    let ChunkWriter { encryptor, to, .. } = chunks;
+    send(&to, encryptor.end()?)
 }
 
 /// A writer that buffers bytes, and encrypts and sends them as chunks of the backup file.
-struct Pieces {
-    sealer: Sealer,
-    waiting: Vec<u8>,
+struct ChunkWriter {
+    encryptor: BackupWriter,
+    buffer: Vec<u8>,
     to: mpsc::Sender<Result<Vec<u8>, Status>>,
 }
 
-impl Pieces {
+impl ChunkWriter {
     fn send(&self, bytes: Vec<u8>) -> io::Result<()> {
         send(&self.to, bytes)
     }
 }
 
 fn send(to: &mpsc::Sender<Result<Vec<u8>, Status>>, bytes: Vec<u8>) -> io::Result<()> {
-    let sent = tokio::time::timeout(STALLED, to.send(Ok(bytes)));
+    let sent = tokio::time::timeout(SEND_TIMEOUT, to.send(Ok(bytes)));
     match Handle::current().block_on(sent) {
         Ok(Ok(())) => Ok(()),
         Ok(Err(_)) => Err(io::Error::other("the client disconnected")),
@@ -139,29 +144,29 @@ fn send(to: &mpsc::Sender<Result<Vec<u8>, Status>>, bytes: Vec<u8>) -> io::Resul
     }
 }
 
-impl Write for Pieces {
+impl Write for ChunkWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let room = PIECE_BYTES_MAX.saturating_sub(self.waiting.len());
+        let room = PIECE_BYTES_MAX.saturating_sub(self.buffer.len());
         let taken = bytes.get(..room).unwrap_or(bytes);
-        self.waiting.extend_from_slice(taken);
-        if self.waiting.len() >= PIECE_BYTES_MAX {
+        self.buffer.extend_from_slice(taken);
+        if self.buffer.len() >= PIECE_BYTES_MAX {
             self.flush()?;
         }
         Ok(taken.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        if self.waiting.is_empty() {
+        if self.buffer.is_empty() {
             return Ok(());
         }
-        let piece = self.sealer.piece(&self.waiting)?;
-        self.waiting.clear();
+        let piece = self.encryptor.piece(&self.buffer)?;
+        self.buffer.clear();
         self.send(piece)
     }
 }
 
 /// Streams the chunks. If the node stops, ends with an error, because a partial backup is unusable.
-fn until_stopped(edge: &Edge, from: mpsc::Receiver<Result<Vec<u8>, Status>>) -> Parts {
+fn until_stopped(edge: &Edge, from: mpsc::Receiver<Result<Vec<u8>, Status>>) -> BackupStream {
     let stopping = edge.parts().stopping.clone();
     let parts = stream::unfold(Some((from, stopping)), |open| async move {
         let (mut from, mut stopping) = open?;

@@ -1,6 +1,8 @@
 //! `CalendarService`: reads, validates and sets the timetable and holidays.
 
-use domain::schedule::calendar::{self, Calendar, SessionChange, Severity, Timetable, Which, Zone};
+use domain::schedule::calendar::{
+    self, Calendar, SessionChange, SessionsToMove, Severity, Timetable, Zone,
+};
 use domain::{State, UnixMs};
 use proto::operator::v1 as operator;
 use proto::operator::v1::calendar_service_server::CalendarService;
@@ -14,9 +16,9 @@ use crate::edge::{Edge, WriteMode};
 use crate::rpc::service;
 
 /// Sessions are listed up to this far in the future, in milliseconds.
-const SHOWN_MS: u64 = 35 * 24 * 3_600_000;
+const LIST_AHEAD_MS: u64 = 35 * 24 * 3_600_000;
 /// Sessions are listed up to this far in the past, in milliseconds.
-const SHOWN_BEFORE_MS: u64 = 7 * 24 * 3_600_000;
+const LIST_BACK_MS: u64 = 7 * 24 * 3_600_000;
 
 service! {
     impl CalendarService;
@@ -37,8 +39,8 @@ fn sessions(
     let main = edge.node().main();
     calendar
         .sessions_between(
-            now.minus(SHOWN_BEFORE_MS),
-            now.plus(SHOWN_MS),
+            now.minus(LIST_BACK_MS),
+            now.plus(LIST_AHEAD_MS),
             &primary.name,
         )
         .iter()
@@ -80,9 +82,9 @@ fn changes(
 
 async fn get(
     edge: &Edge,
-    ask: RpcCall<operator::GetCalendarRequest>,
+    call: RpcCall<operator::GetCalendarRequest>,
 ) -> Result<operator::GetCalendarResponse, Refusal> {
-    let state = edge.router().view_main(&ask).await.state;
+    let state = edge.router().view_main(&call).await.state;
     let now = edge.now(&state);
     let calendar = state.calendar();
     let day = calendar.business_day(state.header().business_day, now);
@@ -115,16 +117,17 @@ fn read(state: &State, text: &str) -> Result<Calendar, Vec<calendar::Problem>> {
 }
 
 /// Builds the calendar that the request describes. Parts that it omits keep their current values.
-fn asked(
+fn requested_calendar(
     state: &State,
-    asked: &operator::SetTimetableRequest,
+    request: &operator::SetTimetableRequest,
 ) -> Result<Calendar, Vec<calendar::Problem>> {
-    let stays = asked.holidays.is_some() || asked.centre_move.is_some() || asked.reopen;
-    let mut calendar = match asked.timetable_toml.as_str() {
-        "" if stays => Ok(state.calendar().clone()),
+    let keeps_timetable =
+        request.holidays.is_some() || request.centre_move.is_some() || request.reopen;
+    let mut calendar = match request.timetable_toml.as_str() {
+        "" if keeps_timetable => Ok(state.calendar().clone()),
         text => read(state, text),
     };
-    if let Some(text) = &asked.holidays {
+    if let Some(text) = &request.holidays {
         let zone = &calendar.as_ref().unwrap_or(state.calendar()).zone;
         let holidays = calendar::parse_holidays_in(text, zone);
         match (holidays, &mut calendar) {
@@ -148,10 +151,10 @@ fn asked(
 fn moved(
     state: &State,
     calendar: Calendar,
-    asked: Option<&operator::CentreMove>,
+    centre_move: Option<&operator::CentreMove>,
     now: UnixMs,
 ) -> Result<Calendar, Refusal> {
-    let Some(asked) = asked else {
+    let Some(centre_move) = centre_move else {
         return Ok(calendar);
     };
     let named = |text: &str| {
@@ -164,8 +167,8 @@ fn moved(
             clock: now,
         })
     };
-    let (from, to) = (named(&asked.from)?, named(&asked.to)?);
-    let (mut moved, _) = calendar.moved(&from, &to, now, Which::All);
+    let (from, to) = (named(&centre_move.from)?, named(&centre_move.to)?);
+    let (mut moved, _) = calendar.moved(&from, &to, now, SessionsToMove::All);
     // A session that is open at the primary stays there until it closes.
     let (open, primary) = (state.header().current.as_ref(), state.primary());
     for session in &mut moved.timetable {
@@ -176,8 +179,10 @@ fn moved(
     Ok(moved)
 }
 
-fn calendar_problems(of: &mut Result<Calendar, Vec<calendar::Problem>>) -> Vec<calendar::Problem> {
-    match of {
+fn calendar_problems(
+    result: &mut Result<Calendar, Vec<calendar::Problem>>,
+) -> Vec<calendar::Problem> {
+    match result {
         Ok(_) => Vec::new(),
         Err(problems) => std::mem::take(problems),
     }
@@ -185,25 +190,26 @@ fn calendar_problems(of: &mut Result<Calendar, Vec<calendar::Problem>>) -> Vec<c
 
 async fn set(
     edge: &Edge,
-    ask: RpcCall<operator::SetTimetableRequest>,
+    call: RpcCall<operator::SetTimetableRequest>,
 ) -> Result<operator::SetTimetableResponse, Refusal> {
-    let key = ask.key(&ask.body.request_id, edge.keyring())?;
-    let (line, state) = edge.router().read_latest(&ask).await?;
-    let calendar = asked(&state, &ask.body).map_err(|problems| Refusal::Problems {
-        reason: "BAD_TIMETABLE",
-        problems: problems
-            .into_iter()
-            .map(|problem| (problem.at, problem.what))
-            .collect(),
-    })?;
+    let key = call.key(&call.body.request_id, edge.keyring())?;
+    let (line, state) = edge.router().read_latest(&call).await?;
+    let calendar =
+        requested_calendar(&state, &call.body).map_err(|problems| Refusal::Problems {
+            reason: "BAD_TIMETABLE",
+            problems: problems
+                .into_iter()
+                .map(|problem| (problem.at, problem.what))
+                .collect(),
+        })?;
     let now = edge.now(&state);
-    let calendar = moved(&state, calendar, ask.body.centre_move.as_ref(), now)?;
+    let calendar = moved(&state, calendar, call.body.centre_move.as_ref(), now)?;
     let command = domain::Command::SetCalendar(Box::new(Calendar {
-        reopen: ask.body.reopen,
+        reopen: call.body.reopen,
         ..calendar.clone()
     }));
-    let validity = WriteMode::from_flag(ask.body.dry_run);
-    edge.propose_or_validate(&ask, &line, (Some(key), validity), command)
+    let write_mode = WriteMode::from_flag(call.body.dry_run);
+    edge.propose_or_validate(&call, &line, (Some(key), write_mode), command)
         .await?;
     Ok(operator::SetTimetableResponse {
         zone: calendar.zone.name().to_owned(),
@@ -215,23 +221,23 @@ async fn set(
 
 async fn lint(
     edge: &Edge,
-    ask: RpcCall<operator::LintCalendarRequest>,
+    call: RpcCall<operator::LintCalendarRequest>,
 ) -> Result<operator::LintCalendarResponse, Refusal> {
-    let state = edge.router().view_main(&ask).await.state;
+    let state = edge.router().view_main(&call).await.state;
     let now = edge.now(&state);
-    let calendar = match ask.body.timetable_toml.as_str() {
+    let calendar = match call.body.timetable_toml.as_str() {
         "" => Ok(state.calendar().clone()),
         text => read(&state, text),
     };
     let (mut changes_found, mut refusals) = (Vec::new(), Vec::new());
     if let Ok(calendar) = &calendar
-        && !ask.body.timetable_toml.is_empty()
+        && !call.body.timetable_toml.is_empty()
     {
         changes_found = changes(edge, calendar, &state, now);
         refusals = domain::schedule::calendar::calendar_refusals(&state, calendar, now);
     }
     let mut findings: Vec<operator::Finding> = match calendar {
-        Err(problems) => problems.iter().map(wrong).collect(),
+        Err(problems) => problems.iter().map(error_finding).collect(),
         Ok(calendar) => domain::schedule::calendar::lint_for_cluster(&state, &calendar, now)
             .into_iter()
             .map(|finding| operator::Finding {
@@ -255,7 +261,7 @@ async fn lint(
     })
 }
 
-fn wrong(problem: &calendar::Problem) -> operator::Finding {
+fn error_finding(problem: &calendar::Problem) -> operator::Finding {
     operator::Finding {
         verdict: operator::Verdict::Error.into(),
         text: problem.to_string(),

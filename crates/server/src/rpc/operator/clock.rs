@@ -9,7 +9,7 @@ use proto::operator::v1::clock_service_server::ClockService;
 
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
-use crate::edge::request::{REASON_BYTES_MAX, RpcCall, check_shown};
+use crate::edge::request::{REASON_BYTES_MAX, RpcCall, check_display_text};
 use crate::edge::{Edge, WriteMode};
 use crate::rpc::service;
 
@@ -26,7 +26,7 @@ service! {
 
 async fn clock(
     edge: &Edge,
-    _ask: RpcCall<operator::GetClockRequest>,
+    _call: RpcCall<operator::GetClockRequest>,
 ) -> Result<operator::GetClockResponse, Refusal> {
     Ok(operator::GetClockResponse {
         clock_time: Some(convert::time(edge.node().time())),
@@ -38,17 +38,17 @@ async fn clock(
 /// branch too, which would otherwise reject the jump.
 async fn advance(
     edge: &Edge,
-    ask: RpcCall<operator::AdvanceClockRequest>,
+    call: RpcCall<operator::AdvanceClockRequest>,
 ) -> Result<operator::AdvanceClockResponse, Refusal> {
-    let key = ask.key(&ask.body.request_id, edge.keyring())?;
+    let key = call.key(&call.body.request_id, edge.keyring())?;
     let malformed = || Refusal::malformed(Field::Required("clock_time"), "a time in the future");
-    let to = ask
+    let to = call
         .body
         .clock_time
         .as_ref()
         .and_then(convert::read_time)
         .ok_or_else(malformed)?;
-    let line = edge.router().line(&ask)?;
+    let line = edge.router().line(&call)?;
     let base = edge.node().base_time();
     let ahead = i64::try_from(to.since(base)).map_err(|_| malformed())?;
     let behind = i64::try_from(base.since(to)).map_err(|_| malformed())?;
@@ -64,9 +64,9 @@ async fn advance(
     if let Some(branch) = edge.node().branch()
         && !branch.state().header().ended
     {
-        edge.propose(&ask, &branch, None, command()).await?;
+        edge.propose(&call, &branch, None, command()).await?;
     }
-    edge.propose(&ask, &line, Some(key), command()).await?;
+    edge.propose(&call, &line, Some(key), command()).await?;
     Ok(operator::AdvanceClockResponse {
         clock_time: Some(convert::time(edge.node().time())),
     })
@@ -74,10 +74,10 @@ async fn advance(
 
 async fn repair(
     edge: &Edge,
-    ask: RpcCall<operator::RepairClockRequest>,
+    call: RpcCall<operator::RepairClockRequest>,
 ) -> Result<operator::RepairClockResponse, Refusal> {
-    check_shown("reason", &ask.body.reason)?;
-    if ask.body.reason.len() > REASON_BYTES_MAX {
+    check_display_text("reason", &call.body.reason)?;
+    if call.body.reason.len() > REASON_BYTES_MAX {
         let should_be = format!("at most {REASON_BYTES_MAX} bytes");
         return Err(Refusal::malformed(Field::Other("reason"), &should_be));
     }
@@ -85,14 +85,14 @@ async fn repair(
     let lines = edge.node().branch().into_iter().chain([edge.node().main()]);
     let mut repairs = Vec::new();
     for line in lines {
-        repairs.extend(repair_line(edge, &ask, &line).await?);
+        repairs.extend(repair_line(edge, &call, &line).await?);
     }
     Ok(operator::RepairClockResponse { repairs })
 }
 
 async fn repair_line(
     edge: &Edge,
-    ask: &RpcCall<operator::RepairClockRequest>,
+    call: &RpcCall<operator::RepairClockRequest>,
     line: &Line,
 ) -> Result<Option<operator::ClockRepair>, Refusal> {
     // A node whose own clock is behind must not set the line back.
@@ -109,10 +109,10 @@ async fn repair_line(
     let command = domain::Command::Cluster(Command::RepairClock(ClockRepair {
         to,
         wrong_from,
-        reason: ask.body.reason.clone(),
+        reason: call.body.reason.clone(),
     }));
-    let validity = WriteMode::from_flag(ask.body.dry_run);
-    edge.propose_or_validate(ask, line, (None, validity), command)
+    let write_mode = WriteMode::from_flag(call.body.dry_run);
+    edge.propose_or_validate(call, line, (None, write_mode), command)
         .await?;
     Ok(Some(operator::ClockRepair {
         line: match line.reference().line {
@@ -130,7 +130,7 @@ async fn first_time_after(edge: &Edge, line: &Line, now: UnixMs) -> Option<UnixM
     let (mut end, mut first) = (state.header().audit.sequence, state.header().clock);
     for _ in 0..PAGES_MAX {
         let start = end.saturating_sub(PAGE_ROWS as u64);
-        let start = start.max(line.began_with().sequence);
+        let start = start.max(line.initial_audit_head().sequence);
         let wanted = usize::try_from(end.checked_sub(start)?).ok()?;
         let rows = edge
             .node()

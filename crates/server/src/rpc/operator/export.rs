@@ -12,7 +12,7 @@ use tokio::io::AsyncReadExt;
 use tonic::Status;
 use uuid::Uuid;
 
-use super::cluster::running;
+use super::cluster::running_line;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
 use crate::edge::request::RpcCall;
@@ -22,19 +22,19 @@ const PART_BYTES: usize = 256 * 1024;
 /// The name prefix of export files in the data folder. No other file has it.
 const PREFIX: &str = "export-";
 
-type Exported = Pin<Box<dyn Stream<Item = Result<operator::ExportLogResponse, Status>> + Send>>;
+type ExportStream = Pin<Box<dyn Stream<Item = Result<operator::ExportLogResponse, Status>> + Send>>;
 
 /// Writes the log to a file, up to this node's last applied entry, and streams the file.
 pub(super) async fn log(
     edge: &Edge,
-    ask: RpcCall<operator::ExportLogRequest>,
-) -> Result<Exported, Refusal> {
-    let line = running(edge, &ask.body.line)?;
+    call: RpcCall<operator::ExportLogRequest>,
+) -> Result<ExportStream, Refusal> {
+    let line = running_line(edge, &call.body.line)?;
     // Dropping `watch` records the end of the export in the read log, even if it is incomplete.
     let watch =
         edge.reads()
-            .record_watch(&ask, &line.state(), format!("line={}", ask.body.line))?;
-    let file = unnamed(edge.node(), &line)
+            .record_watch(&call, &line.state(), format!("line={}", call.body.line))?;
+    let file = export_to_unlinked_file(edge.node(), &line)
         .await
         .map_err(|error| Refusal::Internal(format!("cannot export the log: {error}")))?;
     let parts = stream::unfold(Some((file, watch)), |export| async move {
@@ -55,7 +55,10 @@ pub(super) async fn log(
 }
 
 /// Exports the log to a file that is open but unlinked, so that it disappears when closed.
-async fn unnamed(node: &Node, line: &Line) -> Result<File, consensus::cluster::node::Error> {
+async fn export_to_unlinked_file(
+    node: &Node,
+    line: &Line,
+) -> Result<File, consensus::cluster::node::Error> {
     let (node, line) = (node.clone(), line.clone());
     // Use a separate task, so that the file is removed even if the caller disconnects.
     let written = tokio::spawn(async move {
@@ -138,7 +141,7 @@ mod tests {
             base: domain::State::unfounded(),
             dialer: Dialer::plaintext(),
             base_clock: Arc::new(WallClock),
-            judge: Arc::new(|_, _| Ok(())),
+            order_verifier: Arc::new(|_, _| Ok(())),
             mails_notices: false,
             versions: consensus::replication::transport::versions::Versions::default(),
         })
@@ -173,12 +176,12 @@ mod tests {
         runtime.block_on(async {
             let node = node(folder.path()).await;
             let line = node.main();
-            let mut first = Box::pin(unnamed(&node, &line));
+            let mut first = Box::pin(export_to_unlinked_file(&node, &line));
             assert!(futures::poll!(&mut first).is_pending());
             // Yield, so that the export task starts.
             tokio::task::yield_now().await;
             drop(first);
-            let mut file = unnamed(&node, &line).await.unwrap();
+            let mut file = export_to_unlinked_file(&node, &line).await.unwrap();
             let mut bytes = Vec::new();
             file.read_to_end(&mut bytes).await.unwrap();
             assert!(!bytes.is_empty());

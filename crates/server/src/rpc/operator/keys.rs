@@ -33,12 +33,12 @@ struct KeyHolders {
 }
 
 impl KeyHolders {
-    fn of(edge: &Edge, state: &State, key: &Key) -> Self {
+    fn collect(edge: &Edge, state: &State, key: &Key) -> Self {
         let (mut proved, mut missing, mut refuted) = (Vec::new(), Vec::new(), Vec::new());
         for node in state.key_holders() {
             let code = key.proofs.get(&node);
-            let fits = code.and_then(|code| fits(edge, key, node, code));
-            match (key.stage, code, fits) {
+            let proof_matches = code.and_then(|code| proof_matches(edge, key, node, code));
+            match (key.stage, code, proof_matches) {
                 // A node cannot start without a key that is or was in use.
                 (Stage::InUse | Stage::Old, _, _) => proved.push(node),
                 (_, Some(_), Some(false)) => {
@@ -58,18 +58,18 @@ impl KeyHolders {
 }
 
 /// Verifies a node's proof that it holds `key`. `None` if this node lacks the key.
-fn fits(edge: &Edge, key: &Key, node: NodeId, code: &Digest) -> Option<bool> {
+fn proof_matches(edge: &Edge, key: &Key, node: NodeId, code: &Digest) -> Option<bool> {
     let cluster = edge.node().cluster();
     let keyring = edge.keyring();
     let held = keyring.proof(cluster, key.id)?;
     if held != key.reference() {
         return None;
     }
-    keyring.node_proof_fits(cluster, key.id, node, code)
+    keyring.verify_node_proof(cluster, key.id, node, code)
 }
 
-fn shown(edge: &Edge, state: &State, key: &Key) -> operator::Key {
-    let of = KeyHolders::of(edge, state, key);
+fn to_message(edge: &Edge, state: &State, key: &Key) -> operator::Key {
+    let holders = KeyHolders::collect(edge, state, key);
     let ids = |nodes: Vec<NodeId>| nodes.into_iter().map(|node| node.0).collect();
     let cluster = edge.node().cluster();
     let purpose = match key.purpose {
@@ -82,21 +82,21 @@ fn shown(edge: &Edge, state: &State, key: &Key) -> operator::Key {
         Stage::Old => operator::KeyStage::Old,
         Stage::Retired => operator::KeyStage::Retired,
     };
-    let founded = |at: &UnixMs| *at != UnixMs(0);
+    let is_after_bootstrap = |at: &UnixMs| *at != UnixMs(0);
     operator::Key {
         key_id: key.id,
         purpose: purpose.into(),
         stage: stage.into(),
         announce_time: Some(convert::time(key.announced_at)),
         use_time: key.used_from.map(|from| {
-            let since = Some(from).filter(founded);
+            let since = Some(from).filter(is_after_bootstrap);
             convert::time(since.unwrap_or(key.announced_at))
         }),
         end_time: key.used_until.map(convert::time),
-        proved_node_ids: ids(of.proved),
-        missing_node_ids: ids(of.missing),
-        refuted_node_ids: ids(of.refuted),
-        sealed_count: state.values_sealed_by(key.id),
+        proved_node_ids: ids(holders.proved),
+        missing_node_ids: ids(holders.missing),
+        refuted_node_ids: ids(holders.refuted),
+        sealed_count: state.values_encrypted_by(key.id),
         checkpoint_key: key
             .public
             .map(|public| PublicKey(public.0).to_string())
@@ -107,9 +107,9 @@ fn shown(edge: &Edge, state: &State, key: &Key) -> operator::Key {
 
 async fn list(
     edge: &Edge,
-    ask: RpcCall<operator::ListKeysRequest>,
+    call: RpcCall<operator::ListKeysRequest>,
 ) -> Result<operator::ListKeysResponse, Refusal> {
-    let (_, state) = edge.router().read_latest(&ask).await?;
+    let (_, state) = edge.router().read_latest(&call).await?;
     let edge = edge.clone();
     // This scans every encrypted value, so it must not run on the async runtime.
     let counted = tokio::task::spawn_blocking(move || {
@@ -117,7 +117,10 @@ async fn list(
             .key_in_use(Purpose::Seal)
             .map_or(0, |key| state.to_reseal(key.id).count());
         operator::ListKeysResponse {
-            keys: state.keys().map(|key| shown(&edge, &state, key)).collect(),
+            keys: state
+                .keys()
+                .map(|key| to_message(&edge, &state, key))
+                .collect(),
             node_id: edge.node().id().0,
             file_problem: edge.keys().problem().unwrap_or_default(),
             waiting_count: waiting.try_into().unwrap_or(u64::MAX),
@@ -129,9 +132,9 @@ async fn list(
 }
 
 /// Returns the key from the latest local state, as a message.
-fn now_shown(edge: &Edge, key: u32) -> Option<operator::Key> {
+fn current_key_message(edge: &Edge, key: u32) -> Option<operator::Key> {
     let state = edge.node().main().state();
-    state.key(key).map(|key| shown(edge, &state, key))
+    state.key(key).map(|key| to_message(edge, &state, key))
 }
 
 fn rejected(edge: &Edge, state: &State, rejection: Rejection) -> Refusal {
@@ -143,11 +146,11 @@ fn rejected(edge: &Edge, state: &State, rejection: Rejection) -> Refusal {
 
 async fn announce(
     edge: &Edge,
-    ask: RpcCall<operator::AnnounceKeyRequest>,
+    call: RpcCall<operator::AnnounceKeyRequest>,
 ) -> Result<operator::AnnounceKeyResponse, Refusal> {
-    let id = ask.body.key_id;
-    let key = ask.key(&ask.body.request_id, edge.keyring())?;
-    let (line, state) = edge.router().read_latest(&ask).await?;
+    let id = call.body.key_id;
+    let key = call.key(&call.body.request_id, edge.keyring())?;
+    let (line, state) = edge.router().read_latest(&call).await?;
     let held = edge.keyring().proof(edge.node().cluster(), id);
     let held = held.ok_or_else(|| Refusal::NotFound {
         what: format!(
@@ -156,52 +159,59 @@ async fn announce(
             edge.node().id()
         ),
     })?;
-    if ask.body.dry_run {
+    if call.body.dry_run {
         return match state.key(id) {
             None => Ok(operator::AnnounceKeyResponse { key: None }),
             Some(_) => Err(rejected(edge, &state, Rejection::KeyIdUsed { key: id })),
         };
     }
     let command = domain::Command::Keys(Command::Announce { key: held });
-    edge.propose(&ask, &line, Some(key), command).await?;
+    edge.propose(&call, &line, Some(key), command).await?;
     Ok(operator::AnnounceKeyResponse {
-        key: now_shown(edge, id),
+        key: current_key_message(edge, id),
     })
 }
 
 async fn use_key(
     edge: &Edge,
-    ask: RpcCall<operator::UseKeyRequest>,
+    call: RpcCall<operator::UseKeyRequest>,
 ) -> Result<operator::UseKeyResponse, Refusal> {
-    let id = ask.body.key_id;
-    let request = ask.key(&ask.body.request_id, edge.keyring())?;
-    let (line, state) = edge.router().read_latest(&ask).await?;
-    let checked = match state.key(id) {
-        Some(key) if key.stage == Stage::Announced => checked(edge, &state, key)?,
+    let id = call.body.key_id;
+    let request = call.key(&call.body.request_id, edge.keyring())?;
+    let (line, state) = edge.router().read_latest(&call).await?;
+    let verified_proofs = match state.key(id) {
+        Some(key) if key.stage == Stage::Announced => verified_proofs(edge, &state, key)?,
         // The state machine reports any other error, and recognises a retry.
         Some(_) | None => BTreeMap::new(),
     };
-    if ask.body.dry_run {
+    if call.body.dry_run {
         return match state.key(id) {
             Some(key) => Ok(operator::UseKeyResponse {
-                key: Some(shown(edge, &state, key)),
+                key: Some(to_message(edge, &state, key)),
             }),
             None => Err(rejected(edge, &state, Rejection::NoSuchKey { key: id })),
         };
     }
-    let command = domain::Command::Keys(Command::Use { key: id, checked });
-    edge.propose(&ask, &line, Some(request), command).await?;
+    let command = domain::Command::Keys(Command::Use {
+        key: id,
+        checked: verified_proofs,
+    });
+    edge.propose(&call, &line, Some(request), command).await?;
     Ok(operator::UseKeyResponse {
-        key: now_shown(edge, id),
+        key: current_key_message(edge, id),
     })
 }
 
 /// Returns the nodes' proofs for `key`, or `KEY_NOT_PROVED` unless every node has a valid one.
-fn checked(edge: &Edge, state: &State, key: &Key) -> Result<BTreeMap<NodeId, Digest>, Refusal> {
+fn verified_proofs(
+    edge: &Edge,
+    state: &State,
+    key: &Key,
+) -> Result<BTreeMap<NodeId, Digest>, Refusal> {
     let here = edge.node().id();
-    let of = KeyHolders::of(edge, state, key);
+    let holders = KeyHolders::collect(edge, state, key);
     let held = edge.keyring().proof(edge.node().cluster(), key.id) == Some(key.reference());
-    let mut nodes = of.missing;
+    let mut nodes = holders.missing;
     // A node that lacks the key cannot verify the other nodes' proofs.
     if !held && !nodes.contains(&here) {
         nodes.push(here);
@@ -215,21 +225,21 @@ fn checked(edge: &Edge, state: &State, key: &Key) -> Result<BTreeMap<NodeId, Dig
 
 async fn retire(
     edge: &Edge,
-    ask: RpcCall<operator::RetireKeyRequest>,
+    call: RpcCall<operator::RetireKeyRequest>,
 ) -> Result<operator::RetireKeyResponse, Refusal> {
-    let id = ask.body.key_id;
-    let request = ask.key(&ask.body.request_id, edge.keyring())?;
-    let (line, state) = edge.router().read_latest(&ask).await?;
-    if ask.body.dry_run {
+    let id = call.body.key_id;
+    let request = call.key(&call.body.request_id, edge.keyring())?;
+    let (line, state) = edge.router().read_latest(&call).await?;
+    if call.body.dry_run {
         let may = domain::access::keys::may_retire_key(&state, id, edge.now(&state));
         may.map_err(|rejection| rejected(edge, &state, rejection))?;
         return Ok(operator::RetireKeyResponse {
-            key: now_shown(edge, id),
+            key: current_key_message(edge, id),
         });
     }
     let command = domain::Command::Keys(Command::Retire { key: id });
-    edge.propose(&ask, &line, Some(request), command).await?;
+    edge.propose(&call, &line, Some(request), command).await?;
     Ok(operator::RetireKeyResponse {
-        key: now_shown(edge, id),
+        key: current_key_message(edge, id),
     })
 }

@@ -1,6 +1,6 @@
 //! `NodeService`: lists and changes the nodes of each centre, and reinstates an old primary.
 
-use domain::topology::centre::nodes::{Change, Tail};
+use domain::topology::centre::nodes::{Change, DroppedTail};
 use domain::topology::centre::{Centres, Command};
 use domain::topology::cluster::Node;
 use domain::{Answer, CentreName, NodeId, audit};
@@ -28,27 +28,32 @@ service! {
         -> operator::AssessReinstatementResponse = assess;
 }
 
-fn place(of: &Centres, id: NodeId, centre: &CentreName, address: &str) -> operator::NodePlace {
+fn slot_message(
+    centres: &Centres,
+    id: NodeId,
+    centre: &CentreName,
+    address: &str,
+) -> operator::NodePlace {
     operator::NodePlace {
         node_id: id.0,
         centre: centre.to_string(),
         address: address.to_owned(),
-        next_node_id: of.next_at(id).0,
+        next_node_id: centres.next_id_in_slot(id).0,
     }
 }
 
 async fn list(
     edge: &Edge,
-    ask: RpcCall<operator::ListNodesRequest>,
+    call: RpcCall<operator::ListNodesRequest>,
 ) -> Result<operator::ListNodesResponse, Refusal> {
-    let (_, state) = edge.router().read_latest(&ask).await?;
+    let (_, state) = edge.router().read_latest(&call).await?;
     let centres = membership::centres(edge.node(), &state)?;
     let nodes = centres.all().flat_map(|centre| {
         let nodes = centre.nodes.iter();
-        nodes.map(|node| place(centres, node.id, &centre.name, &node.address))
+        nodes.map(|node| slot_message(centres, node.id, &centre.name, &node.address))
     });
     let retired = centres.retired.iter();
-    let retired = retired.map(|(id, was)| place(centres, *id, &was.centre, &was.address));
+    let retired = retired.map(|(id, was)| slot_message(centres, *id, &was.centre, &was.address));
     Ok(operator::ListNodesResponse {
         nodes: nodes.collect(),
         retired: retired.collect(),
@@ -76,13 +81,13 @@ fn read_change(change: &operator::NodesChange) -> Result<Change, Refusal> {
     })
 }
 
-fn read_tail(tail: &operator::DroppedTail) -> Result<Tail, Refusal> {
+fn read_tail(tail: &operator::DroppedTail) -> Result<DroppedTail, Refusal> {
     let entry = |log_id: Option<proto::line::v1::LogId>, field| {
         log_id
             .map(convert::read_log_id)
             .ok_or_else(|| Refusal::malformed(Field::Required(field), "a log id"))
     };
-    Ok(Tail {
+    Ok(DroppedTail {
         epoch: tail.epoch,
         node: NodeId(tail.node_id),
         read: tail.read_node_ids.iter().copied().map(NodeId).collect(),
@@ -97,7 +102,7 @@ fn read_tail(tail: &operator::DroppedTail) -> Result<Tail, Refusal> {
     })
 }
 
-fn tail_message(tail: &Tail) -> operator::DroppedTail {
+fn tail_message(tail: &DroppedTail) -> operator::DroppedTail {
     operator::DroppedTail {
         epoch: tail.epoch,
         node_id: tail.node.0,
@@ -113,24 +118,25 @@ fn tail_message(tail: &Tail) -> operator::DroppedTail {
 
 async fn change(
     edge: &Edge,
-    ask: RpcCall<operator::ChangeNodesRequest>,
+    call: RpcCall<operator::ChangeNodesRequest>,
 ) -> Result<operator::ChangeNodesResponse, Refusal> {
-    let body = &ask.body;
+    let body = &call.body;
     let unsigned = operator::ChangeNodesRequest {
         approval: None,
         ..body.clone()
     };
-    let key = ask.key_of(&body.request_id, &unsigned, edge.keyring())?;
-    let asked = body.change.as_ref();
-    let change =
-        read_change(asked.ok_or_else(|| Refusal::malformed(Field::Required("change"), "set"))?)?;
-    let reason = ask.reason(&body.reason)?;
-    let (line, state) = edge.router().read_latest(&ask).await?;
+    let key = call.key_of(&body.request_id, &unsigned, edge.keyring())?;
+    let requested = body.change.as_ref();
+    let change = read_change(
+        requested.ok_or_else(|| Refusal::malformed(Field::Required("change"), "set"))?,
+    )?;
+    let reason = call.reason(&body.reason)?;
+    let (line, state) = edge.router().read_latest(&call).await?;
     membership::check_quorum(edge.node(), &state, &change)?;
     membership::check_new_address(edge.node(), &state, &change).await?;
     if body.dry_run {
-        let judged = domain::topology::centre::may_change_nodes(&state, &change);
-        judged.map_err(|rejection| Refusal::Rejected {
+        let validated = domain::topology::centre::may_change_nodes(&state, &change);
+        validated.map_err(|rejection| Refusal::Rejected {
             rejection,
             clock: edge.now(&state),
         })?;
@@ -146,10 +152,10 @@ async fn change(
         change: Box::new(change),
         reason,
     });
-    let command = approvals::signed(edge, &ask, &state, body.approval.as_ref(), command)?;
-    let settled = edge.propose(&ask, &line, Some(key), command).await?;
-    let Answer::Approved { have, need } = settled.answer else {
-        return Err(edge::unexpected(&settled.answer));
+    let command = approvals::attach_approval(edge, &call, &state, body.approval.as_ref(), command)?;
+    let applied = edge.propose(&call, &line, Some(key), command).await?;
+    let Answer::Approved { have, need } = applied.answer else {
+        return Err(edge::unexpected(&applied.answer));
     };
     Ok(operator::ChangeNodesResponse {
         approval_count: have,
@@ -159,20 +165,26 @@ async fn change(
 
 async fn assess(
     edge: &Edge,
-    ask: RpcCall<operator::AssessReinstatementRequest>,
+    call: RpcCall<operator::AssessReinstatementRequest>,
 ) -> Result<operator::AssessReinstatementResponse, Refusal> {
-    let name = read_centre(&ask.body.centre)?;
-    let (_, state) = edge.router().read_latest(&ask).await?;
-    let dead = ask.body.dead_node_ids.iter().copied().map(NodeId).collect();
+    let name = read_centre(&call.body.centre)?;
+    let (_, state) = edge.router().read_latest(&call).await?;
+    let dead = call
+        .body
+        .dead_node_ids
+        .iter()
+        .copied()
+        .map(NodeId)
+        .collect();
     let plan = membership::assess_reinstatement(edge.node(), &state, &name, &dead, RECORDS_MAX);
     let plan = plan.await?;
     let (found, records) = (plan.found, plan.records);
     let centres = membership::centres(edge.node(), &state)?;
     let add = plan.add.iter();
-    let add = add.map(|node| place(centres, node.id, &name, &node.address));
+    let add = add.map(|node| slot_message(centres, node.id, &name, &node.address));
     let about = format!("reinstatement of {name}");
     edge.reads()
-        .record(&ask, &state, ReadRecord::new(about, records.len()))?;
+        .record(&call, &state, ReadRecord::new(about, records.len()))?;
     let next = records.last().map(|row| row.sequence.saturating_add(1));
     let next = next.filter(|next| *next < found.tail.head.sequence);
     Ok(operator::AssessReinstatementResponse {

@@ -8,7 +8,7 @@ use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
 use crate::edge::approvals::{self, approval_request};
-use crate::edge::request::{RpcCall, check_shown};
+use crate::edge::request::{RpcCall, check_display_text};
 use crate::rpc::service;
 
 service! {
@@ -23,9 +23,9 @@ fn text(policy: &Policy) -> Result<String, Refusal> {
 
 async fn get(
     edge: &Edge,
-    ask: RpcCall<operator::GetPolicyRequest>,
+    call: RpcCall<operator::GetPolicyRequest>,
 ) -> Result<operator::GetPolicyResponse, Refusal> {
-    let state = edge.router().view_main(&ask).await.state;
+    let state = edge.router().view_main(&call).await.state;
     let policy_toml = text(state.policy())?;
     Ok(operator::GetPolicyResponse {
         etag: state.policy().digest().to_string(),
@@ -35,10 +35,10 @@ async fn get(
 
 async fn set(
     edge: &Edge,
-    ask: RpcCall<operator::SetPolicyRequest>,
+    call: RpcCall<operator::SetPolicyRequest>,
 ) -> Result<operator::SetPolicyResponse, Refusal> {
-    let body = &ask.body;
-    let call = approval_request!(edge, ask, body.dry_run)?;
+    let body = &call.body;
+    let approval_request = approval_request!(edge, call, body.dry_run)?;
     let seen = convert::read_etag(&body.etag)?;
     let problems = |problems: Vec<String>| Refusal::Problems {
         reason: "BAD_POLICY",
@@ -48,21 +48,21 @@ async fn set(
             .collect(),
     };
     let policy: Policy =
-        toml::from_str(&body.policy_toml).map_err(|wrong| problems(vec![wrong.to_string()]))?;
-    let wrong = policy.institution().problems();
-    if !wrong.is_empty() {
-        return Err(problems(wrong));
+        toml::from_str(&body.policy_toml).map_err(|invalid| problems(vec![invalid.to_string()]))?;
+    let invalid = policy.institution().problems();
+    if !invalid.is_empty() {
+        return Err(problems(invalid));
     }
-    let wrong = policy.problems();
-    if !wrong.is_empty() {
-        return Err(problems(wrong.into_iter().map(str::to_owned).collect()));
+    let invalid = policy.problems();
+    if !invalid.is_empty() {
+        return Err(problems(invalid.into_iter().map(str::to_owned).collect()));
     }
-    check_shown("support_contact", &policy.support_contact)?;
-    check_shown("support_contact_zh_hant", &policy.support_contact_zh_hant)?;
+    check_display_text("support_contact", &policy.support_contact)?;
+    check_display_text("support_contact_zh_hant", &policy.support_contact_zh_hant)?;
     let policy_toml = text(&policy)?;
     // The state machine compares the etag, after it has ruled out a retry of a committed request.
     let command = domain::Command::SetPolicy { policy, seen };
-    let (have, need) = approvals::approve(edge, &ask, call, command).await?;
+    let (have, need) = approvals::approve(edge, &call, approval_request, command).await?;
     Ok(operator::SetPolicyResponse {
         policy_toml,
         approval_count: have,

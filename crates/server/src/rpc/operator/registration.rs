@@ -2,7 +2,9 @@
 
 use domain::access::approval;
 use domain::access::approval::Act;
-use domain::access::registration::{Command, Holder, Registering, Registration, deletion_of};
+use domain::access::registration::{
+    CallerId, Command, Registration, RegistrationTerms, deletion_of,
+};
 use domain::auth::portal::Portal;
 use domain::primitives::id::{BackEndId, FrontEndId, OperatorId, ScriptId};
 use domain::topology::cluster::KeyPin;
@@ -40,22 +42,22 @@ service! {
 /// Approves a registration. Returns the approvals given and the number needed.
 async fn register<B>(
     edge: &Edge,
-    ask: &RpcCall<B>,
-    call: ApprovalRequest<'_>,
+    call: &RpcCall<B>,
+    approval_request: ApprovalRequest<'_>,
     [key, reason]: [&str; 2],
-    (holder, portals): (Holder, Vec<Portal>),
+    (holder, portals): (CallerId, Vec<Portal>),
 ) -> Result<(u32, u32), Refusal> {
-    let registering = Registering {
+    let registering = RegistrationTerms {
         holder,
         key: KeyPin(convert::read_digest(key, "key")?.0),
         portals,
     };
-    let reason = ask.reason(reason)?;
+    let reason = call.reason(reason)?;
     let command = domain::Command::Registration(Command::Register {
         registering,
         reason,
     });
-    approvals::approve(edge, ask, call, command).await
+    approvals::approve(edge, call, approval_request, command).await
 }
 
 fn read_id<T: std::str::FromStr>(text: &str, field: &'static str) -> Result<T, Refusal>
@@ -63,18 +65,19 @@ where
     T::Err: std::fmt::Display,
 {
     text.parse()
-        .map_err(|wrong: T::Err| Refusal::malformed(Field::Other(field), &wrong.to_string()))
+        .map_err(|error: T::Err| Refusal::malformed(Field::Other(field), &error.to_string()))
 }
 
 async fn register_operator(
     edge: &Edge,
-    ask: RpcCall<operator::RegisterOperatorRequest>,
+    call: RpcCall<operator::RegisterOperatorRequest>,
 ) -> Result<operator::RegisterOperatorResponse, Refusal> {
-    let id: OperatorId = read_id(&ask.body.operator, "operator")?;
-    let who = (Holder::Operator(id), Vec::new());
-    let call = approval_request!(edge, ask)?;
-    let fields = [&*ask.body.key, &ask.body.reason];
-    let (approval_count, needed_count) = register(edge, &ask, call, fields, who).await?;
+    let id: OperatorId = read_id(&call.body.operator, "operator")?;
+    let who = (CallerId::Operator(id), Vec::new());
+    let approval_request = approval_request!(edge, call)?;
+    let fields = [&*call.body.key, &call.body.reason];
+    let (approval_count, needed_count) =
+        register(edge, &call, approval_request, fields, who).await?;
     Ok(operator::RegisterOperatorResponse {
         approval_count,
         needed_count,
@@ -83,19 +86,20 @@ async fn register_operator(
 
 async fn register_front_end(
     edge: &Edge,
-    ask: RpcCall<operator::RegisterFrontEndRequest>,
+    call: RpcCall<operator::RegisterFrontEndRequest>,
 ) -> Result<operator::RegisterFrontEndResponse, Refusal> {
-    let id: FrontEndId = read_id(&ask.body.front_end, "front_end")?;
-    let portals = ask.body.portals.iter();
+    let id: FrontEndId = read_id(&call.body.front_end, "front_end")?;
+    let portals = call.body.portals.iter();
     let mut portals: Vec<Portal> = portals
         .map(|portal| convert::required_portal(*portal))
         .collect::<Result<_, Refusal>>()?;
     portals.sort_unstable();
     portals.dedup();
-    let who = (Holder::FrontEnd(id), portals);
-    let call = approval_request!(edge, ask)?;
-    let fields = [&*ask.body.key, &ask.body.reason];
-    let (approval_count, needed_count) = register(edge, &ask, call, fields, who).await?;
+    let who = (CallerId::FrontEnd(id), portals);
+    let approval_request = approval_request!(edge, call)?;
+    let fields = [&*call.body.key, &call.body.reason];
+    let (approval_count, needed_count) =
+        register(edge, &call, approval_request, fields, who).await?;
     Ok(operator::RegisterFrontEndResponse {
         approval_count,
         needed_count,
@@ -104,13 +108,14 @@ async fn register_front_end(
 
 async fn register_back_end(
     edge: &Edge,
-    ask: RpcCall<operator::RegisterBackEndRequest>,
+    call: RpcCall<operator::RegisterBackEndRequest>,
 ) -> Result<operator::RegisterBackEndResponse, Refusal> {
-    let id: BackEndId = read_id(&ask.body.back_end, "back_end")?;
-    let who = (Holder::BackEnd(id), Vec::new());
-    let call = approval_request!(edge, ask)?;
-    let fields = [&*ask.body.key, &ask.body.reason];
-    let (approval_count, needed_count) = register(edge, &ask, call, fields, who).await?;
+    let id: BackEndId = read_id(&call.body.back_end, "back_end")?;
+    let who = (CallerId::BackEnd(id), Vec::new());
+    let approval_request = approval_request!(edge, call)?;
+    let fields = [&*call.body.key, &call.body.reason];
+    let (approval_count, needed_count) =
+        register(edge, &call, approval_request, fields, who).await?;
     Ok(operator::RegisterBackEndResponse {
         approval_count,
         needed_count,
@@ -119,13 +124,14 @@ async fn register_back_end(
 
 async fn register_script(
     edge: &Edge,
-    ask: RpcCall<operator::RegisterScriptRequest>,
+    call: RpcCall<operator::RegisterScriptRequest>,
 ) -> Result<operator::RegisterScriptResponse, Refusal> {
-    let id: ScriptId = read_id(&ask.body.script, "script")?;
-    let who = (Holder::Script(id), Vec::new());
-    let call = approval_request!(edge, ask)?;
-    let fields = [&*ask.body.key, &ask.body.reason];
-    let (approval_count, needed_count) = register(edge, &ask, call, fields, who).await?;
+    let id: ScriptId = read_id(&call.body.script, "script")?;
+    let who = (CallerId::Script(id), Vec::new());
+    let approval_request = approval_request!(edge, call)?;
+    let fields = [&*call.body.key, &call.body.reason];
+    let (approval_count, needed_count) =
+        register(edge, &call, approval_request, fields, who).await?;
     Ok(operator::RegisterScriptResponse {
         approval_count,
         needed_count,
@@ -133,7 +139,7 @@ async fn register_script(
 }
 
 /// Parses a caller's name in the form `{role}/{id}`.
-fn read_holder(text: &str) -> Result<Holder, Refusal> {
+fn read_holder(text: &str) -> Result<CallerId, Refusal> {
     text.parse().map_err(|_| {
         let should_be = "operator/{id}, front-end/{id}, back-end/{id} or script/{id}";
         Refusal::malformed(Field::Other("caller"), should_be)
@@ -142,20 +148,20 @@ fn read_holder(text: &str) -> Result<Holder, Refusal> {
 
 async fn retire(
     edge: &Edge,
-    ask: RpcCall<operator::RetireCallerRequest>,
+    call: RpcCall<operator::RetireCallerRequest>,
 ) -> Result<operator::RetireCallerResponse, Refusal> {
-    let body = &ask.body;
-    let key = ask.key(&body.request_id, edge.keyring())?;
+    let body = &call.body;
+    let key = call.key(&body.request_id, edge.keyring())?;
     let holder = read_holder(&body.caller)?;
-    let reason = ask.reason(&body.reason)?;
-    let line = edge.router().line(&ask)?;
+    let reason = call.reason(&body.reason)?;
+    let line = edge.router().line(&call)?;
     let command = domain::Command::Registration(Command::Retire { holder, reason });
     let request = (Some(key), WriteMode::from_flag(body.validate_only));
-    let settled = edge
-        .propose_or_validate(&ask, &line, request, command)
+    let applied = edge
+        .propose_or_validate(&call, &line, request, command)
         .await?;
-    let Answer::TokensEnded { count } = settled.answer else {
-        return Err(edge::unexpected(&settled.answer));
+    let Answer::TokensEnded { count } = applied.answer else {
+        return Err(edge::unexpected(&applied.answer));
     };
     Ok(operator::RetireCallerResponse {
         ended_token_count: count,
@@ -165,15 +171,16 @@ async fn retire(
 /// Approves the deletion of a retired caller, whose id can then never be reused.
 async fn delete(
     edge: &Edge,
-    ask: RpcCall<operator::DeleteCallerRequest>,
+    call: RpcCall<operator::DeleteCallerRequest>,
 ) -> Result<operator::DeleteCallerResponse, Refusal> {
-    let body = &ask.body;
-    let call = approval_request!(edge, ask)?;
+    let body = &call.body;
+    let approval_request = approval_request!(edge, call)?;
     let command = domain::Command::Registration(Command::Delete {
         holder: read_holder(&body.caller)?,
-        reason: ask.reason(&body.reason)?,
+        reason: call.reason(&body.reason)?,
     });
-    let (approval_count, needed_count) = approvals::approve(edge, &ask, call, command).await?;
+    let (approval_count, needed_count) =
+        approvals::approve(edge, &call, approval_request, command).await?;
     Ok(operator::DeleteCallerResponse {
         approval_count,
         needed_count,
@@ -182,31 +189,33 @@ async fn delete(
 
 async fn get(
     edge: &Edge,
-    ask: RpcCall<operator::GetRegistrationRequest>,
+    call: RpcCall<operator::GetRegistrationRequest>,
 ) -> Result<operator::GetRegistrationResponse, Refusal> {
-    let holder = read_holder(&ask.body.caller)?;
-    let (_, state) = edge.router().read_latest(&ask).await?;
+    let holder = read_holder(&call.body.caller)?;
+    let (_, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
-    let known = state.registrations().find(|known| known.holder == holder);
-    let known = known.ok_or(Refusal::Rejected {
+    let stored = state.registrations().find(|stored| stored.holder == holder);
+    let stored = stored.ok_or(Refusal::Rejected {
         rejection: Rejection::NoSuchCaller,
         clock: now,
     })?;
-    let mut registration = shown(known);
-    if known.deleted.is_none() {
+    let mut registration = to_message(stored);
+    if stored.deleted.is_none() {
         let about = deletion_of(&holder);
         let waiting = state.pending(now).find(|waiting| waiting.about == about);
-        registration.delete_approvers = waiting.map(|of| names(&of.by)).unwrap_or_default();
+        registration.delete_approvers = waiting
+            .map(|pending| names(&pending.by))
+            .unwrap_or_default();
     }
     edge.reads()
-        .record(&ask, &state, ReadRecord::new(holder.to_string(), 1))?;
+        .record(&call, &state, ReadRecord::new(holder.to_string(), 1))?;
     Ok(operator::GetRegistrationResponse {
         registration: Some(registration),
         needed_count: state.policy().approvals,
     })
 }
 
-fn names(by: &approval::By) -> Vec<String> {
+fn names(by: &approval::ApprovalMap) -> Vec<String> {
     by.keys().map(ToString::to_string).collect()
 }
 
@@ -217,15 +226,15 @@ fn portals(of: &[Portal]) -> Vec<i32> {
         .collect()
 }
 
-fn shown(of: &Registration) -> operator::Registration {
-    let retired = of.retired.as_ref();
-    let deleted = of.deleted.as_ref();
+fn to_message(registration: &Registration) -> operator::Registration {
+    let retired = registration.retired.as_ref();
+    let deleted = registration.deleted.as_ref();
     operator::Registration {
-        caller: of.holder.to_string(),
-        key: of.key.to_string(),
-        portals: portals(&of.portals),
-        register_time: Some(convert::time(of.since)),
-        approvers: names(&of.approvals),
+        caller: registration.holder.to_string(),
+        key: registration.key.to_string(),
+        portals: portals(&registration.portals),
+        register_time: Some(convert::time(registration.since)),
+        approvers: names(&registration.approvals),
         retire_time: retired.map(|retired| convert::time(retired.at)),
         retired_by: retired
             .map(|retired| retired.by.to_string())
@@ -247,13 +256,15 @@ fn waiting(edge: &Edge, state: &State, wanted: &RegistrationFilter) -> Vec<opera
     let pending = state.pending(edge.now(state));
     pending
         .filter_map(|pending| match &pending.act {
-            Act::Register(asked) if wanted.is(&asked.holder) => Some(operator::Registration {
-                caller: asked.holder.to_string(),
-                key: asked.key.to_string(),
-                portals: portals(&asked.portals),
-                approvers: names(&pending.by),
-                ..operator::Registration::default()
-            }),
+            Act::Register(requested) if wanted.matches_role(&requested.holder) => {
+                Some(operator::Registration {
+                    caller: requested.holder.to_string(),
+                    key: requested.key.to_string(),
+                    portals: portals(&requested.portals),
+                    approvers: names(&pending.by),
+                    ..operator::Registration::default()
+                })
+            }
             Act::Register(_)
             | Act::Session(..)
             | Act::Migration(_)
@@ -271,12 +282,12 @@ fn waiting(edge: &Edge, state: &State, wanted: &RegistrationFilter) -> Vec<opera
 }
 
 /// The role prefix in a caller's name.
-fn role(of: &Holder) -> &'static str {
-    match of {
-        Holder::Operator(_) => "operator",
-        Holder::FrontEnd(_) => "front-end",
-        Holder::BackEnd(_) => "back-end",
-        Holder::Script(_) => "script",
+fn role(holder: &CallerId) -> &'static str {
+    match holder {
+        CallerId::Operator(_) => "operator",
+        CallerId::FrontEnd(_) => "front-end",
+        CallerId::BackEnd(_) => "back-end",
+        CallerId::Script(_) => "script",
     }
 }
 
@@ -286,29 +297,29 @@ struct RegistrationFilter {
 }
 
 impl RegistrationFilter {
-    fn read(asked: &operator::ListRegistrationsRequest) -> Result<Self, Refusal> {
+    fn read(requested: &operator::ListRegistrationsRequest) -> Result<Self, Refusal> {
         let roles = ["operator", "front-end", "back-end", "script"];
-        let role = roles.into_iter().find(|role| *role == asked.role);
-        if role.is_none() && !asked.role.is_empty() {
+        let role = roles.into_iter().find(|role| *role == requested.role);
+        if role.is_none() && !requested.role.is_empty() {
             let should_be = roles.join(", ");
             return Err(Refusal::malformed(Field::Other("role"), &should_be));
         }
         Ok(Self {
             role,
-            omit_retired: asked.omit_retired,
+            omit_retired: requested.omit_retired,
         })
     }
 
-    fn is(&self, holder: &Holder) -> bool {
+    fn matches_role(&self, holder: &CallerId) -> bool {
         self.role.is_none_or(|wanted| wanted == role(holder))
     }
 
-    fn fits(&self, known: &Registration) -> bool {
-        self.is(&known.holder) && !(self.omit_retired && known.retired.is_some())
+    fn matches(&self, stored: &Registration) -> bool {
+        self.matches_role(&stored.holder) && !(self.omit_retired && stored.retired.is_some())
     }
 
     /// Describes the filter for the read log.
-    fn said(&self) -> String {
+    fn description(&self) -> String {
         let role = self.role.unwrap_or("all");
         match self.omit_retired {
             true => format!("{role}, without retired ones"),
@@ -319,21 +330,24 @@ impl RegistrationFilter {
 
 async fn list(
     edge: &Edge,
-    ask: RpcCall<operator::ListRegistrationsRequest>,
+    call: RpcCall<operator::ListRegistrationsRequest>,
 ) -> Result<operator::ListRegistrationsResponse, Refusal> {
-    let size = paging::read_size(ask.body.page_size)?;
-    let after: Option<Holder> = paging::read_token(&ask.body.page_token)?;
-    let wanted = RegistrationFilter::read(&ask.body)?;
-    let state = edge.router().view_main(&ask).await.state;
+    let size = paging::read_size(call.body.page_size)?;
+    let after: Option<CallerId> = paging::read_token(&call.body.page_token)?;
+    let wanted = RegistrationFilter::read(&call.body)?;
+    let state = edge.router().view_main(&call).await.state;
     let matching = state
         .registrations()
-        .filter(|known| after.as_ref().is_none_or(|after| known.holder > *after))
-        .filter(|known| wanted.fits(known));
-    let (page, next_page_token) = paging::take(matching, size, |known| known.holder.to_string());
-    edge.reads()
-        .record(&ask, &state, ReadRecord::new(wanted.said(), page.len()))?;
+        .filter(|stored| after.as_ref().is_none_or(|after| stored.holder > *after))
+        .filter(|stored| wanted.matches(stored));
+    let (page, next_page_token) = paging::take(matching, size, |stored| stored.holder.to_string());
+    edge.reads().record(
+        &call,
+        &state,
+        ReadRecord::new(wanted.description(), page.len()),
+    )?;
     Ok(operator::ListRegistrationsResponse {
-        registrations: page.iter().map(|known| shown(known)).collect(),
+        registrations: page.iter().map(|stored| to_message(stored)).collect(),
         waiting: waiting(edge, &state, &wanted),
         needed_count: state.policy().approvals,
         next_page_token,

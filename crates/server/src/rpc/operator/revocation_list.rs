@@ -26,7 +26,7 @@ service! {
         -> operator::SetRevocationListOnBranchResponse = set_on_branch;
 }
 
-fn shown(edge: &Edge, list: &List, state: &State) -> operator::RevocationList {
+fn to_message(edge: &Edge, list: &List, state: &State) -> operator::RevocationList {
     let partition = list.partition.as_ref();
     operator::RevocationList {
         number: list.number,
@@ -44,9 +44,9 @@ fn shown(edge: &Edge, list: &List, state: &State) -> operator::RevocationList {
 
 async fn get(
     edge: &Edge,
-    ask: RpcCall<operator::GetRevocationListRequest>,
+    call: RpcCall<operator::GetRevocationListRequest>,
 ) -> Result<operator::GetRevocationListResponse, Refusal> {
-    let (_, state) = edge.router().read_latest(&ask).await?;
+    let (_, state) = edge.router().read_latest(&call).await?;
     let policy = state.policy();
     let all = state.revocations();
     let anchors = edge.parts().anchors.get();
@@ -54,7 +54,7 @@ async fn get(
     let without = anchors.filter(|anchor| state.revocation_list(&anchor.id).is_none());
     Ok(operator::GetRevocationListResponse {
         required: policy.revocation_list_required,
-        revocation_lists: all.map(|list| shown(edge, list, &state)).collect(),
+        revocation_lists: all.map(|list| to_message(edge, list, &state)).collect(),
         issuers_without: without.map(ToString::to_string).collect(),
         anchor_warnings: edge.parts().anchors.get().warnings(),
     })
@@ -67,9 +67,9 @@ async fn read(edge: &Edge, file: &[u8]) -> Result<List, Refusal> {
         tokio::task::spawn_blocking(move || credential::pki::revocation::read(&file, &anchors))
             .await
             .map_err(|error| Refusal::Internal(error.to_string()))?;
-    read.map_err(|wrong| Refusal::Problems {
+    read.map_err(|error| Refusal::Problems {
         reason: "BAD_REVOCATION_LIST",
-        problems: vec![("list".to_owned(), wrong.to_string())],
+        problems: vec![("list".to_owned(), error.to_string())],
     })
 }
 
@@ -77,40 +77,40 @@ async fn read(edge: &Edge, file: &[u8]) -> Result<List, Refusal> {
 struct SetListFields<'a> {
     request_id: &'a str,
     list: &'a [u8],
-    validity: WriteMode,
+    write_mode: WriteMode,
 }
 
 /// Stores the list on the call's line, if `check_line` accepts that line.
 async fn set_on<B: prost::Message>(
     edge: &Edge,
-    ask: &RpcCall<B>,
-    said: SetListFields<'_>,
-    is_right: impl Fn(&LineId) -> Result<(), Rejection>,
+    call: &RpcCall<B>,
+    fields: SetListFields<'_>,
+    check_line: impl Fn(&LineId) -> Result<(), Rejection>,
 ) -> Result<(operator::RevocationList, Carry), Refusal> {
-    let key = ask.key(said.request_id, edge.keyring())?;
-    let (line, state) = edge.router().read_latest(ask).await?;
-    is_right(&state.header().line).map_err(|rejection| Refusal::Rejected {
+    let key = call.key(fields.request_id, edge.keyring())?;
+    let (line, state) = edge.router().read_latest(call).await?;
+    check_line(&state.header().line).map_err(|rejection| Refusal::Rejected {
         rejection,
         clock: edge.now(&state),
     })?;
-    let list = read(edge, said.list).await?;
-    let answer = shown(edge, &list, &state);
+    let list = read(edge, fields.list).await?;
+    let response = to_message(edge, &list, &state);
     let command = domain::Command::SetRevocationList(Box::new(list));
-    edge.propose_or_validate(ask, &line, (Some(key), said.validity), command)
+    edge.propose_or_validate(call, &line, (Some(key), fields.write_mode), command)
         .await?;
-    Ok((answer, state.header().line.carry()))
+    Ok((response, state.header().line.carry()))
 }
 
 async fn set(
     edge: &Edge,
-    ask: RpcCall<operator::SetRevocationListRequest>,
+    call: RpcCall<operator::SetRevocationListRequest>,
 ) -> Result<operator::SetRevocationListResponse, Refusal> {
-    let said = SetListFields {
-        request_id: &ask.body.request_id,
-        list: &ask.body.list,
-        validity: WriteMode::from_flag(ask.body.dry_run),
+    let fields = SetListFields {
+        request_id: &call.body.request_id,
+        list: &call.body.list,
+        write_mode: WriteMode::from_flag(call.body.dry_run),
     };
-    let (list, _) = set_on(edge, &ask, said, |_| Ok(())).await?;
+    let (list, _) = set_on(edge, &call, fields, |_| Ok(())).await?;
     Ok(operator::SetRevocationListResponse {
         revocation_list: Some(list),
     })
@@ -118,18 +118,18 @@ async fn set(
 
 async fn set_on_branch(
     edge: &Edge,
-    ask: RpcCall<operator::SetRevocationListOnBranchRequest>,
+    call: RpcCall<operator::SetRevocationListOnBranchRequest>,
 ) -> Result<operator::SetRevocationListOnBranchResponse, Refusal> {
-    let said = SetListFields {
-        request_id: &ask.body.request_id,
-        list: &ask.body.list,
-        validity: WriteMode::from_flag(ask.body.dry_run),
+    let fields = SetListFields {
+        request_id: &call.body.request_id,
+        list: &call.body.list,
+        write_mode: WriteMode::from_flag(call.body.dry_run),
     };
     let on_branch = |line: &LineId| match line {
         LineId::Branch { .. } => Ok(()),
         LineId::Main => Err(Rejection::BranchOnly),
     };
-    let (list, carry) = set_on(edge, &ask, said, on_branch).await?;
+    let (list, carry) = set_on(edge, &call, fields, on_branch).await?;
     Ok(operator::SetRevocationListOnBranchResponse {
         revocation_list: Some(list),
         carry_forward: convert::carry(carry).into(),

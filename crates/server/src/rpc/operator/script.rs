@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use domain::access::approval;
 use domain::access::approval::Act;
-use domain::access::script::{Command, Deed, Grant, Terms};
+use domain::access::script::{Command, Grant, ScriptOperation, Terms};
 use domain::primitives::id::{ScriptId, SessionId};
 use domain::{State, UnixMs};
 use proto::operator::v1 as operator;
@@ -33,12 +33,12 @@ fn read_terms(terms: Option<&operator::GrantTerms>) -> Result<Terms, Refusal> {
         .acts
         .iter()
         .map(|act| match operator::ScriptAct::try_from(*act) {
-            Ok(operator::ScriptAct::Open) => Ok(Deed::Open),
-            Ok(operator::ScriptAct::Close) => Ok(Deed::Close),
-            Ok(operator::ScriptAct::RollOver) => Ok(Deed::RollOver),
-            Ok(operator::ScriptAct::OpenUnplanned) => Ok(Deed::OpenUnplanned),
-            Ok(operator::ScriptAct::SwitchOver) => Ok(Deed::SwitchOver),
-            Ok(operator::ScriptAct::Canary) => Ok(Deed::Canary),
+            Ok(operator::ScriptAct::Open) => Ok(ScriptOperation::Open),
+            Ok(operator::ScriptAct::Close) => Ok(ScriptOperation::Close),
+            Ok(operator::ScriptAct::RollOver) => Ok(ScriptOperation::RollOver),
+            Ok(operator::ScriptAct::OpenUnplanned) => Ok(ScriptOperation::OpenUnplanned),
+            Ok(operator::ScriptAct::SwitchOver) => Ok(ScriptOperation::SwitchOver),
+            Ok(operator::ScriptAct::Canary) => Ok(ScriptOperation::Canary),
             Ok(operator::ScriptAct::Unspecified) | Err(_) => {
                 Err(malformed("acts", "SCRIPT_ACT_OPEN, _CLOSE or _ROLL_OVER"))
             }
@@ -49,11 +49,11 @@ fn read_terms(terms: Option<&operator::GrantTerms>) -> Result<Terms, Refusal> {
     };
     Ok(Terms {
         script: ScriptId::parse(&terms.script)
-            .map_err(|wrong| malformed("script", &wrong.to_string()))?,
+            .map_err(|error| malformed("script", &error.to_string()))?,
         session: SessionId::parse(&terms.session)
-            .map_err(|wrong| malformed("session", &wrong.to_string()))?,
+            .map_err(|error| malformed("session", &error.to_string()))?,
         plan: convert::read_digest(&terms.plan_digest, "plan_digest")?,
-        deeds: deeds.collect::<Result<BTreeSet<Deed>, Refusal>>()?,
+        deeds: deeds.collect::<Result<BTreeSet<ScriptOperation>, Refusal>>()?,
         from: time(terms.start_time.as_ref(), "start_time")?,
         until: time(terms.end_time.as_ref(), "end_time")?,
         runs: terms.run_count,
@@ -62,15 +62,16 @@ fn read_terms(terms: Option<&operator::GrantTerms>) -> Result<Terms, Refusal> {
 
 async fn approve(
     edge: &Edge,
-    ask: RpcCall<operator::ApproveGrantRequest>,
+    call: RpcCall<operator::ApproveGrantRequest>,
 ) -> Result<operator::ApproveGrantResponse, Refusal> {
-    let body = &ask.body;
-    let call = approval_request!(edge, ask)?;
+    let body = &call.body;
+    let approval_request = approval_request!(edge, call)?;
     let terms = read_terms(body.terms.as_ref())?;
     let id = terms.id();
-    let reason = ask.reason(&body.reason)?;
+    let reason = call.reason(&body.reason)?;
     let command = domain::Command::Script(Command::Grant { terms, reason });
-    let (approval_count, needed_count) = approvals::approve(edge, &ask, call, command).await?;
+    let (approval_count, needed_count) =
+        approvals::approve(edge, &call, approval_request, command).await?;
     Ok(operator::ApproveGrantResponse {
         grant: id.to_string(),
         approval_count,
@@ -80,28 +81,28 @@ async fn approve(
 
 async fn withdraw(
     edge: &Edge,
-    ask: RpcCall<operator::WithdrawGrantRequest>,
+    call: RpcCall<operator::WithdrawGrantRequest>,
 ) -> Result<operator::WithdrawGrantResponse, Refusal> {
-    let body = &ask.body;
-    let key = ask.key(&body.request_id, edge.keyring())?;
+    let body = &call.body;
+    let key = call.key(&body.request_id, edge.keyring())?;
     let grant = convert::read_digest(&body.grant, "grant")?;
-    let reason = ask.reason(&body.reason)?;
-    let line = edge.router().line(&ask)?;
+    let reason = call.reason(&body.reason)?;
+    let line = edge.router().line(&call)?;
     let command = domain::Command::Script(Command::Withdraw { grant, reason });
     let request = (Some(key), WriteMode::from_flag(body.validate_only));
-    edge.propose_or_validate(&ask, &line, request, command)
+    edge.propose_or_validate(&call, &line, request, command)
         .await?;
     Ok(operator::WithdrawGrantResponse {})
 }
 
 fn terms(of: &Terms) -> operator::GrantTerms {
     let acts = of.deeds.iter().map(|deed| match deed {
-        Deed::Open => operator::ScriptAct::Open,
-        Deed::Close => operator::ScriptAct::Close,
-        Deed::RollOver => operator::ScriptAct::RollOver,
-        Deed::OpenUnplanned => operator::ScriptAct::OpenUnplanned,
-        Deed::SwitchOver => operator::ScriptAct::SwitchOver,
-        Deed::Canary => operator::ScriptAct::Canary,
+        ScriptOperation::Open => operator::ScriptAct::Open,
+        ScriptOperation::Close => operator::ScriptAct::Close,
+        ScriptOperation::RollOver => operator::ScriptAct::RollOver,
+        ScriptOperation::OpenUnplanned => operator::ScriptAct::OpenUnplanned,
+        ScriptOperation::SwitchOver => operator::ScriptAct::SwitchOver,
+        ScriptOperation::Canary => operator::ScriptAct::Canary,
     });
     operator::GrantTerms {
         script: of.script.to_string(),
@@ -114,7 +115,7 @@ fn terms(of: &Terms) -> operator::GrantTerms {
     }
 }
 
-fn names(by: &approval::By) -> Vec<String> {
+fn names(by: &approval::ApprovalMap) -> Vec<String> {
     by.keys().map(ToString::to_string).collect()
 }
 
@@ -122,7 +123,9 @@ fn state_of(grant: &Grant, now: UnixMs) -> operator::GrantState {
     use operator::GrantState as State;
     if grant.withdrawn.is_some() {
         State::Withdrawn
-    } else if grant.used >= grant.terms.runs && !grant.terms.deeds.contains(&Deed::Canary) {
+    } else if grant.used >= grant.terms.runs
+        && !grant.terms.deeds.contains(&ScriptOperation::Canary)
+    {
         State::Used
     } else if now < grant.terms.from {
         State::Coming
@@ -133,7 +136,7 @@ fn state_of(grant: &Grant, now: UnixMs) -> operator::GrantState {
     }
 }
 
-fn shown(of: &Grant, state: &State, now: UnixMs) -> operator::Grant {
+fn to_message(of: &Grant, state: &State, now: UnixMs) -> operator::Grant {
     let withdrawn_by = of.withdrawn.as_ref().map(|(by, _)| by.to_string());
     operator::Grant {
         grant: of.terms.id().to_string(),
@@ -148,20 +151,20 @@ fn shown(of: &Grant, state: &State, now: UnixMs) -> operator::Grant {
 
 async fn list(
     edge: &Edge,
-    ask: RpcCall<operator::ListGrantsRequest>,
+    call: RpcCall<operator::ListGrantsRequest>,
 ) -> Result<operator::ListGrantsResponse, Refusal> {
-    let body = &ask.body;
+    let body = &call.body;
     let size = paging::read_size(body.page_size)?;
     let after: usize = paging::read_token(&body.page_token)?.unwrap_or(0);
-    let (_, state) = edge.router().read_latest(&ask).await?;
+    let (_, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
     let waiting = state.pending(now).filter_map(|pending| match &pending.act {
-        Act::Grant(asked) => Some(operator::Grant {
-            grant: asked.id().to_string(),
-            terms: Some(terms(asked)),
+        Act::Grant(requested) => Some(operator::Grant {
+            grant: requested.id().to_string(),
+            terms: Some(terms(requested)),
             state: operator::GrantState::Waiting.into(),
             approvers: names(&pending.by),
-            plan_differs: !domain::access::script::is_planned_as(&state, asked),
+            plan_differs: !domain::access::script::is_planned_as(&state, requested),
             ..operator::Grant::default()
         }),
         Act::Session(..)
@@ -176,11 +179,11 @@ async fn list(
         | Act::Nodes(_) => None,
     });
     let wanted = |grant: &operator::Grant| {
-        let of = grant.terms.as_ref().map(|terms| terms.script.as_str());
-        body.script.is_empty() || of == Some(body.script.as_str())
+        let script = grant.terms.as_ref().map(|terms| terms.script.as_str());
+        body.script.is_empty() || script == Some(body.script.as_str())
     };
     let mut page: Vec<operator::Grant> = waiting
-        .chain(state.grants().map(|grant| shown(grant, &state, now)))
+        .chain(state.grants().map(|grant| to_message(grant, &state, now)))
         .filter(wanted)
         .skip(after)
         .take(size.saturating_add(1))
@@ -188,7 +191,7 @@ async fn list(
     let more = page.len() > size;
     page.truncate(size);
     let read = ReadRecord::new(format!("script={}", body.script), page.len());
-    edge.reads().record(&ask, &state, read)?;
+    edge.reads().record(&call, &state, read)?;
     Ok(operator::ListGrantsResponse {
         grants: page,
         needed_count: state.policy().approvals,

@@ -23,18 +23,18 @@ use crate::edge::read_log;
 use crate::edge::request::RpcCall;
 
 /// The poll interval while no entry is applied. A branch may start or end in that time.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum age of the state behind a watch or a local introspection (accounts.md, "Login", 5).
 pub(super) const AGE_MAX: Duration = Duration::from_secs(1);
 /// The interval between the starts of two leader confirmations, unless one takes longer. All
 /// watches on a node share the confirmation rounds.
-const CONFIRM_EVERY: Duration = Duration::from_millis(250);
+const CONFIRM_INTERVAL: Duration = Duration::from_millis(250);
 /// The heartbeat interval while no token ends.
-const BEAT_EVERY: Duration = Duration::from_secs(1);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The tokens that a revocation event ends.
 #[derive(Debug, Clone)]
-pub(in crate::rpc) enum Ended {
+pub(in crate::rpc) enum EndedTokens {
     /// One token.
     One(TokenId),
     /// All tokens issued so far to one participant's accounts.
@@ -44,7 +44,7 @@ pub(in crate::rpc) enum Ended {
 }
 
 /// A stream position, and the revocation just before it. `None` is a heartbeat.
-pub(in crate::rpc) type WatchEvent = (String, Option<Ended>);
+pub(in crate::rpc) type WatchEvent = (String, Option<EndedTokens>);
 
 /// A watch's position: the line, the generation of its short-lived state (such as tokens), and the
 /// number of revocations so far.
@@ -56,7 +56,7 @@ struct Position {
 }
 
 impl Position {
-    fn of(line: &Line, state: &State) -> Self {
+    fn new(line: &Line, state: &State) -> Self {
         let reference = line.reference();
         Self {
             line: format!(
@@ -95,38 +95,38 @@ struct FreshnessCheck {
     /// confirmation, it is the time at which the check began.
     since: Instant,
     /// The pending confirmation. It resolves to the time at which it was requested.
-    asked: Pin<Box<dyn Future<Output = Result<Instant, line::Error>> + Send>>,
+    confirmation: Pin<Box<dyn Future<Output = Result<Instant, line::Error>> + Send>>,
 }
 
 impl FreshnessCheck {
-    fn of(line: &Line, position: &Position) -> Self {
+    fn new(line: &Line, position: &Position) -> Self {
         Self {
             line: position.line.clone(),
             confirmed: false,
             since: Instant::now(),
-            asked: Self::ask(line.clone(), Duration::ZERO),
+            confirmation: Self::call(line.clone(), Duration::ZERO),
         }
     }
 
-    fn ask(
+    fn call(
         line: Line,
         after: Duration,
     ) -> Pin<Box<dyn Future<Output = Result<Instant, line::Error>> + Send>> {
         Box::pin(async move {
             tokio::time::sleep(after).await;
-            let asked = Instant::now();
-            line.read_index().await.map(|_| asked)
+            let requested_at = Instant::now();
+            line.read_index().await.map(|_| requested_at)
         })
     }
 }
 
-struct Watch {
+struct RevocationWatch {
     edge: Edge,
-    ask: RpcCall<()>,
+    call: RpcCall<()>,
     position: Position,
-    noted: read_log::WatchRecord,
+    record: read_log::WatchRecord,
     fresh: FreshnessCheck,
-    beat: Option<Instant>,
+    last_heartbeat: Option<Instant>,
 }
 
 /// Streams revocations from `position`, until the node stops or its state is no longer current.
@@ -136,7 +136,7 @@ struct Watch {
 /// cannot be recorded in the read log.
 pub(in crate::rpc) fn endings(
     edge: &Edge,
-    ask: RpcCall<()>,
+    call: RpcCall<()>,
     position: &str,
 ) -> Result<impl Stream<Item = Result<WatchEvent, Refusal>> + Send + use<>, Refusal> {
     let read = match position {
@@ -148,36 +148,36 @@ pub(in crate::rpc) fn endings(
             )
         })?),
     };
-    let line = edge.router().line(&ask)?;
+    let line = edge.router().line(&call)?;
     let state = line.state();
-    let here = Position::of(&line, &state);
-    let fresh = FreshnessCheck::of(&line, &here);
+    let here = Position::new(&line, &state);
+    let fresh = FreshnessCheck::new(&line, &here);
     let position = read.unwrap_or(here);
-    let watch = Watch {
-        noted: edge.reads().record_watch(&ask, &state, position.text())?,
+    let watch = RevocationWatch {
+        record: edge.reads().record_watch(&call, &state, position.text())?,
         fresh,
         edge: edge.clone(),
-        ask,
+        call,
         position,
-        beat: None,
+        last_heartbeat: None,
     };
     let mut stopping = edge.parts().stopping.clone();
-    let told = stream::unfold(Some(watch), |watch| async move {
+    let watched = stream::unfold(Some(watch), |watch| async move {
         let mut watch = watch?;
-        let (told, watch) = match watch.next().await {
-            Ok(told) => (told.into_iter().map(Ok).collect(), Some(watch)),
+        let (watched, watch) = match watch.next().await {
+            Ok(watched) => (watched.into_iter().map(Ok).collect(), Some(watch)),
             Err(refusal) => (vec![Err(refusal)], None),
         };
-        Some((stream::iter(told), watch))
+        Some((stream::iter(watched), watch))
     });
     let stopped = async move {
         // An error means that the sender was dropped, so the node has stopped too.
         let _stopped = stopping.wait_for(|stop| *stop).await;
     };
-    Ok(told.flatten().take_until(stopped))
+    Ok(watched.flatten().take_until(stopped))
 }
 
-impl Watch {
+impl RevocationWatch {
     /// Waits for the next revocations, or until a heartbeat is due.
     async fn next(&mut self) -> Result<Vec<WatchEvent>, Refusal> {
         loop {
@@ -185,59 +185,67 @@ impl Watch {
             let mut applied = line.applied();
             applied.mark_unchanged();
             let state = line.state();
-            let now = Position::of(&line, &state);
+            let now = Position::new(&line, &state);
             if now.line != self.fresh.line {
-                self.fresh = FreshnessCheck::of(&line, &now);
+                self.fresh = FreshnessCheck::new(&line, &now);
             }
             // Before the first confirmation, this node may lag the node that issued the position.
             if now != self.position && self.fresh.confirmed {
                 return Ok(self.advance(&line, &state, now));
             }
             // Fail if this node does not serve token checks now, because it would miss revocations.
-            self.edge.router().line(&self.ask)?;
+            self.edge.router().line(&self.call)?;
             if self.fresh.since.elapsed() > AGE_MAX {
                 return Err(self.edge.router().line_error(&line, line::Error::NoLeader));
             }
-            let is_due = self.beat.is_none_or(|beat| beat.elapsed() >= BEAT_EVERY);
+            let is_due = self
+                .last_heartbeat
+                .is_none_or(|last_heartbeat| last_heartbeat.elapsed() >= HEARTBEAT_INTERVAL);
             if self.fresh.confirmed && is_due {
-                self.beat = Some(Instant::now());
+                self.last_heartbeat = Some(Instant::now());
                 return Ok(vec![(now.text(), None)]);
             }
             tokio::select! {
-                answer = &mut self.fresh.asked => {
-                    let mut pause = CONFIRM_EVERY;
-                    if let Ok(asked) = answer {
-                        self.fresh.since = asked;
+                result = &mut self.fresh.confirmation => {
+                    let mut pause = CONFIRM_INTERVAL;
+                    if let Ok(requested_at) = result {
+                        self.fresh.since = requested_at;
                         self.fresh.confirmed = true;
-                        pause = pause.saturating_sub(asked.elapsed());
+                        pause = pause.saturating_sub(requested_at.elapsed());
                     }
-                    self.fresh.asked = FreshnessCheck::ask(line, pause);
+                    self.fresh.confirmation = FreshnessCheck::call(line, pause);
                 }
                 // Wake when an entry is applied, or to check whether the serving line has changed.
-                _either = tokio::time::timeout(LOOK_EVERY, applied.changed()) => {}
+                _either = tokio::time::timeout(POLL_INTERVAL, applied.changed()) => {}
             }
         }
     }
 
     /// Moves the watch to position `to`, and returns the revocations up to it.
     fn advance(&mut self, line: &Line, state: &State, to: Position) -> Vec<WatchEvent> {
-        let told = events(line, state, &self.position, &to);
+        let batch = events(line, state, &self.position, &to);
         self.position = to;
-        self.noted.count(told.len());
-        told.into_iter()
+        self.record.count(batch.len());
+        batch
+            .into_iter()
             .map(|(position, ended)| (position, Some(ended)))
             .collect()
     }
 }
 
-fn events(line: &Line, state: &State, from: &Position, to: &Position) -> Vec<(String, Ended)> {
+fn events(
+    line: &Line,
+    state: &State,
+    from: &Position,
+    to: &Position,
+) -> Vec<(String, EndedTokens)> {
     let same = from.line == to.line && from.generation == to.generation;
     let ended = state
         .tokens()
         .endings_from(from.ended)
         .filter(|_| same && from.ended <= to.ended);
     let Some((ended, _)) = ended else {
-        return vec![(to.text(), Ended::All(line.reference()))];
+        return vec![(to.text(), EndedTokens::All(line.reference()))];
     };
     // Number each revocation, to give it its own position.
     let ended: BTreeMap<u64, Ending> = (from.ended.saturating_add(1)..).zip(ended).collect();
@@ -245,8 +253,8 @@ fn events(line: &Line, state: &State, from: &Position, to: &Position) -> Vec<(St
         .into_iter()
         .map(|(count, ending)| {
             let ended = match ending {
-                Ending::Token(id) => Ended::One(id),
-                Ending::Participant(id) => Ended::Participant(id),
+                Ending::Token(id) => EndedTokens::One(id),
+                Ending::Participant(id) => EndedTokens::Participant(id),
             };
             let position = Position {
                 ended: count,

@@ -4,8 +4,8 @@ use std::pin::Pin;
 
 use consensus::Line;
 use credential::secret;
-use domain::access::registration::Holder;
-use domain::apply::outcome::Functions;
+use domain::access::registration::CallerId;
+use domain::apply::outcome::BusinessFunctions;
 use domain::auth::portal::Portal;
 use domain::auth::token::{ACTIVITY_MS_MIN, Command, Token};
 use domain::primitives::id::FrontEndId;
@@ -16,7 +16,7 @@ use proto::token::v1::watch_revocations_response::Event;
 use proto::token::v1::{self as wired, Freshness};
 use tonic::Status;
 
-use self::endings::{Ended, endings};
+use self::endings::{EndedTokens, endings};
 use super::service;
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
@@ -41,10 +41,10 @@ service! {
 
 async fn introspect(
     edge: &Edge,
-    ask: RpcCall<wired::IntrospectTokenRequest>,
+    call: RpcCall<wired::IntrospectTokenRequest>,
 ) -> Result<wired::IntrospectTokenResponse, Refusal> {
-    let asked = std::slice::from_ref(&ask.body);
-    let introspections = introspections(edge, &ask, asked, ask.body.freshness).await?;
+    let requests = std::slice::from_ref(&call.body);
+    let introspections = introspections(edge, &call, requests, call.body.freshness).await?;
     Ok(wired::IntrospectTokenResponse {
         introspection: introspections.into_iter().next(),
     })
@@ -52,13 +52,13 @@ async fn introspect(
 
 async fn introspect_batch(
     edge: &Edge,
-    ask: RpcCall<wired::BatchIntrospectTokensRequest>,
+    call: RpcCall<wired::BatchIntrospectTokensRequest>,
 ) -> Result<wired::BatchIntrospectTokensResponse, Refusal> {
-    if ask.body.requests.len() > BATCH_MAX {
+    if call.body.requests.len() > BATCH_MAX {
         let should_be = format!("at most {BATCH_MAX}");
         return Err(Refusal::malformed(Field::Other("requests"), &should_be));
     }
-    let introspections = introspections(edge, &ask, &ask.body.requests, ask.body.freshness);
+    let introspections = introspections(edge, &call, &call.body.requests, call.body.freshness);
     Ok(wired::BatchIntrospectTokensResponse {
         introspections: introspections.await?,
     })
@@ -67,25 +67,25 @@ async fn introspect_batch(
 /// Introspects the tokens, with the freshness that the caller requested.
 async fn introspections<B>(
     edge: &Edge,
-    ask: &RpcCall<B>,
+    call: &RpcCall<B>,
     requests: &[wired::IntrospectTokenRequest],
     freshness: i32,
 ) -> Result<Vec<wired::Introspection>, Refusal> {
     let local = is_local(freshness)?;
     let (line, state) = match local {
-        true => edge.router().read_recent(ask, endings::AGE_MAX).await?,
-        false => edge.router().read_latest(ask).await?,
+        true => edge.router().read_recent(call, endings::AGE_MAX).await?,
+        false => edge.router().read_latest(call).await?,
     };
     let mut found = Vec::with_capacity(requests.len());
     for request in requests {
-        found.push(introspection(edge, ask, &line, &state, request).await?);
+        found.push(introspection(edge, call, &line, &state, request).await?);
     }
     if local && found.iter().any(|one| !one.active) {
         // A token issued just now may be missing from the recent state, so recheck in the latest.
-        let (line, state) = edge.router().read_latest(ask).await?;
+        let (line, state) = edge.router().read_latest(call).await?;
         for (one, request) in found.iter_mut().zip(requests) {
             if !one.active {
-                *one = introspection(edge, ask, &line, &state, request).await?;
+                *one = introspection(edge, call, &line, &state, request).await?;
             }
         }
     }
@@ -106,7 +106,7 @@ fn is_local(freshness: i32) -> Result<bool, Refusal> {
 /// Introspects one token. An invalid token is reported as inactive, whatever the cause.
 async fn introspection<B>(
     edge: &Edge,
-    ask: &RpcCall<B>,
+    call: &RpcCall<B>,
     line: &Line,
     state: &State,
     request: &wired::IntrospectTokenRequest,
@@ -134,7 +134,7 @@ async fn introspection<B>(
     let Some(token) = token else {
         return Ok(wired::Introspection::default());
     };
-    if request.activity && !touch(edge, ask, line, state, token, now).await? {
+    if request.activity && !touch(edge, call, line, state, token, now).await? {
         return Ok(wired::Introspection::default());
     }
     // The timetable may have changed since the login, even to a session with another id.
@@ -148,9 +148,9 @@ async fn introspection<B>(
         plan.map(|plan| plan.session.business_functions_open),
         portal,
     ) {
-        (Some(false), Portal::Ccms) => Functions::NotAvailable,
-        (Some(false), Portal::Dms) => Functions::Completed,
-        (Some(true) | None, Portal::Ccms | Portal::Dms) => Functions::Open,
+        (Some(false), Portal::Ccms) => BusinessFunctions::NotAvailable,
+        (Some(false), Portal::Dms) => BusinessFunctions::Completed,
+        (Some(true) | None, Portal::Ccms | Portal::Dms) => BusinessFunctions::Open,
     };
     let reference = line.reference();
     Ok(wired::Introspection {
@@ -170,25 +170,25 @@ async fn introspection<B>(
 
 /// Whether the front end that obtained a token is still registered.
 fn registered(edge: &Edge, front_end: &FrontEndId) -> bool {
-    let holder = Holder::FrontEnd(front_end.clone());
+    let holder = CallerId::FrontEnd(front_end.clone());
     edge.node().main().state().registered(&holder).is_some()
 }
 
 /// Records activity on the token, at most once a minute. Returns false if the token has ended.
 async fn touch<B>(
     edge: &Edge,
-    ask: &RpcCall<B>,
+    call: &RpcCall<B>,
     line: &Line,
     state: &State,
     token: &Token,
     now: UnixMs,
 ) -> Result<bool, Refusal> {
-    let noted_at = token.idle_until.minus(state.policy().token_idle_ms);
-    if now.since(noted_at) < ACTIVITY_MS_MIN {
+    let last_activity = token.idle_until.minus(state.policy().token_idle_ms);
+    if now.since(last_activity) < ACTIVITY_MS_MIN {
         return Ok(true);
     }
     let command = domain::Command::Token(Command::Touch { token: token.id });
-    match edge.propose(ask, line, None, command).await {
+    match edge.propose(call, line, None, command).await {
         Ok(_)
         | Err(Refusal::Rejected {
             rejection: Rejection::AlreadySo,
@@ -202,26 +202,27 @@ async fn touch<B>(
     }
 }
 
-type Watched = Pin<Box<dyn Stream<Item = Result<wired::WatchRevocationsResponse, Status>> + Send>>;
+type RevocationStream =
+    Pin<Box<dyn Stream<Item = Result<wired::WatchRevocationsResponse, Status>> + Send>>;
 
 async fn watch(
     edge: &Edge,
-    ask: RpcCall<wired::WatchRevocationsRequest>,
-) -> Result<Watched, Refusal> {
-    let position = ask.body.position.clone();
-    let told = endings(edge, ask.map(()), &position)?;
+    call: RpcCall<wired::WatchRevocationsRequest>,
+) -> Result<RevocationStream, Refusal> {
+    let position = call.body.position.clone();
+    let watched = endings(edge, call.map(()), &position)?;
     let edge = edge.clone();
-    Ok(told
-        .map(move |told| {
-            let (position, ended) = told.map_err(|refusal| edge.status(refusal))?;
+    Ok(watched
+        .map(move |watched| {
+            let (position, ended) = watched.map_err(|refusal| edge.status(refusal))?;
             let event = ended.map(|ended| match ended {
-                Ended::One(id) => Event::TokenEnded(wired::TokenEnded {
+                EndedTokens::One(id) => Event::TokenEnded(wired::TokenEnded {
                     token_digest: id.to_string(),
                 }),
-                Ended::Participant(id) => Event::ParticipantEnded(wired::ParticipantEnded {
+                EndedTokens::Participant(id) => Event::ParticipantEnded(wired::ParticipantEnded {
                     participant: convert::participant_name(&id),
                 }),
-                Ended::All(line) => Event::AllEnded(wired::AllEnded {
+                EndedTokens::All(line) => Event::AllEnded(wired::AllEnded {
                     line: Some(convert::line_reference(&line)),
                 }),
             });

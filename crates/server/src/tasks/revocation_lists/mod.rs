@@ -110,12 +110,12 @@ impl ListFetcher {
     pub(crate) async fn run(self, edge: Edge) {
         let mut stopping = edge.parts().stopping.clone();
         tokio::select! {
-            _ = join_all(self.urls.iter().map(|url| self.follow(&edge, url))) => {}
+            _ = join_all(self.urls.iter().map(|url| self.fetch_periodically(&edge, url))) => {}
             _ = stopping.wait_for(|stop| *stop) => {}
         }
     }
 
-    async fn follow(&self, edge: &Edge, url: &ListUrl) {
+    async fn fetch_periodically(&self, edge: &Edge, url: &ListUrl) {
         edge.revocation_fetches().record(&url.text, false);
         // Vary the interval by node, so that usually only one node proposes a new list.
         let percent = u32::try_from(edge.node().id().0 % 10).unwrap_or(0);

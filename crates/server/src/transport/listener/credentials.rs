@@ -31,7 +31,7 @@ pub(crate) struct Credentials {
     operator: ListenerTls,
     peer: ListenerTls,
     client: ClientTlsConfig,
-    expiries: Vec<facts::Certificate>,
+    expiries: Vec<facts::CertificateExpiry>,
 }
 
 struct ListenerTls {
@@ -152,7 +152,7 @@ impl Credentials {
     }
 
     /// When the node's certificates and the anchors of its listeners expire.
-    pub(crate) fn expiries(&self) -> Vec<facts::Certificate> {
+    pub(crate) fn expiries(&self) -> Vec<facts::CertificateExpiry> {
         self.expiries.clone()
     }
 

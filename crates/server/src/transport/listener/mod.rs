@@ -38,7 +38,7 @@ use handshake_log::HandshakeLog;
 pub(crate) use port::Port;
 
 /// The maximum number of concurrent calls on one connection.
-const CALLS_A_CONNECTION_MAX: usize = 256;
+const CALLS_PER_CONNECTION_MAX: usize = 256;
 /// The capacity of the queue of connections between the TLS handshake and the gRPC server.
 const HANDOVER_QUEUE: usize = 64;
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
@@ -104,12 +104,12 @@ pub enum Error {
 }
 
 /// Returns the expiry of each certificate in a PEM text.
-pub(crate) fn expiries(name: &str, pem: &str) -> Vec<facts::Certificate> {
+pub(crate) fn expiries(name: &str, pem: &str) -> Vec<facts::CertificateExpiry> {
     let certificates = certificate::from_pem(pem).unwrap_or_default();
     let ends = certificates
         .iter()
         .filter_map(|der| certificate::not_after(der).ok());
-    ends.map(|not_after| facts::Certificate {
+    ends.map(|not_after| facts::CertificateExpiry {
         name: name.to_owned(),
         not_after,
     })
@@ -137,17 +137,17 @@ pub struct Addresses {
 
 /// A gRPC listener that is bound but not yet accepting connections.
 #[derive(Debug)]
-pub struct Bound {
+pub struct BoundListener {
     listener: Listener,
     port: Port,
 }
 
-impl Bound {
+impl BoundListener {
     /// Binds the address. Port 0 selects any free port.
     ///
     /// # Errors
     /// `Bind`.
-    pub fn at(listener: Listener, address: SocketAddr) -> Result<Self, Error> {
+    pub fn bind(listener: Listener, address: SocketAddr) -> Result<Self, Error> {
         let failed = |source| Error::Bind {
             listener,
             address,
@@ -191,7 +191,7 @@ impl ListenerSet {
     /// origins.
     pub(crate) fn add(
         &self,
-        bound: Bound,
+        bound: BoundListener,
         credentials: Reloadable<Credentials>,
         gate: Gate,
         routes: Routes,
@@ -202,7 +202,7 @@ impl ListenerSet {
             .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
             .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT));
         if listener != Listener::Peer {
-            server = server.concurrency_limit_per_connection(CALLS_A_CONNECTION_MAX);
+            server = server.concurrency_limit_per_connection(CALLS_PER_CONNECTION_MAX);
         }
         let incoming = self.accept(bound, credentials)?;
         let mut stopping = self.stop.subscribe();
@@ -232,7 +232,7 @@ impl ListenerSet {
     /// Accepts connections until `stop`. Each handshake uses the latest reloaded credentials.
     fn accept(
         &self,
-        bound: Bound,
+        bound: BoundListener,
         credentials: Reloadable<Credentials>,
     ) -> Result<impl Stream<Item = std::io::Result<TlsConnection>> + use<>, Error> {
         let listener = bound.listener;
@@ -269,7 +269,7 @@ impl ListenerSet {
     /// Serves a plain HTTP router on a bound listener until `stop`.
     pub(crate) fn add_page(
         &self,
-        bound: plain_http::Bound,
+        bound: plain_http::BoundHttpListener,
         page: axum::Router,
     ) -> Result<(), Error> {
         let serve = plain_http::serve(bound.listen()?, page, self.stop.subscribe());

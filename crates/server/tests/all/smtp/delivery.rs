@@ -12,7 +12,8 @@ use prometheus_client::registry::Registry;
 use server::config::SmtpSecurity::{self, Starttls, Tls};
 use server::config::{Mail, MailTransport, Smtp};
 use server::mail::{
-    About, DeliveryError, DeliveryStep as Step, FailureCause, Letter, Outbox, PENDING_CODES_MAX,
+    DeliveryError, DeliveryStep as Step, FailureCause, Letter, MailContext, Outbox,
+    PENDING_CODES_MAX,
 };
 
 use super::relay::{CONTENT, Fault, GREETING, HANDSHAKE, ScriptedRelay};
@@ -88,7 +89,7 @@ impl Fixture {
 fn open(smtp: Smtp) -> Result<Outbox, server::mail::Error> {
     Outbox::open(&Mail {
         from: "結算所 <no-reply@clearing.example>".to_owned(),
-        way: MailTransport::Smtp(smtp),
+        transport: MailTransport::Smtp(smtp),
     })
 }
 
@@ -96,8 +97,8 @@ fn login_code() -> Letter {
     Letter::LoginCode(Code::parse("12345678").ok().unwrap(), UnixMs(0))
 }
 
-fn about() -> About {
-    About::of(&State::unfounded(), LogId::default())
+fn about() -> MailContext {
+    MailContext::for_entry(&State::unfounded(), LogId::default())
 }
 
 async fn send(outbox: &Outbox, to: &str) -> Result<(), DeliveryError> {
@@ -166,8 +167,8 @@ async fn a_rejected_code_is_not_retried_and_shows_in_status_and_metrics() {
     fixture.relay.fail("RCPT", Fault::Reply("550 5.1.1 no\r\n"));
     let outbox = fixture.outbox();
     outbox.post(IDA, login_code(), about());
-    let given_up = async || Some(outbox.stats().status()).filter(|it| it.abandoned_count == 1);
-    let failure = until("it is given up", given_up).await.failure.unwrap();
+    let abandoned = async || Some(outbox.stats().status()).filter(|it| it.abandoned_count == 1);
+    let failure = until("it is given up", abandoned).await.failure.unwrap();
     let expected = "RCPT TO failed: the mail server replied 550 5.1.1";
     assert_eq!(failure.description, expected);
 

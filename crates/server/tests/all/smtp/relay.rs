@@ -4,7 +4,7 @@ use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
-use credential::pki::authority::Issued;
+use credential::pki::authority::IssuedCertificate;
 use rustls_pki_types::PrivateKeyDer;
 use rustls_pki_types::pem::PemObject as _;
 use server::config::SmtpSecurity;
@@ -37,7 +37,10 @@ pub(super) struct ScriptedRelay {
 }
 
 impl ScriptedRelay {
-    pub(super) async fn start(certificate: &Issued, security: SmtpSecurity) -> Arc<Self> {
+    pub(super) async fn start(
+        certificate: &IssuedCertificate,
+        security: SmtpSecurity,
+    ) -> Arc<Self> {
         let key = PrivateKeyDer::from_pem_slice(certificate.key_pem.as_bytes()).unwrap();
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = rustls::ServerConfig::builder_with_provider(provider)

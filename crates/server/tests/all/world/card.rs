@@ -86,7 +86,7 @@ impl World {
             factor: Some(Factor::Card(proof)),
             client_address: "192.0.2.1".to_owned(),
         };
-        let answer = client.verify_factor(message).await;
-        (client, answer.map(tonic::Response::into_inner))
+        let response = client.verify_factor(message).await;
+        (client, response.map(tonic::Response::into_inner))
     }
 }

@@ -1,7 +1,7 @@
 //! Helpers that drive session 2 as operators do, from opening to rollover.
 
 use super::{S2, World, at, request_at, until};
-use credential::pki::authority::Issued;
+use credential::pki::authority::IssuedCertificate;
 use domain::UnixMs;
 use domain::access::approval::Act;
 use proto::operator::v1::clock_service_client::ClockServiceClient;
@@ -25,8 +25,12 @@ pub fn reason(status: &Status) -> String {
         .unwrap_or_default()
 }
 
-pub async fn sessions(world: &World, node: usize, who: &Issued) -> SessionServiceClient<Channel> {
-    SessionServiceClient::new(world.operator(node, who).await)
+pub async fn sessions(
+    world: &World,
+    node: usize,
+    operator: &IssuedCertificate,
+) -> SessionServiceClient<Channel> {
+    SessionServiceClient::new(world.operator(node, operator).await)
 }
 
 pub async fn advance(world: &World, to: UnixMs) {
@@ -40,11 +44,11 @@ pub async fn advance(world: &World, to: UnixMs) {
         }
         let client = ClockServiceClient::new(world.operator(node, &world.kay).await);
         until("the clock is moved", async || {
-            let asked = AdvanceClockRequest {
+            let request = AdvanceClockRequest {
                 request_id: request_at(world.nodes[node].lines().time()),
                 clock_time: Some(time),
             };
-            match client.clone().advance_clock(asked).await {
+            match client.clone().advance_clock(request).await {
                 Ok(_) => Some(()),
                 // A session began or ended at this moment, so retry.
                 Err(status) if reason(&status) == "LINE_CHANGED" => None,
@@ -61,16 +65,23 @@ pub async fn advance(world: &World, to: UnixMs) {
 }
 
 /// Signs an operator's approval of an operation, valid for 20 minutes from the node's time.
-pub fn sign(world: &World, who: &Issued, act: &Act) -> proto::approval::v1::Approval {
+pub fn sign(
+    world: &World,
+    operator: &IssuedCertificate,
+    act: &Act,
+) -> proto::approval::v1::Approval {
     let main = world.nodes[EAST].lines().main();
     let state = main.state();
     let expires_at = world.nodes[EAST].lines().time().plus(20 * 60_000);
-    let place = (state.cluster().unwrap(), state.header().epoch);
+    let scope = (state.cluster().unwrap(), state.header().epoch);
     // Use log index 1, which every bootstrapped node has, so that any node accepts the approval.
-    let statement = act.statement(place, 1, expires_at);
-    let signed =
-        credential::evidence::approval::sign(&who.key_pem, &who.certificate_pem, statement)
-            .unwrap();
+    let statement = act.statement(scope, 1, expires_at);
+    let signed = credential::evidence::approval::sign(
+        &operator.key_pem,
+        &operator.certificate_pem,
+        statement,
+    )
+    .unwrap();
     proto::approval::v1::Approval {
         certificate: signed.certificate,
         signature: signed.signature,
@@ -87,8 +98,8 @@ pub fn now(world: &World) -> String {
 }
 
 pub async fn approve(world: &World, act: PlanAct) {
-    for who in [&world.kay, &world.lee] {
-        let mut client = sessions(world, EAST, who).await;
+    for operator in [&world.kay, &world.lee] {
+        let mut client = sessions(world, EAST, operator).await;
         let listed = client
             .list_sessions(ListSessionsRequest::default())
             .await
@@ -111,7 +122,7 @@ pub async fn approve(world: &World, act: PlanAct) {
             session: S2.to_owned(),
             act: act.into(),
             plan_digest: entry.plan_digest,
-            approval: Some(sign(world, who, &signed)),
+            approval: Some(sign(world, operator, &signed)),
             validate_only: false,
         };
         client.approve_plan(approval).await.unwrap();
@@ -133,7 +144,7 @@ pub async fn open(world: &World) {
         .unwrap();
 }
 
-pub async fn branch_runs(world: &World) {
+pub async fn wait_for_branch(world: &World) {
     until("the branch runs", async || {
         world.nodes[WEST].lines().branch().map(|_| ())
     })

@@ -12,7 +12,7 @@ use proto::admin::v1::{
 use proto::approval::v1::Approval;
 use tonic::Status;
 
-use super::{CLUSTER, Issued, World, request_at};
+use super::{CLUSTER, IssuedCertificate, World, request_at};
 
 /// Hashes a card password at the standard cost.
 pub fn verifier(password: &str) -> String {
@@ -25,12 +25,12 @@ pub fn verifier(password: &str) -> String {
 
 impl World {
     /// Signs an operator's approval of an operation, based on the first node's current state.
-    pub fn signed(&self, by: &Issued, act: &Act) -> Approval {
+    pub fn signed(&self, by: &IssuedCertificate, act: &Act) -> Approval {
         let node = self.nodes[0].lines();
         let state = node.main().state();
         let until = node.time().max(state.header().clock).plus(20 * 60_000);
-        let place = (CLUSTER, state.header().epoch);
-        let statement = act.statement(place, state.header().applied.index, until);
+        let scope = (CLUSTER, state.header().epoch);
+        let statement = act.statement(scope, state.header().applied.index, until);
         let index = statement.index;
         let signed =
             credential::evidence::approval::sign(&by.key_pem, &by.certificate_pem, statement);

@@ -19,7 +19,7 @@ use consensus::runtime::clock::OffsetClock;
 use credential::SystemEntropy;
 use credential::keys::key_file;
 use credential::keys::keyring::Keyring;
-use credential::pki::authority::{Authorities, Issued, Validity};
+use credential::pki::authority::{Authorities, IssuedCertificate, Validity};
 use credential::pki::certificate::{Holder, Identity};
 use credential::pki::software_card::SoftwareCard;
 use domain::UnixMs;
@@ -33,7 +33,7 @@ use domain::topology::cluster::{BackEnd, Centre, Founding, FrontEnd, Operator};
 use proto::operator::v1::cluster_service_client::ClusterServiceClient;
 use proto::operator::v1::{GetStatusRequest, GetStatusResponse};
 use server::Config;
-use server::mail::post::Pace;
+use server::mail::post::RetryPace;
 use server::node::Environment;
 use tonic::Code;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
@@ -45,7 +45,7 @@ pub const VALID: Validity = Validity {
     not_before: UnixMs(1_600_000_000_000),
     not_after: UnixMs(4_000_000_000_000),
 };
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// 17:55 on Saturday 10 June 2023 in Hong Kong.
 pub const BEGINS: UnixMs = UnixMs(1_686_390_900_000);
@@ -86,10 +86,10 @@ pub struct World {
     /// One clock per node, in node order.
     pub clocks: Vec<OffsetClock>,
     authorities: Authorities,
-    pub front: Issued,
-    pub back: Issued,
-    pub kay: Issued,
-    pub lee: Issued,
+    pub front: IssuedCertificate,
+    pub back: IssuedCertificate,
+    pub kay: IssuedCertificate,
+    pub lee: IssuedCertificate,
     /// Declared last, so that the audit trails are verified after the nodes are dropped.
     pub folder: audit::AuditedFolder,
 }
@@ -126,7 +126,7 @@ fn centre(name: &str, node: u64, address: SocketAddr) -> Centre {
 
 /// Returns distinct free ports on a loopback address unique to this process, so that they stay free
 /// until a node binds them.
-fn free<const COUNT: usize>() -> [SocketAddr; COUNT] {
+fn free_addresses<const COUNT: usize>() -> [SocketAddr; COUNT] {
     let [_, high, middle, low] = std::process::id().to_be_bytes();
     let ip = Ipv4Addr::new(127, 64 + high % 128, middle, low);
     let held = [(); COUNT].map(|()| std::net::TcpListener::bind((ip, 0)).unwrap());
@@ -136,7 +136,7 @@ fn free<const COUNT: usize>() -> [SocketAddr; COUNT] {
 fn founding(
     shape: Shape,
     peers: [SocketAddr; 2],
-    callers: [&Issued; 4],
+    callers: [&IssuedCertificate; 4],
     keys: &Keyring,
 ) -> Founding {
     let [front, back, kay, lee] = callers;
@@ -195,7 +195,7 @@ pub async fn world(shape: Shape) -> World {
         let started = world.start(node).await.unwrap();
         world.nodes.push(started);
     }
-    world.founded().await;
+    world.wait_bootstrapped().await;
     world
 }
 
@@ -221,8 +221,8 @@ pub fn prepared(shape: Shape) -> World {
             .issue_client(&identity(operator), VALID)
             .unwrap()
     });
-    let peers = free();
-    let keys = key_file::found(UnixMs(0), &SystemEntropy::new());
+    let peers = free_addresses();
+    let keys = key_file::generate(UnixMs(0), &SystemEntropy::new());
     let keyring = Keyring::parse(&keys).ok().unwrap();
     let founding = founding(shape, peers, [&front, &back, &kay, &lee], &keyring);
     write(
@@ -278,16 +278,16 @@ pub fn prepared(shape: Shape) -> World {
 }
 
 /// Polls until `poll` returns a value. On timeout, panics with the description `what`.
-pub async fn until<T>(what: &str, mut ask: impl AsyncFnMut() -> Option<T>) -> T {
-    let asked = async {
+pub async fn until<T>(what: &str, mut poll: impl AsyncFnMut() -> Option<T>) -> T {
+    let polling = async {
         loop {
-            if let Some(found) = ask().await {
+            if let Some(found) = poll().await {
                 return found;
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, asked)
+    tokio::time::timeout(WAIT_TIMEOUT, polling)
         .await
         .unwrap_or_else(|_| panic!("not in time: {what}"))
 }
@@ -305,9 +305,9 @@ impl World {
         until("the folder is free", async || {
             let environment = Environment {
                 clock: Arc::new(self.clocks[node].clone()),
-                mail_pace: Pace {
+                mail_pace: RetryPace {
                     first: Duration::from_millis(50),
-                    most: Duration::from_millis(500),
+                    max: Duration::from_millis(500),
                 },
                 ..Environment::default()
             };
@@ -321,7 +321,7 @@ impl World {
     }
 
     /// Issues a server certificate for `localhost` from the CA in `peer.pem`.
-    pub fn server(&self) -> Issued {
+    pub fn server(&self) -> IssuedCertificate {
         let names = ["localhost"];
         let node = NodeId(99);
         self.authorities
@@ -339,15 +339,15 @@ impl World {
     pub async fn channel(
         &self,
         address: SocketAddr,
-        shown: &Issued,
+        client: &IssuedCertificate,
     ) -> Result<Channel, tonic::transport::Error> {
         let tls = ClientTlsConfig::new()
             .ca_certificate(Certificate::from_pem(
                 self.authorities.peer.certificate_pem(),
             ))
             .identity(tonic::transport::Identity::from_pem(
-                &shown.certificate_pem,
-                shown.key_pem.as_str(),
+                &client.certificate_pem,
+                client.key_pem.as_str(),
             ))
             .domain_name("localhost");
         Endpoint::from_shared(format!("https://{address}"))?
@@ -357,9 +357,9 @@ impl World {
     }
 
     /// Connects an operator to the node with this zero-based index.
-    pub async fn operator(&self, node: usize, shown: &Issued) -> Channel {
+    pub async fn operator(&self, node: usize, client: &IssuedCertificate) -> Channel {
         let address = self.nodes[node].addresses().operator;
-        self.channel(address, shown).await.unwrap()
+        self.channel(address, client).await.unwrap()
     }
 
     /// Returns a node's status, once the cluster has bootstrapped.
@@ -375,7 +375,7 @@ impl World {
         .await
     }
 
-    pub async fn founded(&self) {
+    pub async fn wait_bootstrapped(&self) {
         for node in 0..self.nodes.len() {
             self.status(node).await;
         }

@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use consensus::cluster::node::FIRST_EPOCH;
 
-use crate::client::registers::{Did, History, KEYS, Operation};
+use crate::client::registers::{History, KEYS, Operation, RegisterOp};
 use crate::operator::Claim;
 
 /// Maximum search states per register.
-const TRIED_MAX: usize = 2_000_000;
+const SEARCH_STATES_MAX: usize = 2_000_000;
 /// Maximum operations printed from a history that is not linearizable.
 const SHOWN: usize = 12;
 /// Maximum searches in each of the two passes that shrink a failing history.
@@ -30,7 +30,8 @@ pub(crate) fn linear(history: &History, claims: &BTreeMap<u64, Claim>) -> Result
         let mut spans: BTreeMap<usize, Vec<Operation>> = BTreeMap::new();
         let known = history.operations().filter(|one| one.epoch <= latest);
         let mut operations: Vec<Operation> = known.copied().collect();
-        operations.retain(|operation| operation.key == key && counts(operation, claims));
+        operations
+            .retain(|operation| operation.key == key && must_be_linearized(operation, claims));
         operations.sort_by_key(|operation| operation.began);
         for operation in operations {
             let mut breaks = claims.range(..=operation.epoch);
@@ -47,11 +48,17 @@ pub(crate) fn linear(history: &History, claims: &BTreeMap<u64, Claim>) -> Result
             if is_linearizable(&operations, first)? {
                 continue;
             }
-            let shortest = fewest(shortest(&operations, first)?, first);
-            let shown: Vec<String> = shortest.iter().rev().take(SHOWN).rev().map(told).collect();
+            let failing_prefix = shrink(failing_prefix(&operations, first)?, first);
+            let shown: Vec<String> = failing_prefix
+                .iter()
+                .rev()
+                .take(SHOWN)
+                .rev()
+                .map(describe)
+                .collect();
             return Err(format!(
                 "register {key} is not linearizable; {} of its {} operations show it: {}",
-                shortest.len(),
+                failing_prefix.len(),
                 operations.len(),
                 shown.join("; ")
             ));
@@ -62,17 +69,19 @@ pub(crate) fn linear(history: &History, claims: &BTreeMap<u64, Claim>) -> Result
 
 /// Whether the operation must be linearized. Excludes unanswered reads, and reads that an unfenced
 /// old primary answered after the promotion was decided.
-fn counts(operation: &Operation, claims: &BTreeMap<u64, Claim>) -> bool {
+fn must_be_linearized(operation: &Operation, claims: &BTreeMap<u64, Claim>) -> bool {
     let next = claims.get(&(operation.epoch + 1));
     let is_late = |claim: &Claim| operation.ended.is_some_and(|ended| ended > claim.moment);
     match (operation.did, operation.ended) {
-        (Did::Read(_), None) => false,
-        (Did::Read(_), Some(_)) => next.is_none_or(|claim| claim.acknowledged || !is_late(claim)),
-        (Did::Wrote(_), _) => true,
+        (RegisterOp::Read(_), None) => false,
+        (RegisterOp::Read(_), Some(_)) => {
+            next.is_none_or(|claim| claim.acknowledged || !is_late(claim))
+        }
+        (RegisterOp::Wrote(_), _) => true,
     }
 }
 
-fn told(operation: &Operation) -> String {
+fn describe(operation: &Operation) -> String {
     let Operation {
         epoch,
         node,
@@ -86,14 +95,14 @@ fn told(operation: &Operation) -> String {
 }
 
 /// Returns the shortest prefix of the history that is not linearizable.
-fn shortest(operations: &[Operation], first: Option<u64>) -> Result<Vec<Operation>, String> {
+fn failing_prefix(operations: &[Operation], first: Option<u64>) -> Result<Vec<Operation>, String> {
     let ends: BTreeSet<u64> = operations.iter().filter_map(|one| one.ended).collect();
     for end in ends {
         let begun = operations.iter().filter(|one| one.began < end).copied();
         let known = begun.filter_map(|one| match (one.ended, one.did) {
             (Some(ended), _) if ended <= end => Some(one),
-            (_, Did::Read(_)) => None,
-            (_, Did::Wrote(_)) => Some(Operation { ended: None, ..one }),
+            (_, RegisterOp::Read(_)) => None,
+            (_, RegisterOp::Wrote(_)) => Some(Operation { ended: None, ..one }),
         });
         let known: Vec<Operation> = known.collect();
         if !is_linearizable(&known, first)? {
@@ -104,21 +113,21 @@ fn shortest(operations: &[Operation], first: Option<u64>) -> Result<Vec<Operatio
 }
 
 /// Shrinks a failing history to a small subset that is still not linearizable.
-fn fewest(operations: Vec<Operation>, first: Option<u64>) -> Vec<Operation> {
+fn shrink(operations: Vec<Operation>, first: Option<u64>) -> Vec<Operation> {
     // Remove a write together with its reads: a read without its write would fail trivially.
     let of_value = |one: &Operation| match one.did {
-        Did::Wrote(value) | Did::Read(value) => Some(value),
+        RegisterOp::Wrote(value) | RegisterOp::Read(value) => Some(value),
     };
     let of_read = |one: &Operation| match one.did {
-        Did::Wrote(_) => None,
-        Did::Read(_) => Some(one.began),
+        RegisterOp::Wrote(_) => None,
+        RegisterOp::Read(_) => Some(one.began),
     };
-    let fewer = without(operations, first, of_value);
-    without(fewer, first, of_read)
+    let fewer = remove_irrelevant(operations, first, of_value);
+    remove_irrelevant(fewer, first, of_read)
 }
 
 /// Removes groups of operations that the failure does not depend on, in ever smaller chunks.
-fn without(
+fn remove_irrelevant(
     operations: Vec<Operation>,
     first: Option<u64>,
     part_of: impl Fn(&Operation) -> Option<u64>,
@@ -150,12 +159,12 @@ fn without(
 
 /// A search state: a bitset of the linearized operations, and the register's value, if known.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Reached {
+struct SearchState {
     done: Vec<u64>,
     value: Option<u64>,
 }
 
-impl Reached {
+impl SearchState {
     fn has(&self, at: usize) -> bool {
         let word = self.done.get(at / 64);
         word.is_some_and(|word| word & (1 << (at % 64)) != 0)
@@ -194,32 +203,34 @@ fn is_linearizable(operations: &[Operation], first: Option<u64>) -> Result<bool,
     let read: BTreeSet<u64> = operations
         .iter()
         .filter_map(|one| match one.did {
-            Did::Read(value) => Some(value),
-            Did::Wrote(_) => None,
+            RegisterOp::Read(value) => Some(value),
+            RegisterOp::Wrote(_) => None,
         })
         .collect();
     // A write that was neither acknowledged nor read can be treated as never executed.
-    let seen = |one: &&Operation| match one.did {
-        Did::Wrote(value) => one.ended.is_some() || read.contains(&value),
-        Did::Read(_) => true,
+    let is_observable = |one: &&Operation| match one.did {
+        RegisterOp::Wrote(value) => one.ended.is_some() || read.contains(&value),
+        RegisterOp::Read(_) => true,
     };
-    let operations: Vec<Operation> = operations.iter().filter(seen).copied().collect();
-    let start = Reached {
+    let operations: Vec<Operation> = operations.iter().filter(is_observable).copied().collect();
+    let start = SearchState {
         done: vec![0; operations.len().div_ceil(64)],
         value: first,
     };
     let mut tried = BTreeSet::new();
     let mut left = vec![start];
     while let Some(reached) = left.pop() {
-        let mut is_whole = true;
+        let mut is_complete = true;
         for at in reached.next(&operations) {
             let Some(operation) = operations.get(at) else {
                 continue;
             };
-            is_whole &= operation.ended.is_none();
+            is_complete &= operation.ended.is_none();
             let after = match operation.did {
-                Did::Wrote(value) => Some(value),
-                Did::Read(value) => reached.value.is_none_or(|at| at == value).then_some(value),
+                RegisterOp::Wrote(value) => Some(value),
+                RegisterOp::Read(value) => {
+                    reached.value.is_none_or(|at| at == value).then_some(value)
+                }
             };
             let Some(next) = after.map(|value| reached.with(at, value)) else {
                 continue;
@@ -228,12 +239,12 @@ fn is_linearizable(operations: &[Operation], first: Option<u64>) -> Result<bool,
                 left.push(next);
             }
         }
-        if is_whole {
+        if is_complete {
             return Ok(true);
         }
-        if tried.len() > TRIED_MAX {
+        if tried.len() > SEARCH_STATES_MAX {
             return Err(format!(
-                "linearizability: more than {TRIED_MAX} orders of {} operations",
+                "linearizability: more than {SEARCH_STATES_MAX} orders of {} operations",
                 operations.len()
             ));
         }

@@ -8,7 +8,7 @@ use consensus::simulated::dice;
 
 use super::*;
 
-fn did(did: Did, began: u64, ended: Option<u64>) -> Operation {
+fn did(did: RegisterOp, began: u64, ended: Option<u64>) -> Operation {
     Operation {
         key: 0,
         epoch: 1,
@@ -19,45 +19,48 @@ fn did(did: Did, began: u64, ended: Option<u64>) -> Operation {
     }
 }
 
-fn holds(operations: &[Operation]) -> bool {
+fn linearizable(operations: &[Operation]) -> bool {
     is_linearizable(operations, Some(0)).unwrap()
 }
 
 #[test]
 fn a_read_sees_the_last_write_that_ended_before_it() {
-    let wrote = did(Did::Wrote(1), 1, Some(2));
-    assert!(holds(&[wrote, did(Did::Read(1), 3, Some(4))]));
-    assert!(!holds(&[wrote, did(Did::Read(0), 3, Some(4))]));
+    let wrote = did(RegisterOp::Wrote(1), 1, Some(2));
+    assert!(linearizable(&[wrote, did(RegisterOp::Read(1), 3, Some(4))]));
+    assert!(!linearizable(&[
+        wrote,
+        did(RegisterOp::Read(0), 3, Some(4))
+    ]));
     // Concurrent operations may take effect in either order.
     for value in [0, 1] {
-        assert!(holds(&[
-            did(Did::Read(value), 1, Some(3)),
-            did(Did::Wrote(1), 2, Some(4))
+        assert!(linearizable(&[
+            did(RegisterOp::Read(value), 1, Some(3)),
+            did(RegisterOp::Wrote(1), 2, Some(4))
         ]));
     }
 }
 
 #[test]
 fn unacknowledged_write_may_apply_late_or_never_but_cannot_be_undone() {
-    let wrote = did(Did::Wrote(1), 1, None);
-    let read = |value, began| did(Did::Read(value), began, Some(began + 1));
-    assert!(holds(&[wrote, read(0, 2), read(0, 4)]));
-    assert!(holds(&[wrote, read(0, 2), read(1, 4), read(1, 6)]));
-    assert!(!holds(&[wrote, read(1, 2), read(0, 4)]));
+    let wrote = did(RegisterOp::Wrote(1), 1, None);
+    let read = |value, began| did(RegisterOp::Read(value), began, Some(began + 1));
+    assert!(linearizable(&[wrote, read(0, 2), read(0, 4)]));
+    assert!(linearizable(&[wrote, read(0, 2), read(1, 4), read(1, 6)]));
+    assert!(!linearizable(&[wrote, read(1, 2), read(0, 4)]));
 }
 
 #[test]
 fn reads_cannot_observe_concurrent_writes_in_conflicting_orders() {
     let mut operations = vec![
-        did(Did::Wrote(1), 1, Some(20)),
-        did(Did::Wrote(2), 2, Some(21)),
+        did(RegisterOp::Wrote(1), 1, Some(20)),
+        did(RegisterOp::Wrote(2), 2, Some(21)),
     ];
-    operations.push(did(Did::Read(1), 3, Some(4)));
-    operations.push(did(Did::Read(2), 5, Some(6)));
-    assert!(holds(&operations));
-    operations.push(did(Did::Read(1), 7, Some(8)));
-    assert!(!holds(&operations));
-    assert_eq!(shortest(&operations, Some(0)).unwrap().len(), 5);
+    operations.push(did(RegisterOp::Read(1), 3, Some(4)));
+    operations.push(did(RegisterOp::Read(2), 5, Some(6)));
+    assert!(linearizable(&operations));
+    operations.push(did(RegisterOp::Read(1), 7, Some(8)));
+    assert!(!linearizable(&operations));
+    assert_eq!(failing_prefix(&operations, Some(0)).unwrap().len(), 5);
 }
 
 #[test]
@@ -65,23 +68,29 @@ fn long_failing_history_shrinks_to_the_conflicting_operations() {
     let mut operations: Vec<Operation> = (1..=200)
         .flat_map(|value| {
             let at = 4 * value;
-            let wrote = did(Did::Wrote(value), at, Some(at + 1));
-            [wrote, did(Did::Read(value), at + 2, Some(at + 3))]
+            let wrote = did(RegisterOp::Wrote(value), at, Some(at + 1));
+            [wrote, did(RegisterOp::Read(value), at + 2, Some(at + 3))]
         })
         .collect();
-    assert!(holds(&operations));
+    assert!(linearizable(&operations));
     // A stale read of a value that was overwritten long ago.
-    operations.push(did(Did::Read(90), 900, Some(901)));
-    let shown = fewest(operations, Some(0));
-    assert!(!holds(&shown));
+    operations.push(did(RegisterOp::Read(90), 900, Some(901)));
+    let shown = shrink(operations, Some(0));
+    assert!(!linearizable(&shown));
     assert_eq!(shown.len(), 3, "two writes and the read");
 }
 
 #[test]
 fn first_read_fixes_an_unknown_initial_value() {
-    let operations = [did(Did::Read(7), 1, Some(2)), did(Did::Read(7), 3, Some(4))];
+    let operations = [
+        did(RegisterOp::Read(7), 1, Some(2)),
+        did(RegisterOp::Read(7), 3, Some(4)),
+    ];
     assert!(is_linearizable(&operations, None).unwrap());
-    let operations = [did(Did::Read(7), 1, Some(2)), did(Did::Read(8), 3, Some(4))];
+    let operations = [
+        did(RegisterOp::Read(7), 1, Some(2)),
+        did(RegisterOp::Read(8), 3, Some(4)),
+    ];
     assert!(!is_linearizable(&operations, None).unwrap());
 }
 
@@ -101,11 +110,11 @@ fn has_an_order(operations: &mut [Operation], from: usize, first: Option<u64>) -
 fn is_an_order(operations: &[Operation], first: Option<u64>) -> bool {
     let mut value = first;
     let sees = operations.iter().all(|one| match one.did {
-        Did::Wrote(new) => {
+        RegisterOp::Wrote(new) => {
             value = Some(new);
             true
         }
-        Did::Read(seen) => value.replace(seen).is_none_or(|there| there == seen),
+        RegisterOp::Read(seen) => value.replace(seen).is_none_or(|there| there == seen),
     });
     let in_time = |(at, one): (usize, &Operation)| {
         let mut later = operations.iter().skip(at + 1);
@@ -115,7 +124,7 @@ fn is_an_order(operations: &[Operation], first: Option<u64>) -> bool {
 }
 
 /// Returns a few random, partly concurrent operations, sorted by start time.
-fn drawn() -> Vec<Operation> {
+fn random_history() -> Vec<Operation> {
     let length = dice::between(1, 7);
     let mut moments: Vec<u64> = (1..=2 * length).collect();
     for _ in 0..dice::below(4 * length) {
@@ -128,8 +137,8 @@ fn drawn() -> Vec<Operation> {
         .map(|(moments, number)| {
             let (began, ended) = (moments.iter().min(), moments.iter().max());
             let (what, is_unknown) = match number <= writes {
-                true => (Did::Wrote(number), dice::once_in(4)),
-                false => (Did::Read(dice::below(writes + 1)), false),
+                true => (RegisterOp::Wrote(number), dice::once_in(4)),
+                false => (RegisterOp::Read(dice::below(writes + 1)), false),
             };
             did(
                 what,
@@ -147,7 +156,7 @@ fn search_agrees_with_brute_force_on_random_histories() {
     dice::seed(1);
     let mut found = [0, 0];
     for _ in 0..5_000 {
-        let operations = drawn();
+        let operations = random_history();
         let first = dice::once_in(2).then_some(0);
         let expected = has_an_order(&mut operations.clone(), 0, first);
         let search = is_linearizable(&operations, first).unwrap();

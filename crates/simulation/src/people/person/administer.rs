@@ -5,7 +5,7 @@ use domain::{AccountId, ParticipantId};
 use proto::admin::v1::SuspendAccountRequest;
 use proto::admin::v1::account_service_client::AccountServiceClient;
 
-use super::{Answer, Person};
+use super::{CallResult, Person};
 use crate::people::{FIRM, SUSPENDED};
 
 impl Person {
@@ -23,21 +23,21 @@ impl Person {
             client_address: self.address.clone(),
             validate_only: false,
         };
-        let told = self.ask_as(&token.text, &message, |channel, request| async move {
+        let call = self.send_with_token(&token.text, &message, |channel, request| async move {
             AccountServiceClient::new(channel)
                 .suspend_account(request)
                 .await
         });
-        match told.await {
-            Answer::Told(_, answer) => {
-                self.say(&format!("has suspended {SUSPENDED} on {:?}", token.on));
-                self.is_told(&token.on, answer.carry_forward());
+        match call.await {
+            CallResult::Responded(_, answer) => {
+                self.trace(&format!("has suspended {SUSPENDED} on {:?}", token.on));
+                self.check_carry_forward(&token.on, answer.carry_forward());
                 let mut people = self.shared.people();
                 self.shared.count("people:suspensions");
                 people.suspended.insert((SUSPENDED, token.on.clone()));
             }
-            Answer::Refused(reason) => self.say(&format!("suspends nobody: {reason}")),
-            Answer::Unknown => {}
+            CallResult::Refused(reason) => self.trace(&format!("suspends nobody: {reason}")),
+            CallResult::Unknown => {}
         }
         Some(())
     }

@@ -7,7 +7,7 @@ use consensus::simulated::dice;
 use credential::otp::totp;
 use credential::secret::Seed;
 use domain::UnixMs;
-use domain::auth::login::MAILS_AN_HOUR_MAX;
+use domain::auth::login::MAILS_PER_HOUR_MAX;
 use domain::directory::account::Class;
 use futures::future::join;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
@@ -19,13 +19,13 @@ use proto::line::v1::CarryForward;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
-use super::ask::{Answer, ask, next};
-use super::record::{Accepted, Event, On, Secrets};
-use super::{PAUSE_MS, Who, places};
+use super::record::{AcceptedValue, Event, Secrets, ServingLine};
+use super::rpc::{CallResult, call_with_retry, next};
+use super::{PAUSE_MS, Persona, slots};
 use crate::chaos::one_of;
 use crate::client::requests;
 use crate::edge::FRONT;
-use crate::operator::Mood;
+use crate::operator::OperatorMode;
 use crate::world::Shared;
 
 mod administer;
@@ -33,14 +33,14 @@ mod set_up;
 mod tokens;
 
 /// The timeout for a mail to arrive, and the polling interval.
-const MAIL_MAX: Duration = Duration::from_secs(2);
-const MAIL_LOOK: Duration = Duration::from_millis(50);
+const MAIL_TIMEOUT: Duration = Duration::from_secs(2);
+const MAIL_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The odds that a code is sent to two nodes at once, and that a login uses invalid secrets.
 const TWICE_ONCE_IN: u64 = 4;
 const WRONG_ONCE_IN: u64 = 8;
 /// The mailed codes that a person uses per hour during faults. The rest of the rate limit is saved
 /// for the final checks, when codes are requested only on some turns.
-const MAILS_AN_HOUR: usize = MAILS_AN_HOUR_MAX as usize / 2;
+const MAILS_PER_HOUR: usize = MAILS_PER_HOUR_MAX as usize / 2;
 const CALM_MAILS_ONCE_IN: u64 = 3;
 const HOUR_MS: u64 = 3_600_000;
 /// The number of tokens that a person remembers, including ended ones.
@@ -48,18 +48,18 @@ const TOKENS_MAX: usize = 6;
 
 struct Token {
     text: String,
-    on: On,
+    on: ServingLine,
     has_ended: bool,
 }
 
-struct Chosen {
+struct LoginAttempt {
     secrets: Secrets,
     /// Whether the attempt must fail.
     is_wrong: bool,
 }
 
 pub(super) struct Person {
-    who: &'static Who,
+    who: &'static Persona,
     /// The client IP address that the front end reports.
     address: String,
     shared: Arc<Shared>,
@@ -84,7 +84,7 @@ fn app_code(key: &str, step: u64) -> Option<String> {
 }
 
 impl Person {
-    pub(super) fn new(who: &'static Who, number: u8, shared: Arc<Shared>) -> Self {
+    pub(super) fn new(who: &'static Persona, number: u8, shared: Arc<Shared>) -> Self {
         Self {
             who,
             address: format!("192.0.2.{number}"),
@@ -107,50 +107,55 @@ impl Person {
         domain::auth::totp::step(self.shared.time())
     }
 
-    fn say(&self, what: &str) {
+    fn trace(&self, what: &str) {
         self.shared.note(&format!("{} {what}", self.who.id));
     }
 
     /// Records an invalid response, which fails the run.
     fn wrong(&self, what: &str) {
         let wrong = format!("{}: {what}", self.who.id);
-        self.shared.wrong(wrong);
+        self.shared.report_violation(wrong);
     }
 
-    async fn ask<M, T, F, Fut>(&self, message: &M, call: F) -> Answer<T>
+    async fn send<M, T, F, Fut>(&self, message: &M, call: F) -> CallResult<T>
     where
         M: Clone,
         F: Fn(Channel, Request<M>) -> Fut,
         Fut: Future<Output = Result<Response<T>, Status>>,
     {
-        ask(&self.shared, (self.node, FRONT), (message, None), call).await
+        call_with_retry(&self.shared, (self.node, FRONT), (message, None), call).await
     }
 
-    async fn ask_as<M, T, F, Fut>(&self, token: &str, message: &M, call: F) -> Answer<T>
+    async fn send_with_token<M, T, F, Fut>(
+        &self,
+        token: &str,
+        message: &M,
+        call: F,
+    ) -> CallResult<T>
     where
         M: Clone,
         F: Fn(Channel, Request<M>) -> Fut,
         Fut: Future<Output = Result<Response<T>, Status>>,
     {
-        let asked = (message, Some(token));
-        ask(&self.shared, (self.node, FRONT), asked, call).await
+        let payload = (message, Some(token));
+        call_with_retry(&self.shared, (self.node, FRONT), payload, call).await
     }
 
     /// Sends a request that consumes single-use values, and records each success. Sometimes sends
     /// it to two nodes at once, under different request ids, and returns the better result.
-    async fn ask_once<M, T, F, Fut>(
+    async fn send_single_use<M, T, F, Fut>(
         &self,
-        (what, on): (&[String], &On),
+        (what, on): (&[String], &ServingLine),
         message: impl Fn(String) -> M,
         call: F,
-    ) -> Answer<T>
+    ) -> CallResult<T>
     where
         M: Clone,
         F: Fn(Channel, Request<M>) -> Fut,
         Fut: Future<Output = Result<Response<T>, Status>>,
     {
         let note = |request: &str| {
-            let accepted = what.iter().map(|what| Accepted {
+            let accepted = what.iter().map(|what| AcceptedValue {
                 what: what.clone(),
                 request: request.to_owned(),
                 on: on.clone(),
@@ -159,15 +164,15 @@ impl Person {
         };
         let first = self.id();
         let message_of_first = message(first.clone());
-        let asked = ask(
+        let first_call = call_with_retry(
             &self.shared,
             (self.node, FRONT),
             (&message_of_first, None),
             &call,
         );
         if !dice::once_in(TWICE_ONCE_IN) {
-            let answer = asked.await;
-            if let Answer::Told(..) = &answer {
+            let answer = first_call.await;
+            if let CallResult::Responded(..) = &answer {
                 note(&first);
             }
             return answer;
@@ -175,33 +180,35 @@ impl Person {
         let second = self.id();
         let message_of_second = message(second.clone());
         let other = (next(self.node), FRONT);
-        let also = ask(&self.shared, other, (&message_of_second, None), &call);
-        let answers = join(asked, also).await;
-        if let Answer::Told(..) = &answers.0 {
+        let also = call_with_retry(&self.shared, other, (&message_of_second, None), &call);
+        let answers = join(first_call, also).await;
+        if let CallResult::Responded(..) = &answers.0 {
             note(&first);
         }
-        if let Answer::Told(..) = &answers.1 {
+        if let CallResult::Responded(..) = &answers.1 {
             note(&second);
         }
         match answers {
-            (told @ Answer::Told(..), _) | (_, told @ Answer::Told(..)) => told,
-            (Answer::Unknown, _) | (_, Answer::Unknown) => Answer::Unknown,
-            (refused @ Answer::Refused(_), Answer::Refused(_)) => refused,
+            (result @ CallResult::Responded(..), _) | (_, result @ CallResult::Responded(..)) => {
+                result
+            }
+            (CallResult::Unknown, _) | (_, CallResult::Unknown) => CallResult::Unknown,
+            (refused @ CallResult::Refused(_), CallResult::Refused(_)) => refused,
         }
     }
 
     /// Waits for a mail of this kind, and returns its code.
     async fn mailed(&self, kind: &str) -> Option<String> {
         let to = self.who.email();
-        let look = async {
+        let poll = async {
             loop {
                 if let Some(code) = self.shared.people().read(&to, kind) {
                     return code;
                 }
-                tokio::time::sleep(MAIL_LOOK).await;
+                tokio::time::sleep(MAIL_POLL_INTERVAL).await;
             }
         };
-        tokio::time::timeout(MAIL_MAX, look).await.ok()
+        tokio::time::timeout(MAIL_TIMEOUT, poll).await.ok()
     }
 
     /// Performs random actions until the run ends.
@@ -217,24 +224,24 @@ impl Person {
     }
 
     async fn act(&mut self) {
-        if self.shared.people().untold_of_restore.remove(self.who.id) {
+        if self.shared.people().unaware_of_restore.remove(self.who.id) {
             (self.epoch, self.refused) = (0, 0);
             self.tokens
                 .iter_mut()
                 .for_each(|token| token.has_ended = true);
         }
         if dice::once_in(3) {
-            self.look_at_a_token().await;
+            self.introspect_random_token().await;
         }
         let Some(window) = self.window().await.filter(|window| window.open) else {
             return;
         };
-        let places = places(&window.centre);
+        let centre_slots = slots(&window.centre);
         // Every node must serve a login at the end. Random choice would take too long to cover all.
         let served_at = |place: &u64| self.shared.people().served_at.get(place).copied();
         let node = match self.is_calm() {
-            true => places.into_iter().min_by_key(served_at),
-            false => one_of(&places),
+            true => centre_slots.into_iter().min_by_key(served_at),
+            false => one_of(&centre_slots),
         };
         self.node = node.unwrap_or(self.node);
         let carried = CarryForward::CarriedForward;
@@ -250,14 +257,14 @@ impl Person {
         let message = ListLandingOptionsRequest {
             portal: self.who.portal().into(),
         };
-        let told = self.ask(&message, |channel, request| async move {
+        let result = self.send(&message, |channel, request| async move {
             AuthServiceClient::new(channel)
                 .list_landing_options(request)
                 .await
         });
-        match told.await {
-            Answer::Told(_, options) => options.session,
-            Answer::Refused(_) | Answer::Unknown => {
+        match result.await {
+            CallResult::Responded(_, options) => options.session,
+            CallResult::Refused(_) | CallResult::Unknown => {
                 self.node = dice::between(1, 6);
                 None
             }
@@ -265,12 +272,12 @@ impl Person {
     }
 
     fn is_calm(&self) -> bool {
-        self.shared.desk().mood == Mood::Ending
+        self.shared.operators().mode == OperatorMode::Ending
     }
 
     /// Chooses the secrets for a login: the latest, or older ones after rejections, since a
     /// promotion may have lost a change. Returns `None` if the person must set up 2FA.
-    fn choose(&mut self, branch: Option<&str>) -> Option<Chosen> {
+    fn choose(&mut self, branch: Option<&str>) -> Option<LoginAttempt> {
         let is_calm = self.is_calm();
         if is_calm && !self.was_calm {
             self.refused = 0;
@@ -289,7 +296,7 @@ impl Person {
                 app: secrets.app.clone(),
             });
             let secrets = forgotten.or(wrong)?;
-            return Some(Chosen {
+            return Some(LoginAttempt {
                 secrets,
                 is_wrong: true,
             });
@@ -298,14 +305,14 @@ impl Person {
             self.refused = 0;
             return None;
         };
-        Some(Chosen {
+        Some(LoginAttempt {
             secrets: secrets.clone(),
             is_wrong: false,
         })
     }
 
-    async fn log_in(&mut self, chosen: &Chosen, on_main: bool) {
-        let Chosen { secrets, is_wrong } = chosen;
+    async fn log_in(&mut self, chosen: &LoginAttempt, on_main: bool) {
+        let LoginAttempt { secrets, is_wrong } = chosen;
         let step = self.step();
         // Sometimes replay an accepted code, which must fail.
         let is_used = secrets.app.is_some() && step <= self.used;
@@ -315,11 +322,11 @@ impl Person {
         if secrets.app.is_none() {
             let now = self.shared.time();
             self.mails.retain(|mailed| now.since(*mailed) < HOUR_MS);
-            let rests = match self.is_calm() {
+            let skips_turn = match self.is_calm() {
                 true => !dice::once_in(CALM_MAILS_ONCE_IN),
-                false => self.mails.len() >= MAILS_AN_HOUR,
+                false => self.mails.len() >= MAILS_PER_HOUR,
             };
-            if rests {
+            if skips_turn {
                 return;
             }
             self.mails.push(now);
@@ -332,16 +339,16 @@ impl Person {
             password: secrets.password.clone(),
             client_address: self.address.clone(),
         };
-        let begun = self.ask(&message, |channel, request| async move {
+        let begun = self.send(&message, |channel, request| async move {
             AuthServiceClient::new(channel).begin_login(request).await
         });
         let begun = match begun.await {
-            Answer::Told(_, begun) => begun,
-            Answer::Refused(reason) => return self.say(&format!("may not log in: {reason}")),
-            Answer::Unknown => return self.say("has no answer to the password"),
+            CallResult::Responded(_, begun) => begun,
+            CallResult::Refused(reason) => return self.trace(&format!("may not log in: {reason}")),
+            CallResult::Unknown => return self.trace("has no answer to the password"),
         };
         let line = begun.card_challenge.and_then(|challenge| challenge.line);
-        let Some(on) = line.as_ref().map(On::from) else {
+        let Some(on) = line.as_ref().map(ServingLine::from) else {
             return;
         };
         self.epoch = self.epoch.max(on.epoch);
@@ -367,21 +374,21 @@ impl Person {
         let before = self
             .generation_at(self.node, &on)
             .zip(Some(self.shared.time()));
-        let told = self.ask_once(
+        let result = self.send_single_use(
             (once.as_slice(), &on),
             message,
             |channel, request| async move {
                 AuthServiceClient::new(channel).verify_factor(request).await
             },
         );
-        let told = told.await;
-        if !matches!(told, Answer::Refused(_)) {
+        let result = result.await;
+        if !matches!(result, CallResult::Refused(_)) {
             self.used = step;
         }
-        match told {
-            Answer::Told(node, answer) => {
+        match result {
+            CallResult::Responded(node, answer) => {
                 self.refused = 0;
-                self.say(&format!("is logged in by node {node} on {on:?}"));
+                self.trace(&format!("is logged in by node {node} on {on:?}"));
                 self.logged_in(node, &on, secrets);
                 self.tokens.push(Token {
                     text: answer.access_token,
@@ -390,18 +397,18 @@ impl Person {
                 });
                 let surplus = self.tokens.len().saturating_sub(TOKENS_MAX);
                 self.tokens.drain(..surplus);
-                self.show_new_token(before).await;
-                self.go_on(secrets).await;
+                self.check_new_token(before).await;
+                self.use_token(secrets).await;
             }
-            Answer::Refused(reason) => {
+            CallResult::Refused(reason) => {
                 self.refused += usize::from(!is_wrong && !is_used);
-                self.say(&format!("is not logged in on {on:?}: {reason}"));
+                self.trace(&format!("is not logged in on {on:?}: {reason}"));
             }
-            Answer::Unknown => {}
+            CallResult::Unknown => {}
         }
     }
 
-    fn logged_in(&self, node: u64, on: &On, secrets: &Secrets) {
+    fn logged_in(&self, node: u64, on: &ServingLine, secrets: &Secrets) {
         let at_ms = self.shared.now_ms();
         let mut people = self.shared.people();
         self.shared.count("people:logins");
@@ -415,7 +422,7 @@ impl Person {
     }
 
     /// Performs a random action with the token from a new login.
-    async fn go_on(&mut self, secrets: &Secrets) {
+    async fn use_token(&mut self, secrets: &Secrets) {
         match dice::below(6) {
             0 | 1 => self.change_password(secrets).await,
             2 => self.log_out().await,
@@ -423,20 +430,20 @@ impl Person {
             _ if self.who.class == Class::DelegatedAdmin => drop(self.suspend().await),
             _ => {}
         }
-        self.look_at_a_token().await;
+        self.introspect_random_token().await;
     }
 
     /// Fails the run if a response is wrong about whether a change survives rollover.
-    fn is_told(&self, on: &On, carry: CarryForward) {
+    fn check_carry_forward(&self, on: &ServingLine, carry: CarryForward) {
         if (carry == CarryForward::CarriedForward) != on.is_main() {
             self.wrong(&format!("a change on {on:?} is said to be {carry:?}"));
         }
     }
 
     /// Records that the secrets were set or, if `carry` is `None`, may have been.
-    fn set(&self, on: &On, secrets: Secrets, carry: Option<CarryForward>) {
+    fn set(&self, on: &ServingLine, secrets: Secrets, carry: Option<CarryForward>) {
         if let Some(carry) = carry {
-            self.is_told(on, carry);
+            self.check_carry_forward(on, carry);
         }
         let at_ms = self.shared.now_ms();
         let event = Event::Set {

@@ -5,8 +5,8 @@ use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::begin_initiation_request::Proof;
 use proto::auth::v1::{BeginInitiationRequest, ConfirmInitiationRequest, RequestActivationRequest};
 
-use super::{Answer, On, Person, Secrets, app_code};
-use crate::people::{CARD_PASSWORD, Codes};
+use super::{CallResult, Person, Secrets, ServingLine, app_code};
+use crate::people::{CARD_PASSWORD, OtpChannel};
 
 impl Person {
     pub(super) async fn set_up(&mut self) {
@@ -17,16 +17,16 @@ impl Person {
             portal: self.who.portal().into(),
             client_address: self.address.clone(),
         };
-        let told = self.ask(&message, |channel, request| async move {
+        let result = self.send(&message, |channel, request| async move {
             AuthServiceClient::new(channel)
                 .request_activation(request)
                 .await
         });
-        let Answer::Told(_, told) = told.await else {
+        let CallResult::Responded(_, result) = result.await else {
             return;
         };
-        let line = told.card_challenge.and_then(|challenge| challenge.line);
-        let Some(on) = line.as_ref().map(On::from) else {
+        let line = result.card_challenge.and_then(|challenge| challenge.line);
+        let Some(on) = line.as_ref().map(ServingLine::from) else {
             return;
         };
         let Some(activation) = self.mailed("activation-code").await else {
@@ -39,13 +39,13 @@ impl Person {
             portal: self.who.portal().into(),
             activation_code: activation.clone(),
             channel: match self.who.codes {
-                Codes::App => Kind::Authenticator.into(),
-                Codes::Mail => Kind::Email.into(),
+                OtpChannel::App => Kind::Authenticator.into(),
+                OtpChannel::Mail => Kind::Email.into(),
             },
             client_address: self.address.clone(),
             proof: Some(Proof::CardPassword(CARD_PASSWORD.to_owned())),
         };
-        let begun = self.ask_once(
+        let begun = self.send_single_use(
             (once.as_slice(), &on),
             message,
             |channel, request| async move {
@@ -54,13 +54,13 @@ impl Person {
                     .await
             },
         );
-        if let Answer::Told(_, begun) = begun.await {
+        if let CallResult::Responded(_, begun) = begun.await {
             let app = begun.authenticator.map(|app| app.secret_base32);
             self.confirm(&on, begun.initiation_id, app).await;
         }
     }
 
-    async fn confirm(&mut self, on: &On, id: String, app: Option<String>) {
+    async fn confirm(&mut self, on: &ServingLine, id: String, app: Option<String>) {
         let step = self.step();
         let mut once = vec![format!("initiation {id}")];
         let code = match &app {
@@ -79,7 +79,7 @@ impl Person {
             new_password: password.clone(),
             client_address: self.address.clone(),
         };
-        let told = self.ask_once(
+        let result = self.send_single_use(
             (once.as_slice(), on),
             message,
             |channel, request| async move {
@@ -88,20 +88,20 @@ impl Person {
                     .await
             },
         );
-        let told = told.await;
-        if !matches!(told, Answer::Refused(_)) {
+        let result = result.await;
+        if !matches!(result, CallResult::Refused(_)) {
             self.used = step;
         }
         let secrets = Secrets { password, app };
-        match told {
-            Answer::Told(_, answer) => {
+        match result {
+            CallResult::Responded(_, answer) => {
                 self.refused = 0;
-                self.say(&format!("has set up a second factor on {on:?}"));
+                self.trace(&format!("has set up a second factor on {on:?}"));
                 self.shared.count("people:initiations");
                 self.set(on, secrets, Some(answer.carry_forward()));
             }
-            Answer::Refused(reason) => self.say(&format!("has set up nothing: {reason}")),
-            Answer::Unknown => self.set(on, secrets, None),
+            CallResult::Refused(reason) => self.trace(&format!("has set up nothing: {reason}")),
+            CallResult::Unknown => self.set(on, secrets, None),
         }
     }
 }

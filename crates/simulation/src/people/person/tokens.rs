@@ -10,7 +10,7 @@ use proto::token::v1::token_service_client::TokenServiceClient;
 use tonic::Request;
 use tonic::transport::Channel;
 
-use super::{Answer, On, Person, Secrets, Token, ask, next};
+use super::{CallResult, Person, Secrets, ServingLine, Token, call_with_retry, next};
 use crate::edge::BACK;
 use crate::people::SUSPENDED;
 
@@ -39,13 +39,14 @@ impl Person {
                 .change_password(request)
                 .await
         };
-        match self.ask_as(&token.text, &message, change).await {
-            Answer::Told(_, answer) => {
-                self.say(&format!("has another password on {:?}", token.on));
+        match self.send_with_token(&token.text, &message, change).await {
+            CallResult::Responded(_, answer) => {
+                self.trace(&format!("has another password on {:?}", token.on));
                 self.shared.count("people:passwords");
                 self.set(&token.on, new, Some(answer.carry_forward()));
                 // A retry must return the first result, without checking the old password again.
-                if let Answer::Refused(reason) = self.ask_as(&token.text, &message, change).await
+                if let CallResult::Refused(reason) =
+                    self.send_with_token(&token.text, &message, change).await
                     && reason == "CREDENTIALS_REJECTED"
                 {
                     self.wrong("a change of the password that was sent again was tried again");
@@ -56,8 +57,8 @@ impl Person {
                 let others = others.filter(|token| token.on == on);
                 others.for_each(|token| token.has_ended = true);
             }
-            Answer::Refused(reason) => self.say(&format!("keeps the password: {reason}")),
-            Answer::Unknown => self.set(&token.on, new, None),
+            CallResult::Refused(reason) => self.trace(&format!("keeps the password: {reason}")),
+            CallResult::Unknown => self.set(&token.on, new, None),
         }
     }
 
@@ -69,10 +70,10 @@ impl Person {
         let Some(token) = self.tokens.last() else {
             return;
         };
-        let told = self.ask_as(&token.text, &message, |channel, request| async move {
+        let call = self.send_with_token(&token.text, &message, |channel, request| async move {
             AuthServiceClient::new(channel).logout(request).await
         });
-        if let Answer::Told(..) = told.await
+        if let CallResult::Responded(..) = call.await
             && let Some(token) = self.tokens.last_mut()
         {
             token.has_ended = true;
@@ -89,19 +90,19 @@ impl Person {
             return;
         };
         let on = token.on.clone();
-        let told = self.ask_as(&token.text, &message, |channel, request| async move {
+        let call = self.send_with_token(&token.text, &message, |channel, request| async move {
             AuthServiceClient::new(channel)
                 .end_own_tokens(request)
                 .await
         });
-        if let Answer::Told(..) = told.await {
+        if let CallResult::Responded(..) = call.await {
             let ended = self.tokens.iter_mut().filter(|token| token.on == on);
             ended.for_each(|token| token.has_ended = true);
         }
     }
 
     /// Returns the main line's token generation at this node, if the node serves only that line.
-    pub(super) fn generation_at(&self, node: u64, on: &On) -> Option<u64> {
+    pub(super) fn generation_at(&self, node: u64, on: &ServingLine) -> Option<u64> {
         let node = self.shared.nodes().remove(&node)?;
         let main = node.main();
         let is_served =
@@ -111,12 +112,12 @@ impl Person {
 
     /// Checks that a new token is valid at the next node, unless the generation changed or time was
     /// skipped. `before` holds the generation and the time before the login.
-    pub(super) async fn show_new_token(&self, before: Option<(u64, UnixMs)>) -> Option<()> {
-        let (token, (generation, asked_at)) = (self.tokens.last()?, before?);
+    pub(super) async fn check_new_token(&self, before: Option<(u64, UnixMs)>) -> Option<()> {
+        let (token, (generation, requested_at)) = (self.tokens.last()?, before?);
         let (node, is_active) = self.introspect(token, next(self.node)).await?;
         let must_count = self.who.id != SUSPENDED
             && self.generation_at(node, &token.on) == Some(generation)
-            && self.shared.time().since(asked_at) < NEW_MS_MAX;
+            && self.shared.time().since(requested_at) < NEW_MS_MAX;
         if must_count && !is_active {
             self.wrong(&format!(
                 "a login is not linearizable: node {node} does not know its token"
@@ -126,7 +127,7 @@ impl Person {
     }
 
     /// Introspects a random token of this person, which may have ended.
-    pub(super) async fn look_at_a_token(&self) {
+    pub(super) async fn introspect_random_token(&self) {
         let drawn = usize::try_from(dice::below(self.tokens.len() as u64));
         if let Some(token) = drawn.ok().and_then(|drawn| self.tokens.get(drawn)) {
             self.introspect(token, self.node).await;
@@ -147,7 +148,7 @@ impl Person {
             self.shared.people().suspended.contains(&suspended)
         };
         let port = (node, BACK);
-        let told = ask(
+        let call = call_with_retry(
             &self.shared,
             port,
             (&message, None),
@@ -157,14 +158,14 @@ impl Person {
                     .await
             },
         );
-        let Answer::Told(node, answer) = told.await else {
+        let CallResult::Responded(node, answer) = call.await else {
             return None;
         };
         self.shared.count("people:introspections");
         let Some(found) = answer.introspection.filter(|found| found.active) else {
             return Some((node, false));
         };
-        let on = found.line.as_ref().map(On::from);
+        let on = found.line.as_ref().map(ServingLine::from);
         if token.has_ended || is_suspended {
             let why = if is_suspended { "account" } else { "token" };
             self.wrong(&format!(

@@ -1,6 +1,6 @@
 //! Reports the records that an audit result lacks, in its JSON, on stderr and by the exit code.
 
-use credential::evidence::export::Whole;
+use credential::evidence::export::ExportSummary;
 use proto::audit::v1::{AuditCoverage, AuditGap, AuditGapKind, ListAuditEventsRequest};
 use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
@@ -75,7 +75,7 @@ impl Coverage {
     }
 
     /// The gaps that an export shows by itself.
-    pub(super) fn from_chain(whole: &Whole) -> Self {
+    pub(super) fn from_chain(whole: &ExportSummary) -> Self {
         match whole.starts_late() {
             true => Self::starting_at(whole.first, whole.restored),
             false => Self::default(),

@@ -4,7 +4,7 @@
 use std::io::Read as _;
 use std::path::Path;
 
-use credential::evidence::export::{Chain, Fault, Whole};
+use credential::evidence::export::{ExportSummary, ExportVerifier, Fault};
 use credential::keys::checkpoint::PublicKey;
 use domain::Digest;
 use proto::audit::v1::ExportAuditRequest;
@@ -79,7 +79,7 @@ impl Verified {
 }
 
 /// `, epochs 1 to 3` for a trail that spans promotions.
-fn epochs(whole: &Whole) -> String {
+fn epochs(whole: &ExportSummary) -> String {
     match whole.epochs.as_slice() {
         [first, .., last] => format!(", epochs {first} to {last}"),
         [] | [_] => String::new(),
@@ -100,7 +100,7 @@ fn check_head(found: Option<&Digest>, wanted: Option<&Digest>) -> Result<(), Fai
 }
 
 /// The hash of the last row.
-fn head(of: &Whole) -> String {
+fn head(of: &ExportSummary) -> String {
     of.head
         .map(|head| head.hash.to_string())
         .unwrap_or_default()
@@ -118,7 +118,7 @@ fn verify_file(path: &Path, flags: &Verify, output: Output) -> Result<(), Failur
     let mut file = std::fs::File::open(path).map_err(failed)?;
     let mut part = vec![0; PART_BYTES];
     let progress = progress::bytes("verifying");
-    let mut chain = Chain::believing(&flags.keys);
+    let mut chain = ExportVerifier::trusting(&flags.keys);
     let wrong = |fault: Fault| Failure::mismatch(format!("{}: {fault}", path.display()));
     loop {
         let length = file.read(&mut part).map_err(failed)?;
@@ -252,7 +252,7 @@ fn first_failure(unread: Vec<(u64, Failure)>) -> Result<(), Failure> {
 }
 
 async fn one(node: &Operator, line: &str, keys: &[PublicKey]) -> Result<Verified, Failure> {
-    let mut chain = Chain::believing(keys);
+    let mut chain = ExportVerifier::trusting(keys);
     let progress = progress::bytes(&format!("verifying node {}", node.node()));
     let taken = read(node, line, |part| {
         progress.inc(part.len() as u64);
@@ -310,7 +310,7 @@ async fn read<E>(
 async fn export(flags: &Export, output: Output) -> Result<(), Failure> {
     use std::io::Write as _;
     let node = Operator::connect(&flags.connection).await?;
-    let mut chain = Chain::default();
+    let mut chain = ExportVerifier::default();
     let failed = |error: std::io::Error| file_failure("write", &flags.file, &error);
     let mut file = OutputFile::create(&flags.file)?;
     let wrong = |fault: Fault| Failure::mismatch(fault.to_string());

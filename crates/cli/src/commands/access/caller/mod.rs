@@ -6,7 +6,7 @@ mod operator_key;
 
 use credential::pki::certificate;
 use domain::access::approval::Act;
-use domain::access::registration::{Holder, NoHolder, Registering};
+use domain::access::registration::{CallerId, ParseCallerIdError, RegistrationTerms};
 use domain::auth::portal::Portal;
 use proto::account::v1 as account;
 use proto::operator::v1::{
@@ -169,7 +169,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
 }
 
 /// Who holds the certificate, and what of it is pinned.
-fn read(flags: &Register) -> Result<Registering, Failure> {
+fn read(flags: &Register) -> Result<RegistrationTerms, Failure> {
     let path = &flags.certificate;
     let text = InputFile::Pem
         .read_text(path)
@@ -188,10 +188,10 @@ fn read(flags: &Register) -> Result<Registering, Failure> {
         )));
     }
     let holder = match peer.identity.holder {
-        certificate::Holder::Operator(id) => Holder::Operator(id),
-        certificate::Holder::FrontEnd(id) => Holder::FrontEnd(id),
-        certificate::Holder::BackEnd(id) => Holder::BackEnd(id),
-        certificate::Holder::Script(id) => Holder::Script(id),
+        certificate::Holder::Operator(id) => CallerId::Operator(id),
+        certificate::Holder::FrontEnd(id) => CallerId::FrontEnd(id),
+        certificate::Holder::BackEnd(id) => CallerId::BackEnd(id),
+        certificate::Holder::Script(id) => CallerId::Script(id),
         certificate::Holder::Node(_) => {
             return Err(Failure::pre_check(
                 "this is a node certificate; add nodes with `tidemark node add`",
@@ -206,12 +206,12 @@ fn read(flags: &Register) -> Result<Registering, Failure> {
             Named::Dms => Portal::Dms,
         })
         .collect();
-    if matches!(holder, Holder::FrontEnd(_)) && portals.is_empty() {
+    if matches!(holder, CallerId::FrontEnd(_)) && portals.is_empty() {
         portals = vec![Portal::Ccms, Portal::Dms];
     }
     portals.sort_unstable();
     portals.dedup();
-    Ok(Registering {
+    Ok(RegistrationTerms {
         holder,
         key: peer.key,
         portals,
@@ -223,7 +223,7 @@ async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
     let reason = wanted(flags.change.reason.as_deref())?;
     let node = Operator::connect(&flags.connection).await?;
     let seen = node.seen().await?;
-    if matches!(registering.holder, Holder::Operator(_)) {
+    if matches!(registering.holder, CallerId::Operator(_)) {
         operator_key::check(&flags.certificate, node.status().await?.rules_version)?;
     }
     let act = Act::Register(registering.clone());
@@ -232,7 +232,7 @@ async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
     let key = registering.key.to_string();
     let change = &flags.change;
     let (have, need) = match &registering.holder {
-        Holder::Operator(operator) => {
+        CallerId::Operator(operator) => {
             let message = RegisterOperatorRequest {
                 operator: operator.to_string(),
                 key,
@@ -244,7 +244,7 @@ async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
             let answer = send!(node.registration().register_operator(message), change)?;
             (answer.approval_count, answer.needed_count)
         }
-        Holder::FrontEnd(front_end) => {
+        CallerId::FrontEnd(front_end) => {
             let portals = registering.portals.iter().map(|portal| match portal {
                 Portal::Ccms => account::Portal::Ccms.into(),
                 Portal::Dms => account::Portal::Dms.into(),
@@ -261,7 +261,7 @@ async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
             let answer = send!(node.registration().register_front_end(message), change)?;
             (answer.approval_count, answer.needed_count)
         }
-        Holder::BackEnd(back_end) => {
+        CallerId::BackEnd(back_end) => {
             let message = RegisterBackEndRequest {
                 back_end: back_end.to_string(),
                 key,
@@ -273,7 +273,7 @@ async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
             let answer = send!(node.registration().register_back_end(message), change)?;
             (answer.approval_count, answer.needed_count)
         }
-        Holder::Script(script) => {
+        CallerId::Script(script) => {
             let message = RegisterScriptRequest {
                 script: script.to_string(),
                 key,
@@ -344,9 +344,9 @@ async fn delete(flags: &Delete, output: Output) -> Result<(), Failure> {
         let question = "Deleting a caller is permanent, and its id cannot be reused.";
         confirmed(&flags.confirm, caller, question, output)?;
     }
-    let holder: Holder = caller
+    let holder: CallerId = caller
         .parse()
-        .map_err(|wrong: NoHolder| Failure::usage(wrong.to_string()))?;
+        .map_err(|wrong: ParseCallerIdError| Failure::usage(wrong.to_string()))?;
     let act = Act::DeleteCaller(holder);
     let message = DeleteCallerRequest {
         caller: caller.clone(),

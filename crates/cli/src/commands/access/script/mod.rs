@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use domain::UnixMs;
 use domain::access::approval::Act;
-use domain::access::script::{Deed, Terms};
+use domain::access::script::{ScriptOperation, Terms};
 use proto::operator::v1::{
     ApproveGrantRequest, Grant, GrantState, GrantTerms, ListGrantsRequest, ScriptAct,
     WithdrawGrantRequest,
@@ -138,12 +138,12 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
 fn signed(terms: &GrantTerms) -> Result<Terms, Failure> {
     let wrong = |what: &str| Failure::usage(format!("{what} is not well-formed"));
     let deeds = terms.acts().map(|act| match act {
-        ScriptAct::Open => Ok(Deed::Open),
-        ScriptAct::Close => Ok(Deed::Close),
-        ScriptAct::RollOver => Ok(Deed::RollOver),
-        ScriptAct::OpenUnplanned => Ok(Deed::OpenUnplanned),
-        ScriptAct::SwitchOver => Ok(Deed::SwitchOver),
-        ScriptAct::Canary => Ok(Deed::Canary),
+        ScriptAct::Open => Ok(ScriptOperation::Open),
+        ScriptAct::Close => Ok(ScriptOperation::Close),
+        ScriptAct::RollOver => Ok(ScriptOperation::RollOver),
+        ScriptAct::OpenUnplanned => Ok(ScriptOperation::OpenUnplanned),
+        ScriptAct::SwitchOver => Ok(ScriptOperation::SwitchOver),
+        ScriptAct::Canary => Ok(ScriptOperation::Canary),
         ScriptAct::Unspecified => Err(wrong("the act")),
     });
     Ok(Terms {
@@ -156,7 +156,7 @@ fn signed(terms: &GrantTerms) -> Result<Terms, Failure> {
             .plan_digest
             .parse()
             .map_err(|_| wrong("the plan's digest"))?,
-        deeds: deeds.collect::<Result<BTreeSet<Deed>, Failure>>()?,
+        deeds: deeds.collect::<Result<BTreeSet<ScriptOperation>, Failure>>()?,
         from: wire::unix_ms(terms.start_time.as_ref()),
         until: wire::unix_ms(terms.end_time.as_ref()),
         runs: terms.run_count,

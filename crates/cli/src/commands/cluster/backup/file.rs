@@ -5,8 +5,8 @@ use std::io::{self, BufReader};
 use std::path::Path;
 
 use consensus::storage::image::{self, Image, Kind};
-use credential::evidence::backup::{Deployment, Error, Opener};
-use credential::keys::associated::Associated;
+use credential::evidence::backup::{BackupReader, Deployment, Error};
+use credential::keys::associated::AssociatedData;
 
 use domain::access::keys::Key;
 use domain::topology::backup::Backup;
@@ -43,7 +43,10 @@ pub(super) fn checked<T>(path: &Path, result: Result<T, Error>) -> Result<T, Fai
 
 /// Reads the header without verifying anything.
 pub(super) fn header(path: &Path) -> Result<Backup, Failure> {
-    checked(path, credential::evidence::backup::show(reader(path)?))
+    checked(
+        path,
+        credential::evidence::backup::read_header(reader(path)?),
+    )
 }
 
 fn reader(path: &Path) -> Result<BufReader<File>, Failure> {
@@ -60,7 +63,7 @@ pub(super) fn verify_checksum(path: &Path) -> Result<Backup, Failure> {
 pub(super) fn open(path: &Path, keys: &KeyFile) -> Result<VerifiedBackup, Failure> {
     // Checksum first, to distinguish corruption from a wrong key file.
     verify_checksum(path)?;
-    let opener = checked(path, Opener::open(&keys.ring, reader(path)?))?;
+    let opener = checked(path, BackupReader::open(&keys.ring, reader(path)?))?;
     let backup = opener.backup().clone();
     let deployment = opener.deployment().cloned();
     let held: Vec<u32> = keys.ring.keys().map(|(id, _, _)| id).collect();
@@ -104,8 +107,8 @@ fn unreadable(path: &Path, error: image::Error) -> Failure {
             )
         }
         error @ (image::Error::Damaged { .. }
-        | image::Error::Later { .. }
-        | image::Error::Other { .. }) => Failure::mismatch(error.to_string()),
+        | image::Error::NewerVersion { .. }
+        | image::Error::Mismatch { .. }) => Failure::mismatch(error.to_string()),
     }
 }
 
@@ -157,7 +160,9 @@ fn decrypt_all(path: &Path, state: &State, keys: &KeyFile) -> Result<u64, Failur
     let mut count = 0;
     // No key has this id: these are all values.
     for (place, sealed) in state.to_reseal(u32::MAX) {
-        let opened = keys.ring.decrypt(sealed, &Associated::of(&place));
+        let opened = keys
+            .ring
+            .decrypt(sealed, &AssociatedData::for_place(&place));
         opened.map_err(|error| Failure::mismatch(format!("{}: {error}", path.display())))?;
         count += 1;
     }

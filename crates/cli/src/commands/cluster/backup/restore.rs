@@ -8,7 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use consensus::storage::base::UNFINISHED;
-use domain::access::registration::{Holder, Registration};
+use domain::access::registration::{CallerId, Registration};
 use domain::{ClusterId, OperatorId, State, UnixMs};
 use server::config::input_file::InputFile;
 
@@ -51,7 +51,10 @@ pub(super) fn run(flags: &Restore, output: Output) -> Result<(), Failure> {
     if !(1..=server::edge::request::REASON_BYTES_MAX).contains(&flags.reason.len()) {
         return Err(Failure::usage("--reason must be 1 to 256 bytes long"));
     }
-    if flags.reason.contains(domain::primitives::text::misleads) {
+    if flags
+        .reason
+        .contains(domain::primitives::text::is_misleading)
+    {
         return Err(Failure::usage(
             "--reason must be one line without control characters",
         ));
@@ -188,16 +191,16 @@ fn plan(
         server_name: settings.server_name.clone(),
         sources: flags.sources.clone(),
         operators: or(&flags.operators, |known| match &known.holder {
-            Holder::Operator(id) => Some(id.to_string()),
-            Holder::FrontEnd(_) | Holder::BackEnd(_) | Holder::Script(_) => None,
+            CallerId::Operator(id) => Some(id.to_string()),
+            CallerId::FrontEnd(_) | CallerId::BackEnd(_) | CallerId::Script(_) => None,
         }),
         front_ends: or(&flags.front_ends, |known| match &known.holder {
-            Holder::FrontEnd(id) => Some(id.to_string()),
-            Holder::Operator(_) | Holder::BackEnd(_) | Holder::Script(_) => None,
+            CallerId::FrontEnd(id) => Some(id.to_string()),
+            CallerId::Operator(_) | CallerId::BackEnd(_) | CallerId::Script(_) => None,
         }),
         back_ends: or(&flags.back_ends, |known| match &known.holder {
-            Holder::BackEnd(id) => Some(id.to_string()),
-            Holder::Operator(_) | Holder::FrontEnd(_) | Holder::Script(_) => None,
+            CallerId::BackEnd(id) => Some(id.to_string()),
+            CallerId::Operator(_) | CallerId::FrontEnd(_) | CallerId::Script(_) => None,
         }),
         timetable: None,
         always_open: false,

@@ -3,7 +3,7 @@
 use domain::NodeId;
 use domain::access::approval::Act;
 use domain::audit::Head;
-use domain::topology::centre::nodes::{Change, Tail};
+use domain::topology::centre::nodes::{self, Change};
 use domain::topology::cluster;
 use proto::line::v1 as line;
 use proto::operator::v1::{ChangeNodesRequest, DroppedTail, NodePlace, NodesChange};
@@ -40,13 +40,13 @@ fn read_node(node: &NodePlace) -> cluster::Node {
     }
 }
 
-fn read_tail(tail: &DroppedTail) -> Result<Tail, Failure> {
+fn read_tail(tail: &DroppedTail) -> Result<nodes::DroppedTail, Failure> {
     let odd = || malformed("list of dropped records");
     let entry = |log_id: Option<line::LogId>| {
         let log_id = log_id.map(server::convert::read_log_id);
         log_id.ok_or_else(odd)
     };
-    Ok(Tail {
+    Ok(nodes::DroppedTail {
         epoch: tail.epoch,
         node: NodeId(tail.node_id),
         read: tail.read_node_ids.iter().copied().map(NodeId).collect(),

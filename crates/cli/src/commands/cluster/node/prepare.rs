@@ -6,7 +6,7 @@ use std::path::Path;
 
 use credential::pki::authority::Validity;
 use domain::NodeId;
-use domain::primitives::id::PLACES;
+use domain::primitives::id::NODE_SLOTS;
 use server::config::address::{Host, HostPort};
 use server::config::input_file::InputFile;
 
@@ -61,8 +61,8 @@ fn listen(host: &Host, first: u16) -> Result<[HostPort; 4], Failure> {
 /// # Errors
 /// The failure, with its exit code.
 pub(super) fn run(flags: &Prepare, output: Output) -> Result<(), Failure> {
-    if !(1..PLACES).contains(&flags.node) {
-        let last = PLACES - 1;
+    if !(1..NODE_SLOTS).contains(&flags.node) {
+        let last = NODE_SLOTS - 1;
         return Err(Failure::usage(format!("--node must be from 1 to {last}")));
     }
     let profile = Profile::read(&flags.dir.join("profile.toml"))?;

@@ -2,7 +2,7 @@
 //! creates a change request for a second person to approve (S34).
 
 use proto::account::v1::{Account, ChangeReason, Method as Way};
-use proto::admin::v1::change_act::Act as Asked;
+use proto::admin::v1::change_act::Act as RequestedAct;
 use proto::admin::v1::{
     ChangeAct, CreateChangeRequestRequest, EndAccountTokensRequest, IssueActivationCodeRequest,
     NewAccount, NewCard, Plain, RevokeCardRequest, SuspendAccountRequest, UpdateAccountRequest,
@@ -45,22 +45,23 @@ pub(super) async fn run(act: &AccountCommand, output: Output) -> Result<(), Fail
         AccountCommand::RegisterCard(flags) => {
             (&flags.on.of.change, register_card(flags, output).await)
         }
-        AccountCommand::Resume(flags) => {
-            (&flags.of.change, plain(flags, Asked::Resume(PLAIN)).await)
-        }
+        AccountCommand::Resume(flags) => (
+            &flags.of.change,
+            plain(flags, RequestedAct::Resume(PLAIN)).await,
+        ),
         AccountCommand::Unlock(flags) => (&flags.on.of.change, unlock(flags, output).await),
         AccountCommand::SetEmail(flags) => (&flags.of.on.of.change, set_email(flags, output).await),
         AccountCommand::ResetPassword(flags) => (
             &flags.on.of.change,
-            Box::pin(replace(flags, Asked::ResetPassword(PLAIN), output)).await,
+            Box::pin(replace(flags, RequestedAct::ResetPassword(PLAIN), output)).await,
         ),
         AccountCommand::ResetChannel(flags) => (
             &flags.on.of.change,
-            Box::pin(replace(flags, Asked::ResetChannel(PLAIN), output)).await,
+            Box::pin(replace(flags, RequestedAct::ResetChannel(PLAIN), output)).await,
         ),
         AccountCommand::Reset(flags) => (
             &flags.of.change,
-            plain(flags, Asked::ResetBoth(PLAIN)).await,
+            plain(flags, RequestedAct::ResetBoth(PLAIN)).await,
         ),
         AccountCommand::Delete(flags) => (&flags.on.of.change, delete(flags, output).await),
     };
@@ -259,7 +260,7 @@ async fn rename(flags: &Rename, output: Output) -> Result<(), Failure> {
 /// Creates a change request for an existing account.
 async fn ask(
     flags: &ConditionalChange,
-    asked: (Asked, ChangeReason),
+    asked: (RequestedAct, ChangeReason),
     output: Output,
 ) -> Result<(), Failure> {
     let on = &flags.of;
@@ -270,7 +271,7 @@ async fn ask(
 }
 
 /// Creates a request to replace a credential or address, marked as routine or lost.
-async fn replace(flags: &Replace, asked: Asked, output: Output) -> Result<(), Failure> {
+async fn replace(flags: &Replace, asked: RequestedAct, output: Output) -> Result<(), Failure> {
     let why = if flags.lost {
         ChangeReason::LostOrCompromised
     } else {
@@ -284,7 +285,7 @@ async fn request(
     node: &Operator,
     change: &Change,
     (account, etag): (&str, Option<&str>),
-    (asked, change_reason): (Asked, ChangeReason),
+    (asked, change_reason): (RequestedAct, ChangeReason),
     output: Output,
 ) -> Result<(), Failure> {
     let Some(reason) = change.reason.clone() else {
@@ -326,7 +327,7 @@ async fn create(flags: &Create, output: Output) -> Result<(), Failure> {
         Some(number) => Some(card(number, &flags.secret)?),
         None => None,
     };
-    let asked = Asked::Create(NewAccount {
+    let asked = RequestedAct::Create(NewAccount {
         title: flags.title.clone(),
         email: flags.email.clone().unwrap_or_default(),
         card,
@@ -356,7 +357,7 @@ fn card(number: &str, secret: &CardSecret) -> Result<NewCard, Failure> {
 
 async fn register_card(flags: &RegisterCard, output: Output) -> Result<(), Failure> {
     let card = card(&flags.card, &flags.secret)?;
-    let asked = Asked::RegisterCard(card);
+    let asked = RequestedAct::RegisterCard(card);
     ask(&flags.on, (asked, NO_REASON), output).await
 }
 
@@ -369,7 +370,7 @@ pub(in crate::commands) async fn allow_method(
     output: Output,
 ) -> Result<(), Failure> {
     let node = Operator::serving(connection).await?;
-    let asked = (Asked::AllowMethod(method.into()), NO_REASON);
+    let asked = (RequestedAct::AllowMethod(method.into()), NO_REASON);
     request(&node, change, (account, etag), asked, output).await
 }
 
@@ -378,12 +379,17 @@ async fn unlock(flags: &Unlock, output: Output) -> Result<(), Failure> {
         Method::Smartcard => Way::Smartcard,
         Method::Otp => Way::Otp,
     };
-    let asked = Asked::Unlock(method.into());
+    let asked = RequestedAct::Unlock(method.into());
     ask(&flags.on, (asked, NO_REASON), output).await
 }
 
 async fn set_email(flags: &SetEmail, output: Output) -> Result<(), Failure> {
-    replace(&flags.of, Asked::SetEmail(flags.email.clone()), output).await
+    replace(
+        &flags.of,
+        RequestedAct::SetEmail(flags.email.clone()),
+        output,
+    )
+    .await
 }
 
 async fn delete(flags: &Delete, output: Output) -> Result<(), Failure> {
@@ -400,6 +406,6 @@ async fn delete(flags: &Delete, output: Output) -> Result<(), Failure> {
         )?;
     }
     let seen = (account.name.as_str(), flags.on.etag.as_deref());
-    let asked = (Asked::Delete(PLAIN), NO_REASON);
+    let asked = (RequestedAct::Delete(PLAIN), NO_REASON);
     request(&node, change, seen, asked, output).await
 }

@@ -144,7 +144,9 @@ fn said(
 /// A day that the node will read too; checked here, so that a slip costs no call.
 fn day(text: &str) -> Result<Day, Failure> {
     text.parse()
-        .map_err(|wrong: domain::schedule::calendar::Wrong| Failure::usage(wrong.to_string()))
+        .map_err(|wrong: domain::schedule::calendar::DateTimeError| {
+            Failure::usage(wrong.to_string())
+        })
 }
 
 /// A local time, `2023-06-12 00:00`.

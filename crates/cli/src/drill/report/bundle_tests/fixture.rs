@@ -14,12 +14,12 @@ use credential::pki::authority::{Authority, Validity};
 use credential::pki::certificate::{Holder, Identity};
 use data_encoding::BASE64;
 use domain::access::approval::Act;
-use domain::audit::{Head, Kind, Repeat, Row, Verdict};
+use domain::audit::{Head, Kind, RepeatReason, Row, Verdict};
 use domain::auth::factor::Method;
 use domain::directory::account::Class;
 use domain::drill::statement::{Discards, Finding, Initiations, Statement};
 use domain::schedule::calendar::Session;
-use domain::schedule::session::{self, Boundary, Evidence, Phase, Plan, Reply, Sealing};
+use domain::schedule::session::{self, Boundary, BranchRecord, Evidence, Phase, Plan, Reply};
 use domain::{ClusterId, Digest, LogId, NodeId, UnixMs};
 
 use crate::drill::report::assess::Assessment;
@@ -31,7 +31,7 @@ const START: UnixMs = UnixMs(1_686_405_600_000);
 pub(super) const HOSTILE: &str = "<script>\"a\" & ]]>\u{202e}\u{1}";
 
 pub(super) fn keyring(seed: u64) -> Keyring {
-    let file = key_file::found(START, &SeededEntropy::new(seed));
+    let file = key_file::generate(START, &SeededEntropy::new(seed));
     Keyring::parse(&file).ok().unwrap()
 }
 
@@ -60,14 +60,14 @@ fn append(rows: &mut Vec<Row>, after: Head, kind: Kind, account: Option<usize>) 
         class: Some(Class::User),
         portal: None,
         method: Some(Method::Otp),
-        repeat: (kind == Kind::AccountSuspended).then_some(Repeat::Suspension),
+        repeat: (kind == Kind::AccountSuspended).then_some(RepeatReason::Suspension),
         detail: None,
         approval: None,
         approved: None,
     });
 }
 
-fn approvals(session: &Session) -> domain::access::approval::By {
+fn approvals(session: &Session) -> domain::access::approval::ApprovalMap {
     let valid = Validity {
         not_before: UnixMs(1_577_836_800_000),
         not_after: UnixMs(2_208_988_800_000),
@@ -193,7 +193,7 @@ impl Drill {
         };
         evidence.count(branch.iter());
         let reason = HOSTILE.to_owned();
-        let sealed = Sealing {
+        let sealed = BranchRecord {
             replies: [(evidence.must_repeat[0].sequence, Reply::Waived { reason })].into(),
             evidence: Some(evidence),
             held: BTreeSet::new(),
@@ -239,7 +239,7 @@ impl Drill {
         }
     }
 
-    pub(super) fn sealed(&mut self) -> &mut Sealing {
+    pub(super) fn sealed(&mut self) -> &mut BranchRecord {
         self.plan.sealed.as_mut().unwrap()
     }
 

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use askama::Template;
 use credential::evidence::bundle::BundleSubject;
 use domain::primitives::id::CANARY;
-use domain::primitives::text::misleads;
+use domain::primitives::text::is_misleading;
 
 use self::chart::Chart;
 use super::assess::Assessment;
@@ -257,7 +257,7 @@ fn render(template: &impl Template) -> Result<String, Failure> {
         .map_err(|error| Failure::internal(format!("cannot render the report: {error}")))?;
     let mut safe = String::with_capacity(text.len());
     for letter in text.chars() {
-        if letter != '\n' && (misleads(letter) || matches!(letter, '\u{fffe}' | '\u{ffff}')) {
+        if letter != '\n' && (is_misleading(letter) || matches!(letter, '\u{fffe}' | '\u{ffff}')) {
             safe.extend(letter.escape_default());
         } else {
             safe.push(letter);

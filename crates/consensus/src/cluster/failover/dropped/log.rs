@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use domain::topology::centre::nodes::Tail;
+use domain::topology::centre::nodes::DroppedTail;
 use futures::stream::{self, Stream, StreamExt, TryStreamExt};
 use proto::peer::v1 as peer;
 use tokio::time::timeout;
@@ -11,8 +11,8 @@ use tonic::Status;
 
 use super::failed;
 use crate::cluster::failover::dropped::DroppedTails;
-use crate::cluster::failover::promotion::ANSWER_MAX;
-use crate::cluster::{Error, answered, blocking};
+use crate::cluster::failover::promotion::PROMOTION_RPC_TIMEOUT;
+use crate::cluster::{Error, await_response, blocking};
 use crate::storage::export::{self, FORMAT, Header, Writer};
 use crate::storage::store::record;
 use crate::storage::{files, image, layout};
@@ -63,11 +63,11 @@ impl DroppedTails {
 
     /// Copies the tail's log entries from the old primary's node, starting at index `from`, and
     /// fsyncs them. Entries which that node has purged are skipped.
-    pub(super) async fn keep_log(&self, tail: &Tail, from: u64) -> Result<(), Error> {
+    pub(super) async fn keep_log(&self, tail: &DroppedTail, from: u64) -> Result<(), Error> {
         let path = layout::dropped_log(self.local.data(), &layout::dropped_name(tail));
         let _one_at_a_time = self.keeping.lock().await;
         let known = path.clone();
-        if blocking(move || Ok(files::exists(&known) && whole(&known).is_ok())).await? {
+        if blocking(move || Ok(files::exists(&known) && verify_export(&known).is_ok())).await? {
             return Ok(());
         }
         let node = tail.node;
@@ -79,19 +79,19 @@ impl DroppedTails {
         let client = self.local.peers().file_client(node);
         let mut client =
             client.ok_or_else(|| failed(format!("the address of node {node} is unknown")))?;
-        let entries = answered(
+        let entries = await_response(
             node,
-            ANSWER_MAX,
+            PROMOTION_RPC_TIMEOUT,
             client.fetch_tail_log(request),
             Error::Promotion,
         )
         .await?;
         let mut pages = entries.ready_chunks(PAGE);
         let mut writer = None;
-        let late = || failed(format!("node {node} took too long to respond"));
-        while let Some(page) = timeout(ANSWER_MAX, pages.next())
+        let timed_out = || failed(format!("node {node} took too long to respond"));
+        while let Some(page) = timeout(PROMOTION_RPC_TIMEOUT, pages.next())
             .await
-            .map_err(|_| late())?
+            .map_err(|_| timed_out())?
         {
             let page: Result<Vec<_>, Status> = page.into_iter().collect();
             let page =
@@ -102,7 +102,7 @@ impl DroppedTails {
                 first: page.first().map_or(from, |entry| entry.index),
                 last: tail.last,
             };
-            writer = Some(Self::written(writer, &path, header, page).await?);
+            writer = Some(Self::append_entries(writer, &path, header, page).await?);
         }
         let Some(writer) = writer else {
             tracing::warn!(%node, "the old primary has purged the dropped log entries; keeping only their audit records");
@@ -110,13 +110,13 @@ impl DroppedTails {
         };
         blocking(move || {
             writer.finish()?;
-            whole(&path)
+            verify_export(&path)
         })
         .await
     }
 
     /// Appends entries to the export file. Creates the file if `writer` is `None`.
-    async fn written(
+    async fn append_entries(
         writer: Option<Writer>,
         path: &Path,
         header: Header,
@@ -138,10 +138,10 @@ impl DroppedTails {
 }
 
 /// Verifies that the file has every entry up to its header's `last`, undamaged. Blocks.
-fn whole(path: &Path) -> Result<(), Error> {
-    let foreign = |error: image::Error| failed(error.to_string());
-    for entry in export::read_log(path).map_err(foreign)? {
-        entry.map_err(foreign)?;
+fn verify_export(path: &Path) -> Result<(), Error> {
+    let image_error = |error: image::Error| failed(error.to_string());
+    for entry in export::read_log(path).map_err(image_error)? {
+        entry.map_err(image_error)?;
     }
     Ok(())
 }

@@ -10,15 +10,15 @@ use std::time::Duration;
 use domain::apply::planted::{self, Fault};
 use domain::audit::{Head, Row};
 use domain::primitives::encoding;
-use domain::topology::centre::nodes::Tail;
+use domain::topology::centre::nodes::DroppedTail;
 use domain::{Digest, LineRef, LogId, NodeId};
 use futures::future::join_all;
 use proto::peer::v1 as peer;
 use tokio::time::Instant;
 use tonic::Status;
 
-use crate::cluster::failover::promotion::{ANSWER_MAX, FailoverClient};
-use crate::cluster::{AuditTrails, Error, Failover, LocalNode, answered, blocking};
+use crate::cluster::failover::promotion::{FailoverClient, PROMOTION_RPC_TIMEOUT};
+use crate::cluster::{AuditTrails, Error, Failover, LocalNode, await_response, blocking};
 use crate::replication::{Line, wire};
 use crate::storage::audit::Trail;
 use crate::storage::layout;
@@ -30,7 +30,7 @@ const PAGE: u32 = 4096;
 /// The limit on a tail's records. It exceeds what an isolated old primary writes in a day.
 const RECORDS_MAX: u64 = 10_000_000;
 /// The timeout for a node to copy a tail. A repeated request resumes the copy.
-const KEEP_MAX: Duration = Duration::from_secs(60);
+const KEEP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A fenced node's report of where its old main line ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,7 +46,7 @@ struct TailSummary {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundTail {
     /// The records to drop, taken from the node with the greatest last log id.
-    pub tail: Tail,
+    pub tail: DroppedTail,
     /// The sequence number of the first record whose entry is not known to be committed.
     pub uncommitted_from: u64,
     /// The error for each node that could not be read.
@@ -105,7 +105,7 @@ impl DroppedTails {
             .failover
             .standing()
             .accepted
-            .map_or(0, |one| one.terms.epoch);
+            .map_or(0, |order| order.terms.epoch);
         if accepted <= main.reference().epoch {
             return Err(failed(format!(
                 "node {} has not received the promotion order, so its main line may still be running",
@@ -121,32 +121,35 @@ impl DroppedTails {
     /// `Promotion` when none of the nodes can be read, or the point of divergence cannot be found.
     #[crate::boxed]
     pub async fn find_tail(&self, nodes: Vec<NodeId>) -> Result<FoundTail, Error> {
-        let mut said = BTreeMap::new();
+        let mut summaries = BTreeMap::new();
         let mut problems = BTreeMap::new();
-        let asked = nodes.into_iter();
-        let asked = asked.map(|node| async move { (node, self.ask_again(node).await) });
-        for (node, answer) in join_all(asked).await {
-            match answer {
-                Ok(one) => drop(said.insert(node, one)),
+        let requests = nodes.into_iter();
+        let requests =
+            requests.map(|node| async move { (node, self.request_tail_with_retry(node).await) });
+        for (node, response) in join_all(requests).await {
+            match response {
+                Ok(summary) => drop(summaries.insert(node, summary)),
                 Err(error) => drop(problems.insert(node, error.to_string())),
             }
         }
-        let best = said.iter().max_by_key(|(_, one)| (one.epoch, one.last));
+        let best = summaries
+            .iter()
+            .max_by_key(|(_, summary)| (summary.epoch, summary.last));
         let Some((node, best)) = best.map(|(node, best)| (*node, *best)) else {
-            let told: Vec<String> = problems.into_values().collect();
-            let told = told.join("; ");
+            let messages: Vec<String> = problems.into_values().collect();
+            let messages = messages.join("; ");
             return Err(failed(format!(
-                "no node of the old primary is reachable: {told}"
+                "no node of the old primary is reachable: {messages}"
             )));
         };
-        let mut from = self.parts_at(node, &best).await?;
+        let mut from = self.divergence_point(node, &best).await?;
         if planted::is(Fault::ForgetTail) {
             from += best.head.sequence.saturating_sub(from).div_ceil(2);
         }
-        let tail = Tail {
+        let tail = DroppedTail {
             epoch: best.epoch,
             node,
-            read: said.into_keys().collect(),
+            read: summaries.into_keys().collect(),
             applied: best.applied,
             last: best.last,
             from,
@@ -168,44 +171,50 @@ impl DroppedTails {
 
     /// Calls `request_tail`. On failure, sends the promotion order and retries once: a node that
     /// was down during the promotion may not have received the order yet.
-    async fn ask_again(&self, node: NodeId) -> Result<TailSummary, Error> {
+    async fn request_tail_with_retry(&self, node: NodeId) -> Result<TailSummary, Error> {
         let began = Instant::now();
-        let said = self.ask_tail(node).await;
+        let result = self.request_tail(node).await;
         // Do not retry after a timeout.
-        let answers = began.elapsed() < ANSWER_MAX;
+        let responded = began.elapsed() < PROMOTION_RPC_TIMEOUT;
         let accepted = self.failover.standing().accepted;
-        let accepted = accepted.filter(|_| said.is_err() && answers);
-        if let Some(certificate) = accepted
+        let accepted = accepted.filter(|_| result.is_err() && responded);
+        if let Some(order) = accepted
             && self
                 .client
-                .show(node, &certificate, true, None)
+                .deliver_order(node, &order, true, None)
                 .await
                 .is_ok()
         {
-            return self.ask_tail(node).await;
+            return self.request_tail(node).await;
         }
-        said
+        result
     }
 
-    async fn ask_tail(&self, node: NodeId) -> Result<TailSummary, Error> {
-        let mut client = self.client.promising(node)?;
+    async fn request_tail(&self, node: NodeId) -> Result<TailSummary, Error> {
+        let mut client = self.client.peer_client(node)?;
         let request = peer::GetTailRequest {
             cluster: self.local.cluster().0.to_vec().into(),
         };
-        let answer = answered(node, ANSWER_MAX, client.get_tail(request), Error::Promotion).await?;
-        read(answer).map_err(|status| failed(format!("node {node}: {}", status.message())))
+        let response = await_response(
+            node,
+            PROMOTION_RPC_TIMEOUT,
+            client.get_tail(request),
+            Error::Promotion,
+        )
+        .await?;
+        read(response).map_err(|status| failed(format!("node {node}: {}", status.message())))
     }
 
     /// Returns the sequence number of the old line's first record that this main line lacks.
-    async fn parts_at(&self, node: NodeId, said: &TailSummary) -> Result<u64, Error> {
-        let line = self.main_of(said.epoch);
+    async fn divergence_point(&self, node: NodeId, summary: &TailSummary) -> Result<u64, Error> {
+        let line = self.main_of(summary.epoch);
         // The next epoch's initial state has the audit head up to which the old line was kept.
         let began = self
             .failover
-            .began_with(said.epoch.saturating_add(1))
+            .initial_audit_head(summary.epoch.saturating_add(1))
             .await?;
-        let mut end = began.sequence.min(said.head.sequence);
-        if end == began.sequence && self.leads_to(node, &line, &began).await? {
+        let mut end = began.sequence.min(summary.head.sequence);
+        if end == began.sequence && self.peer_has_head(node, &line, &began).await? {
             return Ok(end);
         }
         while end > 0 {
@@ -231,7 +240,12 @@ impl DroppedTails {
         )))
     }
 
-    async fn leads_to(&self, node: NodeId, line: &LineRef, head: &Head) -> Result<bool, Error> {
+    async fn peer_has_head(
+        &self,
+        node: NodeId,
+        line: &LineRef,
+        head: &Head,
+    ) -> Result<bool, Error> {
         let Some(last) = head.sequence.checked_sub(1) else {
             return Ok(true);
         };
@@ -246,9 +260,9 @@ impl DroppedTails {
 
     /// Requests that each node copies the tail from `tail.node`. Returns the nodes that succeeded.
     #[crate::boxed]
-    pub async fn have_tail_kept(&self, tail: &Tail, nodes: Vec<NodeId>) -> Vec<NodeId> {
-        let asked = nodes.into_iter().map(|node| async move {
-            match self.ask_to_keep(tail, node).await {
+    pub async fn replicate_tail(&self, tail: &DroppedTail, nodes: Vec<NodeId>) -> Vec<NodeId> {
+        let requests = nodes.into_iter().map(|node| async move {
+            match self.request_keep_tail(tail, node).await {
                 Ok(()) => Some(node),
                 Err(error) => {
                     tracing::error!(%node, %error, "cannot store the dropped records");
@@ -256,19 +270,25 @@ impl DroppedTails {
                 }
             }
         });
-        join_all(asked).await.into_iter().flatten().collect()
+        join_all(requests).await.into_iter().flatten().collect()
     }
 
-    async fn ask_to_keep(&self, tail: &Tail, node: NodeId) -> Result<(), Error> {
+    async fn request_keep_tail(&self, tail: &DroppedTail, node: NodeId) -> Result<(), Error> {
         if node == self.local.id() {
             return self.keep_tail(tail).await;
         }
-        let mut client = self.client.promising(node)?;
+        let mut client = self.client.peer_client(node)?;
         let request = peer::KeepTailRequest {
             cluster: self.local.cluster().0.to_vec().into(),
             tail: encoding::encode(tail).into(),
         };
-        answered(node, KEEP_MAX, client.keep_tail(request), Error::Promotion).await?;
+        await_response(
+            node,
+            KEEP_TIMEOUT,
+            client.keep_tail(request),
+            Error::Promotion,
+        )
+        .await?;
         Ok(())
     }
 
@@ -278,7 +298,7 @@ impl DroppedTails {
     /// # Errors
     /// `Promotion` when the records are missing or do not match `tail`.
     #[crate::boxed]
-    pub async fn keep_tail(&self, tail: &Tail) -> Result<(), Error> {
+    pub async fn keep_tail(&self, tail: &DroppedTail) -> Result<(), Error> {
         let trail = self.kept_trail(tail).await?;
         let line = self.main_of(tail.epoch);
         loop {
@@ -300,14 +320,14 @@ impl DroppedTails {
             let trail = trail.clone();
             blocking(move || {
                 if begins.sequence > trail.head().sequence {
-                    trail.begin_at(begins).map_err(foreign)?;
+                    trail.begin_at(begins).map_err(audit_error)?;
                 }
-                trail.append(&rows).map_err(foreign)
+                trail.append(&rows).map_err(audit_error)
             })
             .await?;
         }
         let (head, held) = (tail.head, trail.clone());
-        blocking(move || held.sync().map_err(foreign)).await?;
+        blocking(move || held.sync().map_err(audit_error)).await?;
         if tail.records() > 0 && trail.head() != head {
             return Err(failed(
                 "the received records do not match the assessment: assess again",
@@ -324,36 +344,41 @@ impl DroppedTails {
     /// # Errors
     /// `Promotion` when the tail is not stored on this node, or is damaged.
     #[crate::boxed]
-    pub async fn kept_tail(&self, tail: &Tail, from: u64, max: usize) -> Result<Vec<Row>, Error> {
+    pub async fn kept_tail(
+        &self,
+        tail: &DroppedTail,
+        from: u64,
+        max: usize,
+    ) -> Result<Vec<Row>, Error> {
         let trail = self.kept_trail(tail).await?;
         let end = tail.head.sequence;
-        blocking(move || trail.rows(from..end, max).map_err(foreign)).await
+        blocking(move || trail.rows(from..end, max).map_err(audit_error)).await
     }
 
-    async fn kept_trail(&self, tail: &Tail) -> Result<Trail, Error> {
+    async fn kept_trail(&self, tail: &DroppedTail) -> Result<Trail, Error> {
         let trails = self.local.trails.clone();
         let name = layout::dropped_name(tail);
         let folder = layout::dropped(self.local.data(), &name);
-        blocking(move || trails.at(folder, name).map_err(foreign)).await
+        blocking(move || trails.in_folder(folder, name).map_err(audit_error)).await
     }
 }
 
-fn foreign(error: crate::storage::audit::Error) -> Error {
+fn audit_error(error: crate::storage::audit::Error) -> Error {
     Error::Promotion(error.to_string())
 }
 
-fn read(answer: peer::GetTailResponse) -> Result<TailSummary, Status> {
+fn read(response: peer::GetTailResponse) -> Result<TailSummary, Status> {
     let missing = || Status::data_loss("the response is incomplete");
-    let head = answer.head.ok_or_else(missing)?;
+    let head = response.head.ok_or_else(missing)?;
     let hash = <[u8; 32]>::try_from(head.hash.as_ref()).map_err(|_| missing())?;
     Ok(TailSummary {
-        epoch: answer.epoch,
-        applied: wire::read_log_id(answer.applied.ok_or_else(missing)?),
-        last: wire::read_log_id(answer.last.ok_or_else(missing)?),
+        epoch: response.epoch,
+        applied: wire::read_log_id(response.applied.ok_or_else(missing)?),
+        last: wire::read_log_id(response.last.ok_or_else(missing)?),
         head: Head {
             sequence: head.sequence,
             hash: Digest(hash),
         },
-        uncommitted_from: answer.uncommitted_from,
+        uncommitted_from: response.uncommitted_from,
     })
 }

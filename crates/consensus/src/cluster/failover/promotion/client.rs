@@ -6,23 +6,23 @@ use std::time::Duration;
 
 use domain::NodeId;
 use domain::primitives::encoding;
-use domain::topology::promotion::{Certificate, SealId};
+use domain::topology::promotion::{FreezeId, PromotionOrder};
 use futures::future::join_all;
 use proto::peer::v1 as peer;
 
-use super::{Accepted, Answer, Report, best, refused};
-use crate::cluster::monitor::clock_check::WORD_AGE_MAX;
-use crate::cluster::{Error, Failover, LocalNode, Node, PeerMonitor, answered};
+use super::{FreezeReport, OrderAcceptance, OrderResponse, best, refused};
+use crate::cluster::monitor::clock_check::STATUS_AGE_MAX;
+use crate::cluster::{Error, Failover, LocalNode, Node, PeerMonitor, await_response};
 use crate::replication::Line;
 use crate::replication::transport::peers::Client;
 
 /// The timeout for a node to freeze, or to accept an order. It may first replay a long log tail.
-pub const ANSWER_MAX: Duration = Duration::from_secs(5);
+pub const PROMOTION_RPC_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout of the probe before a freeze request. Without the probe, every request to a dead
 /// node would wait for the longer timeout.
-const REACHED_MAX: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The probe timeout for a node with no recent contact. Short, because users wait for the failover.
-pub const SILENT_MAX: Duration = Duration::from_secs(1);
+pub const SILENT_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Sends the requests of a promotion to other nodes, or to this one.
 pub struct FailoverClient {
@@ -50,28 +50,33 @@ impl FailoverClient {
     /// Freezes the nodes for `epoch`, and returns each node's report. A node that is already frozen
     /// keeps its freeze id. A node that is being replaced is released and reported as an error.
     #[crate::boxed]
-    pub async fn collect_seals(
+    pub async fn freeze_nodes(
         &self,
         nodes: Vec<NodeId>,
         epoch: u64,
-        id: SealId,
-    ) -> Vec<(NodeId, Result<Report, Error>)> {
-        let asked = nodes
+        id: FreezeId,
+    ) -> Vec<(NodeId, Result<FreezeReport, Error>)> {
+        let requests = nodes
             .into_iter()
-            .map(|node| async move { (node, self.ask_to_seal(node, epoch, id).await) });
-        let mut said = join_all(asked).await;
-        while let Some((node, seal)) = leave_one_out(&mut said) {
-            if let Err(error) = self.ask_to_release(node, seal).await {
+            .map(|node| async move { (node, self.request_freeze(node, epoch, id).await) });
+        let mut reports = join_all(requests).await;
+        while let Some((node, seal)) = exclude_unusable_report(&mut reports) {
+            if let Err(error) = self.request_release(node, seal).await {
                 tracing::warn!(%node, %error, "cannot unfreeze a node that is excluded from the promotion");
             }
         }
-        said
+        reports
     }
 
-    async fn ask_to_seal(&self, node: NodeId, epoch: u64, id: SealId) -> Result<Report, Error> {
-        let line = self.local.main_named();
+    async fn request_freeze(
+        &self,
+        node: NodeId,
+        epoch: u64,
+        id: FreezeId,
+    ) -> Result<FreezeReport, Error> {
+        let line = self.local.main_line_digest();
         if node == self.local.id() {
-            return self.failover.seal(epoch, id, line).await;
+            return self.failover.freeze(epoch, id, line).await;
         }
         let request = peer::SealRequest {
             cluster: self.local.cluster().0.to_vec().into(),
@@ -79,24 +84,24 @@ impl FailoverClient {
             seal: id.0.to_vec().into(),
             beginning: line.map(|line| line.0.to_vec().into()).unwrap_or_default(),
         };
-        let mut client = self.promising(node)?;
-        let at_all = peer::GetNodeStatusRequest {
+        let mut client = self.peer_client(node)?;
+        let probe = peer::GetNodeStatusRequest {
             cluster: self.local.cluster().0.to_vec().into(),
         };
-        let heard = self.monitor.heard().from(node);
-        let limit = match heard.is_some_and(|(ago, _)| ago <= WORD_AGE_MAX) {
-            true => REACHED_MAX,
-            false => SILENT_MAX,
+        let last_status = self.monitor.statuses().latest(node);
+        let limit = match last_status.is_some_and(|(ago, _)| ago <= STATUS_AGE_MAX) {
+            true => PROBE_TIMEOUT,
+            false => SILENT_PROBE_TIMEOUT,
         };
-        answered(
+        await_response(node, limit, client.get_node_status(probe), Error::Promotion).await?;
+        let response = await_response(
             node,
-            limit,
-            client.get_node_status(at_all),
+            PROMOTION_RPC_TIMEOUT,
+            client.seal(request),
             Error::Promotion,
         )
         .await?;
-        let answer = answered(node, ANSWER_MAX, client.seal(request), Error::Promotion).await?;
-        encoding::decode(&answer.report).map_err(|error| {
+        encoding::decode(&response.report).map_err(|error| {
             refused(format!(
                 "cannot decode the response of node {node}: {error}"
             ))
@@ -108,11 +113,11 @@ impl FailoverClient {
     /// # Errors
     /// `Promotion` when the node cannot be reached, or has no such freeze.
     #[crate::boxed]
-    pub async fn ask_to_release(&self, node: NodeId, id: SealId) -> Result<(), Error> {
+    pub async fn request_release(&self, node: NodeId, id: FreezeId) -> Result<(), Error> {
         if node == self.local.id() {
             return self.failover.release(id).await;
         }
-        self.ask_to_let_go(node, id.0.to_vec()).await?;
+        self.send_release(node, id.0.to_vec()).await?;
         Ok(())
     }
 
@@ -122,27 +127,27 @@ impl FailoverClient {
     /// # Errors
     /// `Promotion` when the node cannot be reached.
     #[crate::boxed]
-    pub async fn ask_to_release_any(&self, node: NodeId) -> Result<bool, Error> {
+    pub async fn request_release_any(&self, node: NodeId) -> Result<bool, Error> {
         if node == self.local.id() {
-            return self.failover.let_go(None).await;
+            return self.failover.release_if_frozen(None).await;
         }
-        self.ask_to_let_go(node, Vec::new()).await
+        self.send_release(node, Vec::new()).await
     }
 
-    async fn ask_to_let_go(&self, node: NodeId, seal: Vec<u8>) -> Result<bool, Error> {
+    async fn send_release(&self, node: NodeId, seal: Vec<u8>) -> Result<bool, Error> {
         let request = peer::ReleaseSealRequest {
             cluster: self.local.cluster().0.to_vec().into(),
             seal: seal.into(),
         };
-        let mut client = self.promising(node)?;
-        let answer = answered(
+        let mut client = self.peer_client(node)?;
+        let response = await_response(
             node,
-            ANSWER_MAX,
+            PROMOTION_RPC_TIMEOUT,
             client.release_seal(request),
             Error::Promotion,
         )
         .await?;
-        Ok(answer.released)
+        Ok(response.released)
     }
 
     /// Sends a promotion order to a node, which may be this node.
@@ -151,12 +156,12 @@ impl FailoverClient {
     /// `Promotion` when the node cannot be reached, or rejects the order. `ConflictingOrder` when
     /// it has accepted another order for the epoch.
     #[crate::boxed]
-    pub async fn show_certificate(
+    pub async fn send_order(
         &self,
         node: NodeId,
-        certificate: &Certificate,
-    ) -> Result<Accepted, Error> {
-        self.show_unless_released(node, certificate, None).await
+        order: &PromotionOrder,
+    ) -> Result<OrderAcceptance, Error> {
+        self.send_order_if_frozen(node, order, None).await
     }
 
     /// Like `send_order`, but the node accepts only if it still holds `assessed_freeze`. This
@@ -165,64 +170,68 @@ impl FailoverClient {
     /// # Errors
     /// As `send_order`.
     #[crate::boxed]
-    pub async fn show_unless_released(
+    pub async fn send_order_if_frozen(
         &self,
         node: NodeId,
-        certificate: &Certificate,
-        read: Option<SealId>,
-    ) -> Result<Accepted, Error> {
-        let answer = self.show(node, certificate, false, read).await?;
-        answer.accepted(node, certificate.terms.epoch)
+        order: &PromotionOrder,
+        assessed_freeze: Option<FreezeId>,
+    ) -> Result<OrderAcceptance, Error> {
+        let response = self
+            .deliver_order(node, order, false, assessed_freeze)
+            .await?;
+        response.accepted(node, order.terms.epoch)
     }
 
     /// Like `send_order_if_frozen`. `has_begun` states whether a line has started from the order.
-    pub(crate) async fn show(
+    pub(crate) async fn deliver_order(
         &self,
         node: NodeId,
-        certificate: &Certificate,
+        order: &PromotionOrder,
         has_begun: bool,
-        read: Option<SealId>,
-    ) -> Result<Answer, Error> {
+        assessed_freeze: Option<FreezeId>,
+    ) -> Result<OrderResponse, Error> {
         if node == self.local.id() {
             return self
                 .failover
-                .be_shown(certificate.clone(), has_begun, read)
+                .receive_order(order.clone(), has_begun, assessed_freeze)
                 .await;
         }
         let request = peer::ShowCertificateRequest {
             cluster: self.local.cluster().0.to_vec().into(),
-            certificate: encoding::encode(certificate).into(),
+            certificate: encoding::encode(order).into(),
             has_begun,
-            read_seal: read.map(|seal| seal.0.to_vec().into()).unwrap_or_default(),
+            read_seal: assessed_freeze
+                .map(|seal| seal.0.to_vec().into())
+                .unwrap_or_default(),
         };
-        let mut client = self.promising(node)?;
-        let answer = answered(
+        let mut client = self.peer_client(node)?;
+        let response = await_response(
             node,
-            ANSWER_MAX,
+            PROMOTION_RPC_TIMEOUT,
             client.show_certificate(request),
             Error::Promotion,
         )
         .await?;
-        if answer.another.is_empty() {
-            return Ok(Answer::Accepted(Accepted {
-                fenced: answer.fenced,
-                degraded: answer.degraded,
+        if response.another.is_empty() {
+            return Ok(OrderResponse::Accepted(OrderAcceptance {
+                fenced: response.fenced,
+                degraded: response.degraded,
             }));
         }
-        let another = encoding::decode(&answer.another);
+        let another = encoding::decode(&response.another);
         let another = another.map_err(|error| {
             refused(format!(
                 "cannot decode the response of node {node}: {error}"
             ))
         })?;
-        Ok(Answer::Another(Box::new(another)))
+        Ok(OrderResponse::Conflict(Box::new(another)))
     }
 
     /// Returns a client for a node's peer service.
     ///
     /// # Errors
     /// `Promotion` when the node is not in the peer directory.
-    pub(crate) fn promising(&self, node: NodeId) -> Result<Client, Error> {
+    pub(crate) fn peer_client(&self, node: NodeId) -> Result<Client, Error> {
         let client = self.local.peers().client(node);
         client.ok_or_else(|| refused(format!("the address of node {node} is unknown")))
     }
@@ -243,74 +252,76 @@ impl FailoverClient {
 /// Replaces one unusable report with an error, and returns its node and freeze id. A report is
 /// unusable if it comes from another incarnation of the slot, or if it is the best report but its
 /// log does not list its own node.
-fn leave_one_out(said: &mut [(NodeId, Result<Report, Error>)]) -> Option<(NodeId, SealId)> {
-    let best = best(said.iter().flat_map(|(_, report)| report))?.node;
-    said.iter_mut().find_map(|(asked, answer)| {
-        let report = answer.as_ref().ok()?;
+fn exclude_unusable_report(
+    reports: &mut [(NodeId, Result<FreezeReport, Error>)],
+) -> Option<(NodeId, FreezeId)> {
+    let best = best(reports.iter().flat_map(|(_, report)| report))?.node;
+    reports.iter_mut().find_map(|(target, response)| {
+        let report = response.as_ref().ok()?;
         let (node, seal, last) = (report.node, report.seal.id, report.last);
-        let why = if node != *asked {
+        let why = if node != *target {
             format!("its host is running as node {node}")
         } else if node == best && !report.nodes.contains(&node) {
             "its own log does not list it in any centre".to_owned()
         } else {
             return None;
         };
-        *answer = Err(refused(format!(
-            "node {asked}: {why}, with entries to {last}"
+        *response = Err(refused(format!(
+            "node {target}: {why}, with entries to {last}"
         )));
-        Some((*asked, seal))
+        Some((*target, seal))
     })
 }
 
 /// Forwards an accepted order to its other voters until the new main line has begun. The
 /// coordinating node may fail before it reaches them, and the signed order must not be lost.
-pub(super) async fn spread(node: &Node, certificate: &Certificate) {
-    let terms = &certificate.terms;
+pub(super) async fn forward_order(node: &Node, order: &PromotionOrder) {
+    let terms = &order.terms;
     let begun = node.main().state().header().epoch >= terms.epoch;
     if begun || !terms.voters.contains_key(&node.id()) {
         return;
     }
     let others = terms.voters.keys().filter(|voter| **voter != node.id());
     let waiting = others.filter(|voter| late(node, **voter, terms.epoch).is_some());
-    let shown = waiting.map(|voter| async move {
+    let delivery = waiting.map(|voter| async move {
         match node
             .failover_client()
-            .show_certificate(*voter, certificate)
+            .send_order(*voter, order)
             .await
         {
             Ok(_) => tracing::info!(node = %voter, "delivered the promotion order to a new voter"),
             Err(error) => tracing::debug!(node = %voter, %error, "the node has not accepted the promotion order yet"),
         }
     });
-    join_all(shown).await;
+    join_all(delivery).await;
 }
 
 /// Sends the leader's promotion order to every node that is still in an older epoch: a late node of
 /// this centre, frozen or not, or a returning node of the old primary.
-pub(crate) async fn inform(node: &Node, main: &Line) {
+pub(crate) async fn send_order_to_late_nodes(node: &Node, main: &Line) {
     let epoch = main.reference().epoch;
-    let certificate = node.failover().standing().accepted;
-    let Some(certificate) = certificate.filter(|one| one.terms.epoch == epoch) else {
+    let order = node.failover().standing().accepted;
+    let Some(order) = order.filter(|one| one.terms.epoch == epoch) else {
         return;
     };
     for peer in node.peers().others() {
         let is_due = late(node, peer.node, epoch).is_some_and(|late| match late {
-            Late::Runs => true,
+            OldEpochLine::Running => true,
             // A fenced node stays in its old epoch after accepting, so do not resend.
-            Late::StandsStill => !node.failover_client().has_accepted(peer.node, epoch),
+            OldEpochLine::Stopped => !node.failover_client().has_accepted(peer.node, epoch),
         });
-        if !is_due && !began_otherwise(node, peer.node, main) {
+        if !is_due && !has_conflicting_line(node, peer.node, main) {
             continue;
         }
-        let shown = node
+        let delivery = node
             .failover_client()
-            .show(peer.node, &certificate, true, None)
+            .deliver_order(peer.node, &order, true, None)
             .await;
-        tracing::warn!(node = %peer.node, delivered = shown.is_ok(), "sent the promotion order to a node that is behind");
-        let Ok(shown) = shown else { continue };
+        tracing::warn!(node = %peer.node, delivered = delivery.is_ok(), "sent the promotion order to a node that is behind");
+        let Ok(delivery) = delivery else { continue };
         node.failover_client().note_accepted(peer.node, epoch);
-        if let Answer::Another(other) = shown
-            && let Err(error) = node.failover().be_shown(*other, false, None).await
+        if let OrderResponse::Conflict(other) = delivery
+            && let Err(error) = node.failover().receive_order(*other, false, None).await
         {
             tracing::error!(%error, "a conflicting promotion order for this epoch is invalid");
         }
@@ -318,28 +329,29 @@ pub(crate) async fn inform(node: &Node, main: &Line) {
 }
 
 /// The state of the main line on a node that is in an older epoch.
-enum Late {
-    Runs,
-    StandsStill,
+enum OldEpochLine {
+    Running,
+    Stopped,
 }
 
 /// Returns `Some` if the peer recently reported a main line older than `epoch`.
-fn late(node: &Node, peer: NodeId, epoch: u64) -> Option<Late> {
-    let of = node
+fn late(node: &Node, peer: NodeId, epoch: u64) -> Option<OldEpochLine> {
+    let old_line = node
         .monitor()
         .main_lines(peer)
-        .find(|said| said.epoch < epoch)?;
-    Some(match of.runs {
-        true => Late::Runs,
-        false => Late::StandsStill,
+        .find(|status| status.epoch < epoch)?;
+    Some(match old_line.runs {
+        true => OldEpochLine::Running,
+        false => OldEpochLine::Stopped,
     })
 }
 
 /// Whether the peer has a different main line in the same epoch, and lacks this line's order. This
 /// includes a stopped peer, because the reason for its stop may be unknown here.
-fn began_otherwise(node: &Node, peer: NodeId, main: &Line) -> bool {
+fn has_conflicting_line(node: &Node, peer: NodeId, main: &Line) -> bool {
     let epoch = main.reference().epoch;
-    let mut said = node.monitor().main_lines(peer);
-    let other = said.any(|said| said.epoch == epoch && said.beginning != main.inner.beginning);
+    let mut status = node.monitor().main_lines(peer);
+    let other =
+        status.any(|status| status.epoch == epoch && status.beginning != main.inner.beginning);
     other && !node.failover_client().has_accepted(peer, epoch)
 }

@@ -4,68 +4,72 @@
 //! two operators choose one, with an order for the next epoch.
 
 use domain::state::State;
-use domain::topology::promotion::Certificate;
+use domain::topology::promotion::PromotionOrder;
 use domain::{Digest, NodeId};
 use futures::future::join_all;
 
-use super::Accepted;
-use crate::cluster::failover::standing::Standing;
+use super::OrderAcceptance;
+use crate::cluster::failover::standing::EpochStanding;
 use crate::cluster::{Error, Node};
 
 /// A node's response to a valid promotion order.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum OrderResponse {
     /// The node accepted the order.
-    Accepted(Accepted),
+    Accepted(OrderAcceptance),
     /// The node had already accepted this other order for the same epoch.
-    Another(Box<Certificate>),
+    Conflict(Box<PromotionOrder>),
 }
 
-impl Answer {
+impl OrderResponse {
     /// Returns the acceptance, or a `ConflictingOrder` error.
-    pub(super) fn accepted(self, node: NodeId, epoch: u64) -> Result<Accepted, Error> {
+    pub(super) fn accepted(self, node: NodeId, epoch: u64) -> Result<OrderAcceptance, Error> {
         match self {
             Self::Accepted(accepted) => Ok(accepted),
-            Self::Another(_) => Err(Error::OtherCertificate { node, epoch }),
+            Self::Conflict(_) => Err(Error::ConflictingOrder { node, epoch }),
         }
     }
 }
 
 /// Returns the digest that distinguishes this node's main line from others of the same epoch. It is
 /// the digest of the promotion terms, so the first epoch has none.
-pub(crate) fn named(state: &State, standing: &Standing, epoch: u64) -> Option<Digest> {
-    let is_of_epoch = |one: &&Certificate| one.terms.epoch == epoch;
-    let begun = state.certificate().filter(is_of_epoch);
-    let certificate = begun.or(standing.accepted.as_ref().filter(is_of_epoch));
-    certificate.map(|certificate| certificate.terms.line())
+pub(crate) fn main_line_digest(
+    state: &State,
+    standing: &EpochStanding,
+    epoch: u64,
+) -> Option<Digest> {
+    let is_of_epoch = |one: &&PromotionOrder| one.terms.epoch == epoch;
+    let begun = state.promotion_order().filter(is_of_epoch);
+    let order = begun.or(standing.accepted.as_ref().filter(is_of_epoch));
+    order.map(|order| order.terms.line())
 }
 
 /// Sends each peer that runs a line of the contested epoch the order that it lacks.
-pub(super) async fn tell(node: &Node, accepted: &Certificate, other: &Certificate) {
+pub(super) async fn notify_peers(node: &Node, accepted: &PromotionOrder, other: &PromotionOrder) {
     let epoch = accepted.terms.epoch;
     let began = node.main().state().header().epoch == epoch;
     let own = Some(accepted.terms.line());
     let peers = node.peers().others().into_iter();
-    let shown = peers.filter_map(|peer| {
-        let mut said = node.monitor().main_lines(peer.node);
-        let said = said.find(|said| said.epoch == epoch && said.runs)?;
+    let delivery = peers.filter_map(|peer| {
+        let mut status = node.monitor().main_lines(peer.node);
+        let status = status.find(|status| status.epoch == epoch && status.runs)?;
         if node.failover_client().has_accepted(peer.node, epoch) {
             return None;
         }
-        let (certificate, has_begun) = match said.beginning == own {
+        let (order, has_begun) = match status.beginning == own {
             true => (other, false),
             false => (accepted, began),
         };
         Some(async move {
-            let shown = node
+            let delivery = node
                 .failover_client()
-                .show(peer.node, certificate, has_begun, None)
+                .deliver_order(peer.node, order, has_begun, None)
                 .await;
-            tracing::warn!(node = %peer.node, delivered = shown.is_ok(), "notified a node of conflicting promotion orders");
-            if shown.is_ok() {
+            tracing::warn!(node = %peer.node, delivered = delivery.is_ok(), "notified a node of conflicting promotion orders");
+            if delivery.is_ok() {
                 node.failover_client().note_accepted(peer.node, epoch);
             }
         })
     });
-    join_all(shown).await;
+    join_all(delivery).await;
 }

@@ -9,20 +9,20 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use domain::state::State;
-use domain::topology::promotion::{Begin, Certificate, Terms};
+use domain::topology::promotion::{Begin, PromotionOrder, Terms};
 use domain::{Command, LineRef, LogId, NodeId};
 use tokio::sync::{MutexGuard, watch};
 use tokio::time::Instant;
 
-use crate::cluster::failover::standing::{Freeze, Standing};
-use crate::cluster::session::genesis_transfer::receive_beginning;
+use crate::cluster::failover::standing::{EpochStanding, Freeze};
+use crate::cluster::session::genesis_transfer::receive_initial_state;
 use crate::cluster::{Error, LocalNode, Node, PeerMonitor, blocking};
 use crate::replication::line::{self, propose};
-use crate::replication::{Line, PATIENCE, Proposal};
+use crate::replication::{DEFAULT_TIMEOUT, Line, Proposal};
 use crate::storage::image::{self, Header, Kind};
 use crate::storage::raft::Members;
 use crate::storage::{FIRST_EPOCH, layout};
-use client::spread;
+use client::forward_order;
 use tail::write_rows;
 
 pub(crate) mod client;
@@ -31,16 +31,16 @@ mod promise;
 mod report;
 mod tail;
 
-pub(crate) use client::inform;
-pub use client::{ANSWER_MAX, FailoverClient, SILENT_MAX};
-pub(crate) use conflict::{Answer, named};
-pub use report::{Accepted, Report, best, stopped};
-pub(crate) use tail::{Tail, replay};
+pub(crate) use client::send_order_to_late_nodes;
+pub use client::{FailoverClient, PROMOTION_RPC_TIMEOUT, SILENT_PROBE_TIMEOUT};
+pub(crate) use conflict::{OrderResponse, main_line_digest};
+pub use report::{FreezeReport, OrderAcceptance, best, stopped};
+pub(crate) use tail::{ReplayedLog, replay};
 
 /// How often a node checks whether it must start a new epoch's main line.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_EVERY: Duration = Duration::from_millis(200);
 /// Verifies a promotion order's signatures against a state.
-pub type OrderVerifier = Arc<dyn Fn(&State, &Certificate) -> Result<(), String> + Send + Sync>;
+pub type OrderVerifier = Arc<dyn Fn(&State, &PromotionOrder) -> Result<(), String> + Send + Sync>;
 
 fn refused(why: impl Into<String>) -> Error {
     Error::Promotion(why.into())
@@ -51,19 +51,19 @@ fn refused(why: impl Into<String>) -> Error {
 pub struct Failover {
     local: Arc<LocalNode>,
     monitor: Arc<PeerMonitor>,
-    standing: watch::Sender<Standing>,
-    tail: Arc<Mutex<Option<Tail>>>,
+    standing: watch::Sender<EpochStanding>,
+    tail: Arc<Mutex<Option<ReplayedLog>>>,
     /// Serialises changes. True once the node has stopped.
     change: Arc<tokio::sync::Mutex<bool>>,
-    judge: OrderVerifier,
+    verifier: OrderVerifier,
 }
 
 impl Failover {
     pub(crate) fn new(
         local: &Arc<LocalNode>,
         monitor: &Arc<PeerMonitor>,
-        standing: Standing,
-        judge: OrderVerifier,
+        standing: EpochStanding,
+        verifier: OrderVerifier,
     ) -> Self {
         Self {
             local: Arc::clone(local),
@@ -71,29 +71,29 @@ impl Failover {
             standing: watch::Sender::new(standing),
             tail: Arc::default(),
             change: Arc::default(),
-            judge,
+            verifier,
         }
     }
 
     /// This node's current promises about epochs.
     #[must_use]
-    pub fn standing(&self) -> Standing {
+    pub fn standing(&self) -> EpochStanding {
         self.standing.borrow().clone()
     }
 
     /// Whether the main line is stopped on purpose: by a freeze or an order, or because such a
     /// change is in progress.
     #[must_use]
-    pub fn stands_still(&self) -> bool {
+    pub fn is_stopped_for_promotion(&self) -> bool {
         let epoch = self.local.main().reference().epoch;
         self.standing().stops(epoch) || self.change.try_lock().is_err()
     }
 
     /// Starts the new epoch's main line that an accepted promotion order describes.
-    pub(crate) async fn go_on(&self, certificate: &Certificate) -> Result<(), Error> {
+    pub(crate) async fn start_new_epoch(&self, order: &PromotionOrder) -> Result<(), Error> {
         let _one_at_a_time = self.change().await?;
         let old = self.local.main();
-        let terms = &certificate.terms;
+        let terms = &order.terms;
         let reference = LineRef {
             epoch: terms.epoch,
             ..old.reference()
@@ -115,7 +115,7 @@ impl Failover {
         let own = tail.filter(|tail| tail.last == terms.boundary && tail.digest == terms.genesis);
         let genesis = if let Some(tail) = own {
             write_rows(&old, tail.rows.clone()).await?;
-            let path = layout::beginning(self.local.data(), &reference);
+            let path = layout::epoch_genesis(self.local.data(), &reference);
             let (header, state) = (header(&old.reference(), terms.boundary), tail.state.clone());
             blocking(move || {
                 layout::create_parent(&path)?;
@@ -125,13 +125,13 @@ impl Failover {
             .await?;
             tail.state
         } else {
-            self.fetch_beginning(&reference, terms).await?
+            self.fetch_initial_state(&reference, terms).await?
         };
         drop(old);
         self.local
             .replace_main(reference.clone(), genesis, || self.standing())
             .await?;
-        *self.tails() = None;
+        *self.cached_tail() = None;
         tracing::info!(
             epoch = reference.epoch,
             "promotion: started the new epoch's main line"
@@ -142,7 +142,11 @@ impl Failover {
     /// Fetches the new main line's initial state from one of its voters, or from a peer that
     /// recently reported its epoch. Other peers are skipped: an isolated old primary would time
     /// out.
-    async fn fetch_beginning(&self, reference: &LineRef, terms: &Terms) -> Result<State, Error> {
+    async fn fetch_initial_state(
+        &self,
+        reference: &LineRef,
+        terms: &Terms,
+    ) -> Result<State, Error> {
         let mut last = refused("no node of the new main line is reachable");
         let others = self
             .local
@@ -154,12 +158,12 @@ impl Failover {
             let has_it = self
                 .monitor
                 .main_lines(*other)
-                .any(|said| said.epoch >= terms.epoch);
+                .any(|status| status.epoch >= terms.epoch);
             has_it && !terms.voters.contains_key(other)
         });
         let from = terms.voters.keys().copied().chain(others);
         for from in from.filter(|from| *from != self.local.id()) {
-            match receive_beginning(&self.local, reference, terms, from).await {
+            match receive_initial_state(&self.local, reference, terms, from).await {
                 Ok(state) => return Ok(state),
                 Err(error) => last = error,
             }
@@ -168,7 +172,7 @@ impl Failover {
     }
 
     /// Subscribes to changes of this node's promises.
-    pub(crate) fn promised(&self) -> watch::Receiver<Standing> {
+    pub(crate) fn watch_standing(&self) -> watch::Receiver<EpochStanding> {
         self.standing.subscribe()
     }
 
@@ -187,7 +191,7 @@ impl Failover {
     }
 }
 
-impl Standing {
+impl EpochStanding {
     /// The freeze that can still be released. There is none after a promotion order was accepted,
     /// because the old main line must then never resume.
     #[must_use]
@@ -198,15 +202,15 @@ impl Standing {
 
     fn accepted_epoch(&self) -> u64 {
         let accepted = self.accepted.as_ref();
-        accepted.map_or(0, |certificate| certificate.terms.epoch)
+        accepted.map_or(0, |order| order.terms.epoch)
     }
 }
 
-fn header(of: &LineRef, last: LogId) -> Header {
+fn header(line: &LineRef, last: LogId) -> Header {
     Header {
         format: image::FORMAT,
         kind: Kind::Base,
-        reference: of.clone(),
+        reference: line.clone(),
         last: Some(last),
         members: Members::default(),
         members_at: None,
@@ -219,55 +223,58 @@ pub(crate) async fn base(data: &Path, reference: &LineRef, founded: State) -> Re
     if reference.epoch == FIRST_EPOCH {
         return Ok(founded);
     }
-    let path = layout::beginning(data, reference);
+    let path = layout::epoch_genesis(data, reference);
     blocking(move || Ok(image::read(&path)?.state)).await
 }
 
 /// Background task that carries out and forwards the accepted promotion order.
 pub(crate) async fn follow(node: Node) {
-    let mut standing = node.failover().promised();
+    let mut standing = node.failover().watch_standing();
     loop {
         let now = standing.borrow_and_update().clone();
         if let (Some(accepted), Some(other)) = (&now.accepted, &now.conflicting) {
-            conflict::tell(&node, accepted, other).await;
-        } else if let Some(certificate) = &now.accepted {
-            let is_next = certificate.terms.epoch > node.main().reference().epoch;
+            conflict::notify_peers(&node, accepted, other).await;
+        } else if let Some(order) = &now.accepted {
+            let is_next = order.terms.epoch > node.main().reference().epoch;
             if is_next
-                && !node.failover().is_fenced_by(&certificate.terms, &now)
-                && let Err(error) = Box::pin(node.failover().go_on(certificate)).await
+                && !node.failover().is_fenced_by(&order.terms, &now)
+                && let Err(error) = Box::pin(node.failover().start_new_epoch(order)).await
             {
                 tracing::warn!(%error, "cannot start the new epoch's main line yet; retrying");
             }
-            spread(&node, certificate).await;
+            forward_order(&node, order).await;
         }
-        let _elapsed = tokio::time::timeout(LOOK_EVERY, standing.changed()).await;
+        let _elapsed = tokio::time::timeout(POLL_EVERY, standing.changed()).await;
     }
 }
 
 /// The initial voters of a promoted main line. `None` if this node is not one of them.
-pub(crate) fn founders(node: &Node, main: &Line) -> Option<BTreeSet<NodeId>> {
-    let certificate = node.failover().standing().accepted?;
-    let terms = certificate.terms;
+pub(crate) fn initial_voters(node: &Node, main: &Line) -> Option<BTreeSet<NodeId>> {
+    let order = node.failover().standing().accepted?;
+    let terms = order.terms;
     (terms.epoch == main.reference().epoch && terms.voters.contains_key(&node.id()))
         .then(|| terms.voters.into_keys().collect())
 }
 
 /// Proposes the first entry of a new epoch. The line's first leader does this.
-pub(crate) async fn begin(node: &Node, main: &Line) -> Result<(), line::Error> {
+pub(crate) async fn propose_first_entry(node: &Node, main: &Line) -> Result<(), line::Error> {
     let reference = main.reference();
     if main.state().header().epoch == reference.epoch {
         return Ok(());
     }
     // Apply the whole log first: it may already contain that entry.
-    main.lead_and_apply(Instant::now() + PATIENCE).await?;
-    let certificate = node.failover().standing().accepted;
-    let certificate = certificate.filter(|one| one.terms.epoch == reference.epoch);
-    let (Some(certificate), true) = (certificate, main.state().header().epoch != reference.epoch)
-    else {
+    main.lead_and_apply(Instant::now() + DEFAULT_TIMEOUT)
+        .await?;
+    let order = node.failover().standing().accepted;
+    let order = order.filter(|one| one.terms.epoch == reference.epoch);
+    let (Some(order), true) = (order, main.state().header().epoch != reference.epoch) else {
         return Ok(());
     };
-    let proposal = Proposal::by_node(node.id(), Command::Promote(Box::new(Begin { certificate })));
-    let attempt = main.write(proposal, Instant::now() + PATIENCE).await;
+    let proposal = Proposal::by_node(
+        node.id(),
+        Command::Promote(Box::new(Begin { certificate: order })),
+    );
+    let attempt = main.write(proposal, Instant::now() + DEFAULT_TIMEOUT).await;
     let (at, outcome) = attempt.into_result()?;
     tracing::debug!(%at, epoch = reference.epoch, result = %propose::outcome_name(&outcome), "proposed the first entry of the epoch");
     Ok(())

@@ -7,21 +7,21 @@ use std::sync::Arc;
 
 use domain::apply::planted::{self, Fault};
 use domain::state::State;
-use domain::topology::promotion::{Certificate, SealId, Terms, ends_at};
+use domain::topology::promotion::{FreezeId, PromotionOrder, Terms, ends_at};
 use domain::{Digest, Rejection};
 
-use super::{Accepted, Answer, LOOK_EVERY, Report, refused};
-use crate::cluster::failover::standing::{self, Freeze, Standing};
+use super::{FreezeReport, OrderAcceptance, OrderResponse, POLL_EVERY, refused};
+use crate::cluster::failover::standing::{self, EpochStanding, Freeze};
 use crate::cluster::{Error, Failover, blocking};
 use crate::replication::Line;
-use crate::runtime::blocking::to_its_end;
+use crate::runtime::blocking::run_to_completion;
 use crate::storage::FIRST_EPOCH;
 
 #[allow(
     clippy::needless_pass_by_value,
     reason = "it is what an error is turned into"
 )]
-fn does_not_hold(rejection: Rejection) -> Error {
+fn invalid_order(rejection: Rejection) -> Error {
     refused(format!("the promotion order is invalid: {rejection:?}"))
 }
 
@@ -34,22 +34,22 @@ impl Failover {
     /// `Promotion` when `epoch` is not the next epoch, the local line differs or has not begun, or
     /// an order was already accepted. Also disk errors.
     #[crate::boxed]
-    pub async fn seal(
+    pub async fn freeze(
         &self,
         epoch: u64,
-        id: SealId,
+        id: FreezeId,
         line: Option<Digest>,
-    ) -> Result<Report, Error> {
+    ) -> Result<FreezeReport, Error> {
         let this = self.clone();
-        to_its_end(async move { this.promise_to_stop(epoch, id, line).await }).await
+        run_to_completion(async move { this.freeze_inner(epoch, id, line).await }).await
     }
 
-    async fn promise_to_stop(
+    async fn freeze_inner(
         &self,
         epoch: u64,
-        id: SealId,
+        id: FreezeId,
         line: Option<Digest>,
-    ) -> Result<Report, Error> {
+    ) -> Result<FreezeReport, Error> {
         let _one_at_a_time = self.change().await?;
         let main = self.local.main();
         let mine = main.reference().epoch;
@@ -66,12 +66,16 @@ impl Failover {
             )));
         }
         let mut standing = self.standing();
-        if self.stands_for_good(epoch, &standing) {
+        if self.is_fenced_for_epoch(epoch, &standing) {
             // The node is already fenced, so only report its log. This happens when the centre
             // whose order it accepted has released its freezes, and is being promoted again.
             main.stop().await;
             let tail = self.tail(&main).await?;
-            return Ok(Report::of(self.local.id(), Freeze { epoch, id }, &tail));
+            return Ok(FreezeReport::from_log(
+                self.local.id(),
+                Freeze { epoch, id },
+                &tail,
+            ));
         }
         if standing.accepted_epoch() >= epoch {
             return Err(refused(format!(
@@ -79,26 +83,26 @@ impl Failover {
                 self.local.id()
             )));
         }
-        let seal = match standing.sealed {
-            Some(seal) if seal.epoch == epoch => seal,
+        let freeze = match standing.sealed {
+            Some(freeze) if freeze.epoch == epoch => freeze,
             Some(_) | None => {
                 // Do not freeze a node whose line has not begun: it has no state to continue from.
-                self.judging(&main).await?;
+                self.validation_state(&main).await?;
                 if planted::is(Fault::ReadBeforeSeal) {
                     self.tail(&main).await?;
-                    tokio::time::sleep(LOOK_EVERY).await;
+                    tokio::time::sleep(POLL_EVERY).await;
                 }
-                let seal = Freeze { epoch, id };
-                standing.sealed = Some(seal);
+                let freeze = Freeze { epoch, id };
+                standing.sealed = Some(freeze);
                 self.promise(standing).await?;
                 tracing::warn!(epoch, seal = %id, "frozen for a promotion: stopping the main line on this node");
-                seal
+                freeze
             }
         };
         // After the stop, the log no longer grows and nothing more is acknowledged.
         main.stop().await;
         let tail = self.tail(&main).await?;
-        Ok(Report::of(self.local.id(), seal, &tail))
+        Ok(FreezeReport::from_log(self.local.id(), freeze, &tail))
     }
 
     /// Releases a freeze that no promotion order has followed, and restarts the main line.
@@ -106,8 +110,8 @@ impl Failover {
     /// # Errors
     /// `Promotion` when the freeze has another id, or an order was accepted. Also disk errors.
     #[crate::boxed]
-    pub async fn release(&self, id: SealId) -> Result<(), Error> {
-        if self.let_go(Some(id)).await? {
+    pub async fn release(&self, id: FreezeId) -> Result<(), Error> {
+        if self.release_if_frozen(Some(id)).await? {
             return Ok(());
         }
         let node = self.local.id();
@@ -117,23 +121,23 @@ impl Failover {
     }
 
     /// Releases the freeze with this id, or any freeze for `None`. Returns whether there was one.
-    pub(crate) async fn let_go(&self, id: Option<SealId>) -> Result<bool, Error> {
+    pub(crate) async fn release_if_frozen(&self, id: Option<FreezeId>) -> Result<bool, Error> {
         let this = self.clone();
-        to_its_end(async move { this.take_back(id).await }).await
+        run_to_completion(async move { this.release_inner(id).await }).await
     }
 
-    async fn take_back(&self, id: Option<SealId>) -> Result<bool, Error> {
+    async fn release_inner(&self, id: Option<FreezeId>) -> Result<bool, Error> {
         let _one_at_a_time = self.change().await?;
         let mut standing = self.standing();
         let sealed = standing
             .releasable()
-            .filter(|seal| id.is_none_or(|id| id == seal.id));
+            .filter(|freeze| id.is_none_or(|id| id == freeze.id));
         let Some(Freeze { id, .. }) = sealed else {
             return Ok(false);
         };
         standing.sealed = None;
         self.write_standing(&standing).await?;
-        *self.tails() = None;
+        *self.cached_tail() = None;
         let main = self.local.main();
         let reference = main.reference();
         if standing.stops(reference.epoch) {
@@ -158,9 +162,9 @@ impl Failover {
     /// `Promotion` when the order is invalid. `ConflictingOrder` when another order was accepted
     /// for the same epoch. Also disk errors.
     #[crate::boxed]
-    pub async fn accept(&self, certificate: Certificate) -> Result<Accepted, Error> {
-        let epoch = certificate.terms.epoch;
-        self.be_shown(certificate, false, None)
+    pub async fn accept(&self, order: PromotionOrder) -> Result<OrderAcceptance, Error> {
+        let epoch = order.terms.epoch;
+        self.receive_order(order, false, None)
             .await?
             .accepted(self.local.id(), epoch)
     }
@@ -168,28 +172,32 @@ impl Failover {
     /// Like `accept`, but returns a conflicting order instead of an error. `has_begun` states
     /// whether a line has started from the order. If `assessed_freeze` is set, this node must still
     /// hold that freeze.
-    pub(crate) async fn be_shown(
+    pub(crate) async fn receive_order(
         &self,
-        certificate: Certificate,
+        order: PromotionOrder,
         has_begun: bool,
-        read: Option<SealId>,
-    ) -> Result<Answer, Error> {
+        assessed_freeze: Option<FreezeId>,
+    ) -> Result<OrderResponse, Error> {
         let this = self.clone();
-        to_its_end(async move { this.answer(certificate, has_begun, read).await }).await
+        run_to_completion(async move {
+            this.receive_order_inner(order, has_begun, assessed_freeze)
+                .await
+        })
+        .await
     }
 
-    async fn answer(
+    async fn receive_order_inner(
         &self,
-        certificate: Certificate,
+        order: PromotionOrder,
         has_begun: bool,
-        read: Option<SealId>,
-    ) -> Result<Answer, Error> {
+        assessed_freeze: Option<FreezeId>,
+    ) -> Result<OrderResponse, Error> {
         let _one_at_a_time = self.change().await?;
         let main = self.local.main();
-        let terms = &certificate.terms;
+        let terms = &order.terms;
         let (epoch, is_voter) = (terms.epoch, terms.voters.contains_key(&self.local.id()));
         if planted::is(Fault::SkipFence) && !is_voter {
-            return Ok(Answer::Accepted(Accepted {
+            return Ok(OrderResponse::Accepted(OrderAcceptance {
                 fenced: true,
                 degraded: false,
             }));
@@ -199,7 +207,7 @@ impl Failover {
         let known = known.filter(|known| known.terms.epoch == epoch);
         // The new order may replace one that can never start a line. The node stays fenced.
         let is_replaced = known.as_ref().is_some_and(|known| {
-            self.stands_for_good(epoch, &standing)
+            self.is_fenced_for_epoch(epoch, &standing)
                 && self.is_fenced_by(terms, &standing)
                 && known.terms != *terms
                 && terms.replaces(&known.terms)
@@ -207,8 +215,8 @@ impl Failover {
         match known.filter(|_| !is_replaced) {
             Some(known) if known.terms == *terms => {}
             Some(known) => {
-                self.contest(&known, certificate, has_begun).await?;
-                return Ok(Answer::Another(Box::new(known)));
+                self.handle_conflict(&known, order, has_begun).await?;
+                return Ok(OrderResponse::Conflict(Box::new(known)));
             }
             None => {
                 // Compare with the accepted order's epoch, even if the local line is older (I12).
@@ -224,21 +232,21 @@ impl Failover {
                     let id = self.local.id();
                     return Err(refused(format!("node {id} is already in epoch {mine}")));
                 }
-                if has_begun && self.comes_late_with_nothing(&main, epoch).await? {
+                if has_begun && self.is_late_and_empty(&main, epoch).await? {
                     standing.joined = epoch;
                 } else {
-                    self.check(&main, &certificate, &mut standing, has_begun)
+                    self.validate_new_order(&main, &order, &mut standing, has_begun)
                         .await?;
                 }
                 // The assessed log bounds the data loss only if this node has stayed frozen since.
-                let sealed = standing.sealed.map(|seal| seal.id);
-                if !is_replaced && read.is_some() && read != sealed {
+                let sealed = standing.sealed.map(|freeze| freeze.id);
+                if !is_replaced && assessed_freeze.is_some() && assessed_freeze != sealed {
                     return Err(refused(format!(
                         "node {} has resumed since it was assessed: its freeze was released",
                         self.local.id()
                     )));
                 }
-                standing.accepted = Some(certificate.clone());
+                standing.accepted = Some(order.clone());
                 standing.conflicting = None;
                 self.promise(standing.clone()).await?;
             }
@@ -247,30 +255,30 @@ impl Failover {
             main.stop().await;
         }
         let fenced = self.is_fenced_by(terms, &standing);
-        Ok(Answer::Accepted(Accepted {
+        Ok(OrderResponse::Accepted(OrderAcceptance {
             fenced,
-            degraded: fenced && self.gave_up(&main).await,
+            degraded: fenced && self.had_degraded(&main).await,
         }))
     }
 
     /// Validates a new promotion order against this node's state and freeze.
-    async fn check(
+    async fn validate_new_order(
         &self,
         main: &Line,
-        certificate: &Certificate,
-        standing: &mut Standing,
+        order: &PromotionOrder,
+        standing: &mut EpochStanding,
         has_begun: bool,
     ) -> Result<(), Error> {
-        let terms = &certificate.terms;
+        let terms = &order.terms;
         let named = terms.voters.get(&self.local.id());
         if named.is_none() && self.has_another_line(terms) {
             standing.apart = terms.epoch;
         }
-        let state = self.judging(main).await?;
-        self.judge(&state, certificate, standing, has_begun)?;
-        let sealed = standing.sealed.map(|seal| seal.id);
+        let state = self.validation_state(main).await?;
+        self.validate_terms(&state, order, standing, has_begun)?;
+        let sealed = standing.sealed.map(|freeze| freeze.id);
         // Once a majority has started the line, a voter may catch up without its freeze.
-        if !has_begun && named.is_some_and(|seal| Some(*seal) != sealed) {
+        if !has_begun && named.is_some_and(|freeze| Some(*freeze) != sealed) {
             return Err(refused(format!(
                 "node {} is not frozen as the promotion order states",
                 self.local.id()
@@ -281,14 +289,17 @@ impl Failover {
 
     /// Whether this node belongs to the new line, but never received any entry of the old line. It
     /// then trusts the peers that run the new line, as a joining node does.
-    async fn comes_late_with_nothing(&self, main: &Line, epoch: u64) -> Result<bool, Error> {
-        let is_among = self.monitor.lives_heard(epoch).contains(&self.local.id());
-        Ok(is_among && !self.local.has_yet_to_begin() && self.is_blank(main).await?)
+    async fn is_late_and_empty(&self, main: &Line, epoch: u64) -> Result<bool, Error> {
+        let is_among = self
+            .monitor
+            .reported_slot_ids(epoch)
+            .contains(&self.local.id());
+        Ok(is_among && !self.local.is_empty_bootstrap_node() && self.is_blank(main).await?)
     }
 
     /// Whether replication had degraded at the end of the stopped line's log, applied or not. If
     /// so, later acknowledged writes exist only in this centre. Returns true if the replay fails.
-    async fn gave_up(&self, main: &Line) -> bool {
+    async fn had_degraded(&self, main: &Line) -> bool {
         match self.tail(main).await {
             Ok(tail) => tail.state.header().protection.degraded_since.is_some(),
             Err(error) => {
@@ -299,7 +310,7 @@ impl Failover {
     }
 
     /// Whether an order with these terms fences this node.
-    pub(crate) fn is_fenced_by(&self, terms: &Terms, standing: &Standing) -> bool {
+    pub(crate) fn is_fenced_by(&self, terms: &Terms, standing: &EpochStanding) -> bool {
         // Check the terms too: a lagging node may be missing from its own copy of the state.
         let is_elsewhere = !terms.names(self.local.id()) && !self.local.is_at(&terms.centre);
         standing.joined < terms.epoch && (is_elsewhere || standing.apart >= terms.epoch)
@@ -311,11 +322,11 @@ impl Failover {
     pub fn is_fenced(&self) -> bool {
         let standing = self.standing();
         let accepted = standing.accepted.as_ref();
-        accepted.is_some_and(|one| self.stands_for_good(one.terms.epoch, &standing))
+        accepted.is_some_and(|order| self.is_fenced_for_epoch(order.terms.epoch, &standing))
     }
 
     /// Whether an accepted order for `epoch` has fenced this node's older main line.
-    fn stands_for_good(&self, epoch: u64, standing: &Standing) -> bool {
+    fn is_fenced_for_epoch(&self, epoch: u64, standing: &EpochStanding) -> bool {
         let accepted = standing.accepted.as_ref();
         let stopped = accepted.is_some_and(|accepted| {
             accepted.terms.epoch == epoch && self.is_fenced_by(&accepted.terms, standing)
@@ -323,51 +334,51 @@ impl Failover {
         stopped && self.local.main().reference().epoch < epoch && !standing.is_contested(epoch)
     }
 
-    pub(super) fn holds(&self, state: &State, certificate: &Certificate) -> Result<(), Error> {
-        let certified = domain::topology::promotion::is_certified(state, certificate);
-        certified.map_err(does_not_hold)?;
-        (self.judge)(state, certificate).map_err(Error::Promotion)
+    pub(super) fn verify_order(&self, state: &State, order: &PromotionOrder) -> Result<(), Error> {
+        let certified = domain::topology::promotion::check_order(state, order);
+        certified.map_err(invalid_order)?;
+        (self.verifier)(state, order).map_err(Error::Promotion)
     }
 
-    fn judge(
+    fn validate_terms(
         &self,
         state: &State,
-        certificate: &Certificate,
-        standing: &Standing,
+        order: &PromotionOrder,
+        standing: &EpochStanding,
         has_begun: bool,
     ) -> Result<(), Error> {
-        let is_later = certificate.terms.epoch > state.header().epoch.saturating_add(1);
-        if is_later && self.is_fenced_by(&certificate.terms, standing) {
+        let is_later = order.terms.epoch > state.header().epoch.saturating_add(1);
+        if is_later && self.is_fenced_by(&order.terms, standing) {
             // This node cannot know the members of the epochs that it missed. It only has to stop.
-            let overtaken = domain::topology::promotion::is_overtaken(state, certificate);
-            overtaken.map_err(does_not_hold)?;
-            return (self.judge)(state, certificate).map_err(Error::Promotion);
+            let overtaken = domain::topology::promotion::check_order_from_later_epoch(state, order);
+            overtaken.map_err(invalid_order)?;
+            return (self.verifier)(state, order).map_err(Error::Promotion);
         }
-        self.holds(state, certificate)?;
-        let is_apart = standing.apart >= certificate.terms.epoch;
-        if self.is_fenced_by(&certificate.terms, standing) && !is_apart && !has_begun {
+        self.verify_order(state, order)?;
+        let is_apart = standing.apart >= order.terms.epoch;
+        if self.is_fenced_by(&order.terms, standing) && !is_apart && !has_begun {
             // The old primary knows which nodes protected its writes, so it checks the node list.
             // It skips this for a line that has begun, which may lack later membership changes.
-            let whole = domain::topology::promotion::may_promote(state, &certificate.terms);
-            whole.map_err(does_not_hold)?;
+            let whole = domain::topology::promotion::may_promote(state, &order.terms);
+            whole.map_err(invalid_order)?;
         }
         // A late node accepts an expired order if a peer already runs the new epoch.
-        let is_voter = certificate.terms.voters.contains_key(&self.local.id());
-        let is_over = ends_at(certificate) <= self.local.time();
-        if is_voter && is_over && !self.monitor.hears_of(certificate.terms.epoch) {
+        let is_voter = order.terms.voters.contains_key(&self.local.id());
+        let is_over = ends_at(order) <= self.local.time();
+        if is_voter && is_over && !self.monitor.peer_runs_epoch(order.terms.epoch) {
             return Err(refused("the promotion order has expired: sign it again"));
         }
         Ok(())
     }
 
     /// Writes the promises to disk, then publishes them.
-    pub(super) async fn promise(&self, standing: Standing) -> Result<(), Error> {
+    pub(super) async fn promise(&self, standing: EpochStanding) -> Result<(), Error> {
         self.write_standing(&standing).await?;
         self.standing.send_replace(standing);
         Ok(())
     }
 
-    async fn write_standing(&self, standing: &Standing) -> Result<(), Error> {
+    async fn write_standing(&self, standing: &EpochStanding) -> Result<(), Error> {
         let (data, written) = (self.local.data().to_owned(), standing.clone());
         blocking(move || Ok(standing::write(&data, &written)?)).await
     }
@@ -384,10 +395,10 @@ impl Failover {
 
     /// Handles a second order for an epoch that already has an accepted order. Stops the local line
     /// if two lines may have begun.
-    async fn contest(
+    async fn handle_conflict(
         &self,
-        known: &Certificate,
-        other: Certificate,
+        known: &PromotionOrder,
+        other: PromotionOrder,
         has_begun: bool,
     ) -> Result<(), Error> {
         let mut standing = self.standing();
@@ -400,9 +411,9 @@ impl Failover {
         // Validate against the same state as for the first order.
         let state = match is_on {
             true => Arc::new(main.inner.shared.base().clone()),
-            false => self.judging(&main).await?,
+            false => self.validation_state(&main).await?,
         };
-        self.holds(&state, &other)?;
+        self.verify_order(&state, &other)?;
         let stops = if is_on && main.state().header().epoch == epoch {
             !known.terms.excludes(&other.terms)
         } else {

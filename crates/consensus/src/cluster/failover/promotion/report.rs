@@ -3,19 +3,19 @@
 use std::collections::BTreeSet;
 
 use domain::apply::planted::{self, Fault};
-use domain::schedule::session::unplanned::{USED_MAX, Used};
+use domain::schedule::session::unplanned::{UNCOMMITTED_LISTED_MAX, UncommittedChange};
 use domain::state::State;
-use domain::topology::promotion::Stopped;
+use domain::topology::promotion::FencedPrimaryReport;
 use domain::topology::protection::Mode;
 use domain::{Digest, LogId, NodeId, UnixMs};
 use serde::{Deserialize, Serialize};
 
-use super::Tail;
+use super::ReplayedLog;
 use crate::cluster::failover::standing::Freeze;
 
 /// A frozen node's report of its main-line log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Report {
+pub struct FreezeReport {
     /// The reporting node.
     pub node: NodeId,
     /// The node's freeze.
@@ -42,9 +42,9 @@ pub struct Report {
     #[serde(default)]
     pub switching: bool,
     /// Summaries of the changes that are not known to be committed, oldest first and at most
-    /// `USED_MAX`. They contain no secrets.
+    /// `UNCOMMITTED_LISTED_MAX`. They contain no secrets.
     #[serde(default)]
-    pub uncommitted: Vec<Used>,
+    pub uncommitted: Vec<UncommittedChange>,
     /// The total number of such changes.
     #[serde(default)]
     pub uncommitted_count: u64,
@@ -53,10 +53,10 @@ pub struct Report {
 /// Returns the report to continue from, or `None` if there are no reports. The greatest last log id
 /// wins, compared by leader before index. The longest log may be the wrong one.
 #[must_use]
-pub fn best<'a>(sealed: impl IntoIterator<Item = &'a Report>) -> Option<&'a Report> {
+pub fn best<'a>(reports: impl IntoIterator<Item = &'a FreezeReport>) -> Option<&'a FreezeReport> {
     let longest = planted::is(Fault::LongestLog);
-    let length = |report: &Report| report.last.index * u64::from(longest);
-    sealed
+    let length = |report: &FreezeReport| report.last.index * u64::from(longest);
+    reports
         .into_iter()
         .max_by_key(|report| (length(report), report.last))
 }
@@ -64,14 +64,19 @@ pub fn best<'a>(sealed: impl IntoIterator<Item = &'a Report>) -> Option<&'a Repo
 /// Compares the reports of a stopped majority of the old primary with the new primary's report.
 /// `best` is the report in `old` with the greatest last log id.
 #[must_use]
-pub fn stopped(old: &[&Report], best: &Report, new: &Report) -> Stopped {
-    let gave_up = |one: &&Report| one.degraded || one.degraded_count != new.degraded_count;
+pub fn stopped(
+    old: &[&FreezeReport],
+    best: &FreezeReport,
+    new: &FreezeReport,
+) -> FencedPrimaryReport {
+    let has_degraded =
+        |one: &&FreezeReport| one.degraded || one.degraded_count != new.degraded_count;
     // During a switchover, a different set of voters may have committed entries.
     let is_settled = !new.switching && !best.switching;
-    Stopped {
-        gave_up: old.iter().any(gave_up),
-        beyond: is_settled.then(|| {
-            let from = common(best.last, new);
+    FencedPrimaryReport {
+        had_degraded: old.iter().any(has_degraded),
+        extra_entries: is_settled.then(|| {
+            let from = common_index(best.last, new);
             best.last.index.saturating_sub(from)
         }),
     }
@@ -79,7 +84,7 @@ pub fn stopped(old: &[&Report], best: &Report, new: &Report) -> Stopped {
 
 /// The index up to which a log that ends at `last` matches the new primary's log. That is the whole
 /// new log if one leader wrote both last entries, and otherwise its committed part.
-fn common(last: LogId, new: &Report) -> u64 {
+fn common_index(last: LogId, new: &FreezeReport) -> u64 {
     let one_leader = (last.term, last.node) == (new.last.term, new.last.node);
     match one_leader {
         true => new.last.index,
@@ -87,29 +92,34 @@ fn common(last: LogId, new: &Report) -> u64 {
     }
 }
 
-impl Report {
+impl FreezeReport {
     /// Builds the report from a frozen node's replayed log.
-    pub(super) fn of(node: NodeId, seal: Freeze, tail: &Tail) -> Self {
+    pub(super) fn from_log(node: NodeId, seal: Freeze, tail: &ReplayedLog) -> Self {
         Self {
             node,
             seal,
             last: tail.last,
             applied: tail.applied,
-            nodes: nodes_beside(&tail.state, node),
+            nodes: centre_members(&tail.state, node),
             digest: tail.digest,
             clock: tail.state.header().clock,
             mode: tail.mode,
             degraded: tail.state.header().protection.degraded_since.is_some(),
             degraded_count: tail.state.header().protection.degraded_count,
             switching: tail.state.centres().is_some_and(|one| one.switch.is_some()),
-            uncommitted: tail.rows.iter().take(USED_MAX).map(Used::from).collect(),
+            uncommitted: tail
+                .rows
+                .iter()
+                .take(UNCOMMITTED_LISTED_MAX)
+                .map(UncommittedChange::from)
+                .collect(),
             uncommitted_count: tail.rows.len() as u64,
         }
     }
 }
 
 /// The members of the centre that node `id` belongs to.
-fn nodes_beside(state: &State, id: NodeId) -> BTreeSet<NodeId> {
+fn centre_members(state: &State, id: NodeId) -> BTreeSet<NodeId> {
     let centre = state.centres().and_then(|centres| centres.of_node(id));
     let nodes = centre.into_iter().flat_map(|centre| &centre.nodes);
     nodes.map(|node| node.id).collect()
@@ -117,7 +127,7 @@ fn nodes_beside(state: &State, id: NodeId) -> BTreeSet<NodeId> {
 
 /// The result of accepting a promotion order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Accepted {
+pub struct OrderAcceptance {
     /// Whether the node is fenced, instead of continuing with the new main line.
     pub fenced: bool,
     /// Whether a fenced node's log ends with replication degraded, or cannot be replayed.
@@ -129,22 +139,22 @@ mod tests {
     use std::collections::BTreeSet;
 
     use crate::cluster::failover::standing::Freeze;
-    use domain::topology::promotion::SealId;
+    use domain::topology::promotion::FreezeId;
     use domain::topology::protection::Mode;
     use domain::{Digest, LogId, NodeId, UnixMs};
 
-    use super::{Report, best, common, stopped};
+    use super::{FreezeReport, best, common_index, stopped};
 
     fn at(term: u64, node: u64, index: u64) -> LogId {
         LogId { term, node, index }
     }
 
-    fn report(node: u64, last: LogId, applied: LogId) -> Report {
-        Report {
+    fn report(node: u64, last: LogId, applied: LogId) -> FreezeReport {
+        FreezeReport {
             node: NodeId(node),
             seal: Freeze {
                 epoch: 2,
-                id: SealId([1; 16]),
+                id: FreezeId([1; 16]),
             },
             last,
             applied,
@@ -176,36 +186,36 @@ mod tests {
     fn loss_is_bounded_by_old_entries_beyond_the_common_prefix() {
         let new = report(4, at(2, 1, 30), at(2, 1, 20));
         // One leader wrote both last entries, so the new log is a prefix of the old one.
-        assert_eq!(common(at(2, 1, 35), &new), 30);
+        assert_eq!(common_index(at(2, 1, 35), &new), 30);
         // Another leader may have overwritten the entries that are not known to be committed.
-        assert_eq!(common(at(3, 2, 35), &new), 20);
+        assert_eq!(common_index(at(3, 2, 35), &new), 20);
         let old = report(1, at(3, 2, 35), at(3, 2, 33));
-        assert_eq!(stopped(&[&old], &old, &new).beyond, Some(15));
+        assert_eq!(stopped(&[&old], &old, &new).extra_entries, Some(15));
         let behind = report(1, at(2, 1, 28), at(2, 1, 28));
-        assert_eq!(stopped(&[&behind], &behind, &new).beyond, Some(0));
-        let moving = Report {
+        assert_eq!(stopped(&[&behind], &behind, &new).extra_entries, Some(0));
+        let moving = FreezeReport {
             switching: true,
             ..old
         };
-        assert_eq!(stopped(&[&moving], &moving, &new).beyond, None);
+        assert_eq!(stopped(&[&moving], &moving, &new).extra_entries, None);
     }
 
     #[test]
     fn past_degradation_is_detected_by_the_degraded_count() {
         let new = report(4, at(2, 1, 30), at(2, 1, 30));
         let old = report(1, at(2, 1, 35), at(2, 1, 35));
-        assert!(!stopped(&[&old], &old, &new).gave_up);
+        assert!(!stopped(&[&old], &old, &new).had_degraded);
         // Replication degraded, then a stricter policy cleared the flag. The count still shows it.
-        let strict = Report {
+        let strict = FreezeReport {
             mode: Mode::Strict,
             degraded_count: 2,
             ..report(2, at(2, 1, 34), at(2, 1, 34))
         };
-        assert!(stopped(&[&old, &strict], &old, &new).gave_up);
-        let degraded = Report {
+        assert!(stopped(&[&old, &strict], &old, &new).had_degraded);
+        let degraded = FreezeReport {
             degraded: true,
             ..report(2, at(2, 1, 34), at(2, 1, 34))
         };
-        assert!(stopped(&[&old, &degraded], &old, &new).gave_up);
+        assert!(stopped(&[&old, &degraded], &old, &new).had_degraded);
     }
 }

@@ -19,7 +19,7 @@ const PAGE: u64 = 256;
 
 /// The result of replaying a line's whole log, including uncommitted entries.
 #[derive(Debug, Clone)]
-pub(crate) struct Tail {
+pub(crate) struct ReplayedLog {
     pub(crate) last: LogId,
     pub(crate) applied: LogId,
     pub(crate) state: State,
@@ -31,7 +31,7 @@ pub(crate) struct Tail {
 
 /// The end of a fenced main line's log and audit chain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Stopped {
+pub(crate) struct FencedLogEnd {
     /// The last entry known to be committed.
     pub(crate) applied: LogId,
     /// The last entry in the log.
@@ -43,28 +43,28 @@ pub(crate) struct Stopped {
 }
 
 impl Failover {
-    pub(super) fn tails(&self) -> std::sync::MutexGuard<'_, Option<Tail>> {
+    pub(super) fn cached_tail(&self) -> std::sync::MutexGuard<'_, Option<ReplayedLog>> {
         let tail = &self.tail;
         tail.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Replays the stopped line's whole log, and caches the result.
-    pub(super) async fn tail(&self, main: &Line) -> Result<Tail, Error> {
-        if let Some(tail) = self.tails().clone() {
+    pub(super) async fn tail(&self, main: &Line) -> Result<ReplayedLog, Error> {
+        if let Some(tail) = self.cached_tail().clone() {
             return Ok(tail);
         }
         let shared = Arc::clone(&main.inner.shared);
         let epoch = main.reference().epoch;
         shared.log().barrier().await?;
         let tail = blocking(move || replay(&shared, epoch)).await?;
-        *self.tails() = Some(tail.clone());
+        *self.cached_tail() = Some(tail.clone());
         Ok(tail)
     }
 
     /// Returns the state against which terms and signatures are validated. The whole log is
     /// replayed if the node is frozen, or has restarted and not applied the epoch's first entry
     /// yet.
-    pub(super) async fn judging(&self, main: &Line) -> Result<Arc<State>, Error> {
+    pub(super) async fn validation_state(&self, main: &Line) -> Result<Arc<State>, Error> {
         let epoch = main.reference().epoch;
         if self
             .standing()
@@ -101,19 +101,19 @@ impl Failover {
     /// # Errors
     /// `Promotion` when the main line has not begun on this node. Also disk errors.
     #[crate::boxed]
-    pub async fn promoted_from(&self) -> Result<Arc<State>, Error> {
+    pub async fn promotion_state(&self) -> Result<Arc<State>, Error> {
         let _one_at_a_time = self.change().await?;
-        self.judging(&self.local.main()).await
+        self.validation_state(&self.local.main()).await
     }
 
     /// Writes a fenced line's remaining records to its audit trail, and returns where the line
     /// ends.
-    pub(crate) async fn stopped_tail(&self, main: &Line) -> Result<Stopped, Error> {
+    pub(crate) async fn stopped_tail(&self, main: &Line) -> Result<FencedLogEnd, Error> {
         let _one_at_a_time = self.change().await?;
         let tail = self.tail(main).await?;
         let uncommitted_from = tail.rows.first().map(|row| row.sequence);
         let head = write_rows(main, tail.rows).await?;
-        Ok(Stopped {
+        Ok(FencedLogEnd {
             applied: tail.applied,
             last: tail.last,
             head,
@@ -122,13 +122,13 @@ impl Failover {
     }
 
     /// The audit head in the initial state of this epoch's main line.
-    pub(crate) async fn began_with(&self, epoch: u64) -> Result<audit::Head, Error> {
+    pub(crate) async fn initial_audit_head(&self, epoch: u64) -> Result<audit::Head, Error> {
         let main = self.local.main();
         let reference = main.reference();
         if reference.epoch == epoch {
-            return Ok(main.began_with());
+            return Ok(main.initial_audit_head());
         }
-        let path = layout::beginning(self.local.data(), &LineRef { epoch, ..reference });
+        let path = layout::epoch_genesis(self.local.data(), &LineRef { epoch, ..reference });
         blocking(move || Ok(image::read(&path)?.state.header().audit)).await
     }
 }
@@ -155,7 +155,7 @@ pub(super) async fn write_rows(main: &Line, rows: Vec<audit::Row>) -> Result<aud
 
 /// Replays the entries after the last applied one on a copy of the state. Blocks. Call
 /// `Log::barrier` first, because appended entries may not be on disk yet.
-pub(crate) fn replay(shared: &Shared, epoch: u64) -> Result<Tail, Error> {
+pub(crate) fn replay(shared: &Shared, epoch: u64) -> Result<ReplayedLog, Error> {
     let tail = replay_any(shared)?;
     // Check after the replay: a restarted node may have entries that it has not applied yet.
     if !has_begun(&tail.state, epoch) {
@@ -167,7 +167,7 @@ pub(crate) fn replay(shared: &Shared, epoch: u64) -> Result<Tail, Error> {
 }
 
 /// Like `replay`, but also accepts a line that has not begun.
-fn replay_any(shared: &Shared) -> Result<Tail, Error> {
+fn replay_any(shared: &Shared) -> Result<ReplayedLog, Error> {
     let applied = shared.applied().borrow().unwrap_or_default();
     // A running line may have applied more entries in the meantime.
     let mut state = State::clone(&shared.state());
@@ -205,7 +205,7 @@ fn replay_any(shared: &Shared) -> Result<Tail, Error> {
             )));
         }
     }
-    Ok(Tail {
+    Ok(ReplayedLog {
         last,
         applied,
         digest: state.digests().full,

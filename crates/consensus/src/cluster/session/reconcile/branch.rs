@@ -8,7 +8,7 @@ use domain::schedule::session::{Command, Phase, Plan};
 use domain::{Digest, LineId, LineRef, NodeId, SessionId, State};
 
 use super::{evidence, main_line, step};
-use crate::cluster::session::branches::is_of;
+use crate::cluster::session::branches::is_branch_of;
 use crate::cluster::session::unplanned;
 use crate::cluster::{Error, Node};
 use crate::replication::{Line, line, wire};
@@ -17,27 +17,27 @@ use crate::storage::FIRST_EPOCH;
 pub(super) async fn round(node: &Node) -> Result<(), Error> {
     let state = node.main().state();
     // While the main line is stopped, as in a freeze, a running branch continues but none starts.
-    let begins = node.main().running().is_ok();
-    if begins {
+    let may_start = node.main().running().is_ok();
+    if may_start {
         unplanned::learn(node).await?;
     }
-    let plan = attended(node, &state);
+    let plan = current_plan(node, &state);
     let plan = plan.filter(|plan| main_line::voters(node, plan).contains(&node.id()));
     let Some(plan) = &plan else { return Ok(()) };
-    if let Some(LineId::Branch { session, .. }) = node.branch().map(|one| one.reference().line)
+    if let Some(LineId::Branch { session, .. }) = node.branch().map(|line| line.reference().line)
         && session != plan.session.id
-        && (has_ended(&state, &session) || plan.is_unplanned_and_stands())
+        && (has_ended(&state, &session) || plan.is_unplanned_and_unfinished())
     {
         // Stop it to make room. `drop_ended` decides when it can be deleted.
         node.branches().stop_branch(&session).await;
     }
     let branch = match node.branch() {
-        Some(branch) if is_another(node, &branch, plan) => {
+        Some(branch) if has_other_genesis(node, &branch, plan) => {
             tracing::warn!(session = %plan.session.id, "the main line chose a different branch for this session; dropping the local one");
             return node.branches().drop_branch(&plan.session.id).await;
         }
         Some(branch) => branch,
-        None if !begins => return Ok(()),
+        None if !may_start => return Ok(()),
         // An abandoned branch is resumed only where it had already started.
         None if plan.phase == Phase::Abandoned && !was_started(node, plan) => return Ok(()),
         None => match start(node, plan).await? {
@@ -51,17 +51,18 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
 /// The plan whose branch this node should run. In order of preference: an unplanned session that
 /// the main line has not adopted, the active plan, or the last plan if it ended without evidence
 /// (replication.md, Abandon).
-pub(super) fn attended(node: &Node, state: &State) -> Option<Plan> {
+pub(super) fn current_plan(node: &Node, state: &State) -> Option<Plan> {
     let epoch = node.main().reference().epoch;
     let ordered = node.order_store().orders().into_iter().find(|order| {
         let plan = state.plan(&order.session.id);
         order.epoch == epoch
-            && plan.is_none_or(|plan| plan.gives_way() && plan.phase != Phase::Abandoned)
+            && plan
+                .is_none_or(|plan| plan.is_replaceable_by_order() && plan.phase != Phase::Abandoned)
     });
     if let Some(order) = ordered {
         return Some(order.plan());
     }
-    if let Some(session) = state.standing_branch() {
+    if let Some(session) = state.active_branch() {
         return state.plan(session).cloned();
     }
     let plans = state.plans().filter(|plan| plan.boundary.is_some());
@@ -76,7 +77,7 @@ pub(super) fn attended(node: &Node, state: &State) -> Option<Plan> {
 
 /// Whether the running branch belongs to the plan's session, but has a different genesis. This
 /// happens when a planned and an unplanned open compete.
-fn is_another(node: &Node, branch: &Line, plan: &Plan) -> bool {
+fn has_other_genesis(node: &Node, branch: &Line, plan: &Plan) -> bool {
     if plan.unplanned.is_none() && node.order_store().order(&plan.session.id).is_none() {
         return false;
     }
@@ -118,20 +119,20 @@ pub(super) async fn drop_ended(node: &Node) -> Result<(), Error> {
     }
     let main = node.main();
     let state = &main.state();
-    let attended = attended(node, state).map(|plan| plan.session.id);
+    let current_session = current_plan(node, state).map(|plan| plan.session.id);
     let mut unmailed = BTreeSet::new();
     let mut failed = None;
-    for session in kept(node) {
-        if !has_ended(state, &session) || attended.as_ref() == Some(&session) {
+    for session in stored_sessions(node) {
+        if !has_ended(state, &session) || current_session.as_ref() == Some(&session) {
             continue;
         }
         if let Some(plan) = state.plan(&session)
-            && !mail_has_left(node, plan).await?
+            && !is_mail_done(node, plan).await?
         {
             unmailed.insert(session);
             continue;
         }
-        main.read_index().await.map_err(unsafe_yet)?;
+        main.read_index().await.map_err(end_not_protected)?;
         if node.main().reference() != main.reference() {
             return Ok(());
         }
@@ -148,7 +149,7 @@ pub(super) async fn drop_ended(node: &Node) -> Result<(), Error> {
         node.branches().drop_branch(&session).await?;
         tracing::info!(%session, "dropped the branch");
     }
-    if attended.is_none() {
+    if current_session.is_none() {
         run_for_mail(node, state, &unmailed).await?;
     }
     failed.map_or(Ok(()), Err)
@@ -168,13 +169,13 @@ pub(super) async fn drop_left_behind(node: &Node) -> Result<(), Error> {
         plan.is_none_or(|plan| plan.boundary.is_none())
             && !node.order_store().may_be_ordered(session)
     };
-    let mut sessions = kept(node);
+    let mut sessions = stored_sessions(node);
     sessions.retain(is_left_behind);
     if sessions.is_empty() {
         return Ok(());
     }
     // Catch up first: the entry that opened one of these sessions may not be applied yet.
-    main.read_index().await.map_err(unsafe_yet)?;
+    main.read_index().await.map_err(end_not_protected)?;
     for session in sessions {
         let still = || node.main().reference() == main.reference() && is_left_behind(&session);
         if node.branches().drop_branch_if(&session, still).await? {
@@ -186,7 +187,7 @@ pub(super) async fn drop_left_behind(node: &Node) -> Result<(), Error> {
 
 /// The sessions that have branch data on this node. The running branch comes first, so that it is
 /// checked for unsent mail before another branch replaces it.
-fn kept(node: &Node) -> Vec<SessionId> {
+fn stored_sessions(node: &Node) -> Vec<SessionId> {
     let mut here: BTreeSet<SessionId> = node.branches().verified().into_keys().collect();
     // Include the logs, because a power cut may have lost a branch's genesis.
     here.extend(logged(node).into_keys());
@@ -201,23 +202,23 @@ fn kept(node: &Node) -> Vec<SessionId> {
     here.sort_by_key(|session| {
         !running
             .as_ref()
-            .is_some_and(|branch| is_of(&branch.reference(), session))
+            .is_some_and(|branch| is_branch_of(&branch.reference(), session))
     });
     here
 }
 
-fn unsafe_yet(error: line::Error) -> Error {
+fn end_not_protected(error: line::Error) -> Error {
     Error::Branch(format!(
         "keeping the branch: its end may not be replicated to the secondary yet: {error}"
     ))
 }
 
 /// Whether the branch's notices were sent, or need not be waited for.
-async fn mail_has_left(node: &Node, plan: &Plan) -> Result<bool, Error> {
+async fn is_mail_done(node: &Node, plan: &Plan) -> Result<bool, Error> {
     let session = &plan.session.id;
     let running = node
         .branch()
-        .filter(|branch| is_of(&branch.reference(), session));
+        .filter(|branch| is_branch_of(&branch.reference(), session));
     let is_closed = plan
         .sealed
         .as_ref()
@@ -228,7 +229,7 @@ async fn mail_has_left(node: &Node, plan: &Plan) -> Result<bool, Error> {
         && (state.header().ended || !is_closed)
     {
         if state.header().ended {
-            node.branch_mail().note_mailed(session);
+            node.branch_mail().mark_mailed(session);
         }
         return Ok(true);
     }
@@ -251,7 +252,7 @@ async fn run_for_mail(
     for plan in unmailed.iter().filter_map(|session| state.plan(session)) {
         let is_here = node.branches().verified().contains_key(&plan.session.id);
         match node.branch() {
-            Some(branch) if is_of(&branch.reference(), &plan.session.id) => return Ok(()),
+            Some(branch) if is_branch_of(&branch.reference(), &plan.session.id) => return Ok(()),
             Some(branch) => match branch.reference().line {
                 // Do not stop the running branch for one whose genesis may be unavailable.
                 LineId::Branch { session, .. } if has_ended(state, &session) && !is_here => {
@@ -315,7 +316,7 @@ async fn start(node: &Node, plan: &Plan) -> Result<Option<Line>, Error> {
         },
     };
     planted::alter_genesis(&mut genesis);
-    let voters = formed_by(node, plan, &genesis);
+    let voters = initial_voters(node, plan, &genesis);
     // Boxed, because the future holds a state across awaits.
     Box::pin(node.branches().start_branch(session, genesis, &voters))
         .await
@@ -327,7 +328,7 @@ async fn start(node: &Node, plan: &Plan) -> Result<Option<Line>, Error> {
 /// They come from the branch's own state. A primary that is unaware of an unplanned open may have
 /// replaced a node, and the replacement lacks the acknowledged writes. An ended branch is never
 /// initialised: a new group would wrongly show that nothing happened on it.
-fn formed_by(node: &Node, plan: &Plan, branch: &State) -> BTreeSet<NodeId> {
+fn initial_voters(node: &Node, plan: &Plan, branch: &State) -> BTreeSet<NodeId> {
     let voters: BTreeSet<NodeId> = branch.nodes_of(&plan.session.centre).collect();
     if plan.branch_is_over() || !voters.contains(&node.id()) {
         return BTreeSet::new();
@@ -363,7 +364,7 @@ pub(super) fn verified_by(node: &Node, plan: &Plan, by: NodeId) -> Option<Digest
     if by == node.id() {
         return node.branches().verified_at(session, boundary);
     }
-    let (_, status) = node.monitor().heard().from(by)?;
+    let (_, status) = node.monitor().statuses().latest(by)?;
     let genesis = status.geneses.into_iter().find(|genesis| {
         // An older version reports no boundary (decision 18).
         let named = genesis.boundary.map(wire::read_log_id);
@@ -391,7 +392,7 @@ async fn lead(node: &Node, branch: &Line, plan: &Plan) -> Result<(), Error> {
     if !branch.clock_is_ok() {
         return Ok(());
     }
-    let voters = formed_by(node, plan, &state);
+    let voters = initial_voters(node, plan, &state);
     if branch.group().membership().voters.is_empty() && !voters.is_empty() {
         branch.group().initialize(&voters).await?;
     }
@@ -400,7 +401,7 @@ async fn lead(node: &Node, branch: &Line, plan: &Plan) -> Result<(), Error> {
         && state.header().line == LineId::Main
     {
         // The first election may have run before the other nodes started, so retry without waiting.
-        branch.stand().await?;
+        branch.trigger_election().await?;
     }
     if !branch.is_leader() {
         return Ok(());

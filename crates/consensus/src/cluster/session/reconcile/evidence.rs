@@ -13,11 +13,11 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::{branch, main_line};
-use crate::cluster::session::branches::is_of;
+use crate::cluster::session::branches::is_branch_of;
 use crate::cluster::{AuditTrails, Branches, Error, LocalNode, Node, PeerMonitor};
 
 /// The timeout for a node to refuse a branch.
-const REFUSAL_MAX: Duration = Duration::from_secs(3);
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A closed branch's evidence, and where its audit rows are stored.
 #[derive(Debug, Clone)]
@@ -87,13 +87,14 @@ impl EvidenceCollector {
     pub async fn gather_by(
         &self,
         session: &SessionId,
-        wanted: EvidenceGoal,
+        goal: EvidenceGoal,
         deadline: Instant,
     ) -> Result<GatheredEvidence, Error> {
-        let (mut heard, mut copied) = (self.monitor.heard().watch(), self.copied().watch());
+        let (mut status_changes, mut copied) =
+            (self.monitor.statuses().watch(), self.copied().watch());
         let mut found: Option<GatheredEvidence> = None;
         loop {
-            heard.mark_unchanged();
+            status_changes.mark_unchanged();
             copied.mark_unchanged();
             let latest = match found.take() {
                 // A closed branch's evidence never changes, so only refresh where its rows are
@@ -101,7 +102,7 @@ impl EvidenceCollector {
                 Some(before) => Ok(gathered(self, before.evidence)),
                 None => self.gather(session).await,
             };
-            let is_enough = latest.as_ref().is_ok_and(|latest| match wanted {
+            let is_enough = latest.as_ref().is_ok_and(|latest| match goal {
                 EvidenceGoal::Evidence => true,
                 EvidenceGoal::InBothCentres => latest.in_both_centres,
             });
@@ -110,7 +111,7 @@ impl EvidenceCollector {
             }
             found = latest.ok();
             tokio::select! {
-                _ = heard.changed() => {}
+                _ = status_changes.changed() => {}
                 _ = copied.changed() => {}
                 () = tokio::time::sleep_until(deadline) => {}
             }
@@ -126,10 +127,10 @@ impl EvidenceCollector {
         let Some(plan) = state.plan(session) else {
             return Vec::new();
         };
-        let asked = main_line::voters(&self.local, plan)
+        let requests = main_line::voters(&self.local, plan)
             .into_iter()
             .map(|voter| async move {
-                match self.ask_to_refuse(session, voter).await {
+                match self.request_refusal(session, voter).await {
                     Ok(()) => Some(voter),
                     Err(error) => {
                         tracing::info!(%session, %voter, %error, "a node did not confirm that it will never start the branch");
@@ -137,10 +138,10 @@ impl EvidenceCollector {
                     }
                 }
             });
-        join_all(asked).await.into_iter().flatten().collect()
+        join_all(requests).await.into_iter().flatten().collect()
     }
 
-    async fn ask_to_refuse(&self, session: &SessionId, voter: NodeId) -> Result<(), Error> {
+    async fn request_refusal(&self, session: &SessionId, voter: NodeId) -> Result<(), Error> {
         if voter == self.local.id() {
             return self.branches.refuse_branch(session).await;
         }
@@ -154,7 +155,7 @@ impl EvidenceCollector {
             cluster: self.local.cluster().0.to_vec().into(),
             session: session.as_str().to_owned(),
         };
-        tokio::time::timeout(REFUSAL_MAX, client.refuse_branch(request))
+        tokio::time::timeout(REFUSAL_TIMEOUT, client.refuse_branch(request))
             .await
             .map_err(|_| failed("the request took too long"))?
             .map_err(|status| failed(status.message()))?;
@@ -191,7 +192,7 @@ fn gathered(collector: &EvidenceCollector, evidence: Evidence) -> GatheredEviden
 /// without waiting for an operator.
 pub(super) async fn round(node: &Node) -> Result<(), Error> {
     let state = node.main().state();
-    let plan = branch::attended(node, &state).filter(|plan| match plan.phase {
+    let plan = branch::current_plan(node, &state).filter(|plan| match plan.phase {
         Phase::Closed | Phase::Abandoned => true,
         Phase::Opening | Phase::Open | Phase::RolledOver => false,
     });
@@ -199,18 +200,18 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
     let plan = &plan;
     let is_voter = main_line::voters(node, plan).contains(&node.id());
     if plan.awaits_evidence_of_dropped(&state) && is_voter {
-        note_own(node, plan).await?;
-        return seal_dropped(node, plan).await;
+        record_local_evidence(node, plan).await?;
+        return finalise_dropped(node, plan).await;
     }
     if is_voter || node.evidence().copied().of(&plan.session.id).is_some() {
         return Ok(());
     }
     let branch = confirmed(node.branches(), plan)?;
-    let mut last = nobody(plan);
+    let mut last = no_node_reachable(plan);
     for voter in main_line::voters(node, plan) {
         match copy(node, &branch, voter).await {
             Ok(evidence) => {
-                node.evidence().copied().note(evidence);
+                node.evidence().copied().record(evidence);
                 return Ok(());
             }
             Err(error) => last = error,
@@ -220,23 +221,23 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
 }
 
 /// Records the local closed branch's evidence, so that the status reports its rows as durable.
-async fn note_own(node: &Node, plan: &Plan) -> Result<(), Error> {
+async fn record_local_evidence(node: &Node, plan: &Plan) -> Result<(), Error> {
     let own = node
         .branch()
-        .filter(|branch| is_of(&branch.reference(), &plan.session.id));
+        .filter(|branch| is_branch_of(&branch.reference(), &plan.session.id));
     let closed = own.filter(|branch| branch.state().header().ended);
     if let Some(branch) = closed
         && node.evidence().copied().of(&plan.session.id).is_none()
     {
         node.evidence()
             .copied()
-            .note(node.audit().branch_evidence(&branch).await?);
+            .record(node.audit().branch_evidence(&branch).await?);
     }
     Ok(())
 }
 
 /// Attaches the evidence of a dropped branch to the main line. Runs on the leader.
-async fn seal_dropped(node: &Node, plan: &Plan) -> Result<(), Error> {
+async fn finalise_dropped(node: &Node, plan: &Plan) -> Result<(), Error> {
     let main = node.main();
     if !main.is_leader() || !main.clock_is_ok() {
         return Ok(());
@@ -244,7 +245,9 @@ async fn seal_dropped(node: &Node, plan: &Plan) -> Result<(), Error> {
     confirmed(node.branches(), plan)?;
     // Wait until a majority reports the rows, because the branch may be permanently lost.
     let voters = main_line::voters(node, plan);
-    let have = voters.iter().filter(|of| says_copied(node, **of, plan));
+    let have = voters
+        .iter()
+        .filter(|voter| reports_copy(node, **voter, plan));
     if have.count() <= voters.len() / 2 {
         return Ok(());
     }
@@ -252,13 +255,13 @@ async fn seal_dropped(node: &Node, plan: &Plan) -> Result<(), Error> {
 }
 
 /// Whether `reporter` reports that it stores audit rows of the session's closed branch.
-fn says_copied(node: &Node, of: NodeId, plan: &Plan) -> bool {
+fn reports_copy(node: &Node, reporter: NodeId, plan: &Plan) -> bool {
     let session = &plan.session.id;
-    if of == node.id() {
+    if reporter == node.id() {
         return node.evidence().copied().of(session).is_some();
     }
-    let heard = node.monitor().heard().from(of);
-    let mut copied = heard.into_iter().flat_map(|(_, status)| status.copied);
+    let report = node.monitor().statuses().latest(reporter);
+    let mut copied = report.into_iter().flat_map(|(_, status)| status.copied);
     copied.any(|trail| trail.session == session.as_str())
 }
 
@@ -281,7 +284,7 @@ pub(super) async fn complete(node: &Node, plan: &Plan) -> Result<(), Error> {
     if node.audit().has_audit(&branch, from, &head).await? {
         return Ok(());
     }
-    let mut last = nobody(plan);
+    let mut last = no_node_reachable(plan);
     for peer in node.peers().others() {
         match node
             .audit()
@@ -307,11 +310,11 @@ async fn copy(node: &Node, branch: &LineRef, from: NodeId) -> Result<Evidence, E
 
 /// Gets the evidence from the local branch, or else from one of the branch's voters.
 async fn fetch(collector: &EvidenceCollector, plan: &Plan) -> Result<Evidence, Error> {
-    let mut last = nobody(plan);
+    let mut last = no_node_reachable(plan);
     let own = collector
         .local
         .branch()
-        .filter(|branch| is_of(&branch.reference(), &plan.session.id));
+        .filter(|branch| is_branch_of(&branch.reference(), &plan.session.id));
     let branch = match own {
         Some(own) => {
             match collector.audit.branch_evidence(&own).await {
@@ -334,7 +337,7 @@ async fn fetch(collector: &EvidenceCollector, plan: &Plan) -> Result<Evidence, E
     Err(last)
 }
 
-fn nobody(plan: &Plan) -> Error {
+fn no_node_reachable(plan: &Plan) -> Error {
     Error::Branch(format!("no node of {} is reachable", plan.session.centre))
 }
 
@@ -352,12 +355,12 @@ fn confirmed(branches: &Branches, plan: &Plan) -> Result<LineRef, Error> {
 }
 
 /// Whether `reporter` reports that it durably stores the audit rows of this evidence.
-fn has_copied(collector: &EvidenceCollector, of: NodeId, evidence: &Evidence) -> bool {
-    if of == collector.local.id() {
+fn has_copied(collector: &EvidenceCollector, reporter: NodeId, evidence: &Evidence) -> bool {
+    if reporter == collector.local.id() {
         return collector.copied().of(&evidence.session).as_ref() == Some(evidence);
     }
-    let heard = collector.monitor.heard().from(of);
-    heard
+    let report = collector.monitor.statuses().latest(reporter);
+    report
         .into_iter()
         .flat_map(|(_, status)| status.copied)
         .any(|trail| {
@@ -385,7 +388,7 @@ impl CopiedEvidence {
         self.0.subscribe()
     }
 
-    fn note(&self, evidence: Evidence) {
+    fn record(&self, evidence: Evidence) {
         // Sessions run one after another, so all earlier evidence is already finalised.
         let latest = BTreeMap::from([(evidence.session.clone(), evidence)]);
         self.0.send_replace(latest);

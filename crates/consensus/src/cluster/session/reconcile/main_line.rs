@@ -29,52 +29,64 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
     {
         return Ok(());
     }
-    let heard = hear_late(node, &main, &state).await;
+    let adopted = adopt_or_confirm(node, &main, &state).await;
     // A failed adoption must not keep the next business day from opening.
-    if !matches!(heard, Ok(true)) {
-        by_timetable(node, &main, &state, now).await?;
+    if !matches!(adopted, Ok(true)) {
+        follow_timetable(node, &main, &state, now).await?;
     }
-    heard.map(drop)
+    adopted.map(drop)
 }
 
 /// Adopts an unplanned session, or confirms a branch that ended before its confirmation. Returns
 /// whether it proposed either step.
-async fn hear_late(node: &Node, main: &Line, state: &State) -> Result<bool, Error> {
+async fn adopt_or_confirm(node: &Node, main: &Line, state: &State) -> Result<bool, Error> {
     if unplanned::adopt(node, main, state).await? {
         return Ok(true);
     }
-    match super::branch::attended(node, state) {
-        Some(plan) if plan.branch_is_over() && plan.gives_way() => confirm(node, main, &plan).await,
+    match super::branch::current_plan(node, state) {
+        Some(plan) if plan.branch_is_over() && plan.is_replaceable_by_order() => {
+            confirm(node, main, &plan).await
+        }
         Some(_) | None => Ok(false),
     }
 }
 
-async fn by_timetable(node: &Node, main: &Line, state: &State, now: UnixMs) -> Result<(), Error> {
+async fn follow_timetable(
+    node: &Node,
+    main: &Line,
+    state: &State,
+    now: UnixMs,
+) -> Result<(), Error> {
     // An unplanned session that does not pause the main line runs alongside the timetable.
     for plan in state.unplanned() {
         if state.header().fence.as_ref() != Some(&plan.session.id)
-            && let Err(error) = secondary(node, main, plan, state, now).await
+            && let Err(error) = advance_secondary_session(node, main, plan, state, now).await
         {
             tracing::debug!(session = %plan.session.id, %error, "background step failed; retrying");
         }
     }
     if let Some(fence) = &state.header().fence {
         return match state.plan(fence) {
-            Some(plan) => secondary(node, main, plan, state, now).await,
+            Some(plan) => advance_secondary_session(node, main, plan, state, now).await,
             None => Ok(()),
         };
     }
     match &state.header().current {
-        Some(current) => end(node, main, current, state, now).await,
-        None => begin(node, main, state, now).await,
+        Some(current) => close_due_session(node, main, current, state, now).await,
+        None => start_due_session(node, main, state, now).await,
     }
 }
 
-async fn begin(node: &Node, main: &Line, state: &State, now: UnixMs) -> Result<(), Error> {
+async fn start_due_session(
+    node: &Node,
+    main: &Line,
+    state: &State,
+    now: UnixMs,
+) -> Result<(), Error> {
     let due = state.primary().and_then(|primary| {
         let session = domain::schedule::calendar::due_session(state, now)?;
         let plan = state.plan(&session.id);
-        let is_due = plan.is_none_or(Plan::goes_on_without_its_branch);
+        let is_due = plan.is_none_or(Plan::continues_without_branch);
         (session.centre == primary.name && is_due).then_some(session)
     });
     match due {
@@ -86,7 +98,7 @@ async fn begin(node: &Node, main: &Line, state: &State, now: UnixMs) -> Result<(
     }
 }
 
-async fn end(
+async fn close_due_session(
     node: &Node,
     main: &Line,
     current: &SessionId,
@@ -103,7 +115,7 @@ async fn end(
     Ok(())
 }
 
-async fn secondary(
+async fn advance_secondary_session(
     node: &Node,
     main: &Line,
     plan: &Plan,

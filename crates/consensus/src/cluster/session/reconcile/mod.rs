@@ -25,28 +25,28 @@ pub use evidence::{EvidenceCollector, EvidenceGoal, GatheredEvidence};
 pub use main_line::rollover_due;
 
 /// How often the timetable is checked when no event wakes the task.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_EVERY: Duration = Duration::from_millis(100);
 
 /// The delay before a failed step is retried.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// One of the independent loops that carry out session plans.
 #[derive(Debug, Clone, Copy)]
-enum Lane {
+enum ReconcileLoop {
     MainLine,
     Branch,
     Ended,
     Evidence,
-    Telling,
+    Notices,
 }
 
-impl Lane {
+impl ReconcileLoop {
     /// Runs this loop until the node stops. A failed branch does not end it. All loops pause while
     /// the main line is stopped, except `Branch`, which must still follow the timetable
     /// (replication.md, Close).
     async fn follow(self, node: &Node, start: Instant) {
         // All loops share one schedule, so that an idle node wakes once for all of them.
-        let mut clock = tokio::time::interval_at(start + LOOK_EVERY, LOOK_EVERY);
+        let mut clock = tokio::time::interval_at(start + POLL_EVERY, POLL_EVERY);
         clock.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
             let main = node.main();
@@ -55,7 +55,7 @@ impl Lane {
                     task = self.name(),
                     "the main line has stopped; pausing a session task on this node"
                 );
-                node.another_main(&main).await;
+                node.wait_for_new_main(&main).await;
             }
             if let Err(error) = self.round(node).await {
                 tracing::debug!(task = self.name(), %error, "background step failed; retrying");
@@ -71,14 +71,14 @@ impl Lane {
             Self::Branch => "branch",
             Self::Ended => "clean-up",
             Self::Evidence => "evidence",
-            Self::Telling => "notices",
+            Self::Notices => "notices",
         }
     }
 
     fn needs_main(self) -> bool {
         match self {
             Self::Branch => false,
-            Self::MainLine | Self::Ended | Self::Evidence | Self::Telling => true,
+            Self::MainLine | Self::Ended | Self::Evidence | Self::Notices => true,
         }
     }
 
@@ -91,22 +91,22 @@ impl Lane {
                 branch::drop_ended(node).await
             }
             Self::Evidence => evidence::round(node).await,
-            Self::Telling => notices::round(node).await,
+            Self::Notices => notices::round(node).await,
         }
     }
 }
 
 /// Background task that runs all the loops concurrently.
 pub(crate) async fn follow(node: Node) {
-    let lanes = [
-        Lane::MainLine,
-        Lane::Branch,
-        Lane::Ended,
-        Lane::Evidence,
-        Lane::Telling,
+    let loops = [
+        ReconcileLoop::MainLine,
+        ReconcileLoop::Branch,
+        ReconcileLoop::Ended,
+        ReconcileLoop::Evidence,
+        ReconcileLoop::Notices,
     ];
     let start = Instant::now();
-    join_all(lanes.map(|lane| lane.follow(&node, start))).await;
+    join_all(loops.map(|task| task.follow(&node, start))).await;
 }
 
 /// Resolves when a line changes or the poll interval elapses.

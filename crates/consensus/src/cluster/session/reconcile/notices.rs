@@ -1,7 +1,9 @@
 //! Notifies users of the changes that a rollover discarded, in bounded batches.
 
 use domain::apply::outcome;
-use domain::directory::notice::forgotten::{Changes, Gathering, Part, TOLD_MAX};
+use domain::directory::notice::forgotten::{
+    BATCH_ACCOUNTS_MAX, BatchCollector, Changes, NoticeBatch,
+};
 use domain::directory::notice::{self, NOTICES_MAX};
 use domain::schedule::session::{Evidence, Plan};
 use domain::{Command, State};
@@ -17,7 +19,7 @@ const WAITING_MAX: usize = NOTICES_MAX / 2 - GATHERED_MAX;
 /// The number of records that are read at once.
 const PAGE: usize = 4_096;
 /// How long after a rollover with an accepted gap the node keeps trying to find the records.
-const SOUGHT_FOR_MS_MAX: u64 = 5 * 24 * 3_600_000;
+const SEARCH_MS_MAX: u64 = 5 * 24 * 3_600_000;
 
 pub(super) async fn round(node: &Node) -> Result<(), Error> {
     let main = node.main();
@@ -31,9 +33,9 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
     }
     let mut failed = None;
     for plan in state.plans().filter(|plan| plan.telling().is_some()) {
-        let (changes, is_whole) = match gather(node, plan).await {
+        let (changes, is_last_batch) = match gather(node, plan).await {
             Ok(gathered) => gathered,
-            Err(error) if !is_sought(node, plan) => {
+            Err(error) if !keeps_searching(node, plan) => {
                 let session = &plan.session.id;
                 tracing::error!(%session, %error, "cannot notify users of discarded changes: no node has the audit records");
                 (Changes::new(), true)
@@ -44,7 +46,7 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
                 continue;
             }
         };
-        return tell(node, &main, plan, changes, is_whole).await;
+        return propose_notices(node, &main, plan, changes, is_last_batch).await;
     }
     failed.map_or(Ok(()), Err)
 }
@@ -54,23 +56,23 @@ fn is_begun(main: &Line, state: &State) -> bool {
     state.header().epoch == main.reference().epoch
 }
 
-fn is_sought(node: &Node, plan: &Plan) -> bool {
+fn keeps_searching(node: &Node, plan: &Plan) -> bool {
     let sealed = plan.sealed.as_ref();
-    sealed.is_some_and(|sealed| node.time().since(sealed.at) < SOUGHT_FOR_MS_MAX)
+    sealed.is_some_and(|sealed| node.time().since(sealed.at) < SEARCH_MS_MAX)
 }
 
 /// Collects the next batch of accounts that the branch changed, and whether it is the last.
 async fn gather(node: &Node, plan: &Plan) -> Result<(Changes, bool), Error> {
     let sealed = plan.sealed.as_ref();
     let evidence: Option<&Evidence> = sealed.and_then(|sealed| sealed.evidence.as_ref());
-    let (Some(evidence), Some(telling)) = (evidence, plan.telling()) else {
+    let (Some(evidence), Some(progress)) = (evidence, plan.telling()) else {
         return Ok((Changes::new(), true));
     };
     evidence::complete(node, plan).await?;
     let branch = node
         .branches()
         .branch_reference(&evidence.session, evidence.genesis);
-    let mut gathering = Gathering::new(telling, GATHERED_MAX);
+    let mut gathering = BatchCollector::new(progress, GATHERED_MAX);
     let mut at = evidence.audit_from;
     while at < evidence.audit.sequence {
         let rows = node.audit().audit_rows(&branch, at, PAGE).await?;
@@ -82,24 +84,24 @@ async fn gather(node: &Node, plan: &Plan) -> Result<(Changes, bool), Error> {
         own.for_each(|row| gathering.add(row));
         at = next;
     }
-    Ok(gathering.done())
+    Ok(gathering.finish())
 }
 
-async fn tell(
+async fn propose_notices(
     node: &Node,
     main: &Line,
     plan: &Plan,
     mut changes: Changes,
-    is_whole: bool,
+    is_last_batch: bool,
 ) -> Result<(), Error> {
     loop {
-        let rest = changes.keys().nth(TOLD_MAX).cloned();
+        let rest = changes.keys().nth(BATCH_ACCOUNTS_MAX).cloned();
         let rest = rest.map_or_else(Changes::new, |first| changes.split_off(&first));
         let is_last = rest.is_empty();
-        let part = Part {
+        let part = NoticeBatch {
             session: plan.session.id.clone(),
             changes,
-            last: is_last && is_whole,
+            last: is_last && is_last_batch,
         };
         let proposal = Proposal::by_node(
             node.id(),

@@ -18,7 +18,7 @@ use crate::storage::raft;
 const PAGE: u64 = 256;
 
 /// Each decided order that a node reports, with the nodes that report it.
-fn heard(unplanned: &UnplannedOpen) -> Vec<(Order, BTreeSet<NodeId>)> {
+fn reported_orders(unplanned: &UnplannedOpen) -> Vec<(Order, BTreeSet<NodeId>)> {
     let mut found: BTreeMap<SessionId, Vec<(Order, BTreeSet<NodeId>)>> = BTreeMap::new();
     let own = unplanned
         .orders
@@ -31,8 +31,8 @@ fn heard(unplanned: &UnplannedOpen) -> Vec<(Order, BTreeSet<NodeId>)> {
         .others()
         .into_iter()
         .flat_map(|peer| {
-            let said = unplanned.monitor.heard().from(peer.node);
-            let orders = said.into_iter().flat_map(|(_, status)| status.unplanned);
+            let report = unplanned.monitor.statuses().latest(peer.node);
+            let orders = report.into_iter().flat_map(|(_, status)| status.unplanned);
             orders
                 .filter_map(|order| encoding::decode::<Order>(&order).ok())
                 .map(|order| (peer.node, order))
@@ -54,7 +54,7 @@ impl UnplannedOpen {
     /// Whether any node reports that the session was opened without the primary.
     #[must_use]
     pub fn is_ordered(&self, session: &SessionId) -> bool {
-        heard(self)
+        reported_orders(self)
             .iter()
             .any(|(order, _)| order.session.id == *session)
     }
@@ -64,7 +64,7 @@ impl UnplannedOpen {
 pub(crate) async fn learn(node: &Node) -> Result<(), Error> {
     let main = node.main();
     let state = main.state();
-    for (order, _) in heard(node.unplanned()) {
+    for (order, _) in reported_orders(node.unplanned()) {
         let session = &order.session.id;
         let is_voter = state
             .nodes_of(&order.session.centre)
@@ -72,7 +72,7 @@ pub(crate) async fn learn(node: &Node) -> Result<(), Error> {
         // If the primary also opened the session, the main line decides which opening wins.
         let stands = state.plan(session).is_none_or(|plan| {
             let unplanned = plan.unplanned.as_ref();
-            plan.is_unplanned_and_stands()
+            plan.is_unplanned_and_unfinished()
                 && unplanned.is_some_and(|unplanned| unplanned.order == order)
         });
         if is_voter
@@ -89,11 +89,11 @@ pub(crate) async fn learn(node: &Node) -> Result<(), Error> {
 /// Adopts a session that was opened without the main line, and returns whether it did. Runs on the
 /// leader.
 pub(crate) async fn adopt(node: &Node, main: &Line, state: &State) -> Result<bool, Error> {
-    for (order, nodes) in heard(node.unplanned()) {
+    for (order, nodes) in reported_orders(node.unplanned()) {
         let wanted = match state.plan(&order.session.id) {
             None => true,
             // If a majority follows the order, no majority can have the planned genesis.
-            Some(plan) if plan.gives_way() => {
+            Some(plan) if plan.is_replaceable_by_order() => {
                 let voters: Vec<NodeId> = state.nodes_of(&order.session.centre).collect();
                 let follow = voters.iter().filter(|voter| nodes.contains(voter));
                 follow.count() > voters.len() / 2
@@ -106,7 +106,7 @@ pub(crate) async fn adopt(node: &Node, main: &Line, state: &State) -> Result<boo
         }
         // Once this leader has committed, the entries of former leaders can no longer change.
         main.read_index().await?;
-        let found = look(main, &order).await?;
+        let found = check_boundary(main, &order).await?;
         tracing::warn!(session = %order.session.id, on_main_line = matches!(found, BoundaryOutcome::OnMainLine), "adopting a session that was opened without the primary");
         let order = Box::new(order);
         reconcile::step(node, main, Command::Adopt { order, found }).await?;
@@ -117,10 +117,11 @@ pub(crate) async fn adopt(node: &Node, main: &Line, state: &State) -> Result<boo
 
 /// Like `check_boundary`, for an order from before a promotion. The new line has the old line's
 /// entries up to the signed boundary.
-fn on_later(state: &State, order: &Order) -> BoundaryOutcome {
-    let certificate = state.certificate();
-    let next = certificate.filter(|one| one.terms.epoch == order.epoch.saturating_add(1));
-    let end = next.map_or(LogId::default(), |one| one.terms.boundary);
+fn check_boundary_after_promotion(state: &State, order: &Order) -> BoundaryOutcome {
+    let certificate = state.promotion_order();
+    let next =
+        certificate.filter(|promotion| promotion.terms.epoch == order.epoch.saturating_add(1));
+    let end = next.map_or(LogId::default(), |promotion| promotion.terms.boundary);
     // An entry is known to be present only if it was committed, or if the leader that wrote the
     // promotion's boundary also wrote it.
     let is_there = |at: &LogId| {
@@ -138,9 +139,9 @@ fn on_later(state: &State, order: &Order) -> BoundaryOutcome {
 }
 
 /// Checks whether the entries that the order's genesis includes are on the main line.
-async fn look(main: &Line, order: &Order) -> Result<BoundaryOutcome, Error> {
+async fn check_boundary(main: &Line, order: &Order) -> Result<BoundaryOutcome, Error> {
     if order.epoch < main.reference().epoch {
-        return Ok(on_later(&main.state(), order));
+        return Ok(check_boundary_after_promotion(&main.state(), order));
     }
     let digests = main.digests_at(order.boundary);
     if digests.is_some_and(|digests| digests.full == order.genesis) {

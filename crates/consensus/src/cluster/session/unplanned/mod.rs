@@ -11,16 +11,16 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use domain::schedule::session::unplanned::{Order, USED_MAX, Used};
+use domain::schedule::session::unplanned::{Order, UNCOMMITTED_LISTED_MAX, UncommittedChange};
 use domain::{Actor, LineId, LogId, NodeId, SessionId, UnixMs};
 use paxos::Refusal;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::failover::promotion::{self, Tail};
-use crate::cluster::session::branches::Fork;
+use crate::cluster::failover::promotion::{self, ReplayedLog};
+use crate::cluster::session::branches::BoundaryState;
 use crate::cluster::session::reconcile;
 use crate::cluster::{Branches, Error, Failover, LocalNode, OrderStore, PeerMonitor, blocking};
-use crate::runtime::blocking::to_its_end;
+use crate::runtime::blocking::run_to_completion;
 use crate::storage::{genesis, raft};
 
 mod adopt;
@@ -59,7 +59,7 @@ pub struct UnplannedOpen {
     branches: Branches,
     failover: Failover,
     /// The end of the main line's log, as last replayed.
-    tail: Arc<Mutex<Option<Fork>>>,
+    tail: Arc<Mutex<Option<BoundaryState>>>,
 }
 
 impl UnplannedOpen {
@@ -122,16 +122,20 @@ impl UnplannedOpen {
     /// `Branch` with the reason when this node does not take part. Also disk errors.
     pub(crate) async fn promise_unplanned(
         &self,
-        wanted: &OpenRequest,
+        request: &OpenRequest,
         ballot: Ballot,
     ) -> Result<Promise, Error> {
-        let (this, wanted) = (self.clone(), wanted.clone());
-        to_its_end(async move { this.answer_ballot(&wanted, ballot).await }).await
+        let (this, request) = (self.clone(), request.clone());
+        run_to_completion(async move { this.handle_prepare(&request, ballot).await }).await
     }
 
-    async fn answer_ballot(&self, wanted: &OpenRequest, ballot: Ballot) -> Result<Promise, Error> {
+    async fn handle_prepare(
+        &self,
+        request: &OpenRequest,
+        ballot: Ballot,
+    ) -> Result<Promise, Error> {
         let _one_at_a_time = self.orders.change.lock().await;
-        let session = &wanted.session;
+        let session = &request.session;
         let record = match self.orders.acceptor(session).prepare(ballot) {
             Err(Refusal::Decided(order)) => return Ok(Promise::Decided(Box::new(order))),
             promised => {
@@ -139,29 +143,29 @@ impl UnplannedOpen {
                 promised.map_err(|_| self.stale_ballot(session))?
             }
         };
-        if let Some((of, order)) = record.accepted().cloned() {
-            self.orders.keep_record(session, record).await?;
-            return Ok(Promise::Accepted(of, Box::new(order)));
+        if let Some((accepted_ballot, order)) = record.accepted().cloned() {
+            self.orders.store_record(session, record).await?;
+            return Ok(Promise::Accepted(accepted_ballot, Box::new(order)));
         }
-        let (heard, answers) = self.monitor.primary_heard();
-        if answers {
-            let heard: Vec<String> = heard.iter().map(ToString::to_string).collect();
-            self.orders.keep_record(session, record).await?;
+        let (reachable, is_majority) = self.monitor.reachable_primary_nodes();
+        if is_majority {
+            let reachable: Vec<String> = reachable.iter().map(ToString::to_string).collect();
+            self.orders.store_record(session, record).await?;
             return Ok(Promise::PrimaryHeard(format!(
                 "node {} can still reach node {} of the primary",
                 self.local.id(),
-                heard.join(", "),
+                reachable.join(", "),
             )));
         }
         let tail = self.running_tail().await?;
-        let order = self.candidate(&tail, wanted);
-        self.orders.keep_record(session, record).await?;
+        let order = self.candidate(&tail, request);
+        self.orders.store_record(session, record).await?;
         let order = match order {
             Ok(order) => order,
             Err(error) => return Ok(Promise::Unable(tail.last, error.to_string())),
         };
         let kept = &self.tail;
-        *kept.lock().unwrap_or_else(PoisonError::into_inner) = Some(Fork {
+        *kept.lock().unwrap_or_else(PoisonError::into_inner) = Some(BoundaryState {
             at: tail.last,
             state: tail.state,
             digest: tail.digest,
@@ -172,7 +176,7 @@ impl UnplannedOpen {
     /// Replays the main line's log while the line is running. Only a leader of a later term can
     /// overwrite entries. So the result is consistent if the term is unchanged afterwards, and the
     /// last entry is still present.
-    async fn running_tail(&self) -> Result<Tail, Error> {
+    async fn running_tail(&self) -> Result<ReplayedLog, Error> {
         let main = self.local.main();
         let epoch = main.reference().epoch;
         let shared = Arc::clone(&main.inner.shared);
@@ -195,14 +199,14 @@ impl UnplannedOpen {
         Ok(tail)
     }
 
-    fn candidate(&self, tail: &Tail, wanted: &OpenRequest) -> Result<Order, Error> {
+    fn candidate(&self, tail: &ReplayedLog, request: &OpenRequest) -> Result<Order, Error> {
         let header = tail.state.header();
-        let now = wanted.at.max(header.clock);
+        let now = request.at.max(header.clock);
         let (session, approved_by) = domain::schedule::session::may_open_unplanned(
             &tail.state,
             now,
-            &wanted.by,
-            &wanted.session,
+            &request.by,
+            &request.session,
         )
         .map_err(|rejection| refused(format!("node {}: {rejection:?}", self.local.id())))?;
         let centres = tail.state.centres();
@@ -221,12 +225,17 @@ impl UnplannedOpen {
             genesis: tail.digest,
             clock: header.clock,
             committed: tail.applied,
-            used: tail.rows.iter().take(USED_MAX).map(Used::from).collect(),
+            used: tail
+                .rows
+                .iter()
+                .take(UNCOMMITTED_LISTED_MAX)
+                .map(UncommittedChange::from)
+                .collect(),
             used_count: tail.rows.len() as u64,
             degraded_since: header.protection.degraded_since,
             approved_by,
-            by: wanted.by.clone(),
-            reason: wanted.reason.clone(),
+            by: request.by.clone(),
+            reason: request.reason.clone(),
             at: now,
         })
     }
@@ -244,10 +253,15 @@ impl UnplannedOpen {
         source: NodeId,
     ) -> Result<(), Error> {
         let this = self.clone();
-        to_its_end(async move { this.keep_order(order, ballot, source).await }).await
+        run_to_completion(async move { this.handle_accept(order, ballot, source).await }).await
     }
 
-    async fn keep_order(&self, order: Order, ballot: Ballot, source: NodeId) -> Result<(), Error> {
+    async fn handle_accept(
+        &self,
+        order: Order,
+        ballot: Ballot,
+        source: NodeId,
+    ) -> Result<(), Error> {
         let _one_at_a_time = self.orders.change.lock().await;
         let session = order.session.id.clone();
         let record = match self.orders.acceptor(&session).accept(ballot, order.clone()) {
@@ -265,7 +279,7 @@ impl UnplannedOpen {
         };
         let kept = kept.filter(|tail| tail.at == order.boundary && tail.digest == order.genesis);
         match kept {
-            Some(Fork { at, state, .. }) => {
+            Some(BoundaryState { at, state, .. }) => {
                 self.branches.fork(&session, at, &state).await?;
             }
             None if self.has_genesis(&order).await? => {}
@@ -275,7 +289,7 @@ impl UnplannedOpen {
                     .await?;
             }
         }
-        self.orders.keep_record(&session, record).await
+        self.orders.store_record(&session, record).await
     }
 
     async fn has_genesis(&self, order: &Order) -> Result<bool, Error> {
@@ -285,7 +299,7 @@ impl UnplannedOpen {
             blocking(move || Ok(genesis::verify(&path, boundary, &digest).is_ok())).await?;
         if is_here {
             self.branches
-                .note_genesis(&order.session.id, boundary, digest);
+                .record_genesis(&order.session.id, boundary, digest);
         }
         Ok(is_here)
     }
@@ -296,17 +310,17 @@ impl UnplannedOpen {
     /// `Branch` when the main line opened the session first. Also disk errors.
     pub(crate) async fn decide_unplanned(&self, order: Order) -> Result<(), Error> {
         let this = self.clone();
-        to_its_end(async move { this.follow_order(order).await }).await
+        run_to_completion(async move { this.handle_decide(order).await }).await
     }
 
-    async fn follow_order(&self, order: Order) -> Result<(), Error> {
+    async fn handle_decide(&self, order: Order) -> Result<(), Error> {
         let _one_at_a_time = self.orders.change.lock().await;
         let session = order.session.id.clone();
         if self.orders.order(&session).as_ref() == Some(&order) {
             return Ok(());
         }
         let record = self.orders.acceptor(&session).decide(order.clone());
-        self.orders.keep_record(&session, record.clone()).await?;
+        self.orders.store_record(&session, record.clone()).await?;
         // Store the order before reading the plan. The boundary writer reads the order after the
         // plan is applied, so at least one of the two sees the other.
         let state = self.local.main().state();
@@ -316,7 +330,7 @@ impl UnplannedOpen {
             unplanned.is_some_and(|unplanned| unplanned.order == order)
         });
         if !is_taken_over {
-            self.orders.keep_record(&session, record.retract()).await?;
+            self.orders.store_record(&session, record.retract()).await?;
             return Err(refused(format!(
                 "node {}: the main line has opened {session}",
                 self.local.id()

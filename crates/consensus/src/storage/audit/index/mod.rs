@@ -34,7 +34,7 @@ pub(super) enum IndexError {
 }
 
 /// Runs a call into sled, which can panic on damaged files.
-fn contained<T>(call: impl FnOnce() -> sled::Result<T>) -> Result<T, IndexError> {
+fn catch_panic<T>(call: impl FnOnce() -> sled::Result<T>) -> Result<T, IndexError> {
     Ok(catch_unwind(AssertUnwindSafe(call)).map_err(|_| IndexError::Panicked)??)
 }
 
@@ -80,7 +80,7 @@ impl Index {
         let database = self.database().clone();
         let db = database.as_ref().and_then(|database| database.0.as_ref());
         let db = db.ok_or(IndexError::Closed)?;
-        contained(|| call(db))
+        catch_panic(|| call(db))
     }
 
     /// Opens or creates the database, unless it is open. Blocks.
@@ -90,7 +90,7 @@ impl Index {
                 .path(&self.folder)
                 .flush_every_ms(None)
                 .cache_capacity(CACHE_BYTES);
-            let database = Arc::new(Database(Some(contained(|| config.open())?)));
+            let database = Arc::new(Database(Some(catch_panic(|| config.open())?)));
             self.database().get_or_insert(database);
         }
         Ok(())
@@ -119,7 +119,7 @@ impl Index {
         self.call(|db| {
             for (slot, value) in entry.into_values() {
                 let key = key(line, segment, slot);
-                let value = frame::seal(&key, &[stamp(segment), value.as_slice()].concat());
+                let value = frame::wrap(&key, &[stamp(segment), value.as_slice()].concat());
                 db.insert(key, value)?;
             }
             Ok(())

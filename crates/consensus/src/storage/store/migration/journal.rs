@@ -47,7 +47,7 @@ pub(super) fn read(store: &Path, stored: u64) -> Result<(u64, Vec<Appends>), Err
         let payload = match frame::open(&context(last + 1), framed) {
             Ok(payload) => payload,
             Err(Unreadable::Damaged(_)) => break,
-            Err(later @ Unreadable::Later(_)) => return Err(invalid(later)),
+            Err(later @ Unreadable::NewerVersion(_)) => return Err(invalid(later)),
         };
         appends.extend(frame::decode::<Vec<Appends>>(payload).map_err(invalid)?);
         last += 1;

@@ -23,7 +23,7 @@ use self::rows::OldStore;
 use super::error::{Error, at};
 use super::line::LineStore;
 use super::wal::{Change, Item, LineWal, RECORD_BYTES, RecoveredWal, Wal};
-use super::witness::Witness;
+use super::witness::AcknowledgedFile;
 use crate::storage::{identity, layout};
 
 /// Migrates the data folder if necessary. The caller holds the folder's lock. Blocks.
@@ -76,7 +76,7 @@ fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
 fn prepare(data: &Path, work: &Path) -> Result<(), Error> {
     let (old, copy) = (layout::old_store(data), work.join("sled"));
     let converted = layout::wal(work);
-    let acknowledged = Witness::read(data)?;
+    let acknowledged = AcknowledgedFile::read(data)?;
     at(&copy, copy_folder(&old, &copy))?;
     let conversion = || convert(&old, &copy, &converted, acknowledged);
     catch_unwind(AssertUnwindSafe(conversion)).unwrap_or_else(|_| {
@@ -88,7 +88,7 @@ fn prepare(data: &Path, work: &Path) -> Result<(), Error> {
     for line in RecoveredWal::read(&converted, acknowledged)?.lines() {
         // A missing or unreadable entry comes from the old store, so the error names that file.
         let mut verified = LineStore::open(Arc::clone(line));
-        if let Err(Error::Damaged { file, .. } | Error::Later { file, .. }) = &mut verified {
+        if let Err(Error::Damaged { file, .. } | Error::NewerVersion { file, .. }) = &mut verified {
             *file = old.join(rows::DATABASE);
         }
         verified?;

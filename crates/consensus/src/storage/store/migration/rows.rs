@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use domain::LineRef;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
-use crate::storage::frame::{self, Later, Unreadable};
+use crate::storage::frame::{self, NewerVersion, Unreadable};
 use crate::storage::store::error::Error;
-use crate::storage::store::pin::{Kept, Pin};
+use crate::storage::store::pin::{Pin, PinnedRanges};
 use crate::storage::store::record::Encoded;
 use crate::storage::store::wal::Metadata;
 use crate::storage::store::witness;
@@ -98,15 +98,28 @@ impl OldStore {
         for row in &self.checked(self.db.open_tree(format!("meta/{name}")))? {
             let (key, value) = self.checked(row)?;
             let read = match &*key {
-                b"reference" => fact(name, &key, &value).map(|line| reference = Some(line)),
-                b"vote" => fact(name, &key, &value).map(|vote| metadata.vote = Some(vote)),
-                b"purged" => fact(name, &key, &value).map(|id| metadata.purged = Some(id)),
-                b"committed" => fact(name, &key, &value).map(|id| metadata.committed = Some(id)),
-                pin if pin.starts_with(b"pin/") => fact(name, &key, &value).map(|pin: Pin| {
-                    metadata.pins.insert(pin.boundary, pin);
-                }),
-                unknown => fact(name, &key, &value).and_then(|_: IgnoredAny| {
-                    Err(Later(format!("the key {}", String::from_utf8_lossy(unknown))).into())
+                b"reference" => {
+                    decode_metadata(name, &key, &value).map(|line| reference = Some(line))
+                }
+                b"vote" => {
+                    decode_metadata(name, &key, &value).map(|vote| metadata.vote = Some(vote))
+                }
+                b"purged" => {
+                    decode_metadata(name, &key, &value).map(|id| metadata.purged = Some(id))
+                }
+                b"committed" => {
+                    decode_metadata(name, &key, &value).map(|id| metadata.committed = Some(id))
+                }
+                pin if pin.starts_with(b"pin/") => {
+                    decode_metadata(name, &key, &value).map(|pin: Pin| {
+                        metadata.pins.insert(pin.boundary, pin);
+                    })
+                }
+                unknown => decode_metadata(name, &key, &value).and_then(|_: IgnoredAny| {
+                    Err(
+                        NewerVersion(format!("the key {}", String::from_utf8_lossy(unknown)))
+                            .into(),
+                    )
                 }),
             };
             read.map_err(|why| self.unreadable(name, None, why))?;
@@ -134,7 +147,7 @@ impl OldStore {
         mut visit: impl FnMut(Encoded) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let (name, purged) = (line.name.as_str(), line.metadata.purged);
-        let kept = Kept::by(line.metadata.pins.values());
+        let kept = PinnedRanges::from_pins(line.metadata.pins.values());
         let is_needed = |index| purged.is_none_or(|id| index > id.index) || kept.contains(index);
         let damaged = |index, why: &str| {
             let why = Unreadable::Damaged(why.to_owned());
@@ -171,7 +184,11 @@ impl OldStore {
     }
 }
 
-fn fact<T: DeserializeOwned>(line: &str, key: &[u8], value: &[u8]) -> Result<T, Unreadable> {
+fn decode_metadata<T: DeserializeOwned>(
+    line: &str,
+    key: &[u8],
+    value: &[u8],
+) -> Result<T, Unreadable> {
     frame::decode(frame::open(&context("meta", line, key), value)?)
 }
 

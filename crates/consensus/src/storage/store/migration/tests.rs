@@ -36,7 +36,7 @@ fn old_identity(data: &Path) -> Result<Option<OldIdentity>, identity::Error> {
 }
 
 fn entries(indexes: Range<u64>) -> Vec<Entry> {
-    let entry = |index| sample::enter(index, if index == 12 { 9_000 } else { 20 });
+    let entry = |index| sample::add_participant(index, if index == 12 { 9_000 } else { 20 });
     indexes.map(entry).collect()
 }
 
@@ -64,12 +64,12 @@ fn old_folder(alter: impl FnOnce(&sled::Tree)) -> TempDir {
         ("committed", encoding::encode(&sample::at(13))),
         ("pin/5", encoding::encode(&pin())),
     ] {
-        let value = frame::seal(&context("meta", LINE, key.as_bytes()), &fact);
+        let value = frame::wrap(&context("meta", LINE, key.as_bytes()), &fact);
         meta.insert(key, value).unwrap();
     }
     let log = db.open_tree("log/main.e1").unwrap();
     let insert = |key: Vec<u8>, payload: &[u8]| {
-        let value = frame::seal(&context("log", LINE, &key), payload);
+        let value = frame::wrap(&context("log", LINE, &key), payload);
         log.insert(key, value).unwrap();
     };
     let mut shared = (SHARED_ROW | 10).to_le_bytes().to_vec();
@@ -89,7 +89,7 @@ fn old_folder(alter: impl FnOnce(&sled::Tree)) -> TempDir {
         }
     }
     let count = [STORED.to_le_bytes().as_slice(), b"journal"].concat();
-    let count = frame::seal(b"witness", &count);
+    let count = frame::wrap(b"witness", &count);
     db.insert("batches", count).unwrap();
     alter(&log);
     db.flush().unwrap();
@@ -130,9 +130,9 @@ async fn assert_migrated(data: &Path) {
     let expected = [entries(3..6), entries(9..40)].concat();
     assert_eq!(log.entries(0, 99).unwrap(), expected);
     assert!(!layout::old_store(data).exists() && !layout::migration(data).exists());
-    assert_eq!(identity::of(data).unwrap(), Some(NodeId(1)));
+    assert_eq!(identity::owner(data).unwrap(), Some(NodeId(1)));
     let refusal = old_identity(data).unwrap_err().to_string();
-    assert!(sample::names_the_later_program(&refusal), "{refusal}");
+    assert!(sample::reports_newer_version(&refusal), "{refusal}");
 }
 
 /// Returns the error, after checking that the folder is unchanged.
@@ -215,7 +215,7 @@ fn torn_end_of_the_journal_is_dropped_unless_it_was_acknowledged() {
     let length = fs::read(&path).unwrap().len();
     flip(&path, length - length / 26 - 30);
     let witness = layout::witness(data.path());
-    fs::write(&witness, frame::seal(b"witness", &BATCHES.to_le_bytes())).unwrap();
+    fs::write(&witness, frame::wrap(b"witness", &BATCHES.to_le_bytes())).unwrap();
     assert!(matches!(refusal(data.path()), Error::Lost { .. }));
     fs::remove_file(witness).unwrap();
     assert_eq!(open(data.path()).bounds().1, Some(sample::at(38)));

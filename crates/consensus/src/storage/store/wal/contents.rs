@@ -15,7 +15,7 @@ use crate::storage::frame::Unreadable;
 use crate::storage::layout;
 use crate::storage::raft::Entry;
 use crate::storage::store::error::{Error, at};
-use crate::storage::store::pin::{Kept, Pin};
+use crate::storage::store::pin::{Pin, PinnedRanges};
 use crate::storage::store::record::{self, StoredVote};
 
 /// Everything in a line's log but its entries.
@@ -63,7 +63,7 @@ impl Contents {
         let Some(purged) = self.metadata.purged else {
             return;
         };
-        let kept = Kept::by(self.metadata.pins.values());
+        let kept = PinnedRanges::from_pins(self.metadata.pins.values());
         let live = self.entries.split_off(&purged.index.saturating_add(1));
         let old = std::mem::replace(&mut self.entries, live);
         let pinned = old.into_iter().filter(|(index, _)| kept.contains(*index));

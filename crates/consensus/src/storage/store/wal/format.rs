@@ -13,7 +13,7 @@ use domain::LogId;
 use domain::primitives::encoding;
 use serde::{Deserialize, Serialize};
 
-use crate::storage::frame::{self, Later, Unreadable};
+use crate::storage::frame::{self, NewerVersion, Unreadable};
 use crate::storage::store::pin::Pin;
 use crate::storage::store::record::{Encoded, StoredVote};
 
@@ -95,7 +95,11 @@ pub(super) fn encode(batch: u64, items: &[Item]) -> Vec<u8> {
 
 /// Parses a payload whose checksum is valid, so anything unknown comes from a newer version.
 pub(super) fn parse(payload: &[u8]) -> Result<(u64, Vec<ParsedItem<'_>>), Unreadable> {
-    let unknown = || Unreadable::from(Later("a log record with an unknown layout".to_owned()));
+    let unknown = || {
+        Unreadable::from(NewerVersion(
+            "a log record with an unknown layout".to_owned(),
+        ))
+    };
     let (batch, mut rest) = payload.split_first_chunk().ok_or_else(unknown)?;
     let mut items = Vec::new();
     while let Some((kind, after)) = rest.split_first() {

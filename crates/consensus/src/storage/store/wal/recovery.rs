@@ -154,7 +154,7 @@ impl RecoveredLine {
             let payload = match log.folder.record_at(number, &bytes, end) {
                 Ok(payload) => payload,
                 Err(Unreadable::Damaged(why)) => break why,
-                Err(later @ Unreadable::Later(_)) => return Err(unreadable(later)),
+                Err(later @ Unreadable::NewerVersion(_)) => return Err(unreadable(later)),
             };
             let links = log.apply(number, end, payload).map_err(unreadable)?;
             let previous_end = links.follows.filter(|_| number > self.oldest);

@@ -50,7 +50,7 @@ async fn store_with(entries: &[Entry]) -> TempDir {
 
 /// Returns entries so large that three fill a segment.
 fn large(count: u64) -> Vec<Entry> {
-    let entry = |index| sample::enter(index, 1_500_000);
+    let entry = |index| sample::add_participant(index, 1_500_000);
     (0..count).map(entry).collect()
 }
 
@@ -133,7 +133,7 @@ async fn zeroed_records_before_a_valid_one_stop_the_start() {
 
 #[tokio::test]
 async fn last_record_that_lacks_any_sector_is_dropped_unless_it_was_acknowledged() {
-    let entries = [sample::blank(0), sample::enter(1, 2_000)];
+    let entries = [sample::blank(0), sample::add_participant(1, 2_000)];
     let whole = store_with(&entries).await;
     let offsets = offsets(&segment(&whole, 1));
     let (start, end) = (offsets[2], offsets[3]);
@@ -168,7 +168,7 @@ async fn write_to_another_line_proves_that_a_last_record_was_synced() {
         main.save_vote(&Vote::new(7, 1)).await.unwrap();
         append(&mut other, vec![sample::blank(0)]).await.unwrap();
         if is_discarded {
-            main.disk().forget(&branch()).await.unwrap();
+            main.disk().remove_line(&branch()).await.unwrap();
         }
         drop((main, other));
         let data = without_witness(&data);
@@ -281,7 +281,7 @@ async fn discarded_line_leaves_no_file_and_does_not_lower_the_batch_count() {
     let folder = layout::wal(data.path()).join(layout::line_name(&branch()));
     let remains = tempfile::tempdir().unwrap();
     copy_folder(&folder, remains.path());
-    disk.forget(&branch()).await.unwrap();
+    disk.remove_line(&branch()).await.unwrap();
     assert!(!folder.exists());
     drop((log, disk));
 
@@ -308,7 +308,7 @@ async fn start_copies_the_newest_segment_instead_of_trusting_the_page_cache() {
 
 #[tokio::test]
 async fn record_of_a_newer_version_is_not_reported_as_damage() {
-    let entry = encode_entry(&sample::enter(2, 20)).unwrap();
+    let entry = encode_entry(&sample::add_participant(2, 20)).unwrap();
     let entry = sample::with_unknown(&entry, "SetParticipant");
     let truncation = format::encode(3, &[Item::Change(Change::Truncated { from: 1 })]);
     for payload in [
@@ -328,7 +328,7 @@ async fn record_of_a_newer_version_is_not_reported_as_damage() {
         );
         fs::write(&path, bytes).unwrap();
         let error = Disk::open(data.path()).unwrap_err();
-        assert!(matches!(error, Error::Later { .. }), "{error}");
-        assert!(sample::names_the_later_program(&error.to_string()));
+        assert!(matches!(error, Error::NewerVersion { .. }), "{error}");
+        assert!(sample::reports_newer_version(&error.to_string()));
     }
 }

@@ -6,25 +6,25 @@ use domain::{AccountId, ParticipantId};
 use super::*;
 
 /// An arguments digest that differs from the one in the earlier approvals.
-const OF_ANOTHER_ACT: domain::Digest = domain::Digest([5; 32]);
+const OTHER_ARGUMENTS: domain::Digest = domain::Digest([5; 32]);
 
 /// Returns a trail in which two operators approve an operation, which is then executed.
-fn agreed(act: &str, kind: Kind) -> (Vec<Row>, [Issued; 2]) {
+fn approved_trail(act: &str, kind: Kind) -> (Vec<Row>, [IssuedCertificate; 2]) {
     let by = [operator("li.wei"), operator("chan.mei")];
     let mut rows = rows(Head::default(), 6);
-    approves(&mut rows[1], &by[0], act);
-    approves(&mut rows[2], &by[1], act);
-    carried_out(&mut rows[3], kind);
+    mark_approval(&mut rows[1], &by[0], act);
+    mark_approval(&mut rows[2], &by[1], act);
+    mark_executed(&mut rows[3], kind);
     (rows, by)
 }
 
-fn found(rows: Vec<Row>, at: u64, words: &str) {
-    let found = made_anew(&keyring(1), rows).unwrap_err();
+fn assert_row_fault(rows: Vec<Row>, at: u64, words: &str) {
+    let fault = resign_and_verify(&keyring(1), rows).unwrap_err();
     assert!(
-        matches!(found, Fault::Row { sequence, .. } if sequence == at),
-        "{found}"
+        matches!(fault, Fault::Row { sequence, .. } if sequence == at),
+        "{fault}"
     );
-    assert!(found.to_string().contains(words), "{words}: {found}");
+    assert!(fault.to_string().contains(words), "{words}: {fault}");
 }
 
 #[test]
@@ -40,24 +40,24 @@ fn s34_operation_without_two_approvals_is_detected_in_a_validly_signed_trail() {
         ("session.abandon", Kind::SessionAbandoned),
         ("centre.nodes", Kind::NodesChanged),
     ] {
-        let (whole, [li, chan]) = agreed(act, kind);
-        let good = made_anew(&keyring(1), whole.clone()).unwrap();
+        let (whole, [li, chan]) = approved_trail(act, kind);
+        let good = resign_and_verify(&keyring(1), whole.clone()).unwrap();
         assert_eq!((good.rows, good.approvals), (6, 2), "{act}");
         let mut none = whole.clone();
         none[3].approved = None;
-        found(none, 3, "names none");
+        assert_row_fault(none, 3, "names none");
         let mut other = whole.clone();
         other[3].approved.as_mut().unwrap().act = domain::Digest([4; 32]);
-        found(other, 3, "two operators");
+        assert_row_fault(other, 3, "two operators");
         let mut one = whole.clone();
         one[1] = rows(Head::default(), 2).remove(1);
-        found(one, 3, "two operators");
+        assert_row_fault(one, 3, "two operators");
         let mut twice = whole.clone();
-        approves(&mut twice[1], &chan, act);
-        found(twice, 3, "two operators");
+        mark_approval(&mut twice[1], &chan, act);
+        assert_row_fault(twice, 3, "two operators");
         let mut after = whole.clone();
         after.swap(2, 3);
-        found(after, 2, "two operators");
+        assert_row_fault(after, 2, "two operators");
         let mut late = whole.clone();
         let mut over = statement(act);
         over.expires_at = UnixMs(3);
@@ -65,30 +65,30 @@ fn s34_operation_without_two_approvals_is_detected_in_a_validly_signed_trail() {
         for row in &mut late {
             row.at = UnixMs(row.sequence);
         }
-        found(late, 3, "two operators");
+        assert_row_fault(late, 3, "two operators");
         // The two approvals have the same arguments digest, but name a different operation.
-        let (mut another, _) = agreed("script.grant", kind);
+        let (mut another, _) = approved_trail("script.grant", kind);
         another[3].kind = kind;
         let of_session = kind == Kind::SessionOpened;
         match of_session {
-            true => drop(made_anew(&keyring(1), another).unwrap()),
-            false => found(another, 3, "different operation"),
+            true => drop(resign_and_verify(&keyring(1), another).unwrap()),
+            false => assert_row_fault(another, 3, "different operation"),
         }
     }
 }
 
 #[test]
 fn s34_row_with_attached_approvals_needs_two_valid_ones() {
-    let (mut rows, [li, chan]) = agreed("policy.set", Kind::PolicySet);
+    let (mut rows, [li, chan]) = approved_trail("policy.set", Kind::PolicySet);
     let with = |by: Vec<Option<Box<Approval>>>| {
         let by = by.into_iter().map(|approval| *approval.unwrap());
         Some(Box::new(Approved {
-            act: OF_ANOTHER_ACT,
+            act: OTHER_ARGUMENTS,
             by: by.collect(),
         }))
     };
-    let sign = |by: &Issued, act: &str| {
-        let arguments = OF_ANOTHER_ACT;
+    let sign = |by: &IssuedCertificate, act: &str| {
+        let arguments = OTHER_ARGUMENTS;
         approved(
             by,
             Statement {
@@ -101,7 +101,12 @@ fn s34_row_with_attached_approvals_needs_two_valid_ones() {
     rows[4].kind = Kind::Promoted;
     rows[4].actor = "node/4".to_owned();
     rows[4].approved = with(vec![sign(&li, act), sign(&chan, act)]);
-    assert_eq!(made_anew(&keyring(1), rows.clone()).unwrap().approvals, 4);
+    assert_eq!(
+        resign_and_verify(&keyring(1), rows.clone())
+            .unwrap()
+            .approvals,
+        4
+    );
     for (by, words) in [
         (vec![sign(&li, act)], "two operators"),
         (vec![sign(&li, act), sign(&li, act)], "two operators"),
@@ -116,41 +121,41 @@ fn s34_row_with_attached_approvals_needs_two_valid_ones() {
     ] {
         let mut tampered = rows.clone();
         tampered[4].approved = with(by);
-        found(tampered, 4, words);
+        assert_row_fault(tampered, 4, words);
     }
     let mut tampered = rows.clone();
     tampered[4].approved.as_mut().unwrap().by[0].signature[9] ^= 1;
-    found(tampered, 4, "signature is invalid");
+    assert_row_fault(tampered, 4, "signature is invalid");
 }
 
 #[test]
 fn s34_script_opens_a_session_only_with_a_grant_from_two_operators() {
-    let (mut rows, _) = agreed("script.grant", Kind::ScriptGranted);
-    carried_out(&mut rows[4], Kind::SessionOpened);
+    let (mut rows, _) = approved_trail("script.grant", Kind::ScriptGranted);
+    mark_executed(&mut rows[4], Kind::SessionOpened);
     rows[4].actor = "script/nightly".to_owned();
     // Long after the approvals.
     for row in &mut rows[4..] {
-        row.at = UnixMs(LIFE_MS_MAX * 40);
+        row.at = UnixMs(TTL_MS_MAX * 40);
     }
-    made_anew(&keyring(1), rows.clone()).unwrap();
+    resign_and_verify(&keyring(1), rows.clone()).unwrap();
     let mut by_nobody = rows.clone();
     by_nobody[4].approved.as_mut().unwrap().act = domain::Digest([4; 32]);
-    found(by_nobody, 4, "two operators");
+    assert_row_fault(by_nobody, 4, "two operators");
     let mut not_granted = rows;
     not_granted[3] = super::rows(Head::default(), 4).remove(3);
-    found(not_granted, 4, "two operators");
+    assert_row_fault(not_granted, 4, "two operators");
 }
 
 #[test]
 fn s34_a_script_creates_enabled_canaries_and_no_other_account() {
-    let (mut whole, _) = agreed("canary.enable", Kind::ParticipantResumed);
+    let (mut whole, _) = approved_trail("canary.enable", Kind::ParticipantResumed);
     whole[3].participant = Some(ParticipantId::canary());
     whole[5].kind = Kind::AccountCreated;
     whole[5].actor = "script/nightly".to_owned();
     whole[5].account = Some(AccountId::canary(0));
     whole[5].participant = Some(ParticipantId::canary());
     whole[5].detail = Some("canary reset".to_owned());
-    made_anew(&keyring(1), whole.clone()).unwrap();
+    resign_and_verify(&keyring(1), whole.clone()).unwrap();
     let changes: [fn(&mut Row); 5] = [
         |row| row.account = AccountId::parse("C00001U9").ok(),
         |row| row.account = Some(AccountId::canary(domain::access::canary::ACCOUNTS)),
@@ -161,19 +166,19 @@ fn s34_a_script_creates_enabled_canaries_and_no_other_account() {
     for change in changes {
         let mut changed = whole.clone();
         change(&mut changed[5]);
-        found(changed, 5, "without an approved change request");
+        assert_row_fault(changed, 5, "without an approved change request");
     }
     whole[3].participant = ParticipantId::parse("C00001").ok();
-    found(whole, 5, "never enabled");
+    assert_row_fault(whole, 5, "never enabled");
 }
 
 #[test]
 fn s34_a_grant_opens_a_session_after_its_approver_got_a_new_key() {
-    let (mut whole, [li, chan]) = agreed("script.grant", Kind::ScriptGranted);
+    let (mut whole, [li, chan]) = approved_trail("script.grant", Kind::ScriptGranted);
     whole.extend(rows(Head::default(), 9).split_off(6));
-    approves(&mut whole[4], &li, "registration.register");
-    approves(&mut whole[5], &chan, "registration.register");
-    carried_out(&mut whole[6], Kind::CallerRegistered);
+    mark_approval(&mut whole[4], &li, "registration.register");
+    mark_approval(&mut whole[5], &chan, "registration.register");
+    mark_executed(&mut whole[6], Kind::CallerRegistered);
     let new_key = operator("li.wei").key;
     whole[6].detail = Some(format!("operator/li.wei, key {new_key}: a new card"));
     let adopted = |act: domain::Digest| {
@@ -182,16 +187,16 @@ fn s34_a_grant_opens_a_session_after_its_approver_got_a_new_key() {
         let by = [&li, &chan].map(|by| *approved(by, grant.clone()).unwrap());
         let mut rows = whole.clone();
         // The registration's approvals have the same digest as the grant's in these tests.
-        approves(&mut rows[7], &chan, "script.grant");
+        mark_approval(&mut rows[7], &chan, "script.grant");
         rows[8].kind = Kind::SessionAdopted;
         rows[8].actor = "node/1".to_owned();
         rows[8].approved = Some(Box::new(Approved { act, by: by.into() }));
         rows
     };
-    made_anew(&keyring(1), adopted(statement("").arguments)).unwrap();
+    resign_and_verify(&keyring(1), adopted(statement("").arguments)).unwrap();
     // The old key is accepted only for approvals that the trail has already recorded.
-    found(
-        adopted(OF_ANOTHER_ACT),
+    assert_row_fault(
+        adopted(OTHER_ARGUMENTS),
         8,
         "not signed with the operator's key",
     );
@@ -215,24 +220,24 @@ fn requested() -> Vec<Row> {
 #[test]
 fn s34_self_approved_or_unrequested_change_is_detected() {
     let whole = requested();
-    made_anew(&keyring(1), whole.clone()).unwrap();
+    resign_and_verify(&keyring(1), whole.clone()).unwrap();
     let mut own = whole.clone();
     own[3].by = "C1A1".to_owned();
-    found(own, 3, "by its own maker");
-    let mut unasked = whole.clone();
-    unasked[1].detail = Some("EmailSet (0a0c): another".to_owned());
-    found(unasked, 3, "never made");
+    assert_row_fault(own, 3, "by its own maker");
+    let mut unrequested = whole.clone();
+    unrequested[1].detail = Some("EmailSet (0a0c): another".to_owned());
+    assert_row_fault(unrequested, 3, "never made");
     let mut rejected = whole.clone();
     rejected[1].verdict = Verdict::Rejected("TooMany".to_owned());
-    found(rejected, 3, "never made");
+    assert_row_fault(rejected, 3, "never made");
     let mut unapproved = whole;
     unapproved[3].kind = Kind::ChangeWithdrawn;
-    found(unapproved, 4, "without an approved change request");
+    assert_row_fault(unapproved, 4, "without an approved change request");
 }
 
 #[test]
 fn partial_export_verifies_without_the_approvals_that_precede_it() {
-    let (all, _) = agreed("policy.set", Kind::PolicySet);
+    let (all, _) = approved_trail("policy.set", Kind::PolicySet);
     let ours = keyring(1);
     let mut own = all[2..].to_vec();
     own.extend(requested().into_iter().skip(3).take(2));

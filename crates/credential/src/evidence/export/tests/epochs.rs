@@ -37,8 +37,8 @@ fn records(by: &Keyring, (earlier, later): (u64, u64)) -> Vec<Vec<u8>> {
     records
 }
 
-fn verify(beginning: &[u8], records: &[Vec<u8>], by: &Keyring) -> Result<Whole, Fault> {
-    let mut chain = Chain::believing(&[key(by)]);
+fn verify(beginning: &[u8], records: &[Vec<u8>], by: &Keyring) -> Result<ExportSummary, Fault> {
+    let mut chain = ExportVerifier::trusting(&[key(by)]);
     for part in [beginning, &records.concat()].concat().chunks(5) {
         chain.take(part)?;
     }
@@ -93,6 +93,6 @@ fn time_steps_back_only_at_a_clock_repair() {
         rows[0].at = AT;
         rows[1].at = AT;
         rows[repair].kind = Kind::ClockRepaired;
-        assert_eq!(made_anew(&ours, rows).is_ok(), is_valid, "{repair}");
+        assert_eq!(resign_and_verify(&ours, rows).is_ok(), is_valid, "{repair}");
     }
 }

@@ -1,6 +1,6 @@
 //! Tests that tampering with an exported trail is detected.
 
-use domain::access::approval::{Approval, LIFE_MS_MAX, Statement};
+use domain::access::approval::{Approval, Statement, TTL_MS_MAX};
 use domain::audit::{Kind, Verdict};
 use domain::primitives::id::ClusterId;
 use domain::topology::cluster::KeyPin;
@@ -12,7 +12,7 @@ use crate::evidence::approval;
 use crate::keys::checkpoint::CheckpointBody;
 use crate::keys::key_file;
 use crate::keys::keyring::Keyring;
-use crate::pki::authority::{Authority, Issued, Validity};
+use crate::pki::authority::{Authority, IssuedCertificate, Validity};
 use crate::pki::certificate::{self, Holder, Identity};
 
 const AT: UnixMs = UnixMs(1_686_391_200_000);
@@ -22,13 +22,13 @@ const VALID: Validity = Validity {
 };
 
 fn keyring(seed: u64) -> Keyring {
-    Keyring::parse(&key_file::found(AT, &SeededEntropy::new(seed)))
+    Keyring::parse(&key_file::generate(AT, &SeededEntropy::new(seed)))
         .ok()
         .unwrap()
 }
 
-fn key(of: &Keyring) -> PublicKey {
-    of.checkpoint_keys().next().unwrap().1
+fn key(keyring: &Keyring) -> PublicKey {
+    keyring.checkpoint_keys().next().unwrap().1
 }
 
 fn rows(from: Head, count: u64) -> Vec<Row> {
@@ -61,7 +61,7 @@ fn rows(from: Head, count: u64) -> Vec<Row> {
         .collect()
 }
 
-fn operator(id: &str) -> Issued {
+fn operator(id: &str) -> IssuedCertificate {
     let identity = Identity {
         cluster: ClusterId([7; 16]),
         holder: Holder::Operator(id.parse().unwrap()),
@@ -77,17 +77,17 @@ fn statement(act: &str) -> Statement {
         act: act.to_owned(),
         arguments: domain::Digest([3; 32]),
         index: 41,
-        expires_at: UnixMs(LIFE_MS_MAX),
+        expires_at: UnixMs(TTL_MS_MAX),
     }
 }
 
-fn approved(by: &Issued, statement: Statement) -> Option<Box<Approval>> {
+fn approved(by: &IssuedCertificate, statement: Statement) -> Option<Box<Approval>> {
     let signed = approval::sign(&by.key_pem, &by.certificate_pem, statement);
     Some(Box::new(signed.unwrap()))
 }
 
 /// Turns `row` into the record of an operator's approval of `act`.
-fn approves(row: &mut Row, by: &Issued, act: &str) {
+fn mark_approval(row: &mut Row, by: &IssuedCertificate, act: &str) {
     row.kind = match act {
         "registration.register" => Kind::RegistrationApproved,
         "script.grant" => Kind::ScriptGrantApproved,
@@ -104,7 +104,7 @@ fn approves(row: &mut Row, by: &Issued, act: &str) {
 }
 
 /// Turns `row` into the record of executing the operation that `statement` describes.
-fn carried_out(row: &mut Row, kind: Kind) {
+fn mark_executed(row: &mut Row, kind: Kind) {
     row.kind = kind;
     row.actor = "operator/chan.mei".to_owned();
     let (act, by) = (domain::Digest([3; 32]), Vec::new());
@@ -112,7 +112,7 @@ fn carried_out(row: &mut Row, kind: Kind) {
 }
 
 /// Returns six rows, two of which are approvals of `session.open`.
-fn with_approvals(li: &Issued, chan: &Issued) -> Vec<Row> {
+fn with_approvals(li: &IssuedCertificate, chan: &IssuedCertificate) -> Vec<Row> {
     let mut rows = rows(Head::default(), 6);
     for (at, who, by) in [(1, "li.wei", li), (4, "chan.mei", chan)] {
         rows[at].kind = Kind::ActApproved;
@@ -123,7 +123,7 @@ fn with_approvals(li: &Issued, chan: &Issued) -> Vec<Row> {
 }
 
 /// Re-hashes and re-signs the rows, as a forger with the cluster's keys could, then verifies them.
-fn made_anew(by: &Keyring, mut rows: Vec<Row>) -> Result<Whole, Fault> {
+fn resign_and_verify(by: &Keyring, mut rows: Vec<Row>) -> Result<ExportSummary, Fault> {
     let mut head = Head::default();
     for (sequence, row) in (0..).zip(&mut rows) {
         row.sequence = sequence;
@@ -136,7 +136,7 @@ fn made_anew(by: &Keyring, mut rows: Vec<Row>) -> Result<Whole, Fault> {
 #[test]
 fn s34_valid_operator_approvals_verify() {
     let rows = with_approvals(&operator("li.wei"), &operator("chan.mei"));
-    let whole = made_anew(&keyring(1), rows).unwrap();
+    let whole = resign_and_verify(&keyring(1), rows).unwrap();
     assert_eq!((whole.rows, whole.approvals), (6, 2));
 }
 
@@ -160,24 +160,30 @@ fn s34_altered_missing_or_forged_approval_is_detected_in_a_validly_signed_trail(
     };
     let tampered: [(&str, Change<'_>); 13] = [
         ("without a signature", Box::new(|row| row.approval = None)),
-        ("signature is invalid", changed(|of| of.signature[9] ^= 1)),
         (
             "signature is invalid",
-            changed(|of| of.statement.index += 1),
+            changed(|approval| approval.signature[9] ^= 1),
         ),
         (
             "signature is invalid",
-            changed(|of| of.statement.arguments = domain::Digest([4; 32])),
+            changed(|approval| approval.statement.index += 1),
         ),
         (
             "signature is invalid",
-            changed(|of| of.statement.act = "session.abandon".to_owned()),
+            changed(|approval| approval.statement.arguments = domain::Digest([4; 32])),
+        ),
+        (
+            "signature is invalid",
+            changed(|approval| approval.statement.act = "session.abandon".to_owned()),
         ),
         (
             "has a different key",
-            changed(|of| of.key = KeyPin([1; 32])),
+            changed(|approval| approval.key = KeyPin([1; 32])),
         ),
-        ("cannot be read", changed(|of| of.certificate.truncate(40))),
+        (
+            "cannot be read",
+            changed(|approval| approval.certificate.truncate(40)),
+        ),
         (
             "a different operator",
             Box::new(|row| row.approval = approved(&chan, statement("session.open"))),
@@ -202,7 +208,7 @@ fn s34_altered_missing_or_forged_approval_is_detected_in_a_validly_signed_trail(
         ),
         (
             "not valid at that time",
-            Box::new(|row| row.approval = late(LIFE_MS_MAX + 4)),
+            Box::new(|row| row.approval = late(TTL_MS_MAX + 4)),
         ),
     ];
     for (words, change) in tampered {
@@ -211,9 +217,9 @@ fn s34_altered_missing_or_forged_approval_is_detected_in_a_validly_signed_trail(
         rows[3].kind = Kind::ActApproved;
         rows[3].actor = "operator/li.wei".to_owned();
         rows[3].approval = approved(&li, statement("session.open"));
-        assert_eq!(made_anew(&ours, rows.clone()).unwrap().approvals, 3);
+        assert_eq!(resign_and_verify(&ours, rows.clone()).unwrap().approvals, 3);
         change(&mut rows[3]);
-        let found = made_anew(&ours, rows).unwrap_err();
+        let found = resign_and_verify(&ours, rows).unwrap_err();
         assert!(matches!(found, Fault::Row { sequence: 3, .. }), "{found}");
         assert!(found.to_string().contains(words), "{words}: {found}");
     }
@@ -224,16 +230,21 @@ fn s34_reregistered_operator_must_sign_with_the_new_key() {
     let (li, chan) = (operator("li.wei"), operator("chan.mei"));
     let again = operator("li.wei");
     let mut rows = with_approvals(&li, &chan);
-    approves(&mut rows[0], &li, "registration.register");
-    approves(&mut rows[1], &chan, "registration.register");
-    carried_out(&mut rows[2], Kind::CallerRegistered);
+    mark_approval(&mut rows[0], &li, "registration.register");
+    mark_approval(&mut rows[1], &chan, "registration.register");
+    mark_executed(&mut rows[2], Kind::CallerRegistered);
     rows[2].detail = Some(format!("operator/li.wei, key {}: a new card", again.key));
     rows[3].kind = Kind::ActApproved;
     rows[3].actor = "operator/li.wei".to_owned();
     rows[3].approval = approved(&again, statement("session.open"));
-    assert_eq!(made_anew(&keyring(1), rows.clone()).unwrap().approvals, 4);
+    assert_eq!(
+        resign_and_verify(&keyring(1), rows.clone())
+            .unwrap()
+            .approvals,
+        4
+    );
     rows[3].approval = approved(&li, statement("session.open"));
-    let found = made_anew(&keyring(1), rows).unwrap_err();
+    let found = resign_and_verify(&keyring(1), rows).unwrap_err();
     assert!(
         found
             .to_string()
@@ -258,7 +269,7 @@ fn approval_for_a_different_cluster_is_detected() {
         ..statement("session.open")
     };
     rows[1].approval = approved(&li, statement);
-    let found = made_anew(&keyring(1), rows).unwrap_err();
+    let found = resign_and_verify(&keyring(1), rows).unwrap_err();
     assert!(matches!(found, Fault::Checkpoint { .. }), "{found}");
 }
 
@@ -266,7 +277,7 @@ mod acts;
 mod epochs;
 
 fn signed(by: &Keyring, trail: &LineId, rows: &[Row], claim: Claim) -> Vec<u8> {
-    let seen = CheckpointBody {
+    let body = CheckpointBody {
         trail: Trail::Line(LineRef {
             cluster: ClusterId([7; 16]),
             line: trail.clone(),
@@ -276,7 +287,7 @@ fn signed(by: &Keyring, trail: &LineId, rows: &[Row], claim: Claim) -> Vec<u8> {
         at: AT,
         claim,
     };
-    checkpoint(&by.sign_checkpoint(seen).unwrap())
+    checkpoint(&by.sign_checkpoint(body).unwrap())
 }
 
 const ALL: Claim = Claim::Export { first: 0 };
@@ -289,8 +300,8 @@ fn exported(by: &Keyring, rows: &[Row]) -> Vec<Vec<u8>> {
     records
 }
 
-fn read(records: &[Vec<u8>], key: PublicKey) -> Result<Whole, Fault> {
-    let mut chain = Chain::believing(&[key]);
+fn read(records: &[Vec<u8>], key: PublicKey) -> Result<ExportSummary, Fault> {
+    let mut chain = ExportVerifier::trusting(&[key]);
     chain.take(BEGINNING)?;
     // Feed small chunks, as a stream might.
     for part in records.concat().chunks(7) {
@@ -315,22 +326,22 @@ fn unmodified_export_verifies() {
 fn altered_removed_reordered_or_added_record_is_detected() {
     let ours = keyring(1);
     let rows = rows(Head::default(), 6);
-    let whole = exported(&ours, &rows);
-    for at in 0..whole.len() {
-        let mut removed = whole.clone();
+    let original = exported(&ours, &rows);
+    for at in 0..original.len() {
+        let mut removed = original.clone();
         removed.remove(at);
         // Record 3 is the intermediate checkpoint. Removing it leaves all rows intact.
         assert_eq!(read(&removed, key(&ours)).is_ok(), at == 3, "{at} removed");
-        let mut doubled = whole.clone();
-        doubled.insert(at, whole[at].clone());
+        let mut doubled = original.clone();
+        doubled.insert(at, original[at].clone());
         assert_eq!(read(&doubled, key(&ours)).is_ok(), at == 3, "{at} added");
         if at > 0 {
-            let mut swapped = whole.clone();
+            let mut swapped = original.clone();
             swapped.swap(at - 1, at);
             assert!(read(&swapped, key(&ours)).is_err(), "{at} in another place");
         }
     }
-    let all = whole.concat();
+    let all = original.concat();
     for at in 0..all.len() {
         let mut altered = all.clone();
         altered[at] ^= 1;

@@ -5,7 +5,7 @@ use domain::directory::account::Command;
 use proto::operator::v1 as operator;
 use proto::operator::v1::emergency_service_server::EmergencyService;
 
-use super::named;
+use super::find_account;
 use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
@@ -26,32 +26,32 @@ service! {
 
 /// Builds the operator's notice after a main-line change. If a branch is open, the notice also asks
 /// for `branch_action` on the branch.
-fn main_line_notice(edge: &Edge, there: &str) -> String {
-    let said = edge.notice_text(Carry::CarriedForward);
+fn main_line_notice(edge: &Edge, branch_action: &str) -> String {
+    let notice = edge.notice_text(Carry::CarriedForward);
     match edge.node().main().state().header().fence.clone() {
-        None => said,
+        None => notice,
         Some(session) => format!(
-            "{said} Session {session} is on a branch: {there} there, at the centre that serves."
+            "{notice} Session {session} is on a branch: {branch_action} there, at the centre that serves."
         ),
     }
 }
 
 async fn suspend_on_main(
     edge: &Edge,
-    ask: RpcCall<operator::SuspendOnMainLineRequest>,
+    call: RpcCall<operator::SuspendOnMainLineRequest>,
 ) -> Result<operator::SuspendOnMainLineResponse, Refusal> {
-    let body = &ask.body;
-    let key = ask.key(&body.request_id, edge.keyring())?;
-    let (line, state) = edge.router().read_latest(&ask).await?;
-    let account = named(&ask, &state, &body.name, edge.now(&state))?;
+    let body = &call.body;
+    let key = call.key(&body.request_id, edge.keyring())?;
+    let (line, state) = edge.router().read_latest(&call).await?;
+    let account = find_account(&call, &state, &body.name, edge.now(&state))?;
     let command = Command::Suspend {
         account: account.id.clone(),
         token: None,
-        reason: ask.reason(&body.reason)?,
+        reason: call.reason(&body.reason)?,
     };
     let request = (key, body.validate_only);
     let command = domain::Command::Account(command);
-    let carry = carry_forward::propose(edge, &ask, &line, request, command).await?;
+    let carry = carry_forward::propose(edge, &call, &line, request, command).await?;
     Ok(operator::SuspendOnMainLineResponse {
         carry_forward: convert::carry(carry).into(),
         notice: main_line_notice(edge, "do the same"),
@@ -60,12 +60,12 @@ async fn suspend_on_main(
 
 async fn suspend_participant_on_main(
     edge: &Edge,
-    ask: RpcCall<operator::SuspendParticipantOnMainLineRequest>,
+    call: RpcCall<operator::SuspendParticipantOnMainLineRequest>,
 ) -> Result<operator::SuspendParticipantOnMainLineResponse, Refusal> {
-    let body = &ask.body;
+    let body = &call.body;
     let request = (body.request_id.as_str(), body.validate_only);
     let about = (body.name.as_str(), body.reason.as_str());
-    let (carry, _) = participant::suspended(edge, &ask, request, about).await?;
+    let (carry, _) = participant::propose_suspension(edge, &call, request, about).await?;
     Ok(operator::SuspendParticipantOnMainLineResponse {
         carry_forward: convert::carry(carry).into(),
         notice: main_line_notice(edge, "do the same"),
@@ -74,19 +74,19 @@ async fn suspend_participant_on_main(
 
 async fn revoke_on_main(
     edge: &Edge,
-    ask: RpcCall<operator::RevokeFactorOnMainLineRequest>,
+    call: RpcCall<operator::RevokeFactorOnMainLineRequest>,
 ) -> Result<operator::RevokeFactorOnMainLineResponse, Refusal> {
-    let body = &ask.body;
-    let key = ask.key(&body.request_id, edge.keyring())?;
-    let (line, state) = edge.router().read_latest(&ask).await?;
-    let account = named(&ask, &state, &body.name, edge.now(&state))?;
+    let body = &call.body;
+    let key = call.key(&body.request_id, edge.keyring())?;
+    let (line, state) = edge.router().read_latest(&call).await?;
+    let account = find_account(&call, &state, &body.name, edge.now(&state))?;
     let command = Command::RevokeOtp {
         account: account.id.clone(),
-        reason: ask.reason(&body.reason)?,
+        reason: call.reason(&body.reason)?,
     };
     let request = (key, body.validate_only);
     let command = domain::Command::Account(command);
-    let carry = carry_forward::propose(edge, &ask, &line, request, command).await?;
+    let carry = carry_forward::propose(edge, &call, &line, request, command).await?;
     Ok(operator::RevokeFactorOnMainLineResponse {
         carry_forward: convert::carry(carry).into(),
         notice: main_line_notice(edge, "switch the account's OTP off and end its tokens"),

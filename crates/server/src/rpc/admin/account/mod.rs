@@ -1,6 +1,6 @@
 //! `AccountService`: account administration by delegated administrators and operators.
 
-use credential::keys::associated::{ActivationHalf, Associated};
+use credential::keys::associated::{ActivationHalf, AssociatedData};
 use credential::otp::code::Half;
 use domain::directory::account::{Account, Command};
 use domain::primitives::id::{AccountId, ParticipantId};
@@ -26,7 +26,7 @@ mod tokens;
 
 service! {
     impl AccountService;
-    type WatchAccountTokensStream = tokens::Watched;
+    type WatchAccountTokensStream = tokens::TokenEventStream;
     fn get_account(admin::GetAccountRequest) -> admin::GetAccountResponse = get;
     fn list_accounts(admin::ListAccountsRequest) -> admin::ListAccountsResponse = list;
     fn suspend_account(admin::SuspendAccountRequest) -> admin::SuspendAccountResponse = suspend;
@@ -53,30 +53,30 @@ fn tombstones<'a>(
     after: Option<&'a AccountId>,
 ) -> Box<dyn Iterator<Item = &'a Account> + Send + 'a> {
     let from = after.cloned().unwrap_or_else(AccountId::first);
-    let left = state.accounts_from(&from).filter(move |account| {
+    let deleted = state.accounts_from(&from).filter(move |account| {
         account.deleted()
             && after.is_none_or(|after| account.id > *after)
             && participant.is_none_or(|participant| account.participant == *participant)
     });
-    Box::new(left.filter(|account| scope.holds(account)))
+    Box::new(deleted.filter(|account| scope.contains(account)))
 }
 
 async fn get(
     edge: &Edge,
-    ask: RpcCall<admin::GetAccountRequest>,
+    call: RpcCall<admin::GetAccountRequest>,
 ) -> Result<admin::GetAccountResponse, Refusal> {
-    let name = convert::read_account_name(&ask.body.name)?;
-    let (_, state) = edge.router().read_latest(&ask).await?;
+    let name = convert::read_account_name(&call.body.name)?;
+    let (_, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
-    let scope = AdminScope::of_caller(&ask, &state, now)?;
+    let scope = AdminScope::of_caller(&call, &state, now)?;
     let account = state
         .account(&name.id)
-        .filter(|account| name.is_of(account) && scope.holds(account))
+        .filter(|account| name.matches(account) && scope.contains(account))
         // Hide accounts that were deleted with their participant, even if they are not erased yet.
-        .filter(|account| account.deleted() || !state.gone(account))
-        .ok_or_else(|| scope.absent(now))?;
-    let read = ReadRecord::new(ask.body.name.clone(), 1).about(Some(name.id));
-    edge.reads().record(&ask, &state, read)?;
+        .filter(|account| account.deleted() || !state.is_deleted(account))
+        .ok_or_else(|| scope.not_found(now))?;
+    let read = ReadRecord::new(call.body.name.clone(), 1).about(Some(name.id));
+    edge.reads().record(&call, &state, read)?;
     Ok(admin::GetAccountResponse {
         account: Some(convert::account(account)),
     })
@@ -84,20 +84,20 @@ async fn get(
 
 async fn list(
     edge: &Edge,
-    ask: RpcCall<admin::ListAccountsRequest>,
+    call: RpcCall<admin::ListAccountsRequest>,
 ) -> Result<admin::ListAccountsResponse, Refusal> {
-    let size = paging::read_size(ask.body.page_size)?;
-    let after: Option<AccountId> = paging::read_token(&ask.body.page_token)?;
-    let (_, state) = edge.router().read_latest(&ask).await?;
+    let size = paging::read_size(call.body.page_size)?;
+    let after: Option<AccountId> = paging::read_token(&call.body.page_token)?;
+    let (_, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
-    let scope = AdminScope::of_caller(&ask, &state, now)?;
-    let participant = scope.participant(&ask.body.parent, now)?;
-    let mut filter = ask.body.filter.clone().unwrap_or_default();
+    let scope = AdminScope::of_caller(&call, &state, now)?;
+    let participant = scope.participant(&call.body.parent, now)?;
+    let mut filter = call.body.filter.clone().unwrap_or_default();
     // Keep a malformed id, which matches no account. An empty id would match all accounts.
     if let Ok(id) = AccountId::parse(&credential::typed::identifier(&filter.user_id)) {
         filter.user_id = id.to_string();
     }
-    let wanted = wanted(&filter)?;
+    let matcher = matcher(&filter)?;
     let found = match filter.status() {
         AccountStatus::Deleted => tombstones(&state, &scope, participant.as_ref(), after.as_ref()),
         AccountStatus::Unspecified
@@ -107,11 +107,11 @@ async fn list(
     };
     let matching = found
         .map(convert::account)
-        .filter(|account| wanted.fits(account));
+        .filter(|account| matcher.matches(account));
     let (page, next_page_token) = paging::take(matching, size, |account| account.user_id.clone());
-    let about = format!("{} {}", ask.body.parent, wanted.said);
+    let about = format!("{} {}", call.body.parent, matcher.description);
     edge.reads()
-        .record(&ask, &state, ReadRecord::new(about, page.len()))?;
+        .record(&call, &state, ReadRecord::new(about, page.len()))?;
     Ok(admin::ListAccountsResponse {
         accounts: page,
         next_page_token,
@@ -121,64 +121,71 @@ async fn list(
 /// A validated account filter, with its description for the read log.
 struct AccountMatcher<'a> {
     filter: &'a admin::AccountFilter,
-    said: String,
+    description: String,
 }
 
-fn wanted(filter: &admin::AccountFilter) -> Result<AccountMatcher<'_>, Refusal> {
+fn matcher(filter: &admin::AccountFilter) -> Result<AccountMatcher<'_>, Refusal> {
     let malformed = |name| Refusal::malformed(Field::Other(name), "a value defined in the API");
     let class = AccountClass::try_from(filter.account_class)
         .map_err(|_| malformed("filter.account_class"))?;
     let status = AccountStatus::try_from(filter.status).map_err(|_| malformed("filter.status"))?;
     let stage = Stage::try_from(filter.stage).map_err(|_| malformed("filter.stage"))?;
-    let mut said = Vec::new();
-    said.extend((!filter.user_id.is_empty()).then(|| filter.user_id.clone()));
-    said.extend((class != AccountClass::Unspecified).then(|| class.as_str_name().to_owned()));
-    said.extend((status != AccountStatus::Unspecified).then(|| status.as_str_name().to_owned()));
-    said.extend((stage != Stage::Unspecified).then(|| stage.as_str_name().to_owned()));
+    let mut description = Vec::new();
+    description.extend((!filter.user_id.is_empty()).then(|| filter.user_id.clone()));
+    description
+        .extend((class != AccountClass::Unspecified).then(|| class.as_str_name().to_owned()));
+    description
+        .extend((status != AccountStatus::Unspecified).then(|| status.as_str_name().to_owned()));
+    description.extend((stage != Stage::Unspecified).then(|| stage.as_str_name().to_owned()));
     Ok(AccountMatcher {
         filter,
-        said: said.join(" "),
+        description: description.join(" "),
     })
 }
 
 impl AccountMatcher<'_> {
-    fn fits(&self, account: &proto::account::v1::Account) -> bool {
+    fn matches(&self, account: &proto::account::v1::Account) -> bool {
         let filter = self.filter;
-        let is = |wanted: i32, found: i32| wanted == 0 || wanted == found;
+        let accepts = |expected: i32, found: i32| expected == 0 || expected == found;
         (filter.user_id.is_empty() || filter.user_id == account.user_id)
-            && is(filter.account_class, account.account_class)
-            && is(filter.status, account.status)
-            && is(filter.stage, account.stage)
+            && accepts(filter.account_class, account.account_class)
+            && accepts(filter.status, account.status)
+            && accepts(filter.stage, account.stage)
     }
 }
 
 /// Finds the account with this resource name. It must match fully and be in the caller's scope.
-fn named<B>(ask: &RpcCall<B>, state: &State, name: &str, now: UnixMs) -> Result<Account, Refusal> {
+fn find_account<B>(
+    call: &RpcCall<B>,
+    state: &State,
+    name: &str,
+    now: UnixMs,
+) -> Result<Account, Refusal> {
     let name = convert::read_account_name(name)?;
-    let scope = AdminScope::of_caller(ask, state, now)?;
+    let scope = AdminScope::of_caller(call, state, now)?;
     state
         .account(&name.id)
-        .filter(|account| name.is_of(account) && scope.holds(account))
+        .filter(|account| name.matches(account) && scope.contains(account))
         .cloned()
-        .ok_or_else(|| scope.absent(now))
+        .ok_or_else(|| scope.not_found(now))
 }
 
 async fn suspend(
     edge: &Edge,
-    ask: RpcCall<admin::SuspendAccountRequest>,
+    call: RpcCall<admin::SuspendAccountRequest>,
 ) -> Result<admin::SuspendAccountResponse, Refusal> {
-    let body = &ask.body;
-    let (key, _) = edge.begin_write(&ask, &body.request_id, &body.client_address)?;
-    let (line, state) = edge.router().read_latest(&ask).await?;
-    let account = named(&ask, &state, &body.name, edge.now(&state))?;
+    let body = &call.body;
+    let (key, _) = edge.begin_write(&call, &body.request_id, &body.client_address)?;
+    let (line, state) = edge.router().read_latest(&call).await?;
+    let account = find_account(&call, &state, &body.name, edge.now(&state))?;
     let command = Command::Suspend {
         account: account.id.clone(),
-        token: ask.admin_token()?,
-        reason: ask.reason(&body.reason)?,
+        token: call.admin_token()?,
+        reason: call.reason(&body.reason)?,
     };
     let request = (key, body.validate_only);
     let command = domain::Command::Account(command);
-    let carry = carry_forward::propose(edge, &ask, &line, request, command).await?;
+    let carry = carry_forward::propose(edge, &call, &line, request, command).await?;
     Ok(admin::SuspendAccountResponse {
         carry_forward: convert::carry(carry).into(),
         notice: edge.notice_text(carry),
@@ -187,28 +194,28 @@ async fn suspend(
 
 async fn update(
     edge: &Edge,
-    ask: RpcCall<admin::UpdateAccountRequest>,
+    call: RpcCall<admin::UpdateAccountRequest>,
 ) -> Result<admin::UpdateAccountResponse, Refusal> {
-    let body = &ask.body;
-    let (key, _) = edge.begin_write(&ask, &body.request_id, &body.client_address)?;
+    let body = &call.body;
+    let (key, _) = edge.begin_write(&call, &body.request_id, &body.client_address)?;
     read_mask(body.update_mask.as_ref(), &["title"])?;
-    let asked = body
+    let requested = body
         .account
         .as_ref()
         .ok_or_else(|| Refusal::malformed(Field::Required("account"), "set"))?;
-    let seen = convert::read_etag(&asked.etag)?;
-    let title = read_title(&asked.title)?;
-    let find = |state: &State| named(&ask, state, &asked.name, edge.now(state));
-    let (line, account) = edge.router().find(&ask, find).await?;
+    let etag = convert::read_etag(&requested.etag)?;
+    let title = read_title(&requested.title)?;
+    let find = |state: &State| find_account(&call, state, &requested.name, edge.now(state));
+    let (line, account) = edge.router().find(&call, find).await?;
     let command = Command::SetTitle {
         account: account.id,
-        token: ask.admin_token()?,
+        token: call.admin_token()?,
         title,
-        seen,
+        seen: etag,
     };
     let request = (key, body.validate_only);
     let command = domain::Command::Account(command);
-    let carry = carry_forward::propose(edge, &ask, &line, request, command).await?;
+    let carry = carry_forward::propose(edge, &call, &line, request, command).await?;
     Ok(admin::UpdateAccountResponse {
         carry_forward: convert::carry(carry).into(),
         notice: edge.notice_text(carry),
@@ -217,20 +224,20 @@ async fn update(
 
 async fn revoke_card(
     edge: &Edge,
-    ask: RpcCall<admin::RevokeCardRequest>,
+    call: RpcCall<admin::RevokeCardRequest>,
 ) -> Result<admin::RevokeCardResponse, Refusal> {
-    let body = &ask.body;
-    let (key, _) = edge.begin_write(&ask, &body.request_id, &body.client_address)?;
-    let (line, state) = edge.router().read_latest(&ask).await?;
-    let account = named(&ask, &state, &body.name, edge.now(&state))?;
+    let body = &call.body;
+    let (key, _) = edge.begin_write(&call, &body.request_id, &body.client_address)?;
+    let (line, state) = edge.router().read_latest(&call).await?;
+    let account = find_account(&call, &state, &body.name, edge.now(&state))?;
     let command = Command::RevokeCard {
         account: account.id.clone(),
-        token: ask.admin_token()?,
-        reason: ask.reason(&body.reason)?,
+        token: call.admin_token()?,
+        reason: call.reason(&body.reason)?,
     };
     let request = (key, body.validate_only);
     let command = domain::Command::Account(command);
-    let carry = carry_forward::propose(edge, &ask, &line, request, command).await?;
+    let carry = carry_forward::propose(edge, &call, &line, request, command).await?;
     Ok(admin::RevokeCardResponse {
         carry_forward: convert::carry(carry).into(),
         notice: edge.notice_text(carry),
@@ -239,24 +246,24 @@ async fn revoke_card(
 
 async fn disable_method(
     edge: &Edge,
-    ask: RpcCall<admin::DisableMethodRequest>,
+    call: RpcCall<admin::DisableMethodRequest>,
 ) -> Result<admin::DisableMethodResponse, Refusal> {
-    let body = &ask.body;
-    let (key, _) = edge.begin_write(&ask, &body.request_id, &body.client_address)?;
+    let body = &call.body;
+    let (key, _) = edge.begin_write(&call, &body.request_id, &body.client_address)?;
     let method = convert::required_method(body.method, "method")?;
     let from = read_optional_time(body.effective_time.as_ref(), "effective_time")?;
-    let (line, state) = edge.router().read_latest(&ask).await?;
-    let account = named(&ask, &state, &body.name, edge.now(&state))?;
+    let (line, state) = edge.router().read_latest(&call).await?;
+    let account = find_account(&call, &state, &body.name, edge.now(&state))?;
     let command = Command::DisableMethod {
         account: account.id.clone(),
-        token: ask.admin_token()?,
+        token: call.admin_token()?,
         method,
         from,
-        reason: ask.reason(&body.reason)?,
+        reason: call.reason(&body.reason)?,
     };
     let request = (key, body.validate_only);
     let command = domain::Command::Account(command);
-    let carry = carry_forward::propose(edge, &ask, &line, request, command).await?;
+    let carry = carry_forward::propose(edge, &call, &line, request, command).await?;
     Ok(admin::DisableMethodResponse {
         carry_forward: convert::carry(carry).into(),
         notice: edge.notice_text(carry),
@@ -265,30 +272,30 @@ async fn disable_method(
 
 async fn issue_activation(
     edge: &Edge,
-    ask: RpcCall<admin::IssueActivationCodeRequest>,
+    call: RpcCall<admin::IssueActivationCodeRequest>,
 ) -> Result<admin::IssueActivationCodeResponse, Refusal> {
-    let body = &ask.body;
-    let (key, _) = edge.begin_write(&ask, &body.request_id, &body.client_address)?;
-    let find = |state: &State| named(&ask, state, &body.name, edge.now(state));
-    let (line, account) = edge.router().find(&ask, find).await?;
+    let body = &call.body;
+    let (key, _) = edge.begin_write(&call, &body.request_id, &body.client_address)?;
+    let find = |state: &State| find_account(&call, state, &body.name, edge.now(state));
+    let (line, account) = edge.router().find(&call, find).await?;
     let half = Half::random(edge.entropy());
-    let associated = Associated::activation(&account.id, ActivationHalf::Spoken);
+    let associated = AssociatedData::activation(&account.id, ActivationHalf::Spoken);
     let command = Command::IssueActivationCode {
         account: account.id.clone(),
-        token: ask.admin_token()?,
+        token: call.admin_token()?,
         code: factor::encrypt(edge, half.as_bytes(), &associated)?,
     };
     let request = (Some(key), WriteMode::from_flag(body.validate_only));
-    let settled = edge
-        .propose_or_validate(&ask, &line, request, domain::Command::Account(command))
+    let applied = edge
+        .propose_or_validate(&call, &line, request, domain::Command::Account(command))
         .await?;
-    let Answer::HalfIssued { carry, .. } = settled.answer else {
-        return Err(edge::unexpected(&settled.answer));
+    let Answer::HalfIssued { carry, .. } = applied.answer else {
+        return Err(edge::unexpected(&applied.answer));
     };
     // A dry run stores no code, so it returns none.
-    let told = (!body.validate_only).then(|| factor::plain(&half.text()));
+    let second_half = (!body.validate_only).then(|| factor::plain(&half.text()));
     Ok(admin::IssueActivationCodeResponse {
-        second_half: told.unwrap_or_default(),
+        second_half: second_half.unwrap_or_default(),
         carry_forward: convert::carry(carry).into(),
         notice: edge.notice_text(carry),
     })
@@ -296,29 +303,29 @@ async fn issue_activation(
 
 async fn end_tokens(
     edge: &Edge,
-    ask: RpcCall<admin::EndAccountTokensRequest>,
+    call: RpcCall<admin::EndAccountTokensRequest>,
 ) -> Result<admin::EndAccountTokensResponse, Refusal> {
-    let body = &ask.body;
-    let (key, _) = edge.begin_write(&ask, &body.request_id, &body.client_address)?;
-    let reason = ask.reason(&body.reason)?;
-    let (line, state) = edge.router().read_latest(&ask).await?;
-    let account = named(&ask, &state, &body.name, edge.now(&state))?;
-    let one = match body.token_id.as_str() {
+    let body = &call.body;
+    let (key, _) = edge.begin_write(&call, &body.request_id, &body.client_address)?;
+    let reason = call.reason(&body.reason)?;
+    let (line, state) = edge.router().read_latest(&call).await?;
+    let account = find_account(&call, &state, &body.name, edge.now(&state))?;
+    let token_id = match body.token_id.as_str() {
         "" => None,
         text => Some(convert::read_digest(text, "token_id")?),
     };
     let command = Command::EndTokens {
         account: account.id,
-        one,
-        token: ask.admin_token()?,
+        one: token_id,
+        token: call.admin_token()?,
         reason,
     };
     let request = (Some(key), WriteMode::from_flag(body.validate_only));
-    let settled = edge
-        .propose_or_validate(&ask, &line, request, domain::Command::Account(command))
+    let applied = edge
+        .propose_or_validate(&call, &line, request, domain::Command::Account(command))
         .await?;
-    let Answer::TokensEnded { count } = settled.answer else {
-        return Err(edge::unexpected(&settled.answer));
+    let Answer::TokensEnded { count } = applied.answer else {
+        return Err(edge::unexpected(&applied.answer));
     };
     Ok(admin::EndAccountTokensResponse { ended_count: count })
 }

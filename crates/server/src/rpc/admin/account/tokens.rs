@@ -9,7 +9,7 @@ use proto::admin::v1 as admin;
 use proto::admin::v1::watch_account_tokens_response::Event;
 use tonic::Status;
 
-use super::named;
+use super::find_account;
 use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
@@ -17,12 +17,12 @@ use crate::edge::read_log::ReadRecord;
 use crate::edge::request::RpcCall;
 use crate::identity::Caller;
 use crate::rpc::scope::AdminScope;
-use crate::rpc::token::endings::{Ended, endings};
+use crate::rpc::token::endings::{EndedTokens, endings};
 
-pub(in crate::rpc) type Watched =
+pub(in crate::rpc) type TokenEventStream =
     Pin<Box<dyn Stream<Item = Result<admin::WatchAccountTokensResponse, Status>> + Send>>;
 
-fn shown(state: &State, token: &Token) -> admin::AccountToken {
+fn to_message(state: &State, token: &Token) -> admin::AccountToken {
     let address = token.address.map(|address| address.to_string());
     admin::AccountToken {
         token_id: token.id.to_string(),
@@ -41,44 +41,44 @@ fn shown(state: &State, token: &Token) -> admin::AccountToken {
 
 pub(super) async fn list(
     edge: &Edge,
-    ask: RpcCall<admin::ListAccountTokensRequest>,
+    call: RpcCall<admin::ListAccountTokensRequest>,
 ) -> Result<admin::ListAccountTokensResponse, Refusal> {
-    let (_, state) = edge.router().read_latest(&ask).await?;
+    let (_, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
-    let account = named(&ask, &state, &ask.body.name, now)?;
+    let account = find_account(&call, &state, &call.body.name, now)?;
     let tokens: Vec<_> = state
         .tokens()
-        .of(&account.id, now)
+        .for_account(&account.id, now)
         .filter(|token| now < token.idle_until)
-        .map(|token| shown(&state, token))
+        .map(|token| to_message(&state, token))
         .collect();
-    let read = ReadRecord::new(ask.body.name.clone(), tokens.len()).about(Some(account.id));
-    edge.reads().record(&ask, &state, read)?;
+    let read = ReadRecord::new(call.body.name.clone(), tokens.len()).about(Some(account.id));
+    edge.reads().record(&call, &state, read)?;
     Ok(admin::ListAccountTokensResponse { tokens })
 }
 
 pub(super) async fn get(
     edge: &Edge,
-    ask: RpcCall<admin::GetAccountTokenRequest>,
+    call: RpcCall<admin::GetAccountTokenRequest>,
 ) -> Result<admin::GetAccountTokenResponse, Refusal> {
-    let id = convert::read_digest(&ask.body.token_id, "token_id")?;
-    let (_, state) = edge.router().read_latest(&ask).await?;
+    let id = convert::read_digest(&call.body.token_id, "token_id")?;
+    let (_, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
-    let scope = AdminScope::of_caller(&ask, &state, now)?;
+    let scope = AdminScope::of_caller(&call, &state, now)?;
     // A token of another participant is reported as not found.
     let token = live(&state, &id, now)
         .filter(|token| !token.account.is_canary())
         .filter(|token| {
             let account = state.account(&token.account);
-            account.is_some_and(|account| scope.holds(account))
+            account.is_some_and(|account| scope.contains(account))
         })
         .ok_or_else(|| Refusal::NotFound {
             what: format!("live token {id}"),
         })?;
     let read = ReadRecord::new(id.to_string(), 1).about(Some(token.account.clone()));
-    edge.reads().record(&ask, &state, read)?;
+    edge.reads().record(&call, &state, read)?;
     Ok(admin::GetAccountTokenResponse {
-        token: Some(shown(&state, token)),
+        token: Some(to_message(&state, token)),
     })
 }
 
@@ -91,9 +91,9 @@ fn live<'a>(state: &'a State, id: &domain::auth::token::TokenId, now: UnixMs) ->
 /// to a delegated administrator's participant.
 pub(super) async fn watch(
     edge: &Edge,
-    ask: RpcCall<admin::WatchAccountTokensRequest>,
-) -> Result<Watched, Refusal> {
-    match ask.caller {
+    call: RpcCall<admin::WatchAccountTokensRequest>,
+) -> Result<TokenEventStream, Refusal> {
+    match call.caller {
         Caller::Operator(_) => {}
         Caller::FrontEnd(..) | Caller::BackEnd(_) | Caller::Node(_) | Caller::Script(_) => {
             return Err(Refusal::Rejected {
@@ -102,16 +102,16 @@ pub(super) async fn watch(
             });
         }
     }
-    let position = ask.body.position.clone();
-    let told = endings(edge, ask.map(()), &position)?;
+    let position = call.body.position.clone();
+    let watched = endings(edge, call.map(()), &position)?;
     let edge = edge.clone();
-    Ok(told
-        .map(move |told| {
-            let (position, ended) = told.map_err(|refusal| edge.status(refusal))?;
+    Ok(watched
+        .map(move |watched| {
+            let (position, ended) = watched.map_err(|refusal| edge.status(refusal))?;
             let event = ended.map(|ended| match ended {
-                Ended::One(id) => Event::TokenId(id.to_string()),
-                Ended::Participant(id) => Event::Participant(convert::participant_name(&id)),
-                Ended::All(line) => Event::AllEnded(convert::line_reference(&line)),
+                EndedTokens::One(id) => Event::TokenId(id.to_string()),
+                EndedTokens::Participant(id) => Event::Participant(convert::participant_name(&id)),
+                EndedTokens::All(line) => Event::AllEnded(convert::line_reference(&line)),
             });
             Ok(admin::WatchAccountTokensResponse { position, event })
         })

@@ -1,7 +1,7 @@
 //! `ChangeRequestService`: changes that grant access, requested by one person and approved by
 //! another (S34).
 
-use credential::keys::associated::Associated;
+use credential::keys::associated::AssociatedData;
 use credential::password::Verifier;
 use domain::auth::change::Reason;
 use domain::auth::factor::{Method, Sealed};
@@ -12,11 +12,11 @@ use domain::{Carry, Rejection, UnixMs};
 use prost_types::Timestamp;
 use proto::account::v1::ChangeReason;
 use proto::admin::v1 as admin;
-use proto::admin::v1::change_act::Act as Asked;
+use proto::admin::v1::change_act::Act as RequestedAct;
 use proto::admin::v1::change_request_service_server::ChangeRequestService;
 
 use crate::convert::status::{Field, Refusal};
-use crate::convert::{self, Name};
+use crate::convert::{self, AccountName};
 use crate::edge::Edge;
 use crate::edge::approvals::{self, approval_request};
 use crate::edge::factor;
@@ -64,59 +64,59 @@ pub(crate) fn read_name(text: &str) -> Result<ChangeRequestId, Refusal> {
 /// Proposes the caller's decision. Returns whether it survives the rollover.
 async fn decide<B: prost::Message>(
     edge: &Edge,
-    ask: &RpcCall<B>,
+    call: &RpcCall<B>,
     (request_id, client_address, validate_only): (&str, &str, bool),
     command: domain::Command,
 ) -> Result<Carry, Refusal> {
-    let key = ask.key(request_id, edge.keyring())?;
-    edge.admit_token_holder(ask, client_address)?;
-    let (line, _) = edge.router().read_latest(ask).await?;
-    carry_forward::propose(edge, ask, &line, (key, validate_only), command).await
+    let key = call.key(request_id, edge.keyring())?;
+    edge.admit_token_holder(call, client_address)?;
+    let (line, _) = edge.router().read_latest(call).await?;
+    carry_forward::propose(edge, call, &line, (key, validate_only), command).await
 }
 
 async fn create(
     edge: &Edge,
-    ask: RpcCall<admin::CreateChangeRequestRequest>,
+    call: RpcCall<admin::CreateChangeRequestRequest>,
 ) -> Result<admin::CreateChangeRequestResponse, Refusal> {
-    let body = &ask.body;
-    let (key, _) = edge.begin_write(&ask, &body.request_id, &body.client_address)?;
+    let body = &call.body;
+    let (key, _) = edge.begin_write(&call, &body.request_id, &body.client_address)?;
     let name = convert::read_account_name(&body.account)?;
-    let seen = convert::read_etag(&body.etag)?;
-    let token = ask.admin_token()?;
-    let reason = ask.reason(&body.reason)?;
+    let etag = convert::read_etag(&body.etag)?;
+    let token = call.admin_token()?;
+    let reason = call.reason(&body.reason)?;
     if reason.is_empty() {
         return Err(Refusal::malformed(Field::Other("reason"), "set"));
     }
-    let asked = body
+    let requested = body
         .act
         .as_ref()
         .and_then(|act| act.act.as_ref())
         .ok_or_else(|| Refusal::malformed(Field::Required("act"), "set"))?;
-    let (line, state) = edge.router().read_latest(&ask).await?;
+    let (line, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
-    let scope = AdminScope::of_caller(&ask, &state, now)?;
+    let scope = AdminScope::of_caller(&call, &state, now)?;
     // Reject a mismatched or out-of-scope account name before any secret is processed.
-    let there = state.account(&name.id);
-    let fits = there.is_none_or(|account| name.is_of(account)) && scope.may_name(&name);
+    let existing = state.account(&name.id);
+    let fits = existing.is_none_or(|account| name.matches(account)) && scope.contains_name(&name);
     if !fits {
-        return Err(scope.absent(now));
+        return Err(scope.not_found(now));
     }
     // An administrator who could choose the verifier could choose the password (S25).
-    if card(asked).is_some() && matches!(scope, AdminScope::UsersOf(_)) {
+    if card(requested).is_some() && matches!(scope, AdminScope::UsersOf(_)) {
         return Err(Refusal::NotAllowed {
             why: "only operators can register cards".to_owned(),
         });
     }
-    if let Some(Ok(verifier)) = card(asked).map(|card| Verifier::parse(&card.verifier)) {
+    if let Some(Ok(verifier)) = card(requested).map(|card| Verifier::parse(&card.verifier)) {
         factor::require_verifiable(edge, &state, &verifier)?;
     }
-    let act = read_act(edge, asked, &name)?;
+    let act = read_act(edge, requested, &name)?;
     let change_reason = match act.wants_change_reason() {
         true => convert::read_reason(body.change_reason, "change_reason")?,
         false => Reason::default(),
     };
-    let verifier = card(asked).map(|card| verifier_digest(card.verifier.as_bytes()));
-    let id = ChangeRequestId(edge.derived("change request id", &key));
+    let verifier = card(requested).map(|card| verifier_digest(card.verifier.as_bytes()));
+    let id = ChangeRequestId(edge.derive_bytes("change request id", &key));
     let command = Command::Make {
         id,
         account: name.id,
@@ -125,11 +125,11 @@ async fn create(
         reason,
         change_reason,
         token,
-        seen,
+        seen: etag,
     };
     let command = domain::Command::ChangeRequest(command);
     let request = (key, body.validate_only);
-    let carry = carry_forward::propose(edge, &ask, &line, request, command).await?;
+    let carry = carry_forward::propose(edge, &call, &line, request, command).await?;
     Ok(admin::CreateChangeRequestResponse {
         name: name_of(id),
         carry_forward: convert::carry(carry).into(),
@@ -137,25 +137,25 @@ async fn create(
     })
 }
 
-fn card(asked: &Asked) -> Option<&admin::NewCard> {
-    match asked {
-        Asked::Create(new) => new.card.as_ref(),
-        Asked::RegisterCard(card) => Some(card),
-        Asked::Resume(_)
-        | Asked::Unlock(_)
-        | Asked::SetEmail(_)
-        | Asked::ResetPassword(_)
-        | Asked::ResetChannel(_)
-        | Asked::ResetBoth(_)
-        | Asked::Delete(_)
-        | Asked::AllowMethod(_) => None,
+fn card(requested: &RequestedAct) -> Option<&admin::NewCard> {
+    match requested {
+        RequestedAct::Create(new) => new.card.as_ref(),
+        RequestedAct::RegisterCard(card) => Some(card),
+        RequestedAct::Resume(_)
+        | RequestedAct::Unlock(_)
+        | RequestedAct::SetEmail(_)
+        | RequestedAct::ResetPassword(_)
+        | RequestedAct::ResetChannel(_)
+        | RequestedAct::ResetBoth(_)
+        | RequestedAct::Delete(_)
+        | RequestedAct::AllowMethod(_) => None,
     }
 }
 
 /// Converts the requested change to its domain type, and encrypts its secrets.
-fn read_act(edge: &Edge, asked: &Asked, name: &Name) -> Result<Act, Refusal> {
-    Ok(match asked {
-        Asked::Create(new) => {
+fn read_act(edge: &Edge, requested: &RequestedAct, name: &AccountName) -> Result<Act, Refusal> {
+    Ok(match requested {
+        RequestedAct::Create(new) => {
             let card = match &new.card {
                 Some(card) => Some(read_card(edge, card, name)?),
                 None => None,
@@ -172,20 +172,22 @@ fn read_act(edge: &Edge, asked: &Asked, name: &Name) -> Result<Act, Refusal> {
                 card,
             }))
         }
-        Asked::Resume(_) => Act::Resume,
-        Asked::Unlock(method) => Act::Unlock(convert::read_method(*method)?.ok_or_else(|| {
-            Refusal::malformed(Field::Required("unlock"), "METHOD_SMARTCARD or METHOD_OTP")
-        })?),
-        Asked::SetEmail(address) => Act::SetEmail(read_email(address.trim())?),
-        Asked::RegisterCard(card) => {
+        RequestedAct::Resume(_) => Act::Resume,
+        RequestedAct::Unlock(method) => {
+            Act::Unlock(convert::read_method(*method)?.ok_or_else(|| {
+                Refusal::malformed(Field::Required("unlock"), "METHOD_SMARTCARD or METHOD_OTP")
+            })?)
+        }
+        RequestedAct::SetEmail(address) => Act::SetEmail(read_email(address.trim())?),
+        RequestedAct::RegisterCard(card) => {
             let (number, password) = read_card(edge, card, name)?;
             Act::RegisterCard { number, password }
         }
-        Asked::ResetPassword(_) => Act::ResetPassword,
-        Asked::ResetChannel(_) => Act::ResetChannel,
-        Asked::ResetBoth(_) => Act::ResetBoth,
-        Asked::Delete(_) => Act::Delete,
-        Asked::AllowMethod(method) => {
+        RequestedAct::ResetPassword(_) => Act::ResetPassword,
+        RequestedAct::ResetChannel(_) => Act::ResetChannel,
+        RequestedAct::ResetBoth(_) => Act::ResetBoth,
+        RequestedAct::Delete(_) => Act::Delete,
+        RequestedAct::AllowMethod(method) => {
             Act::AllowMethod(convert::required_method(*method, "allow_method")?)
         }
     })
@@ -204,13 +206,13 @@ fn read_email(address: &str) -> Result<String, Refusal> {
 fn read_card(
     edge: &Edge,
     card: &admin::NewCard,
-    name: &Name,
+    name: &AccountName,
 ) -> Result<(CardNumber, Sealed), Refusal> {
     let number = CardNumber::parse(card.number.trim())
-        .map_err(|wrong| Refusal::malformed(Field::Other("card.number"), &wrong.to_string()))?;
+        .map_err(|error| Refusal::malformed(Field::Other("card.number"), &error.to_string()))?;
     let verifier = Verifier::parse(&card.verifier)
-        .map_err(|wrong| Refusal::malformed(Field::Other("card.verifier"), &wrong.to_string()))?;
-    let associated = Associated::verifier(&name.id, Method::Smartcard);
+        .map_err(|error| Refusal::malformed(Field::Other("card.verifier"), &error.to_string()))?;
+    let associated = AssociatedData::verifier(&name.id, Method::Smartcard);
     Ok((
         number,
         factor::encrypt(edge, verifier.as_bytes(), &associated)?,
@@ -219,29 +221,29 @@ fn read_card(
 
 async fn get(
     edge: &Edge,
-    ask: RpcCall<admin::GetChangeRequestRequest>,
+    call: RpcCall<admin::GetChangeRequestRequest>,
 ) -> Result<admin::GetChangeRequestResponse, Refusal> {
-    let id = read_name(&ask.body.name)?;
-    let (_, state) = edge.router().read_latest(&ask).await?;
+    let id = read_name(&call.body.name)?;
+    let (_, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
-    let scope = AdminScope::of_caller(&ask, &state, now)?;
+    let scope = AdminScope::of_caller(&call, &state, now)?;
     let found = state
         .change_requests()
         .get(&id, now)
-        .filter(|request| sees(&scope, request))
+        .filter(|request| is_visible(&scope, request))
         .ok_or(Refusal::Rejected {
             rejection: Rejection::NoSuchChangeRequest,
             clock: now,
         })?;
-    let read = ReadRecord::new(ask.body.name.clone(), 1).about(Some(found.account.clone()));
-    edge.reads().record(&ask, &state, read)?;
+    let read = ReadRecord::new(call.body.name.clone(), 1).about(Some(found.account.clone()));
+    edge.reads().record(&call, &state, read)?;
     Ok(admin::GetChangeRequestResponse {
-        change_request: Some(shown(found, now)),
+        change_request: Some(to_message(found, now)),
     })
 }
 
 /// Whether the caller may see the request. Delegated administrators see only their own users'.
-fn sees(scope: &AdminScope, request: &ChangeRequest) -> bool {
+fn is_visible(scope: &AdminScope, request: &ChangeRequest) -> bool {
     match scope {
         AdminScope::All => true,
         AdminScope::UsersOf(firm) => request.participant == *firm && request.class == Class::User,
@@ -250,30 +252,30 @@ fn sees(scope: &AdminScope, request: &ChangeRequest) -> bool {
 
 async fn list(
     edge: &Edge,
-    ask: RpcCall<admin::ListChangeRequestsRequest>,
+    call: RpcCall<admin::ListChangeRequestsRequest>,
 ) -> Result<admin::ListChangeRequestsResponse, Refusal> {
-    let body = &ask.body;
+    let body = &call.body;
     let size = paging::read_size(body.page_size)?;
     let after: Option<ChangeRequestId> = paging::read_token(&body.page_token)?;
     let wanted = admin::ChangeRequestState::try_from(body.state)
         .map_err(|_| Refusal::malformed(Field::Other("state"), "a CHANGE_REQUEST_STATE"))?;
-    let (_, state) = edge.router().read_latest(&ask).await?;
+    let (_, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
-    let scope = AdminScope::of_caller(&ask, &state, now)?;
+    let scope = AdminScope::of_caller(&call, &state, now)?;
     let participant = scope.participant(&body.parent, now)?;
     let from = after.unwrap_or(ChangeRequestId([0; 16]));
     let matching = requests(&state, participant.as_ref(), from, now)
-        .filter(|request| after != Some(request.id) && sees(&scope, request))
-        .map(|request| (request.id, shown(request, now)))
-        .filter(|(_, shown)| {
-            wanted == admin::ChangeRequestState::Unspecified || shown.state() == wanted
+        .filter(|request| after != Some(request.id) && is_visible(&scope, request))
+        .map(|request| (request.id, to_message(request, now)))
+        .filter(|(_, message)| {
+            wanted == admin::ChangeRequestState::Unspecified || message.state() == wanted
         });
     let (page, next_page_token) = paging::take(matching, size, |(id, _)| id.to_string());
     let about = format!("{} {}", body.parent, wanted.as_str_name());
     edge.reads()
-        .record(&ask, &state, ReadRecord::new(about, page.len()))?;
+        .record(&call, &state, ReadRecord::new(about, page.len()))?;
     Ok(admin::ListChangeRequestsResponse {
-        change_requests: page.into_iter().map(|(_, shown)| shown).collect(),
+        change_requests: page.into_iter().map(|(_, message)| message).collect(),
         next_page_token,
     })
 }
@@ -285,7 +287,11 @@ fn requests<'a>(
     now: UnixMs,
 ) -> Box<dyn Iterator<Item = &'a ChangeRequest> + Send + 'a> {
     match participant {
-        Some(participant) => Box::new(state.change_requests().of(participant, from, now)),
+        Some(participant) => Box::new(state.change_requests().by_participant_from(
+            participant,
+            from,
+            now,
+        )),
         None => {
             let all = state.change_requests().iter();
             Box::new(all.filter(move |request| request.id >= from))
@@ -293,15 +299,15 @@ fn requests<'a>(
     }
 }
 
-fn by(by: &By) -> String {
-    match by {
+fn actor_name(actor: &By) -> String {
+    match actor {
         By::Account(id) => format!("account/{id}"),
         By::Operator(id) => format!("operator/{id}"),
     }
 }
 
 /// Converts a change request to a message, without its secrets.
-fn shown(request: &ChangeRequest, now: UnixMs) -> admin::ChangeRequest {
+fn to_message(request: &ChangeRequest, now: UnixMs) -> admin::ChangeRequest {
     use admin::ChangeRequestState as State;
     let (state, rejection_reason) = match &request.decided {
         None if request.open(now) => (State::Open, ""),
@@ -320,14 +326,16 @@ fn shown(request: &ChangeRequest, now: UnixMs) -> admin::ChangeRequest {
         name: name_of(request.id),
         account: convert::account_name(&request.participant, request.class, &request.account),
         act: Some(admin::ChangeAct {
-            act: Some(shown_act(&request.act)),
+            act: Some(act_to_message(&request.act)),
         }),
         reason: request.reason.clone(),
         state: state.into(),
-        maker: by(&request.maker),
+        maker: actor_name(&request.maker),
         create_time: Some(convert::time(request.made_at)),
         expire_time: Some(convert::time(request.expires_at)),
-        decider: decided.map(|(_, who, _)| by(who)).unwrap_or_default(),
+        decider: decided
+            .map(|(_, who, _)| actor_name(who))
+            .unwrap_or_default(),
         decide_time,
         rejection_reason: rejection_reason.to_owned(),
         content_digest: request.content().to_string(),
@@ -339,43 +347,43 @@ fn shown(request: &ChangeRequest, now: UnixMs) -> admin::ChangeRequest {
     }
 }
 
-fn shown_act(act: &Act) -> Asked {
+fn act_to_message(act: &Act) -> RequestedAct {
     let card = |number: &CardNumber| admin::NewCard {
         number: number.to_string(),
         verifier: String::new(),
     };
     let plain = admin::Plain {};
     match act {
-        Act::Create(new) => Asked::Create(admin::NewAccount {
+        Act::Create(new) => RequestedAct::Create(admin::NewAccount {
             title: new.title.clone(),
             email: new.email.clone().unwrap_or_default(),
             card: new.card.as_ref().map(|(number, _)| card(number)),
         }),
-        Act::Resume => Asked::Resume(plain),
-        Act::Unlock(method) => Asked::Unlock(convert::method(*method).into()),
-        Act::SetEmail(address) => Asked::SetEmail(address.clone()),
-        Act::RegisterCard { number, .. } => Asked::RegisterCard(card(number)),
-        Act::ResetPassword => Asked::ResetPassword(plain),
-        Act::ResetChannel => Asked::ResetChannel(plain),
-        Act::ResetBoth => Asked::ResetBoth(plain),
-        Act::Delete => Asked::Delete(plain),
-        Act::AllowMethod(method) => Asked::AllowMethod(convert::method(*method).into()),
+        Act::Resume => RequestedAct::Resume(plain),
+        Act::Unlock(method) => RequestedAct::Unlock(convert::method(*method).into()),
+        Act::SetEmail(address) => RequestedAct::SetEmail(address.clone()),
+        Act::RegisterCard { number, .. } => RequestedAct::RegisterCard(card(number)),
+        Act::ResetPassword => RequestedAct::ResetPassword(plain),
+        Act::ResetChannel => RequestedAct::ResetChannel(plain),
+        Act::ResetBoth => RequestedAct::ResetBoth(plain),
+        Act::Delete => RequestedAct::Delete(plain),
+        Act::AllowMethod(method) => RequestedAct::AllowMethod(convert::method(*method).into()),
     }
 }
 
 async fn approve(
     edge: &Edge,
-    ask: RpcCall<admin::ApproveChangeRequestRequest>,
+    call: RpcCall<admin::ApproveChangeRequestRequest>,
 ) -> Result<admin::ApproveChangeRequestResponse, Refusal> {
-    let body = &ask.body;
-    let call = approval_request!(edge, ask)?;
-    let (key, unsigned) = (call.key, call.is_unsigned_dry_run());
-    edge.admit_token_holder(&ask, &body.client_address)?;
+    let body = &call.body;
+    let approval_request = approval_request!(edge, call)?;
+    let (key, unsigned) = (approval_request.key, approval_request.is_unsigned_dry_run());
+    edge.admit_token_holder(&call, &body.client_address)?;
     let id = read_name(&body.name)?;
-    let token = ask.admin_token()?;
+    let token = call.admin_token()?;
     let command = domain::Command::ChangeRequest(Command::Approve { id, token });
-    let (line, state) = edge.router().read_latest(&ask).await?;
-    let command = match (&ask.caller, &body.approval) {
+    let (line, state) = edge.router().read_latest(&call).await?;
+    let command = match (&call.caller, &body.approval) {
         // Delegated administrators do not sign. The state machine checks their token and step-up.
         (Caller::FrontEnd(..) | Caller::BackEnd(_) | Caller::Node(_), None) => command,
         (Caller::FrontEnd(..) | Caller::BackEnd(_) | Caller::Node(_), Some(_)) => {
@@ -393,12 +401,14 @@ async fn approve(
                 })?;
             match unsigned {
                 true => command,
-                false => approvals::signed(edge, &ask, &state, approval.as_ref(), command)?,
+                false => {
+                    approvals::attach_approval(edge, &call, &state, approval.as_ref(), command)?
+                }
             }
         }
     };
     let request = (key, body.validate_only);
-    let carry = match carry_forward::propose(edge, &ask, &line, request, command).await {
+    let carry = match carry_forward::propose(edge, &call, &line, request, command).await {
         // The unsigned dry run passed every check except the signature.
         Err(Refusal::Rejected {
             rejection: Rejection::ApprovalUnsigned,
@@ -414,21 +424,21 @@ async fn approve(
 
 async fn reject(
     edge: &Edge,
-    ask: RpcCall<admin::RejectChangeRequestRequest>,
+    call: RpcCall<admin::RejectChangeRequestRequest>,
 ) -> Result<admin::RejectChangeRequestResponse, Refusal> {
-    let body = &ask.body;
+    let body = &call.body;
     let command = Command::Reject {
         id: read_name(&body.name)?,
-        reason: ask.reason(&body.reason)?,
-        token: ask.admin_token()?,
+        reason: call.reason(&body.reason)?,
+        token: call.admin_token()?,
     };
-    let call = (
+    let fields = (
         body.request_id.as_str(),
         body.client_address.as_str(),
         body.validate_only,
     );
     let command = domain::Command::ChangeRequest(command);
-    let carry = decide(edge, &ask, call, command).await?;
+    let carry = decide(edge, &call, fields, command).await?;
     Ok(admin::RejectChangeRequestResponse {
         carry_forward: convert::carry(carry).into(),
         notice: edge.notice_text(carry),
@@ -437,20 +447,20 @@ async fn reject(
 
 async fn withdraw(
     edge: &Edge,
-    ask: RpcCall<admin::WithdrawChangeRequestRequest>,
+    call: RpcCall<admin::WithdrawChangeRequestRequest>,
 ) -> Result<admin::WithdrawChangeRequestResponse, Refusal> {
-    let body = &ask.body;
+    let body = &call.body;
     let command = Command::Withdraw {
         id: read_name(&body.name)?,
-        token: ask.admin_token()?,
+        token: call.admin_token()?,
     };
-    let call = (
+    let fields = (
         body.request_id.as_str(),
         body.client_address.as_str(),
         body.validate_only,
     );
     let command = domain::Command::ChangeRequest(command);
-    let carry = decide(edge, &ask, call, command).await?;
+    let carry = decide(edge, &call, fields, command).await?;
     Ok(admin::WithdrawChangeRequestResponse {
         carry_forward: convert::carry(carry).into(),
         notice: edge.notice_text(carry),

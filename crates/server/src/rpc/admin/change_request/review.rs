@@ -5,7 +5,7 @@ use domain::directory::account::review::{Review, ReviewId};
 use prost_types::Timestamp;
 use proto::admin::v1 as admin;
 
-use super::{by, decide};
+use super::{actor_name, decide};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
@@ -23,29 +23,29 @@ fn read_name(text: &str) -> Result<ReviewId, Refusal> {
 }
 
 /// Whether the caller may see the review. Delegated administrators see only their own users'.
-fn sees(scope: &AdminScope, review: &Review) -> bool {
+fn is_visible(scope: &AdminScope, review: &Review) -> bool {
     match scope {
         AdminScope::All => true,
-        AdminScope::UsersOf(firm) => review.is_of_user_of(firm),
+        AdminScope::UsersOf(firm) => review.concerns_user_of(firm),
     }
 }
 
 pub(super) async fn list(
     edge: &Edge,
-    ask: RpcCall<admin::ListActReviewsRequest>,
+    call: RpcCall<admin::ListActReviewsRequest>,
 ) -> Result<admin::ListActReviewsResponse, Refusal> {
-    let body = &ask.body;
+    let body = &call.body;
     let size = paging::read_size(body.page_size)?;
     let after: Option<ReviewId> = paging::read_token(&body.page_token)?;
     let wanted = admin::ActReviewState::try_from(body.state)
         .map_err(|_| Refusal::malformed(Field::Other("state"), "an ACT_REVIEW_STATE"))?;
-    let (_, state) = edge.router().read_latest(&ask).await?;
+    let (_, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
-    let scope = AdminScope::of_caller(&ask, &state, now)?;
+    let scope = AdminScope::of_caller(&call, &state, now)?;
     let participant = scope.participant(&body.parent, now)?;
     let matching = state
         .reviews(now)
-        .filter(|review| after.is_none_or(|after| review.id > after) && sees(&scope, review))
+        .filter(|review| after.is_none_or(|after| review.id > after) && is_visible(&scope, review))
         .filter(|review| participant.is_none() || review.participant == participant)
         .filter(|review| {
             wanted == admin::ActReviewState::Unspecified || wanted == progress(review)
@@ -53,9 +53,9 @@ pub(super) async fn list(
     let (page, next_page_token) = paging::take(matching, size, |review| review.id.to_string());
     let about = format!("{} {}", body.parent, wanted.as_str_name());
     edge.reads()
-        .record(&ask, &state, ReadRecord::new(about, page.len()))?;
+        .record(&call, &state, ReadRecord::new(about, page.len()))?;
     Ok(admin::ListActReviewsResponse {
-        act_reviews: page.into_iter().map(shown).collect(),
+        act_reviews: page.into_iter().map(to_message).collect(),
         next_page_token,
     })
 }
@@ -67,7 +67,7 @@ fn progress(review: &Review) -> admin::ActReviewState {
     }
 }
 
-fn shown(review: &Review) -> admin::ActReview {
+fn to_message(review: &Review) -> admin::ActReview {
     let firm = review.participant.as_ref();
     let account = match (firm, review.class, &review.account) {
         (Some(firm), Some(class), Some(account)) => convert::account_name(firm, class, account),
@@ -81,29 +81,29 @@ fn shown(review: &Review) -> admin::ActReview {
         account,
         participant: firm.map(convert::participant_name).unwrap_or_default(),
         reason: review.reason.clone(),
-        maker: by(&review.by),
+        maker: actor_name(&review.by),
         create_time: Some(convert::time(review.at)),
         state: progress(review).into(),
-        reviewer: reviewed.map(|(who, _)| by(who)).unwrap_or_default(),
+        reviewer: reviewed.map(|(who, _)| actor_name(who)).unwrap_or_default(),
         review_time,
     }
 }
 
 pub(super) async fn review(
     edge: &Edge,
-    ask: RpcCall<admin::ReviewActRequest>,
+    call: RpcCall<admin::ReviewActRequest>,
 ) -> Result<admin::ReviewActResponse, Refusal> {
-    let body = &ask.body;
+    let body = &call.body;
     let command = Command::Review {
         act: read_name(&body.name)?,
-        token: ask.admin_token()?,
+        token: call.admin_token()?,
     };
-    let call = (
+    let fields = (
         body.request_id.as_str(),
         body.client_address.as_str(),
         body.validate_only,
     );
-    let carry = decide(edge, &ask, call, domain::Command::Account(command)).await?;
+    let carry = decide(edge, &call, fields, domain::Command::Account(command)).await?;
     Ok(admin::ReviewActResponse {
         carry_forward: convert::carry(carry).into(),
         notice: edge.notice_text(carry),

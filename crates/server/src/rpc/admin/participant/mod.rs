@@ -1,6 +1,6 @@
 //! `ParticipantService`: participant administration by operators.
 
-use domain::auth::migration::{self, Enrolment, Terms};
+use domain::auth::migration::{self, Enrolment, ParticipantTerms};
 use domain::directory::account::{Command, Status};
 use domain::directory::participant::Participant;
 use domain::primitives::id::{ParticipantId, SessionId};
@@ -17,9 +17,9 @@ use crate::rpc::fields::{read_mask, read_title};
 use crate::rpc::paging;
 use crate::rpc::service;
 
-mod shut;
+mod lifecycle;
 
-pub(super) use shut::suspended;
+pub(super) use lifecycle::propose_suspension;
 
 service! {
     impl ParticipantService;
@@ -30,31 +30,31 @@ service! {
     fn update_participant(admin::UpdateParticipantRequest)
         -> admin::UpdateParticipantResponse = update;
     fn suspend_participant(admin::SuspendParticipantRequest)
-        -> admin::SuspendParticipantResponse = shut::suspend;
+        -> admin::SuspendParticipantResponse = lifecycle::suspend;
     fn resume_participant(admin::ResumeParticipantRequest)
-        -> admin::ResumeParticipantResponse = shut::resume;
+        -> admin::ResumeParticipantResponse = lifecycle::resume;
     fn delete_participant(admin::DeleteParticipantRequest)
-        -> admin::DeleteParticipantResponse = shut::delete;
+        -> admin::DeleteParticipantResponse = lifecycle::delete;
     fn enrol_participant(admin::EnrolParticipantRequest) -> admin::EnrolParticipantResponse = enrol;
     fn withdraw_enrolment(admin::WithdrawEnrolmentRequest)
         -> admin::WithdrawEnrolmentResponse = withdraw_enrolment;
 }
 
-fn shown(of: &Participant, terms: Option<&Terms>) -> admin::Participant {
+fn to_message(participant: &Participant, terms: Option<&ParticipantTerms>) -> admin::Participant {
     let enrolled = terms.map(|terms| terms.enrolled.iter().map(ToString::to_string).collect());
     let switches = terms.map(|terms| convert::method_switches(&terms.methods));
     admin::Participant {
-        name: format!("participants/{}", of.id),
-        title: of.title.clone(),
-        etag: of.etag().to_string(),
+        name: format!("participants/{}", participant.id),
+        title: participant.title.clone(),
+        etag: participant.etag().to_string(),
         enrolled_sessions: enrolled.unwrap_or_default(),
         method_switches: switches.unwrap_or_default(),
-        state: state(of).into(),
+        state: state(participant).into(),
     }
 }
 
-pub(super) fn state(of: &Participant) -> admin::ParticipantState {
-    match of.status {
+pub(super) fn state(participant: &Participant) -> admin::ParticipantState {
+    match participant.status {
         Status::Active => admin::ParticipantState::Active,
         Status::Suspended { .. } => admin::ParticipantState::Suspended,
         Status::Deleted { .. } => admin::ParticipantState::Deleted,
@@ -67,41 +67,42 @@ fn read_name(text: &str) -> Result<ParticipantId, Refusal> {
 }
 
 /// Reads the desired participant and its optional etag from a message.
-fn read(asked: Option<&admin::Participant>) -> Result<(Participant, Option<Digest>), Refusal> {
-    let asked = asked.ok_or_else(|| Refusal::malformed(Field::Required("participant"), "set"))?;
-    let seen = convert::read_etag(&asked.etag)?;
-    let participant = Participant::new(read_name(&asked.name)?, read_title(&asked.title)?);
+fn read(message: Option<&admin::Participant>) -> Result<(Participant, Option<Digest>), Refusal> {
+    let message =
+        message.ok_or_else(|| Refusal::malformed(Field::Required("participant"), "set"))?;
+    let seen = convert::read_etag(&message.etag)?;
+    let participant = Participant::new(read_name(&message.name)?, read_title(&message.title)?);
     Ok((participant, seen))
 }
 
 async fn get(
     edge: &Edge,
-    ask: RpcCall<admin::GetParticipantRequest>,
+    call: RpcCall<admin::GetParticipantRequest>,
 ) -> Result<admin::GetParticipantResponse, Refusal> {
-    let id = read_name(&ask.body.name)?;
-    let (_, state) = edge.router().read_latest(&ask).await?;
+    let id = read_name(&call.body.name)?;
+    let (_, state) = edge.router().read_latest(&call).await?;
     let found = state.participant(&id).ok_or(Refusal::Rejected {
         rejection: Rejection::OtherParticipant,
         clock: edge.now(&state),
     })?;
     edge.reads()
-        .record(&ask, &state, ReadRecord::new(ask.body.name.clone(), 1))?;
+        .record(&call, &state, ReadRecord::new(call.body.name.clone(), 1))?;
     Ok(admin::GetParticipantResponse {
-        participant: Some(shown(found, state.terms(&id))),
+        participant: Some(to_message(found, state.terms(&id))),
     })
 }
 
 async fn list(
     edge: &Edge,
-    ask: RpcCall<admin::ListParticipantsRequest>,
+    call: RpcCall<admin::ListParticipantsRequest>,
 ) -> Result<admin::ListParticipantsResponse, Refusal> {
-    let body = &ask.body;
+    let body = &call.body;
     let size = paging::read_size(body.page_size)?;
     let after: Option<ParticipantId> = paging::read_token(&body.page_token)?;
     let wanted = admin::ParticipantState::try_from(body.state)
         .map_err(|_| Refusal::malformed(Field::Other("state"), "a PARTICIPANT_STATE"))?;
     let all = wanted == admin::ParticipantState::Unspecified;
-    let (_, state) = edge.router().read_latest(&ask).await?;
+    let (_, state) = edge.router().read_latest(&call).await?;
     let matching = state
         .participants()
         .filter(|firm| !firm.id.is_canary())
@@ -110,11 +111,11 @@ async fn list(
     let (page, next_page_token) = paging::take(matching, size, |firm| firm.id.to_string());
     let about = if all { "all" } else { wanted.as_str_name() };
     edge.reads()
-        .record(&ask, &state, ReadRecord::new(about.to_owned(), page.len()))?;
+        .record(&call, &state, ReadRecord::new(about.to_owned(), page.len()))?;
     Ok(admin::ListParticipantsResponse {
         participants: page
             .into_iter()
-            .map(|firm| shown(firm, state.terms(&firm.id)))
+            .map(|firm| to_message(firm, state.terms(&firm.id)))
             .collect(),
         next_page_token,
     })
@@ -122,55 +123,55 @@ async fn list(
 
 async fn set<B: prost::Message>(
     edge: &Edge,
-    ask: &RpcCall<B>,
-    (request_id, validity): (&str, WriteMode),
+    call: &RpcCall<B>,
+    (request_id, write_mode): (&str, WriteMode),
     command: (Participant, bool, Option<Digest>),
 ) -> Result<Option<admin::Participant>, Refusal> {
-    let key = ask.key(request_id, edge.keyring())?;
+    let key = call.key(request_id, edge.keyring())?;
     let (participant, new, seen) = command;
-    let (line, state) = edge.router().read_latest(ask).await?;
+    let (line, state) = edge.router().read_latest(call).await?;
     let mut after = participant.clone();
-    if let Some(there) = state.participant(&participant.id) {
-        after.status = there.status.clone();
-        after.endings = there.endings;
+    if let Some(existing) = state.participant(&participant.id) {
+        after.status = existing.status.clone();
+        after.endings = existing.endings;
     }
-    let answer = shown(&after, state.terms(&participant.id));
+    let response = to_message(&after, state.terms(&participant.id));
     let command = domain::Command::Account(Command::SetParticipant {
         participant,
         new,
         seen,
     });
-    edge.propose_or_validate(ask, &line, (Some(key), validity), command)
+    edge.propose_or_validate(call, &line, (Some(key), write_mode), command)
         .await?;
-    Ok(Some(answer))
+    Ok(Some(response))
 }
 
 async fn create(
     edge: &Edge,
-    ask: RpcCall<admin::CreateParticipantRequest>,
+    call: RpcCall<admin::CreateParticipantRequest>,
 ) -> Result<admin::CreateParticipantResponse, Refusal> {
-    let (participant, _) = read(ask.body.participant.as_ref())?;
-    let request_id = ask.body.request_id.clone();
+    let (participant, _) = read(call.body.participant.as_ref())?;
+    let request_id = call.body.request_id.clone();
     let request = (
         request_id.as_str(),
-        WriteMode::from_flag(ask.body.validate_only),
+        WriteMode::from_flag(call.body.validate_only),
     );
-    let participant = set(edge, &ask, request, (participant, true, None)).await?;
+    let participant = set(edge, &call, request, (participant, true, None)).await?;
     Ok(admin::CreateParticipantResponse { participant })
 }
 
 async fn update(
     edge: &Edge,
-    ask: RpcCall<admin::UpdateParticipantRequest>,
+    call: RpcCall<admin::UpdateParticipantRequest>,
 ) -> Result<admin::UpdateParticipantResponse, Refusal> {
-    read_mask(ask.body.update_mask.as_ref(), &["title"])?;
-    let (participant, seen) = read(ask.body.participant.as_ref())?;
-    let request_id = ask.body.request_id.clone();
+    read_mask(call.body.update_mask.as_ref(), &["title"])?;
+    let (participant, seen) = read(call.body.participant.as_ref())?;
+    let request_id = call.body.request_id.clone();
     let request = (
         request_id.as_str(),
-        WriteMode::from_flag(ask.body.validate_only),
+        WriteMode::from_flag(call.body.validate_only),
     );
-    let participant = set(edge, &ask, request, (participant, false, seen)).await?;
+    let participant = set(edge, &call, request, (participant, false, seen)).await?;
     Ok(admin::UpdateParticipantResponse { participant })
 }
 
@@ -183,25 +184,25 @@ fn read_session(text: &str) -> Result<SessionId, Refusal> {
 /// last day for enrolment.
 async fn set_enrolment<B: prost::Message>(
     edge: &Edge,
-    ask: &RpcCall<B>,
-    (request_id, validity): (&str, WriteMode),
+    call: &RpcCall<B>,
+    (request_id, write_mode): (&str, WriteMode),
     (name, session): (&str, &str),
     wanted: Enrolment,
 ) -> Result<(Option<admin::Participant>, String), Refusal> {
-    let key = ask.key(request_id, edge.keyring())?;
+    let key = call.key(request_id, edge.keyring())?;
     let id = read_name(name)?;
     let session = read_session(session)?;
-    let (line, _) = edge.router().read_latest(ask).await?;
+    let (line, _) = edge.router().read_latest(call).await?;
     let command = domain::Command::Migration(migration::Command::Enrol {
         participant: id.clone(),
         session: session.clone(),
         wanted,
     });
-    edge.propose_or_validate(ask, &line, (Some(key), validity), command)
+    edge.propose_or_validate(call, &line, (Some(key), write_mode), command)
         .await?;
     let state = line.state();
     let participant = state.participant(&id);
-    let participant = participant.map(|firm| shown(firm, state.terms(&id)));
+    let participant = participant.map(|firm| to_message(firm, state.terms(&id)));
     let planned = state
         .primary()
         .and_then(|primary| state.calendar().session(&session, &primary.name));
@@ -211,15 +212,15 @@ async fn set_enrolment<B: prost::Message>(
 
 async fn enrol(
     edge: &Edge,
-    ask: RpcCall<admin::EnrolParticipantRequest>,
+    call: RpcCall<admin::EnrolParticipantRequest>,
 ) -> Result<admin::EnrolParticipantResponse, Refusal> {
-    let body = &ask.body;
+    let body = &call.body;
     let about = (body.name.as_str(), body.session.as_str());
     let request = (
         body.request_id.as_str(),
         WriteMode::from_flag(body.validate_only),
     );
-    let set = set_enrolment(edge, &ask, request, about, Enrolment::Enrolled);
+    let set = set_enrolment(edge, &call, request, about, Enrolment::Enrolled);
     let (participant, last_day) = set.await?;
     Ok(admin::EnrolParticipantResponse {
         participant,
@@ -229,15 +230,15 @@ async fn enrol(
 
 async fn withdraw_enrolment(
     edge: &Edge,
-    ask: RpcCall<admin::WithdrawEnrolmentRequest>,
+    call: RpcCall<admin::WithdrawEnrolmentRequest>,
 ) -> Result<admin::WithdrawEnrolmentResponse, Refusal> {
-    let body = &ask.body;
+    let body = &call.body;
     let about = (body.name.as_str(), body.session.as_str());
     let request = (
         body.request_id.as_str(),
         WriteMode::from_flag(body.validate_only),
     );
-    let set = set_enrolment(edge, &ask, request, about, Enrolment::Withdrawn);
+    let set = set_enrolment(edge, &call, request, about, Enrolment::Withdrawn);
     let (participant, _) = set.await?;
     Ok(admin::WithdrawEnrolmentResponse { participant })
 }

@@ -1,11 +1,11 @@
 //! Initiation: verifies the activation code, then sets password and channel atomically (R30).
 
-use credential::keys::associated::{ActivationHalf, Associated};
+use credential::keys::associated::{ActivationHalf, AssociatedData};
 use credential::otp::code::{Code, Half};
 use credential::pki::card::Challenge;
 use domain::auth::change::Kind;
 use domain::auth::factor::{ChannelKind, CodeProof, Method, NewChannel, Sealed, Verdict};
-use domain::auth::initiation::{self, Command, SecondProof, Setting};
+use domain::auth::initiation::{self, Command, SecondProof, SetUpTarget};
 use domain::auth::portal::Portal;
 use domain::directory::account::{Account, SetUp};
 use domain::primitives::id::{AccountId, ProcedureId};
@@ -14,10 +14,10 @@ use proto::auth::v1 as auth;
 
 mod second;
 
-use second::{Holder, SubmittedProof};
+use second::{CodeHolder, SubmittedProof};
 
 use super::canary;
-use super::login::is_callers;
+use super::login::belongs_to_caller;
 use super::text;
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
@@ -31,41 +31,46 @@ use crate::rpc::carry_forward;
 /// Handles a request for an activation code. The response is the same for every user id (R8).
 pub(super) async fn request(
     edge: &Edge,
-    ask: RpcCall<auth::RequestActivationRequest>,
+    call: RpcCall<auth::RequestActivationRequest>,
 ) -> Result<auth::RequestActivationResponse, Refusal> {
-    let body = &ask.body;
-    let key = ask.key(&body.request_id, edge.keyring())?;
+    let body = &call.body;
+    let key = call.key(&body.request_id, edge.keyring())?;
     let portal = convert::required_portal(body.portal)?;
-    let address = ask.client_address(&body.client_address)?;
-    let (line, state) = edge.router().read_latest(&ask).await?;
-    edge.throttle().charge(&ask, address)?;
+    let address = call.client_address(&body.client_address)?;
+    let (line, state) = edge.router().read_latest(&call).await?;
+    edge.throttle().charge(&call, address)?;
     let claimed = ClaimedUser::look_up(edge, &state, &body.user_id)?;
     let half = Half::random(edge.entropy());
-    let associated = Associated::activation(&claimed.row(), ActivationHalf::Mailed);
-    let sealed = factor::encrypt(edge, half.as_bytes(), &associated)?;
-    let here = claimed
+    let associated = AssociatedData::activation(&claimed.binding_id(), ActivationHalf::Mailed);
+    let encrypted = factor::encrypt(edge, half.as_bytes(), &associated)?;
+    let portal_account = claimed
         .account
         .as_ref()
         .filter(|account| account.class == portal.class());
-    let nonce = edge.derived("activation nonce", &key);
+    let nonce = edge.derive_bytes("activation nonce", &key);
     let command = Command::Request {
         subject: claimed.subject.clone(),
-        code: here.map(|_| sealed.clone()),
+        code: portal_account.map(|_| encrypted.clone()),
         nonce,
     };
-    let settled = edge
-        .propose(&ask, &line, Some(key), domain::Command::Initiation(command))
+    let applied = edge
+        .propose(
+            &call,
+            &line,
+            Some(key),
+            domain::Command::Initiation(command),
+        )
         .await?;
-    let Answer::ActivationNoted { send_code, ends_at } = settled.answer else {
-        return Err(edge::unexpected(&settled.answer));
+    let Answer::ActivationNoted { send_code, ends_at } = applied.answer else {
+        return Err(edge::unexpected(&applied.answer));
     };
-    if let (true, Some(account)) = (send_code, here) {
-        post_half(edge, &line.state(), account, &sealed, half, settled.at);
+    if let (true, Some(account)) = (send_code, portal_account) {
+        mail_half(edge, &line.state(), account, &encrypted, half, applied.at);
     }
     let challenge = initiation::Challenge { nonce, ends_at };
-    let challenge = to_sign(&line, portal, claimed.user_id, challenge);
+    let challenge = card_challenge(&line, portal, claimed.user_id, challenge);
     Ok(auth::RequestActivationResponse {
-        card_challenge: Some(card::offer(edge, &ask.caller, &challenge)),
+        card_challenge: Some(card::offer(edge, &call.caller, &challenge)),
         message: Some(text(
             "If this account can be set up, a code has been sent to its registered address; otherwise ask your administrator or the hotline.",
             "如此帳戶可以設定，代碼已發送至其登記地址；否則請向管理員或熱線查詢。",
@@ -74,7 +79,7 @@ pub(super) async fn request(
 }
 
 /// Builds the card challenge that accompanies a mailed code. Its `option` is `initiation`.
-fn to_sign(
+fn card_challenge(
     line: &consensus::Line,
     portal: Portal,
     user_id: String,
@@ -91,37 +96,38 @@ fn to_sign(
 }
 
 /// Mails this half of the activation code only if the state holds it, so a retry sends nothing.
-fn post_half(
+fn mail_half(
     edge: &Edge,
     state: &State,
     account: &Account,
-    sealed: &Sealed,
+    encrypted: &Sealed,
     half: Half,
-    about: domain::LogId,
+    entry: domain::LogId,
 ) {
     let activation = state.activation(&account.id, edge.now(state));
-    let Some(activation) = activation.filter(|kept| kept.mailed.as_ref() == Some(sealed)) else {
+    let Some(activation) = activation.filter(|stored| stored.mailed.as_ref() == Some(encrypted))
+    else {
         return;
     };
     if let Some(email) = &account.email {
         let letter = Letter::ActivationCode(half, activation.mailed_ends);
-        edge.mail(email, letter, state, about);
+        edge.mail(email, letter, state, entry);
     }
 }
 
 /// Verifies the activation code and the second proof, and starts setting up the chosen channel.
 pub(super) async fn begin(
     edge: &Edge,
-    ask: RpcCall<auth::BeginInitiationRequest>,
+    call: RpcCall<auth::BeginInitiationRequest>,
 ) -> Result<auth::BeginInitiationResponse, Refusal> {
-    let body = &ask.body;
-    let key = ask.key(&body.request_id, edge.keyring())?;
+    let body = &call.body;
+    let key = call.key(&body.request_id, edge.keyring())?;
     let portal = convert::required_portal(body.portal)?;
-    let address = ask.client_address(&body.client_address)?;
+    let address = call.client_address(&body.client_address)?;
     let kind = convert::read_channel(body.channel)?;
-    let (line, state) = edge.router().read_latest(&ask).await?;
-    edge.throttle().charge(&ask, address)?;
-    let claimed = canary::claimed_user(edge, &ask, &state, &body.user_id)?;
+    let (line, state) = edge.router().read_latest(&call).await?;
+    edge.throttle().charge(&call, address)?;
+    let claimed = canary::claimed_user(edge, &call, &state, &body.user_id)?;
     let account = claimed
         .account
         .as_ref()
@@ -135,25 +141,27 @@ pub(super) async fn begin(
         ActivationHalf::Mailed,
         &body.activation_code,
     )?;
-    let given = body.proof.as_ref().map(SubmittedProof::read).transpose()?;
+    let submitted = body.proof.as_ref().map(SubmittedProof::read).transpose()?;
     // If the mailed code is wrong, skip the second proof, so it leaks nothing and costs no hash.
-    let second = match (account, activation, given) {
-        (Some(account), Some(activation), Some(given)) if code_matched => {
-            let holder = Holder {
+    let second = match (account, activation, submitted) {
+        (Some(account), Some(activation), Some(submitted)) if code_matched => {
+            let holder = CodeHolder {
                 account,
                 activation,
                 portal,
                 address,
                 now,
             };
-            holder.second(edge, &ask, (&line, &state), given).await?
+            holder
+                .verify_second_proof(edge, &call, (&line, &state), submitted)
+                .await?
         }
         (Some(_) | None, Some(_) | None, Some(_) | None) => {
             SecondProof::CardPassword(Verdict::Wrong)
         }
     };
-    let procedure = ProcedureId(edge.derived("procedure id", &key));
-    let begun = setting(edge, &line, account, &claimed.row(), procedure, kind)?;
+    let procedure = ProcedureId(edge.derive_bytes("procedure id", &key));
+    let begun = setting(edge, &line, account, &claimed.binding_id(), procedure, kind)?;
     let command = Command::Begin {
         procedure,
         subject: claimed.subject.clone(),
@@ -163,19 +171,24 @@ pub(super) async fn begin(
         second,
         setting: begun.setting,
     };
-    let settled = edge
-        .propose(&ask, &line, Some(key), domain::Command::Initiation(command))
+    let applied = edge
+        .propose(
+            &call,
+            &line,
+            Some(key),
+            domain::Command::Initiation(command),
+        )
         .await?;
-    let ends_at = opened(settled.answer)?;
+    let ends_at = procedure_expiry(applied.answer)?;
     if let Some(account) = account {
-        edge.throttle().refund(&ask, address, &account.id);
+        edge.throttle().refund(&call, address, &account.id);
     }
     if let (Some(code), Some(email)) = (
         begun.code,
         account.and_then(|account| account.email.as_ref()),
     ) {
         let letter = Letter::ConfirmationCode(code, ends_at);
-        edge.mail(email, letter, &line.state(), settled.at);
+        edge.mail(email, letter, &line.state(), applied.at);
     }
     let carry = line.reference().line.carry();
     Ok(auth::BeginInitiationResponse {
@@ -190,7 +203,7 @@ pub(super) async fn begin(
 
 /// The factors to set up, and the secret that the person needs to confirm them.
 struct PendingSetUp {
-    setting: Setting,
+    setting: SetUpTarget,
     set_up: SetUp,
     authenticator: Option<auth::AuthenticatorEnrolment>,
     code: Option<Code>,
@@ -202,32 +215,34 @@ fn setting(
     edge: &Edge,
     line: &consensus::Line,
     account: Option<&Account>,
-    row: &AccountId,
+    binding_id: &AccountId,
     procedure: ProcedureId,
     kind: ChannelKind,
 ) -> Result<PendingSetUp, Refusal> {
     let set_up = account.and_then(Account::set_up).unwrap_or(SetUp::Both);
     let own = account.and_then(|account| account.otp.as_ref());
-    let enrolment = factor::enrol(edge, &line.reference().line, row, procedure, kind)?;
+    let enrolment = factor::enrol(edge, &line.reference().line, binding_id, procedure, kind)?;
     match (set_up, own.map(|otp| otp.channel.kind())) {
         (SetUp::Both | SetUp::Channel, _) | (SetUp::Password, None) => Ok(PendingSetUp {
-            setting: Setting::Channel(enrolment.channel),
+            setting: SetUpTarget::Channel(enrolment.channel),
             set_up,
             authenticator: enrolment.authenticator,
             code: enrolment.code,
         }),
         (SetUp::Password, Some(ChannelKind::Authenticator)) => Ok(PendingSetUp {
-            setting: Setting::Password { code: None },
+            setting: SetUpTarget::Password { code: None },
             set_up,
             authenticator: None,
             code: None,
         }),
         (SetUp::Password, Some(ChannelKind::Email)) => {
             let code = Code::random(edge.entropy());
-            let associated = Associated::procedure_code(row, procedure);
-            let sealed = factor::encrypt(edge, code.as_bytes(), &associated)?;
+            let associated = AssociatedData::procedure_code(binding_id, procedure);
+            let encrypted = factor::encrypt(edge, code.as_bytes(), &associated)?;
             Ok(PendingSetUp {
-                setting: Setting::Password { code: Some(sealed) },
+                setting: SetUpTarget::Password {
+                    code: Some(encrypted),
+                },
                 set_up,
                 authenticator: None,
                 code: Some(code),
@@ -237,7 +252,7 @@ fn setting(
 }
 
 /// Returns the expiry time from a `ProcedureOpened` result, or the refusal for any other result.
-pub(super) fn opened(answer: Answer) -> Result<UnixMs, Refusal> {
+pub(super) fn procedure_expiry(answer: Answer) -> Result<UnixMs, Refusal> {
     let Answer::ProcedureOpened { ends_at } = answer else {
         return Err(edge::rejected_or_unexpected(&answer));
     };
@@ -247,32 +262,33 @@ pub(super) fn opened(answer: Answer) -> Result<UnixMs, Refusal> {
 fn half_matches(
     edge: &Edge,
     account: Option<&Account>,
-    sealed: Option<&Sealed>,
+    encrypted: Option<&Sealed>,
     half: ActivationHalf,
     typed: &str,
 ) -> Result<bool, Refusal> {
-    let (Some(account), Some(sealed), Ok(typed)) = (account, sealed, Half::parse(typed)) else {
+    let (Some(account), Some(encrypted), Ok(typed)) = (account, encrypted, Half::parse(typed))
+    else {
         return Ok(false);
     };
-    let associated = Associated::activation(&account.id, half);
-    let opened = edge.keyring().decrypt(sealed, &associated)?;
-    let text = std::str::from_utf8(&opened).unwrap_or_default();
-    Ok(Half::parse(text).is_ok_and(|kept| kept.matches(&typed)))
+    let associated = AssociatedData::activation(&account.id, half);
+    let decrypted = edge.keyring().decrypt(encrypted, &associated)?;
+    let text = std::str::from_utf8(&decrypted).unwrap_or_default();
+    Ok(Half::parse(text).is_ok_and(|stored| stored.matches(&typed)))
 }
 
 /// Verifies a code from the channel, then sets the password and channel atomically.
 pub(super) async fn confirm(
     edge: &Edge,
-    ask: RpcCall<auth::ConfirmInitiationRequest>,
+    call: RpcCall<auth::ConfirmInitiationRequest>,
 ) -> Result<auth::ConfirmInitiationResponse, Refusal> {
-    let body = &ask.body;
-    let key = ask.key(&body.request_id, edge.keyring())?;
-    let address = ask.client_address(&body.client_address)?;
+    let body = &call.body;
+    let key = call.key(&body.request_id, edge.keyring())?;
+    let address = call.client_address(&body.client_address)?;
     let id = read_procedure(&body.initiation_id, "initiation_id")?;
-    let (line, state) = edge.router().read_latest(&ask).await?;
+    let (line, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
     // A script must not learn anything from a person's initiation, such as a refused password.
-    let is_script = matches!(ask.caller, Caller::Script(_));
+    let is_script = matches!(call.caller, Caller::Script(_));
     let found = state
         .procedure(&id, now)
         .filter(|procedure| procedure.account.is_canary() == is_script);
@@ -280,23 +296,24 @@ pub(super) async fn confirm(
         Kind::SetUp { setting, .. } => Some(setting),
         Kind::StepUp { .. } | Kind::Replacement { .. } => None,
     });
-    let under_way = found
-        .filter(|procedure| setting.is_some() && is_callers(&procedure.front_end, &ask.caller));
+    let in_progress = found.filter(|procedure| {
+        setting.is_some() && belongs_to_caller(&procedure.front_end, &call.caller)
+    });
     edge.throttle()
-        .charge_step(&ask, address, under_way.map(|procedure| procedure.id.0))?;
+        .charge_step(&call, address, in_progress.map(|procedure| procedure.id.0))?;
     let account = found.and_then(|procedure| state.account(&procedure.account));
     // Propose even if the procedure is not found, so that a retry gets the first call's result.
     let proof = match (account, setting) {
-        (Some(account), Some(Setting::Password { code })) => {
-            let associated = Associated::procedure_code(&account.id, id);
+        (Some(account), Some(SetUpTarget::Password { code })) => {
+            let associated = AssociatedData::procedure_code(&account.id, id);
             let mailed = code.as_ref().map(|code| (code, &associated));
             factor::own_code_proof(edge, account, mailed, &body.code, now)?
         }
-        (account, Some(Setting::Channel(channel))) => {
-            confirmed(edge, account, id, Some(channel), &body.code, now)?
+        (account, Some(SetUpTarget::Channel(channel))) => {
+            confirmation_proof(edge, account, id, Some(channel), &body.code, now)?
         }
-        (account, None | Some(Setting::Password { .. })) => {
-            confirmed(edge, account, id, None, &body.code, now)?
+        (account, None | Some(SetUpTarget::Password { .. })) => {
+            confirmation_proof(edge, account, id, None, &body.code, now)?
         }
     };
     let set_up = account.and_then(Account::set_up);
@@ -308,7 +325,7 @@ pub(super) async fn confirm(
             return Err(Refusal::malformed(Field::NewPassword, should_be));
         }
         (Some(account), Some(SetUp::Both | SetUp::Password) | None, text) => {
-            let lane = ask.lane(address, account.id.as_str());
+            let lane = call.lane(address, account.id.as_str());
             let set = factor::new_password(edge, &lane, text, Some(account), Method::Otp);
             Some(set.await?)
         }
@@ -318,10 +335,15 @@ pub(super) async fn confirm(
         proof,
         password,
     };
-    let settled = edge
-        .propose(&ask, &line, Some(key), domain::Command::Initiation(command))
+    let applied = edge
+        .propose(
+            &call,
+            &line,
+            Some(key),
+            domain::Command::Initiation(command),
+        )
         .await?;
-    let carry = carry_forward::carry(&settled)?;
+    let carry = carry_forward::carry(&applied)?;
     Ok(auth::ConfirmInitiationResponse {
         carry_forward: convert::carry(carry).into(),
         notice: format!(
@@ -333,7 +355,7 @@ pub(super) async fn confirm(
 }
 
 /// Verifies a typed code against the channel being set up. No match without account or channel.
-pub(super) fn confirmed(
+pub(super) fn confirmation_proof(
     edge: &Edge,
     account: Option<&Account>,
     id: ProcedureId,

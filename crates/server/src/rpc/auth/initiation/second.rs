@@ -12,7 +12,7 @@ use domain::directory::account::Account;
 use domain::{State, UnixMs};
 use proto::auth::v1::begin_initiation_request::Proof;
 
-use super::{half_matches, to_sign};
+use super::{card_challenge, half_matches};
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
 use crate::edge::card::{CardEvidence, CardVerdict};
@@ -48,7 +48,7 @@ impl<'a> SubmittedProof<'a> {
 }
 
 /// A person who has submitted the correct mailed code.
-pub(super) struct Holder<'a> {
+pub(super) struct CodeHolder<'a> {
     pub(super) account: &'a Account,
     pub(super) activation: &'a Activation,
     pub(super) portal: Portal,
@@ -56,23 +56,23 @@ pub(super) struct Holder<'a> {
     pub(super) now: UnixMs,
 }
 
-impl Holder<'_> {
+impl CodeHolder<'_> {
     /// Verifies the second proof.
     ///
     /// # Errors
     /// `RATE_LIMITED` during a delay after failed passwords, or `HASHING_QUEUE_FULL`.
-    pub(super) async fn second<B>(
+    pub(super) async fn verify_second_proof<B>(
         &self,
         edge: &Edge,
-        ask: &RpcCall<B>,
+        call: &RpcCall<B>,
         (line, state): (&consensus::Line, &State),
-        given: SubmittedProof<'_>,
+        submitted: SubmittedProof<'_>,
     ) -> Result<SecondProof, Refusal> {
         let (account, now) = (self.account, self.now);
-        match given {
+        match submitted {
             SubmittedProof::Password(method, typed) => {
                 factor::check_wait(account, method, self.address, now)?;
-                let lane = ask.lane(self.address, account.id.as_str());
+                let lane = call.lane(self.address, account.id.as_str());
                 let verdict =
                     factor::verify_password(edge, &lane, typed, Some(account), method).await?;
                 Ok(match method {
@@ -87,10 +87,9 @@ impl Holder<'_> {
                 Ok(SecondProof::IssuedHalf { matched })
             }
             SubmittedProof::Card(signed) => {
-                let open = self
-                    .activation
-                    .challenge(now)
-                    .map(|challenge| to_sign(line, self.portal, account.id.to_string(), challenge));
+                let open = self.activation.challenge(now).map(|challenge| {
+                    card_challenge(line, self.portal, account.id.to_string(), challenge)
+                });
                 let verdict =
                     CardVerdict::verify(edge, state, Some(account), signed, open.as_ref(), now);
                 Ok(verdict.into_proof(SecondProof::CardSignature, SecondProof::RejectedCard))

@@ -2,19 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use consensus::cluster::failover::promotion::Report;
+use consensus::cluster::failover::promotion::FreezeReport;
 use domain::NodeId;
-use domain::schedule::session::unplanned::Used;
-use domain::topology::promotion::{Loss, SealId, Terms};
+use domain::schedule::session::unplanned::UncommittedChange;
+use domain::topology::promotion::{FreezeId, Loss, Terms};
 use proto::operator::v1 as operator;
 
 use super::read_centre;
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
-use crate::edge::request::check_shown;
+use crate::edge::request::check_display_text;
 
 /// Describes an uncommitted entry, without its secrets.
-pub(super) fn entry(of: &Used) -> operator::UncommittedEntry {
+pub(super) fn entry(of: &UncommittedChange) -> operator::UncommittedEntry {
     operator::UncommittedEntry {
         log_id: Some(convert::log_id(of.at)),
         what: format!("{:?}", of.kind),
@@ -34,7 +34,7 @@ pub(super) fn entry(of: &Used) -> operator::UncommittedEntry {
 }
 
 pub(super) fn frozen_node(
-    (id, report): (&NodeId, &Result<Report, String>),
+    (id, report): (&NodeId, &Result<FreezeReport, String>),
 ) -> operator::SealedNode {
     match report {
         Ok(report) => operator::SealedNode {
@@ -92,8 +92,8 @@ pub(super) fn loss(of: Loss) -> operator::Loss {
 }
 
 /// The upper bound on lost entries, or 0 if the loss is none or unknown.
-pub(super) fn loss_entries(of: Loss) -> u64 {
-    match of {
+pub(super) fn loss_entries(loss: Loss) -> u64 {
+    match loss {
         Loss::AtMost(entries) => entries,
         Loss::None | Loss::Unknown => 0,
     }
@@ -113,12 +113,12 @@ pub(super) fn read_terms(terms: &operator::PromotionTerms) -> Result<Terms, Refu
         }
     };
     let voters = terms.voters.iter().map(|(node, seal)| {
-        let seal: SealId = seal
+        let seal: FreezeId = seal
             .parse()
             .map_err(|_| malformed("voters", "a freeze id of 32 hexadecimal digits per node"))?;
         Ok((NodeId(*node), seal))
     });
-    check_shown("reason", &terms.reason)?;
+    check_display_text("reason", &terms.reason)?;
     Ok(Terms {
         centre: read_centre(&terms.centre)?,
         epoch: terms.epoch,

@@ -46,10 +46,10 @@ fn primary(state: &State) -> String {
 
 async fn check(
     edge: &Edge,
-    ask: RpcCall<operator::CheckSwitchoverRequest>,
+    call: RpcCall<operator::CheckSwitchoverRequest>,
 ) -> Result<operator::CheckSwitchoverResponse, Refusal> {
-    let to = read_centre(&ask.body.centre)?;
-    let (_, state) = edge.router().read_latest(&ask).await?;
+    let to = read_centre(&call.body.centre)?;
+    let (_, state) = edge.router().read_latest(&call).await?;
     Ok(operator::CheckSwitchoverResponse {
         checks: checks::before_switchover(edge, &state, &to).await,
         primary: primary(&state),
@@ -58,14 +58,14 @@ async fn check(
 
 async fn switch(
     edge: &Edge,
-    ask: RpcCall<operator::SwitchoverRequest>,
+    call: RpcCall<operator::SwitchoverRequest>,
 ) -> Result<operator::SwitchoverResponse, Refusal> {
     let began = Instant::now();
-    let body = &ask.body;
-    let key = ask.key(&body.request_id, edge.keyring())?;
+    let body = &call.body;
+    let key = call.key(&body.request_id, edge.keyring())?;
     let to = read_centre(&body.centre)?;
-    let reason = ask.reason(&body.reason)?;
-    let (line, state) = edge.router().read_latest(&ask).await?;
+    let reason = call.reason(&body.reason)?;
+    let (line, state) = edge.router().read_latest(&call).await?;
     // A retry finds the switchover started or done, and gets the first call's recorded result.
     if domain::topology::centre::may_switch(&state, &to).is_ok() {
         let failed = checks::before_switchover(edge, &state, &to)
@@ -83,8 +83,8 @@ async fn switch(
         to: to.clone(),
         reason,
     };
-    let settled = edge
-        .propose(&ask, &line, Some(key), domain::Command::Centre(start))
+    let applied_command = edge
+        .propose(&call, &line, Some(key), domain::Command::Centre(start))
         .await?;
     let deadline = began + SWITCH_MAX;
     let mut applied = line.applied();
@@ -94,7 +94,7 @@ async fn switch(
         match centres {
             Some(centres) if centres.switch.is_some() => {}
             Some(centres) if centres.primary.name == to => break,
-            Some(_) | None => return Err(Refusal::SwitchoverGivenUp { to }),
+            Some(_) | None => return Err(Refusal::SwitchoverCancelled { to }),
         }
         let moved = tokio::time::timeout_at(deadline, applied.changed()).await;
         if !matches!(moved, Ok(Ok(()))) {
@@ -105,7 +105,7 @@ async fn switch(
     }
     Ok(operator::SwitchoverResponse {
         primary: to.to_string(),
-        start_log_id: Some(convert::log_id(settled.at)),
+        start_log_id: Some(convert::log_id(applied_command.at)),
         duration: prost_types::Duration::try_from(began.elapsed()).ok(),
     })
 }

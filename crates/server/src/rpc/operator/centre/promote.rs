@@ -20,42 +20,45 @@ pub fn coordinator(edge: &Edge) -> Coordinator<'_> {
         node: edge.node(),
         entropy: edge.entropy(),
         fence_hook: edge.parts().fence_hook.as_deref(),
-        pending: edge.waiting(),
+        pending: edge.pending_promotion(),
     }
 }
 
 pub(super) async fn assess(
     edge: &Edge,
-    ask: RpcCall<operator::AssessPromotionRequest>,
+    call: RpcCall<operator::AssessPromotionRequest>,
 ) -> Result<operator::AssessPromotionResponse, Refusal> {
     let coordinator = coordinator(edge);
     let centre = coordinator.promotable_centre().await?;
-    let what = match &ask.reason {
+    let what = match &call.reason {
         Some(reason) => format!("assessment of {}: {reason}", centre.name),
         None => format!("assessment of {}", centre.name),
     };
     edge.reads()
-        .record(&ask, &edge.node().main().state(), ReadRecord::new(what, 0))?;
-    let found = coordinator.assess(&centre).await?;
-    let pending = edge.waiting().read();
-    let (nodes, uncommitted) = (found.reports.0.iter(), found.best.uncommitted.iter());
-    let old_primary = found.old_primary.map(|name| name.to_string());
+        .record(&call, &edge.node().main().state(), ReadRecord::new(what, 0))?;
+    let assessment = coordinator.assess(&centre).await?;
+    let pending = edge.pending_promotion().read();
+    let (nodes, uncommitted) = (
+        assessment.reports.0.iter(),
+        assessment.best.uncommitted.iter(),
+    );
+    let old_primary = assessment.old_primary.map(|name| name.to_string());
     Ok(operator::AssessPromotionResponse {
         nodes: nodes.map(message::frozen_node).collect(),
         terms: Some(operator::PromotionTerms {
             // Present and empty, so that terms returned unchanged declare no node dead.
             dead_nodes: Some(operator::DeadNodes::default()),
-            ..message::terms(&found.terms)
+            ..message::terms(&assessment.terms)
         }),
-        claim_reason: found.loss_reason.to_owned(),
-        primary_heard_node_ids: found.reachable.iter().map(|node| node.0).collect(),
+        claim_reason: assessment.loss_reason.to_owned(),
+        primary_heard_node_ids: assessment.reachable.iter().map(|node| node.0).collect(),
         primary: old_primary.unwrap_or_default(),
-        best_loss: message::loss(found.best_loss).into(),
-        was_sealed: found.was_frozen,
-        contested: found.is_contested,
+        best_loss: message::loss(assessment.best_loss).into(),
+        was_sealed: assessment.was_frozen,
+        contested: assessment.is_contested,
         now_time: Some(convert::time(edge.now(&edge.node().main().state()))),
         uncommitted: uncommitted.map(message::entry).collect(),
-        uncommitted_count: found.best.uncommitted_count,
+        uncommitted_count: assessment.best.uncommitted_count,
         waiting: pending.as_ref().map(|(terms, _)| message::terms(terms)),
         approvers: pending
             .map(|(_, by)| by.keys().map(ToString::to_string).collect())
@@ -65,17 +68,17 @@ pub(super) async fn assess(
 
 pub(super) async fn promote(
     edge: &Edge,
-    ask: RpcCall<operator::PromoteRequest>,
+    call: RpcCall<operator::PromoteRequest>,
 ) -> Result<operator::PromoteResponse, Refusal> {
     let began = Instant::now();
-    let terms = ask.body.terms.as_ref();
+    let terms = call.body.terms.as_ref();
     let terms = terms.ok_or_else(|| Refusal::malformed(Field::Required("terms"), "set"))?;
     let dead = message::read_dead_nodes(terms);
     let terms = message::read_terms(terms)?;
     let primary = terms.centre.to_string();
     let coordinator = coordinator(edge);
     let progress = coordinator.approve(terms, &dead, |state, act| {
-        approvals::given(edge, &ask, state, ask.body.approval.as_ref(), act)
+        approvals::verify_approval(edge, &call, state, call.body.approval.as_ref(), act)
     });
     let progress = progress.await?;
     let counts = operator::PromoteResponse {
@@ -105,14 +108,14 @@ pub(super) async fn promote(
 
 pub(super) async fn release(
     edge: &Edge,
-    ask: RpcCall<operator::ReleaseSealsRequest>,
+    call: RpcCall<operator::ReleaseSealsRequest>,
 ) -> Result<operator::ReleaseSealsResponse, Refusal> {
     let coordinator = coordinator(edge);
     let centre = coordinator.releasable_centre()?;
-    let reason = ask.reason(&ask.body.reason)?;
+    let reason = call.reason(&call.body.reason)?;
     let what = format!("seals of {} released: {reason}", centre.name);
     edge.reads()
-        .record(&ask, &edge.node().main().state(), ReadRecord::new(what, 0))?;
+        .record(&call, &edge.node().main().state(), ReadRecord::new(what, 0))?;
     let released = coordinator.release(&centre).await;
     Ok(operator::ReleaseSealsResponse {
         node_ids: released.iter().map(|node| node.0).collect(),

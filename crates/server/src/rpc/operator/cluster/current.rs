@@ -5,38 +5,38 @@ use domain::schedule::session::Phase;
 use domain::{CentreName, SessionId, State};
 use proto::operator::v1::Verdict;
 
-use super::reasons::branch_is_led;
-use super::status::waiting;
+use super::reasons::branch_has_leader;
+use super::status::current_branch_plan;
 use crate::edge::Edge;
-use crate::edge::monitor::heard::Known;
+use crate::edge::monitor::views::NodeView;
 
 /// Whether a session is open, and whether its line has a leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Open {
+pub(super) enum SessionState {
     /// Open, and its line has a reachable leader.
     Served,
     /// Open according to the plan, but no reachable node serves it.
-    Unheard,
+    Unserved,
     /// Not open: it is the next session, or it awaits its rollover.
-    Not,
+    NotOpen,
 }
 
-pub(super) struct Current {
+pub(super) struct CurrentSession {
     pub(super) id: SessionId,
     /// The centre that serves the session, or will serve it.
     pub(super) centre: String,
     role: &'static str,
-    pub(super) open: Open,
+    pub(super) open: SessionState,
 }
 
-impl Current {
+impl CurrentSession {
     /// Finds the session that is open, pauses the main line, or comes next.
-    pub(super) fn of(edge: &Edge, state: &State, known: &[Known]) -> Option<Self> {
+    pub(super) fn find(edge: &Edge, state: &State, views: &[NodeView]) -> Option<Self> {
         let now = edge.now(state);
         let line = edge.router().serving_line();
         let serving = line.state();
         let open = serving.open_session(now).ok().map(|plan| &plan.session);
-        let fence = state.header().fence.as_ref().and_then(|id| state.plan(id));
+        let branch_plan = state.header().fence.as_ref().and_then(|id| state.plan(id));
         let primary = state.primary().map(|primary| &primary.name);
         // Use the line's serving centre: a switchover may have moved an open session.
         let here = open.and(serving.serving_centre());
@@ -53,33 +53,33 @@ impl Current {
                 open,
             }
         };
-        let when = |heard: bool| match heard {
-            true => Open::Served,
-            false => Open::Unheard,
+        let open_state = |is_served: bool| match is_served {
+            true => SessionState::Served,
+            false => SessionState::Unserved,
         };
         if let Some(session) = open {
-            let heard = edge.router().has_leader(&line) && edge.router().superseded().is_none();
-            return Some(current(session, when(heard)));
+            let is_served = edge.router().has_leader(&line) && edge.router().superseded().is_none();
+            return Some(current(session, open_state(is_served)));
         }
-        if let Some(plan) = fence {
+        if let Some(plan) = branch_plan {
             let session = &plan.session;
             let is_open = plan.phase == Phase::Open && session.holds(now);
             let open = match is_open {
-                true => when(branch_is_led(known, &session.id)),
-                false => Open::Not,
+                true => open_state(branch_has_leader(views, &session.id)),
+                false => SessionState::NotOpen,
             };
             return Some(current(session, open));
         }
         let primary = primary?;
         let next = state.calendar().next_session(now, primary)?;
-        Some(current(&next, Open::Not))
+        Some(current(&next, SessionState::NotOpen))
     }
 }
 
 /// Summarises the status in one sentence.
 pub(super) fn summary(
     state: &State,
-    current: Option<&Current>,
+    current: Option<&CurrentSession>,
     superseded: Option<&CentreName>,
     verdict: Verdict,
 ) -> String {
@@ -92,12 +92,12 @@ pub(super) fn summary(
         Verdict::Ok => ", on plan",
         Verdict::Warning | Verdict::Error | Verdict::Unspecified => "",
     };
-    let waits = waiting(state).filter(|plan| plan.phase == Phase::Closed);
+    let waits = current_branch_plan(state).filter(|plan| plan.phase == Phase::Closed);
     match (current, waits) {
-        (Some(session), _) if session.open == Open::Served => {
+        (Some(session), _) if session.open == SessionState::Served => {
             format!("{} session {} is open{plan}", session.role, session.id)
         }
-        (Some(session), _) if session.open == Open::Unheard => format!(
+        (Some(session), _) if session.open == SessionState::Unserved => format!(
             "{} session {} should be open, but no reachable node serves it",
             session.role, session.id
         ),

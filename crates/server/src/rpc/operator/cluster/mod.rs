@@ -34,7 +34,7 @@ service! {
 }
 
 /// Finds a line that runs on this node by name: `main`, or a session id for its branch.
-pub(super) fn running(edge: &Edge, name: &str) -> Result<Line, Refusal> {
+pub(super) fn running_line(edge: &Edge, name: &str) -> Result<Line, Refusal> {
     if name == "main" {
         return Ok(edge.node().main());
     }
@@ -55,18 +55,18 @@ const APPLIED_WITHIN: Duration = Duration::from_secs(10);
 
 async fn digests(
     edge: &Edge,
-    ask: RpcCall<operator::GetDigestsRequest>,
+    call: RpcCall<operator::GetDigestsRequest>,
 ) -> Result<operator::GetDigestsResponse, Refusal> {
-    let line = running(edge, &ask.body.line)?;
+    let line = running_line(edge, &call.body.line)?;
     let mut applied = line.applied();
     let latest: Option<LogId> = *applied.borrow();
-    let at = match &ask.body.log_id {
-        Some(asked) => convert::read_log_id(*asked),
+    let at = match &call.body.log_id {
+        Some(requested) => convert::read_log_id(*requested),
         None => latest.ok_or(Refusal::NotFound {
             what: "entry on this line yet".to_owned(),
         })?,
     };
-    if ask.body.wait {
+    if call.body.wait {
         let reached =
             applied.wait_for(|applied| applied.is_some_and(|applied| applied.index >= at.index));
         // On timeout, continue: the lookup below reports the entry as not found.

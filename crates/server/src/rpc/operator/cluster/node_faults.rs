@@ -7,13 +7,13 @@ use domain::{CentreName, LineId, NodeId, UnixMs};
 use proto::operator::v1::Verdict;
 
 use super::reasons::Reason;
-use crate::edge::monitor::heard::{Known, listed};
 use crate::edge::monitor::progress::Lag;
+use crate::edge::monitor::views::{NodeView, listed};
 use crate::health::certificates;
 
 /// The reasons as node `own` reports them. `machine_time` is the time that TLS checks expiry by.
-pub(super) fn reasons(own: NodeId, known: &[Known], machine_time: UnixMs) -> Vec<Reason> {
-    let nodes: Vec<&Known> = known.iter().filter(|node| node.is_reachable()).collect();
+pub(super) fn reasons(own: NodeId, views: &[NodeView], machine_time: UnixMs) -> Vec<Reason> {
+    let nodes: Vec<&NodeView> = views.iter().filter(|node| node.is_reachable()).collect();
     let mut reasons = frozen(&nodes);
     reasons.extend(clocks_ahead(&nodes));
     for node in &nodes {
@@ -25,7 +25,7 @@ pub(super) fn reasons(own: NodeId, known: &[Known], machine_time: UnixMs) -> Vec
     reasons
 }
 
-fn frozen(nodes: &[&Known]) -> Vec<Reason> {
+fn frozen(nodes: &[&NodeView]) -> Vec<Reason> {
     let mut by_centre: BTreeMap<&CentreName, Vec<NodeId>> = BTreeMap::new();
     for node in nodes.iter().filter(|node| node.is_frozen()) {
         by_centre.entry(&node.centre).or_default().push(node.id);
@@ -47,8 +47,8 @@ fn frozen(nodes: &[&Known]) -> Vec<Reason> {
 }
 
 /// A stall is an error if it stops writes, or if this node's own view is out of date.
-fn stalled(own: NodeId, node: &Known, lag: &Lag, nodes: &[&Known]) -> Reason {
-    let leads = |other: &Known| {
+fn stalled(own: NodeId, node: &NodeView, lag: &Lag, nodes: &[&NodeView]) -> Reason {
+    let leads = |other: &NodeView| {
         let line = other.line(&lag.line);
         line.is_some_and(|line| line.leader == Some(other.id))
     };
@@ -87,7 +87,7 @@ fn stalled(own: NodeId, node: &Known, lag: &Lag, nodes: &[&Known]) -> Reason {
 }
 
 /// One reason per line. Only the secondary's nodes can see a branch's clock.
-fn clocks_ahead(nodes: &[&Known]) -> Vec<Reason> {
+fn clocks_ahead(nodes: &[&NodeView]) -> Vec<Reason> {
     let mut by_line: BTreeMap<&LineId, u64> = BTreeMap::new();
     let lines = nodes.iter().flat_map(|node| &node.lines);
     for line in lines.filter(|line| line.running) {
@@ -107,7 +107,7 @@ fn clocks_ahead(nodes: &[&Known]) -> Vec<Reason> {
     by_line.into_iter().map(reason).collect()
 }
 
-fn clock_step_held(node: &Known) -> Option<Reason> {
+fn clock_step_held(node: &NodeView) -> Option<Reason> {
     let text = format!(
         "CLOCK_STEP_HELD: the machine clock of node {} stepped {} s ahead, and the node ignores the \
          step for up to five minutes: if the new time is wrong, correct it now",
@@ -117,7 +117,7 @@ fn clock_step_held(node: &Known) -> Option<Reason> {
     Some((Verdict::Warning, text))
 }
 
-fn expired_certificates(node: &Known, now: UnixMs) -> Vec<Reason> {
+fn expired_certificates(node: &NodeView, now: UnixMs) -> Vec<Reason> {
     let (id, all) = (node.id, &node.facts.certificates);
     let own = certificates::chain_expired_at(all, now).map(|at| {
         let text = format!(
@@ -141,15 +141,15 @@ fn expired_certificates(node: &Known, now: UnixMs) -> Vec<Reason> {
 mod tests {
     use std::time::Duration;
 
-    use consensus::cluster::monitor::facts::Certificate;
+    use consensus::cluster::monitor::facts::CertificateExpiry;
     use tokio::time::Instant;
 
     use super::*;
     use crate::edge::monitor::progress::ProgressTracker;
 
-    fn cluster(applied: [u64; 3]) -> Vec<Known> {
+    fn cluster(applied: [u64; 3]) -> Vec<NodeView> {
         let nodes = (1..).zip(applied);
-        let mut nodes: Vec<Known> = nodes.map(|(id, at)| Known::example(id, at)).collect();
+        let mut nodes: Vec<NodeView> = nodes.map(|(id, at)| NodeView::example(id, at)).collect();
         let (tracker, start) = (ProgressTracker::default(), Instant::now());
         tracker.record(&nodes, None, start);
         tracker.record(&nodes, None, start + Duration::from_secs(7));
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[track_caller]
-    fn assert_only_reason(own: u64, nodes: &[Known], verdict: Verdict, words: &[&str]) {
+    fn assert_only_reason(own: u64, nodes: &[NodeView], verdict: Verdict, words: &[&str]) {
         let found = reasons(NodeId(own), nodes, UnixMs(5_000));
         assert_eq!(found.len(), 1, "{found:?}");
         assert_eq!(found[0].0, verdict, "{found:?}");
@@ -176,7 +176,7 @@ mod tests {
         let words = ["node 3 of east is 3 entries behind", "node replace 3"];
         assert_only_reason(1, &nodes, Verdict::Warning, &words);
         assert_only_reason(3, &nodes, Verdict::Error, &words);
-        nodes[1].heard_ms = None;
+        nodes[1].last_contact_ms = None;
         assert_only_reason(1, &nodes, Verdict::Error, &["no quorum is left"]);
     }
 
@@ -205,7 +205,7 @@ mod tests {
     fn an_expired_chain_is_an_error_and_an_expired_anchor_a_warning() {
         for (name, verdict) in [("node", Verdict::Error), ("anchor/front", Verdict::Warning)] {
             let mut nodes = cluster([9, 9, 9]);
-            nodes[1].facts.certificates.push(Certificate {
+            nodes[1].facts.certificates.push(CertificateExpiry {
                 name: name.to_owned(),
                 not_after: UnixMs(1_000),
             });

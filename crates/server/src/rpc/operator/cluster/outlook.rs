@@ -3,18 +3,18 @@
 //! It is an estimate from the latest peer status. A real promotion freezes the nodes first.
 
 use domain::topology::centre::Centres;
-use domain::topology::promotion::{Loss, LossEvidence, Stopped};
+use domain::topology::promotion::{FencedPrimaryReport, Loss, LossEvidence};
 use domain::topology::protection;
 use domain::{CentreName, State};
 use proto::operator::v1 as operator;
 
-use crate::edge::monitor::heard::Known;
+use crate::edge::monitor::views::NodeView;
 
 /// Estimates the outlook. `None` without secondary nodes, or during a switchover.
-pub(super) fn of(
+pub(super) fn estimate(
     centres: &Centres,
     state: &State,
-    known: &[Known],
+    views: &[NodeView],
     is_contested: bool,
 ) -> Option<operator::PromotionOutlook> {
     if centres.switch.is_some() {
@@ -22,27 +22,27 @@ pub(super) fn of(
     }
     let primary = &centres.primary.name;
     let other = centres.all().find(|centre| centre.name != *primary)?;
-    let (nodes, reachable) = heard(known, &other.name);
-    let (voters, answering) = heard(known, primary);
+    let (nodes, reachable) = count_nodes(views, &other.name);
+    let (voters, responding) = count_nodes(views, primary);
     if nodes == 0 {
         return None;
     }
-    let found = LossEvidence {
+    let loss_evidence = LossEvidence {
         nodes,
-        sealed: reachable,
+        frozen: reachable,
         mode: state.policy().protection,
         degraded: state.header().protection.degraded_since.is_some(),
         stopped: None,
         contested: is_contested,
     };
-    let (claim, reason) = found.claim();
+    let (claim, reason) = loss_evidence.claim();
     let (fenced, _) = LossEvidence {
         // The primary can acknowledge fencing only if a majority of its nodes is reachable.
-        stopped: (answering > voters / 2).then_some(Stopped {
-            gave_up: false,
-            beyond: None,
+        stopped: (responding > voters / 2).then_some(FencedPrimaryReport {
+            had_degraded: false,
+            extra_entries: None,
         }),
-        ..found
+        ..loss_evidence
     }
     .claim();
     // The reason from `claim` assumes a failed primary, but this primary is still running.
@@ -67,10 +67,10 @@ pub(super) fn of(
 }
 
 /// Returns the number of a centre's nodes, and the number of reachable ones.
-fn heard(known: &[Known], centre: &CentreName) -> (usize, usize) {
-    let there = || known.iter().filter(|node| node.centre == *centre);
-    let reachable = there().filter(|node| node.is_reachable());
-    (there().count(), reachable.count())
+fn count_nodes(views: &[NodeView], centre: &CentreName) -> (usize, usize) {
+    let members = || views.iter().filter(|node| node.centre == *centre);
+    let reachable = members().filter(|node| node.is_reachable());
+    (members().count(), reachable.count())
 }
 
 #[cfg(test)]
@@ -83,10 +83,10 @@ mod tests {
 
     use super::*;
 
-    fn node(id: u64, centre: &str, heard_ms: Option<u64>) -> Known {
-        Known {
-            heard_ms,
-            ..Known::unheard(NodeId(id), &CentreName::parse(centre).unwrap())
+    fn node(id: u64, centre: &str, last_contact_ms: Option<u64>) -> NodeView {
+        NodeView {
+            last_contact_ms,
+            ..NodeView::without_report(NodeId(id), &CentreName::parse(centre).unwrap())
         }
     }
 
@@ -105,15 +105,17 @@ mod tests {
             changed_at: None,
             timetable_of: None,
         };
-        let if_fenced = |heard: [Option<u64>; 3]| {
-            let east = (1..).zip(heard).map(|(id, heard)| node(id, "east", heard));
+        let if_fenced = |last_contact: [Option<u64>; 3]| {
+            let east = (1..)
+                .zip(last_contact)
+                .map(|(id, last_contact)| node(id, "east", last_contact));
             let west = (4..=6).map(|id| node(id, "west", Some(0)));
-            let known: Vec<Known> = east.chain(west).collect();
-            let told = of(&centres, &State::default(), &known, false).unwrap();
-            assert!(told.ready && !told.loses_nothing);
-            let reads_healthy = told.reason.starts_with("replication is synchronous");
-            assert_eq!(reads_healthy, told.loses_nothing_if_fenced);
-            told.loses_nothing_if_fenced
+            let views: Vec<NodeView> = east.chain(west).collect();
+            let outlook = estimate(&centres, &State::default(), &views, false).unwrap();
+            assert!(outlook.ready && !outlook.loses_nothing);
+            let reads_healthy = outlook.reason.starts_with("replication is synchronous");
+            assert_eq!(reads_healthy, outlook.loses_nothing_if_fenced);
+            outlook.loses_nothing_if_fenced
         };
         assert!(if_fenced([Some(0), Some(0), None]));
         assert!(!if_fenced([Some(0), None, None]));

@@ -3,26 +3,26 @@
 use std::cmp::{Ordering, Reverse};
 
 use domain::primitives::id::NodeId;
-use domain::schedule::session::{Phase, Whose};
-use domain::topology::promotion::Certificate;
+use domain::schedule::session::{AccessTarget, Phase};
+use domain::topology::promotion::PromotionOrder;
 use domain::topology::protection::Mode;
 use domain::{LineId, LineRef, SessionId, State, UnixMs};
 use proto::operator::v1 as operator;
 use proto::operator::v1::Verdict;
 
 use super::super::session;
-use super::status::waiting;
+use super::status::current_branch_plan;
 use super::{node_faults, waiting};
 use crate::edge::Edge;
-use crate::edge::monitor::heard::{Known, listed};
 use crate::edge::monitor::progress::BEHIND_MAX;
+use crate::edge::monitor::views::{NodeView, listed};
 
 /// Describes the subject of a hold: an account, a participant or a set of cards.
-fn held(of: &Whose) -> String {
-    match of {
-        Whose::Account(id) => format!("account {id}"),
-        Whose::Participant(id) => format!("participant {id}"),
-        Whose::Cards => "the set of smartcards revoked on a branch".to_owned(),
+fn describe_hold_subject(subject: &AccessTarget) -> String {
+    match subject {
+        AccessTarget::Account(id) => format!("account {id}"),
+        AccessTarget::Participant(id) => format!("participant {id}"),
+        AccessTarget::Cards => "the set of smartcards revoked on a branch".to_owned(),
     }
 }
 
@@ -35,7 +35,7 @@ pub(super) type Reason = (Verdict, String);
 pub(super) fn all(
     edge: &Edge,
     state: &State,
-    known: &[Known],
+    views: &[NodeView],
     differing: &[String],
 ) -> Vec<Reason> {
     let mut reasons: Vec<Reason> = differing
@@ -48,22 +48,22 @@ pub(super) fn all(
         })
         .collect();
     let node = edge.node();
-    reasons.extend(node_faults::reasons(node.id(), known, node.base_time()));
-    of_this_node(edge, &mut reasons);
-    of_centres(edge, state, known, &mut reasons);
-    of_lines(known, state.header().epoch, &mut reasons);
+    reasons.extend(node_faults::reasons(node.id(), views, node.base_time()));
+    check_this_node(edge, &mut reasons);
+    check_centres(edge, state, views, &mut reasons);
+    check_lines(views, state.header().epoch, &mut reasons);
     if state.primary().is_none() {
         let text = "the cluster is not initialised yet: start all of its nodes".to_owned();
         reasons.insert(0, (Verdict::Error, text));
         return reasons;
     }
     let now = edge.now(state);
-    of_plan(state, known, now, &mut reasons);
-    of_migration(state, now, &mut reasons);
-    of_revocation_lists(edge, state, now, &mut reasons);
-    of_mail(edge, now, &mut reasons);
+    check_plan(state, views, now, &mut reasons);
+    check_migration(state, now, &mut reasons);
+    check_revocation_lists(edge, state, now, &mut reasons);
+    check_mail(edge, now, &mut reasons);
     reasons.extend(session::unplanned::reasons(edge, state));
-    of_protection(state, &mut reasons);
+    check_protection(state, &mut reasons);
     for hold in state.holds() {
         let items: Vec<String> = hold
             .items
@@ -73,7 +73,7 @@ pub(super) fn all(
         let text = format!(
             "{} is on hold after an automatic rollover: repeat or waive {} with tidemark session \
              answer-holds",
-            held(&hold.of),
+            describe_hold_subject(&hold.of),
             items.join(", ")
         );
         reasons.push((Verdict::Warning, text));
@@ -92,13 +92,13 @@ pub(super) fn all(
     reasons
 }
 
-fn of_this_node(edge: &Edge, reasons: &mut Vec<Reason>) {
+fn check_this_node(edge: &Edge, reasons: &mut Vec<Reason>) {
     let node = edge.node();
     if let Some(problem) = edge.keys().problem() {
         let text = format!("node {}: {problem}", node.id());
         reasons.push((Verdict::Warning, text));
     }
-    if let Some(text) = stands_still(node) {
+    if let Some(text) = stopped_by_promotion(node) {
         reasons.push((Verdict::Error, text));
     } else if node.failover().standing().releasable().is_none()
         && !edge.router().has_leader(&node.main())
@@ -123,7 +123,7 @@ pub(super) fn is_contested(node: &consensus::Node) -> bool {
 }
 
 /// Describes why a promotion has stopped this node's main line. `node_faults` reports frozen nodes.
-fn stands_still(node: &consensus::Node) -> Option<String> {
+fn stopped_by_promotion(node: &consensus::Node) -> Option<String> {
     let (standing, id) = (node.failover().standing(), node.id());
     let epoch = node.main().reference().epoch;
     if let (Some(known), Some(other), true) = (
@@ -131,17 +131,17 @@ fn stands_still(node: &consensus::Node) -> Option<String> {
         &standing.conflicting,
         standing.is_contested(epoch),
     ) {
-        let of = |one: &Certificate| {
-            let voters: Vec<NodeId> = one.terms.voters.keys().copied().collect();
-            format!("{} with node {}", one.terms.centre, listed(&voters))
+        let describe = |order: &PromotionOrder| {
+            let voters: Vec<NodeId> = order.terms.voters.keys().copied().collect();
+            format!("{} with node {}", order.terms.centre, listed(&voters))
         };
         return Some(format!(
             "node {id} has stopped: there are two promotion orders for epoch {}: {} (accepted \
              here) and {}. Escalate, choose the one to keep, and run tidemark centre promote --to \
              CENTRE --node NODE there; see docs/runbooks/promotion.md",
             other.terms.epoch,
-            of(known),
-            of(other)
+            describe(known),
+            describe(other)
         ));
     }
     if !standing.stops(epoch) {
@@ -167,20 +167,20 @@ fn stands_still(node: &consensus::Node) -> Option<String> {
 }
 
 /// Reports unreachable nodes. The verdict is an error if a line has lost its quorum.
-fn of_centres(edge: &Edge, state: &State, known: &[Known], reasons: &mut Vec<Reason>) {
+fn check_centres(edge: &Edge, state: &State, views: &[NodeView], reasons: &mut Vec<Reason>) {
     let centres = edge.node().centres();
-    let branch_at = waiting(state).map(|plan| &plan.session.centre);
+    let branch_at = current_branch_plan(state).map(|plan| &plan.session.centre);
     for centre in centres.all() {
-        let away: Vec<NodeId> = known
+        let unreachable: Vec<NodeId> = views
             .iter()
             .filter(|node| node.centre == centre.name && !node.is_reachable())
             .map(|node| node.id)
             .collect();
-        if away.is_empty() {
+        if unreachable.is_empty() {
             continue;
         }
         let votes = centre.name == centres.primary.name || branch_at == Some(&centre.name);
-        let lost = away.len() > centre.nodes.len().saturating_sub(1) / 2;
+        let lost = unreachable.len() > centre.nodes.len().saturating_sub(1) / 2;
         let verdict = if votes && lost {
             Verdict::Error
         } else {
@@ -188,7 +188,7 @@ fn of_centres(edge: &Edge, state: &State, known: &[Known], reasons: &mut Vec<Rea
         };
         let text = format!(
             "node {} of {} cannot be reached from node {}{}",
-            listed(&away),
+            listed(&unreachable),
             centre.name,
             edge.node().id(),
             if votes && lost {
@@ -203,37 +203,37 @@ fn of_centres(edge: &Edge, state: &State, known: &[Known], reasons: &mut Vec<Rea
 
 /// Explains why a machine cannot join this epoch's main line without help. An old primary gave it a
 /// node id that the promotion dropped, and a machine wipes its disk only for a greater id.
-fn left_behind(node: &Known, epoch: u64) -> Option<String> {
+fn left_behind(node: &NodeView, epoch: u64) -> Option<String> {
     let main = node
         .lines
         .iter()
         .find(|line| line.reference.line == LineId::Main)?;
-    let its = main.reference.epoch;
+    let node_epoch = main.reference.epoch;
     // The machine may have accepted the promotion order, but its slot's entries name another id. If
     // it has applied entries, or is in a later epoch, then the local node is behind instead.
-    let gets_no_entries = its < epoch || (its == epoch && main.applied.is_none());
+    let gets_no_entries = node_epoch < epoch || (node_epoch == epoch && main.applied.is_none());
     match node.runs_as.cmp(&node.id) {
         Ordering::Greater if gets_no_entries => Some(format!(
             "runs as node {}, which is not a member of the current main line",
             node.runs_as
         )),
-        Ordering::Equal if node.is_fenced && its < epoch => {
-            Some(format!("was fenced under this id in epoch {its}"))
+        Ordering::Equal if node.is_fenced && node_epoch < epoch => {
+            Some(format!("was fenced under this id in epoch {node_epoch}"))
         }
         Ordering::Greater | Ordering::Equal | Ordering::Less => None,
     }
 }
 
-fn of_lines(known: &[Known], epoch: u64, reasons: &mut Vec<Reason>) {
-    let furthest = |of: &LineRef| {
-        let lines = known.iter().flat_map(|node| &node.lines);
+fn check_lines(views: &[NodeView], epoch: u64, reasons: &mut Vec<Reason>) {
+    let furthest = |reference: &LineRef| {
+        let lines = views.iter().flat_map(|node| &node.lines);
         lines
-            .filter(|line| line.reference == *of)
+            .filter(|line| line.reference == *reference)
             .filter_map(|line| line.applied)
             .map(|at| at.index)
             .max()
     };
-    for node in known {
+    for node in views {
         if let Some(refusal) = &node.refusal {
             let text = format!(
                 "node {} refuses connections from this node: {refusal}",
@@ -242,7 +242,7 @@ fn of_lines(known: &[Known], epoch: u64, reasons: &mut Vec<Reason>) {
             reasons.push((Verdict::Error, text));
         }
     }
-    for node in known.iter().filter(|node| node.is_reachable()) {
+    for node in views.iter().filter(|node| node.is_reachable()) {
         if let Some(why) = left_behind(node, epoch) {
             let id = node.id;
             let text = format!("node {id}: its machine {why}: tidemark node replace {id}");
@@ -279,11 +279,11 @@ fn of_lines(known: &[Known], epoch: u64, reasons: &mut Vec<Reason>) {
                 reasons.push((Verdict::Error, text));
             }
             let applied = line.applied.map_or(0, |at| at.index);
-            let trails = furthest(&line.reference)
+            let behind = furthest(&line.reference)
                 .unwrap_or(0)
                 .saturating_sub(applied);
-            if trails > BEHIND_MAX {
-                let text = format!("node {}: {name} is {trails} entries behind", node.id);
+            if behind > BEHIND_MAX {
+                let text = format!("node {}: {name} is {behind} entries behind", node.id);
                 reasons.push((Verdict::Warning, text));
             }
         }
@@ -291,8 +291,8 @@ fn of_lines(known: &[Known], epoch: u64, reasons: &mut Vec<Reason>) {
 }
 
 /// Whether any node's last report says that it leads the session's branch.
-pub(super) fn branch_is_led(known: &[Known], id: &SessionId) -> bool {
-    known.iter().flat_map(|node| &node.lines).any(|line| {
+pub(super) fn branch_has_leader(views: &[NodeView], id: &SessionId) -> bool {
+    views.iter().flat_map(|node| &node.lines).any(|line| {
         let is_branch = match &line.reference.line {
             LineId::Branch { session, .. } => session == id,
             LineId::Main => false,
@@ -302,17 +302,19 @@ pub(super) fn branch_is_led(known: &[Known], id: &SessionId) -> bool {
 }
 
 /// Reports a branch that should serve but cannot, or whose rollover is overdue.
-fn of_plan(state: &State, known: &[Known], now: domain::UnixMs, reasons: &mut Vec<Reason>) {
-    let Some(plan) = waiting(state) else { return };
+fn check_plan(state: &State, views: &[NodeView], now: domain::UnixMs, reasons: &mut Vec<Reason>) {
+    let Some(plan) = current_branch_plan(state) else {
+        return;
+    };
     let id = &plan.session.id;
-    if let Some(first) = state.standing_branch().filter(|first| *first != id) {
+    if let Some(first) = state.active_branch().filter(|first| *first != id) {
         let text = format!(
             "{id} cannot begin before {first} has ended: tidemark session rollover {first}"
         );
         reasons.push((Verdict::Error, text));
         return;
     }
-    let has_leader = branch_is_led(known, id);
+    let has_leader = branch_has_leader(views, id);
     let should_serve = match plan.phase {
         Phase::Opening | Phase::Open => plan.session.holds(now),
         Phase::Closed | Phase::RolledOver | Phase::Abandoned => false,
@@ -337,7 +339,7 @@ fn of_plan(state: &State, known: &[Known], now: domain::UnixMs, reasons: &mut Ve
 }
 
 /// Reports that the secondary is not acknowledging writes.
-fn of_protection(state: &State, reasons: &mut Vec<Reason>) {
+fn check_protection(state: &State, reasons: &mut Vec<Reason>) {
     let Some(since) = state.header().protection.degraded_since else {
         return;
     };
@@ -354,7 +356,7 @@ fn of_protection(state: &State, reasons: &mut Vec<Reason>) {
 }
 
 /// Reports notices that are late to be mailed, and the number dropped from a full queue.
-fn of_mail(edge: &Edge, now: UnixMs, reasons: &mut Vec<Reason>) {
+fn check_mail(edge: &Edge, now: UnixMs, reasons: &mut Vec<Reason>) {
     let node = edge.node();
     for line in std::iter::once(node.main()).chain(node.branch()) {
         let (state, name) = (line.state(), line.reference().line);
@@ -380,7 +382,7 @@ fn of_mail(edge: &Edge, now: UnixMs, reasons: &mut Vec<Reason>) {
 }
 
 /// Reports a go-live whose date has come without approval.
-fn of_migration(state: &State, now: UnixMs, reasons: &mut Vec<Reason>) {
+fn check_migration(state: &State, now: UnixMs, reasons: &mut Vec<Reason>) {
     if let Some(date) = state.migration().unapproved(now, &state.calendar().zone) {
         let text = format!(
             "go-live was planned for {} but is not approved, so smartcards still work: postpone \
@@ -393,10 +395,10 @@ fn of_migration(state: &State, now: UnixMs, reasons: &mut Vec<Reason>) {
 
 /// Reports overdue or missing revocation lists of the authorities that this node trusts. Cards of
 /// other authorities are refused anyway.
-fn of_revocation_lists(edge: &Edge, state: &State, now: UnixMs, reasons: &mut Vec<Reason>) {
+fn check_revocation_lists(edge: &Edge, state: &State, now: UnixMs, reasons: &mut Vec<Reason>) {
     let (anchors, policy) = (edge.parts().anchors.get(), state.policy());
-    let believed = state.revocations().filter(|list| anchors.has(list.anchor));
-    for list in believed.filter(|list| list.next_update <= now && !list.is_superseded(state, now)) {
+    let trusted = state.revocations().filter(|list| anchors.has(list.anchor));
+    for list in trusted.filter(|list| list.next_update <= now && !list.is_superseded(state, now)) {
         let text = format!(
             "the next revocation list of {} was due at {}: its smartcards are refused from {} on; \
              set a newer one with tidemark revocation set",
@@ -425,14 +427,14 @@ mod tests {
     use domain::{CentreName, ClusterId, Digest, Digests, LogId};
 
     use super::*;
-    use crate::edge::monitor::heard::{Heard, differing_from};
+    use crate::edge::monitor::views::{LineView, digest_mismatches_with};
 
-    fn node(id: u64, runs_as: u64, epoch: u64) -> Known {
+    fn node(id: u64, runs_as: u64, epoch: u64) -> NodeView {
         let west = CentreName::parse("west").unwrap();
-        Known {
+        NodeView {
             runs_as: NodeId(runs_as),
-            heard_ms: Some(0),
-            lines: vec![Heard {
+            last_contact_ms: Some(0),
+            lines: vec![LineView {
                 reference: LineRef {
                     cluster: ClusterId([7; 16]),
                     epoch,
@@ -447,48 +449,49 @@ mod tests {
                 voters: Vec::new(),
                 clock_ahead_ms: None,
             }],
-            ..Known::unheard(NodeId(id), &west)
+            ..NodeView::without_report(NodeId(id), &west)
         }
     }
 
     #[test]
     fn entries_of_two_epochs_are_not_compared() {
         let at = |id: u8, epoch, index| {
-            let mut known = node(id.into(), id.into(), epoch);
-            known.lines[0].applied = Some(LogId {
+            let mut view = node(id.into(), id.into(), epoch);
+            view.lines[0].applied = Some(LogId {
                 index,
                 ..LogId::default()
             });
             let full = Digest([id; 32]);
-            known.lines[0].digests = Some(Digests {
+            view.lines[0].digests = Some(Digests {
                 account: full,
                 full,
             });
-            known
+            view
         };
-        for (epoch, told) in [(2, 1), (1, 0)] {
+        for (epoch, expected) in [(2, 1), (1, 0)] {
             let mut reasons = Vec::new();
-            of_lines(&[at(4, 2, 7), at(5, epoch, 9_000)], 2, &mut reasons);
-            assert_eq!(reasons.len(), told, "{reasons:?}");
-            let differing = differing_from(NodeId(4), &[at(4, 2, 7), at(5, epoch, 7)], |_, _| None);
-            assert_eq!(differing.len(), told, "{differing:?}");
+            check_lines(&[at(4, 2, 7), at(5, epoch, 9_000)], 2, &mut reasons);
+            assert_eq!(reasons.len(), expected, "{reasons:?}");
+            let differing =
+                digest_mismatches_with(NodeId(4), &[at(4, 2, 7), at(5, epoch, 7)], |_, _| None);
+            assert_eq!(differing.len(), expected, "{differing:?}");
         }
     }
 
     #[test]
     fn machine_fenced_under_a_reused_id_is_reported_for_replacement() {
-        let fenced = |known| Known {
+        let fenced = |views| NodeView {
             is_fenced: true,
-            ..known
+            ..views
         };
         // The second node will wipe its own disk. The third has not received the promotion order.
-        let known = [
+        let views = [
             fenced(node(1_001, 1_001, 1)),
             fenced(node(1_002, 2, 1)),
             node(6, 6, 1),
         ];
         let mut reasons = Vec::new();
-        of_lines(&known, 2, &mut reasons);
+        check_lines(&views, 2, &mut reasons);
         let text = "node 1001: its machine was fenced under this id in epoch 1: \
                     tidemark node replace 1001";
         assert_eq!(reasons, [(Verdict::Warning, text.to_owned())]);
@@ -496,29 +499,29 @@ mod tests {
 
     #[test]
     fn dropped_replacement_is_reported_after_accepting_the_promotion_order() {
-        let mut known = [node(6, 1_006, 2)];
+        let mut views = [node(6, 1_006, 2)];
         let mut reasons = Vec::new();
-        of_lines(&known, 2, &mut reasons);
+        check_lines(&views, 2, &mut reasons);
         let text = "node 6: its machine runs as node 1006, which is not a member of the current \
                     main line: tidemark node replace 6";
         assert_eq!(reasons, [(Verdict::Warning, text.to_owned())]);
 
         // The machine receives entries, so it is a member. The local node's state is behind.
-        known[0].lines[0].applied = Some(LogId::default());
-        assert_eq!(left_behind(&known[0], 2), None);
+        views[0].lines[0].applied = Some(LogId::default());
+        assert_eq!(left_behind(&views[0], 2), None);
     }
 
     #[test]
     fn machine_with_a_dropped_id_is_reported_with_the_replace_command() {
         // The third node will wipe its disk by itself. The fourth is in a later epoch.
-        let known = [
+        let views = [
             node(4, 4, 2),
             node(5, 1_005, 1),
             node(1_006, 6, 1),
             node(1, 1_001, 3),
         ];
         let mut reasons = Vec::new();
-        of_lines(&known, 2, &mut reasons);
+        check_lines(&views, 2, &mut reasons);
         let [(Verdict::Warning, text)] = reasons.as_slice() else {
             panic!("{reasons:?}");
         };

@@ -9,36 +9,36 @@ use proto::operator::v1 as operator;
 use proto::operator::v1::Verdict;
 
 use super::super::session;
-use super::current::{self, Current, Open};
+use super::current::{self, CurrentSession, SessionState};
 use super::reasons::{self, is_contested};
 use super::{outlook, waiting};
 use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
-use crate::edge::monitor::heard::{self, Known, differing};
 use crate::edge::monitor::tally;
+use crate::edge::monitor::views::{self, NodeView, digest_mismatches};
 use crate::edge::request::RpcCall;
 use crate::rpc::audit;
 
 pub(super) async fn status(
     edge: &Edge,
-    _ask: RpcCall<operator::GetStatusRequest>,
+    _call: RpcCall<operator::GetStatusRequest>,
 ) -> Result<operator::GetStatusResponse, Refusal> {
-    heard::refresh(edge).await;
+    views::refresh(edge).await;
     let node = edge.node();
     let state = node.main().state();
     let now = edge.now(&state);
     let founding = node.founding();
-    let known = heard::nodes(edge);
-    let differing = differing(edge, &known);
-    let current = Current::of(edge, &state, &known);
+    let known = views::nodes(edge);
+    let differing = digest_mismatches(edge, &known);
+    let current = CurrentSession::find(edge, &state, &known);
     let superseded = edge.router().superseded();
     let rollover = rollover(edge, &state).await;
     let reasons = reasons::all(edge, &state, &known, &differing);
     let verdict = reasons.first().map_or(Verdict::Ok, |(verdict, _)| *verdict);
     let serving = current
         .as_ref()
-        .filter(|session| session.open == Open::Served)
+        .filter(|session| session.open == SessionState::Served)
         .map(|session| session.centre.as_str());
     let centres = node.centres();
     let zone = &state.calendar().zone;
@@ -65,21 +65,28 @@ pub(super) async fn status(
             .unwrap_or_default(),
         centres: centres
             .all()
-            .map(|of| centre(of, &centres.primary, superseded.as_ref(), serving))
+            .map(|member_centre| {
+                centre(
+                    member_centre,
+                    &centres.primary,
+                    superseded.as_ref(),
+                    serving,
+                )
+            })
             .collect(),
-        nodes: known.iter().map(Known::message).collect(),
+        nodes: known.iter().map(NodeView::message).collect(),
         lines: known
             .iter()
             .filter(|known| known.id == node.id())
-            .flat_map(|own| own.lines.iter().map(heard::Heard::message))
+            .flat_map(|own| own.lines.iter().map(views::LineView::message))
             .collect(),
         // A node that was stopped by a promotion does not know which session is open.
         session: current
             .as_ref()
             .filter(|_| superseded.is_none())
             .and_then(|current| {
-                let mut session = session::shown(edge, &current.id)?;
-                session.serving &= current.open == Open::Served;
+                let mut session = session::session_message(edge, &current.id)?;
+                session.serving &= current.open == SessionState::Served;
                 Some(session)
             }),
         refused_outside_session_count: edge.router().refused_outside_session(),
@@ -98,7 +105,7 @@ pub(super) async fn status(
             .map_or(0, |seal| seal.epoch),
         // After a promotion, this node's stopped line has no current data for an outlook.
         promotion: match &superseded {
-            None => outlook::of(&centres, &state, &known, is_contested(node)),
+            None => outlook::estimate(&centres, &state, &known, is_contested(node)),
             Some(_) => None,
         },
         promoted_centre: superseded.map_or_else(String::new, |centre| centre.to_string()),
@@ -107,21 +114,21 @@ pub(super) async fn status(
 }
 
 fn backup(node: &consensus::Node) -> operator::BackupStatus {
-    let known = node.audit().backups();
+    let backups = node.audit().backups();
     operator::BackupStatus {
-        last_time: known.last.map(convert::time),
-        line_time: known.began.map(convert::time),
+        last_time: backups.last.map(convert::time),
+        line_time: backups.began.map(convert::time),
     }
 }
 
 /// The plan of the branch that pauses the main line. It is open or awaits its rollover.
-pub(super) fn waiting(state: &State) -> Option<&Plan> {
+pub(super) fn current_branch_plan(state: &State) -> Option<&Plan> {
     let fence = state.header().fence.as_ref()?;
     state.plan(fence)
 }
 
 async fn rollover(edge: &Edge, state: &State) -> Option<operator::RolloverStatus> {
-    let plan = waiting(state)?;
+    let plan = current_branch_plan(state)?;
     let id = &plan.session.id;
     let counts = match audit::branch(edge, state, id) {
         Some(line) => tally::count(edge, &line, &voters(edge, plan)).await,
@@ -145,7 +152,7 @@ fn voters(edge: &Edge, plan: &Plan) -> Vec<NodeId> {
 fn protection(edge: &Edge, state: &State, now: UnixMs) -> Option<operator::ProtectionStatus> {
     state.secondary_nodes().next()?;
     let main = edge.node().main();
-    let promise = state.header().protection;
+    let protection = state.header().protection;
     let mode = match state.policy().protection {
         Mode::Async => operator::ProtectionMode::Async,
         Mode::Sync => operator::ProtectionMode::Sync,
@@ -154,9 +161,9 @@ fn protection(edge: &Edge, state: &State, now: UnixMs) -> Option<operator::Prote
     let last = main.last_log_index().unwrap_or(0);
     Some(operator::ProtectionStatus {
         mode: mode.into(),
-        degraded_time: promise.degraded_since.map(convert::time),
-        degraded_count: promise.degraded_count,
-        degraded_ms: promise.degraded_ms_at(now),
+        degraded_time: protection.degraded_since.map(convert::time),
+        degraded_count: protection.degraded_count,
+        degraded_ms: protection.degraded_ms_at(now),
         unconfirmed_count: main
             .persisted_by_secondary()
             .map(|persisted| last.saturating_sub(persisted)),
@@ -165,20 +172,20 @@ fn protection(edge: &Edge, state: &State, now: UnixMs) -> Option<operator::Prote
 
 /// `promoted` overrides the roles in this node's state, which predates the promotion.
 fn centre(
-    of: &Centre,
+    centre: &Centre,
     primary: &Centre,
     promoted: Option<&CentreName>,
     serving: Option<&str>,
 ) -> operator::CentreStatus {
     let role = match promoted {
-        Some(promoted) if *promoted == of.name => operator::CentreRole::Primary,
+        Some(promoted) if *promoted == centre.name => operator::CentreRole::Primary,
         Some(_) => operator::CentreRole::Unspecified,
-        None if of.name == primary.name => operator::CentreRole::Primary,
+        None if centre.name == primary.name => operator::CentreRole::Primary,
         None => operator::CentreRole::Secondary,
     };
     operator::CentreStatus {
-        centre: of.name.to_string(),
+        centre: centre.name.to_string(),
         role: role.into(),
-        serving: serving == Some(of.name.as_str()),
+        serving: serving == Some(centre.name.as_str()),
     }
 }

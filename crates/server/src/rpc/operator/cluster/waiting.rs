@@ -10,7 +10,7 @@ use crate::edge::Edge;
 /// Summarises the notices queued for mailing on this node's lines.
 pub(super) fn mail(edge: &Edge) -> operator::MailStatus {
     let node = edge.node();
-    let mut told = operator::MailStatus::default();
+    let mut status = operator::MailStatus::default();
     let mut oldest: Option<UnixMs> = None;
     for line in std::iter::once(node.main()).chain(node.branch()) {
         let (state, name) = (line.state(), line.reference().line);
@@ -19,13 +19,13 @@ pub(super) fn mail(edge: &Edge) -> operator::MailStatus {
             continue;
         }
         let outbox = state.outbox();
-        told.waiting_count = told.waiting_count.saturating_add(outbox.len() as u64);
-        told.dropped_count = told.dropped_count.saturating_add(outbox.counts().dropped);
+        status.waiting_count = status.waiting_count.saturating_add(outbox.len() as u64);
+        status.dropped_count = status.dropped_count.saturating_add(outbox.counts().dropped);
         let first = outbox.iter().next().map(|notice| notice.at);
         oldest = oldest.into_iter().chain(first).min();
     }
-    told.oldest_time = oldest.map(convert::time);
-    told
+    status.oldest_time = oldest.map(convert::time);
+    status
 }
 
 /// Lists the operations that need more approvals. A pending promotion is known only to this node.
@@ -47,9 +47,12 @@ pub(super) fn pending_acts(edge: &Edge, state: &State, now: UnixMs) -> Vec<opera
     });
     // The promotion may have been finished or released through another node.
     let is_frozen = edge.node().failover().standing().releasable().is_some();
-    let signed = edge.waiting().read().filter(|_| is_frozen);
+    let signed = edge.pending_promotion().read().filter(|_| is_frozen);
     let promotion = signed.and_then(|(terms, by)| {
-        let ends_at = by.values().map(|given| given.statement.expires_at).max();
+        let ends_at = by
+            .values()
+            .map(|approval| approval.statement.expires_at)
+            .max();
         let ends_at = ends_at.filter(|ends_at| now < *ends_at)?;
         Some(operator::PendingAct {
             about: format!("promotion of {}", terms.centre),

@@ -6,7 +6,7 @@ use domain::schedule::session::{Command, Plan};
 use domain::{LineId, LineRef, Rejection, State};
 use proto::operator::v1 as operator;
 
-use super::{read_session, shown};
+use super::{read_session, session_message};
 use crate::convert::status::Refusal;
 use crate::edge::read_log::ReadRecord;
 use crate::edge::request::RpcCall;
@@ -14,13 +14,13 @@ use crate::edge::{Edge, WriteMode};
 
 pub(super) async fn abandon(
     edge: &Edge,
-    ask: RpcCall<operator::AbandonSessionRequest>,
+    call: RpcCall<operator::AbandonSessionRequest>,
 ) -> Result<operator::AbandonSessionResponse, Refusal> {
-    let key = ask.key(&ask.body.request_id, edge.keyring())?;
-    let session = read_session(&ask.body.session)?;
-    let reason = ask.reason(&ask.body.reason)?;
-    let validity = WriteMode::from_flag(ask.body.validate_only);
-    let line = edge.router().line(&ask)?;
+    let key = call.key(&call.body.request_id, edge.keyring())?;
+    let session = read_session(&call.body.session)?;
+    let reason = call.reason(&call.body.reason)?;
+    let write_mode = WriteMode::from_flag(call.body.validate_only);
+    let line = edge.router().line(&call)?;
     let command = |refused: Vec<NodeId>| {
         domain::Command::Session(Command::Abandon {
             session: session.clone(),
@@ -33,10 +33,10 @@ pub(super) async fn abandon(
         Some(plan) if !is_over(edge, &state, plan) => {
             // A node's refusal to start the branch is permanent, so validate the command first.
             let voters = voters(edge, plan);
-            let judged = (&line, state.clone());
-            edge.validate(&ask, judged, Some(key), command(voters.clone()))?;
+            let line_and_state = (&line, state.clone());
+            edge.validate(&call, line_and_state, Some(key), command(voters.clone()))?;
             check_not_running(edge, &session, &voters)?;
-            match validity {
+            match write_mode {
                 WriteMode::Commit => edge.node().evidence().collect_refusals(&session).await,
                 // Assume that every voter would refuse.
                 WriteMode::ValidateOnly => voters,
@@ -44,20 +44,23 @@ pub(super) async fn abandon(
         }
         Some(_) | None => Vec::new(),
     };
-    if validity == WriteMode::ValidateOnly {
-        edge.reads()
-            .record(&ask, &state, ReadRecord::new("validate only".to_owned(), 1))?;
-        edge.validate(&ask, (&line, state), Some(key), command(refused))?;
+    if write_mode == WriteMode::ValidateOnly {
+        edge.reads().record(
+            &call,
+            &state,
+            ReadRecord::new("validate only".to_owned(), 1),
+        )?;
+        edge.validate(&call, (&line, state), Some(key), command(refused))?;
         return Ok(operator::AbandonSessionResponse {
-            session: shown(edge, &session),
+            session: session_message(edge, &session),
             refused_node_ids: Vec::new(),
         });
     }
-    edge.propose(&ask, &line, Some(key), command(refused.clone()))
+    edge.propose(&call, &line, Some(key), command(refused.clone()))
         .await
         .map_err(|refusal| still_open(refusal, &session, &refused))?;
     Ok(operator::AbandonSessionResponse {
-        session: shown(edge, &session),
+        session: session_message(edge, &session),
         refused_node_ids: refused.into_iter().map(|node| node.0).collect(),
     })
 }
@@ -79,8 +82,8 @@ fn check_not_running(edge: &Edge, session: &SessionId, voters: &[NodeId]) -> Res
         let known: Vec<LineRef> = if node == edge.node().id() {
             runs_here().into_iter().collect()
         } else {
-            let heard = edge.node().monitor().heard().from(node);
-            heard
+            let contact = edge.node().monitor().statuses().latest(node);
+            contact
                 .into_iter()
                 .flat_map(|(_, status)| status.lines)
                 .filter_map(|line| {
@@ -89,7 +92,10 @@ fn check_not_running(edge: &Edge, session: &SessionId, voters: &[NodeId]) -> Res
                 .collect()
         };
         known.iter().any(|line| match &line.line {
-            LineId::Branch { session: of, .. } => of == session,
+            LineId::Branch {
+                session: branch_session,
+                ..
+            } => branch_session == session,
             LineId::Main => false,
         })
     };
@@ -98,7 +104,7 @@ fn check_not_running(edge: &Edge, session: &SessionId, voters: &[NodeId]) -> Res
     if may_refuse > voters.len() / 2 {
         return Ok(());
     }
-    Err(Refusal::BranchRuns {
+    Err(Refusal::BranchRunning {
         session: session.clone(),
         nodes: running,
     })

@@ -32,9 +32,9 @@ const HISTORY_ROWS_MAX: u64 = 10_000_000;
 
 pub(super) async fn attest(
     edge: &Edge,
-    ask: RpcCall<operator::AttestDrillRequest>,
+    call: RpcCall<operator::AttestDrillRequest>,
 ) -> Result<operator::AttestDrillResponse, Refusal> {
-    let body = &ask.body;
+    let body = &call.body;
     let entry = body.log_id.map(convert::read_log_id);
     let session = || read_session(&body.session);
     let named = (!body.session.is_empty()).then(session).transpose()?;
@@ -52,7 +52,7 @@ pub(super) async fn attest(
     let state = node.main().state();
     let read = format!("{} {}", body.check().as_str_name(), body.session);
     edge.reads()
-        .record(&ask, &state, ReadRecord::new(read, 1))?;
+        .record(&call, &state, ReadRecord::new(read, 1))?;
     let centre = node.centre().map(|centre| centre.name.to_string());
     let statement = Statement {
         cluster: node.cluster().to_string(),
@@ -93,15 +93,17 @@ fn boundary(edge: &Edge, session: &SessionId) -> Result<Finding, Refusal> {
     let plan = ordered.as_ref().or_else(|| state.plan(session));
     let plan = plan.ok_or_else(|| no_branch(&state))?;
     let boundary = plan.boundary.ok_or_else(|| no_branch(&state))?;
-    let is_of_main = boundary.epoch == main.reference().epoch;
-    let applied = is_of_main.then(|| main.digests_at(boundary.at)).flatten();
+    let is_current_epoch = boundary.epoch == main.reference().epoch;
+    let applied = is_current_epoch
+        .then(|| main.digests_at(boundary.at))
+        .flatten();
     let running = node
         .branch()
         .and_then(|branch| match branch.reference().line {
             LineId::Branch {
-                session: of,
+                session: branch_session,
                 genesis,
-            } => (of == *session).then_some(genesis),
+            } => (branch_session == *session).then_some(genesis),
             LineId::Main => None,
         });
     let finalised = finalised(plan).filter(|_| node.is_at(&plan.session.centre));

@@ -7,45 +7,45 @@ use proto::operator::v1 as operator;
 use super::read_session;
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
-use crate::edge::request::{RpcCall, check_shown};
+use crate::edge::request::{RpcCall, check_display_text};
 use crate::edge::{Edge, WriteMode};
 use crate::rpc::paging;
 
 pub(super) async fn record(
     edge: &Edge,
-    ask: RpcCall<operator::RecordDrillRequest>,
+    call: RpcCall<operator::RecordDrillRequest>,
 ) -> Result<operator::RecordDrillResponse, Refusal> {
-    let body = &ask.body;
-    let key = ask.key(&body.request_id, edge.keyring())?;
-    let given = body.result.clone().unwrap_or_default();
-    let kind = DrillKind::from_name(&given.kind).ok_or_else(|| {
+    let body = &call.body;
+    let key = call.key(&body.request_id, edge.keyring())?;
+    let submitted = body.result.clone().unwrap_or_default();
+    let kind = DrillKind::from_name(&submitted.kind).ok_or_else(|| {
         let should_be = "planned, primary-off or failover-and-return";
         Refusal::malformed(Field::Required("kind"), should_be)
     })?;
-    check_shown("detail", &given.detail)?;
-    let session = (!given.session.is_empty()).then(|| read_session(&given.session));
+    check_display_text("detail", &submitted.detail)?;
+    let session = (!submitted.session.is_empty()).then(|| read_session(&submitted.session));
     let result = DrillResult {
         kind,
         session: session.transpose()?,
-        passed: given.passed,
-        bundle: convert::read_digest(&given.bundle_digest, "bundle_digest")?,
-        detail: given.detail,
+        passed: submitted.passed,
+        bundle: convert::read_digest(&submitted.bundle_digest, "bundle_digest")?,
+        detail: submitted.detail,
     };
-    let line = edge.router().line(&ask)?;
+    let line = edge.router().line(&call)?;
     let command = domain::Command::Script(script::Command::RecordDrill(result));
     let request = (Some(key), WriteMode::from_flag(body.validate_only));
-    edge.propose_or_validate(&ask, &line, request, command)
+    edge.propose_or_validate(&call, &line, request, command)
         .await?;
     Ok(operator::RecordDrillResponse {})
 }
 
 pub(super) async fn list(
     edge: &Edge,
-    ask: RpcCall<operator::ListDrillsRequest>,
+    call: RpcCall<operator::ListDrillsRequest>,
 ) -> Result<operator::ListDrillsResponse, Refusal> {
-    let size = paging::read_size(ask.body.page_size)?;
-    let after: u64 = paging::read_token(&ask.body.page_token)?.unwrap_or(0);
-    let state = edge.router().view_main(&ask).await.state;
+    let size = paging::read_size(call.body.page_size)?;
+    let after: u64 = paging::read_token(&call.body.page_token)?.unwrap_or(0);
+    let state = edge.router().view_main(&call).await.state;
     let records = drill::records(&state).filter(|record| record.number > after);
     let (page, next_page_token) = paging::take(records, size, |last| last.number.to_string());
     let policy = state.policy();

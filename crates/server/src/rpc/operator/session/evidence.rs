@@ -3,13 +3,13 @@
 use consensus::cluster::node;
 use consensus::cluster::session::reconcile::EvidenceGoal;
 use domain::Rejection;
-use domain::audit::{Repeat, Row};
+use domain::audit::{RepeatReason, Row};
 use domain::primitives::id::SessionId;
-use domain::schedule::session::{Evidence, MustRepeat, Phase, Reply, Whose};
+use domain::schedule::session::{AccessTarget, Evidence, MustRepeat, Phase, Reply};
 use proto::operator::v1 as operator;
 use tokio::time::{Duration, Instant};
 
-use super::{read_session, shown, unplanned};
+use super::{read_session, session_message, unplanned};
 use crate::convert;
 use crate::convert::plan;
 use crate::convert::status::{Field, Refusal};
@@ -25,14 +25,14 @@ const PAGE_MAX: usize = 5_000;
 
 pub(super) async fn evidence(
     edge: &Edge,
-    ask: RpcCall<operator::GetEvidenceRequest>,
+    call: RpcCall<operator::GetEvidenceRequest>,
 ) -> Result<operator::GetEvidenceResponse, Refusal> {
-    let session = read_session(&ask.body.session)?;
-    let page = Page::read(ask.body.page_size, &ask.body.page_token)?;
-    let (_, state) = edge.router().read_latest(&ask).await?;
+    let session = read_session(&call.body.session)?;
+    let page = Page::read(call.body.page_size, &call.body.page_token)?;
+    let (_, state) = edge.router().read_latest(&call).await?;
     let evidence = evidence_of(edge, &session, &page).await?;
     let read = ReadRecord::new(session.to_string(), evidence.forgotten.len());
-    edge.reads().record(&ask, &state, read)?;
+    edge.reads().record(&call, &state, read)?;
     Ok(operator::GetEvidenceResponse {
         evidence: Some(evidence),
     })
@@ -50,8 +50,8 @@ pub(super) async fn evidence_of(
         rejection: Rejection::NoSuchSession,
         clock: state.header().clock,
     })?;
-    let mut shown = operator::Evidence {
-        session: shown(edge, session),
+    let mut message = operator::Evidence {
+        session: session_message(edge, session),
         boundary: plan::boundary_of(plan, &main),
         rolled_over_time: plan.sealed.as_ref().map(|sealed| convert::time(sealed.at)),
         gap_accepted: plan
@@ -66,7 +66,7 @@ pub(super) async fn evidence_of(
         .sealed
         .as_ref()
         .and_then(|sealed| sealed.evidence.clone());
-    let kept = match (sealed, plan.phase) {
+    let evidence = match (sealed, plan.phase) {
         (Some(sealed), _) => Some(sealed),
         (None, _) if plan.boundary.is_none() => None,
         (None, Phase::Closed) => {
@@ -80,35 +80,39 @@ pub(super) async fn evidence_of(
             Some(gathered.map_err(|error| not_gathered(&error))?.evidence)
         }
         (None, Phase::Opening | Phase::Open) => {
-            shown.not_available = "the branch has not closed yet".to_owned();
+            message.not_available = "the branch has not closed yet".to_owned();
             None
         }
         (None, Phase::RolledOver | Phase::Abandoned) => {
-            shown.not_available = why_not_finalised(edge, session).await;
+            message.not_available = why_not_finalised(edge, session).await;
             None
         }
     };
-    let Some(kept) = kept else { return Ok(shown) };
-    shown.closed_log_id = Some(convert::log_id(kept.closed));
-    shown.closed_digests = Some(convert::digests(&domain::Digests {
-        account: kept.account,
-        full: kept.full,
+    let Some(evidence) = evidence else {
+        return Ok(message);
+    };
+    message.closed_log_id = Some(convert::log_id(evidence.closed));
+    message.closed_digests = Some(convert::digests(&domain::Digests {
+        account: evidence.account,
+        full: evidence.full,
     }));
-    shown.audit_head = kept.audit.hash.to_string();
-    shown.audit_count = kept.audit.sequence.saturating_sub(kept.audit_from);
-    shown.closed_time = Some(convert::time(kept.closed_at));
+    message.audit_head = evidence.audit.hash.to_string();
+    message.audit_count = evidence.audit.sequence.saturating_sub(evidence.audit_from);
+    message.closed_time = Some(convert::time(evidence.closed_at));
     // If the audit rows are lost, `forgotten_count` shows that the list is incomplete.
-    let found = forgotten(edge, &kept, page).await.unwrap_or_default();
-    shown.forgotten = found.changes;
-    shown.next_page_token = found.next_page_token;
-    shown.forgotten_count = count(&kept);
+    let found = discarded_changes(edge, &evidence, page)
+        .await
+        .unwrap_or_default();
+    message.forgotten = found.changes;
+    message.next_page_token = found.next_page_token;
+    message.forgotten_count = count(&evidence);
     let replies = plan.sealed.as_ref().map(|sealed| &sealed.replies);
-    shown.answered = kept
+    message.answered = evidence
         .must_repeat
         .iter()
         .map(|one| answered_item(one, replies.and_then(|replies| replies.get(&one.sequence))))
         .collect();
-    Ok(shown)
+    Ok(message)
 }
 
 /// Explains why an abandoned session has no finalised evidence.
@@ -123,64 +127,64 @@ async fn why_not_finalised(edge: &Edge, session: &SessionId) -> String {
     }
 }
 
-fn answered_item(of: &MustRepeat, reply: Option<&Reply>) -> operator::AnsweredItem {
+fn answered_item(must_repeat: &MustRepeat, reply: Option<&Reply>) -> operator::AnsweredItem {
     let (answer, reason) = match reply {
         None => (operator::Answer::Unspecified, String::new()),
         Some(Reply::Repeated) => (operator::Answer::Repeat, String::new()),
         Some(Reply::Waived { reason }) => (operator::Answer::Waive, reason.clone()),
     };
     operator::AnsweredItem {
-        item: Some(item(of)),
+        item: Some(item(must_repeat)),
         answer: answer.into(),
         reason,
     }
 }
 
 /// Describes a must-repeat item. The text is also stored as the reason of the repeated change.
-pub(super) fn repeat_reason(of: &MustRepeat) -> String {
-    if let Some(changes) = of.stands_for {
+pub(super) fn repeat_reason(must_repeat: &MustRepeat) -> String {
+    if let Some(changes) = must_repeat.stands_for {
         return format!(
             "access of its people was taken away, in {changes} changes: too many to list, the audit \
              of the session has each"
         );
     }
-    let reason = match of.kind {
-        Repeat::Suspension => "the account was suspended",
-        Repeat::ParticipantSuspension => "the participant was suspended",
-        Repeat::OtpRevocation => "password and one-time password were taken away",
-        Repeat::MethodDisabled => "a login method was switched off",
-        Repeat::CardRevocation => "the card was taken away",
-        Repeat::PasswordCompromised => "the password was changed as lost or compromised",
-        Repeat::ChannelCompromised => "the channel was replaced as lost or compromised",
-        Repeat::Deletion => "the account was deleted",
-        Repeat::PasswordReset => "the password was reset as lost or compromised",
-        Repeat::ChannelReset => "the channel was reset as lost or compromised",
-        Repeat::EmailCompromised => "the e-mail address was changed as lost or compromised",
-        Repeat::RevocationList => "smartcards were revoked by newer revocation lists",
+    let reason = match must_repeat.kind {
+        RepeatReason::Suspension => "the account was suspended",
+        RepeatReason::ParticipantSuspension => "the participant was suspended",
+        RepeatReason::OtpRevocation => "password and one-time password were taken away",
+        RepeatReason::MethodDisabled => "a login method was switched off",
+        RepeatReason::CardRevocation => "the card was taken away",
+        RepeatReason::PasswordCompromised => "the password was changed as lost or compromised",
+        RepeatReason::ChannelCompromised => "the channel was replaced as lost or compromised",
+        RepeatReason::Deletion => "the account was deleted",
+        RepeatReason::PasswordReset => "the password was reset as lost or compromised",
+        RepeatReason::ChannelReset => "the channel was reset as lost or compromised",
+        RepeatReason::EmailCompromised => "the e-mail address was changed as lost or compromised",
+        RepeatReason::RevocationList => "smartcards were revoked by newer revocation lists",
     };
     reason.to_owned()
 }
 
-pub(super) fn item(of: &MustRepeat) -> operator::MustRepeat {
+pub(super) fn item(must_repeat: &MustRepeat) -> operator::MustRepeat {
     operator::MustRepeat {
-        item: of.sequence.to_string(),
+        item: must_repeat.sequence.to_string(),
         change: Some(operator::Change {
-            kind: match of.stands_for {
+            kind: match must_repeat.stands_for {
                 Some(_) => "SeveralOfParticipant".to_owned(),
-                None => format!("{:?}", of.kind),
+                None => format!("{:?}", must_repeat.kind),
             },
-            account: of.of.to_string(),
-            time: Some(convert::time(of.at)),
-            actor: of.by.clone(),
+            account: must_repeat.of.to_string(),
+            time: Some(convert::time(must_repeat.at)),
+            actor: must_repeat.by.clone(),
         }),
-        reason: repeat_reason(of),
+        reason: repeat_reason(must_repeat),
     }
 }
 
 fn change(row: &Row) -> operator::Change {
     operator::Change {
         kind: format!("{:?}", row.kind),
-        account: Whose::of(row).map_or_else(String::new, |of| of.to_string()),
+        account: AccessTarget::of(row).map_or_else(String::new, |subject| subject.to_string()),
         time: Some(convert::time(row.at)),
         actor: row.by.clone(),
     }
@@ -230,7 +234,7 @@ pub(super) struct DiscardedChanges {
 }
 
 /// Reads the branch's audit rows that changed an account. A page token is a sequence number.
-pub(super) async fn forgotten(
+pub(super) async fn discarded_changes(
     edge: &Edge,
     evidence: &Evidence,
     page: &Page,

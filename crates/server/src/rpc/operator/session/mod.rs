@@ -62,7 +62,7 @@ fn read_session(text: &str) -> Result<SessionId, Refusal> {
         .map_err(|_| Refusal::malformed(Field::Other("session"), "a session id from the timetable"))
 }
 
-pub(super) fn shown(edge: &Edge, id: &SessionId) -> Option<operator::Session> {
+pub(super) fn session_message(edge: &Edge, id: &SessionId) -> Option<operator::Session> {
     let main = edge.node().main();
     let state = main.state();
     let primary = &state.primary()?.name;
@@ -87,10 +87,10 @@ pub(super) fn branch_state(edge: &Edge, id: &SessionId) -> Option<Arc<State>> {
 
 async fn approve(
     edge: &Edge,
-    ask: RpcCall<operator::ApprovePlanRequest>,
+    call: RpcCall<operator::ApprovePlanRequest>,
 ) -> Result<operator::ApprovePlanResponse, Refusal> {
-    let body = &ask.body;
-    let call = approval_request!(edge, ask)?;
+    let body = &call.body;
+    let approval_request = approval_request!(edge, call)?;
     let session = read_session(&body.session)?;
     let act = match operator::PlanAct::try_from(body.act) {
         Ok(operator::PlanAct::Open) => Act::Open(session),
@@ -104,7 +104,8 @@ async fn approve(
     };
     let plan = convert::read_digest(&body.plan_digest, "plan_digest")?;
     let command = domain::Command::Session(Command::Approve { act, plan });
-    let (approval_count, needed_count) = approvals::approve(edge, &ask, call, command).await?;
+    let (approval_count, needed_count) =
+        approvals::approve(edge, &call, approval_request, command).await?;
     Ok(operator::ApprovePlanResponse {
         approval_count,
         needed_count,
@@ -113,23 +114,23 @@ async fn approve(
 
 async fn open(
     edge: &Edge,
-    ask: RpcCall<operator::OpenSessionRequest>,
+    call: RpcCall<operator::OpenSessionRequest>,
 ) -> Result<operator::OpenSessionResponse, Refusal> {
-    let key = ask.key(&ask.body.request_id, edge.keyring())?;
-    let session = read_session(&ask.body.session)?;
+    let key = call.key(&call.body.request_id, edge.keyring())?;
+    let session = read_session(&call.body.session)?;
     let is_known = edge.node().main().state().plan(&session).is_some();
     if !is_known && edge.node().unplanned().is_ordered(&session) {
         return Err(Refusal::AlreadyOpen { session });
     }
-    let line = edge.router().line(&ask)?;
+    let line = edge.router().line(&call)?;
     let command = domain::Command::Session(Command::Open {
         session: session.clone(),
     });
-    let validity = WriteMode::from_flag(ask.body.validate_only);
+    let write_mode = WriteMode::from_flag(call.body.validate_only);
     if !is_known {
         check_centre_quorum(edge, &line.state(), &session).await?;
     }
-    edge.propose_or_validate(&ask, &line, (Some(key), validity), command)
+    edge.propose_or_validate(&call, &line, (Some(key), write_mode), command)
         .await
         .map_err(|refusal| already_open(refusal, &session))?;
     let state = line.state();
@@ -138,7 +139,7 @@ async fn open(
         .and_then(|plan| plan::boundary_of(plan, &line));
     Ok(operator::OpenSessionResponse {
         boundary,
-        session: shown(edge, &session),
+        session: session_message(edge, &session),
     })
 }
 
@@ -152,7 +153,7 @@ async fn check_centre_quorum(edge: &Edge, state: &State, id: &SessionId) -> Resu
     }) else {
         return Ok(());
     };
-    let found = checks::of_nodes(edge, &session.centre).await;
+    let found = checks::check_quorum(edge, &session.centre).await;
     match found.verdict() {
         Verdict::Error => Err(Refusal::NotOpened { why: found.text }),
         Verdict::Ok | Verdict::Warning | Verdict::Unspecified => Ok(()),
@@ -172,11 +173,11 @@ fn already_open(refusal: Refusal, session: &SessionId) -> Refusal {
 /// the main line is closed afterwards.
 async fn close(
     edge: &Edge,
-    ask: RpcCall<operator::CloseSessionRequest>,
+    call: RpcCall<operator::CloseSessionRequest>,
 ) -> Result<operator::CloseSessionResponse, Refusal> {
-    let key = ask.key(&ask.body.request_id, edge.keyring())?;
-    let session = read_session(&ask.body.session)?;
-    let line = match edge.router().line(&ask) {
+    let key = call.key(&call.body.request_id, edge.keyring())?;
+    let session = read_session(&call.body.session)?;
+    let line = match edge.router().line(&call) {
         // While the branch does not serve, close the plan on the main line; the branch follows.
         Err(refusal) if is_paused_for(&refusal, &session) => edge.node().main(),
         found => found?,
@@ -186,24 +187,24 @@ async fn close(
             session: session.clone(),
         })
     };
-    if ask.body.validate_only {
+    if call.body.validate_only {
         let request = (Some(key), WriteMode::ValidateOnly);
-        edge.propose_or_validate(&ask, &line, request, command())
+        edge.propose_or_validate(&call, &line, request, command())
             .await?;
         return Ok(operator::CloseSessionResponse {
             closed_log_id: None,
-            session: shown(edge, &session),
+            session: session_message(edge, &session),
         });
     }
-    count_run(edge, &ask, &line, key, command()).await?;
-    let settled = edge.propose(&ask, &line, Some(key), command()).await?;
+    count_run(edge, &call, &line, key, command()).await?;
+    let applied = edge.propose(&call, &line, Some(key), command()).await?;
     if line.reference().line != LineId::Main {
         let main = edge.node().main();
         // Close the plan on the main line too, without counting a script's run twice.
-        let actor = match &ask.caller {
+        let actor = match &call.caller {
             Caller::Script(_) => Actor::Node(edge.node().id()),
             Caller::Operator(_) | Caller::FrontEnd(..) | Caller::BackEnd(_) | Caller::Node(_) => {
-                ask.caller.actor()
+                call.caller.actor()
             }
         };
         let follow = Proposal {
@@ -216,15 +217,15 @@ async fn close(
         }
     }
     Ok(operator::CloseSessionResponse {
-        closed_log_id: Some(convert::log_id(settled.at)),
-        session: shown(edge, &session),
+        closed_log_id: Some(convert::log_id(applied.at)),
+        session: session_message(edge, &session),
     })
 }
 
 /// Charges a script's close to its grant on the main line, unless the branch would reject the close.
 async fn count_run(
     edge: &Edge,
-    ask: &RpcCall<operator::CloseSessionRequest>,
+    call: &RpcCall<operator::CloseSessionRequest>,
     line: &Line,
     key: Key,
     close: domain::Command,
@@ -232,16 +233,16 @@ async fn count_run(
     let LineId::Branch { session, .. } = line.reference().line else {
         return Ok(());
     };
-    let Caller::Script(_) = &ask.caller else {
+    let Caller::Script(_) = &call.caller else {
         return Ok(());
     };
     let state = line.read_state().await?;
-    edge.validate(ask, (line, state), Some(key), close)?;
+    edge.validate(call, (line, state), Some(key), close)?;
     let run = domain::Command::Script(script::Command::Run {
         session,
-        deed: script::Deed::Close,
+        deed: script::ScriptOperation::Close,
     });
-    edge.propose(ask, &edge.node().main(), Some(key), run)
+    edge.propose(call, &edge.node().main(), Some(key), run)
         .await
         .map(|_| ())
 }
@@ -256,10 +257,10 @@ fn is_paused_for(refusal: &Refusal, named: &SessionId) -> bool {
 /// Lists the timetable's sessions around today, and every session that was opened.
 async fn list(
     edge: &Edge,
-    ask: RpcCall<operator::ListSessionsRequest>,
+    call: RpcCall<operator::ListSessionsRequest>,
 ) -> Result<operator::ListSessionsResponse, Refusal> {
-    let size = convert::page_size(ask.body.page_size, PAGE_DEFAULT, PAGE_MAX)?;
-    let after: usize = match ask.body.page_token.as_str() {
+    let size = convert::page_size(call.body.page_size, PAGE_DEFAULT, PAGE_MAX)?;
+    let after: usize = match call.body.page_token.as_str() {
         "" => 0,
         text => text.parse().map_err(|_| {
             Refusal::malformed(
@@ -268,7 +269,7 @@ async fn list(
             )
         })?,
     };
-    let state = edge.router().view_main(&ask).await.state;
+    let state = edge.router().view_main(&call).await.state;
     let main = edge.node().main();
     let Some(primary) = state.primary() else {
         return Ok(operator::ListSessionsResponse::default());

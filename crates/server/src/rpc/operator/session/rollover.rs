@@ -7,54 +7,58 @@ use std::time::Duration;
 use consensus::Line;
 use consensus::cluster::session::reconcile::EvidenceGoal;
 use domain::apply::request::Key;
-use domain::audit::Repeat;
+use domain::audit::RepeatReason;
 use domain::auth::factor::Method;
 use domain::directory::account;
 use domain::directory::participant;
 use domain::primitives::id::{NodeId, SessionId};
-use domain::schedule::session::{self, Command, Evidence, MustRepeat, Phase, Plan, Reply, Whose};
+use domain::schedule::session::{
+    self, AccessTarget, Command, Evidence, MustRepeat, Phase, Plan, Reply,
+};
 use domain::{Rejection, State};
 use proto::operator::v1 as operator;
 use tokio::time::Instant;
 
-use super::evidence::{Page, count, evidence_of, forgotten, item, not_gathered, repeat_reason};
-use super::{read_session, shown};
+use super::evidence::{
+    Page, count, discarded_changes, evidence_of, item, not_gathered, repeat_reason,
+};
+use super::{read_session, session_message};
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
 use crate::edge::read_log::ReadRecord;
-use crate::edge::request::{RpcCall, check_shown};
+use crate::edge::request::{RpcCall, check_display_text};
 
 /// Longest wait for the branch's records to be durable in both centres.
 const WAIT_MAX: Duration = Duration::from_secs(20);
 /// Time reserved before the caller's deadline to commit and respond.
-const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+const RESPONSE_RESERVE: Duration = Duration::from_secs(3);
 
 pub(super) async fn preview(
     edge: &Edge,
-    ask: RpcCall<operator::PreviewRolloverRequest>,
+    call: RpcCall<operator::PreviewRolloverRequest>,
 ) -> Result<operator::PreviewRolloverResponse, Refusal> {
-    let session = read_session(&ask.body.session)?;
-    let page = Page::read(ask.body.page_size, &ask.body.page_token)?;
-    let (_, state) = edge.router().read_latest(&ask).await?;
+    let session = read_session(&call.body.session)?;
+    let page = Page::read(call.body.page_size, &call.body.page_token)?;
+    let (_, state) = edge.router().read_latest(&call).await?;
     check_closed(&state, &session)?;
     let gathered = edge
         .node()
         .evidence()
-        .gather_by(&session, EvidenceGoal::Evidence, gather_deadline(&ask))
+        .gather_by(&session, EvidenceGoal::Evidence, gather_deadline(&call))
         .await;
     let evidence = gathered.map_err(|error| not_gathered(&error))?.evidence;
     let day = state.plan(&session).map(|plan| plan.session.day);
     let next = day.and_then(|day| state.calendar().next_business_day(day));
-    let found = forgotten(edge, &evidence, &page).await?;
+    let found = discarded_changes(edge, &evidence, &page).await?;
     let read = ReadRecord::new(session.to_string(), found.changes.len());
-    edge.reads().record(&ask, &state, read)?;
+    edge.reads().record(&call, &state, read)?;
     Ok(operator::PreviewRolloverResponse {
         forgotten: found.changes,
         next_page_token: found.next_page_token,
         forgotten_count: count(&evidence),
         must_repeat: evidence.must_repeat.iter().map(item).collect(),
         next_business_day: next.map(|day| day.to_string()).unwrap_or_default(),
-        session: shown(edge, &session),
+        session: session_message(edge, &session),
     })
 }
 
@@ -84,7 +88,7 @@ fn check_closed<'a>(state: &'a State, session: &SessionId) -> Result<&'a Plan, R
 
 fn read_answers(
     answers: &[operator::MustRepeatAnswer],
-    otherwise: Option<&str>,
+    default_reason: Option<&str>,
 ) -> Result<BTreeMap<u64, Reply>, Refusal> {
     let mut replies = BTreeMap::new();
     for answer in answers {
@@ -96,10 +100,10 @@ fn read_answers(
             Ok(operator::Answer::Repeat) => Reply::Repeated,
             Ok(operator::Answer::Waive) => {
                 let reason = match answer.reason.as_str() {
-                    "" => otherwise.unwrap_or_default(),
-                    said => said,
+                    "" => default_reason.unwrap_or_default(),
+                    text => text,
                 };
-                check_shown("reason", reason)?;
+                check_display_text("reason", reason)?;
                 if reason.is_empty() {
                     return Err(Refusal::malformed(
                         Field::Required("reason"),
@@ -123,15 +127,15 @@ fn read_answers(
 }
 
 /// Validates the command before any item is repeated, so that a rejected command changes nothing.
-async fn may_repeat<B>(
+async fn validate_before_repeating<B>(
     edge: &Edge,
-    ask: &RpcCall<B>,
+    call: &RpcCall<B>,
     line: &Line,
     key: Key,
     command: domain::Command,
 ) -> Result<(), Refusal> {
     let state = line.read_state().await?;
-    match edge.validate(ask, (line, state), Some(key), command) {
+    match edge.validate(call, (line, state), Some(key), command) {
         Ok(_)
         | Err(Refusal::Rejected {
             rejection: Rejection::NotRepeated { .. },
@@ -144,15 +148,15 @@ async fn may_repeat<B>(
 /// The main-line commands that repeat an item of the branch.
 fn repeat_commands(item: &MustRepeat, evidence: &Evidence, reason: String) -> Vec<domain::Command> {
     let account = match &item.of {
-        Whose::Account(account) => account.clone(),
-        Whose::Participant(participant) => {
+        AccessTarget::Account(account) => account.clone(),
+        AccessTarget::Participant(participant) => {
             let suspend = participant::Command::Suspend {
                 participant: participant.clone(),
                 reason,
             };
             return vec![domain::Command::Participant(suspend)];
         }
-        Whose::Cards => {
+        AccessTarget::Cards => {
             let lists = evidence.revocations.iter().cloned().map(Box::new);
             return lists.map(domain::Command::SetRevocationList).collect();
         }
@@ -161,37 +165,39 @@ fn repeat_commands(item: &MustRepeat, evidence: &Evidence, reason: String) -> Ve
         // A card's password or an e-mail address cannot be revoked by itself, and a deletion or a
         // new address needs two people. Suspend the account until they decide.
         (
-            Repeat::Suspension
-            | Repeat::ParticipantSuspension
-            | Repeat::RevocationList
-            | Repeat::Deletion
-            | Repeat::EmailCompromised,
+            RepeatReason::Suspension
+            | RepeatReason::ParticipantSuspension
+            | RepeatReason::RevocationList
+            | RepeatReason::Deletion
+            | RepeatReason::EmailCompromised,
             _,
         )
-        | (Repeat::PasswordCompromised, Some(Method::Smartcard)) => account::Command::Suspend {
-            account,
-            token: None,
-            reason,
-        },
-        (Repeat::MethodDisabled, method) => account::Command::DisableMethod {
+        | (RepeatReason::PasswordCompromised, Some(Method::Smartcard)) => {
+            account::Command::Suspend {
+                account,
+                token: None,
+                reason,
+            }
+        }
+        (RepeatReason::MethodDisabled, method) => account::Command::DisableMethod {
             account,
             token: None,
             method: method.unwrap_or(Method::Otp),
             from: None,
             reason,
         },
-        (Repeat::CardRevocation, _) => account::Command::RevokeCard {
+        (RepeatReason::CardRevocation, _) => account::Command::RevokeCard {
             account,
             token: None,
             reason,
         },
         // One person may revoke both factors, but cannot restore either.
         (
-            Repeat::OtpRevocation
-            | Repeat::PasswordCompromised
-            | Repeat::PasswordReset
-            | Repeat::ChannelCompromised
-            | Repeat::ChannelReset,
+            RepeatReason::OtpRevocation
+            | RepeatReason::PasswordCompromised
+            | RepeatReason::PasswordReset
+            | RepeatReason::ChannelCompromised
+            | RepeatReason::ChannelReset,
             _,
         ) => account::Command::RevokeOtp { account, reason },
     };
@@ -201,7 +207,7 @@ fn repeat_commands(item: &MustRepeat, evidence: &Evidence, reason: String) -> Ve
 /// Repeats the chosen items on the main line. Skips those that are in effect or were superseded.
 async fn repeat<B>(
     edge: &Edge,
-    ask: &RpcCall<B>,
+    call: &RpcCall<B>,
     (evidence, items): (&Evidence, &[MustRepeat]),
     replies: &BTreeMap<u64, Reply>,
 ) -> Result<(), Refusal> {
@@ -213,12 +219,12 @@ async fn repeat<B>(
         }
         let state = main.state();
         let since = state.plan(&evidence.session).map(|plan| plan.opened_at);
-        if since.is_some_and(|since| session::stands(&state, (evidence, since), item)) {
+        if since.is_some_and(|since| session::is_repeated(&state, (evidence, since), item)) {
             continue;
         }
         let reason = format!("repeated after the branch: {}", repeat_reason(item));
         for command in repeat_commands(item, evidence, reason) {
-            match edge.propose(ask, &main, None, command).await {
+            match edge.propose(call, &main, None, command).await {
                 Ok(_)
                 | Err(Refusal::Rejected {
                     rejection:
@@ -236,12 +242,12 @@ async fn repeat<B>(
 }
 
 /// The deadline for gathering the branch's records. Leaves time to respond before the caller's.
-fn gather_deadline<B>(ask: &RpcCall<B>) -> Instant {
+fn gather_deadline<B>(call: &RpcCall<B>) -> Instant {
     let now = Instant::now();
-    let wait = ask.deadline.map_or(WAIT_MAX, |deadline| {
+    let wait = call.deadline.map_or(WAIT_MAX, |deadline| {
         let left = deadline.saturating_duration_since(now);
         // With a short timeout, still wait for half of the remaining time.
-        left.saturating_sub(ANSWER_WITHIN).max(left / 2)
+        left.saturating_sub(RESPONSE_RESERVE).max(left / 2)
     });
     now + wait.min(WAIT_MAX)
 }
@@ -271,14 +277,14 @@ fn missing_at(edge: &Edge, durable_at: &[NodeId]) -> String {
 
 pub(super) async fn roll_over(
     edge: &Edge,
-    ask: RpcCall<operator::RollOverRequest>,
+    call: RpcCall<operator::RollOverRequest>,
 ) -> Result<operator::RollOverResponse, Refusal> {
-    let body = &ask.body;
-    let key = ask.key(&body.request_id, edge.keyring())?;
+    let body = &call.body;
+    let key = call.key(&body.request_id, edge.keyring())?;
     let session = read_session(&body.session)?;
-    let replies = read_answers(&body.answers, ask.reason.as_deref())?;
-    check_shown("accept_gap", &body.accept_gap)?;
-    let (line, state) = edge.router().read_latest(&ask).await?;
+    let replies = read_answers(&body.answers, call.reason.as_deref())?;
+    check_display_text("accept_gap", &body.accept_gap)?;
+    let (line, state) = edge.router().read_latest(&call).await?;
     if state.plan(&session).is_some_and(is_finalised) {
         return rolled_over(edge, &session, true).await;
     }
@@ -292,7 +298,7 @@ pub(super) async fn roll_over(
     let gathered = edge
         .node()
         .evidence()
-        .gather_by(&session, wanted, gather_deadline(&ask))
+        .gather_by(&session, wanted, gather_deadline(&call))
         .await;
     let gathered = gathered.map_err(|error| not_gathered(&error))?;
     let gap = (!gathered.in_both_centres).then(|| body.accept_gap.clone());
@@ -303,7 +309,7 @@ pub(super) async fn roll_over(
         replies: replies.clone(),
         gap_accepted: gap.clone().filter(|gap| !gap.is_empty()),
     });
-    match may_repeat(edge, &ask, &line, key, command.clone()).await {
+    match validate_before_repeating(edge, &call, &line, key, command.clone()).await {
         Ok(()) => {}
         // Another operator's rollover, or the automatic one, came first.
         Err(Refusal::Rejected {
@@ -318,12 +324,15 @@ pub(super) async fn roll_over(
         });
     }
     if body.validate_only {
-        edge.reads()
-            .record(&ask, &state, ReadRecord::new("validate only".to_owned(), 1))?;
+        edge.reads().record(
+            &call,
+            &state,
+            ReadRecord::new("validate only".to_owned(), 1),
+        )?;
         return Ok(operator::RollOverResponse::default());
     }
-    repeat(edge, &ask, (&evidence, &evidence.must_repeat), &replies).await?;
-    match edge.propose(&ask, &line, Some(key), command).await {
+    repeat(edge, &call, (&evidence, &evidence.must_repeat), &replies).await?;
+    match edge.propose(&call, &line, Some(key), command).await {
         Ok(_) => rolled_over(edge, &session, false).await,
         Err(Refusal::Rejected {
             rejection: Rejection::AlreadySo,
@@ -352,27 +361,30 @@ async fn rolled_over(
 
 pub(super) async fn answer_holds(
     edge: &Edge,
-    ask: RpcCall<operator::AnswerHoldsRequest>,
+    call: RpcCall<operator::AnswerHoldsRequest>,
 ) -> Result<operator::AnswerHoldsResponse, Refusal> {
-    let key = ask.key(&ask.body.request_id, edge.keyring())?;
-    let session = read_session(&ask.body.session)?;
-    let replies = read_answers(&ask.body.answers, ask.reason.as_deref())?;
-    let (line, state) = edge.router().read_latest(&ask).await?;
+    let key = call.key(&call.body.request_id, edge.keyring())?;
+    let session = read_session(&call.body.session)?;
+    let replies = read_answers(&call.body.answers, call.reason.as_deref())?;
+    let (line, state) = edge.router().read_latest(&call).await?;
     let held = state.plan(&session).and_then(held);
     let command = domain::Command::Session(Command::AnswerHolds {
         session,
         replies: replies.clone(),
     });
-    may_repeat(edge, &ask, &line, key, command.clone()).await?;
-    if ask.body.validate_only {
-        edge.reads()
-            .record(&ask, &state, ReadRecord::new("validate only".to_owned(), 1))?;
+    validate_before_repeating(edge, &call, &line, key, command.clone()).await?;
+    if call.body.validate_only {
+        edge.reads().record(
+            &call,
+            &state,
+            ReadRecord::new("validate only".to_owned(), 1),
+        )?;
         return Ok(operator::AnswerHoldsResponse {});
     }
     if let Some((evidence, held)) = &held {
-        repeat(edge, &ask, (evidence, held), &replies).await?;
+        repeat(edge, &call, (evidence, held), &replies).await?;
     }
-    edge.propose(&ask, &line, Some(key), command).await?;
+    edge.propose(&call, &line, Some(key), command).await?;
     Ok(operator::AnswerHoldsResponse {})
 }
 

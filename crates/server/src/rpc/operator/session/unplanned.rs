@@ -2,13 +2,13 @@
 //! sessions. Opening does not need the main line.
 
 use consensus::cluster::session::unplanned::OpenRequest;
-use domain::schedule::session::unplanned::{BoundaryOutcome, Unplanned, Used};
+use domain::schedule::session::unplanned::{BoundaryOutcome, UncommittedChange, Unplanned};
 use domain::{Rejection, SessionId, State};
 use proto::operator::v1 as operator;
 use proto::operator::v1::Verdict;
 use tokio::time::{Duration, Instant};
 
-use super::{read_session, shown};
+use super::{read_session, session_message};
 use crate::convert;
 use crate::convert::plan;
 use crate::convert::status::{Field, Refusal};
@@ -23,22 +23,22 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) async fn open(
     edge: &Edge,
-    ask: RpcCall<operator::OpenUnplannedRequest>,
+    call: RpcCall<operator::OpenUnplannedRequest>,
 ) -> Result<operator::OpenUnplannedResponse, Refusal> {
-    let session = read_session(&ask.body.session)?;
+    let session = read_session(&call.body.session)?;
     let node = edge.node();
     let state = node.main().state();
     let rejected = |rejection| Refusal::Rejected {
         rejection,
         clock: edge.now(&state),
     };
-    let by = match &ask.caller {
-        Caller::Operator(_) | Caller::Script(_) => ask.caller.actor(),
+    let by = match &call.caller {
+        Caller::Operator(_) | Caller::Script(_) => call.caller.actor(),
         Caller::FrontEnd(..) | Caller::BackEnd(_) | Caller::Node(_) => {
             return Err(rejected(Rejection::NotAllowed));
         }
     };
-    let reason = ask.reason(&ask.body.reason)?;
+    let reason = call.reason(&call.body.reason)?;
     if reason.is_empty() {
         return Err(Refusal::malformed(
             Field::Required("reason"),
@@ -59,38 +59,41 @@ pub(super) async fn open(
             ),
         });
     }
-    let (heard, answers) = node.monitor().primary_heard();
-    if answers && let Some(primary) = state.primary() {
-        return Err(Refusal::PrimaryAnswers {
+    let (reachable, is_reachable) = node.monitor().reachable_primary_nodes();
+    if is_reachable && let Some(primary) = state.primary() {
+        return Err(Refusal::PrimaryReachable {
             centre: primary.name.clone(),
-            nodes: heard,
+            nodes: reachable,
         });
     }
-    if ask.body.validate_only {
-        edge.reads()
-            .record(&ask, &state, ReadRecord::new("validate only".to_owned(), 1))?;
+    if call.body.validate_only {
+        edge.reads().record(
+            &call,
+            &state,
+            ReadRecord::new("validate only".to_owned(), 1),
+        )?;
         return Ok(operator::OpenUnplannedResponse {
-            session: shown(edge, &session),
+            session: session_message(edge, &session),
         });
     }
-    let wanted = OpenRequest {
+    let request = OpenRequest {
         session: session.clone(),
         by,
         reason,
         at: edge.now(&state),
     };
-    let opened = Box::pin(node.unplanned().open_unplanned(&wanted)).await;
+    let opened = Box::pin(node.unplanned().open_unplanned(&request)).await;
     opened.map_err(|error| Refusal::NotOpened {
         why: error.to_string(),
     })?;
-    begun(edge, &session).await;
+    wait_until_started(edge, &session).await;
     Ok(operator::OpenUnplannedResponse {
-        session: shown(edge, &session),
+        session: session_message(edge, &session),
     })
 }
 
 /// Waits until the branch has started on this node, or until the timeout.
-async fn begun(edge: &Edge, session: &SessionId) {
+async fn wait_until_started(edge: &Edge, session: &SessionId) {
     let deadline = Instant::now() + START_TIMEOUT;
     let has_begun =
         || super::branch_state(edge, session).is_some_and(|state| state.plan(session).is_some());
@@ -151,7 +154,7 @@ pub(super) fn lost(unplanned: Option<&Unplanned>) -> Vec<operator::Change> {
     lost.map(change).collect()
 }
 
-fn change(used: &Used) -> operator::Change {
+fn change(used: &UncommittedChange) -> operator::Change {
     operator::Change {
         kind: format!("{:?}", used.kind),
         account: match (&used.account, &used.participant) {

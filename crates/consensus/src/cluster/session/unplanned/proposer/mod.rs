@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use domain::primitives::encoding;
-use domain::schedule::session::unplanned::{Order, USED_MAX};
+use domain::schedule::session::unplanned::{Order, UNCOMMITTED_LISTED_MAX};
 use domain::topology::cluster::Centre;
 use domain::{LogId, NodeId, SessionId};
 use futures::future::join_all;
@@ -12,13 +12,13 @@ use proto::peer::v1 as peer;
 
 use super::{Ballot, OpenRequest, Promise, refused};
 use crate::cluster::session::unplanned::UnplannedOpen;
-use crate::cluster::{Error, answered};
+use crate::cluster::{Error, await_response};
 use crate::replication::transport::peers::Client;
 
 /// The timeout for a node to replay the main line's tail, or to record a decision.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for a node to make a genesis durable.
-const ACCEPT_MAX: Duration = Duration::from_secs(60);
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An order as the value of a Paxos attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,7 +39,7 @@ impl paxos::Value for Proposed {
         let order = &mut self.0;
         order.committed = committed;
         // Entries that any node knows to be committed are not in doubt.
-        if usize::try_from(order.used_count).is_ok_and(|count| count <= USED_MAX) {
+        if usize::try_from(order.used_count).is_ok_and(|count| count <= UNCOMMITTED_LISTED_MAX) {
             order.used.retain(|used| committed < used.at);
             order.used_count = order.used.len() as u64;
         }
@@ -54,12 +54,12 @@ impl UnplannedOpen {
     /// # Errors
     /// `Branch` when too few nodes take part, with each node's reason.
     #[crate::boxed]
-    pub async fn open_unplanned(&self, wanted: &OpenRequest) -> Result<Order, Error> {
+    pub async fn open_unplanned(&self, open: &OpenRequest) -> Result<Order, Error> {
         let centres = self.local.centres();
         let centre = centres
             .of_node(self.local.id())
             .ok_or_else(|| refused(format!("node {} belongs to no centre", self.local.id())))?;
-        let ballot = self.next_ballot(&wanted.session);
+        let ballot = self.next_ballot(&open.session);
         let nodes = centre.nodes.iter().map(|node| node.id.0).collect();
         let (mut proposer, mut step) = Proposer::start(nodes);
         let failure = loop {
@@ -67,33 +67,33 @@ impl UnplannedOpen {
                 Step::Finish(Ok(Proposed(order))) => return Ok(order),
                 Step::Finish(Err(failure)) => break failure,
                 Step::Send(nodes, request) => {
-                    let send = |node: &u64| self.send(NodeId(*node), wanted, ballot, &request);
+                    let send = |node: &u64| self.send(NodeId(*node), open, ballot, &request);
                     let replies = join_all(nodes.iter().map(send)).await;
                     step = proposer.on_replies(nodes.into_iter().zip(replies).collect());
                 }
             }
         };
-        Err(explain(failure, centre, &wanted.session))
+        Err(explain(failure, centre, &open.session))
     }
 
     async fn send(
         &self,
         node: NodeId,
-        wanted: &OpenRequest,
+        open: &OpenRequest,
         ballot: Ballot,
         request: &Request<Proposed>,
     ) -> Reply<Proposed, LogId, Error> {
         let reply = match request {
             Request::Prepare => {
-                let promise = self.ask_to_promise(node, wanted, ballot).await;
+                let promise = self.send_prepare(node, open, ballot).await;
                 promise.map(|promise| Reply::Promise(promise.map(Proposed)))
             }
             Request::Accept { value, source } => {
-                let accepted = self.ask_to_accept(node, &value.0, ballot, NodeId(*source));
+                let accepted = self.send_accept(node, &value.0, ballot, NodeId(*source));
                 accepted.await.map(|()| Reply::Done)
             }
             Request::Decide(Proposed(order)) => {
-                let decided = self.ask_to_decide(node, order).await;
+                let decided = self.send_decide(node, order).await;
                 if let Err(error) = &decided {
                     tracing::info!(session = %order.session.id, %error, "cannot notify a node of the decision; it will learn it from its peers");
                 }
@@ -113,36 +113,36 @@ impl UnplannedOpen {
         }
     }
 
-    async fn ask_to_promise(
+    async fn send_prepare(
         &self,
         node: NodeId,
-        wanted: &OpenRequest,
+        open: &OpenRequest,
         ballot: Ballot,
     ) -> Result<Promise, Error> {
         if node == self.local.id() {
-            return self.promise_unplanned(wanted, ballot).await;
+            return self.promise_unplanned(open, ballot).await;
         }
         let request = peer::PromiseUnplannedRequest {
             cluster: self.local.cluster().0.to_vec().into(),
-            wanted: encoding::encode(wanted).into(),
+            wanted: encoding::encode(open).into(),
             ballot: encoding::encode(&ballot).into(),
         };
         let mut client = self.client_of(node)?;
-        let answer = answered(
+        let response = await_response(
             node,
-            ANSWER_MAX,
+            RESPONSE_TIMEOUT,
             client.promise_unplanned(request),
             Error::Branch,
         )
         .await?;
-        encoding::decode(&answer.promise).map_err(|error| {
+        encoding::decode(&response.promise).map_err(|error| {
             refused(format!(
                 "cannot decode the response of node {node}: {error}"
             ))
         })
     }
 
-    async fn ask_to_accept(
+    async fn send_accept(
         &self,
         node: NodeId,
         order: &Order,
@@ -159,9 +159,9 @@ impl UnplannedOpen {
             source: source.0,
         };
         let mut client = self.client_of(node)?;
-        answered(
+        await_response(
             node,
-            ACCEPT_MAX,
+            ACCEPT_TIMEOUT,
             client.accept_unplanned(request),
             Error::Branch,
         )
@@ -169,7 +169,7 @@ impl UnplannedOpen {
         Ok(())
     }
 
-    async fn ask_to_decide(&self, node: NodeId, order: &Order) -> Result<(), Error> {
+    async fn send_decide(&self, node: NodeId, order: &Order) -> Result<(), Error> {
         if node == self.local.id() {
             return self.decide_unplanned(order.clone()).await;
         }
@@ -178,9 +178,9 @@ impl UnplannedOpen {
             order: encoding::encode(order).into(),
         };
         let mut client = self.client_of(node)?;
-        answered(
+        await_response(
             node,
-            ANSWER_MAX,
+            RESPONSE_TIMEOUT,
             client.decide_unplanned(request),
             Error::Branch,
         )

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use domain::schedule::calendar::{Calendar, Timetable};
-use domain::schedule::session::unplanned::{Order, Used};
+use domain::schedule::session::unplanned::{Order, UncommittedChange};
 use domain::{Actor, Digest, LogId, NodeId, UnixMs, audit};
 
 use super::super::{Ballot, Promise};
@@ -38,8 +38,8 @@ fn entry(term: u64, index: u64) -> LogId {
     }
 }
 
-fn used(at: LogId) -> Used {
-    Used {
+fn used(at: LogId) -> UncommittedChange {
+    UncommittedChange {
         at,
         kind: audit::Kind::ParticipantSet,
         account: None,
@@ -79,13 +79,13 @@ fn accepted(round: u64, at: LogId) -> Promise {
     Promise::Accepted(ballot, Box::new(order(at, &[])))
 }
 
-fn heard() -> Promise {
+fn primary_reachable() -> Promise {
     Promise::PrimaryHeard("node 5 hears node 1 of the primary".to_owned())
 }
 
 /// Chooses from the promises of nodes 4, 5 and 6, and checks that their order does not matter.
-fn chosen_of(said: [Promise; 3]) -> Result<(NodeId, Order), String> {
-    let mut promises: Vec<(NodeId, Promise)> = (4..).map(NodeId).zip(said).collect();
+fn chosen_of(replies: [Promise; 3]) -> Result<(NodeId, Order), String> {
+    let mut promises: Vec<(NodeId, Promise)> = (4..).map(NodeId).zip(replies).collect();
     let first = chosen(promises.clone(), 3);
     for _ in 0..2 {
         promises.rotate_left(1);
@@ -142,10 +142,17 @@ fn possibly_chosen_order_wins_over_newer_log_and_reachable_primary() {
     ])
     .unwrap();
     assert_eq!((node, order.boundary), (NodeId(4), entry(2, 10)));
-    let two = vec![(NodeId(4), accepted(1, entry(2, 10))), (NodeId(5), heard())];
+    let two = vec![
+        (NodeId(4), accepted(1, entry(2, 10))),
+        (NodeId(5), primary_reachable()),
+    ];
     let (node, _) = chosen(two, 3).unwrap();
     assert_eq!(node, NodeId(4), "a majority may have had it");
-    let refused = chosen_of([free(entry(2, 10), &[]), heard(), free(entry(2, 11), &[])]);
+    let refused = chosen_of([
+        free(entry(2, 10), &[]),
+        primary_reachable(),
+        free(entry(2, 11), &[]),
+    ]);
     assert!(refused.unwrap_err().contains("hears node 1"));
 }
 
@@ -154,7 +161,11 @@ fn minority_order_loses_to_newer_log_or_reachable_primary() {
     let beside = |last| chosen_of([accepted(1, entry(2, 10)), free(entry(2, 9), &[]), last]);
     assert_eq!(beside(free(entry(2, 10), &[])).unwrap().0, NodeId(4));
     assert_eq!(beside(free(entry(2, 11), &[])).unwrap().0, NodeId(6));
-    assert!(beside(heard()).unwrap_err().contains("hears node 1"));
+    assert!(
+        beside(primary_reachable())
+            .unwrap_err()
+            .contains("hears node 1")
+    );
 }
 
 #[test]

@@ -5,7 +5,7 @@ use domain::{CentreName, LineId, Rejection, State, UnixMs};
 use proto::operator::v1::{Check, Verdict};
 
 use crate::edge::Edge;
-use crate::edge::monitor::heard::{self, Known, differing};
+use crate::edge::monitor::views::{self, NodeView, digest_mismatches};
 
 /// Maximum number of entries that a node of the target centre may be behind.
 const LAG_MAX: u64 = 1_000;
@@ -13,8 +13,8 @@ const LAG_MAX: u64 = 1_000;
 /// A certificate that expires within this time causes a warning: 30 days, in milliseconds.
 const CERTIFICATE_SOON_MS: u64 = 30 * 86_400_000;
 /// Free disk space, in percent, below which a switchover is refused or causes a warning.
-const DISK_FULL_PERCENT: u64 = 2;
-const DISK_LITTLE_PERCENT: u64 = 10;
+const DISK_ERROR_PERCENT: u64 = 2;
+const DISK_WARNING_PERCENT: u64 = 10;
 
 fn check(name: &str, verdict: Verdict, text: impl Into<String>) -> Check {
     Check {
@@ -34,39 +34,40 @@ pub(in crate::rpc) async fn before_switchover(
     if state.nodes_of(to).next().is_none() {
         return vec![plan(state, to)];
     }
-    let known = asked_anew(edge).await;
-    let there: Vec<&Known> = known.iter().filter(|node| node.centre == *to).collect();
+    let views = poll_nodes(edge).await;
+    let targets: Vec<&NodeView> = views.iter().filter(|node| node.centre == *to).collect();
     let mut checks = vec![
         plan(state, to),
-        nodes(&there, to),
-        lag(state.header().applied.index, &there),
-        digests(&differing(edge, &known)),
-        clocks(&known),
-        versions(&known),
-        keys(&there),
-        certificates(edge.node().base_time(), &there),
-        disks(&there),
+        nodes(&targets, to),
+        lag(state.header().applied.index, &targets),
+        digests(&digest_mismatches(edge, &views)),
+        clocks(&views),
+        versions(&views),
+        keys(&targets),
+        certificates(edge.node().base_time(), &targets),
+        disks(&targets),
     ];
     checks.sort_by_key(|check| std::cmp::Reverse(check.verdict));
     checks
 }
 
 /// Polls all nodes and returns their status. A node that does not respond is marked unreachable.
-async fn asked_anew(edge: &Edge) -> Vec<Known> {
-    let answered = edge.node().monitor().hear().await;
-    let mut known = heard::nodes(edge);
-    let silent = |node: &&mut Known| node.id != edge.node().id() && !answered.contains(&node.id);
-    for node in known.iter_mut().filter(silent) {
-        node.heard_ms = None;
+async fn poll_nodes(edge: &Edge) -> Vec<NodeView> {
+    let responded = edge.node().monitor().poll_peers().await;
+    let mut views = views::nodes(edge);
+    let silent =
+        |node: &&mut NodeView| node.id != edge.node().id() && !responded.contains(&node.id);
+    for node in views.iter_mut().filter(silent) {
+        node.last_contact_ms = None;
     }
-    known
+    views
 }
 
 /// Polls the nodes, and checks that a majority of `centre` responds, so that it can hold a session.
-pub(in crate::rpc) async fn of_nodes(edge: &Edge, centre: &CentreName) -> Check {
-    let known = asked_anew(edge).await;
-    let there: Vec<&Known> = known.iter().filter(|node| node.centre == *centre).collect();
-    nodes(&there, centre)
+pub(in crate::rpc) async fn check_quorum(edge: &Edge, centre: &CentreName) -> Check {
+    let views = poll_nodes(edge).await;
+    let targets: Vec<&NodeView> = views.iter().filter(|node| node.centre == *centre).collect();
+    nodes(&targets, centre)
 }
 
 fn plan(state: &State, to: &CentreName) -> Check {
@@ -92,32 +93,32 @@ fn plan(state: &State, to: &CentreName) -> Check {
     check("PLAN", Verdict::Error, text)
 }
 
-fn nodes(there: &[&Known], to: &CentreName) -> Check {
-    let away: Vec<String> = there
+fn nodes(targets: &[&NodeView], to: &CentreName) -> Check {
+    let unreachable: Vec<String> = targets
         .iter()
         .filter(|node| !node.is_reachable())
         .map(|node| node.id.to_string())
         .collect();
-    let reached = there.len().saturating_sub(away.len());
-    let away = away.join(", ");
-    if reached <= there.len() / 2 {
+    let reached = targets.len().saturating_sub(unreachable.len());
+    let unreachable = unreachable.join(", ");
+    if reached <= targets.len() / 2 {
         let text = format!(
-            "node {away} of {to} cannot be reached, so {to} has no quorum: restart or replace it"
+            "node {unreachable} of {to} cannot be reached, so {to} has no quorum: restart or replace it"
         );
         return check("NODES", Verdict::Error, text);
     }
-    if away.is_empty() {
+    if unreachable.is_empty() {
         let text = format!("all {reached} nodes of {to} are reachable");
         return check("NODES", Verdict::Ok, text);
     }
-    let text = format!("node {away} of {to} cannot be reached: restart or replace it soon");
+    let text = format!("node {unreachable} of {to} cannot be reached: restart or replace it soon");
     check("NODES", Verdict::Warning, text)
 }
 
 /// Checks how far the target nodes are behind `last`, the last entry applied on this node.
-fn lag(last: u64, there: &[&Known]) -> Check {
+fn lag(last: u64, targets: &[&NodeView]) -> Check {
     let mut furthest = 0;
-    for node in there.iter().filter(|node| node.is_reachable()) {
+    for node in targets.iter().filter(|node| node.is_reachable()) {
         let main = node
             .lines
             .iter()
@@ -160,12 +161,12 @@ fn digests(differing: &[String]) -> Check {
 
 /// Checks clock verdicts and offsets. After a partition, each side may consider its own clock good,
 /// so the offsets from this node are compared too.
-fn clocks(known: &[Known]) -> Check {
-    let differs = |node: &Known| {
+fn clocks(views: &[NodeView]) -> Check {
+    let differs = |node: &NodeView| {
         let ahead = node.ahead_ms.map(i64::unsigned_abs);
         node.clock_is_off || ahead > Some(AHEAD_MS_MAX)
     };
-    let off: Vec<String> = known
+    let off: Vec<String> = views
         .iter()
         .filter(|node| node.is_reachable() && differs(node))
         .map(|node| node.id.to_string())
@@ -180,9 +181,9 @@ fn clocks(known: &[Known]) -> Check {
     check("CLOCKS", Verdict::Error, text)
 }
 
-fn versions(known: &[Known]) -> Check {
-    let of = known.iter().filter(|node| !node.version.is_empty());
-    let mut versions: Vec<&str> = of.map(|node| node.version.as_str()).collect();
+fn versions(views: &[NodeView]) -> Check {
+    let reporting = views.iter().filter(|node| !node.version.is_empty());
+    let mut versions: Vec<&str> = reporting.map(|node| node.version.as_str()).collect();
     versions.sort_unstable();
     versions.dedup();
     match versions.as_slice() {
@@ -197,8 +198,8 @@ fn versions(known: &[Known]) -> Check {
     }
 }
 
-fn keys(there: &[&Known]) -> Check {
-    let problem = there.iter().find_map(|node| {
+fn keys(targets: &[&NodeView]) -> Check {
+    let problem = targets.iter().find_map(|node| {
         let problem = node.facts.key_problem.as_ref()?;
         Some(format!("node {}: {problem}", node.id))
     });
@@ -209,8 +210,8 @@ fn keys(there: &[&Known]) -> Check {
 }
 
 /// Checks the earliest certificate expiry on the target nodes. `now` is machine time, as in TLS.
-fn certificates(now: UnixMs, there: &[&Known]) -> Check {
-    let all = there.iter().flat_map(|node| {
+fn certificates(now: UnixMs, targets: &[&NodeView]) -> Check {
+    let all = targets.iter().flat_map(|node| {
         let certificates = node.facts.certificates.iter();
         // Ignore client certificates, which their callers must renew.
         let own = certificates.filter(|one| one.name == "node" || one.name.starts_with("anchor/"));
@@ -232,9 +233,9 @@ fn certificates(now: UnixMs, there: &[&Known]) -> Check {
     check("CERTIFICATES", verdict, text)
 }
 
-fn disks(there: &[&Known]) -> Check {
-    let rooms = there.iter().filter_map(|node| {
-        let room = node.facts.room?;
+fn disks(targets: &[&NodeView]) -> Check {
+    let rooms = targets.iter().filter_map(|node| {
+        let room = node.facts.disk?;
         let percent = room.free_bytes.saturating_mul(100) / room.total_bytes.max(1);
         Some((percent, node.id))
     });
@@ -247,8 +248,8 @@ fn disks(there: &[&Known]) -> Check {
     };
     let text = format!("at least {percent} % free (lowest: node {node})");
     let verdict = match percent {
-        0..DISK_FULL_PERCENT => Verdict::Error,
-        DISK_FULL_PERCENT..DISK_LITTLE_PERCENT => Verdict::Warning,
+        0..DISK_ERROR_PERCENT => Verdict::Error,
+        DISK_ERROR_PERCENT..DISK_WARNING_PERCENT => Verdict::Warning,
         _ => Verdict::Ok,
     };
     check("DISK", verdict, text)

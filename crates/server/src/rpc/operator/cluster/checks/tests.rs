@@ -1,37 +1,37 @@
 //! Tests that each pre-check can refuse a switchover by itself.
 
-use consensus::cluster::monitor::facts::{Certificate, DiskSpace, Facts};
+use consensus::cluster::monitor::facts::{CertificateExpiry, DiskSpace, HostFacts};
 use domain::{Digest, Digests, LineRef, LogId, NodeId};
 use proto::operator::v1::LineRole;
 
 use super::*;
-use crate::edge::monitor::heard::{Heard, differing_from};
+use crate::edge::monitor::views::{LineView, digest_mismatches_with};
 
-fn node(id: u64, facts: Facts, version: &str) -> Known {
-    Known {
+fn node(id: u64, facts: HostFacts, version: &str) -> NodeView {
+    NodeView {
         version: version.to_owned(),
         facts,
-        ..Known::unheard(NodeId(id), &CentreName::parse("west").unwrap())
+        ..NodeView::without_report(NodeId(id), &CentreName::parse("west").unwrap())
     }
 }
 
-fn certificate(ends: u64) -> Facts {
-    Facts {
-        certificates: vec![Certificate {
+fn certificate(ends: u64) -> HostFacts {
+    HostFacts {
+        certificates: vec![CertificateExpiry {
             name: "node".to_owned(),
             not_after: UnixMs(ends),
         }],
-        ..Facts::default()
+        ..HostFacts::default()
     }
 }
 
-fn room(free_bytes: u64) -> Facts {
-    Facts {
-        room: Some(DiskSpace {
+fn room(free_bytes: u64) -> HostFacts {
+    HostFacts {
+        disk: Some(DiskSpace {
             free_bytes,
             total_bytes: 100,
         }),
-        ..Facts::default()
+        ..HostFacts::default()
     }
 }
 
@@ -43,7 +43,7 @@ fn verdict(check: &Check) -> Verdict {
 fn certificate_disk_key_and_version_problems_are_reported_before_switchover() {
     let now = UnixMs(1_000);
     let soon = CERTIFICATE_SOON_MS;
-    for (ends, wanted) in [
+    for (ends, expected) in [
         (1_000, Verdict::Error),
         (1_001, Verdict::Warning),
         (1_000 + soon, Verdict::Warning),
@@ -54,9 +54,9 @@ fn certificate_disk_key_and_version_problems_are_reported_before_switchover() {
             node(5, certificate(ends), "1"),
         );
         let found = certificates(now, &[&good, &bad]);
-        assert_eq!(verdict(&found), wanted, "{found:?}");
+        assert_eq!(verdict(&found), expected, "{found:?}");
     }
-    for (free, wanted) in [
+    for (free, expected) in [
         (1, Verdict::Error),
         (2, Verdict::Warning),
         (9, Verdict::Warning),
@@ -64,26 +64,26 @@ fn certificate_disk_key_and_version_problems_are_reported_before_switchover() {
     ] {
         let (good, bad) = (node(4, room(90), "1"), node(5, room(free), "1"));
         let found = disks(&[&good, &bad]);
-        assert_eq!(verdict(&found), wanted, "{found:?}");
+        assert_eq!(verdict(&found), expected, "{found:?}");
     }
-    let missing = Facts {
+    let missing = HostFacts {
         key_problem: Some("key 3 is missing".to_owned()),
-        ..Facts::default()
+        ..HostFacts::default()
     };
-    let (good, bad) = (node(4, Facts::default(), "1"), node(5, missing, "2"));
+    let (good, bad) = (node(4, HostFacts::default(), "1"), node(5, missing, "2"));
     assert_eq!(verdict(&keys(&[&good])), Verdict::Ok);
     assert_eq!(verdict(&keys(&[&good, &bad])), Verdict::Error);
     assert_eq!(verdict(&versions(&[good, bad])), Verdict::Warning);
 }
 
 /// A reachable node whose main line has applied entry `index`, with a digest built from `full`.
-fn following(id: u64, index: u64, full: u8) -> Known {
+fn following(id: u64, index: u64, full: u8) -> NodeView {
     let reference = LineRef {
         cluster: domain::ClusterId([7; 16]),
         line: LineId::Main,
         epoch: 1,
     };
-    let line = Heard {
+    let line = LineView {
         reference,
         applied: Some(LogId {
             index,
@@ -100,24 +100,24 @@ fn following(id: u64, index: u64, full: u8) -> Known {
         voters: Vec::new(),
         clock_ahead_ms: None,
     };
-    Known {
-        heard_ms: Some(10),
+    NodeView {
+        last_contact_ms: Some(10),
         lines: vec![line],
-        ..node(id, Facts::default(), "1")
+        ..node(id, HostFacts::default(), "1")
     }
 }
 
 #[test]
 fn lag_check_fails_if_a_node_is_far_behind_or_not_replicating() {
     let last = 5_000;
-    for (at, wanted) in [
+    for (at, expected) in [
         (last, Verdict::Ok),
         (last - LAG_MAX, Verdict::Ok),
         (last - LAG_MAX - 1, Verdict::Error),
     ] {
         let (good, bad) = (following(4, last, 2), following(5, at, 2));
         let found = lag(last, &[&good, &bad]);
-        assert_eq!(verdict(&found), wanted, "{found:?}");
+        assert_eq!(verdict(&found), expected, "{found:?}");
         assert_eq!(found.check, "LAG");
     }
     let mut stopped = following(5, last, 2);
@@ -131,14 +131,14 @@ fn lag_check_fails_if_a_node_is_far_behind_or_not_replicating() {
         assert_eq!(verdict(&found), Verdict::Error, "{found:?}");
     }
     // The NODES check reports an unreachable node. LAG ignores its stale position.
-    let mut away = following(5, 0, 2);
-    away.heard_ms = None;
-    assert_eq!(verdict(&lag(last, &[&away])), Verdict::Ok);
+    let mut unreachable = following(5, 0, 2);
+    unreachable.last_contact_ms = None;
+    assert_eq!(verdict(&lag(last, &[&unreachable])), Verdict::Ok);
 }
 
 #[test]
 fn lag_check_fails_for_a_stalled_node_one_entry_behind() {
-    let nodes = [Known::example(1, 9), Known::example(2, 8)];
+    let nodes = [NodeView::example(1, 9), NodeView::example(2, 8)];
     let tracker = crate::edge::monitor::progress::ProgressTracker::default();
     let start = tokio::time::Instant::now();
     tracker.record(&nodes, None, start);
@@ -156,16 +156,16 @@ fn digest_check_fails_if_digests_differ_at_the_same_entry() {
     let alike = [following(4, 100, 2), following(5, 100, 2)];
     let apart = [following(4, 100, 2), following(5, 101, 3)];
     for known in [alike, apart] {
-        let found = digests(&differing_from(own, &known, nothing));
+        let found = digests(&digest_mismatches_with(own, &known, nothing));
         assert_eq!(verdict(&found), Verdict::Ok, "{found:?}");
     }
     let two = [following(4, 100, 2), following(5, 100, 3)];
-    let found = digests(&differing_from(own, &two, nothing));
+    let found = digests(&digest_mismatches_with(own, &two, nothing));
     assert_eq!(verdict(&found), Verdict::Error, "{found:?}");
     assert!(found.text.contains("entry"), "{found:?}");
     // A peer's digest must also match this node's digest at an earlier entry.
     let here = |_: &LineRef, at: LogId| (at.index == 100).then_some(Digest([9; 32]));
-    let found = digests(&differing_from(own, &[following(4, 100, 2)], here));
+    let found = digests(&digest_mismatches_with(own, &[following(4, 100, 2)], here));
     assert_eq!(verdict(&found), Verdict::Error, "{found:?}");
     assert_eq!(found.check, "DIGESTS");
 }
@@ -179,15 +179,15 @@ fn clock_check_fails_if_a_reachable_node_reports_a_wrong_clock() {
     assert_eq!(verdict(&found), Verdict::Error, "{found:?}");
     assert_eq!(found.check, "CLOCKS");
     assert!(found.text.contains('5'), "{found:?}");
-    let mut away = following(5, 1, 2);
-    (away.clock_is_off, away.heard_ms) = (true, None);
-    let found = clocks(&[following(4, 1, 2), away]);
+    let mut unreachable = following(5, 1, 2);
+    (unreachable.clock_is_off, unreachable.last_contact_ms) = (true, None);
+    let found = clocks(&[following(4, 1, 2), unreachable]);
     assert_eq!(verdict(&found), Verdict::Ok, "{found:?}");
 }
 
 #[test]
 fn clock_check_fails_on_a_large_offset_that_no_node_reports() {
-    for (ahead_ms, wanted) in [
+    for (ahead_ms, expected) in [
         (-2_000, Verdict::Ok),
         (30_000, Verdict::Error),
         (-30_000, Verdict::Error),
@@ -195,22 +195,22 @@ fn clock_check_fails_on_a_large_offset_that_no_node_reports() {
         let mut other = following(5, 1, 2);
         other.ahead_ms = Some(ahead_ms);
         let found = clocks(&[following(4, 1, 2), other]);
-        assert_eq!(verdict(&found), wanted, "{found:?}");
+        assert_eq!(verdict(&found), expected, "{found:?}");
     }
 }
 
 #[test]
 fn node_check_fails_without_a_reachable_majority() {
     let west = CentreName::parse("west").unwrap();
-    let away = |id| node(id, Facts::default(), "1");
+    let unreachable = |id| node(id, HostFacts::default(), "1");
     let here = |id| following(id, 1, 2);
-    for (there, wanted) in [
+    for (targets, expected) in [
         ([here(4), here(5), here(6)], Verdict::Ok),
-        ([here(4), here(5), away(6)], Verdict::Warning),
-        ([here(4), away(5), away(6)], Verdict::Error),
+        ([here(4), here(5), unreachable(6)], Verdict::Warning),
+        ([here(4), unreachable(5), unreachable(6)], Verdict::Error),
     ] {
-        let there: Vec<&Known> = there.iter().collect();
-        let found = nodes(&there, &west);
-        assert_eq!(verdict(&found), wanted, "{found:?}");
+        let targets: Vec<&NodeView> = targets.iter().collect();
+        let found = nodes(&targets, &west);
+        assert_eq!(verdict(&found), expected, "{found:?}");
     }
 }

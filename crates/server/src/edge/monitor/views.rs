@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use consensus::Line;
-use consensus::cluster::monitor::facts::{self, Facts, VERSION};
+use consensus::cluster::monitor::facts::{self, HostFacts, VERSION};
 use consensus::replication::line::Role;
 use domain::primitives::id::{CentreName, NodeId};
 use domain::topology::cluster::Centre;
@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::progress::Lag;
 use crate::convert;
-use crate::edge::{self, Edge, WORD_AGE_MAX};
+use crate::edge::{self, Edge, STATUS_AGE_MAX};
 
 /// A refresh waits only for peers that responded this recently.
 const RESPONSIVE_WITHIN: Duration = Duration::from_millis(1_500);
@@ -24,7 +24,7 @@ const REFRESH_MAX: Duration = Duration::from_millis(300);
 const REFRESH_POLL: Duration = Duration::from_millis(2);
 
 /// The last known status of one line on one node.
-pub(crate) struct Heard {
+pub(crate) struct LineView {
     pub(crate) reference: LineRef,
     pub(crate) applied: Option<LogId>,
     pub(crate) digests: Option<Digests>,
@@ -39,7 +39,7 @@ pub(crate) struct Heard {
 }
 
 /// The last known status of one node.
-pub(crate) struct Known {
+pub(crate) struct NodeView {
     pub(crate) id: NodeId,
     /// The node id reported by the machine in this node slot.
     pub(crate) runs_as: NodeId,
@@ -51,7 +51,7 @@ pub(crate) struct Known {
     pub(crate) stalls: Vec<Lag>,
     pub(crate) centre: CentreName,
     pub(crate) address: String,
-    pub(crate) heard_ms: Option<u64>,
+    pub(crate) last_contact_ms: Option<u64>,
     pub(crate) round_trip: Option<Duration>,
     pub(crate) ahead_ms: Option<i64>,
     pub(crate) clock_is_off: bool,
@@ -61,13 +61,13 @@ pub(crate) struct Known {
     pub(crate) version: String,
     /// The reason that the node gave for refusing this node's calls.
     pub(crate) refusal: Option<String>,
-    pub(crate) facts: Facts,
-    pub(crate) lines: Vec<Heard>,
+    pub(crate) facts: HostFacts,
+    pub(crate) lines: Vec<LineView>,
 }
 
-impl Known {
+impl NodeView {
     /// The status of a node that has not responded yet.
-    pub(crate) fn unheard(id: NodeId, centre: &CentreName) -> Self {
+    pub(crate) fn without_report(id: NodeId, centre: &CentreName) -> Self {
         Self {
             id,
             runs_as: id,
@@ -77,44 +77,44 @@ impl Known {
             stalls: Vec::new(),
             centre: centre.clone(),
             address: String::new(),
-            heard_ms: None,
+            last_contact_ms: None,
             round_trip: None,
             ahead_ms: None,
             clock_is_off: false,
             canary_age_ms: None,
             version: String::new(),
             refusal: None,
-            facts: Facts::default(),
+            facts: HostFacts::default(),
             lines: Vec::new(),
         }
     }
 
     pub(crate) fn is_reachable(&self) -> bool {
-        self.heard_ms
-            .is_some_and(|ms| u128::from(ms) <= WORD_AGE_MAX.as_millis())
+        self.last_contact_ms
+            .is_some_and(|ms| u128::from(ms) <= STATUS_AGE_MAX.as_millis())
     }
 
     pub(crate) fn is_frozen(&self) -> bool {
         self.frozen == Some(true)
     }
 
-    pub(crate) fn line(&self, reference: &LineRef) -> Option<&Heard> {
+    pub(crate) fn line(&self, reference: &LineRef) -> Option<&LineView> {
         self.lines.iter().find(|line| line.reference == *reference)
     }
 
     pub(crate) fn message(&self) -> operator::NodeStatus {
-        let (fence_hook, fence_hook_problem) = self.facts.fence_hook.told();
+        let (fence_hook, fence_hook_problem) = self.facts.fence_hook.wire_fields();
         operator::NodeStatus {
             node_id: self.id.0,
             centre: self.centre.to_string(),
             peer_address: self.address.clone(),
-            heard_ms: self.heard_ms,
-            lines: self.lines.iter().map(Heard::message).collect(),
+            heard_ms: self.last_contact_ms,
+            lines: self.lines.iter().map(LineView::message).collect(),
             reachable: self.is_reachable(),
             clock_ahead_ms: self.ahead_ms,
             version: self.version.clone(),
-            disk_free_bytes: self.facts.room.map(|room| room.free_bytes),
-            disk_total_bytes: self.facts.room.map(|room| room.total_bytes),
+            disk_free_bytes: self.facts.disk.map(|room| room.free_bytes),
+            disk_total_bytes: self.facts.disk.map(|room| room.total_bytes),
             certificates: self.facts.certificates.iter().map(certificate).collect(),
             key_problem: self.facts.key_problem.clone().unwrap_or_default(),
             clock_off: self.clock_is_off,
@@ -132,7 +132,7 @@ impl Known {
     }
 }
 
-impl Heard {
+impl LineView {
     pub(crate) fn applied_index(&self) -> u64 {
         self.applied.map_or(0, |at| at.index)
     }
@@ -149,7 +149,7 @@ impl Heard {
     }
 }
 
-fn certificate(one: &facts::Certificate) -> operator::NodeCertificate {
+fn certificate(one: &facts::CertificateExpiry) -> operator::NodeCertificate {
     operator::NodeCertificate {
         name: one.name.clone(),
         expire_time: Some(convert::time(one.not_after)),
@@ -160,95 +160,96 @@ fn certificate(one: &facts::Certificate) -> operator::NodeCertificate {
 /// runs only once a second. Peers that have gone silent are not waited for.
 pub(crate) async fn refresh(edge: &Edge) {
     let (node, began) = (edge.node(), Instant::now());
-    let heard_within = |peer: NodeId, limit: Duration| {
-        let heard = node.monitor().heard().from(peer);
-        heard.is_some_and(|(ago, _)| ago <= limit)
+    let responded_within = |peer: NodeId, limit: Duration| {
+        let contact = node.monitor().statuses().latest(peer);
+        contact.is_some_and(|(ago, _)| ago <= limit)
     };
     let others = node.peers().others().into_iter().map(|peer| peer.node);
     let mut awaited: Vec<NodeId> = others
-        .filter(|peer| heard_within(*peer, RESPONSIVE_WITHIN))
+        .filter(|peer| responded_within(*peer, RESPONSIVE_WITHIN))
         .collect();
     let limit = REFRESH_MAX + node.monitor().longest_round_trip();
     let refreshed = async {
         while !awaited.is_empty() && began.elapsed() < limit {
             tokio::time::sleep(REFRESH_POLL).await;
-            awaited.retain(|peer| !heard_within(*peer, began.elapsed()));
+            awaited.retain(|peer| !responded_within(*peer, began.elapsed()));
         }
     };
     tokio::select! {
         biased;
-        _ = node.monitor().hear() => {}
+        _ = node.monitor().poll_peers() => {}
         () = refreshed => {}
     }
 }
 
 /// All registered nodes, the primary's first.
-pub(crate) fn nodes(edge: &Edge) -> Vec<Known> {
+pub(crate) fn nodes(edge: &Edge) -> Vec<NodeView> {
     let centres = edge.node().centres();
     let canaries = edge.node().monitor().canaries();
     centres
         .all()
         .flat_map(|centre| centre.nodes.iter().map(move |node| (centre, node)))
         .map(|(centre, node)| {
-            let known = known(edge, centre, node);
-            Known {
+            let node_view = node_view(edge, centre, node);
+            NodeView {
                 canary_age_ms: canaries.get(&node.id).map(ms),
-                stalls: edge.progress().stalls(&known),
-                ..known
+                stalls: edge.progress().stalls(&node_view),
+                ..node_view
             }
         })
         .collect()
 }
 
-fn ms(of: &Duration) -> u64 {
-    u64::try_from(of.as_millis()).unwrap_or(u64::MAX)
+fn ms(duration: &Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-fn known(edge: &Edge, centre: &Centre, node: &domain::topology::cluster::Node) -> Known {
-    let mut known = Known {
+fn node_view(edge: &Edge, centre: &Centre, node: &domain::topology::cluster::Node) -> NodeView {
+    let mut node_view = NodeView {
         address: node.address.clone(),
-        refusal: edge.node().monitor().heard().refusal(node.id),
-        ..Known::unheard(node.id, &centre.name)
+        refusal: edge.node().monitor().statuses().refusal(node.id),
+        ..NodeView::without_report(node.id, &centre.name)
     };
     let own = edge.node();
     if node.id == own.id() {
-        known.heard_ms = Some(0);
-        known.ahead_ms = Some(0);
-        known.clock_is_off = !own.clock_verdict().is_good();
-        known.version = VERSION.to_owned();
-        known.facts = own.monitor().facts();
-        known.frozen = Some(own.failover().standing().releasable().is_some());
-        known.clock_step_held_ms = own.clock_step_held_ms();
-        known.lines = std::iter::once(&own.main())
+        node_view.last_contact_ms = Some(0);
+        node_view.ahead_ms = Some(0);
+        node_view.clock_is_off = !own.clock_verdict().is_good();
+        node_view.version = VERSION.to_owned();
+        node_view.facts = own.monitor().facts();
+        node_view.frozen = Some(own.failover().standing().releasable().is_some());
+        node_view.clock_step_held_ms = own.clock_step_held_ms();
+        node_view.lines = std::iter::once(&own.main())
             .chain(own.branch().as_ref())
             .map(|line| own_line(own, line))
             .collect();
-    } else if let Some((ago, said)) = own.monitor().heard().from(node.id) {
+    } else if let Some((ago, report)) = own.monitor().statuses().latest(node.id) {
         let ago_ms = ms(&ago);
-        known.round_trip = own.monitor().heard().round_trip(node.id);
+        node_view.round_trip = own.monitor().statuses().round_trip(node.id);
         // The peer read its clock half a round trip before its response arrived.
-        let in_transit = known.round_trip.unwrap_or_default() / 2;
+        let in_transit = node_view.round_trip.unwrap_or_default() / 2;
         let then = own.base_time().minus(ms(&(ago + in_transit))).0;
-        known.heard_ms = Some(ago_ms);
-        known.ahead_ms = i64::try_from(i128::from(said.clock_base_ms) - i128::from(then)).ok();
-        known.clock_is_off = match said.clock_verdict() {
+        node_view.last_contact_ms = Some(ago_ms);
+        node_view.ahead_ms =
+            i64::try_from(i128::from(report.clock_base_ms) - i128::from(then)).ok();
+        node_view.clock_is_off = match report.clock_verdict() {
             peer::ClockVerdict::Off => true,
             peer::ClockVerdict::Unspecified
             | peer::ClockVerdict::Unknown
             | peer::ClockVerdict::Good => false,
         };
-        known.runs_as = NodeId(said.node);
-        known.is_fenced = said.fenced;
-        known.frozen = said.frozen;
-        known.clock_step_held_ms = said.clock_step_held_ms;
-        known.version = said.version;
-        known.facts = said.facts.map(Facts::read).unwrap_or_default();
-        known.lines = said.lines.into_iter().filter_map(heard_line).collect();
+        node_view.runs_as = NodeId(report.node);
+        node_view.is_fenced = report.fenced;
+        node_view.frozen = report.frozen;
+        node_view.clock_step_held_ms = report.clock_step_held_ms;
+        node_view.version = report.version;
+        node_view.facts = report.facts.map(HostFacts::read).unwrap_or_default();
+        node_view.lines = report.lines.into_iter().filter_map(peer_line).collect();
     }
-    known
+    node_view
 }
 
-fn own_line(node: &consensus::Node, line: &Line) -> Heard {
+fn own_line(node: &consensus::Node, line: &Line) -> LineView {
     let applied: Option<LogId> = *line.applied().borrow();
     // A Raft engine that crashed still shows its last role.
     let role = match edge::fault(line) {
@@ -261,7 +262,7 @@ fn own_line(node: &consensus::Node, line: &Line) -> Heard {
         Role::Learner => (operator::LineRole::Learner, true),
         Role::Stopped => (operator::LineRole::Unspecified, false),
     };
-    Heard {
+    LineView {
         reference: line.reference(),
         applied,
         digests: applied.and_then(|at| line.digests_at(at)),
@@ -274,7 +275,7 @@ fn own_line(node: &consensus::Node, line: &Line) -> Heard {
     }
 }
 
-fn heard_line(line: peer::LineStatus) -> Option<Heard> {
+fn peer_line(line: peer::LineStatus) -> Option<LineView> {
     let role = match line.role() {
         peer::LineRole::Leader => operator::LineRole::Leader,
         peer::LineRole::Follower | peer::LineRole::Candidate => operator::LineRole::Follower,
@@ -282,7 +283,7 @@ fn heard_line(line: peer::LineStatus) -> Option<Heard> {
         peer::LineRole::Unspecified => operator::LineRole::Unspecified,
     };
     let digest = |bytes: &[u8]| consensus::replication::transport::wire::read_digest(bytes).ok();
-    Some(Heard {
+    Some(LineView {
         reference: consensus::replication::transport::wire::read_line_ref(line.line).ok()?,
         applied: line
             .applied
@@ -303,17 +304,17 @@ fn heard_line(line: peer::LineStatus) -> Option<Heard> {
 }
 
 /// Describes each log entry at which the nodes' state digests differ, and names the nodes.
-pub(crate) fn differing(edge: &Edge, nodes: &[Known]) -> Vec<String> {
+pub(crate) fn digest_mismatches(edge: &Edge, nodes: &[NodeView]) -> Vec<String> {
     let own = edge.node();
-    differing_from(own.id(), nodes, |line, at| {
+    digest_mismatches_with(own.id(), nodes, |line, at| {
         own.line(line).ok()?.digests_at(at).map(|here| here.full)
     })
 }
 
 /// As `digest_mismatches`. `here` returns this node's digest at an entry that a peer has applied.
-pub(crate) fn differing_from(
+pub(crate) fn digest_mismatches_with(
     own: NodeId,
-    nodes: &[Known],
+    nodes: &[NodeView],
     here: impl Fn(&LineRef, LogId) -> Option<Digest>,
 ) -> Vec<String> {
     let mut at_entries: BTreeMap<_, BTreeMap<Digest, Vec<NodeId>>> = BTreeMap::new();
@@ -323,14 +324,16 @@ pub(crate) fn differing_from(
                 continue;
             };
             // Log indexes restart in each epoch, so the epoch is part of the key.
-            let of = convert::line_reference(&line.reference);
-            let entry = at_entries.entry((of.line, of.epoch, at)).or_default();
+            let reference = convert::line_reference(&line.reference);
+            let entry = at_entries
+                .entry((reference.line, reference.epoch, at))
+                .or_default();
             entry.entry(digests.full).or_default().push(node.id);
             // Nodes are rarely at the same entry, so add this node's digest at the peer's entry.
             if let Some(here) = here(&line.reference, at) {
-                let known = entry.entry(here).or_default();
-                if !known.contains(&own) {
-                    known.push(own);
+                let holders = entry.entry(here).or_default();
+                if !holders.contains(&own) {
+                    holders.push(own);
                 }
             }
         }
@@ -355,10 +358,10 @@ pub(crate) fn listed(nodes: &[NodeId]) -> String {
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
-impl Known {
+impl NodeView {
     /// A reachable node of `east` on a main line that node 1 leads and nodes 1 to 3 vote on.
     pub(crate) fn example(id: u64, applied: u64) -> Self {
-        let main = Heard {
+        let main = LineView {
             reference: LineRef {
                 cluster: domain::ClusterId([7; 16]),
                 epoch: 1,
@@ -380,10 +383,10 @@ impl Known {
             clock_ahead_ms: None,
         };
         Self {
-            heard_ms: Some(0),
+            last_contact_ms: Some(0),
             frozen: Some(false),
             lines: vec![main],
-            ..Self::unheard(NodeId(id), &CentreName::parse("east").unwrap())
+            ..Self::without_report(NodeId(id), &CentreName::parse("east").unwrap())
         }
     }
 }

@@ -24,51 +24,51 @@ use server::transport::gate::{PROTECTION, UNCONFIRMED};
 use tonic::{Request, Response, Status};
 
 /// The deadline for each read. It is shorter than the time that a call waits for a leader.
-const SOON: Duration = Duration::from_secs(4);
+const READ_TIMEOUT: Duration = Duration::from_secs(4);
 
-fn soon<T>(message: T) -> Request<T> {
+fn with_timeout<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
-    request.set_timeout(SOON);
+    request.set_timeout(READ_TIMEOUT);
     request
 }
 
 /// Returns a response's protection header, if any.
-fn word<T>(answer: &Result<Response<T>, Status>) -> Option<String> {
-    let said = answer.as_ref().unwrap().metadata().get(PROTECTION)?;
-    Some(said.to_str().unwrap().to_owned())
+fn protection_header<T>(response: &Result<Response<T>, Status>) -> Option<String> {
+    let value = response.as_ref().unwrap().metadata().get(PROTECTION)?;
+    Some(value.to_str().unwrap().to_owned())
 }
 
 /// Returns the protection headers of a node's policy, calendar, session and audit responses.
-async fn words(world: &World, node: usize) -> [Option<String>; 4] {
+async fn protection_headers(world: &World, node: usize) -> [Option<String>; 4] {
     let channel = world.operator(node, &world.kay).await;
     let policy = PolicyServiceClient::new(channel.clone())
-        .get_policy(soon(GetPolicyRequest {}))
+        .get_policy(with_timeout(GetPolicyRequest {}))
         .await;
     let calendar = CalendarServiceClient::new(channel.clone())
-        .get_calendar(soon(GetCalendarRequest {}))
+        .get_calendar(with_timeout(GetCalendarRequest {}))
         .await;
     let sessions = SessionServiceClient::new(channel.clone())
-        .list_sessions(soon(ListSessionsRequest::default()))
+        .list_sessions(with_timeout(ListSessionsRequest::default()))
         .await;
     let list = ListAuditEventsRequest {
         line: "main".to_owned(),
         ..ListAuditEventsRequest::default()
     };
     let events = AuditServiceClient::new(channel)
-        .list_audit_events(soon(list))
+        .list_audit_events(with_timeout(list))
         .await;
     [
-        word(&policy),
-        word(&calendar),
-        word(&sessions),
-        word(&events),
+        protection_header(&policy),
+        protection_header(&calendar),
+        protection_header(&sessions),
+        protection_header(&events),
     ]
 }
 
-async fn is_confirmed(world: &World, node: usize) {
+async fn wait_until_confirmed(world: &World, node: usize) {
     until("everything is confirmed", async || {
-        let words = words(world, node).await;
-        words.iter().all(Option::is_none).then_some(())
+        let protection_headers = protection_headers(world, node).await;
+        protection_headers.iter().all(Option::is_none).then_some(())
     })
     .await;
 }
@@ -77,21 +77,21 @@ fn unconfirmed() -> [Option<String>; 4] {
     [(); 4].map(|()| Some(UNCONFIRMED.to_owned()))
 }
 
-async fn is_strict(world: &World) {
+async fn set_strict_mode(world: &World) {
     let state = world.nodes[EAST].lines().main().state();
     let policy = Policy {
         protection: Mode::Strict,
         ..state.policy().clone()
     };
     let act = Act::Policy(Box::new(policy.clone()), None);
-    for who in [&world.kay, &world.lee] {
+    for operator in [&world.kay, &world.lee] {
         let request = SetPolicyRequest {
             request_id: now(world),
             policy_toml: toml::to_string(&policy).unwrap(),
-            approval: Some(sign(world, who, &act)),
+            approval: Some(sign(world, operator, &act)),
             ..SetPolicyRequest::default()
         };
-        let mut client = PolicyServiceClient::new(world.operator(EAST, who).await);
+        let mut client = PolicyServiceClient::new(world.operator(EAST, operator).await);
         client.set_policy(request).await.unwrap();
     }
 }
@@ -99,9 +99,9 @@ async fn is_strict(world: &World) {
 #[tokio::test(flavor = "multi_thread")]
 async fn unconfirmed_reads_return_local_state_and_are_flagged() {
     let mut world = world(Shape::TwoCentres).await;
-    is_strict(&world).await;
+    set_strict_mode(&world).await;
     for node in [EAST, WEST] {
-        is_confirmed(&world, node).await;
+        wait_until_confirmed(&world, node).await;
     }
 
     // Without the secondary, a write is committed but its caller gets no acknowledgement.
@@ -118,19 +118,19 @@ async fn unconfirmed_reads_return_local_state_and_are_flagged() {
     assert!(matches!(set, Err(line::Error::OutcomeUnknown)), "{set:?}");
     let channel = world.operator(EAST, &world.lee).await;
     let shown = CalendarServiceClient::new(channel)
-        .get_calendar(soon(GetCalendarRequest {}))
+        .get_calendar(with_timeout(GetCalendarRequest {}))
         .await;
-    assert_eq!(word(&shown).as_deref(), Some(UNCONFIRMED));
+    assert_eq!(protection_header(&shown).as_deref(), Some(UNCONFIRMED));
     assert_eq!(shown.unwrap().into_inner().holidays, ["2023-06-22"]);
-    assert_eq!(words(&world, EAST).await, unconfirmed());
+    assert_eq!(protection_headers(&world, EAST).await, unconfirmed());
 
     // Without the primary, the secondary returns its local state within the deadline.
     let west = world.start(WEST).await.unwrap();
     world.nodes.push(west);
-    is_confirmed(&world, WEST).await;
+    wait_until_confirmed(&world, WEST).await;
     world.nodes.remove(EAST).stop().await;
     let left = 0;
-    assert_eq!(words(&world, left).await, unconfirmed());
+    assert_eq!(protection_headers(&world, left).await, unconfirmed());
     let watch = WatchAuditEventsRequest {
         line: "main".to_owned(),
         from_start: true,

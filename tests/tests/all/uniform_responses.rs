@@ -20,11 +20,11 @@ const NOBODY: Person = Person {
 const NO_CODE: &str = "00000000";
 
 /// Returns the `BeginLogin` response with its per-call values cleared.
-fn opened(person: &Person, answer: &BeginLoginResponse) -> BeginLoginResponse {
-    let mut answer = answer.clone();
-    let challenge = answer.card_challenge.as_mut().unwrap();
+fn normalise_login(person: &Person, response: &BeginLoginResponse) -> BeginLoginResponse {
+    let mut response = response.clone();
+    let challenge = response.card_challenge.as_mut().unwrap();
     assert_eq!(challenge.user_id, person.id);
-    let ends = answer.expire_time.take().unwrap();
+    let ends = response.expire_time.take().unwrap();
     let seconds = u64::try_from(ends.seconds).unwrap();
     assert_eq!(challenge.expire_unix_ms / 1_000, seconds);
     challenge.user_id.clear();
@@ -32,8 +32,8 @@ fn opened(person: &Person, answer: &BeginLoginResponse) -> BeginLoginResponse {
     for byte in &mut challenge.nonce {
         *byte = 0;
     }
-    answer.login_id = "x".repeat(answer.login_id.len());
-    answer
+    response.login_id = "x".repeat(response.login_id.len());
+    response
 }
 
 /// Formats an error for comparison, without its per-call reference.
@@ -60,7 +60,7 @@ fn refusal(status: &Status) -> String {
 }
 
 /// Runs both steps of a login that must fail. Returns both responses, normalised.
-async fn tried(
+async fn failed_login(
     cluster: &Cluster,
     (person, option, password): (&Person, &str, &str),
     factor: impl FnOnce(&BeginLoginResponse) -> Factor,
@@ -70,7 +70,7 @@ async fn tried(
     let begun = begun.unwrap();
     let refused = cluster.verify(&front, &begun.login_id, factor(&begun));
     let status = refused.await.unwrap_err();
-    (opened(person, &begun), refusal(&status))
+    (normalise_login(person, &begun), refusal(&status))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -93,7 +93,7 @@ async fn failed_logins_get_identical_responses_at_both_steps_s23() {
         ("no card", &YIP, CARD, &CHAN),
         ("another's card", &HO, CARD, &CHAN),
     ];
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for (what, person, password, holder) in by_card {
         let person = Person {
             participant: CHAN.participant,
@@ -102,8 +102,8 @@ async fn failed_logins_get_identical_responses_at_both_steps_s23() {
         let shown = |begun: &BeginLoginResponse| {
             Factor::Card(cluster.sign(holder, begun.card_challenge.as_ref()))
         };
-        let answer = tried(&cluster, (&person, card, password), shown).await;
-        answers.push((format!("by card: {what}"), answer));
+        let response = failed_login(&cluster, (&person, card, password), shown).await;
+        responses.push((format!("by card: {what}"), response));
     }
     let right = cluster.app_code(&NG, APP).await;
     let by_code = [
@@ -116,32 +116,35 @@ async fn failed_logins_get_identical_responses_at_both_steps_s23() {
     ];
     for (what, person, password, code) in by_code {
         let shown = |_: &BeginLoginResponse| Factor::Code(code.to_owned());
-        let answer = tried(&cluster, (person, otp, password), shown).await;
-        answers.push((format!("by code: {what}"), answer));
+        let response = failed_login(&cluster, (person, otp, password), shown).await;
+        responses.push((format!("by code: {what}"), response));
     }
-    let (_, (_, first)) = answers.first().unwrap();
+    let (_, (_, first)) = responses.first().unwrap();
     assert!(first.contains("CREDENTIALS_REJECTED"), "{first}");
-    for (what, (opened, refused)) in &answers {
-        let (_, (alike, _)) = answers
+    for (what, (begin_response, refused)) in &responses {
+        let (_, (expected, _)) = responses
             .iter()
             .find(|(other, _)| other.split(':').next() == what.split(':').next())
             .unwrap();
-        assert_eq!(opened, alike, "{what}");
+        assert_eq!(begin_response, expected, "{what}");
         assert_eq!(refused, first, "{what}");
     }
     cluster.end().await;
 }
 
 /// Returns the `RequestActivation` response with its per-call values cleared.
-fn asked(person: &Person, answer: RequestActivationResponse) -> RequestActivationResponse {
-    let mut answer = answer;
-    let challenge = answer.card_challenge.as_mut().unwrap();
+fn normalise_activation(
+    person: &Person,
+    response: RequestActivationResponse,
+) -> RequestActivationResponse {
+    let mut response = response;
+    let challenge = response.card_challenge.as_mut().unwrap();
     assert_eq!(challenge.user_id, person.id);
     assert!(challenge.nonce.iter().any(|byte| *byte != 0));
     challenge.user_id.clear();
     challenge.expire_unix_ms = 0;
     challenge.nonce.fill(0);
-    answer
+    response
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -150,17 +153,17 @@ async fn activation_requests_get_identical_responses_for_all_users_r8_s23() {
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;
     cluster.suspend_serving(&LEE).await.unwrap();
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     // Cases: unknown user, suspended, no address, already set up, and eligible. The eligible user's
     // fourth request within an hour gets no code.
     let four = [&CHAN; 4];
     for person in [&NOBODY, &LEE, &HO, &WONG].into_iter().chain(four) {
-        let answer = cluster.ask_activation(person).await.unwrap();
-        answers.push((person.id, asked(person, answer)));
+        let response = cluster.request_activation(person).await.unwrap();
+        responses.push((person.id, normalise_activation(person, response)));
     }
-    let (_, first) = answers.first().unwrap().clone();
-    for (who, answer) in answers {
-        assert_eq!(answer, first, "{who}");
+    let (_, first) = responses.first().unwrap().clone();
+    for (who, response) in responses {
+        assert_eq!(response, first, "{who}");
     }
     cluster.end().await;
 }

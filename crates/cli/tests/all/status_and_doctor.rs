@@ -3,7 +3,7 @@
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
 
-use crate::cluster::{ALL, Cluster, SECONDARY, TIDEMARK, said, tidemark, until};
+use crate::cluster::{ALL, Cluster, SECONDARY, TIDEMARK, code_and_text, tidemark, until};
 use crate::exit::{LOSS, PRE_CHECK};
 
 /// A running `status --watch` process. It is killed on drop.
@@ -28,8 +28,8 @@ impl Watch {
 
     /// Reads until a line contains `what`, and returns that line.
     fn until(&mut self, what: &str) -> String {
-        let mut found = self.lines.by_ref().map_while(Result::ok);
-        let line = found.find(|line| line.contains(what));
+        let mut remaining = self.lines.by_ref().map_while(Result::ok);
+        let line = remaining.find(|line| line.contains(what));
         line.unwrap_or_else(|| panic!("the watch ended before {what}"))
     }
 
@@ -49,12 +49,15 @@ impl Drop for Watch {
 }
 
 /// Returns `doctor`'s finding for the named check, or `None` if the check passed.
-fn found(told: &serde_json::Value, name: &str) -> Option<String> {
-    let checks = told["checks"].as_array().unwrap();
+fn finding(report: &serde_json::Value, name: &str) -> Option<String> {
+    let checks = report["checks"].as_array().unwrap();
     let mut wrong = checks.iter().filter(|check| check["verdict"] != "OK");
-    let found = wrong.find(|check| check["check"] == name)?;
-    assert!(found["next"].is_string(), "what to do: {found}");
-    Some(found["found"].as_str().unwrap().to_owned())
+    let failed_check = wrong.find(|check| check["check"] == name)?;
+    assert!(
+        failed_check["next"].is_string(),
+        "what to do: {failed_check}"
+    );
+    Some(failed_check["found"].as_str().unwrap().to_owned())
 }
 
 fn doctor(cluster: &Cluster, more: &[&str]) -> (i32, serde_json::Value) {
@@ -63,7 +66,7 @@ fn doctor(cluster: &Cluster, more: &[&str]) -> (i32, serde_json::Value) {
     all.extend(more);
     let output = tidemark(&all);
     let document = serde_json::from_slice(&output.stdout);
-    let document = document.unwrap_or_else(|error| panic!("{error}: {}", said(&output).1));
+    let document = document.unwrap_or_else(|error| panic!("{error}: {}", code_and_text(&output).1));
     (output.status.code().unwrap(), document)
 }
 
@@ -73,16 +76,20 @@ fn status_watch_survives_node_failures_and_doctor_reports_them() {
 
     // A new cluster may be degraded for a moment.
     until("it begins well", || {
-        let well = |node: &u64| said(&cluster.status(*node, &[])).1.starts_with("OK");
-        ALL.iter().all(well)
+        let is_ok = |node: &u64| {
+            code_and_text(&cluster.status(*node, &[]))
+                .1
+                .starts_with("OK")
+        };
+        ALL.iter().all(is_ok)
     });
     // The watch prints one block per interval, with the verdict first.
     let output = cluster.status(1, &["--watch", "--interval", "50ms", "--count", "2"]);
-    let (code, told) = said(&output);
-    assert_eq!(code, 0, "{told}");
-    assert_eq!(told.matches("OK  ").count(), 2, "{told}");
-    assert_eq!(told.matches("LAG").count(), 2, "{told}");
-    assert!(told.contains("checked 0."), "{told}");
+    let (code, report) = code_and_text(&output);
+    assert_eq!(code, 0, "{report}");
+    assert_eq!(report.matches("OK  ").count(), 2, "{report}");
+    assert_eq!(report.matches("LAG").count(), 2, "{report}");
+    assert!(report.contains("checked 0."), "{report}");
     let json = [
         "--watch",
         "--interval",
@@ -95,28 +102,28 @@ fn status_watch_survives_node_failures_and_doctor_reports_them() {
     let output = cluster.status(1, &json);
     let lines = String::from_utf8(output.stdout).unwrap();
     for line in lines.lines() {
-        let look: serde_json::Value = serde_json::from_str(line).unwrap();
-        assert_eq!(look["verdict"], "OK");
+        let sample: serde_json::Value = serde_json::from_str(line).unwrap();
+        assert_eq!(sample["verdict"], "OK");
     }
     assert_eq!(lines.lines().count(), 3);
 
     // Every second, nodes exchange the client certificates that were presented to them.
     until("nodes tell of an operator's certificate", || {
-        let told = doctor(&cluster, &[]).1;
-        let checks = told["checks"].as_array().unwrap();
+        let report = doctor(&cluster, &[]).1;
+        let checks = report["checks"].as_array().unwrap();
         checks
             .iter()
             .any(|check| check["check"] == "certificates shown")
     });
-    let (code, told) = doctor(&cluster, &[]);
+    let (code, report) = doctor(&cluster, &[]);
     // Only the checks that depend on the test machine may fail.
-    let of_machine = ["disks", "clocks"];
-    let checks = told["checks"].as_array().unwrap();
+    let machine_checks = ["disks", "clocks"];
+    let checks = report["checks"].as_array().unwrap();
     for check in checks.iter().filter(|check| check["verdict"] != "OK") {
         let name = check["check"].as_str().unwrap();
-        assert!(of_machine.contains(&name), "{check}");
+        assert!(machine_checks.contains(&name), "{check}");
     }
-    assert!([0, LOSS, PRE_CHECK].contains(&code), "{told}");
+    assert!([0, LOSS, PRE_CHECK].contains(&code), "{report}");
     for name in [
         "reached",
         "peers",
@@ -156,20 +163,20 @@ fn status_watch_survives_node_failures_and_doctor_reports_them() {
     cluster.kill(&SECONDARY);
     watch.until("DEGRADED");
     until("the secondary is missed, and given up", || {
-        let told = doctor(&cluster, &[]).1;
-        let unheard = found(&told, "peers").unwrap_or_default();
-        found(&told, "protection").is_some() && unheard.contains("4 from node 2")
+        let report = doctor(&cluster, &[]).1;
+        let unreachable = finding(&report, "peers").unwrap_or_default();
+        finding(&report, "protection").is_some() && unreachable.contains("4 from node 2")
     });
-    let (code, told) = doctor(&cluster, &[]);
-    assert_eq!(code, PRE_CHECK, "{told}");
-    assert_eq!(told["verdict"], "ERROR");
+    let (code, report) = doctor(&cluster, &[]);
+    assert_eq!(code, PRE_CHECK, "{report}");
+    assert_eq!(report["verdict"], "ERROR");
     assert!(
-        found(&told, "reached")
+        finding(&report, "reached")
             .unwrap()
             .contains("is unreachable at")
     );
     assert!(
-        found(&told, "protection")
+        finding(&report, "protection")
             .unwrap()
             .contains("degraded since")
     );
@@ -178,10 +185,10 @@ fn status_watch_survives_node_failures_and_doctor_reports_them() {
     let missed = watch.until("ERROR  no node answers");
     watch.until("last known status:");
     assert_eq!(watch.interrupt(), PRE_CHECK, "{missed}");
-    let (code, told) = doctor(&cluster, &[]);
+    let (code, report) = doctor(&cluster, &[]);
     assert_eq!(code, PRE_CHECK);
     assert_eq!(
-        told["checks"]
+        report["checks"]
             .as_array()
             .unwrap()
             .iter()

@@ -7,16 +7,16 @@ use domain::primitives::id::NodeId;
 use domain::{Rejection, UnixMs};
 use tonic::Code;
 
-use super::{RETRY_SOON, Refusal, Unread, rejection, words};
+use super::{RETRY_SOON, Refusal, TransportRejection, rejection, words};
 use crate::admission::hashing;
 use crate::config::MESSAGE_BYTES_MAX;
 use crate::identity;
 
 /// Maximum number of list items in a status. It travels in response headers, which clients limit to
 /// 16 KiB in total.
-pub(super) const NAMED_MAX: usize = 20;
+pub(super) const LIST_ITEMS_MAX: usize = 20;
 /// Maximum length of one item's location or description, in bytes.
-const WORDS_BYTES_MAX: usize = 128;
+const ITEM_BYTES_MAX: usize = 128;
 /// Maximum length of the joined list in the error message, in bytes.
 const LIST_BYTES_MAX: usize = 1_024;
 
@@ -30,7 +30,7 @@ fn shorten(text: &mut String, bytes_max: usize) {
 }
 
 /// The error detail that accompanies the `ErrorInfo`.
-pub(super) enum Extra {
+pub(super) enum ErrorDetail {
     None,
     Retry(Duration),
     Precondition(String),
@@ -38,23 +38,23 @@ pub(super) enum Extra {
     Repeat(String),
 }
 
-pub(super) struct Shape {
+pub(super) struct ErrorSpec {
     pub(super) code: Code,
     pub(super) reason: String,
     pub(super) message: String,
-    pub(super) extra: Extra,
+    pub(super) extra: ErrorDetail,
     pub(super) metadata: Vec<(&'static str, String)>,
     /// A Traditional Chinese text that overrides the built-in translation of the reason.
     pub(super) chinese: Option<String>,
 }
 
-impl Shape {
+impl ErrorSpec {
     pub(super) fn new(code: Code, reason: &str, message: impl Into<String>) -> Self {
         Self {
             code,
             reason: reason.to_owned(),
             message: message.into(),
-            extra: Extra::None,
+            extra: ErrorDetail::None,
             metadata: Vec::new(),
             chinese: None,
         }
@@ -63,18 +63,18 @@ impl Shape {
     pub(super) fn invalid(reason: &str, field: &str, message: impl Into<String>) -> Self {
         let message = message.into();
         Self {
-            extra: Extra::Fields(vec![(field.to_owned(), message.clone())]),
+            extra: ErrorDetail::Fields(vec![(field.to_owned(), message.clone())]),
             ..Self::new(Code::InvalidArgument, reason, message)
         }
     }
 
     /// An error that lists the first problems and counts the rest, so that it fits in the headers.
     pub(super) fn problems(reason: &str, mut problems: Vec<(String, String)>) -> Self {
-        let more = problems.len().saturating_sub(NAMED_MAX);
-        problems.truncate(NAMED_MAX);
+        let more = problems.len().saturating_sub(LIST_ITEMS_MAX);
+        problems.truncate(LIST_ITEMS_MAX);
         for (at, what) in &mut problems {
-            shorten(at, WORDS_BYTES_MAX);
-            shorten(what, WORDS_BYTES_MAX);
+            shorten(at, ITEM_BYTES_MAX);
+            shorten(what, ITEM_BYTES_MAX);
         }
         let mut message = problems
             .iter()
@@ -92,14 +92,14 @@ impl Shape {
             message.push_str(&format!("; and {more} more"));
         }
         Self {
-            extra: Extra::Fields(problems),
+            extra: ErrorDetail::Fields(problems),
             ..Self::new(Code::InvalidArgument, reason, message)
         }
     }
 
     pub(super) fn precondition(reason: &str, message: impl Into<String>) -> Self {
         Self {
-            extra: Extra::Precondition(String::new()),
+            extra: ErrorDetail::Precondition(String::new()),
             ..Self::new(Code::FailedPrecondition, reason, message)
         }
     }
@@ -111,14 +111,14 @@ impl Shape {
         message: impl Into<String>,
     ) -> Self {
         Self {
-            extra: Extra::Retry(after),
+            extra: ErrorDetail::Retry(after),
             ..Self::new(code, reason, message)
         }
     }
 
     pub(super) fn unknown_outcome(request_id: String) -> Self {
         Self {
-            extra: Extra::Repeat(request_id),
+            extra: ErrorDetail::Repeat(request_id),
             ..Self::new(
                 Code::DeadlineExceeded,
                 "OUTCOME_UNKNOWN",
@@ -128,7 +128,7 @@ impl Shape {
     }
 
     pub(super) fn about(mut self, subject: &str) -> Self {
-        self.extra = Extra::Precondition(subject.to_owned());
+        self.extra = ErrorDetail::Precondition(subject.to_owned());
         self
     }
 
@@ -143,27 +143,27 @@ impl Shape {
     }
 }
 
-pub(super) fn of(refusal: Refusal) -> Shape {
+pub(super) fn from_refusal(refusal: Refusal) -> ErrorSpec {
     match refusal {
-        Refusal::Rejected { rejection, clock } => rejection::of(rejection, clock),
-        Refusal::CredentialsRejected => Shape::new(
+        Refusal::Rejected { rejection, clock } => rejection::from_rejection(rejection, clock),
+        Refusal::CredentialsRejected => ErrorSpec::new(
             Code::Unauthenticated,
             "CREDENTIALS_REJECTED",
             "the user id, password or code is incorrect. Each code works only once: if you have \
              just used one, wait for the next",
         ),
-        Refusal::TokenExpired => rejection::of(Rejection::TokenEnded, UnixMs(0)),
-        Refusal::Caller(error) => of_caller(&error),
-        Refusal::Line(error) => of_line(error),
-        Refusal::OutcomeUnknown { request_id } => Shape::unknown_outcome(request_id),
-        Refusal::Hashing(error) => of_hashing(error),
-        Refusal::Unread(why) => of_unread(why),
+        Refusal::TokenExpired => rejection::from_rejection(Rejection::TokenEnded, UnixMs(0)),
+        Refusal::Caller(error) => from_identity_error(&error),
+        Refusal::Line(error) => from_line_error(error),
+        Refusal::OutcomeUnknown { request_id } => ErrorSpec::unknown_outcome(request_id),
+        Refusal::Hashing(error) => from_hashing_error(error),
+        Refusal::TransportRejection(why) => from_transport_rejection(why),
         Refusal::Malformed { field, should_be } => {
             let name = field.name();
             let reason = format!("MALFORMED_{}", name.replace('.', "_").to_ascii_uppercase());
-            Shape::invalid(&reason, name, format!("{name} must be {should_be}"))
+            ErrorSpec::invalid(&reason, name, format!("{name} must be {should_be}"))
         }
-        Refusal::Problems { reason, problems } => Shape::problems(reason, problems),
+        Refusal::Problems { reason, problems } => ErrorSpec::problems(reason, problems),
         Refusal::Password(refusal) => {
             use credential::password::rules::Refusal as Rule;
             let reason = match refusal {
@@ -173,10 +173,10 @@ pub(super) fn of(refusal: Refusal) -> Shape {
                     "PASSWORD_BLOCKED"
                 }
             };
-            Shape::invalid(reason, "new_password", refusal.to_string())
-                .in_chinese(Some(words::of_password(refusal)))
+            ErrorSpec::invalid(reason, "new_password", refusal.to_string())
+                .in_chinese(Some(words::password_rule(refusal)))
         }
-        Refusal::PasswordTooLong => Shape::invalid(
+        Refusal::PasswordTooLong => ErrorSpec::invalid(
             "PASSWORD_TOO_LONG",
             "new_password",
             format!(
@@ -188,13 +188,13 @@ pub(super) fn of(refusal: Refusal) -> Shape {
             "密碼太長，請使用最多 {} 個字元",
             credential::secret::PASSWORD_LENGTH_MAX
         ))),
-        Refusal::AlreadyOpen { session } => Shape::precondition(
+        Refusal::AlreadyOpen { session } => ErrorSpec::precondition(
             "ALREADY_OPEN",
             format!("session {session} was already opened; nothing was changed"),
         )
         .about("session")
         .with("session", session),
-        Refusal::CentreChanging { session } => Shape::retry(
+        Refusal::CentreChanging { session } => ErrorSpec::retry(
             Code::Unavailable,
             "CENTRE_CHANGING",
             RETRY_SOON,
@@ -202,26 +202,26 @@ pub(super) fn of(refusal: Refusal) -> Shape {
                  shortly"),
         )
         .with("session", session),
-        Refusal::NoEvidence { why } => Shape::precondition("NO_EVIDENCE", why).about("session"),
-        Refusal::AuditUnavailable { why } => Shape::precondition("NO_EVIDENCE", why)
+        Refusal::NoEvidence { why } => ErrorSpec::precondition("NO_EVIDENCE", why).about("session"),
+        Refusal::AuditUnavailable { why } => ErrorSpec::precondition("NO_EVIDENCE", why)
             .about("session")
             .with("next", "try again, or use another node with --node; tidemark doctor shows which nodes lack a trail"),
         Refusal::CheckFailed { check, text } => {
-            Shape::precondition("CHECK_FAILED", format!("{text}; nothing was changed"))
+            ErrorSpec::precondition("CHECK_FAILED", format!("{text}; nothing was changed"))
                 .with("check", check)
         }
         Refusal::NotPromoted { why } => {
-            Shape::precondition("NOT_PROMOTED", format!("{why}; nothing was promoted"))
+            ErrorSpec::precondition("NOT_PROMOTED", format!("{why}; nothing was promoted"))
         }
         Refusal::NotReinstated { why } => {
-            Shape::precondition("NOT_REINSTATED", format!("{why}; nothing was changed"))
+            ErrorSpec::precondition("NOT_REINSTATED", format!("{why}; nothing was changed"))
         }
         Refusal::NotOpened { why } => {
-            Shape::precondition("NOT_OPENED", format!("{why}; nothing was opened")).about("session")
+            ErrorSpec::precondition("NOT_OPENED", format!("{why}; nothing was opened")).about("session")
         }
-        Refusal::PrimaryAnswers { centre, nodes } => {
+        Refusal::PrimaryReachable { centre, nodes } => {
             let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
-            Shape::precondition(
+            ErrorSpec::precondition(
                 "PRIMARY_ANSWERS",
                 format!(
                     "the primary is reachable (node {} of {centre}); nothing was opened. Open the \
@@ -232,7 +232,7 @@ pub(super) fn of(refusal: Refusal) -> Shape {
             .about("session")
             .with("centre", centre)
         }
-        Refusal::NotFenced { centre, stopped } => Shape::precondition(
+        Refusal::NotFenced { centre, stopped } => ErrorSpec::precondition(
             "NOT_FENCED",
             format!(
                 "{centre} is not fenced: {stopped} of its nodes confirmed that they stopped, \
@@ -242,13 +242,13 @@ pub(super) fn of(refusal: Refusal) -> Shape {
             ),
         )
         .with("centre", centre),
-        Refusal::SwitchoverGivenUp { to } => Shape::precondition(
+        Refusal::SwitchoverCancelled { to } => ErrorSpec::precondition(
             "SWITCHOVER_GIVEN_UP",
             format!("the switchover was cancelled because {to} did not catch up in time; the primary \
                  is unchanged. Check `tidemark status` and try again"),
         )
         .with("to", to),
-        Refusal::BranchRuns { session, nodes } => Shape::precondition(
+        Refusal::BranchRunning { session, nodes } => ErrorSpec::precondition(
             "BRANCH_RUNS",
             format!(
                 "the branch of {session} is running on node {}; close the session, or wait for \
@@ -261,7 +261,7 @@ pub(super) fn of(refusal: Refusal) -> Shape {
             session,
             nodes,
             until,
-        } => Shape::precondition(
+        } => ErrorSpec::precondition(
             "OUTSIDE_SESSION",
             format!(
                 "{session} cannot be abandoned before {until} unless a majority of its nodes \
@@ -270,17 +270,17 @@ pub(super) fn of(refusal: Refusal) -> Shape {
             ),
         )
         .about("session"),
-        Refusal::EtagMismatch => Shape::new(
+        Refusal::EtagMismatch => ErrorSpec::new(
             Code::Aborted,
             "ETAG_MISMATCH",
             "the resource changed since it was read; read it again and retry",
         ),
         Refusal::NotFound { what } => {
-            Shape::new(Code::NotFound, "NOT_FOUND", format!("there is no {what}"))
+            ErrorSpec::new(Code::NotFound, "NOT_FOUND", format!("there is no {what}"))
         }
-        Refusal::NotAllowed { why } => Shape::new(Code::PermissionDenied, "NOT_ALLOWED", why),
-        Refusal::DataLoss { reason, what } => Shape::new(Code::DataLoss, reason, what),
-        Refusal::Internal(_) => Shape::new(
+        Refusal::NotAllowed { why } => ErrorSpec::new(Code::PermissionDenied, "NOT_ALLOWED", why),
+        Refusal::DataLoss { reason, what } => ErrorSpec::new(Code::DataLoss, reason, what),
+        Refusal::Internal(_) => ErrorSpec::new(
             Code::Internal,
             "INTERNAL",
             "internal error; give the reference to an operator, who can find the cause in the \
@@ -297,37 +297,37 @@ fn listed_nodes(nodes: &[NodeId]) -> String {
     texts.join(", ")
 }
 
-fn of_line(error: line::Error) -> Shape {
+fn from_line_error(error: line::Error) -> ErrorSpec {
     match error {
-        line::Error::NoLeader => Shape::retry(
+        line::Error::NoLeader => ErrorSpec::retry(
             Code::Unavailable,
             "NO_LEADER",
             RETRY_SOON,
             "the cluster has no leader at the moment; nothing was changed. Try again shortly",
         ),
-        line::Error::SecondaryUnreachable => Shape::retry(
+        line::Error::SecondaryUnreachable => ErrorSpec::retry(
             Code::Unavailable,
             "SECONDARY_UNREACHABLE",
             RETRY_SOON,
             "the secondary centre is not acknowledging writes, and the replication mode requires \
              it; nothing was changed. Try again shortly",
         ),
-        line::Error::OutcomeUnknown => Shape::unknown_outcome(String::new()),
-        line::Error::WrongLine { detail } => Shape::new(Code::Aborted, "LINE_CHANGED", detail),
-        line::Error::ClockOff => Shape::retry(
+        line::Error::OutcomeUnknown => ErrorSpec::unknown_outcome(String::new()),
+        line::Error::WrongLine { detail } => ErrorSpec::new(Code::Aborted, "LINE_CHANGED", detail),
+        line::Error::ClockOff => ErrorSpec::retry(
             Code::Unavailable,
             "CLOCK_OFF",
             RETRY_SOON,
             "this node's clock differs from its peers'; use another node",
         ),
-        line::Error::Stopped => Shape::retry(
+        line::Error::Stopped => ErrorSpec::retry(
             Code::Unavailable,
             "CENTRE_CHANGING",
             RETRY_SOON,
             "this node has stopped serving the line; try again, or use another node",
         ),
-        line::Error::Storage(detail) => Shape::new(Code::DataLoss, "LOG_DAMAGED", detail),
-        line::Error::TooLarge { .. } => Shape::invalid(
+        line::Error::Storage(detail) => ErrorSpec::new(Code::DataLoss, "LOG_DAMAGED", detail),
+        line::Error::TooLarge { .. } => ErrorSpec::invalid(
             "TOO_LARGE",
             "",
             "the request is too large; split it into smaller ones",
@@ -335,15 +335,15 @@ fn of_line(error: line::Error) -> Shape {
     }
 }
 
-fn of_unread(why: Unread) -> Shape {
+fn from_transport_rejection(why: TransportRejection) -> ErrorSpec {
     match why {
-        Unread::Malformed => Shape::new(
+        TransportRejection::Malformed => ErrorSpec::new(
             Code::InvalidArgument,
             "MALFORMED_MESSAGE",
             "the message is not a valid request for this RPC; nothing was changed. Compare the \
              client's protos with the service's (the operator listener offers reflection)",
         ),
-        Unread::TooLarge => Shape::new(
+        TransportRejection::TooLarge => ErrorSpec::new(
             Code::InvalidArgument,
             "MESSAGE_TOO_LARGE",
             format!(
@@ -352,12 +352,12 @@ fn of_unread(why: Unread) -> Shape {
             ),
         )
         .with("bytes_max", MESSAGE_BYTES_MAX),
-        Unread::Compression => Shape::new(
+        TransportRejection::Compression => ErrorSpec::new(
             Code::Unimplemented,
             "UNSUPPORTED_COMPRESSION",
             "the call's grpc-encoding is not supported; use gzip or no compression",
         ),
-        Unread::UnknownRpc => Shape::new(
+        TransportRejection::UnknownRpc => ErrorSpec::new(
             Code::Unimplemented,
             "UNKNOWN_RPC",
             "this listener has no such RPC; check the port, because each listener offers \
@@ -366,15 +366,15 @@ fn of_unread(why: Unread) -> Shape {
     }
 }
 
-fn of_hashing(error: hashing::Error) -> Shape {
+fn from_hashing_error(error: hashing::Error) -> ErrorSpec {
     match error {
-        hashing::Error::QueueFull => Shape::retry(
+        hashing::Error::QueueFull => ErrorSpec::retry(
             Code::ResourceExhausted,
             "HASHING_QUEUE_FULL",
             RETRY_SOON,
             error.to_string(),
         ),
-        hashing::Error::Stopped => Shape::retry(
+        hashing::Error::Stopped => ErrorSpec::retry(
             Code::Unavailable,
             "NODE_STOPPING",
             RETRY_SOON,
@@ -382,22 +382,22 @@ fn of_hashing(error: hashing::Error) -> Shape {
         ),
         hashing::Error::Failed(fault) => {
             tracing::error!(%fault, "password hashing failed");
-            of(Refusal::Internal(fault.to_string()))
+            from_refusal(Refusal::Internal(fault.to_string()))
         }
     }
 }
 
-fn of_caller(error: &identity::Error) -> Shape {
+fn from_identity_error(error: &identity::Error) -> ErrorSpec {
     use identity::Error as E;
     match error {
         E::NoCertificate | E::Certificate(_) | E::OtherCluster => {
-            Shape::new(Code::Unauthenticated, "CALLER_UNKNOWN", error.to_string())
+            ErrorSpec::new(Code::Unauthenticated, "CALLER_UNKNOWN", error.to_string())
         }
-        E::WrongListener { .. } | E::NotRegistered { .. } | E::OtherKey { .. } => Shape::new(
+        E::WrongListener { .. } | E::NotRegistered { .. } | E::OtherKey { .. } => ErrorSpec::new(
             Code::PermissionDenied,
             "CALLER_NOT_REGISTERED",
             error.to_string(),
         ),
-        E::NotFounded => rejection::of(Rejection::NotFounded, UnixMs(0)),
+        E::NotFounded => rejection::from_rejection(Rejection::NotFounded, UnixMs(0)),
     }
 }

@@ -29,7 +29,7 @@ async fn administrator_cannot_grant_access_without_a_step_up_s24_s34() {
     }
     let approve = StepUpAct::ApproveChangeRequest;
     let required = async |name: &str| {
-        let approved = cluster.check_as_it_is(with, name).await;
+        let approved = cluster.approve_without_step_up(with, name).await;
         assert_eq!(refused(approved), "STEP_UP_REQUIRED");
     };
     required(&names[0]).await;
@@ -39,23 +39,30 @@ async fn administrator_cannot_grant_access_without_a_step_up_s24_s34() {
     cluster.step_up(&maker, approve, &names[0]).await.unwrap();
     required(&names[0]).await;
     cluster.step_up(&checker, approve, &names[0]).await.unwrap();
-    cluster.check_as_it_is(with, &names[0]).await.unwrap();
+    cluster
+        .approve_without_step_up(with, &names[0])
+        .await
+        .unwrap();
     cluster.with_card(&NG).await;
     // The first approval used up the step-up.
     required(&names[1]).await;
-    cluster.check(with, &names[1]).await.unwrap();
+    cluster.approve_change(with, &names[1]).await.unwrap();
     cluster.with_card(&CHAN).await;
 
     // Issuing an activation code also needs a step-up for that account.
     let other = cluster.with_card(&MAK).await;
-    let issued = cluster.issue_as_it_is(Admin::Token(&other), &YIP).await;
+    let issued = cluster
+        .issue_without_step_up(Admin::Token(&other), &YIP)
+        .await;
     assert_eq!(refused(issued), "STEP_UP_REQUIRED");
     let issue = StepUpAct::IssueActivationCode;
     cluster
         .step_up(&other, issue, &TAM.resource())
         .await
         .unwrap();
-    let issued = cluster.issue_as_it_is(Admin::Token(&other), &YIP).await;
+    let issued = cluster
+        .issue_without_step_up(Admin::Token(&other), &YIP)
+        .await;
     assert_eq!(refused(issued), "STEP_UP_REQUIRED");
     cluster.issue_half(&other, &YIP).await.unwrap();
     // A step-up must name a valid resource.
@@ -82,9 +89,9 @@ async fn only_two_operators_can_register_a_card_password_hash_s25() {
         card: Some(card()),
     });
     let new = "participants/C00001/users/C00001U9".to_owned();
-    for (resource, act) in [(new, create), (LEE.resource(), Act::RegisterCard(card()))] {
+    for (resource, operation) in [(new, create), (LEE.resource(), Act::RegisterCard(card()))] {
         for by in [&maker, &checker].map(Admin::Token) {
-            let made = cluster.make(by, &resource, act.clone()).await;
+            let made = cluster.make(by, &resource, operation.clone()).await;
             assert_eq!(refused(made), "NOT_ALLOWED");
         }
     }
@@ -97,11 +104,14 @@ async fn only_two_operators_can_register_a_card_password_hash_s25() {
         .make(Admin::Operator(1), &LEE.resource(), card)
         .await;
     let name = made.unwrap();
-    let approved = cluster.check(Admin::Token(&checker), &name).await;
+    let approved = cluster.approve_change(Admin::Token(&checker), &name).await;
     assert_eq!(refused(approved), "NOT_ALLOWED");
-    let approved = cluster.check(Admin::Operator(1), &name).await;
+    let approved = cluster.approve_change(Admin::Operator(1), &name).await;
     assert_eq!(refused(approved), "MAKER_IS_CHECKER");
-    cluster.check(Admin::Operator(2), &name).await.unwrap();
+    cluster
+        .approve_change(Admin::Operator(2), &name)
+        .await
+        .unwrap();
     cluster.end().await;
 }
 
@@ -110,17 +120,17 @@ async fn operator_cannot_issue_a_code_for_a_user_who_has_an_administrator_r9() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let operator = Admin::Operator(1);
-    let issued = cluster.issue_as_it_is(operator, &YIP).await;
+    let issued = cluster.issue_without_step_up(operator, &YIP).await;
     assert_eq!(refused(issued), "LOOKED_AFTER_BY_ADMINS");
     // Operators issue codes for administrators, and for users of C00003, which has none. The issuer
     // must not have approved the import that set the address (S24).
     for person in [&TAM, &MAK] {
         for importer in [1, 2] {
-            let issued = cluster.issue_as_it_is(Admin::Operator(importer), person);
+            let issued = cluster.issue_without_step_up(Admin::Operator(importer), person);
             assert_eq!(refused(issued.await), "ISSUER_CHOSE_EMAIL");
         }
         let other = Admin::Operator(3);
-        cluster.issue_as_it_is(other, person).await.unwrap();
+        cluster.issue_without_step_up(other, person).await.unwrap();
     }
     cluster.end().await;
 }
@@ -145,8 +155,8 @@ async fn import_needs_two_operators_to_approve_the_same_rows_s34() {
     };
     let own = verifier(CARD, cheap());
     let import = async |operator, rows: &[AccountRow]| {
-        let done = cluster.import_as_it_is(operator, firms.clone(), rows.to_vec());
-        done.await.map(|answer| answer.account_count)
+        let done = cluster.import_without_approving(operator, firms.clone(), rows.to_vec());
+        done.await.map(|response| response.account_count)
     };
     let rows = vec![row(&own)];
     let wanted = terms(&firms, &rows);

@@ -9,8 +9,12 @@ use proto::auth::v1::{
 use tests::cast::{CARD, LEE, WONG};
 use tests::{Cluster, Person};
 
-async fn begins(cluster: &Cluster, person: &Person, channel: Channel) -> BeginInitiationResponse {
-    cluster.ask_activation(person).await.unwrap();
+async fn start_initiation(
+    cluster: &Cluster,
+    person: &Person,
+    channel: Channel,
+) -> BeginInitiationResponse {
+    cluster.request_activation(person).await.unwrap();
     let code = cluster.mailed(person, "activation-code").await;
     let proof = Proof::CardPassword(CARD.to_owned());
     let begun = cluster.begin_initiation(person, &code, proof, channel);
@@ -21,7 +25,7 @@ async fn begins(cluster: &Cluster, person: &Person, channel: Channel) -> BeginIn
 async fn initiation_returns_a_qr_code_that_debug_output_hides() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    let begun = begins(&cluster, &WONG, Channel::Authenticator).await;
+    let begun = start_initiation(&cluster, &WONG, Channel::Authenticator).await;
     let app = begun.authenticator.as_ref().unwrap();
     let drawn = credential::otp::qr::svg(&app.otpauth_uri).unwrap();
     assert_eq!(app.qr_code_svg, *drawn, "the drawing is of this key");
@@ -37,7 +41,7 @@ async fn initiation_returns_a_qr_code_that_debug_output_hides() {
         }
     }
     // The e-mail channel has no authenticator key.
-    let begun = begins(&cluster, &LEE, Channel::Email).await;
+    let begun = start_initiation(&cluster, &LEE, Channel::Email).await;
     assert!(begun.authenticator.is_none());
     cluster.end().await;
 }
@@ -56,9 +60,9 @@ fn debug_output_of_a_message_with_secrets_shows_only_its_name_r52() {
     };
     assert_eq!(format!("{request:?}"), "VerifyFactorRequest { .. }");
     assert_eq!(format!("{:?}", request.factor), "Some(Factor { .. })");
-    let answer = VerifyFactorResponse {
+    let response = VerifyFactorResponse {
         access_token: "a token".to_owned(),
         ..VerifyFactorResponse::default()
     };
-    assert_eq!(format!("{answer:?}"), "VerifyFactorResponse { .. }");
+    assert_eq!(format!("{response:?}"), "VerifyFactorResponse { .. }");
 }

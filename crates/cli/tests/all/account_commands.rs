@@ -4,29 +4,33 @@ use std::fs;
 
 use domain::directory::change_request::verifier_digest;
 
-use crate::cluster::{ALL, Cluster, repository, said, tidemark, until, with};
+use crate::cluster::{ALL, Cluster, code_and_text, repository, tidemark, until, with};
 use crate::exit::{ALREADY, PRE_CHECK, REFUSED, USAGE};
 
 const DA: &str = "C00001A1";
 const NEW_DA: &str = "participants/C00001/delegatedAdmins/C00001A9";
 
 /// Runs a command that must succeed, and returns its JSON output.
-fn json(cluster: &Cluster, act: &[&str]) -> serde_json::Value {
+fn json(cluster: &Cluster, args: &[&str]) -> serde_json::Value {
     let profile = cluster.profile();
-    let output = tidemark(&with(act, &["--output", "json", "--profile", &profile]));
-    assert!(output.status.success(), "{act:?}\n{}", said(&output).1);
+    let output = tidemark(&with(args, &["--output", "json", "--profile", &profile]));
+    assert!(
+        output.status.success(),
+        "{args:?}\n{}",
+        code_and_text(&output).1
+    );
     serde_json::from_slice(&output.stdout)
-        .unwrap_or_else(|error| panic!("{act:?}: {error}\n{}", said(&output).1))
+        .unwrap_or_else(|error| panic!("{args:?}: {error}\n{}", code_and_text(&output).1))
 }
 
 /// Grants access in three steps: a dry run, alice's change request, and bob's approval.
-fn given(cluster: &Cluster, act: &[&str]) {
-    let act = with(act, &["--reason", "asked for by telephone"]);
-    let tried = json(cluster, &with(&act, &["--dry-run"]));
+fn request_and_approve(cluster: &Cluster, args: &[&str]) {
+    let args = with(args, &["--reason", "asked for by telephone"]);
+    let tried = json(cluster, &with(&args, &["--dry-run"]));
     assert_eq!(tried["dry_run"], true, "{tried}");
     let open = json(cluster, &["request", "list"]);
-    assert_eq!(open["requests"], serde_json::json!([]), "{act:?}");
-    let made = json(cluster, &act);
+    assert_eq!(open["requests"], serde_json::json!([]), "{args:?}");
+    let made = json(cluster, &args);
     let request = made["request"].as_str().unwrap();
     let approve = ["request", "approve", request, "--as", "bob"];
     cluster.expect(&approve, 0, &["is approved"]);
@@ -46,15 +50,15 @@ fn listed(cluster: &Cluster, filter: &[&str]) -> Vec<String> {
 }
 
 /// Checks the JSON report of which accounts are ready for 2FA (R8, R10).
-fn readiness_is_told_to_scripts(cluster: &Cluster) {
-    let told = json(cluster, &["account", "readiness"]);
-    assert_eq!(told["participants"].as_array().unwrap().len(), 3);
+fn assert_readiness_json(cluster: &Cluster) {
+    let printed = json(cluster, &["account", "readiness"]);
+    assert_eq!(printed["participants"].as_array().unwrap().len(), 3);
     let firm = serde_json::json!({
         "participant": "participants/C00001", "state": "active", "accounts": 6,
         "without_email": 1, "not_initiated": 4, "initiated": 1, "two_factor_only": 0,
         "suspended": 0,
     });
-    assert_eq!(told["participants"][0], firm);
+    assert_eq!(printed["participants"][0], firm);
     let unready = serde_json::json!([
         { "account": "participants/C00001/users/C00001U4", "reason": "no e-mail is registered" },
         {
@@ -62,28 +66,31 @@ fn readiness_is_told_to_scripts(cluster: &Cluster) {
             "reason": "no e-mail is registered",
         },
     ]);
-    assert_eq!(told["unready"], unready);
+    assert_eq!(printed["unready"], unready);
 
     let each = ["account", "readiness", "--accounts", "--participant"];
-    let told = json(cluster, &with(&each, &["C00003"]));
-    assert_eq!(told["accounts"].as_array().unwrap().len(), 2);
+    let printed = json(cluster, &with(&each, &["C00003"]));
+    assert_eq!(printed["accounts"].as_array().unwrap().len(), 2);
     let person = serde_json::json!({
         "account": "participants/C00003/delegatedAdmins/C00003A1", "title": "Kwan Yuen Ting",
         "stage": "no e-mail", "status": "active", "email": "",
     });
-    assert_eq!(told["accounts"][0], person);
+    assert_eq!(printed["accounts"][0], person);
 }
 
 /// Checks that alice's two removals of access each need exactly one review by another operator.
-fn reviewed(cluster: &Cluster) {
+fn assert_removals_need_review(cluster: &Cluster) {
     let waiting = |more: &[&str]| {
         let list = json(cluster, &with(&["account", "reviews"], more));
         list["acts"].as_array().unwrap().clone()
     };
-    let acts = waiting(&["--participant", "C00001"]);
-    let kinds: Vec<_> = acts.iter().map(|act| act["kind"].clone()).collect();
+    let removals = waiting(&["--participant", "C00001"]);
+    let kinds: Vec<_> = removals
+        .iter()
+        .map(|removal| removal["kind"].clone())
+        .collect();
     assert_eq!(kinds, ["TokensEnded", "CardRevoked"]);
-    assert_eq!(acts[0]["reason"], "a forgotten desk");
+    assert_eq!(removals[0]["reason"], "a forgotten desk");
     let noted = |status: &serde_json::Value| {
         let notes = status["reasons"].as_array().unwrap().iter();
         let mut notes = notes.map(|note| note.as_str().unwrap());
@@ -93,8 +100,8 @@ fn reviewed(cluster: &Cluster) {
         let status = json(cluster, &["status"]);
         noted(&status) && status["verdict"] == "OK"
     });
-    for act in &acts {
-        let review = ["account", "review", act["act"].as_str().unwrap()];
+    for removal in &removals {
+        let review = ["account", "review", removal["act"].as_str().unwrap()];
         cluster.expect(&review, REFUSED, &["MAKER_IS_CHECKER"]);
         let by_bob = with(&review, &["--as", "bob"]);
         let dry = json(cluster, &with(&by_bob, &["--dry-run"]));
@@ -107,7 +114,10 @@ fn reviewed(cluster: &Cluster) {
     let status = cluster.expect(&["status"], 0, &[]);
     assert!(!status.contains("of access await"), "{status}");
     let all = waiting(&["--all"]);
-    assert!(all.iter().all(|act| act["reviewer"] == "operator/bob"));
+    assert!(
+        all.iter()
+            .all(|removal| removal["reviewer"] == "operator/bob")
+    );
     assert_eq!(all.len(), 2);
     cluster.expect(&["account", "reviews", "--all"], 0, &["reviewed"]);
     cluster.expect(
@@ -119,16 +129,19 @@ fn reviewed(cluster: &Cluster) {
 
 /// Checks that `log list` shows each entry's account, even if the entry names only a login or a
 /// request, and that it shows no secrets.
-fn the_log_is_told_without_secrets(cluster: &Cluster) {
+fn assert_log_list_has_no_secrets(cluster: &Cluster) {
     let file = cluster.path("main.log");
     let file = file.to_str().unwrap();
     cluster.expect(&["log", "export", file], 0, &["B of main"]);
     let list = |more: &[&str]| {
         let all = with(&["log", "list", file, "--output", "json"], more);
         let output = tidemark(&all);
-        assert!(output.status.success(), "{}", said(&output).1);
-        let told: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
-        (told["entries"].as_array().unwrap().clone(), said(&output).1)
+        assert!(output.status.success(), "{}", code_and_text(&output).1);
+        let printed: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+        (
+            printed["entries"].as_array().unwrap().clone(),
+            code_and_text(&output).1,
+        )
     };
     let (entries, text) = list(&[]);
     let has = |kind: &str, by: &str| {
@@ -143,9 +156,12 @@ fn the_log_is_told_without_secrets(cluster: &Cluster) {
     assert!(has("RevokeCard", "operator/alice"), "{text}");
     assert!(has("ApproveChangeRequest", "operator/bob"), "{text}");
     assert!(!text.contains("argon2"), "{text}");
-    let (few, told) = list(&["--from", "3", "--limit", "2"]);
+    let (few, printed) = list(&["--from", "3", "--limit", "2"]);
     assert_eq!(few, entries[3..5]);
-    assert!(told.contains("more entries follow: use --from 5"), "{told}");
+    assert!(
+        printed.contains("more entries follow: use --from 5"),
+        "{printed}"
+    );
 }
 
 /// The hash of a card's initial password, as supplied by the card issuer.
@@ -156,12 +172,12 @@ pub(crate) fn verifier() -> String {
 }
 
 /// Alice requests a card registration. Bob's approval must supply the same password hash.
-fn brings_the_issuer_s_card(cluster: &Cluster, register: &[&str]) {
+fn register_card_with_issuer_hash(cluster: &Cluster, register: &[&str]) {
     let made = json(cluster, &with(register, &["--reason", "worn out"]));
     let request = made["request"].as_str().unwrap();
     let approve = ["request", "approve", request, "--as", "bob"];
     let approve = with(&approve, &["--card-verifier-file"]);
-    let (other, issuer_s) = (cluster.path("other.phc"), cluster.path("card.phc"));
+    let (other, issuer_file) = (cluster.path("other.phc"), cluster.path("card.phc"));
     // Any difference in the hash is rejected, even if the password is the same.
     fs::write(&other, verifier().replace("$argon2id$", "$argon2id$ ")).unwrap();
     let wrong = with(&approve, &[other.to_str().unwrap()]);
@@ -169,7 +185,7 @@ fn brings_the_issuer_s_card(cluster: &Cluster, register: &[&str]) {
     let digest = verifier_digest(verifier().as_bytes()).to_string();
     let shown = json(cluster, &["request", "show", request]);
     assert_eq!(shown["card_verifier_digest"], digest.as_str());
-    let right = with(&approve, &[issuer_s.to_str().unwrap()]);
+    let right = with(&approve, &[issuer_file.to_str().unwrap()]);
     cluster.expect(&right, 0, &["card verifier", &digest, "is approved"]);
 }
 
@@ -177,7 +193,7 @@ fn brings_the_issuer_s_card(cluster: &Cluster, register: &[&str]) {
 fn operator_commands_manage_the_whole_account_lifecycle_s26_s34_r10() {
     let three = ["--operators", "alice,bob,carol"];
     let timetable = repository("deploy/demo/timetable.toml");
-    let cluster = Cluster::start_of(&ALL, || Cluster::found_as(&timetable, &three));
+    let cluster = Cluster::start_nodes(&ALL, || Cluster::initialise_with(&timetable, &three));
     let card = "do.login = { person = \"cheung\", option = \"dms-smartcard-security\", \
                 password = \"card\", factor = \"card\" }";
     let wrong = "do.login = { person = \"cheung\", option = \"dms-otp-security\", \
@@ -185,7 +201,7 @@ fn operator_commands_manage_the_whole_account_lifecycle_s26_s34_r10() {
     let sets_up = "do.initiate = { person = \"cheung\", channel = \"app\", \
                    proof = \"card-password\", password = \"otp\" }";
     let begins = format!("at = \"2023-06-10 18:01\"\n{sets_up}");
-    cluster.carry_out(&["do.import = {}", &begins, card, wrong]);
+    cluster.run_steps(&["do.import = {}", &begins, card, wrong]);
 
     // Filter lists by stage and status (R10).
     assert_eq!(listed(&cluster, &["--stage", "initiated"]), [DA]);
@@ -193,7 +209,7 @@ fn operator_commands_manage_the_whole_account_lifecycle_s26_s34_r10() {
     assert_eq!(no_email, ["C00001U4", "C00003A1"]);
     assert!(listed(&cluster, &["--status", "locked"]).is_empty());
     assert!(listed(&cluster, &["--status", "deleted"]).is_empty());
-    readiness_is_told_to_scripts(&cluster);
+    assert_readiness_json(&cluster);
 
     // Removing access takes effect immediately. A repeated revocation reports `ALREADY`.
     let end = ["account", "end-tokens", DA, "--reason", "a forgotten desk"];
@@ -211,10 +227,10 @@ fn operator_commands_manage_the_whole_account_lifecycle_s26_s34_r10() {
     cluster.expect(&revoke, ALREADY, &[]);
     cluster.expect(&with(&revoke, &["--dry-run"]), ALREADY, &[]);
     assert_eq!(listed(&cluster, &["--stage", "two-factor-only"]), [DA]);
-    reviewed(&cluster);
+    assert_removals_need_review(&cluster);
 
     // Granting access needs a maker and a checker (S34).
-    given(&cluster, &["account", "unlock", DA, "--method", "otp"]);
+    request_and_approve(&cluster, &["account", "unlock", DA, "--method", "otp"]);
     let unlock = ["account", "unlock", DA, "--method", "otp", "--reason", "x"];
     cluster.expect(&unlock, ALREADY, &[]);
     let card = ["account", "register-card", DA, "--card", "K100000099"];
@@ -227,7 +243,7 @@ fn operator_commands_manage_the_whole_account_lifecycle_s26_s34_r10() {
     fs::write(&file, verifier()).unwrap();
     let file = ["--card-verifier-file", file.to_str().unwrap()];
     let before = show(&cluster, DA)["etag"].clone();
-    brings_the_issuer_s_card(&cluster, &with(&card, &file));
+    register_card_with_issuer_hash(&cluster, &with(&card, &file));
     assert_eq!(show(&cluster, DA)["stage"], "initiated");
 
     // The three kinds of reset (S26). The first also checks the account's etag.
@@ -237,12 +253,12 @@ fn operator_commands_manage_the_whole_account_lifecycle_s26_s34_r10() {
         let late = with(&with(&reset, &[before.as_str().unwrap()]), more);
         cluster.expect(&late, REFUSED, &["ETAG_MISMATCH"]);
     }
-    given(&cluster, &with(&reset, &[etag.as_str().unwrap()]));
+    request_and_approve(&cluster, &with(&reset, &[etag.as_str().unwrap()]));
     assert_eq!(show(&cluster, DA)["reset"], "password");
     let again = ["account", "reset-password", DA, "--reason", "x"];
     cluster.expect(&again, ALREADY, &[]);
     cluster.expect(&with(&again, &["--dry-run"]), ALREADY, &[]);
-    given(&cluster, &["account", "reset", DA]);
+    request_and_approve(&cluster, &["account", "reset", DA]);
     assert_eq!(show(&cluster, DA)["stage"], "e-mail registered");
     let channel = ["account", "reset-channel", DA, "--reason", "x"];
     for more in [&[][..], &["--dry-run"]] {
@@ -254,7 +270,7 @@ fn operator_commands_manage_the_whole_account_lifecycle_s26_s34_r10() {
     let create = with(&create, &["--email", "sit.wy@harbour.example"]);
     let bare = with(&create, &["--card", "K100000077", "--reason", "x"]);
     cluster.expect(&bare, USAGE, &["--card-verifier-file"]);
-    given(&cluster, &create);
+    request_and_approve(&cluster, &create);
     let issue = ["account", "issue-code", NEW_DA];
     let dry = json(&cluster, &with(&issue, &["--dry-run", "--as", "carol"]));
     assert_eq!(dry["second_half"], serde_json::Value::Null, "{dry}");
@@ -266,11 +282,11 @@ fn operator_commands_manage_the_whole_account_lifecycle_s26_s34_r10() {
     let issue = with(&issue, &["--as", "carol"]);
     cluster.expect(&issue, 0, &["to pass on by voice"]);
     let delete = ["account", "delete", NEW_DA, "--confirm", "C00001A9"];
-    given(&cluster, &delete);
+    request_and_approve(&cluster, &delete);
     assert_eq!(listed(&cluster, &["--status", "deleted"]), ["C00001A9"]);
     let again = with(&create, &["--reason", "x", "--dry-run"]);
     cluster.expect(&again, REFUSED, &["ID_USED_BEFORE"]);
-    the_log_is_told_without_secrets(&cluster);
+    assert_log_list_has_no_secrets(&cluster);
 }
 
 #[test]
@@ -278,18 +294,18 @@ fn disabling_an_account_method_takes_one_operator_and_enabling_takes_two_s34() {
     let cluster = Cluster::start();
     cluster.import();
     let name = "participants/C00001/delegatedAdmins/C00001A1";
-    let of = |state| ["method", "set", "smartcard", state, "--account", name];
-    let off = of("off");
+    let set_method = |state| ["method", "set", "smartcard", state, "--account", name];
+    let off = set_method("off");
     let off = with(&off, &["--reason", "cards returned"]);
     let dry = json(&cluster, &with(&off, &["--dry-run"]));
     assert_eq!(dry["dry_run"], true, "{dry}");
     cluster.expect(&off, 0, &["switched off"]);
     cluster.expect(&off, ALREADY, &[]);
     cluster.expect(&with(&off, &["--ok-if-done"]), 0, &[]);
-    let later = of("on");
+    let later = set_method("on");
     let later = with(&later, &["--from", "2023-06-12 00:00", "--reason", "x"]);
     cluster.expect(&later, USAGE, &["--from cannot be used here"]);
-    given(&cluster, &of("on"));
+    request_and_approve(&cluster, &set_method("on"));
     cluster.expect(&off, 0, &["switched off"]);
 
     // A stale etag prevents overwriting a concurrent policy change.
@@ -312,8 +328,8 @@ fn disabling_an_account_method_takes_one_operator_and_enabling_takes_two_s34() {
 
 #[test]
 fn account_create_help_describes_the_card_verifier_file() {
-    let (code, told) = said(&tidemark(&["account", "create", "--help"]));
-    assert_eq!(code, 0, "{told}");
-    assert!(told.contains("--card-verifier-file"), "{told}");
-    assert!(!told.contains("asked for without"), "{told}");
+    let (code, printed) = code_and_text(&tidemark(&["account", "create", "--help"]));
+    assert_eq!(code, 0, "{printed}");
+    assert!(printed.contains("--card-verifier-file"), "{printed}");
+    assert!(!printed.contains("asked for without"), "{printed}");
 }

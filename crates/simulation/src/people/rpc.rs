@@ -12,12 +12,12 @@ use crate::world::net;
 use crate::world::{Shared, host};
 
 /// The timeout of one attempt.
-const ANSWER_MAX: Duration = Duration::from_secs(3);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The maximum number of attempts, and the range of the pause between them.
 const TRIES_MAX: u32 = 4;
 const PAUSE_MS: (u64, u64) = (100, 600);
 /// The error reasons after which the request may have executed, or may succeed at another node.
-const UNSETTLED: [&str; 8] = [
+const RETRYABLE_REASONS: [&str; 8] = [
     "CENTRE_CHANGING",
     "CLOCK_OFF",
     "INTERNAL",
@@ -29,9 +29,9 @@ const UNSETTLED: [&str; 8] = [
 ];
 
 /// The result of a call, after retries.
-pub(super) enum Answer<T> {
+pub(super) enum CallResult<T> {
     /// The responding node and its response.
-    Told(u64, T),
+    Responded(u64, T),
     /// The request was rejected without effect, for this reason.
     Refused(String),
     /// The outcome is unknown.
@@ -58,12 +58,12 @@ fn request<M>(message: M, token: Option<&str>) -> Request<M> {
 }
 
 /// Calls a node, with the bearer token if there is one, and retries at the centre's other nodes.
-pub(super) async fn ask<M, T, F, Fut>(
+pub(super) async fn call_with_retry<M, T, F, Fut>(
     shared: &Shared,
     (mut node, port): (u64, u16),
     (message, token): (&M, Option<&str>),
     call: F,
-) -> Answer<T>
+) -> CallResult<T>
 where
     M: Clone,
     F: Fn(Channel, Request<M>) -> Fut,
@@ -78,16 +78,16 @@ where
         }
         // Connect afresh: an old connection is useless if the node has crashed since.
         let channel = net::connect(&endpoint);
-        let asked = call(channel, request(message.clone(), token));
-        match tokio::time::timeout(ANSWER_MAX, asked).await {
-            Ok(Ok(answer)) => return Answer::Told(node, answer.into_inner()),
+        let pending = call(channel, request(message.clone(), token));
+        match tokio::time::timeout(ATTEMPT_TIMEOUT, pending).await {
+            Ok(Ok(answer)) => return CallResult::Responded(node, answer.into_inner()),
             Ok(Err(status)) => {
                 let info = status.get_details_error_info();
                 let reason = info.map(|info| info.reason);
-                let refused = reason.filter(|reason| !UNSETTLED.contains(&reason.as_str()));
+                let refused = reason.filter(|reason| !RETRYABLE_REASONS.contains(&reason.as_str()));
                 match refused {
-                    Some(reason) if is_settled => return Answer::Refused(reason),
-                    Some(_) => return Answer::Unknown,
+                    Some(reason) if is_settled => return CallResult::Refused(reason),
+                    Some(_) => return CallResult::Unknown,
                     None => is_settled = false,
                 }
             }
@@ -97,5 +97,5 @@ where
         tokio::time::sleep(Duration::from_millis(dice::between(least, most))).await;
         node = next(node);
     }
-    Answer::Unknown
+    CallResult::Unknown
 }

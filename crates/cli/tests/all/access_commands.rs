@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use crate::cluster::{Cluster, said, tidemark, until, with};
+use crate::cluster::{Cluster, code_and_text, tidemark, until, with};
 use crate::exit::{ALREADY, PRE_CHECK, REFUSED, USAGE};
 
 const S2: &str = "S2-2023-06-10";
@@ -18,53 +18,53 @@ fn certificate_caller_token_script_and_abandon_commands_work() {
     callers(&cluster);
     tokens(&cluster);
     scripts(&cluster);
-    given_up(&cluster);
+    abandon_session(&cluster);
 }
 
 /// Runs `certificate issue`, which works offline.
 fn issue(cluster: &Cluster, caller: &str, more: &[&str]) -> (i32, String) {
     let folder = cluster.path("");
-    let act = ["certificate", "issue", caller, "--dir"];
-    let act = with(&act, &[folder.to_str().unwrap()]);
-    said(&tidemark(&with(&act, more)))
+    let args = ["certificate", "issue", caller, "--dir"];
+    let args = with(&args, &[folder.to_str().unwrap()]);
+    code_and_text(&tidemark(&with(&args, more)))
 }
 
 fn certificates(cluster: &Cluster) {
     for wrong in ["node/7", "nonsense", "front-end/"] {
-        let (code, told) = issue(cluster, wrong, &[]);
-        assert_eq!(code, USAGE, "{told}");
+        let (code, text) = issue(cluster, wrong, &[]);
+        assert_eq!(code, USAGE, "{text}");
     }
     let file = |name: &str| cluster.path(&format!("front-ends/{name}"));
-    let (code, told) = issue(cluster, "front-end/web-3", &["--dry-run"]);
-    assert_eq!(code, 0, "{told}");
-    assert!(told.contains("nothing was written"), "{told}");
+    let (code, text) = issue(cluster, "front-end/web-3", &["--dry-run"]);
+    assert_eq!(code, 0, "{text}");
+    assert!(text.contains("nothing was written"), "{text}");
     assert!(!file("web-3.pem").exists() && !file("web-3.key").exists());
 
-    let (code, told) = issue(cluster, "front-end/web-3", &[]);
-    assert_eq!(code, 0, "{told}");
-    assert!(told.contains("tidemark caller register"), "{told}");
+    let (code, text) = issue(cluster, "front-end/web-3", &[]);
+    assert_eq!(code, 0, "{text}");
+    assert!(text.contains("tidemark caller register"), "{text}");
     let before = fs::read_to_string(file("web-3.key")).unwrap();
     let mode = fs::metadata(file("web-3.key"))
         .unwrap()
         .permissions()
         .mode();
     assert_eq!(mode & 0o777, 0o600);
-    assert!(!told.contains(before.lines().nth(1).unwrap()), "{told}");
+    assert!(!text.contains(before.lines().nth(1).unwrap()), "{text}");
     // Existing files are never overwritten.
     for more in [&[][..], &["--dry-run"]] {
-        let (code, told) = issue(cluster, "front-end/web-3", more);
-        assert_eq!(code, PRE_CHECK, "{told}");
+        let (code, text) = issue(cluster, "front-end/web-3", more);
+        assert_eq!(code, PRE_CHECK, "{text}");
     }
     assert_eq!(fs::read_to_string(file("web-3.key")).unwrap(), before);
 
-    let (code, told) = issue(cluster, "script/saturday", &["--days", "30"]);
-    assert_eq!(code, 0, "{told}");
+    let (code, text) = issue(cluster, "script/saturday", &["--days", "30"]);
+    assert_eq!(code, 0, "{text}");
     let own = fs::read_to_string(cluster.path("scripts/saturday.profile.toml")).unwrap();
     assert!(own.contains("saturday") && !own.contains("alice"), "{own}");
 }
 
 fn callers(cluster: &Cluster) {
-    let path = |of: &str| cluster.path(of).to_str().unwrap().to_owned();
+    let path = |relative: &str| cluster.path(relative).to_str().unwrap().to_owned();
     let certificate = path("front-ends/web-3.pem");
     let register = ["caller", "register", &certificate, "--portal", "ccms"];
     cluster.expect(&register, USAGE, &["--reason"]);
@@ -84,8 +84,8 @@ fn callers(cluster: &Cluster) {
     cluster.expect(&second, ALREADY, &[]);
     // A dry run is validated by the same rules as the real command.
     cluster.expect(&dry, ALREADY, &[]);
-    let told = cluster.expect(&list, 0, &["alice, bob"]);
-    let row = told.lines().find(|line| line.contains("web-3")).unwrap();
+    let text = cluster.expect(&list, 0, &["alice, bob"]);
+    let row = text.lines().find(|line| line.contains("web-3")).unwrap();
     assert!(row.contains("ccms") && !row.contains("dms"), "{row}");
 
     let retire = ["caller", "retire", "front-end/web-3"];
@@ -98,12 +98,12 @@ fn callers(cluster: &Cluster) {
     cluster.expect(&with(&retire, &["--ok-if-done"]), 0, &[]);
     cluster.expect(&list, 0, &["by alice: sold"]);
     let some = with(&list, &["--role", "front-end", "--omit-retired"]);
-    let told = cluster.expect(&some, 0, &["front-end/web-1"]);
+    let text = cluster.expect(&some, 0, &["front-end/web-1"]);
     assert!(
-        !told.contains("web-3") && !told.contains("operator/"),
-        "{told}"
+        !text.contains("web-3") && !text.contains("operator/"),
+        "{text}"
     );
-    deleted_for_good(cluster, &register);
+    delete_retired_caller(cluster, &register);
     let nobody = ["caller", "retire", "front-end/web-9", "--reason", "sold"];
     cluster.expect(&nobody, PRE_CHECK, &["caller list"]);
     let second = ["caller", "retire", "operator/bob", "--reason", "has left"];
@@ -113,7 +113,7 @@ fn callers(cluster: &Cluster) {
 }
 
 /// Two operators delete a retired caller. Its certificate cannot be registered again.
-fn deleted_for_good(cluster: &Cluster, register: &[&str]) {
+fn delete_retired_caller(cluster: &Cluster, register: &[&str]) {
     let show = ["caller", "show", "front-end/web-3"];
     cluster.expect(&show, 0, &["retired", "by alice: sold", "alice, bob"]);
     let delete = ["caller", "delete", "front-end/web-3", "--reason", "sold"];
@@ -135,8 +135,8 @@ fn deleted_for_good(cluster: &Cluster, register: &[&str]) {
 /// The digests of the live tokens of `CHAN`.
 fn digests(cluster: &Cluster) -> Vec<String> {
     let profile = cluster.profile();
-    let act = ["--output", "json", "token", "list", CHAN, "--profile"];
-    let output = tidemark(&with(&act, &[&profile]));
+    let args = ["--output", "json", "token", "list", CHAN, "--profile"];
+    let output = tidemark(&with(&args, &[&profile]));
     let listed: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     let tokens = listed["tokens"].as_array().unwrap();
     let digests = tokens.iter().map(|token| token["digest"].as_str().unwrap());
@@ -147,7 +147,7 @@ fn tokens(cluster: &Cluster) {
     let login = "do.login = { person = \"chan\", option = \"ccms-smartcard-online-and-reports\", \
                  password = \"card\", factor = \"card\" }";
     let begins = format!("at = \"2023-06-10 18:01\"\n{login}");
-    cluster.carry_out(&["do.import = {}", &begins, login]);
+    cluster.run_steps(&["do.import = {}", &begins, login]);
     let name = format!("participants/C00001/users/{CHAN}");
     let words = [name.as_str(), "ccms", "smartcard", "web-1"];
     cluster.expect(&["token", "list", CHAN], 0, &words);
@@ -155,8 +155,8 @@ fn tokens(cluster: &Cluster) {
     let [one, other] = digests(cluster).try_into().unwrap();
 
     let shown = ["token", "introspect", "--digest", &one];
-    let told = cluster.expect(&shown, 0, &words);
-    assert!(!told.contains(&other), "{told}");
+    let text = cluster.expect(&shown, 0, &words);
+    assert!(!text.contains(&other), "{text}");
     let nothing = "0".repeat(64);
     let nothing = ["token", "introspect", "--digest", &nothing];
     cluster.expect(&nothing, PRE_CHECK, &["NOT_FOUND"]);
@@ -182,21 +182,24 @@ fn tokens(cluster: &Cluster) {
 }
 
 /// The id of the first grant in `script list`.
-fn granted(cluster: &Cluster) -> String {
+fn grant_id(cluster: &Cluster) -> String {
     let profile = cluster.profile();
-    let act = ["--output", "json", "script", "list", "--profile"];
-    let output = tidemark(&with(&act, &[&profile]));
+    let args = ["--output", "json", "script", "list", "--profile"];
+    let output = tidemark(&with(&args, &[&profile]));
     let listed: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     listed[0]["grant"].as_str().unwrap().to_owned()
 }
 
 /// Runs a command with the script's profile, and asserts its exit code and output.
-fn as_script(cluster: &Cluster, act: &[&str], code: i32, words: &[&str]) {
+fn as_script(cluster: &Cluster, args: &[&str], code: i32, words: &[&str]) {
     let own = cluster.path("scripts/saturday.profile.toml");
-    let (ended, told) = said(&tidemark(&with(act, &["--profile", own.to_str().unwrap()])));
-    assert_eq!(ended, code, "{act:?}\n{told}");
+    let (exit_code, text) = code_and_text(&tidemark(&with(
+        args,
+        &["--profile", own.to_str().unwrap()],
+    )));
+    assert_eq!(exit_code, code, "{args:?}\n{text}");
     for word in words {
-        assert!(told.contains(word), "{act:?}: no \"{word}\" in:\n{told}");
+        assert!(text.contains(word), "{args:?}: no \"{word}\" in:\n{text}");
     }
 }
 
@@ -235,7 +238,7 @@ fn scripts(cluster: &Cluster) {
     let words = ["saturday", "open,close", "0 of 2", "waits for another"];
     cluster.expect(&["script", "list"], 0, &words);
     as_script(cluster, &open, REFUSED, &["NOT_GRANTED"]);
-    let id = granted(cluster);
+    let id = grant_id(cluster);
     let approve = ["script", "approve", &id[..8], "--as", "bob"];
     let approve = with(&approve, &["--reason", "the drill"]);
     cluster.expect(
@@ -258,21 +261,21 @@ fn scripts(cluster: &Cluster) {
 }
 
 /// Sets the simulated clock with a harmless drill step. `refused` is its expected error, if any.
-fn goes_on(cluster: &Cluster, time: &str, refused: &str) {
+fn set_clock(cluster: &Cluster, time: &str, refused: &str) {
     let step = format!("at = \"2023-06-10 {time}\"\ndo.unready = {{ person = \"ho\" }}\n{refused}");
-    cluster.carry_out(&[&step]);
+    cluster.run_steps(&[&step]);
 }
 
 fn stage(cluster: &Cluster) -> String {
-    let told = cluster.expect(&["session", "list"], 0, &[]);
-    let row = told.lines().find(|line| line.starts_with(S2));
-    row.unwrap_or_else(|| panic!("no {S2} in:\n{told}"))
+    let text = cluster.expect(&["session", "list"], 0, &[]);
+    let row = text.lines().find(|line| line.starts_with(S2));
+    row.unwrap_or_else(|| panic!("no {S2} in:\n{text}"))
         .to_owned()
 }
 
 /// Stops two primary nodes from storing the branch's audit records, by putting a file in place of
 /// their folder. Returns the remaining node.
-fn hindered(cluster: &Cluster) -> &'static str {
+fn block_branch_audit_copies(cluster: &Cluster) -> &'static str {
     let audit = |node: u64| cluster.path(&format!("nodes/{node}/data/audit"));
     let mut branch = None;
     until("the branch has a trail", || {
@@ -289,13 +292,13 @@ fn hindered(cluster: &Cluster) -> &'static str {
     "1"
 }
 
-fn given_up(cluster: &Cluster) {
-    goes_on(cluster, "20:01", "");
+fn abandon_session(cluster: &Cluster) {
+    set_clock(cluster, "20:01", "");
     for who in ["alice", "bob"] {
         cluster.expect(&["session", "approve", S2, "--as", who], 0, &[]);
     }
     cluster.expect(&["session", "open", S2, "--confirm", S2], 0, &["boundary"]);
-    let node = hindered(cluster);
+    let node = block_branch_audit_copies(cluster);
     until("the branch is confirmed", || {
         stage(cluster).contains(" open ")
     });
@@ -304,7 +307,7 @@ fn given_up(cluster: &Cluster) {
     cluster.expect(&abandon, USAGE, &["--reason"]);
     let abandon = with(&abandon, &["--reason", "the disks of west are gone"]);
     cluster.expect(&abandon, REFUSED, &[]);
-    goes_on(cluster, "23:30", "refused = \"BRANCH_OPEN\"");
+    set_clock(cluster, "23:30", "refused = \"BRANCH_OPEN\"");
     until("the close is known", || stage(cluster).contains(" closed "));
     let rollover = [
         "session",
@@ -318,9 +321,9 @@ fn given_up(cluster: &Cluster) {
         "3s",
     ];
     until("one node of the primary has the records", || {
-        let (code, told) = cluster.operator(&rollover);
-        assert_eq!(code, PRE_CHECK, "{told}");
-        told.contains("durable at 1 of the 3 nodes") && told.contains("--accept-gap REASON")
+        let (code, text) = cluster.operator(&rollover);
+        assert_eq!(code, PRE_CHECK, "{text}");
+        text.contains("durable at 1 of the 3 nodes") && text.contains("--accept-gap REASON")
     });
     cluster.expect(&abandon, REFUSED, &["NOT_APPROVED", "session approve"]);
     for who in ["alice", "bob"] {

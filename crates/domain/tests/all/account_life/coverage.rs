@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 /// The number of times that each event occurred.
 #[derive(Debug, Default)]
-pub(super) struct Happened(RefCell<BTreeMap<&'static str, u64>>);
+pub(super) struct Coverage(RefCell<BTreeMap<&'static str, u64>>);
 
 /// Events that must each occur more than once per twenty histories.
 const EXPECTED: &[&str] = &[
@@ -53,21 +53,21 @@ const EXPECTED: &[&str] = &[
     "token of Saturday refused",
 ];
 
-impl Happened {
-    pub(super) fn note(&self, what: &'static str) {
-        *self.0.borrow_mut().entry(what).or_default() += 1;
+impl Coverage {
+    pub(super) fn note(&self, event: &'static str) {
+        *self.0.borrow_mut().entry(event).or_default() += 1;
     }
 
-    pub(super) fn note_if(&self, happened: bool, what: &'static str) {
-        if happened {
-            self.note(what);
+    pub(super) fn note_if(&self, occurred: bool, event: &'static str) {
+        if occurred {
+            self.note(event);
         }
     }
 
     /// Returns the expected events that occurred too rarely.
-    pub(super) fn too_seldom(&self, cases: u64) -> Vec<&'static str> {
+    pub(super) fn too_rare(&self, cases: u64) -> Vec<&'static str> {
         let counts = self.0.borrow();
-        let seldom = |what: &&&str| counts.get(**what).copied().unwrap_or(0) <= cases / 20;
+        let seldom = |event: &&&str| counts.get(**event).copied().unwrap_or(0) <= cases / 20;
         EXPECTED.iter().filter(seldom).copied().collect()
     }
 }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use super::happened::Happened;
-use super::step::{Admins, Known, begin_set_up, confirm, done, newcomer};
+use super::coverage::Coverage;
+use super::step::{Admins, ReferenceModel, begin_set_up, confirm, done, newcomer};
 use super::{PASSWORDS, PEOPLE, options};
 use crate::world::*;
 use domain::auth::change::Reason;
 use domain::auth::factor::{CardProof, CodeProof, Method, NewChannel, Verdict};
-use domain::auth::initiation::{Command as Initiate, SecondProof, Setting};
+use domain::auth::initiation::{Command as Initiate, SecondProof, SetUpTarget};
 use domain::auth::login::Proof;
 use domain::auth::token::TokenId;
 use domain::directory::account::{self, SetUp};
@@ -18,7 +18,7 @@ use proptest::prelude::*;
 use proptest::test_runner::TestCaseResult;
 
 /// Checks that the card index and the tokens agree with the accounts.
-pub(super) fn contradicting_look_ups(world: &World) -> TestCaseResult {
+pub(super) fn indexes_match_accounts(world: &World) -> TestCaseResult {
     let mut cards = BTreeSet::new();
     for account in world.state.accounts() {
         if let Some(card) = &account.card {
@@ -29,7 +29,11 @@ pub(super) fn contradicting_look_ups(world: &World) -> TestCaseResult {
             let owner = world.state.account_of_card(&card.number);
             prop_assert_eq!(owner.map(|owner| &owner.id), Some(&account.id));
         }
-        let live = world.state.tokens().of(&account.id, world.now).count();
+        let live = world
+            .state
+            .tokens()
+            .for_account(&account.id, world.now)
+            .count();
         prop_assert!(account.active() || live == 0, "{} has tokens", account.id);
         if account.deleted() {
             prop_assert!(account.email.is_none() && account.card.is_none());
@@ -40,27 +44,27 @@ pub(super) fn contradicting_look_ups(world: &World) -> TestCaseResult {
 }
 
 /// Checks that an ended token never becomes valid again and authorises nothing.
-pub(super) fn an_ended_token(
+pub(super) fn ended_tokens_stay_invalid(
     world: &World,
-    known: &mut Known,
-    happened: &Happened,
+    model: &mut ReferenceModel,
+    coverage: &Coverage,
 ) -> TestCaseResult {
-    let mut tried = world.clone();
+    let mut copy = world.clone();
     for token in &world.tokens {
         let live = world.state.tokens().get(token, world.now).is_some();
         if live {
-            prop_assert!(!known.ended.contains(token), "an ended token lives");
-        } else if known.ended.insert(*token) {
-            happened.note("token ended");
-            refuses(&mut tried, *token)?;
-            happened.note("ended token refused");
+            prop_assert!(!model.ended.contains(token), "an ended token lives");
+        } else if model.ended.insert(*token) {
+            coverage.note("token ended");
+            check_token_rejected(&mut copy, *token)?;
+            coverage.note("ended token refused");
         }
     }
     Ok(())
 }
 
 /// Checks that user and administrator operations all reject the token.
-fn refuses(world: &mut World, token: TokenId) -> TestCaseResult {
+fn check_token_rejected(world: &mut World, token: TokenId) -> TestCaseResult {
     prop_assert!(!done(&world.change_password(
         token,
         "friday",
@@ -75,15 +79,15 @@ fn refuses(world: &mut World, token: TokenId) -> TestCaseResult {
     prop_assert!(!done(&world.suspend(&front(), Some(token), "AU1")));
     let (_, made) = world.make(&front(), Some(token), "AU1", Act::ResetBoth);
     prop_assert!(!done(&made));
-    prop_assert!(!done(&world.end(token)));
+    prop_assert!(!done(&world.end_token(token)));
     Ok(())
 }
 
 /// Checks that no member of an inactive firm, administrators included, can log in or act.
-pub(super) fn anybody_of_a_shut_firm(
+pub(super) fn inactive_firm_has_no_access(
     world: &World,
     admins: &Admins,
-    happened: &Happened,
+    coverage: &Coverage,
 ) -> TestCaseResult {
     let firm = world.state.participant(&ParticipantId::parse("A").unwrap());
     if firm.is_none_or(domain::directory::participant::Participant::active) {
@@ -91,34 +95,38 @@ pub(super) fn anybody_of_a_shut_firm(
     }
     for account in world.state.accounts() {
         if account.participant.as_str() == "A" {
-            let live = world.state.tokens().of(&account.id, world.now).count();
+            let live = world
+                .state
+                .tokens()
+                .for_account(&account.id, world.now)
+                .count();
             prop_assert_eq!(live, 0, "{} has tokens", account.id);
         }
     }
-    let mut tried = world.clone();
+    let mut copy = world.clone();
     for who in PEOPLE.into_iter().filter(|who| who.starts_with('A')) {
         for option in options(world, who) {
             for password in PASSWORDS {
-                let entered = tried.enter(who, option, password, None);
+                let entered = copy.login_later(who, option, password, None);
                 prop_assert!(!issued(&entered), "{}", who);
             }
         }
-        prop_assert!(!done(&tried.initiate(who, "first", false)), "{}", who);
+        prop_assert!(!done(&copy.initiate(who, "first", false)), "{}", who);
         for admin in admins.own {
-            prop_assert!(!done(&tried.suspend(&front(), Some(admin), who)));
-            let (request, made) = tried.make(&front(), Some(admin), who, Act::Resume);
+            prop_assert!(!done(&copy.suspend(&front(), Some(admin), who)));
+            let (request, made) = copy.make(&front(), Some(admin), who, Act::Resume);
             prop_assert!(!done(&made));
-            prop_assert!(!done(&tried.approve_change(&front(), Some(admin), request)));
+            prop_assert!(!done(&copy.approve_change(&front(), Some(admin), request)));
         }
-        happened.note("shut firm's person refused");
+        coverage.note("shut firm's person refused");
     }
     let [by_card, _] = options(world, "AD1");
-    prop_assert!(!issued(&tried.login("AD1", by_card, "friday")));
+    prop_assert!(!issued(&copy.login("AD1", by_card, "friday")));
     Ok(())
 }
 
 /// The changes that grant access, each with its target account.
-fn giving(who: &str) -> Vec<(String, Act)> {
+fn granting_acts(who: &str) -> Vec<(String, Act)> {
     let number = CardNumber::parse(&format!("STRANGERS-{who}")).unwrap();
     let acts = [
         Act::Resume,
@@ -146,14 +154,14 @@ fn giving(who: &str) -> Vec<(String, Act)> {
 
 /// Checks that outsiders are rejected and change nothing: another firm's administrator, an ordinary
 /// user, or a colleague who targets an administrator's account.
-pub(super) fn another_firms_administrator(
+pub(super) fn outsiders_are_rejected(
     world: &World,
     admins: &Admins,
     who: &str,
-    happened: &Happened,
+    coverage: &Coverage,
 ) -> TestCaseResult {
-    let mut tried = world.clone();
-    let before = tried.state.digests().account;
+    let mut copy = world.clone();
+    let before = copy.state.digests().account;
     for stranger in admins.strangers(who) {
         let token = Some(stranger);
         let account = || id(who);
@@ -207,43 +215,43 @@ pub(super) fn another_firms_administrator(
             });
         }
         for command in commands {
-            let asked = tried.ask(&front(), Command::Account(command.clone()));
-            prop_assert!(!done(&asked), "{:?}", command);
-            happened.note("other firm's act refused");
+            let outcome = copy.submit(&front(), Command::Account(command.clone()));
+            prop_assert!(!done(&outcome), "{:?}", command);
+            coverage.note("other firm's act refused");
         }
         for act in world.state.reviews(world.now) {
             if act.account.as_ref() == Some(&id(who)) && act.reviewed.is_none() {
                 let review = account::Command::Review { act: act.id, token };
-                prop_assert!(!done(&tried.ask(&front(), Command::Account(review))));
-                happened.note("stranger's review refused");
+                prop_assert!(!done(&copy.submit(&front(), Command::Account(review))));
+                coverage.note("stranger's review refused");
             }
         }
-        for (whom, act) in giving(who) {
-            let (_, made) = tried.make(&front(), token, &whom, act.clone());
+        for (whom, act) in granting_acts(who) {
+            let (_, made) = copy.make(&front(), token, &whom, act.clone());
             prop_assert!(!done(&made), "{:?}", act);
-            happened.note("other firm's act refused");
+            coverage.note("other firm's act refused");
         }
     }
-    prop_assert_eq!(tried.state.digests().account, before);
+    prop_assert_eq!(copy.state.digests().account, before);
     Ok(())
 }
 
 /// Checks that a maker cannot approve their own request, and that an unauthorised caller cannot
 /// approve, reject or withdraw it.
-pub(super) fn a_maker_who_approves(
+pub(super) fn maker_cannot_approve(
     world: &World,
     admins: &Admins,
     who: &str,
-    happened: &Happened,
+    coverage: &Coverage,
 ) -> TestCaseResult {
-    let [(maker, token), _] = admins.two(who);
-    for (whom, act) in giving(who) {
-        let mut tried = world.clone();
-        let (request, made) = tried.make(&maker, token, &whom, act.clone());
+    let [(maker, token), _] = admins.maker_and_checker(who);
+    for (whom, act) in granting_acts(who) {
+        let mut copy = world.clone();
+        let (request, made) = copy.make(&maker, token, &whom, act.clone());
         if !done(&made) {
             continue;
         }
-        let before = tried.state.account(&id(&whom)).cloned();
+        let before = copy.state.account(&id(&whom)).cloned();
         let strangers = admins.strangers(who).map(|token| (front(), Some(token)));
         for (by, token) in &strangers {
             let ends = [
@@ -258,42 +266,37 @@ pub(super) fn a_maker_who_approves(
                 },
             ];
             for end in ends {
-                let ended = tried.ask(by, Command::ChangeRequest(end));
+                let ended = copy.submit(by, Command::ChangeRequest(end));
                 prop_assert!(!done(&ended), "{:?}", act);
-                happened.note("stranger's end of a request refused");
+                coverage.note("stranger's end of a request refused");
             }
         }
-        let asked = tried.state.change_requests().get(&request, tried.now);
-        prop_assert!(asked.is_some_and(|asked| asked.decided.is_none()));
+        let stored = copy.state.change_requests().get(&request, copy.now);
+        prop_assert!(stored.is_some_and(|stored| stored.decided.is_none()));
         for (by, token) in strangers.into_iter().chain([(maker.clone(), token)]) {
-            let approved = tried.approve_change(&by, token, request);
+            let approved = copy.approve_change(&by, token, request);
             prop_assert!(!done(&approved), "{:?}", act);
-            happened.note("maker's approval refused");
+            coverage.note("maker's approval refused");
         }
-        prop_assert_eq!(
-            tried.state.account(&id(&whom)),
-            before.as_ref(),
-            "{:?}",
-            act
-        );
+        prop_assert_eq!(copy.state.account(&id(&whom)), before.as_ref(), "{:?}", act);
     }
     Ok(())
 }
 
 /// Checks that one activation code without the second proof cannot set up 2FA (S24).
-pub(super) fn the_mailed_code_alone(
+pub(super) fn one_code_is_not_enough(
     world: &World,
     who: &str,
-    happened: &Happened,
+    coverage: &Coverage,
 ) -> TestCaseResult {
     let account = world.state.account(&id(who));
     let has_card = account.is_some_and(|account| account.card.is_some());
     // Choose the set-up that the account needs, so that only the proof can fail.
     let setting = match account.and_then(account::Account::set_up) {
-        Some(SetUp::Password) => Setting::Password {
+        Some(SetUp::Password) => SetUpTarget::Password {
             code: Some(sealed("a stranger's")),
         },
-        Some(SetUp::Both | SetUp::Channel) | None => Setting::Channel(NewChannel::Email {
+        Some(SetUp::Both | SetUp::Channel) | None => SetUpTarget::Channel(NewChannel::Email {
             code: sealed("a stranger's"),
         }),
     };
@@ -315,72 +318,76 @@ pub(super) fn the_mailed_code_alone(
         tries.push((true, SecondProof::IssuedHalf { matched: true }));
     }
     for (code_matched, second) in tries {
-        let mut tried = world.clone();
-        let subject = tried.subject(who);
-        tried.ask_activation(who);
+        let mut copy = world.clone();
+        let subject = copy.subject(who);
+        copy.request_activation(who);
         let issue = account::Command::IssueActivationCode {
             account: id(who),
             token: None,
             code: sealed("half"),
         };
         // Dan issues the code because Ann and Ben imported the e-mail addresses.
-        tried.ask(&operator("dan"), Command::Account(issue));
-        let before = tried
-            .state
-            .account(&id(who))
-            .and_then(|one| one.otp.clone());
-        let procedure = ProcedureId(tried.next_id());
+        copy.submit(&operator("dan"), Command::Account(issue));
+        let before = copy.state.account(&id(who)).and_then(|one| one.otp.clone());
+        let procedure = ProcedureId(copy.next_id());
         let begun = Initiate::Begin {
             procedure,
-            serial: tried.serial(who),
+            serial: copy.serial(who),
             subject,
             address: None,
             code_matched,
             second: second.clone(),
             setting: setting.clone(),
         };
-        let begun = tried.ask(&front(), Command::Initiation(begun));
+        let begun = copy.submit(&front(), Command::Initiation(begun));
         prop_assert!(!done(&begun), "{:?}", second);
         let mailed = CodeProof::Mailed { matched: true };
-        let set = confirm(&mut tried, procedure, mailed, Some("a stranger's"));
+        let set = confirm(&mut copy, procedure, mailed, Some("a stranger's"));
         prop_assert!(!done(&set), "{:?}", second);
-        let after = tried
-            .state
-            .account(&id(who))
-            .and_then(|one| one.otp.clone());
+        let after = copy.state.account(&id(who)).and_then(|one| one.otp.clone());
         prop_assert_eq!(after, before, "{:?}", second);
-        happened.note("stranger's begin refused");
+        coverage.note("stranger's begin refused");
     }
     // Control case: with both proofs the set-up begins, if the account needs one.
     let begun = begin_set_up(&mut world.clone(), who, setting);
-    happened.note_if(begun.is_some(), "begun with both proofs");
+    coverage.note_if(begun.is_some(), "begun with both proofs");
     Ok(())
 }
 
 /// Whether the login should succeed: current password, enabled method and active account.
-fn rightly(world: &World, known: &Known, who: &str, method: Method, password: &str) -> bool {
-    let place = (who.to_owned(), method);
+fn login_is_allowed(
+    world: &World,
+    model: &ReferenceModel,
+    who: &str,
+    method: Method,
+    password: &str,
+) -> bool {
+    let key = (who.to_owned(), method);
     let account = world.state.account(&id(who));
-    known.passwords.get(&place).map(String::as_str) == Some(password)
-        && !known.off.contains(&place)
+    model.passwords.get(&key).map(String::as_str) == Some(password)
+        && !model.off.contains(&key)
         && account.is_some_and(account::Account::active)
 }
 
 /// Checks that a pending login or set-up fails once its password, method or account is invalid.
-pub(super) fn an_ended_login(world: &World, known: &Known, happened: &Happened) -> TestCaseResult {
-    for begun in &known.begun {
-        let mut tried = world.clone();
+pub(super) fn stale_logins_fail(
+    world: &World,
+    model: &ReferenceModel,
+    coverage: &Coverage,
+) -> TestCaseResult {
+    for begun in &model.begun {
+        let mut copy = world.clone();
         let method = begun.option.method();
-        let proof = tried.factor(begun.who, method);
-        let outcome = tried.end_login(begun.login, proof, 1);
+        let proof = copy.factor(begun.who, method);
+        let outcome = copy.end_login(begun.login, proof, 1);
         if issued(&outcome) {
-            let right = rightly(world, known, begun.who, method, &begun.password);
+            let right = login_is_allowed(world, model, begun.who, method, &begun.password);
             prop_assert!(right, "{}: {:?}", begun.who, outcome);
         } else {
-            happened.note("ended login refused");
+            coverage.note("ended login refused");
         }
     }
-    for (who, procedure) in &known.set_ups {
+    for (who, procedure) in &model.set_ups {
         let account = world.state.account(&id(who));
         if account.is_none_or(|account| !account.active() || account.otp.is_some()) {
             let mailed = CodeProof::Mailed { matched: true };
@@ -393,22 +400,26 @@ pub(super) fn an_ended_login(world: &World, known: &Known, happened: &Happened) 
 
 /// Tries every password with both methods and a correct second factor. Only the current password
 /// may work, and never with a replaced card.
-pub(super) fn an_ended_password(
+pub(super) fn old_passwords_fail(
     world: &World,
-    known: &Known,
+    model: &ReferenceModel,
     passwords: &[&str],
-    happened: &Happened,
+    coverage: &Coverage,
 ) -> TestCaseResult {
     for who in PEOPLE {
         for option in options(world, who) {
             let method = option.method();
             for password in passwords {
-                let mut tried = world.clone();
-                if issued(&tried.enter(who, option, password, None)) {
-                    prop_assert!(rightly(world, known, who, method, password), "{}", who);
-                    happened.note("password that counts works");
+                let mut copy = world.clone();
+                if issued(&copy.login_later(who, option, password, None)) {
+                    prop_assert!(
+                        login_is_allowed(world, model, who, method, password),
+                        "{}",
+                        who
+                    );
+                    coverage.note("password that counts works");
                 } else {
-                    happened.note("ended password refused");
+                    coverage.note("ended password refused");
                 }
             }
         }
@@ -418,12 +429,12 @@ pub(super) fn an_ended_password(
         if card.is_none_or(|card| card.number != first) {
             let [by_card, _] = options(world, who);
             for password in passwords {
-                let mut tried = world.clone();
-                let (login, _) = tried.open_login(who, by_card, password, None);
+                let mut copy = world.clone();
+                let (login, _) = copy.open_login(who, by_card, password, None);
                 let proof = Proof::Card(Some(CardProof::bare(first.clone())));
-                prop_assert!(!issued(&tried.end_login(login, proof, 1)), "{}", who);
+                prop_assert!(!issued(&copy.end_login(login, proof, 1)), "{}", who);
             }
-            happened.note("former card refused");
+            coverage.note("former card refused");
         }
     }
     Ok(())
@@ -431,22 +442,22 @@ pub(super) fn an_ended_password(
 
 /// Checks that logins, set-ups and activation codes are invalid if they began on another line, or
 /// on this line before the branch opened.
-pub(super) fn what_another_line_began(
+pub(super) fn other_line_procedures_fail(
     world: &World,
-    known: &Known,
-    happened: &Happened,
+    model: &ReferenceModel,
+    coverage: &Coverage,
 ) -> TestCaseResult {
-    let mut tried = world.clone();
-    for begun in &known.begun {
-        let proof = tried.factor(begun.who, begun.option.method());
-        prop_assert!(!issued(&tried.end_login(begun.login, proof, 1)));
-        happened.note("thing of another line refused");
+    let mut copy = world.clone();
+    for begun in &model.begun {
+        let proof = copy.factor(begun.who, begun.option.method());
+        prop_assert!(!issued(&copy.end_login(begun.login, proof, 1)));
+        coverage.note("thing of another line refused");
     }
-    for (who, procedure) in &known.set_ups {
+    for (who, procedure) in &model.set_ups {
         let mailed = CodeProof::Mailed { matched: true };
-        let set = confirm(&mut tried, *procedure, mailed, Some("first"));
+        let set = confirm(&mut copy, *procedure, mailed, Some("first"));
         prop_assert!(!done(&set), "{}", who);
-        happened.note("thing of another line refused");
+        coverage.note("thing of another line refused");
     }
     for who in PEOPLE {
         let kept = world.state.activation(&id(who), world.now);
@@ -456,16 +467,16 @@ pub(super) fn what_another_line_began(
 }
 
 /// Checks that Saturday's tokens, from both lines, are invalid on Monday.
-pub(super) fn a_token_of_saturday(
+pub(super) fn saturday_tokens_fail(
     world: &World,
     tokens: &[TokenId],
-    happened: &Happened,
+    coverage: &Coverage,
 ) -> TestCaseResult {
-    let mut tried = world.clone();
+    let mut copy = world.clone();
     for token in tokens {
         prop_assert!(world.state.tokens().get(token, world.now).is_none());
-        refuses(&mut tried, *token)?;
-        happened.note("token of Saturday refused");
+        check_token_rejected(&mut copy, *token)?;
+        coverage.note("token of Saturday refused");
     }
     Ok(())
 }

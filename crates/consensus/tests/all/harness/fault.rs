@@ -15,55 +15,55 @@ use tonic::server::NamedService;
 
 /// A fault injected into one RPC method.
 #[derive(Debug, Clone, Copy)]
-pub enum Hindrance {
+pub enum RpcFault {
     Refuses,
     Stalls,
     /// Executes the request, but loses the response.
-    Unheard,
+    LosesResponse,
     /// Succeeds this many times, and then stalls.
     StallsAfter(u32),
     /// Succeeds, and makes all later `Append` calls stall.
-    LeavesNoEntries,
+    ThenStallsAppend,
 }
 
 /// A node's faults by RPC method name. They can change while the node runs.
-pub type Hindrances = Arc<Mutex<BTreeMap<&'static str, Hindrance>>>;
+pub type RpcFaults = Arc<Mutex<BTreeMap<&'static str, RpcFault>>>;
 
 /// A service wrapper that injects faults.
 #[derive(Debug, Clone)]
-pub struct Hindered<S> {
+pub struct FaultyService<S> {
     pub service: S,
-    pub hindrances: Hindrances,
+    pub faults: RpcFaults,
     /// Whether the node has stopped. Without this flag, open connections would still be served.
-    pub gone: Arc<AtomicBool>,
+    pub stopped: Arc<AtomicBool>,
 }
 
-impl<S: NamedService> NamedService for Hindered<S> {
+impl<S: NamedService> NamedService for FaultyService<S> {
     const NAME: &'static str = S::NAME;
 }
 
-impl<S> Hindered<S> {
+impl<S> FaultyService<S> {
     /// Returns the fault to apply to this call, if any.
-    fn hindrance(&self, method: &str) -> Option<Hindrance> {
-        let mut hindrances = self.hindrances.lock().unwrap();
-        match hindrances.get_mut(method)? {
-            Hindrance::StallsAfter(0) => Some(Hindrance::Stalls),
-            Hindrance::StallsAfter(left) => {
+    fn fault(&self, method: &str) -> Option<RpcFault> {
+        let mut faults = self.faults.lock().unwrap();
+        match faults.get_mut(method)? {
+            RpcFault::StallsAfter(0) => Some(RpcFault::Stalls),
+            RpcFault::StallsAfter(left) => {
                 *left -= 1;
                 None
             }
-            Hindrance::LeavesNoEntries => {
-                hindrances.insert("Append", Hindrance::Stalls);
+            RpcFault::ThenStallsAppend => {
+                faults.insert("Append", RpcFault::Stalls);
                 None
             }
-            at @ (Hindrance::Refuses | Hindrance::Stalls | Hindrance::Unheard) => Some(*at),
+            at @ (RpcFault::Refuses | RpcFault::Stalls | RpcFault::LosesResponse) => Some(*at),
         }
     }
 }
 
-type Answer = Result<http::Response<Body>, Infallible>;
+type CallResult = Result<http::Response<Body>, Infallible>;
 
-impl<S, B> Service<http::Request<Body>> for Hindered<S>
+impl<S, B> Service<http::Request<Body>> for FaultyService<S>
 where
     S: Service<http::Request<Body>, Response = http::Response<B>, Error = Infallible>,
     S::Future: Send + 'static,
@@ -72,7 +72,7 @@ where
 {
     type Response = http::Response<Body>;
     type Error = Infallible;
-    type Future = Pin<Box<dyn Future<Output = Answer> + Send>>;
+    type Future = Pin<Box<dyn Future<Output = CallResult> + Send>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         self.service.poll_ready(context)
@@ -80,28 +80,28 @@ where
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let method = request.uri().path().rsplit('/').next().unwrap();
-        let hindrance = match self.gone.load(Ordering::SeqCst) {
-            true => Some(Hindrance::Refuses),
-            false => self.hindrance(method),
+        let fault = match self.stopped.load(Ordering::SeqCst) {
+            true => Some(RpcFault::Refuses),
+            false => self.fault(method),
         };
-        match hindrance {
+        match fault {
             None => {
-                let answer = self.service.call(request);
-                Box::pin(async { answer.await.map(|answer| answer.map(Body::new)) })
+                let response = self.service.call(request);
+                Box::pin(async { response.await.map(|response| response.map(Body::new)) })
             }
-            Some(Hindrance::Refuses) => {
+            Some(RpcFault::Refuses) => {
                 let refused = Status::unavailable("hindered").into_http();
                 Box::pin(async { Ok(refused) })
             }
-            Some(Hindrance::Stalls | Hindrance::StallsAfter(_) | Hindrance::LeavesNoEntries) => {
+            Some(RpcFault::Stalls | RpcFault::StallsAfter(_) | RpcFault::ThenStallsAppend) => {
                 Box::pin(std::future::pending())
             }
-            Some(Hindrance::Unheard) => {
+            Some(RpcFault::LosesResponse) => {
                 let done = self.service.call(request);
                 Box::pin(async {
-                    let mut answers = Box::pin(done.await?.into_body());
+                    let mut responses = Box::pin(done.await?.into_body());
                     // Drain the body: a streaming handler does its work only as responses are read.
-                    while poll_fn(|context| answers.as_mut().poll_frame(context))
+                    while poll_fn(|context| responses.as_mut().poll_frame(context))
                         .await
                         .is_some()
                     {}

@@ -5,7 +5,7 @@ use domain::directory::participant::{Act, Command, ParticipantChange};
 use domain::primitives::id::ParticipantId;
 use proto::admin::v1 as admin;
 
-use super::{read_name, shown};
+use super::{read_name, to_message};
 use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
@@ -15,40 +15,40 @@ use crate::rpc::carry_forward;
 
 /// Suspends the named participant on the call's line. Returns whether the suspension survives the
 /// rollover, and the updated participant.
-pub(in crate::rpc) async fn suspended<B>(
+pub(in crate::rpc) async fn propose_suspension<B>(
     edge: &Edge,
-    ask: &RpcCall<B>,
+    call: &RpcCall<B>,
     (request_id, validate_only): (&str, bool),
     (name, why): (&str, &str),
 ) -> Result<(Carry, Option<admin::Participant>), Refusal>
 where
     B: prost::Message,
 {
-    let key = ask.key(request_id, edge.keyring())?;
+    let key = call.key(request_id, edge.keyring())?;
     let id = read_name(name)?;
     let command = Command::Suspend {
         participant: id.clone(),
-        reason: ask.reason(why)?,
+        reason: call.reason(why)?,
     };
-    let (line, _) = edge.router().read_latest(ask).await?;
+    let (line, _) = edge.router().read_latest(call).await?;
     let command = domain::Command::Participant(command);
-    let carry = carry_forward::propose(edge, ask, &line, (key, validate_only), command).await?;
-    Ok((carry, of(&line.state(), &id)))
+    let carry = carry_forward::propose(edge, call, &line, (key, validate_only), command).await?;
+    Ok((carry, participant_message(&line.state(), &id)))
 }
 
-fn of(state: &domain::State, id: &ParticipantId) -> Option<admin::Participant> {
+fn participant_message(state: &domain::State, id: &ParticipantId) -> Option<admin::Participant> {
     let firm = state.participant(id);
-    firm.map(|firm| shown(firm, state.terms(id)))
+    firm.map(|firm| to_message(firm, state.terms(id)))
 }
 
 pub(super) async fn suspend(
     edge: &Edge,
-    ask: RpcCall<admin::SuspendParticipantRequest>,
+    call: RpcCall<admin::SuspendParticipantRequest>,
 ) -> Result<admin::SuspendParticipantResponse, Refusal> {
-    let body = &ask.body;
+    let body = &call.body;
     let request = (body.request_id.as_str(), body.validate_only);
     let about = (body.name.as_str(), body.reason.as_str());
-    let (carry, participant) = suspended(edge, &ask, request, about).await?;
+    let (carry, participant) = propose_suspension(edge, &call, request, about).await?;
     Ok(admin::SuspendParticipantResponse {
         participant,
         carry_forward: convert::carry(carry).into(),
@@ -59,8 +59,8 @@ pub(super) async fn suspend(
 /// Approves resuming or deleting a participant. Returns the approval counts and the participant.
 async fn approve<B>(
     edge: &Edge,
-    ask: &RpcCall<B>,
-    call: ApprovalRequest<'_>,
+    call: &RpcCall<B>,
+    approval_request: ApprovalRequest<'_>,
     [name, etag, reason]: [&str; 3],
     wanted: ParticipantChange,
 ) -> Result<((u32, u32), Option<admin::Participant>), Refusal> {
@@ -70,20 +70,29 @@ async fn approve<B>(
         wanted,
         seen: convert::read_etag(etag)?,
     };
-    let reason = ask.reason(reason)?;
+    let reason = call.reason(reason)?;
     let command = domain::Command::Participant(Command::Say { act, reason });
-    let counts = approvals::approve(edge, ask, call, command).await?;
-    Ok((counts, of(&edge.router().line(ask)?.state(), &id)))
+    let counts = approvals::approve(edge, call, approval_request, command).await?;
+    Ok((
+        counts,
+        participant_message(&edge.router().line(call)?.state(), &id),
+    ))
 }
 
 pub(super) async fn resume(
     edge: &Edge,
-    ask: RpcCall<admin::ResumeParticipantRequest>,
+    call: RpcCall<admin::ResumeParticipantRequest>,
 ) -> Result<admin::ResumeParticipantResponse, Refusal> {
-    let call = approval_request!(edge, ask)?;
-    let fields = [&*ask.body.name, &ask.body.etag, &ask.body.reason];
-    let ((approval_count, needed_count), participant) =
-        approve(edge, &ask, call, fields, ParticipantChange::Resume).await?;
+    let approval_request = approval_request!(edge, call)?;
+    let fields = [&*call.body.name, &call.body.etag, &call.body.reason];
+    let ((approval_count, needed_count), participant) = approve(
+        edge,
+        &call,
+        approval_request,
+        fields,
+        ParticipantChange::Resume,
+    )
+    .await?;
     Ok(admin::ResumeParticipantResponse {
         participant,
         approval_count,
@@ -93,12 +102,18 @@ pub(super) async fn resume(
 
 pub(super) async fn delete(
     edge: &Edge,
-    ask: RpcCall<admin::DeleteParticipantRequest>,
+    call: RpcCall<admin::DeleteParticipantRequest>,
 ) -> Result<admin::DeleteParticipantResponse, Refusal> {
-    let call = approval_request!(edge, ask)?;
-    let fields = [&*ask.body.name, &ask.body.etag, &ask.body.reason];
-    let ((approval_count, needed_count), participant) =
-        approve(edge, &ask, call, fields, ParticipantChange::Delete).await?;
+    let approval_request = approval_request!(edge, call)?;
+    let fields = [&*call.body.name, &call.body.etag, &call.body.reason];
+    let ((approval_count, needed_count), participant) = approve(
+        edge,
+        &call,
+        approval_request,
+        fields,
+        ParticipantChange::Delete,
+    )
+    .await?;
     Ok(admin::DeleteParticipantResponse {
         participant,
         approval_count,
