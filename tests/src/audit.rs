@@ -11,12 +11,12 @@ use std::path::{Path, PathBuf};
 use consensus::storage::audit::Trail;
 use consensus::storage::{identity, layout};
 use credential::SeededEntropy;
-use credential::evidence::export::{self, ExportVerifier};
 use credential::keys::checkpoint::{self, CheckpointBody, Claim};
 use credential::keys::key_file;
 use credential::keys::keyring::Keyring;
 use domain::audit::Head;
 use domain::{LineId, LineRef, UnixMs};
+use evidence::export::{self, ExportVerifier};
 use tempfile::TempDir;
 
 const ROWS_AT_ONCE: usize = 4_096;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use client::{Endpoint, Timeouts};
-use tidemark::drill::pool;
+use drill::scenario::pool;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use client::{Endpoint, request, request_as};
+use drill::scenario::{Clock, read_challenge};
 use proto::account::v1::ChangeReason;
 use proto::admin::v1::participant_service_client::ParticipantServiceClient;
 use proto::admin::v1::{CreateParticipantRequest, Participant};
@@ -16,7 +17,6 @@ use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::verify_factor_request::Factor;
 use proto::auth::v1::{BeginLoginRequest, CardProof, ChangePasswordRequest, VerifyFactorRequest};
 use server::transport::gate::PROTECTION;
-use tidemark::drill::{Clock, read_challenge};
 use tokio::task::JoinHandle;
 use tonic::transport::Channel;
 use tonic::{Response, Status};

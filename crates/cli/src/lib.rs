@@ -8,19 +8,12 @@
     reason = "clap prints the doc comment of a flattened field as help"
 )]
 
-pub mod args;
 pub mod bench;
 pub mod bootstrap;
 pub mod commands;
-pub mod drill;
-pub mod exit;
-pub mod import;
-pub mod logging;
-pub mod operator;
 pub mod parser;
-mod poll;
-pub mod profile;
-pub mod render;
+
+pub use toolkit::{args, exit, import, logging, operator, poll, profile, render};
 
 use exit::{Exit, Failure};
 use parser::Tidemark;

@@ -4,8 +4,9 @@
 //! The server calls this crate and proposes the results; `domain` decides on logins. The crate has
 //! no clock, and callers pass in the time and the randomness ([`Entropy`]).
 
+pub mod approval;
+pub mod backup;
 pub mod entropy;
-pub mod evidence;
 pub mod keys;
 pub mod otp;
 pub mod password;

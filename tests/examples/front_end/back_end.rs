@@ -26,7 +26,7 @@ async fn introspect(service: &TokenServiceClient<Channel>, token: &str) -> Intro
 
 /// Validates a token, logs its user out, and receives the revocation from the stream.
 pub(super) async fn validate_and_watch(web: &FrontEnd<'_>) {
-    let endpoints = tidemark::drill::at(web.cluster.back(), &web.cluster.centre());
+    let endpoints = drill::scenario::at(web.cluster.back(), &web.cluster.centre());
     let service = TokenServiceClient::new(endpoints.first().unwrap().channel.clone());
     // Streams have no deadline. After a disconnect, resume from the last position at any node.
     let now = WatchRevocationsRequest::default();

@@ -9,7 +9,7 @@ use consensus::cluster::failover::standing::{self, EpochStanding, Freeze};
 use consensus::storage::audit::Trail;
 use consensus::storage::store::Disk;
 use consensus::storage::{export, genesis, image, layout};
-use credential::evidence::backup::BackupReader;
+use credential::backup::BackupReader;
 use credential::keys::keyring::Keyring;
 use domain::topology::promotion::FreezeId;
 use domain::{LineRef, SessionId};

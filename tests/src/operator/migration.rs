@@ -5,6 +5,7 @@ use credential::pki::authority::Authority;
 use credential::pki::card::Challenge;
 use domain::access::approval::Act;
 use domain::auth::migration::{Change, Subject, Switch};
+use drill::scenario::at;
 use proto::account::v1::{Method, MethodState};
 use proto::admin::v1::participant_service_client::ParticipantServiceClient;
 use proto::admin::v1::readiness_service_client::ReadinessServiceClient;
@@ -23,7 +24,6 @@ use proto::operator::v1::{
     GetRevocationListRequest, GetStatusRequest, RevocationList, SetRevocationListOnBranchRequest,
     SetRevocationListOnBranchResponse, SetRevocationListRequest, SetRevocationListResponse,
 };
-use tidemark::drill::at;
 use tonic::Status;
 
 use crate::calls::{call, send};

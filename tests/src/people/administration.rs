@@ -2,6 +2,7 @@
 
 use client::{Endpoint, request, request_as, rpc};
 use domain::access::approval::Act as Signed;
+use drill::scenario::at;
 use prost_types::FieldMask;
 use proto::account::v1::{Account, ChangeReason, Method};
 use proto::admin::v1::account_service_client::AccountServiceClient;
@@ -23,7 +24,6 @@ use proto::approval::v1::Approval;
 use proto::auth::v1::StepUpAct;
 use proto::operator::v1::emergency_service_client::EmergencyServiceClient;
 use proto::operator::v1::{SuspendOnMainLineRequest, SuspendOnMainLineResponse};
-use tidemark::drill::at;
 use tonic::{Request, Status};
 
 use crate::calls::{call, send};

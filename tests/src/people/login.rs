@@ -2,13 +2,13 @@
 
 use client::{Endpoint, rpc};
 use domain::UnixMs;
+use drill::scenario::read_challenge;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::verify_factor_request::Factor;
 use proto::auth::v1::{
     BeginLoginRequest, BeginLoginResponse, CardChallenge, CardProof, VerifyFactorRequest,
     VerifyFactorResponse,
 };
-use tidemark::drill::read_challenge;
 use tonic::Status;
 
 use crate::calls::send;

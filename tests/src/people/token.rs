@@ -53,7 +53,7 @@ impl Token {
 impl Cluster {
     /// Introspects a token at the serving centre.
     pub async fn introspect(&self, token: &Token, scope: &str) -> Introspection {
-        let endpoints = tidemark::drill::at(self.back(), &self.centre());
+        let endpoints = drill::scenario::at(self.back(), &self.centre());
         let message = token.introspection_request(scope, false);
         let response = send(
             &endpoints,

@@ -8,6 +8,7 @@ use domain::UnixMs;
 use domain::access::approval::{Act, Statement};
 use domain::access::registration::{CallerId, RegistrationTerms};
 use domain::topology::cluster::KeyPin;
+use drill::scenario::seen;
 use proto::approval::v1::Approval;
 use proto::auth::v1::ListLandingOptionsRequest;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
@@ -29,7 +30,6 @@ use tidemark::commands::access::caller::args as caller;
 use tidemark::commands::access::script::args as script;
 use tidemark::commands::sessions::session::args as session;
 use tidemark::commands::setup::certificate::args as certificate;
-use tidemark::drill::seen;
 use tidemark::exit::{Exit, Failure};
 use tidemark::operator::approval::LinePosition;
 use tidemark::profile::Identity;
@@ -180,7 +180,7 @@ async fn s34_approval_counts_only_if_signed_by_its_sender_for_that_operation() {
         };
         assert_eq!(statement.act, "session.open");
         assert_eq!(approval.statement.arguments, operation.digest());
-        credential::evidence::approval::verify_signature(&approval).unwrap();
+        credential::approval::verify_signature(&approval).unwrap();
     }
     cluster.end().await;
 }

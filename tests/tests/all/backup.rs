@@ -20,7 +20,7 @@ use tidemark::exit::Exit;
 fn decrypt_backup(cluster: &Cluster, file: &[u8]) -> (Backup, State) {
     let keys = fs::read_to_string(cluster.key_file(1)).unwrap();
     let keys = Keyring::parse(&keys).ok().unwrap();
-    let opener = credential::evidence::backup::BackupReader::open(&keys, file)
+    let opener = credential::backup::BackupReader::open(&keys, file)
         .ok()
         .unwrap();
     let backup = opener.backup().clone();

@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use client::request;
+use drill::scenario::at;
 use proto::account::v1::{AccountStatus, Channel};
 use proto::admin::v1::ParticipantState;
 use proto::auth::v1::begin_initiation_request::Proof;
@@ -17,7 +18,6 @@ use tests::cast::{APP, CARD, CCMS_OTP, CHAN, CHEUNG, LAU, LEE, MAK, NG, OTP, TAM
 use tests::cluster::{refused, until};
 use tests::token::EVERYWHERE_WITHIN;
 use tests::{By, Cluster, Person, Token};
-use tidemark::drill::at;
 use tonic::Streaming;
 
 /// The time limit for a stream to deliver an event.

@@ -20,13 +20,13 @@ const HEAVY_DEPENDENCIES: [(&str, &[&str]); 12] = [
     ("lettre", &["server"]),
     ("tonic-health", &["server"]),
     ("tonic-reflection", &["server"]),
-    ("clap", &["cli"]),
+    ("clap", &["cli", "drill", "toolkit"]),
     ("imbl", &["domain"]),
     ("blake3", &["domain"]),
 ];
 
 /// The workspace crates on which each crate may depend.
-const LAYERS: [(&str, &[&str]); 9] = [
+const LAYERS: [(&str, &[&str]); 12] = [
     ("domain", &[]),
     ("credential", &["domain"]),
     ("proto", &[]),
@@ -34,7 +34,34 @@ const LAYERS: [(&str, &[&str]); 9] = [
     ("client", &["proto"]),
     ("portal", &["client", "proto"]),
     ("consensus", &["domain", "paxos", "proto"]),
-    ("server", &["domain", "credential", "proto", "consensus"]),
+    ("evidence", &["domain", "credential"]),
+    (
+        "server",
+        &["domain", "credential", "evidence", "proto", "consensus"],
+    ),
+    (
+        "toolkit",
+        &[
+            "domain",
+            "credential",
+            "evidence",
+            "proto",
+            "client",
+            "server",
+        ],
+    ),
+    (
+        "drill",
+        &[
+            "domain",
+            "credential",
+            "evidence",
+            "proto",
+            "client",
+            "server",
+            "toolkit",
+        ],
+    ),
     (
         "cli",
         &[
@@ -45,6 +72,9 @@ const LAYERS: [(&str, &[&str]); 9] = [
             "portal",
             "consensus",
             "server",
+            "evidence",
+            "toolkit",
+            "drill",
         ],
     ),
 ];

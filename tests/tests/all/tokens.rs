@@ -32,7 +32,7 @@ const EVENT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The back-end endpoints of the serving centre, one per node.
 fn back_endpoints(cluster: &Cluster) -> Vec<Endpoint> {
-    tidemark::drill::at(cluster.back(), &cluster.centre())
+    drill::scenario::at(cluster.back(), &cluster.centre())
 }
 
 async fn introspected(endpoint: &Endpoint, question: IntrospectTokenRequest) -> Introspection {

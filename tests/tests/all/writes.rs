@@ -3,6 +3,7 @@
 //! test until it is added here.
 
 use client::{request, request_as};
+use drill::scenario::at;
 use proto::account::v1::{Channel as OtpChannel, Method};
 use proto::admin::v1::change_act::Act;
 use proto::admin::v1::{ActReviewState, NewAccount, ParticipantState, Plain};
@@ -25,7 +26,6 @@ use tests::cast::{
 use tests::cluster::{S2, refused};
 use tests::token::ADDRESS;
 use tests::{By, Cluster, Token};
-use tidemark::drill::at;
 
 /// A participant without accounts.
 const LONE_FIRM: &str = "C00009";

@@ -25,7 +25,6 @@ use tokio::sync::Mutex;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use crate::drill::{Clock, Connections, at, import_rows, pool};
 use crate::exit::{Exit, Failure};
 use crate::import::{ROWS_MAX, Rows};
 use crate::operator::mailbox::Mailbox;
@@ -33,6 +32,7 @@ use crate::poll::Poller;
 use crate::profile::Profile;
 use crate::render::Output;
 use crate::render::refusal;
+use drill::scenario::{Clock, Connections, at, import_rows, pool};
 
 /// Every user's card password, which authorises the 2FA set-up.
 const CARD: &str = "buoys along the fairway";

@@ -205,7 +205,7 @@ pub(crate) fn require_approval_key(
     key: &PublicKey,
 ) -> Result<(), Failure> {
     if matches!(holder, Holder::Operator(_)) && key.key_type().is_none() {
-        return Err(unusable(path, credential::evidence::approval::Error::Key));
+        return Err(unusable(path, credential::approval::Error::Key));
     }
     Ok(())
 }

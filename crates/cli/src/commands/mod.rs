@@ -7,8 +7,9 @@ pub(crate) mod interrupt;
 pub mod sessions;
 pub mod setup;
 
+pub(crate) use crate::args::well_if_done;
 use crate::args::{Change, Confirm};
-use crate::exit::{Exit, Failure};
+use crate::exit::Failure;
 use crate::render::Output;
 
 /// Reports how many operators have approved, and the next step.
@@ -43,21 +44,6 @@ pub(crate) fn already(
     output: Output,
 ) -> Result<(), Failure> {
     well_if_done(change.ok_if_done, done, output)
-}
-
-/// Like `already`, for a command without the shared change flags.
-pub(crate) fn well_if_done(
-    ok_if_done: bool,
-    done: Result<(), Failure>,
-    output: Output,
-) -> Result<(), Failure> {
-    match done {
-        Err(failure) if failure.exit == Exit::Already && ok_if_done => {
-            output.note(&failure.what);
-            Ok(())
-        }
-        other => other,
-    }
 }
 
 /// Requires the target's id as confirmation, from `--confirm` or from a prompt at a terminal.

@@ -6,6 +6,10 @@ use std::time::Duration;
 
 use credential::SystemEntropy;
 use credential::secret::Token;
+use drill::report::{read_summary, write_summary};
+use drill::scenario::{Drill, Setting, failure, play};
+use evidence::Verdict;
+use evidence::summary::Report;
 use tests::cluster;
 use tests::search::{Search, Secrets, files, private};
 use tidemark::args::Connection;
@@ -13,9 +17,6 @@ use tidemark::commands;
 use tidemark::commands::access::audit::args as audit;
 use tidemark::commands::access::log::args as log;
 use tidemark::commands::sessions::session::args as session;
-use tidemark::drill::report::Verdict;
-use tidemark::drill::{Drill, Report, Setting, failure, play};
-use tidemark::exit::Exit;
 use tidemark::render::{Format, Output};
 
 mod proofs;
@@ -160,13 +161,13 @@ async fn annex_drill_passes_every_proof_and_reports_kept_and_discarded_changes()
         let proof = proof.unwrap_or_else(|| panic!("there is no proof {id}"));
         assert_eq!(proof.result, Verdict::Pass, "{proof:?}");
     }
-    assert_eq!(report.exit(), Exit::Done);
+    assert_eq!(report.severity(), None);
     assert!(failure(&report).is_none());
     assert_eq!(report.source, "CD/OEC/SEOCH/093/2023", "R57");
 
     // Read the report back from its file, as an auditor would.
     let folder = tempfile::tempdir().unwrap();
-    report.write(folder.path()).unwrap();
+    write_summary(&report, folder.path()).unwrap();
     let text = std::fs::read_to_string(folder.path().join("report.json")).unwrap();
     let json: serde_json::Value = serde_json::from_str(&text).unwrap();
     for list in [
@@ -181,7 +182,7 @@ async fn annex_drill_passes_every_proof_and_reports_kept_and_discarded_changes()
     }
     let carried = json["carried"].as_array().unwrap();
     assert!(carried.iter().all(|one| one["found_after"] == true), "I3");
-    let read = Report::read(&folder.path().join("report.json")).unwrap();
+    let read = read_summary(&folder.path().join("report.json")).unwrap();
     assert!(read.contradictions().is_empty());
 }
 
@@ -190,10 +191,10 @@ async fn r52_files_written_by_the_cli_contain_no_drill_secrets() {
     let drill = deploy().join("drills/annex-1.toml");
     let (folder, out) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let running = run_drill_in(folder.path(), &drill, async |report| {
-        report.write(out.path()).unwrap();
+        write_summary(report, out.path()).unwrap();
         export_files(folder.path(), out.path()).await;
     });
-    assert_eq!(Box::pin(running).await.exit(), Exit::Done);
+    assert_eq!(Box::pin(running).await.severity(), None);
     let secrets = secrets(folder.path(), &drill);
     let count = |what: &str| secrets.0.iter().filter(|(name, _)| name == what).count();
     for what in [

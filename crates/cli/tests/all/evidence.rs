@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use drill::report::{Subject, publish};
+use evidence::run::RunRecord;
 use serde_json::Value;
 use tidemark::args::Connection;
-use tidemark::drill::report::publish::{Subject, publish};
-use tidemark::drill::report::run::RunRecord;
 
 use crate::audit::{at_drill_time, drill};
 use crate::cluster::{Cluster, code_and_text, tidemark, with};

@@ -32,7 +32,7 @@ async fn call_until(
     stop: &AtomicBool,
 ) -> Vec<Duration> {
     let mut operators = cluster.operators_at(EAST);
-    let mut back = tidemark::drill::at(cluster.back(), &cluster.centre());
+    let mut back = drill::scenario::at(cluster.back(), &cluster.centre());
     operators.rotate_left(first);
     back.rotate_left(first);
     let (question, mut durations) = (

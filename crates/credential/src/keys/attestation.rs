@@ -1,6 +1,7 @@
-//! Texts that a node signs with the audit checkpoint key, such as its findings in a drill.
+//! Signatures with the audit checkpoint key over a drill's findings and evidence bundles.
 
 use data_encoding::HEXLOWER;
+use domain::Digest;
 use serde::{Deserialize, Serialize};
 
 use crate::keys::checkpoint::PublicKey;
@@ -8,6 +9,7 @@ use crate::keys::keyring::Keyring;
 use crate::statement::Statement;
 
 const PURPOSE: &str = "tidemark node attestation v1";
+const BUNDLE_PURPOSE: &str = "tidemark evidence bundle v1";
 
 /// A text that a node of the cluster wrote and signed. All nodes share the key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +35,22 @@ impl Attestation {
         let signature = HEXLOWER.decode(self.signature.as_bytes());
         signature.is_ok_and(|signature| key.verifies(&signed_bytes(&self.text), &signature))
     }
+}
+
+/// Signs the hash of a bundle's content. Returns `None` if the active key is not loaded.
+#[must_use]
+pub fn sign_bundle(keyring: &Keyring, content: &Digest) -> Option<Vec<u8>> {
+    keyring.sign_labelled(&bundle_bytes(content))
+}
+
+/// Whether `key` signed a bundle with this content hash.
+#[must_use]
+pub fn is_bundle_signature(key: &PublicKey, content: &Digest, signature: &[u8]) -> bool {
+    key.verifies(&bundle_bytes(content), signature)
+}
+
+fn bundle_bytes(content: &Digest) -> Vec<u8> {
+    Statement::new(BUNDLE_PURPOSE).bytes(&content.0).finish()
 }
 
 fn signed_bytes(text: &str) -> Vec<u8> {

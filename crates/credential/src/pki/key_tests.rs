@@ -16,7 +16,7 @@ use super::bundle::Bundle;
 use super::certificate::{self, Holder};
 use super::key::{Error, PrivateKey, PublicKey};
 use super::subject::Subject;
-use crate::evidence::approval;
+use crate::approval;
 
 const NOW: UnixMs = UnixMs(1_700_000_000_000);
 const VALIDITY: Validity = Validity {

@@ -1,6 +1,6 @@
 //! Extracts from a node's configuration the settings that a backup records.
 
-use credential::evidence::backup::Deployment;
+use credential::backup::Deployment;
 use domain::NodeId;
 
 use crate::config::Config;

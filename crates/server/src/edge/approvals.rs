@@ -3,7 +3,7 @@
 //! A handler reads the request with `approval_request!` and passes its command to `approve`, which
 //! verifies the signature and proposes it. `domain` counts the approvals.
 
-use credential::evidence::approval::{self, Error};
+use credential::approval::{self, Error};
 use domain::access::approval::{Act, Approval, Signed};
 use domain::access::registration::CallerId;
 use domain::apply::request::Key;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use consensus::replication::line;
 use consensus::{Line, Node, Proposal};
 use credential::Entropy;
-use credential::evidence::backup::Deployment;
+use credential::backup::Deployment;
 use credential::keys::keyring::Keyring;
 use credential::password::breached::BreachedPasswords;
 use credential::password::phc::Params;

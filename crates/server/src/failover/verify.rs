@@ -9,7 +9,7 @@ use domain::topology::promotion::PromotionOrder;
 /// Names the operator whose signature is invalid.
 pub(crate) fn verify_signatures(_state: &State, order: &PromotionOrder) -> Result<(), String> {
     for (operator, approval) in &order.by {
-        credential::evidence::approval::verify_signature(approval)
+        credential::approval::verify_signature(approval)
             .map_err(|error| format!("the signature of {operator} is invalid: {error}"))?;
     }
     Ok(())

@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 
 use consensus::Line;
 use consensus::storage::layout;
-use credential::evidence::export::{self, Reader, Record};
 use credential::keys::checkpoint::{Checkpoint, CheckpointBody, Claim, Trail};
 use domain::audit::{Head, Row};
+use evidence::export::{self, Reader, Record};
 
 use crate::edge::Edge;
 

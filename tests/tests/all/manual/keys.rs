@@ -159,13 +159,14 @@ fn every_policy_key_is_documented() {
 
 #[test]
 fn every_profile_key_is_documented() {
-    let keys = serde_names(&code("cli/src/profile.rs"));
+    let keys = serde_names(&code("toolkit/src/profile.rs"));
     assert_documented(&keys, 17, &section(CONFIGURATION, "Profiles"));
 }
 
 #[test]
 fn every_drill_key_and_action_is_documented() {
-    let source = code("cli/src/drill/file/mod.rs") + &code("cli/src/drill/file/action.rs");
+    let source =
+        code("drill/src/scenario/file/mod.rs") + &code("drill/src/scenario/file/action.rs");
     let text = section(CONFIGURATION, "Drill files");
     assert_documented(&serde_names(&source), 85, &text);
 }
@@ -180,7 +181,7 @@ fn every_timetable_key_is_documented() {
 
 #[test]
 fn every_import_column_is_documented() {
-    let source = code("cli/src/import/mod.rs");
+    let source = code("toolkit/src/import/mod.rs");
     let calls = source.split("column(\"").skip(1);
     let columns = calls.map(|rest| rest.split('"').next().unwrap().to_owned());
     assert_documented(&columns.collect(), 7, &section("docs/import.md", "Columns"));

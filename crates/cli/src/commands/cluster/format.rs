@@ -3,12 +3,10 @@
 use std::fmt::Display;
 
 use jiff::{Span, SpanRound, Unit};
-use proto::line::v1::LogId;
 use proto::operator::v1::{ProtectionMode, ProtectionStatus};
 
-/// The next step when replicas disagree.
-pub(crate) const ESCALATE: &str = "change nothing, preserve the data directories, and escalate; \
-                                   tidemark status --nodes shows each node's digest";
+pub(crate) use crate::exit::ESCALATE;
+pub(crate) use crate::render::wire::log_position;
 
 /// `1, 2, 3`.
 pub(crate) fn listed(items: impl IntoIterator<Item = impl Display>) -> String {
@@ -29,13 +27,6 @@ pub(crate) fn duration(ms: u64) -> String {
     let span = Span::new().try_milliseconds(i64::try_from(ms).unwrap_or(i64::MAX));
     span.and_then(|span| span.round(balanced))
         .map_or_else(|_| format!("{ms}ms"), |span| format!("{span:#}"))
-}
-
-/// A log id, or nothing if there is none.
-pub(crate) fn log_position(id: Option<LogId>) -> String {
-    id.as_ref()
-        .map(crate::render::wire::log_id)
-        .unwrap_or_default()
 }
 
 /// A duration of the API in milliseconds.

@@ -1,9 +1,9 @@
 //! Checks that each drill proof fails when the fault that it should detect is injected. The drills
 //! here use selected steps of the annex.
 
-use tidemark::drill::Report;
-use tidemark::drill::report::Verdict;
-use tidemark::exit::Exit;
+use evidence::Severity;
+use evidence::Verdict;
+use evidence::summary::Report;
 
 use super::{annex, run_drill, write_drill_file};
 
@@ -87,13 +87,13 @@ fn assert_failed(report: &Report, proofs: &[&str], message: &str) {
     let failures = failures(report);
     assert_eq!(failed, proofs, "{failures}");
     assert!(failures.contains(message), "{failures}");
-    assert_eq!(report.exit(), Exit::Mismatch);
+    assert_eq!(report.severity(), Some(Severity::Mismatch));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_short_drill_passes_all_nine_proofs_without_a_fault() {
     let report = play_steps(SHORT_DRILL).await;
-    assert_eq!(report.exit(), Exit::Done, "{}", failures(&report));
+    assert_eq!(report.severity(), None, "{}", failures(&report));
     assert_eq!(report.proofs.len(), 9);
     let i6 = report.proofs.iter().find(|proof| proof.id == "I6").unwrap();
     assert!(i6.what.contains("2 unexpired tokens, 6 nodes"), "{i6:?}");
@@ -125,7 +125,7 @@ async fn a_drill_that_records_no_live_tokens_passes_and_reports_the_weaker_i6() 
         TRY_TOKENS,
     ])
     .await;
-    assert_eq!(report.exit(), Exit::Done, "{}", failures(&report));
+    assert_eq!(report.severity(), None, "{}", failures(&report));
     let i6 = report.proofs.iter().find(|proof| proof.id == "I6").unwrap();
     assert!(i6.what.contains("possibly expired tokens"), "{i6:?}");
     let anomalies = report.anomalies.join("\n");

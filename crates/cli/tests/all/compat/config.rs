@@ -41,7 +41,7 @@ fn parse_error(kind: &str, text: &str) -> String {
         "profile" => toml::from_str::<tidemark::profile::File>(text)
             .err()
             .map(|error| error.to_string()),
-        "drill" => toml::from_str::<tidemark::drill::Drill>(text)
+        "drill" => toml::from_str::<drill::scenario::Drill>(text)
             .err()
             .map(|error| error.to_string()),
         "institution" => toml::from_str::<domain::auth::institution::Institution>(text)

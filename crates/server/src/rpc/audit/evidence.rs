@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use consensus::cluster::audit::TrailCatalog;
-use credential::evidence::bundle::{BundleSubject, BundleWriter, ClusterFacts, Extract};
 use domain::access::script::{Grant, ScriptOperation};
 use domain::audit::{Kind, Row, Verdict};
 use domain::schedule::session::Plan;
 use domain::{ParticipantId, Rejection, SessionId, State, UnixMs};
+use evidence::bundle::{BundleSubject, BundleWriter, ClusterFacts, Extract};
 use futures::{StreamExt, stream};
 use proto::audit::v1::export_evidence_request::Subject;
 use proto::audit::v1::{self as wired, AuditGapKind};

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 
 use consensus::cluster::audit::TrailCatalog;
 use consensus::storage::layout;
-use credential::evidence::export as form;
 use credential::keys::checkpoint::{Checkpoint, CheckpointBody, Claim, Trail};
 use domain::audit::{Head, Row};
 use domain::{LineRef, UnixMs};
+use evidence::export as form;
 use futures::{StreamExt, stream};
 use proto::audit::v1::{self as wired, AuditGap, AuditGapKind};
 

@@ -7,7 +7,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use consensus::storage::image;
-use credential::evidence::backup::{BackupWriter, PIECE_BYTES_MAX};
+use credential::backup::{BackupWriter, PIECE_BYTES_MAX};
 use domain::State;
 use domain::topology::backup::{Backup, BackupId, BackupOrigin};
 use domain::topology::cluster;

@@ -76,12 +76,9 @@ pub fn sign(
     let scope = (state.cluster().unwrap(), state.header().epoch);
     // Use log index 1, which every bootstrapped node has, so that any node accepts the approval.
     let statement = act.statement(scope, 1, expires_at);
-    let signed = credential::evidence::approval::sign(
-        &operator.key_pem,
-        &operator.certificate_pem,
-        statement,
-    )
-    .unwrap();
+    let signed =
+        credential::approval::sign(&operator.key_pem, &operator.certificate_pem, statement)
+            .unwrap();
     proto::approval::v1::Approval {
         certificate: signed.certificate,
         signature: signed.signature,

@@ -32,8 +32,7 @@ impl World {
         let scope = (CLUSTER, state.header().epoch);
         let statement = act.statement(scope, state.header().applied.index, until);
         let index = statement.index;
-        let signed =
-            credential::evidence::approval::sign(&by.key_pem, &by.certificate_pem, statement);
+        let signed = credential::approval::sign(&by.key_pem, &by.certificate_pem, statement);
         let signed = signed.unwrap();
         Approval {
             certificate: signed.certificate,

@@ -1,6 +1,6 @@
 //! Reports the records that an audit result lacks, in its JSON, on stderr and by the exit code.
 
-use credential::evidence::export::ExportSummary;
+use evidence::export::ExportSummary;
 use proto::audit::v1::{AuditCoverage, AuditGap, AuditGapKind, ListAuditEventsRequest};
 use serde::{Serialize, Serializer};
 use serde_json::{Value, json};

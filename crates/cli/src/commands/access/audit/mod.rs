@@ -4,9 +4,9 @@
 use std::io::Read as _;
 use std::path::Path;
 
-use credential::evidence::export::{ExportSummary, ExportVerifier, Fault};
 use credential::keys::checkpoint::PublicKey;
 use domain::Digest;
+use evidence::export::{ExportSummary, ExportVerifier, Fault};
 use proto::audit::v1::ExportAuditRequest;
 use serde::Serialize;
 

@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use credential::evidence::approval;
+use credential::approval;
 use credential::pki::certificate;
 use domain::access::approval::CERTIFICATE_BYTES_MAX;
 

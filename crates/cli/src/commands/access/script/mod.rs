@@ -8,8 +8,7 @@ use domain::UnixMs;
 use domain::access::approval::Act;
 use domain::access::script::{ScriptOperation, Terms};
 use proto::operator::v1::{
-    ApproveGrantRequest, Grant, GrantState, GrantTerms, ListGrantsRequest, ScriptAct,
-    WithdrawGrantRequest,
+    ApproveGrantRequest, Grant, GrantState, GrantTerms, ScriptAct, WithdrawGrantRequest,
 };
 
 use crate::args::Change;
@@ -18,7 +17,8 @@ use crate::commands::already;
 use crate::commands::directory::method::moment;
 use crate::commands::sessions::session::entry;
 use crate::exit::Failure;
-use crate::operator::{Operator, send, told};
+pub(crate) use crate::operator::queries::grants as all;
+use crate::operator::{Operator, send};
 use crate::render::wire;
 use crate::render::{Output, Table};
 
@@ -32,26 +32,6 @@ pub async fn run(flags: &Script, output: Output) -> Result<(), Failure> {
         Script::Grant(flags) => already(&flags.change, grant(flags, output).await, output),
         Script::Approve(flags) => already(&flags.change, approve(flags, output).await, output),
         Script::Withdraw(flags) => already(&flags.change, withdraw(flags, output).await, output),
-    }
-}
-
-/// Every grant, or those of one script.
-pub(crate) async fn all(node: &Operator, script: Option<&str>) -> Result<Vec<Grant>, Failure> {
-    let mut grants = Vec::new();
-    let mut page_token = String::new();
-    loop {
-        let message = ListGrantsRequest {
-            script: script.unwrap_or_default().to_owned(),
-            page_size: 500,
-            page_token,
-        };
-        let request = node.request(message, None);
-        let answer = told(node.script().list_grants(request).await)?;
-        grants.extend(answer.grants);
-        if answer.next_page_token.is_empty() {
-            return Ok(grants);
-        }
-        page_token = answer.next_page_token;
     }
 }
 

@@ -5,7 +5,7 @@ use std::io::{self, BufReader};
 use std::path::Path;
 
 use consensus::storage::image::{self, Image, Kind};
-use credential::evidence::backup::{BackupReader, Deployment, Error};
+use credential::backup::{BackupReader, Deployment, Error};
 use credential::keys::associated::AssociatedData;
 
 use domain::access::keys::Key;
@@ -43,10 +43,7 @@ pub(super) fn checked<T>(path: &Path, result: Result<T, Error>) -> Result<T, Fai
 
 /// Reads the header without verifying anything.
 pub(super) fn header(path: &Path) -> Result<Backup, Failure> {
-    checked(
-        path,
-        credential::evidence::backup::read_header(reader(path)?),
-    )
+    checked(path, credential::backup::read_header(reader(path)?))
 }
 
 fn reader(path: &Path) -> Result<BufReader<File>, Failure> {
@@ -56,7 +53,7 @@ fn reader(path: &Path) -> Result<BufReader<File>, Failure> {
 
 /// Verifies the checksum, which needs no key.
 pub(super) fn verify_checksum(path: &Path) -> Result<Backup, Failure> {
-    checked(path, credential::evidence::backup::check(reader(path)?))
+    checked(path, credential::backup::check(reader(path)?))
 }
 
 /// Opens a backup with the key file, and compares all that is in it with what it says.

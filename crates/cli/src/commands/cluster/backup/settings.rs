@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use credential::evidence::backup::Deployment;
+use credential::backup::Deployment;
 
 use super::args::Restore;
 use crate::commands::setup::init::DEFAULT_SERVER_NAME;

@@ -1,10 +1,10 @@
 //! `centre report`: writes the signed evidence of a real promotion or switchover.
 
 use super::args::Report;
-use crate::drill::report::publish::{BUNDLE_FILE, Subject, publish};
-use crate::drill::report::run::{RunRecord, Targets};
 use crate::exit::Failure;
 use crate::render::Output;
+use drill::report::{BUNDLE_FILE, Subject, publish};
+use evidence::run::{RunRecord, Targets};
 
 /// The hint that follows a role change.
 pub(super) const HINT: &str = "for signed evidence, run: tidemark centre report --dir DIR";
@@ -24,5 +24,5 @@ pub(super) async fn run(flags: &Report, output: Output) -> Result<(), Failure> {
         flags.dir.join(BUNDLE_FILE).display(),
         flags.dir.join("report.html").display()
     ));
-    assessment.finish(output)
+    drill::report::finish(&assessment, output)
 }

@@ -1,14 +1,12 @@
 //! Flags of `drill`.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
-use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use clap::{Args, Subcommand};
-use domain::drill::DrillKind;
+use drill::live::Start;
+use drill::report::Verify;
 
-use crate::args::{Connection, duration};
-pub use crate::drill::report::verify::Verify;
+use crate::args::Connection;
 
 /// Drill commands.
 #[derive(Debug, Clone, Subcommand)]
@@ -41,79 +39,6 @@ pub enum Drill {
              evidence.tmk --key 3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29"
     )]
     Verify(Verify),
-}
-
-/// Flags of `drill start`.
-#[derive(Debug, Clone, Args)]
-pub struct Start {
-    /// The session at the secondary. Default: the one whose grant is valid now. For a
-    /// failover-and-return, it only names the work folder.
-    pub session: Option<String>,
-    /// What to rehearse.
-    #[arg(long, default_value = "planned", value_parser = kinds())]
-    pub kind: DrillKind,
-    /// The work folder, for progress and evidence. Use a new one for each drill. Default: ./SESSION.
-    #[arg(long, value_name = "DIR")]
-    pub dir: Option<PathBuf>,
-    /// Also write the result to this file, as JUnit XML.
-    #[arg(long, value_name = "FILE")]
-    pub junit: Option<PathBuf>,
-    /// Fail instead of running without a canary and a prober.
-    #[arg(long)]
-    pub require_canary: bool,
-    /// The longest acceptable outage, if stricter than the policy's `drill_rto_ms`.
-    #[arg(long, value_name = "TIME", value_parser = duration)]
-    pub rto: Option<Duration>,
-    /// The longest acceptable span of lost writes, if stricter than the policy's `drill_rpo_ms`.
-    #[arg(long, value_name = "TIME", value_parser = duration_or_zero)]
-    pub rpo: Option<Duration>,
-    /// Close the session once it has served this long and the canary is done. Needs a grant for
-    /// `close`. Default: the timetable closes it.
-    #[arg(long, value_name = "TIME", value_parser = duration_or_zero)]
-    pub close_after: Option<Duration>,
-    /// primary-off: start while the primary is on, so that the canary can take part, and wait this
-    /// long for it to be switched off.
-    #[arg(long, value_name = "TIME", value_parser = duration)]
-    pub wait_for_off: Option<Duration>,
-    /// primary-off: how long to wait for the primary after the session closes.
-    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = duration_or_zero)]
-    pub away: Duration,
-    /// failover-and-return: the centre that takes over.
-    #[arg(
-        long,
-        value_name = "CENTRE",
-        required_if_eq("kind", "failover-and-return")
-    )]
-    pub to: Option<String>,
-    /// failover-and-return: how long that centre stays the primary.
-    #[arg(long, value_name = "TIME", default_value = "0s", value_parser = duration_or_zero)]
-    pub stay: Duration,
-    /// How long each step may take.
-    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = duration_or_zero)]
-    pub settle: Duration,
-    /// The pause between two checks while waiting.
-    #[arg(long, value_name = "TIME", default_value = "1s", value_parser = duration_or_zero)]
-    pub poll: Duration,
-    /// Exit with 0 instead of 8 if an earlier run finished the drill.
-    #[arg(long)]
-    pub ok_if_done: bool,
-    /// Exit with 8 also if only the evidence was left to write, as the scripts in scripts/dr do.
-    #[arg(long, conflicts_with = "ok_if_done")]
-    pub already_if_done: bool,
-    #[command(flatten)]
-    pub connection: Connection,
-}
-
-fn kinds() -> impl clap::builder::TypedValueParser<Value = DrillKind> {
-    let names = PossibleValuesParser::new(DrillKind::ALL.map(DrillKind::name));
-    names.try_map(|name| DrillKind::from_name(&name).ok_or("unknown kind of drill"))
-}
-
-fn duration_or_zero(text: &str) -> Result<Duration, String> {
-    match text.parse::<jiff::SignedDuration>() {
-        Ok(time) if time.is_zero() => Ok(Duration::ZERO),
-        Ok(_) | Err(_) => duration(text),
-    }
 }
 
 /// Flags of `drill list`.

@@ -1,23 +1,13 @@
 //! `drill list`: the drills that the cluster has recorded, and their verdicts.
 
-use proto::operator::v1::{ListDrillsRequest, ListDrillsResponse};
 use serde_json::json;
 
 use super::args::List;
-use crate::drill::report::Verdict;
 use crate::exit::Failure;
-use crate::operator::{Operator, told};
+use crate::operator::Operator;
+pub(crate) use crate::operator::queries::drills as recorded;
 use crate::render::{Output, Table, wire};
-
-/// Reads every recorded drill, and the policy's targets. One page holds all that are kept.
-pub(crate) async fn recorded(node: &Operator) -> Result<ListDrillsResponse, Failure> {
-    let message = ListDrillsRequest {
-        page_size: 500,
-        page_token: String::new(),
-    };
-    let request = node.request(message, None);
-    told(node.session().list_drills(request).await)
-}
+use evidence::Verdict;
 
 pub(super) async fn run(flags: &List, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;

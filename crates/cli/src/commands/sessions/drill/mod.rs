@@ -1,18 +1,17 @@
 //! `drill`: runs live drills and drill files, lists past drills, and verifies their evidence.
 
 pub mod args;
-pub mod canary;
 pub(crate) mod list;
-mod live;
-pub mod prober;
 
 use std::path::Path;
 
 use self::args::{Check, Drill as Flags, Run};
-use crate::drill::{self, Drill, Report, Setting};
 use crate::exit::Failure;
 use crate::profile::Profile;
 use crate::render::Output;
+use drill::scenario::{self, Drill, Setting};
+use drill::{live, report};
+use evidence::summary::Report;
 
 /// Plays, checks or verifies.
 ///
@@ -24,13 +23,13 @@ pub async fn run(flags: &Flags, output: Output) -> Result<(), Failure> {
         Flags::List(flags) => list::run(flags, output).await,
         Flags::Run(flags) => play(flags, output).await,
         Flags::Check(flags) => check(flags, output),
-        Flags::Verify(flags) => drill::report::verify::run(flags, output),
+        Flags::Verify(flags) => report::verify(flags, output),
     }
 }
 
 async fn play(flags: &Run, output: Output) -> Result<(), Failure> {
     let setting = setting(Profile::read(&flags.profile)?, &flags.file)?;
-    let report = drill::play(&flags.file, setting, output).await?;
+    let report = scenario::play(&flags.file, setting, output).await?;
     finish(&report, flags.report.as_deref(), output)
 }
 
@@ -52,13 +51,13 @@ pub(crate) fn finish(
     output: Output,
 ) -> Result<(), Failure> {
     if let Some(folder) = folder {
-        report.write(folder)?;
+        report::write_summary(report, folder)?;
         output.note(&format!("report: {}", folder.join("report.md").display()));
     }
     if output.json() {
         output.data(report, String::new)?;
     }
-    drill::failure(report).map_or(Ok(()), Err)
+    scenario::failure(report).map_or(Ok(()), Err)
 }
 
 fn check(flags: &Check, output: Output) -> Result<(), Failure> {

@@ -4,8 +4,6 @@ use proto::operator::v1::{Answer, MustRepeat, MustRepeatAnswer};
 
 use super::reason_required;
 use crate::exit::Failure;
-use crate::render::Table;
-use crate::render::evidence::change;
 use crate::render::refusal::DECIDE_ITEMS;
 
 /// The flags that answer.
@@ -14,23 +12,6 @@ pub(super) struct DecisionFlags<'f> {
     pub(super) repeat: &'f [String],
     pub(super) waive: &'f [String],
     pub(super) reason: Option<&'f str>,
-}
-
-/// The items as a table.
-pub(crate) fn listed(items: &[MustRepeat]) -> String {
-    let mut table = Table::new(&["ITEM", "KIND", "ACCOUNT", "AT", "BY", "REASON"]);
-    for item in items {
-        let row = item.change.as_ref().map(change).unwrap_or_default();
-        table.row([
-            item.item.clone(),
-            row.kind,
-            row.account,
-            row.at,
-            row.by,
-            item.reason.clone(),
-        ]);
-    }
-    table.text()
 }
 
 /// The answers of the flags: one for each item, and none for an item that is not there.

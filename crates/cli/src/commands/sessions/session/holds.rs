@@ -2,12 +2,13 @@
 
 use proto::operator::v1::{AnswerHoldsRequest, GetEvidenceRequest, MustRepeat};
 
-use super::answers::{DecisionFlags, answers, listed};
+use super::answers::{DecisionFlags, answers};
 use super::args::AnswerHolds;
 use crate::exit::{Exit, Failure};
 use crate::operator::{Operator, told};
 use crate::render::Output;
 use crate::render::refusal::DECIDE_ITEMS;
+use crate::render::sessions::must_repeat_table;
 
 pub(super) async fn run(flags: &AnswerHolds, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
@@ -19,7 +20,10 @@ pub(super) async fn run(flags: &AnswerHolds, output: Output) -> Result<(), Failu
         );
         return Err(Failure::new(Exit::Already, what));
     }
-    output.note(&format!("on hold since the rollover:\n{}", listed(&held)));
+    output.note(&format!(
+        "on hold since the rollover:\n{}",
+        must_repeat_table(&held)
+    ));
     let given = DecisionFlags {
         repeat: &flags.repeat,
         waive: &flags.waive,

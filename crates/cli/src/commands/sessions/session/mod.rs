@@ -2,8 +2,8 @@
 //! the session id as confirmation.
 
 use proto::operator::v1::{
-    AbandonSessionRequest, ApprovePlanRequest, CloseSessionRequest, ListSessionsRequest,
-    OpenSessionRequest, PlanAct, PlanStage, SessionEntry,
+    AbandonSessionRequest, ApprovePlanRequest, CloseSessionRequest, OpenSessionRequest, PlanAct,
+    PlanStage, SessionEntry,
 };
 
 use self::args::{Abandon, Approve, ApprovedOperation, Close, List, Open, Session};
@@ -11,16 +11,17 @@ use crate::args::Connection;
 use crate::commands::cluster::format::{listed, log_position};
 use crate::commands::{already, confirmed, would};
 use crate::exit::Failure;
-use crate::operator::{Operator, told};
-use crate::render::evidence::session_row;
+use crate::operator::Operator;
+pub(crate) use crate::operator::queries::{entries, entry};
 use crate::render::refusal::malformed;
+use crate::render::sessions::session_row;
 use crate::render::wire;
 use crate::render::{Output, Table};
 
-pub(super) mod answers;
+mod answers;
 pub mod args;
 mod holds;
-pub(super) mod report;
+mod report;
 mod rollover;
 mod show;
 mod unplanned;
@@ -53,36 +54,6 @@ pub async fn run(flags: &Session, output: Output) -> Result<(), Failure> {
 fn reason_required(operation: &str) -> Failure {
     Failure::usage(format!("{operation} requires a reason for the evidence"))
         .next("add --reason TEXT")
-}
-
-/// Every session that the node lists.
-pub(crate) async fn entries(node: &Operator) -> Result<Vec<SessionEntry>, Failure> {
-    let mut entries = Vec::new();
-    let mut page_token = String::new();
-    loop {
-        let message = ListSessionsRequest {
-            page_size: 500,
-            page_token,
-        };
-        let request = node.request(message, None);
-        let answer = told(node.session().list_sessions(request).await)?;
-        entries.extend(answer.sessions);
-        if answer.next_page_token.is_empty() {
-            return Ok(entries);
-        }
-        page_token = answer.next_page_token;
-    }
-}
-
-pub(crate) async fn entry(node: &Operator, session: &str) -> Result<SessionEntry, Failure> {
-    let found = entries(node).await?.into_iter().find(|entry| {
-        let listed = entry.session.as_ref();
-        listed.is_some_and(|listed| listed.session == session)
-    });
-    found.ok_or_else(|| {
-        Failure::pre_check(format!("the calendar has no session {session}"))
-            .next("tidemark session list")
-    })
 }
 
 /// Shows the session as it stands, on stderr.

@@ -5,12 +5,14 @@ use proto::operator::v1::{
 };
 use serde_json::json;
 
-use super::answers::{DecisionFlags, answers, listed};
+use super::answers::{DecisionFlags, answers};
 use super::args::Rollover;
-use super::{confirmed, unplanned};
+use super::confirmed;
 use crate::exit::{Exit, Failure};
 use crate::operator::{Operator, told};
 use crate::render::Output;
+use crate::render::sessions::must_repeat_table;
+use crate::render::unplanned;
 
 pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
@@ -105,7 +107,7 @@ fn preview_text(preview: &PreviewRolloverResponse) -> String {
     );
     if !preview.must_repeat.is_empty() {
         text.push_str("\nEach of these needs --repeat ITEM or --waive ITEM:\n");
-        text.push_str(&listed(&preview.must_repeat));
+        text.push_str(&must_repeat_table(&preview.must_repeat));
     }
     text
 }

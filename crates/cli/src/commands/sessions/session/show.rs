@@ -5,11 +5,12 @@ use proto::operator::v1::SessionEntry;
 use serde_json::json;
 
 use super::args::Show;
-use super::{entry, holder, unplanned};
+use super::{entry, holder};
 use crate::exit::Failure;
 use crate::operator::Operator;
 use crate::render::Output;
-use crate::render::evidence::session_row;
+use crate::render::sessions::session_row;
+use crate::render::unplanned;
 use crate::render::wire;
 
 pub(super) async fn run(flags: &Show, output: Output) -> Result<(), Failure> {

@@ -15,12 +15,12 @@ use super::stages::DemoOperators;
 use crate::bootstrap::{self, Plan};
 use crate::commands::setup::certificate::not_made;
 use crate::commands::setup::{init, serve, stop};
-use crate::drill::Drill;
-use crate::drill::file::Class;
 use crate::exit::{Failure, file_failure};
 use crate::profile::Profile;
 use crate::render::Output;
 use crate::{import, logging};
+use drill::scenario::Drill;
+use drill::scenario::file::Class;
 
 const CARDS_FOLDER: &str = "cards";
 const DAY_MS: u64 = 86_400_000;

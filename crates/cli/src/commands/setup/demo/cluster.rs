@@ -9,8 +9,8 @@ use server::node::Node;
 
 use crate::bootstrap::{Plan, PlannedNode};
 use crate::commands::setup::{init, serve};
-use crate::drill::Drill;
 use crate::exit::{Failure, file_failure};
+use drill::scenario::Drill;
 
 pub(super) const PRIMARY: &str = "east";
 pub(super) const SECONDARY: &str = "west";

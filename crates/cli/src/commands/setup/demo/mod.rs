@@ -14,10 +14,11 @@ use self::cluster::{plan, start_all};
 use super::{serve, stop};
 use crate::bootstrap::{self, Plan};
 use crate::commands::sessions::drill as verb;
-use crate::drill::{self, BuiltinDrill, Drill, Report};
 use crate::exit::{Failure, file_failure};
 use crate::profile::Profile;
 use crate::render::Output;
+use drill::scenario::{self, BuiltinDrill, Drill};
+use evidence::summary::Report;
 
 const DEFAULT_PORT: u16 = 8400;
 
@@ -95,7 +96,7 @@ pub async fn run(flags: &Demo, output: Output) -> Result<(), Failure> {
 async fn play(file: &Path, folder: &Path, output: Output) -> Result<Report, Failure> {
     let profile = Profile::read(&folder.join("profile.toml"))?;
     let setting = verb::setting(profile, file)?;
-    drill::play(file, setting, output).await
+    scenario::play(file, setting, output).await
 }
 
 /// Addresses, certificates, logins, and the commands to go on with.

@@ -21,12 +21,12 @@ use proto::operator::v1::{
 
 use super::cluster::{PRIMARY, SECONDARY};
 use crate::commands::setup::init;
-use crate::drill::{self, Clock, Connections, SETTLING_REASONS};
 use crate::exit::Failure;
 use crate::import::Rows;
 use crate::poll::Poller;
 use crate::profile::Profile;
 use crate::render::refusal::{self, Asked};
+use drill::scenario::{self, Clock, Connections, SETTLING_REASONS};
 
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -89,7 +89,7 @@ impl DemoOperators {
         let connections = Connections::from_profile(profile)?;
         let endpoints = connections.operator(None)?.to_vec();
         Ok(Self {
-            nodes: drill::pool(&endpoints),
+            nodes: scenario::pool(&endpoints),
             clock: Clock::new(endpoints),
             connections,
         })
@@ -99,7 +99,7 @@ impl DemoOperators {
     pub(super) async fn begin(&self, people: Rows) -> Result<(), Failure> {
         self.schedule("primary-1", PRIMARY, "connectivity-test")
             .await?;
-        Box::pin(drill::import_rows(
+        Box::pin(scenario::import_rows(
             &self.connections,
             &self.clock,
             None,
@@ -175,7 +175,7 @@ impl DemoOperators {
         let approved = entry.approvers.len();
         for number in approved + 1..=2 {
             let endpoints = self.connections.operator_number(number)?;
-            let position = drill::seen(endpoints).await;
+            let position = scenario::seen(endpoints).await;
             let position = position.map_err(|status| refusal::failure(&status, Asked::Read))?;
             let message = ApprovePlanRequest {
                 approval: Some(self.connections.pen(number)?.sign(&act, &position)?),
@@ -185,7 +185,7 @@ impl DemoOperators {
                 plan_digest: entry.plan_digest.clone(),
                 validate_only: false,
             };
-            let nodes = drill::pool(endpoints);
+            let nodes = scenario::pool(endpoints);
             settled(|| nodes.send(message.clone(), rpc!(SessionServiceClient::approve_plan)))
                 .await?;
         }

@@ -1,0 +1,10 @@
+//! Runs drills and publishes their signed evidence.
+//!
+//! [`live`] drills a cluster in service. [`scenario`] plays a drill file against a test cluster, as
+//! the demo does. Both use only the gRPC API, and end in [`report`].
+
+pub mod canary;
+pub mod live;
+pub mod prober;
+pub mod report;
+pub mod scenario;

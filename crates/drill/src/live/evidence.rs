@@ -1,0 +1,195 @@
+//! Ends a drill: writes its evidence, and records its result in the cluster.
+
+use std::path::{Path, PathBuf};
+
+use domain::UnixMs;
+use domain::drill::DrillKind;
+use domain::schedule::session::REASON_BYTES_MAX;
+use proto::operator::v1::{DrillResult, RecordDrillRequest};
+
+use super::journal::Outcome;
+use super::operation::change;
+use super::probing::{self, Probing};
+use super::runner::{Runner, timed_out};
+use super::statements::boundary_failed;
+use crate::report::{Subject, publish};
+use evidence::Assessment;
+use evidence::Verdict;
+use toolkit::exit::{Exit, Failure, file_failure};
+use toolkit::operator::queries::fetch_evidence;
+use toolkit::operator::{Operator, acted};
+use toolkit::render::wire;
+
+/// The folder of the bundle and its reports. The work folder itself has `session report`'s files.
+pub(super) fn folder(runner: &Runner<'_>) -> PathBuf {
+    runner.folder.path().join("evidence")
+}
+
+/// Writes and verifies the bundle, and saves the outcome.
+pub(super) async fn write(
+    runner: &mut Runner<'_>,
+    probing: &mut Probing,
+) -> Result<Assessment, Failure> {
+    let closed = unscheduled(runner).await?;
+    let measured = probing.finish(runner, &closed).await?;
+    let mut record = runner.journal.record.clone();
+    record.finished = runner.now();
+    record.samples = measured.samples;
+    record.writes = measured.writes;
+    record.notes.extend(measured.notes);
+    let subject = match runner.kind() {
+        DrillKind::Planned | DrillKind::PrimaryOff => Subject::Session(runner.session.clone()),
+        DrillKind::FailoverAndReturn => Subject::Period,
+    };
+    let (path, mut poller) = (folder(runner), runner.poller(runner.flags.settle));
+    let mut last = None;
+    while poller.tick().await {
+        match Box::pin(publish(&runner.flags.connection, &subject, &record, &path)).await {
+            Ok(assessment) => {
+                runner.journal.outcome = Some(outcome(runner, &assessment));
+                runner.save()?;
+                runner.report(&format!(
+                    "evidence written and verified: {}",
+                    path.display()
+                ));
+                return Ok(assessment);
+            }
+            Err(failure) if failure.exit == Exit::PreCheck => last = Some(failure),
+            Err(failure) => return Err(failure),
+        }
+    }
+    Err(timed_out("the evidence", last))
+}
+
+/// The periods in which no login is meant to succeed: before the session's opening time, and from
+/// its close to its rollover.
+async fn unscheduled(runner: &Runner<'_>) -> Result<Vec<(UnixMs, UnixMs)>, Failure> {
+    let started = runner.journal.record.started;
+    let mut periods = Vec::from_iter(runner.journal.service_due.map(|due| (started, due)));
+    if runner.journal.has_canary && !runner.session.is_empty() && !boundary_failed(runner) {
+        let node = Operator::connect(&runner.flags.connection).await?;
+        let evidence = fetch_evidence(&node, &runner.session).await?;
+        let times = [evidence.closed_time, evidence.rolled_over_time];
+        let [closed, rolled_over] = times.map(|time| wire::unix_ms(time.as_ref()));
+        periods.push((closed, rolled_over));
+    }
+    Ok(periods)
+}
+
+fn outcome(runner: &Runner<'_>, assessment: &Assessment) -> Outcome {
+    let exit = assessment.severity().map_or(Exit::Done, Exit::from);
+    let mut steps = runner.journal.record.steps.iter();
+    let failed = steps.find(|step| step.result == Verdict::Fail);
+    let mut detail = match (failed, exit) {
+        _ if assessment.passed() => String::new(),
+        (Some(step), _) => format!("failed: {}", step.title),
+        (None, Exit::Loss) => "a target was missed, or writes were lost".to_owned(),
+        (None, _) => "a check of the evidence failed".to_owned(),
+    };
+    detail.truncate(detail.floor_char_boundary(REASON_BYTES_MAX));
+    Outcome {
+        bundle_digest: assessment.bundle_digest.clone(),
+        passed: assessment.passed(),
+        exit,
+        detail,
+        finished: false,
+    }
+}
+
+/// Records the outcome for `drill list`, and deletes the canary's credentials.
+pub(super) async fn record(runner: &mut Runner<'_>, outcome: &Outcome) -> Result<(), Failure> {
+    probing::clean_up(runner)?;
+    let result = DrillResult {
+        kind: runner.kind().name().to_owned(),
+        session: runner.session.clone(),
+        passed: outcome.passed,
+        bundle_digest: outcome.bundle_digest.clone(),
+        detail: outcome.detail.clone(),
+    };
+    // After a failed proof with the primary off, there is no main line to wait for.
+    let limit = match outcome.passed {
+        true => runner.flags.settle,
+        false => runner.flags.settle.min(runner.flags.connection.timeout),
+    };
+    let (mut poller, mut last) = (runner.poller(limit), None);
+    while poller.tick().await {
+        match send(runner, result.clone()).await {
+            Ok(()) => {}
+            Err(failure) if failure.exit == Exit::Already => {}
+            // The evidence stands without the record, so this does not change the exit code.
+            Err(failure) if failure.exit == Exit::Refused => {
+                runner.report(&format!("the result is not recorded: {}", failure.what));
+            }
+            Err(failure) => {
+                last = Some(failure);
+                continue;
+            }
+        }
+        runner.journal.outcome = Some(Outcome {
+            finished: true,
+            ..outcome.clone()
+        });
+        return runner.save();
+    }
+    Err(timed_out("the main line to record the result", last))
+}
+
+/// The cluster records a bundle once, whatever the request id.
+async fn send(runner: &Runner<'_>, result: DrillResult) -> Result<(), Failure> {
+    let node = Operator::connect(&runner.flags.connection).await?;
+    let message = RecordDrillRequest {
+        request_id: node.request_id(&change(false, None)).to_string(),
+        result: Some(result),
+        validate_only: false,
+    };
+    let request = node.request(message, None);
+    acted(node.session().record_drill(request).await).map(drop)
+}
+
+/// Prints the result of a drill whose evidence an earlier run wrote.
+pub(super) fn repeat_result(runner: &Runner<'_>, outcome: &Outcome) -> Result<(), Failure> {
+    let path = folder(runner);
+    let text = runner.folder.read("evidence/report.json")?;
+    let document = text.and_then(|text| serde_json::from_str(&text).ok());
+    let document: serde_json::Value = document.unwrap_or_default();
+    let verdict = Verdict::of(outcome.passed).word();
+    let summary = || format!("{verdict}  the evidence is in {}", path.display());
+    runner.output.data(&document, summary)?;
+    match outcome.passed {
+        true => Ok(()),
+        false => Err(Failure::new(outcome.exit, outcome.detail.clone())),
+    }
+}
+
+/// Writes `--junit`: the evidence's own file, or one test case for a run without evidence.
+pub(super) fn write_junit(
+    path: &Path,
+    evidence: Option<&Path>,
+    failure: Option<&Failure>,
+) -> Result<(), Failure> {
+    let written = match evidence {
+        Some(folder) => {
+            std::fs::read(folder.join("junit.xml")).and_then(|xml| std::fs::write(path, xml))
+        }
+        None => std::fs::write(path, junit_without_evidence(failure)),
+    };
+    written.map_err(|error| file_failure("write", path, &error))
+}
+
+fn junit_without_evidence(failure: Option<&Failure>) -> String {
+    let escape = |letter: char| match letter {
+        '&' | '<' | '>' | '"' | '\n' => format!("&#{};", u32::from(letter)),
+        _ if letter.is_control() => " ".to_owned(),
+        _ => letter.to_string(),
+    };
+    let error = failure.map_or_else(String::new, |failure| {
+        let message: String = failure.to_string().chars().map(escape).collect();
+        format!("<error message=\"{message}\"/>")
+    });
+    format!(
+        "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n\
+         <testsuites><testsuite name=\"tidemark drill\" tests=\"1\" failures=\"0\" errors=\"{}\">\
+         <testcase classname=\"drill\" name=\"run\">{error}</testcase></testsuite></testsuites>\n",
+        u8::from(failure.is_some())
+    )
+}

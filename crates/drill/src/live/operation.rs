@@ -1,0 +1,188 @@
+//! The operations that a drill orders, each at most once.
+//!
+//! A request id is saved before it is sent and kept until the outcome is known, so that a retry,
+//! even by a later run, cannot use up a second run of the grant.
+
+use proto::operator::v1::{
+    CloseSessionRequest, OpenSessionRequest, OpenUnplannedRequest, RollOverRequest,
+    SwitchoverRequest,
+};
+
+use super::runner::Runner;
+use toolkit::args::{Change, Connection};
+use toolkit::exit::{Exit, Failure};
+use toolkit::operator::{self, Operator, acted, send};
+
+/// How often an operation with an unknown outcome is sent before the run stops.
+const TRIES: u32 = 3;
+/// How long a request id is reused. By default, the cluster remembers one for ten minutes.
+const REQUEST_REUSE_MS: u64 = 9 * 60_000;
+
+/// An operation on the drill's session, or a switchover.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Operation<'a> {
+    Open,
+    OpenUnplanned { centre: &'a str },
+    Close { centre: &'a str },
+    RollOver,
+    Switchover { to: &'a str },
+}
+
+impl Operation<'_> {
+    fn name(self) -> String {
+        match self {
+            Self::Open | Self::OpenUnplanned { .. } => "open".to_owned(),
+            Self::Close { .. } => "close".to_owned(),
+            Self::RollOver => "rollover".to_owned(),
+            Self::Switchover { to } => format!("switchover to {to}"),
+        }
+    }
+
+    async fn connect(self, connection: &Connection) -> Result<Operator, Failure> {
+        match self {
+            Self::OpenUnplanned { centre } | Self::Close { centre } => {
+                Operator::connect_at(connection, centre).await
+            }
+            Self::Open | Self::RollOver | Self::Switchover { .. } => {
+                Operator::connect(connection).await
+            }
+        }
+    }
+
+    async fn send(self, node: &Operator, session: &str, change: &Change) -> Result<(), Failure> {
+        let (session, validate_only) = (session.to_owned(), change.dry_run);
+        match self {
+            Self::Open => {
+                let message = OpenSessionRequest {
+                    session,
+                    validate_only,
+                    ..Default::default()
+                };
+                send!(node.session().open_session(message), change).map(drop)
+            }
+            Self::OpenUnplanned { .. } => {
+                let message = OpenUnplannedRequest {
+                    session,
+                    reason: "drill with the primary off".to_owned(),
+                    validate_only,
+                };
+                let request = node.request(message, None);
+                acted(node.session().open_unplanned(request).await).map(drop)
+            }
+            Self::Close { .. } => {
+                let message = CloseSessionRequest {
+                    session,
+                    validate_only,
+                    ..Default::default()
+                };
+                send!(node.session().close_session(message), change).map(drop)
+            }
+            // Without answers: only a person decides a must-repeat item.
+            Self::RollOver => {
+                let message = RollOverRequest {
+                    session,
+                    validate_only,
+                    ..Default::default()
+                };
+                send!(node.session().roll_over(message), change).map(drop)
+            }
+            Self::Switchover { to } => {
+                let message = SwitchoverRequest {
+                    centre: to.to_owned(),
+                    reason: "failover and return".to_owned(),
+                    ..Default::default()
+                };
+                send!(node.centre().switchover(message), change).map(drop)
+            }
+        }
+    }
+
+    /// Checks that the cluster would accept the operation. Not for a switchover, which has its own
+    /// checks and no dry run.
+    pub(super) async fn validate(self, runner: &Runner<'_>) -> Result<(), Failure> {
+        let node = self.connect(&runner.flags.connection).await?;
+        let change = change(true, None);
+        match Box::pin(self.send(&node, &runner.session, &change)).await {
+            Err(failure) if failure.exit == Exit::Already => Ok(()),
+            Err(failure) if failure.exit == Exit::Unknown => Err(Failure::pre_check(failure.what)),
+            result => result,
+        }
+    }
+
+    /// Whether an earlier run sent the operation and never learnt the outcome.
+    pub(super) fn is_pending(self, runner: &Runner<'_>) -> bool {
+        runner.journal.requests.contains_key(&self.name())
+    }
+
+    /// Orders the operation. Succeeds if it is done now or was done before.
+    pub(super) async fn perform(self, runner: &mut Runner<'_>) -> Result<(), Failure> {
+        let name = self.name();
+        let mut unknown = None;
+        for attempt in 1..=TRIES {
+            match Box::pin(self.attempt(runner, &name)).await {
+                Ok(()) => return forget(runner, &name),
+                Err(failure) if failure.exit == Exit::Already => return forget(runner, &name),
+                // A rejected retry does not show whether the first attempt took effect.
+                Err(failure) if failure.exit == Exit::Unknown || unknown.is_some() => {
+                    runner.report(&format!(
+                        "{name}: outcome unknown (try {attempt} of {TRIES}): {}",
+                        failure.what
+                    ));
+                    unknown = Some(failure);
+                    tokio::time::sleep(runner.flags.poll).await;
+                }
+                Err(mut failure) => {
+                    forget(runner, &name)?;
+                    failure.what = format!("{name} failed: {}", failure.what);
+                    return Err(failure);
+                }
+            }
+        }
+        let failure = Failure::new(Exit::Unknown, format!("{name}: outcome unknown"));
+        Err(failure.next("run this command again; it retries with the same request id"))
+    }
+
+    async fn attempt(self, runner: &mut Runner<'_>, name: &str) -> Result<(), Failure> {
+        let node = self.connect(&runner.flags.connection).await?;
+        let saved = runner.journal.requests.get(name);
+        let recent = saved.filter(|(_, at)| node.now().since(*at) < REQUEST_REUSE_MS);
+        let id = match recent.and_then(|(id, _)| id.parse().ok()) {
+            Some(id) => id,
+            None => {
+                let id = node.request_id(&change(false, None));
+                let request = (id.to_string(), node.now());
+                runner.journal.requests.insert(name.to_owned(), request);
+                runner.save()?;
+                id
+            }
+        };
+        let change = change(false, Some(id));
+        self.send(&node, &runner.session, &change).await
+    }
+
+    /// Stops the drill if the operation was committed without the secondary centre.
+    pub(super) fn require_protected(self) -> Result<(), Failure> {
+        if !operator::was_degraded() {
+            return Ok(());
+        }
+        let name = self.name();
+        let what = format!("{name} is done, but not replicated to the secondary");
+        let next = "run this command again once replication has recovered: tidemark status";
+        Err(Failure::new(Exit::Loss, what).next(next))
+    }
+}
+
+fn forget(runner: &mut Runner<'_>, name: &str) -> Result<(), Failure> {
+    runner.journal.requests.remove(name);
+    runner.save()
+}
+
+/// The flags of a change that the runner orders.
+pub(super) fn change(dry_run: bool, request_id: Option<uuid::Uuid>) -> Change {
+    Change {
+        dry_run,
+        request_id,
+        reason: None,
+        ok_if_done: false,
+    }
+}

@@ -1,0 +1,197 @@
+//! The state that all phases of a live drill share: the journal, the clock and the progress output.
+
+use std::time::{Duration, Instant};
+
+use domain::UnixMs;
+use domain::apply::rules;
+use domain::drill::DrillKind;
+use proto::operator::v1::GetStatusResponse;
+
+use super::args::Start;
+use super::journal::{Folder, Journal};
+use evidence::Verdict;
+use evidence::run::{RunStep, Targets};
+use toolkit::exit::ESCALATE;
+use toolkit::exit::{Exit, Failure};
+use toolkit::operator::Operator;
+use toolkit::operator::queries;
+use toolkit::poll::Poller;
+use toolkit::render::{Output, wire};
+
+/// One run of `drill start`.
+pub(super) struct Runner<'a> {
+    pub(super) flags: &'a Start,
+    pub(super) output: Output,
+    pub(super) folder: Folder,
+    pub(super) journal: Journal,
+    /// The session; empty for a failover-and-return.
+    pub(super) session: String,
+    /// False until every node is upgraded. The drill then runs without proofs or a bundle.
+    pub(super) can_attest: bool,
+    /// The cluster's time at the last status.
+    clock: (UnixMs, Instant),
+}
+
+/// A step that has begun.
+pub(super) struct Step {
+    title: String,
+    at: UnixMs,
+    began: Instant,
+}
+
+impl<'a> Runner<'a> {
+    /// Loads the folder's journal, or starts a new one. Nothing is written yet.
+    pub(super) async fn new(
+        flags: &'a Start,
+        folder: Folder,
+        session: String,
+        output: Output,
+    ) -> Result<Self, Failure> {
+        let node = Operator::connect(&flags.connection).await?;
+        let status = node.status().await?;
+        let now = wire::unix_ms(status.clock_time.as_ref());
+        let can_attest = status.rules_version >= rules::V3;
+        let drill = match &flags.to {
+            Some(to) => format!("the failover to {to}"),
+            None => session.clone(),
+        };
+        let subject = format!("{drill} of cluster {}", status.cluster);
+        let journal = match folder.load()? {
+            Some(journal) if journal.subject != subject && !journal.record.steps.is_empty() => {
+                let (path, other) = (folder.path().display(), journal.subject);
+                let what = format!("{path} belongs to {other}; nothing was changed");
+                return Err(Failure::pre_check(what).next("use a new folder for each drill"));
+            }
+            Some(mut journal) if journal.subject == subject => {
+                let note = format!("the runner was started again at {now}");
+                journal.record.notes.push(note);
+                journal
+            }
+            Some(_) | None => {
+                let mut journal = Journal {
+                    subject,
+                    ..Journal::default()
+                };
+                journal.record.kind = flags.kind.name().to_owned();
+                journal.record.started = now;
+                journal
+            }
+        };
+        let mut runner = Self {
+            flags,
+            output,
+            folder,
+            journal,
+            session,
+            can_attest,
+            clock: (now, Instant::now()),
+        };
+        if can_attest {
+            let policy = queries::drills(&node).await?;
+            // A flag can only tighten what two operators approved, or what an earlier run set.
+            let earlier = runner.journal.record.targets;
+            let strictest = |policy, earlier, flag: Option<Duration>| {
+                let all: [Option<u64>; 3] = [policy, earlier, flag.map(millis)];
+                all.into_iter().flatten().min()
+            };
+            runner.journal.record.targets = Targets {
+                rto_ms: strictest(policy.rto_ms, earlier.rto_ms, flags.rto),
+                rpo_ms: strictest(policy.rpo_ms, earlier.rpo_ms, flags.rpo),
+            };
+        }
+        Ok(runner)
+    }
+
+    pub(super) fn kind(&self) -> DrillKind {
+        DrillKind::from_name(&self.journal.record.kind).unwrap_or(self.flags.kind)
+    }
+
+    pub(super) fn save(&self) -> Result<(), Failure> {
+        self.folder.save(&self.journal)
+    }
+
+    /// The cluster's time.
+    pub(super) fn now(&self) -> UnixMs {
+        self.clock.0.plus(millis(self.clock.1.elapsed()))
+    }
+
+    /// Prints a line of progress to stderr.
+    pub(super) fn report(&self, text: &str) {
+        self.output.note(&format!("{}  {text}", self.now()));
+    }
+
+    /// Reports an unusual event, and keeps it for the evidence.
+    pub(super) fn note(&mut self, text: String) {
+        if !self.journal.record.notes.contains(&text) {
+            self.report(&format!("note: {text}"));
+            self.journal.record.notes.push(text);
+        }
+    }
+
+    pub(super) fn begin(&self, title: impl Into<String>) -> Step {
+        Step {
+            title: title.into(),
+            at: self.now(),
+            began: Instant::now(),
+        }
+    }
+
+    /// Whether this run or an earlier one has completed a step with this title.
+    pub(super) fn has_done(&self, title: &str) -> bool {
+        let mut steps = self.journal.record.steps.iter();
+        steps.any(|step| step.title == title)
+    }
+
+    /// Records a completed step, saves the journal, and then reports the step.
+    pub(super) fn end(&mut self, step: Step, passed: bool, detail: &str) -> Result<(), Failure> {
+        let (result, took_ms) = (Verdict::of(passed), millis(step.began.elapsed()));
+        let text = format!("{}  {} ({took_ms} ms): {detail}", result.word(), step.title);
+        let steps = &mut self.journal.record.steps;
+        steps.retain(|earlier| earlier.title != step.title);
+        steps.push(RunStep {
+            title: step.title,
+            at: step.at,
+            took_ms,
+            result,
+            detail: detail.to_owned(),
+        });
+        self.save()?;
+        self.report(&text);
+        Ok(())
+    }
+
+    pub(super) fn poller(&self, limit: Duration) -> Poller {
+        Poller::new(limit, self.flags.poll)
+    }
+
+    /// Reads any node's status and the cluster's time; `None` if no node responds.
+    ///
+    /// # Errors
+    /// Exit code 7 if replicas have diverged.
+    pub(super) async fn status(&mut self) -> Result<Option<GetStatusResponse>, Failure> {
+        let connection = &self.flags.connection;
+        let read = async { Operator::connect(connection).await?.status().await };
+        let Ok(status) = read.await else {
+            return Ok(None);
+        };
+        self.clock = (wire::unix_ms(status.clock_time.as_ref()), Instant::now());
+        if status.digests_differ {
+            return Err(Failure::mismatch("replicas have diverged").next(ESCALATE));
+        }
+        Ok(Some(status))
+    }
+}
+
+/// The failure for a wait that reached its limit, with the last error seen.
+pub(super) fn timed_out(what: &str, last: Option<Failure>) -> Failure {
+    let cause = last.map_or_else(String::new, |last| format!(": {}", last.what));
+    Failure::new(
+        Exit::PreCheck,
+        format!("timed out waiting for {what}{cause}"),
+    )
+    .next("check tidemark status, then run this command again")
+}
+
+pub(super) fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,263 @@
+//! Collects the nodes' signed statements, from which the proofs follow.
+//!
+//! Each kind is collected once and kept in the journal. A statement that shows a difference is kept
+//! like any other; only a call that failed is retried.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use data_encoding::BASE64;
+use domain::LogId;
+use domain::drill::statement::{Finding, Statement};
+use futures::future::join_all;
+use proto::operator::v1::{AttestDrillRequest, DrillCheck};
+
+use super::runner::{Runner, Step, timed_out};
+use evidence::Verdict;
+use evidence::statements::{parse, proofs};
+use toolkit::args::Connection;
+use toolkit::exit::Failure;
+use toolkit::operator::{Operator, told};
+use toolkit::profile::Profile;
+use toolkit::render::refusal::malformed;
+
+/// How long a drill waits for the last nodes, once a majority of each centre has responded.
+const STRAGGLER_WAIT: Duration = Duration::from_secs(15);
+/// How long a node may take for a check that reads no disk. A frozen node never responds.
+const QUICK_CHECK: Duration = Duration::from_secs(7);
+/// The longest pause between two rounds of requests.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+const BOUNDARY: &str = "Prove that the branch starts at the boundary";
+const DISCARDS: &str = "Prove that the discard list is exact";
+const INITIATIONS: &str = "Prove that every initiation is carried forward";
+const AGREEMENT: &str = "Prove that the nodes agree with each other and with a replay";
+
+/// A statement with the bytes that the node sent.
+struct Signed {
+    bytes: Vec<u8>,
+    statement: Statement,
+}
+
+/// Every node of the profile, whatever `--node` says.
+struct Witnesses {
+    /// Each node with its centre.
+    nodes: Vec<(String, Operator)>,
+    session: String,
+    settle: Duration,
+}
+
+impl Witnesses {
+    fn new(runner: &Runner<'_>) -> Result<Self, Failure> {
+        let connection = Connection {
+            node: None,
+            timeout: runner.flags.settle.max(QUICK_CHECK),
+            ..runner.flags.connection.clone()
+        };
+        let profile = Profile::read(&connection.profile)?;
+        let centres = profile.nodes().iter().map(|node| node.centre.to_string());
+        Ok(Self {
+            nodes: centres
+                .zip(Operator::each(&connection, &profile)?)
+                .collect(),
+            session: runner.session.clone(),
+            settle: runner.flags.settle,
+        })
+    }
+
+    fn poller(&self) -> toolkit::poll::Poller {
+        toolkit::poll::Poller::new(self.settle, RETRY_PAUSE)
+    }
+
+    fn at<'w>(&'w self, centre: Option<&'w str>) -> impl Iterator<Item = &'w Operator> {
+        let nodes = self.nodes.iter();
+        let there = nodes.filter(move |(at, _)| centre.is_none_or(|centre| at == centre));
+        there.map(|(_, node)| node)
+    }
+
+    async fn request(
+        &self,
+        node: &Operator,
+        check: DrillCheck,
+        entry: Option<LogId>,
+    ) -> Result<Signed, Failure> {
+        let message = AttestDrillRequest {
+            check: check.into(),
+            session: self.session.clone(),
+            log_id: entry.map(|LogId { term, node, index }| proto::line::v1::LogId {
+                term,
+                node,
+                index,
+            }),
+        };
+        let is_quick = matches!(check, DrillCheck::Boundary | DrillCheck::Digests);
+        let limit = if is_quick {
+            QUICK_CHECK
+        } else {
+            node.patience()
+        };
+        let mut client = node.session();
+        let call = client.attest_drill(node.request(message, None));
+        let response = tokio::time::timeout(limit, call).await.map_err(|_| {
+            Failure::pre_check(format!("node {} did not respond in time", node.node()))
+        })?;
+        let bytes = told(response)?.statement;
+        let (_, statement) = parse(&bytes).map_err(|_| malformed("statement"))?;
+        Ok(Signed { bytes, statement })
+    }
+
+    /// Requests a check from all nodes at once, and returns the statements that came.
+    async fn each(&self, check: DrillCheck, entry: Option<LogId>) -> Vec<Signed> {
+        let calls = self.at(None).map(|node| self.request(node, check, entry));
+        join_all(calls).await.into_iter().flatten().collect()
+    }
+
+    /// Returns the statement of the first node that can run the check.
+    async fn any(
+        &self,
+        centre: Option<&str>,
+        check: DrillCheck,
+        entry: Option<LogId>,
+    ) -> Result<Signed, Failure> {
+        let mut last = Failure::pre_check("the profile has no node in that centre");
+        for node in self.at(centre) {
+            // A frozen node would use up the whole time for a slow check.
+            let alive = tokio::time::timeout(QUICK_CHECK, node.status()).await;
+            if !matches!(alive, Ok(Ok(_))) {
+                last = Failure::pre_check(format!("node {} does not respond", node.node()));
+                continue;
+            }
+            match self.request(node, check, entry).await {
+                Ok(signed) => return Ok(signed),
+                Err(failure) => last = failure,
+            }
+        }
+        Err(last)
+    }
+
+    async fn eventually(&self, centre: Option<&str>, check: DrillCheck) -> Result<Signed, Failure> {
+        let (mut poller, mut last) = (self.poller(), None);
+        while poller.tick().await {
+            match self.any(centre, check, None).await {
+                Ok(signed) => return Ok(signed),
+                Err(failure) => last = Some(failure),
+            }
+        }
+        Err(timed_out("a node to run the check", last))
+    }
+
+    /// Whether these statements are from enough nodes of a centre: all, or after a while a majority.
+    fn are_enough<'s>(
+        &self,
+        centre: &str,
+        statements: impl Iterator<Item = &'s Signed>,
+        waited: Duration,
+    ) -> bool {
+        let there = statements.filter(|signed| signed.statement.centre == centre);
+        let (count, all) = (there.count(), self.at(Some(centre)).count());
+        count >= all || (count > all / 2 && waited >= STRAGGLER_WAIT.min(self.settle / 2))
+    }
+
+    /// Every node's digests at one entry, and a replay up to that entry in each centre.
+    async fn agreement(&self, waited: Duration) -> Result<Vec<Signed>, Failure> {
+        let latest = self.any(None, DrillCheck::Digests, None).await?;
+        let Finding::Digests { entry, .. } = latest.statement.finding else {
+            return Err(malformed("statement"));
+        };
+        let mut statements = self.each(DrillCheck::Digests, Some(entry)).await;
+        let centres: BTreeSet<&str> = self.nodes.iter().map(|(at, _)| at.as_str()).collect();
+        let is_short = |centre: &&&str| !self.are_enough(centre, statements.iter(), waited);
+        if let Some(centre) = centres.iter().find(is_short) {
+            let what = format!("too few nodes of {centre} have entry {entry}");
+            return Err(Failure::pre_check(what));
+        }
+        let replays = centres.iter();
+        let replays = replays.map(|at| self.any(Some(at), DrillCheck::Replay, Some(entry)));
+        for replay in join_all(replays).await {
+            statements.push(replay?);
+        }
+        Ok(statements)
+    }
+}
+
+/// Keeps the statements and ends the step. Returns whether their proofs hold.
+fn keep(runner: &mut Runner<'_>, step: Step, signed: Vec<Signed>) -> Result<bool, Failure> {
+    let kept = &mut runner.journal.record.statements;
+    kept.extend(signed.iter().map(|one| BASE64.encode(&one.bytes)));
+    let statements: Vec<Statement> = signed.into_iter().map(|one| one.statement).collect();
+    let proofs = proofs(&statements);
+    let holds = proofs.iter().all(|proof| proof.result == Verdict::Pass);
+    let verdicts = proofs.iter();
+    let verdicts = verdicts.map(|proof| format!("{} {}", proof.id, proof.result.word()));
+    runner.end(step, holds, &verdicts.collect::<Vec<_>>().join("; "))?;
+    Ok(holds)
+}
+
+/// Whether I1 failed. The drill then stops, and leaves the session as it is.
+pub(super) fn boundary_failed(runner: &Runner<'_>) -> bool {
+    let mut steps = runner.journal.record.steps.iter();
+    steps.any(|step| step.title == BOUNDARY && step.result == Verdict::Fail)
+}
+
+/// I1, once the session's centre runs the branch. Returns whether the proof holds.
+pub(super) async fn boundary(runner: &mut Runner<'_>, centre: &str) -> Result<bool, Failure> {
+    if !runner.can_attest || runner.has_done(BOUNDARY) {
+        return Ok(!boundary_failed(runner));
+    }
+    let (step, began) = (runner.begin(BOUNDARY), Instant::now());
+    let witnesses = Witnesses::new(runner)?;
+    let mut poller = witnesses.poller();
+    while poller.tick().await {
+        let statements = witnesses.each(DrillCheck::Boundary, None).await;
+        // A node that knows only its branch's digest has nothing to compare it with.
+        let complete = statements.iter().filter(|signed| {
+            matches!(
+                &signed.statement.finding,
+                Finding::Boundary { recorded, main, branch: Some(_), .. }
+                    if recorded.is_some() || main.is_some()
+            )
+        });
+        if witnesses.are_enough(centre, complete, began.elapsed()) {
+            return keep(runner, step, statements);
+        }
+    }
+    Err(timed_out(&format!("{centre} to start the branch"), None))
+}
+
+/// I5. Before the rollover, the node can also compare the branch's states.
+pub(super) async fn discards(runner: &mut Runner<'_>, centre: &str) -> Result<(), Failure> {
+    from_one_node(runner, DISCARDS, Some(centre), DrillCheck::Discards).await
+}
+
+/// The proofs about the main line after the drill: I3, that the nodes agree, and I4.
+pub(super) async fn main_line(runner: &mut Runner<'_>) -> Result<(), Failure> {
+    from_one_node(runner, INITIATIONS, None, DrillCheck::Initiations).await?;
+    if !runner.can_attest || runner.has_done(AGREEMENT) {
+        return Ok(());
+    }
+    let (step, began) = (runner.begin(AGREEMENT), Instant::now());
+    let witnesses = Witnesses::new(runner)?;
+    let (mut poller, mut last) = (witnesses.poller(), None);
+    while poller.tick().await {
+        // Each round takes a new entry: nodes keep the digests of recent entries only.
+        match witnesses.agreement(began.elapsed()).await {
+            Ok(statements) => return keep(runner, step, statements).map(drop),
+            Err(failure) => last = Some(failure),
+        }
+    }
+    Err(timed_out("the nodes' digests", last))
+}
+
+async fn from_one_node(
+    runner: &mut Runner<'_>,
+    title: &str,
+    centre: Option<&str>,
+    check: DrillCheck,
+) -> Result<(), Failure> {
+    if !runner.can_attest || runner.has_done(title) {
+        return Ok(());
+    }
+    let step = runner.begin(title);
+    let signed = Witnesses::new(runner)?.eventually(centre, check).await?;
+    keep(runner, step, vec![signed]).map(drop)
+}

@@ -1,0 +1,109 @@
+//! The runner's own record of a live drill, which is the unchecked part of an evidence bundle.
+//!
+//! Its JSON field names are part of the bundle format. It must never hold a secret.
+
+use domain::UnixMs;
+use serde::{Deserialize, Serialize};
+
+use crate::proof::{Proof, Verdict};
+
+/// What a runner did and measured. The nodes cannot check it, except for `statements`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RunRecord {
+    /// The kind of drill, such as `planned`; empty in the report of a real role change.
+    pub kind: String,
+    /// When the run began, by the cluster's clock.
+    pub started: UnixMs,
+    /// When its last proof ended, by the cluster's clock.
+    pub finished: UnixMs,
+    /// The recovery objectives.
+    pub targets: Targets,
+    /// The steps, in order.
+    pub steps: Vec<RunStep>,
+    /// The checks that only the runner observed, such as the canary's logins.
+    pub proofs: Vec<Proof>,
+    /// The nodes' signed statements, in Base64. The verifier derives proofs from them.
+    pub statements: Vec<String>,
+    /// The prober's calls, in time order.
+    pub samples: Vec<Sample>,
+    /// The prober's acknowledged writes that had to survive the failover.
+    pub writes: Vec<ProbeWrite>,
+    /// Unusual events, such as a restart of the runner.
+    pub notes: Vec<String>,
+}
+
+/// Recovery objectives. An absent one is reported as not set, and cannot be missed.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Targets {
+    /// The longest acceptable outage.
+    pub rto_ms: Option<u64>,
+    /// The longest acceptable span of lost writes. Zero allows no loss.
+    pub rpo_ms: Option<u64>,
+}
+
+/// One step of a run.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RunStep {
+    /// What was done.
+    pub title: String,
+    /// When it began.
+    pub at: UnixMs,
+    /// How long it took.
+    pub took_ms: u64,
+    /// Whether it succeeded.
+    pub result: Verdict,
+    /// The result or the error, for people.
+    pub detail: String,
+}
+
+/// The call that a sample measured.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Probe {
+    /// A whole login.
+    Login,
+    /// A token check.
+    TokenCheck,
+}
+
+/// One call of the prober.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sample {
+    /// When it began.
+    pub at: UnixMs,
+    /// Which call.
+    pub probe: Probe,
+    /// How long it took.
+    pub latency_us: u64,
+    /// The centre that served it; empty if none did.
+    pub centre: String,
+    /// The error's reason; absent on success.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+/// The start and length in milliseconds of each time in which no prober ran.
+#[must_use]
+pub fn gaps(samples: &[Sample]) -> Vec<(UnixMs, u64)> {
+    /// A running prober never pauses for longer.
+    const PAUSE_MS_MAX: u64 = 3_000;
+    let mut gaps = Vec::new();
+    let mut covered_until: Option<UnixMs> = None;
+    for sample in samples {
+        let pause = covered_until.map(|from| (from, sample.at.since(from)));
+        gaps.extend(pause.filter(|(_, ms)| *ms > PAUSE_MS_MAX));
+        covered_until = covered_until.max(Some(sample.at.plus(sample.latency_us / 1_000)));
+    }
+    gaps
+}
+
+/// A write that the prober made before a failover, and looked for afterwards.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProbeWrite {
+    /// When it was acknowledged.
+    pub at: UnixMs,
+    /// Whether the centre that took over had it.
+    pub survived: bool,
+}

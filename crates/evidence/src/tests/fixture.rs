@@ -1,0 +1,281 @@
+//! Builds the signed bundle of a small drill, as a node and a runner would.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Cursor;
+
+use crate::bundle::{self, BundleSubject, BundleWriter, ClusterFacts, Extract};
+use credential::SeededEntropy;
+use credential::approval;
+use credential::keys::attestation::Attestation;
+use credential::keys::checkpoint::PublicKey;
+use credential::keys::key_file;
+use credential::keys::keyring::Keyring;
+use credential::pki::authority::{Authority, Validity};
+use credential::pki::certificate::{Holder, Identity};
+use data_encoding::BASE64;
+use domain::access::approval::Act;
+use domain::audit::{Head, Kind, RepeatReason, Row, Verdict};
+use domain::auth::factor::Method;
+use domain::directory::account::Class;
+use domain::drill::statement::{Discards, Finding, Initiations, Statement};
+use domain::schedule::calendar::Session;
+use domain::schedule::session::{self, Boundary, BranchRecord, Evidence, Phase, Plan, Reply};
+use domain::{ClusterId, Digest, LogId, NodeId, UnixMs};
+
+use crate::Assessment;
+use crate::run::{Probe, ProbeWrite, RunRecord, Sample, Targets};
+
+const CLUSTER: ClusterId = ClusterId([7; 16]);
+const START: UnixMs = UnixMs(1_686_405_600_000);
+/// Text that is markup in HTML and XML, and that reverses what follows it.
+pub(super) const HOSTILE: &str = "<script>\"a\" & ]]>\u{202e}\u{1}";
+
+pub(super) fn keyring(seed: u64) -> Keyring {
+    let file = key_file::generate(START, &SeededEntropy::new(seed));
+    Keyring::parse(&file).ok().unwrap()
+}
+
+pub(super) fn keys(seed: u64) -> Vec<PublicKey> {
+    Vec::from_iter(keyring(seed).checkpoint_keys().map(|(_, key)| key))
+}
+
+/// Appends a row, a second after the one before it.
+fn append(rows: &mut Vec<Row>, after: Head, kind: Kind, account: Option<usize>) {
+    let head = rows.last().map_or(after, Row::head);
+    rows.push(Row {
+        sequence: head.sequence,
+        previous: head.hash,
+        log: LogId {
+            index: head.sequence,
+            ..LogId::default()
+        },
+        at: START.plus(head.sequence * 1_000),
+        session: None,
+        kind,
+        verdict: Verdict::Done,
+        actor: "script/dr".to_owned(),
+        by: HOSTILE.to_owned(),
+        account: account.map(|number| format!("U{number:07}").parse().unwrap()),
+        participant: account.map(|_| "C00001".parse().unwrap()),
+        class: Some(Class::User),
+        portal: None,
+        method: Some(Method::Otp),
+        repeat: (kind == Kind::AccountSuspended).then_some(RepeatReason::Suspension),
+        detail: None,
+        approval: None,
+        approved: None,
+    });
+}
+
+fn approvals(session: &Session) -> domain::access::approval::ApprovalMap {
+    let valid = Validity {
+        not_before: UnixMs(1_577_836_800_000),
+        not_after: UnixMs(2_208_988_800_000),
+    };
+    let authority = Authority::create("operators", valid).unwrap();
+    let open = session::Act::Open(session.id.clone());
+    let statement = Act::Session(open, Plan::digest_of(session)).statement((CLUSTER, 1), 0, START);
+    let sign = |name: &str| {
+        let identity = Identity {
+            cluster: CLUSTER,
+            holder: Holder::Operator(name.parse().unwrap()),
+        };
+        let issued = authority.issue_client(&identity, valid).unwrap();
+        let signed = approval::sign(&issued.key_pem, &issued.certificate_pem, statement.clone());
+        (name.parse().unwrap(), signed.unwrap())
+    };
+    ["alice", "bob"].map(sign).into()
+}
+
+/// The statements of two nodes that agree at this entry.
+pub(super) fn statements(entry: LogId) -> Vec<String> {
+    let digest = || Digest::ZERO.to_string();
+    let digests = Finding::Digests {
+        entry,
+        account: digest(),
+        full: digest(),
+        nodes: vec![1, 2],
+    };
+    let findings = [
+        (
+            2,
+            Finding::Boundary {
+                entry,
+                recorded: Some(digest()),
+                main: Some(digest()),
+                branch: Some(digest()),
+            },
+        ),
+        (1, digests.clone()),
+        (2, digests),
+        (
+            1,
+            Finding::Replay {
+                entry,
+                snapshot: None,
+                account: digest(),
+            },
+        ),
+        (1, Finding::Initiations(Initiations::default())),
+        (2, Finding::Discards(Discards::default())),
+    ];
+    let sign = |(node, finding): (u64, Finding)| {
+        let statement = Statement {
+            cluster: CLUSTER.to_string(),
+            node,
+            centre: String::new(),
+            session: "S2".to_owned(),
+            at: START,
+            finding,
+        };
+        let signed = Attestation::sign(&keyring(1), serde_json::to_string(&statement).unwrap());
+        BASE64.encode(&serde_json::to_vec(&signed.unwrap()).unwrap())
+    };
+    findings.map(sign).into()
+}
+
+pub(super) fn sample(second: u64, is_good: bool) -> Sample {
+    Sample {
+        at: START.plus(second * 1_000),
+        probe: Probe::Login,
+        latency_us: 40_000,
+        centre: "east".to_owned(),
+        error: (!is_good).then(|| "UNAVAILABLE".to_owned()),
+    }
+}
+
+/// A bundle's contents before they are signed.
+pub(super) struct Drill {
+    pub(super) plan: Plan,
+    pub(super) main: Vec<Row>,
+    pub(super) branch: Vec<Row>,
+    pub(super) run: RunRecord,
+}
+
+impl Drill {
+    /// Each account sets up 2FA, then logs in on the branch and changes its password there.
+    pub(super) fn with_accounts(accounts: usize) -> Self {
+        let (mut main, mut branch) = (Vec::new(), Vec::new());
+        for account in 0..accounts {
+            append(&mut main, Head::default(), Kind::Initiated, Some(account));
+        }
+        append(&mut main, Head::default(), Kind::SessionOpened, None);
+        let (fork, boundary) = main.last().map(|row| (row.head(), row.log)).unwrap();
+        append(&mut branch, fork, Kind::BranchStarted, None);
+        for account in 0..accounts {
+            append(&mut branch, fork, Kind::LoginVerified, Some(account));
+            append(&mut branch, fork, Kind::PasswordChanged, Some(account));
+        }
+        append(&mut branch, fork, Kind::AccountSuspended, Some(0));
+        append(&mut branch, fork, Kind::SessionClosed, None);
+        append(&mut main, fork, Kind::RolledOver, None);
+        let closed = branch.last().unwrap();
+        let session: Session = serde_json::from_value(serde_json::json!({
+            "id": "S2", "centre": "west", "day": "2023-06-10", "opens": START, "closes": closed.at,
+            "purpose": domain::schedule::calendar::Purpose::Drill, "title": HOSTILE,
+            "business_functions_open": false,
+        }))
+        .unwrap();
+        let mut evidence = Evidence {
+            session: session.id.clone(),
+            boundary,
+            genesis: Digest::ZERO,
+            closed: closed.log,
+            closed_at: closed.at,
+            audit: closed.head(),
+            audit_from: fork.sequence,
+            account: Digest::ZERO,
+            full: Digest::ZERO,
+            forgotten: BTreeMap::new(),
+            accounts: 0,
+            must_repeat: Vec::new(),
+            revocations: Vec::new(),
+        };
+        evidence.count(branch.iter());
+        let reason = HOSTILE.to_owned();
+        let sealed = BranchRecord {
+            replies: [(evidence.must_repeat[0].sequence, Reply::Waived { reason })].into(),
+            evidence: Some(evidence),
+            held: BTreeSet::new(),
+            at: closed.at,
+            log: main.last().unwrap().log,
+            gap_accepted: None,
+            telling: None,
+        };
+        let plan = Plan {
+            approved_by: approvals(&session),
+            session,
+            phase: Phase::RolledOver,
+            opened_at: START,
+            started_at: None,
+            closed_at: Some(closed.at),
+            boundary: Some(Boundary {
+                at: boundary,
+                epoch: 1,
+                digest: Some(Digest::ZERO),
+            }),
+            sealed: Some(sealed),
+            unplanned: None,
+        };
+        let run = RunRecord {
+            targets: Targets {
+                rto_ms: Some(5_000),
+                rpo_ms: Some(0),
+            },
+            samples: vec![sample(0, true), sample(1, false), sample(3, true)],
+            writes: vec![ProbeWrite {
+                at: START,
+                survived: true,
+            }],
+            statements: statements(main.last().unwrap().log),
+            notes: vec![HOSTILE.to_owned()],
+            ..RunRecord::default()
+        };
+        Self {
+            plan,
+            main,
+            branch,
+            run,
+        }
+    }
+
+    pub(super) fn sealed(&mut self) -> &mut BranchRecord {
+        self.plan.sealed.as_mut().unwrap()
+    }
+
+    /// Signs whatever the drill holds, true or not.
+    pub(super) fn bundle(&self) -> Vec<u8> {
+        let run = serde_json::to_vec(&self.run).unwrap();
+        let participants = [("C00001", HOSTILE), ("C00002", "Absent Ltd")];
+        let mut writer = BundleWriter::new(&ClusterFacts {
+            cluster: CLUSTER,
+            title: HOSTILE.to_owned(),
+            zone: "Europe/London".to_owned(),
+            simulated_clock: false,
+            node: NodeId(1),
+            at: START,
+            caller: "script/dr".to_owned(),
+            run_digest: bundle::run_digest(&run),
+            primary: "east".parse().unwrap(),
+            secondary: Some("west".parse().unwrap()),
+            subject: BundleSubject::Session(Box::new(self.plan.clone())),
+            drill_rto_ms: Some(10_000),
+            drill_rpo_ms: None,
+            grants: Vec::new(),
+            participants: participants
+                .map(|(id, name)| (id.parse().unwrap(), name.to_owned()))
+                .into(),
+            gaps: Vec::new(),
+        });
+        for (extract, rows) in [(Extract::Main, &self.main), (Extract::Branch, &self.branch)] {
+            for row in rows {
+                writer.row(extract, row);
+            }
+        }
+        [writer.sign(&keyring(1)).unwrap(), run].concat()
+    }
+
+    pub(super) fn assess(&self) -> Assessment {
+        Assessment::from_bundle(Cursor::new(self.bundle()), &keys(1)).unwrap()
+    }
+}

@@ -1,0 +1,410 @@
+//! The claims of an evidence report. Each is derived from the bundle, and names what it rests on.
+
+use std::collections::BTreeMap;
+
+use crate::bundle::{BundleSubject, ClusterFacts};
+use credential::approval;
+use credential::pki::certificate::{self, Holder};
+use domain::access::approval::{Act, Approval};
+use domain::audit::{Kind, Row};
+use domain::schedule::session::{self, BranchRecord, Evidence, Phase, Plan};
+use domain::topology::promotion::Terms;
+use domain::{ClusterId, Digest};
+use serde::Serialize;
+
+use super::extracts::{AuditSummary, ChainCheck};
+use crate::detail;
+use crate::detail::new_primary;
+use crate::proof::{Proof, Severity, Verdict, all_equal};
+
+/// What a reader must trust in order to believe a claim.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Basis {
+    /// The verifier computed it from the signed records in the bundle.
+    Recomputed,
+    /// Nodes signed it. The bundle lacks the data to compute it again.
+    Nodes,
+    /// Only the runner observed it.
+    Runner,
+}
+
+impl Basis {
+    /// Its name in reports.
+    #[must_use]
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Recomputed => "recomputed",
+            Self::Nodes => "signed by nodes",
+            Self::Runner => "runner only",
+        }
+    }
+}
+
+/// One checked statement.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Claim {
+    /// Its stable name.
+    pub id: String,
+    /// The statement that is checked.
+    pub what: String,
+    /// Whether it holds.
+    pub result: Verdict,
+    /// The source that a reader must trust.
+    pub basis: Basis,
+    /// What was found.
+    pub detail: String,
+    /// The consequence of its failure.
+    #[serde(skip)]
+    pub severity: Severity,
+}
+
+impl Claim {
+    /// A claim with what was found: `Ok` if it holds.
+    pub(crate) fn new(id: &str, what: &str, basis: Basis, found: Result<String, String>) -> Self {
+        Self {
+            id: id.to_owned(),
+            what: what.to_owned(),
+            result: Verdict::of(found.is_ok()),
+            basis,
+            detail: found.unwrap_or_else(|problem| problem),
+            severity: Severity::Mismatch,
+        }
+    }
+
+    /// Compares a proof's values again, instead of trusting its verdict.
+    pub(crate) fn from_proof(proof: &Proof, basis: Basis) -> Self {
+        let agree = all_equal(&proof.equal);
+        let holds = proof.result == Verdict::Pass && (agree || proof.equal.is_empty());
+        let detail = match proof.equal.values().next().filter(|_| agree) {
+            Some(value) => {
+                let sources: Vec<&str> = proof.equal.keys().map(String::as_str).collect();
+                format!("{}: {value}", sources.join(" = "))
+            }
+            None => {
+                let values = proof.equal.iter();
+                let values: Vec<String> = values.map(|(of, is)| format!("{of}: {is}")).collect();
+                values.join("; ")
+            }
+        };
+        let mut what = proof.what.clone();
+        if let Some(first) = what.get_mut(..1) {
+            first.make_ascii_uppercase();
+        }
+        Self::new(&proof.id, &what, basis, found(holds, detail))
+    }
+
+    pub(crate) fn with_severity(self, severity: Severity) -> Self {
+        Self { severity, ..self }
+    }
+
+    /// Whether it holds.
+    #[must_use]
+    pub fn holds(&self) -> bool {
+        self.result == Verdict::Pass
+    }
+}
+
+/// The same finding, whether the claim holds or not.
+pub(crate) fn found(holds: bool, detail: String) -> Result<String, String> {
+    if holds { Ok(detail) } else { Err(detail) }
+}
+
+fn listed<T: std::borrow::Borrow<str>>(names: &[T]) -> String {
+    match names {
+        [] => "none".to_owned(),
+        [..] => names.join(", "),
+    }
+}
+
+/// The claims that follow from the node's part of the bundle.
+pub(crate) fn from_cluster(facts: &ClusterFacts, audit: &AuditSummary) -> Vec<Claim> {
+    let mut claims = vec![chains(facts, audit)];
+    match &facts.subject {
+        BundleSubject::Session(plan) => session(facts, plan, audit, &mut claims),
+        BundleSubject::Period => {
+            if !facts.grants.is_empty() {
+                let each = facts.grants.iter().map(|grant| {
+                    signed_by_two(facts.cluster, grant.approvals.values(), grant.terms.id())
+                });
+                let each: Result<Vec<String>, String> = each.collect();
+                let what = "Two operators signed the script's grant";
+                let signed = each.map(|each| each.join("; "));
+                claims.push(Claim::new("approvals", what, Basis::Recomputed, signed));
+            }
+            claims.push(there_and_back(audit));
+        }
+        BundleSubject::RoleChange { terms, .. } => {
+            claims.extend(role_change(facts.cluster, terms.as_deref(), audit));
+        }
+    }
+    claims
+}
+
+fn chains(facts: &ClusterFacts, audit: &AuditSummary) -> Claim {
+    let each: [(&str, &ChainCheck); 3] = [
+        ("main-line", &audit.main),
+        ("branch", &audit.branch),
+        ("dropped", &audit.dropped),
+    ];
+    let mut problems = facts.gaps.clone();
+    let mut counts = Vec::new();
+    for (name, chain) in each.into_iter().filter(|(_, chain)| chain.count > 0) {
+        counts.push(format!("{} {name} records", chain.count));
+        let broken = |at| format!("{name} record {at} does not follow the one before it");
+        problems.extend(chain.broken_at.map(broken));
+    }
+    let found = match problems.is_empty() {
+        true => Ok(counts.join(", ")),
+        false => Err(problems.join("; ")),
+    };
+    let what = "The audit extracts are unbroken hash chains";
+    Claim::new("audit-chains", what, Basis::Recomputed, found)
+}
+
+/// The operator whose certificate made a valid signature.
+pub(crate) fn signer(cluster: ClusterId, signed: &Approval) -> Result<String, String> {
+    approval::verify_signature(signed)
+        .map_err(|error| format!("an approval is invalid: {error}"))?;
+    let peer = certificate::peer(&signed.certificate).ok();
+    let identity = peer.map(|peer| peer.identity);
+    let identity =
+        identity.filter(|of| of.cluster == cluster && signed.statement.cluster == cluster);
+    if let Some(Holder::Operator(id)) = identity.map(|identity| identity.holder) {
+        return Ok(id.to_string());
+    }
+    Err("an approval is not by an operator of this cluster".to_owned())
+}
+
+fn signed_by_two<'a>(
+    cluster: ClusterId,
+    approvals: impl Iterator<Item = &'a Approval>,
+    arguments: Digest,
+) -> Result<String, String> {
+    let mut names = Vec::new();
+    for signed in approvals {
+        let name = signer(cluster, signed)?;
+        if signed.statement.arguments != arguments {
+            return Err(format!("{name} signed something else"));
+        }
+        names.push(name);
+    }
+    names.sort();
+    names.dedup();
+    found(names.len() >= 2, format!("signatures: {}", listed(&names)))
+}
+
+fn plan_approvals(facts: &ClusterFacts, plan: &Plan) -> Claim {
+    let digest = Plan::digest_of(&plan.session);
+    let first = plan.approved_by.values().next();
+    let by_grant = first.filter(|first| first.statement.act == "script.grant");
+    let (arguments, basis) = match (facts.grants.first(), by_grant) {
+        (Some(grant), _) if grant.terms.plan == digest => (grant.terms.id(), Basis::Recomputed),
+        // The grant has expired from the state. Only the nodes link its digest to this plan.
+        (None, Some(first)) => (first.statement.arguments, Basis::Nodes),
+        (Some(_), _) | (None, None) => {
+            let open = session::Act::Open(plan.session.id.clone());
+            (Act::Session(open, digest).digest(), Basis::Recomputed)
+        }
+    };
+    let signed = signed_by_two(facts.cluster, plan.approved_by.values(), arguments);
+    Claim::new("approvals", "Two operators signed this plan", basis, signed)
+}
+
+fn session(facts: &ClusterFacts, plan: &Plan, audit: &AuditSummary, claims: &mut Vec<Claim>) {
+    claims.push(plan_approvals(facts, plan));
+    let stage = match plan.phase {
+        Phase::Opening | Phase::Open => "the session is still open",
+        Phase::Closed => "the session is closed, but not rolled over",
+        Phase::Abandoned => "the session was abandoned",
+        Phase::RolledOver => "",
+    };
+    let rolled_over = match plan.sealed.as_ref().filter(|_| stage.is_empty()) {
+        Some(sealed) => Ok(format!("main-line entry {}", sealed.log)),
+        None => Err(stage.to_owned()),
+    };
+    let what = "The branch was discarded at rollover";
+    claims.push(
+        Claim::new("rollover", what, Basis::Nodes, rolled_over).with_severity(Severity::Incomplete),
+    );
+    let Some(sealed) = &plan.sealed else { return };
+    let Some(evidence) = &sealed.evidence else {
+        return;
+    };
+    claims.push(branch_origin(plan, evidence, audit));
+    claims.push(discard_list(evidence, audit));
+    claims.push(must_repeat(sealed, evidence));
+    // Without the primary, the main line is not paused until it returns.
+    if plan.unplanned.is_none() && plan.phase == Phase::RolledOver {
+        let (logins, changes) = (audit.logins_while_paused, audit.changed_while_paused.len());
+        let detail = format!("until the rollover, logins: {logins}; changes: {changes}");
+        let what = "The paused main line served no login";
+        let paused = found(logins == 0, detail);
+        claims.push(Claim::new(
+            "main-line-paused",
+            what,
+            Basis::Recomputed,
+            paused,
+        ));
+    }
+}
+
+fn branch_origin(plan: &Plan, evidence: &Evidence, audit: &AuditSummary) -> Claim {
+    let boundary = evidence.boundary.index;
+    let is_last_shared = audit
+        .fork
+        .as_ref()
+        .is_some_and(|row| row.log.index <= boundary && audit.branch.start == Some(row.head()));
+    // A promotion restarts the log's numbering.
+    let next = audit.after_fork.as_ref();
+    let next_is_later =
+        next.is_none_or(|row| row.log.index > boundary || row.kind == Kind::Promoted);
+    let claim = |found| {
+        let what = "The branch's audit trail continues the main line's at the boundary";
+        Claim::new("branch-origin", what, Basis::Recomputed, found)
+    };
+    let unplanned = plan.unplanned.as_ref();
+    if unplanned.is_some_and(|unplanned| unplanned.is_off_main_line()) {
+        let why = "the branch started from entries that the main line did not commit";
+        claim(Err(why.to_owned())).with_severity(Severity::Loss)
+    } else if is_last_shared && next_is_later {
+        claim(Ok(format!("entry {}", evidence.boundary)))
+    } else {
+        claim(Err(format!(
+            "it does not link to entry {}",
+            evidence.boundary
+        )))
+    }
+}
+
+fn discard_list(evidence: &Evidence, audit: &AuditSummary) -> Claim {
+    let mut recounted = Evidence {
+        forgotten: BTreeMap::new(),
+        ..evidence.clone()
+    };
+    recounted.count(audit.discarded.iter());
+    let counts = format!(
+        "changes: {}; accounts: {}",
+        audit.discarded.len(),
+        recounted.accounts
+    );
+    let found = if audit.branch.head != Some(evidence.audit) {
+        Err("the branch's records do not end at the hash that the rollover recorded".to_owned())
+    } else if recounted != *evidence {
+        let recorded: u64 = evidence.forgotten.values().sum();
+        Err(format!(
+            "in the records, {counts}; items: {}. At rollover, changes: {recorded}; accounts: {}; \
+             items: {}",
+            recounted.must_repeat.len(),
+            evidence.accounts,
+            evidence.must_repeat.len()
+        ))
+    } else {
+        Ok(counts)
+    };
+    let what = "The discard and must-repeat lists match the branch's audit trail";
+    Claim::new("discard-list", what, Basis::Recomputed, found)
+}
+
+fn must_repeat(sealed: &BranchRecord, evidence: &Evidence) -> Claim {
+    let items = evidence.must_repeat.iter();
+    let answered = items.filter(|item| sealed.replies.contains_key(&item.sequence));
+    let (answered, all) = (answered.count(), evidence.must_repeat.len());
+    let detail = found(answered == all, format!("{answered} of {all} items"));
+    let what = "An operator repeated or waived every must-repeat item";
+    Claim::new("must-repeat", what, Basis::Nodes, detail).with_severity(Severity::Loss)
+}
+
+fn there_and_back(audit: &AuditSummary) -> Claim {
+    let primaries: Vec<&str> = audit.on_main(Kind::SwitchDone).map(new_primary).collect();
+    // Each switchover swaps the roles.
+    let returned = !primaries.is_empty() && primaries.len().is_multiple_of(2);
+    let detail = format!("new primaries: {}", listed(&primaries));
+    let what = "The primary role moved to the other centre and back";
+    Claim::new(
+        "switchovers",
+        what,
+        Basis::Recomputed,
+        found(returned, detail),
+    )
+    .with_severity(Severity::Incomplete)
+}
+
+fn role_change(cluster: ClusterId, terms: Option<&Terms>, audit: &AuditSummary) -> Vec<Claim> {
+    let what = "The other centre took over the primary role";
+    let Some(row) = &audit.after_fork else {
+        let missing = Err("its audit record is missing".to_owned());
+        return vec![Claim::new("role-change", what, Basis::Nodes, missing)];
+    };
+    let detail = format!("{} at main-line entry {}", new_primary(row), row.log);
+    let mut claims = vec![Claim::new("role-change", what, Basis::Nodes, Ok(detail))];
+    if let Some(approved) = row.approved.as_ref().filter(|_| row.kind == Kind::Promoted) {
+        let (arguments, basis) = match terms {
+            Some(terms) => {
+                let act = Act::Promotion(Box::new(terms.clone()));
+                (act.digest(), Basis::Recomputed)
+            }
+            None => (approved.act, Basis::Nodes),
+        };
+        let signed = signed_by_two(cluster, approved.by.iter(), arguments);
+        let what = "Two operators signed the promotion order";
+        claims.push(Claim::new("approvals", what, basis, signed));
+    }
+    claims
+}
+
+/// What a promotion lost, as far as the bundle shows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum LossList {
+    /// The nodes established that no acknowledged write was lost.
+    NothingLost,
+    /// The old primary's records have not been read.
+    NotListed,
+    /// They were read, but no reinstatement confirms that the list is whole.
+    Provisional,
+    /// Two operators signed this list when they reinstated the old primary.
+    Final,
+}
+
+impl LossList {
+    /// Assesses a promotion's audit record.
+    pub(crate) fn of_promotion(promoted: &Row, is_listed: bool, audit: &AuditSummary) -> Self {
+        let approvals = promoted.approved.iter().flat_map(|approved| &approved.by);
+        let epoch = approvals.map(|signed| signed.statement.epoch).next();
+        let confirms = |row: &Row| {
+            detail::confirms_dropped_list(row, epoch.unwrap_or_default(), audit.dropped.head)
+        };
+        if detail::accepts_no_loss(promoted) {
+            Self::NothingLost
+        } else if audit.on_main(Kind::NodesChanged).any(confirms) {
+            Self::Final
+        } else if is_listed {
+            Self::Provisional
+        } else {
+            Self::NotListed
+        }
+    }
+
+    pub(crate) fn claim(self, audit: &AuditSummary) -> Claim {
+        let (lost, rows) = (audit.lost.len(), audit.dropped.count);
+        let counts = format!("lost changes: {lost}; dropped audit records: {rows}");
+        let (basis, found) = match self {
+            Self::NothingLost => (
+                Basis::Nodes,
+                Ok("established before the promotion".to_owned()),
+            ),
+            Self::NotListed => (
+                Basis::Nodes,
+                Err("not known yet: `tidemark centre reinstate` reads the old primary".to_owned()),
+            ),
+            Self::Provisional => (
+                Basis::Recomputed,
+                Err(format!("{counts}; the list may be incomplete")),
+            ),
+            Self::Final => (Basis::Recomputed, found(lost == 0, counts)),
+        };
+        Claim::new("loss", "No acknowledged change was lost", basis, found)
+            .with_severity(Severity::Loss)
+    }
+}

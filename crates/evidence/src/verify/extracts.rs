@@ -1,0 +1,191 @@
+//! Summarises a bundle's audit records in one pass. It keeps only the rows that a report lists.
+
+use std::collections::BTreeMap;
+
+use crate::bundle::{BundleSubject, Extract};
+use domain::audit::{Head, Kind, Row, Verdict};
+use domain::auth::factor::Method;
+use domain::directory::account::Class;
+use domain::{AccountId, ParticipantId};
+
+/// The events that a timeline shows.
+const MILESTONES: [(Kind, &str); 14] = [
+    (Kind::SessionOpened, "Boundary fixed; main line paused"),
+    (Kind::SessionAdopted, "Main line adopted the session"),
+    (Kind::BranchStarted, "Branch started"),
+    (Kind::SessionStarted, "Session started"),
+    (Kind::SessionClosed, "Session closed"),
+    (Kind::RolledOver, "Rollover; branch discarded"),
+    (Kind::SessionAbandoned, "Session abandoned"),
+    (Kind::SwitchStarted, "Switchover started"),
+    (Kind::SwitchDone, "Switchover completed"),
+    (Kind::SwitchGivenUp, "Switchover cancelled"),
+    (Kind::Promoted, "Promotion"),
+    (Kind::ProtectionDegraded, "Replication became asynchronous"),
+    (Kind::ProtectionRecovered, "Replication synchronous again"),
+    (Kind::NodesChanged, "Nodes changed"),
+];
+
+/// The timeline's name for an event, if it is a milestone.
+pub(crate) fn milestone(kind: Kind) -> Option<&'static str> {
+    let found = MILESTONES.iter().find(|(of, _)| *of == kind);
+    found.map(|(_, name)| *name)
+}
+
+/// A hash chain, as far as it has been read.
+#[derive(Debug, Default)]
+pub(crate) struct ChainCheck {
+    /// The head that the first row follows.
+    pub(crate) start: Option<Head>,
+    pub(crate) head: Option<Head>,
+    pub(crate) count: u64,
+    /// The first row that does not follow the one before it.
+    pub(crate) broken_at: Option<u64>,
+}
+
+impl ChainCheck {
+    fn follow(&mut self, row: &Row) {
+        if self.head.is_some_and(|head| !row.follows(&head)) {
+            self.broken_at.get_or_insert(row.sequence);
+        }
+        self.start.get_or_insert(Head {
+            sequence: row.sequence,
+            hash: row.previous,
+        });
+        self.head = Some(row.head());
+        self.count += 1;
+    }
+}
+
+/// One account's logins with one method.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct LoginCount {
+    pub(crate) tried: u32,
+    pub(crate) passed: u32,
+    pub(crate) completed: bool,
+}
+
+/// What the claims and the report need from the audit records.
+#[derive(Debug, Default)]
+pub(crate) struct AuditSummary {
+    pub(crate) main: ChainCheck,
+    pub(crate) branch: ChainCheck,
+    pub(crate) dropped: ChainCheck,
+    /// The last main-line row that the branch or the new primary started from.
+    pub(crate) fork: Option<Row>,
+    /// The main-line row after that.
+    pub(crate) after_fork: Option<Row>,
+    /// Milestones, each with its extract.
+    pub(crate) milestones: Vec<(Extract, Row)>,
+    /// 2FA set-ups on the main line before the boundary.
+    pub(crate) carried: Vec<Row>,
+    /// Changes on the branch.
+    pub(crate) discarded: Vec<Row>,
+    /// Changes on the main line between the boundary and the rollover.
+    pub(crate) changed_while_paused: Vec<Row>,
+    pub(crate) logins_while_paused: u64,
+    /// Changes among the dropped rows.
+    pub(crate) lost: Vec<Row>,
+    pub(crate) logins: BTreeMap<(ParticipantId, AccountId, Class, Method), LoginCount>,
+    /// The sequence number at which the branch or the new primary's rows start.
+    fork_at: Option<u64>,
+    is_session: bool,
+    is_paused: bool,
+}
+
+impl AuditSummary {
+    pub(crate) fn new(subject: &BundleSubject) -> Self {
+        let fork_at = match subject {
+            BundleSubject::Session(plan) => {
+                let sealed = plan.sealed.as_ref();
+                let evidence = sealed.and_then(|sealed| sealed.evidence.as_ref());
+                evidence.map(|evidence| evidence.audit_from)
+            }
+            BundleSubject::Period => None,
+            BundleSubject::RoleChange { sequence, .. } => Some(*sequence),
+        };
+        Self {
+            fork_at,
+            is_session: matches!(subject, BundleSubject::Session(_)),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn add(&mut self, extract: Extract, row: Row) {
+        let is_done = row.verdict == Verdict::Done;
+        if is_done && extract != Extract::Dropped && milestone(row.kind).is_some() {
+            self.milestones.push((extract, row.clone()));
+        }
+        match extract {
+            Extract::Selected if row.kind == Kind::Initiated => self.carried.push(row),
+            Extract::Selected => {}
+            Extract::Main => self.add_main(row),
+            Extract::Branch => {
+                self.branch.follow(&row);
+                self.count_login(&row);
+                self.discarded.extend(Some(row).filter(Row::is_change));
+            }
+            Extract::Dropped => {
+                self.dropped.follow(&row);
+                self.lost.extend(Some(row).filter(Row::is_change));
+            }
+        }
+    }
+
+    fn add_main(&mut self, row: Row) {
+        self.main.follow(&row);
+        if self.fork_at == Some(row.sequence.saturating_add(1)) {
+            self.fork = Some(row.clone());
+        } else if self.fork_at == Some(row.sequence) {
+            self.after_fork = Some(row.clone());
+            self.is_paused = self.is_session;
+        }
+        let is_before = self.fork_at.is_some_and(|fork| row.sequence < fork);
+        if !self.is_session && !is_before {
+            self.count_login(&row);
+        }
+        if row.verdict != Verdict::Done {
+            return;
+        }
+        if [Kind::RolledOver, Kind::SessionAbandoned].contains(&row.kind) {
+            self.is_paused = false;
+        } else if self.is_paused && row.kind == Kind::LoginVerified {
+            self.logins_while_paused += 1;
+        } else if self.is_paused && row.is_change() {
+            self.changed_while_paused.push(row);
+        } else if self.is_session && is_before && row.kind == Kind::Initiated {
+            self.carried.push(row);
+        }
+    }
+
+    fn count_login(&mut self, row: &Row) {
+        if !matches!(row.kind, Kind::LoginVerified | Kind::ConnectivityCompleted) {
+            return;
+        }
+        let (Some(participant), Some(account), Some(class), Some(method)) =
+            (&row.participant, &row.account, row.class, row.method)
+        else {
+            return;
+        };
+        if participant.is_canary() {
+            return;
+        }
+        let key = (participant.clone(), account.clone(), class, method);
+        let count = self.logins.entry(key).or_default();
+        if row.kind == Kind::ConnectivityCompleted {
+            count.completed = true;
+        } else {
+            count.tried = count.tried.saturating_add(1);
+            count.passed = count
+                .passed
+                .saturating_add(u32::from(row.verdict == Verdict::Done));
+        }
+    }
+
+    /// The main line's milestones of one kind, in order.
+    pub(crate) fn on_main(&self, kind: Kind) -> impl DoubleEndedIterator<Item = &Row> {
+        let all = self.milestones.iter();
+        all.filter(move |(extract, row)| *extract != Extract::Branch && row.kind == kind)
+            .map(|(_, row)| row)
+    }
+}

@@ -1,0 +1,266 @@
+//! Verifies an evidence bundle and derives the report from it. The result is `report.json`.
+//!
+//! Every report format is rendered from an [`Assessment`], so it shows only what the bundle holds.
+
+pub(crate) mod claims;
+pub(crate) mod contents;
+mod extracts;
+pub(crate) mod recovery;
+pub(crate) mod timeline;
+
+use std::io::{Read, Seek};
+
+use crate::bundle::{Bundle, BundleError, BundleSubject, ClusterFacts};
+use credential::keys::checkpoint::PublicKey;
+use data_encoding::BASE64;
+use domain::audit::Kind;
+use domain::drill::statement::Finding;
+use serde::Serialize;
+
+use self::claims::{Basis, Claim, LossList, found};
+use self::contents::{Contents, LocalTime};
+use self::extracts::AuditSummary;
+use self::recovery::Objective;
+use self::timeline::Timeline;
+use crate::proof::{Severity, Verdict};
+use crate::run::RunRecord;
+use crate::statements;
+
+/// The schema of `report.json`.
+const SCHEMA: &str = "tidemark.evidence-report/1";
+
+/// The node-signed proofs without which a drill cannot pass.
+const SESSION_PROOFS: &[&str] = &["I1", "I3", "nodes, full", "nodes, account", "I4", "I5"];
+const SWITCHOVER_PROOFS: &[&str] = &["nodes, full", "nodes, account"];
+
+/// A verified bundle, with everything that follows from it.
+#[derive(Debug, Serialize)]
+pub struct Assessment {
+    /// The schema's name and version.
+    pub schema: &'static str,
+    /// Whether every claim holds.
+    pub result: Verdict,
+    /// What took place, such as `Planned drill S2-2023-06-10`.
+    pub title: String,
+    /// The cluster's uuid.
+    pub cluster: String,
+    /// The BLAKE3 hash of the bundle, in hexadecimal.
+    pub bundle_digest: String,
+    /// The public key that verified the signature.
+    pub key: String,
+    /// The operator or script that submitted the run record.
+    pub submitted_by: String,
+    /// When the bundle was signed, local.
+    pub signed_at: String,
+    /// The claims, each with its result and basis.
+    pub claims: Vec<Claim>,
+    /// The outage against its target.
+    pub rto: Objective,
+    /// The data loss against its target.
+    pub rpo: Objective,
+    /// For a promotion: how complete the list of lost changes is.
+    pub loss_list: Option<LossList>,
+    /// The plan and the lists.
+    #[serde(flatten)]
+    pub contents: Contents,
+    #[serde(skip)]
+    pub(crate) timeline: Timeline,
+    #[serde(skip)]
+    pub(crate) facts: ClusterFacts,
+    #[serde(skip)]
+    pub(crate) run: RunRecord,
+}
+
+impl Assessment {
+    /// Verifies a bundle and checks its claims. A failed claim is a result, not an error.
+    ///
+    /// # Errors
+    /// If the bundle cannot be read, or is not exactly what one of the keys signed.
+    pub fn from_bundle(source: impl Read + Seek, keys: &[PublicKey]) -> Result<Self, BundleError> {
+        let mut bundle = Bundle::open(source, keys)?;
+        let mut audit = AuditSummary::new(&bundle.facts.subject);
+        bundle.read_rows(|extract, row| audit.add(extract, row))?;
+        let mut run: RunRecord =
+            serde_json::from_slice(&bundle.run).map_err(|_| BundleError::Unreadable)?;
+        run.samples.sort_by_key(|sample| sample.at);
+        let facts = bundle.facts;
+
+        let mut claims = claims::from_cluster(&facts, &audit);
+        let mut rto = Objective::probed_outage(&run.samples);
+        let mut rpo = Objective::probed_loss(&run.writes);
+        let mut loss_list = None;
+        match (&facts.subject, &audit.after_fork) {
+            (BundleSubject::RoleChange { loss_listed, .. }, Some(row)) => {
+                let promoted = row.kind == Kind::Promoted;
+                loss_list = promoted.then(|| LossList::of_promotion(row, *loss_listed, &audit));
+                claims.extend(loss_list.map(|list| list.claim(&audit)));
+                rto = Objective::recorded_outage(row, &audit);
+                rpo = Objective::recorded_loss(loss_list, &audit);
+            }
+            (BundleSubject::RoleChange { .. }, None) => {}
+            (BundleSubject::Session(plan), _) => {
+                let rollover = plan.sealed.as_ref().map_or(0, |sealed| sealed.log.index);
+                let drill = (plan.session.id.as_str(), SESSION_PROOFS, rollover);
+                add_run_claims(&mut claims, &run, (&facts, keys), drill);
+            }
+            (BundleSubject::Period, _) => {
+                let back = audit.on_main(Kind::SwitchDone).next_back();
+                let drill = ("", SWITCHOVER_PROOFS, back.map_or(0, |row| row.log.index));
+                add_run_claims(&mut claims, &run, (&facts, keys), drill);
+            }
+        }
+        // A drill's runner can tighten the policy's targets, but not loosen them.
+        let is_drill = !matches!(facts.subject, BundleSubject::RoleChange { .. });
+        let target = |policy: Option<u64>, own: Option<u64>| {
+            policy.filter(|_| is_drill).into_iter().chain(own).min()
+        };
+        let rto = rto.against(target(facts.drill_rto_ms, run.targets.rto_ms));
+        let rpo = rpo.against(target(facts.drill_rpo_ms, run.targets.rpo_ms));
+        claims.extend(rto.claim("rto", "The outage was within its target (RTO)"));
+        claims.extend(rpo.claim("rpo", "The data loss was within its target (RPO)"));
+
+        let time = LocalTime::new(&facts.zone);
+        Ok(Self {
+            schema: SCHEMA,
+            result: Verdict::of(claims.iter().all(Claim::holds)),
+            title: title(&facts, &run, loss_list.is_some()),
+            cluster: facts.cluster.to_string(),
+            bundle_digest: bundle.digest.to_string(),
+            key: bundle.key.to_string(),
+            submitted_by: facts.caller.clone(),
+            signed_at: time.full(facts.at),
+            claims,
+            rto,
+            rpo,
+            loss_list,
+            contents: Contents::new(&facts, &audit, &run, &time),
+            timeline: Timeline::new(&facts, &audit, &run),
+            facts,
+            run,
+        })
+    }
+
+    /// Whether every claim holds.
+    #[must_use]
+    pub fn passed(&self) -> bool {
+        self.result == Verdict::Pass
+    }
+
+    /// The claims that do not hold.
+    pub fn failed(&self) -> impl Iterator<Item = &Claim> {
+        self.claims.iter().filter(|claim| !claim.holds())
+    }
+
+    /// The severity of the worst failed claim, or `None` if all hold.
+    #[must_use]
+    pub fn severity(&self) -> Option<Severity> {
+        self.failed().map(|claim| claim.severity).max()
+    }
+
+    /// The verdict's CSS class and its headline.
+    #[must_use]
+    pub fn verdict(&self) -> (&'static str, &'static str) {
+        let is_drill = !matches!(self.facts.subject, BundleSubject::RoleChange { .. });
+        let severity = self.severity();
+        match (is_drill, self.loss_list) {
+            (true, _) if severity.is_none() => ("pass", "Passed"),
+            (true, _) if severity == Some(Severity::Incomplete) => ("fail", "Not completed"),
+            (true, _) => ("fail", "Failed"),
+            (false, _) if severity.is_none() => ("pass", "Completed without loss"),
+            (false, _) if severity != Some(Severity::Loss) => ("fail", "Evidence inconsistent"),
+            (false, Some(LossList::NotListed | LossList::Provisional)) => {
+                ("warn", "Completed; loss not yet established")
+            }
+            (false, Some(LossList::Final)) if !self.contents.lost.is_empty() => {
+                ("warn", "Completed with loss")
+            }
+            (false, _) => ("warn", "Completed; target missed"),
+        }
+    }
+}
+
+fn title(facts: &ClusterFacts, run: &RunRecord, is_promotion: bool) -> String {
+    match &facts.subject {
+        BundleSubject::Session(plan) if plan.unplanned.is_some() => {
+            format!("Drill with the primary off, session {}", plan.session.id)
+        }
+        BundleSubject::Session(plan) => format!("Planned drill, session {}", plan.session.id),
+        BundleSubject::Period => {
+            let day = LocalTime::new(&facts.zone).format(run.started, "%Y-%m-%d");
+            format!("Failover-and-return drill, {day}")
+        }
+        BundleSubject::RoleChange { .. } if is_promotion => "Failover by promotion".to_owned(),
+        BundleSubject::RoleChange { .. } => "Switchover".to_owned(),
+    }
+}
+
+/// Adds the proofs of the nodes' statements, and the runner's own checks and steps.
+fn add_run_claims(
+    claims: &mut Vec<Claim>,
+    run: &RunRecord,
+    (facts, keys): (&ClusterFacts, &[PublicKey]),
+    (session, required, last_entry): (&str, &[&str], u64),
+) {
+    let statements = run
+        .statements
+        .iter()
+        .map(|text| BASE64.decode(text.as_bytes()));
+    let statements: Result<Vec<Vec<u8>>, _> = statements.collect();
+    let proofs = statements
+        .map_err(|_| "a statement is not Base64".to_owned())
+        .and_then(|statements| {
+            require_fresh(&statements, last_entry)?;
+            statements::proofs_from_statements(&statements, keys, facts.cluster, session)
+        });
+    let signed = proofs.iter().flatten();
+    claims.extend(signed.map(|proof| Claim::from_proof(proof, Basis::Nodes)));
+    let observed = run.proofs.iter();
+    claims.extend(observed.map(|proof| Claim::from_proof(proof, Basis::Runner)));
+
+    let failed = run.steps.iter().find(|step| step.result == Verdict::Fail);
+    let detail = failed.map_or_else(
+        || format!("{} steps", run.steps.len()),
+        |step| format!("{}: {}", step.title, step.detail),
+    );
+    let steps = found(failed.is_none(), detail);
+    let what = "The runner completed its steps";
+    claims
+        .push(Claim::new("steps", what, Basis::Runner, steps).with_severity(Severity::Incomplete));
+
+    // Missing proofs are no finding of their own in a run that stopped early.
+    let stopped = |claim: &Claim| !claim.holds() && claim.severity == Severity::Incomplete;
+    let if_missing = match claims.iter().any(stopped) {
+        true => Severity::Incomplete,
+        false => Severity::Mismatch,
+    };
+    let what = "The nodes signed every required proof";
+    let claim = |found| Claim::new("statements", what, Basis::Recomputed, found);
+    claims.push(match proofs {
+        Err(problem) => claim(Err(problem)),
+        Ok(proofs) => {
+            let mut missing = required.to_vec();
+            missing.retain(|id| proofs.iter().all(|proof| proof.id != *id));
+            match missing.is_empty() {
+                true => claim(Ok(format!("{} valid signatures", run.statements.len()))),
+                false => claim(Err(format!("missing: {}", missing.join("; ")))),
+            }
+            .with_severity(if_missing)
+        }
+    });
+}
+
+/// Rejects digests from before the drill's last operation, which say nothing about its result.
+fn require_fresh(statements: &[Vec<u8>], last_entry: u64) -> Result<(), String> {
+    for bytes in statements {
+        let (_, statement) = statements::parse(bytes)?;
+        if let Finding::Digests { entry, .. } = statement.finding
+            && entry.index < last_entry
+        {
+            let node = statement.node;
+            return Err(format!(
+                "the digests of node {node} predate entry {last_entry}"
+            ));
+        }
+    }
+    Ok(())
+}

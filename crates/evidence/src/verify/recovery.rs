@@ -1,0 +1,178 @@
+//! Computes the outage (RTO) and the data loss (RPO), and compares them with their targets.
+
+use domain::UnixMs;
+use domain::audit::{Kind, Row};
+use serde::Serialize;
+
+use super::claims::{Basis, Claim, LossList, found};
+use super::extracts::AuditSummary;
+use crate::proof::Severity;
+use crate::run::{Probe, ProbeWrite, Sample};
+
+/// A recovery objective and its measurement.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Objective {
+    /// The measurement; absent if there is none.
+    pub measured_ms: Option<u64>,
+    /// The target; absent if none was set.
+    pub target_ms: Option<u64>,
+    /// The source of the measurement.
+    pub basis: Basis,
+    /// How it was measured, or why it was not.
+    pub method: String,
+}
+
+impl Objective {
+    fn new(measured_ms: Option<u64>, basis: Basis, method: impl Into<String>) -> Self {
+        Self {
+            measured_ms,
+            target_ms: None,
+            basis,
+            method: method.into(),
+        }
+    }
+
+    /// The longest time from a failed call to the next successful one of the same kind.
+    pub(crate) fn probed_outage(samples: &[Sample]) -> Self {
+        if samples.is_empty() {
+            return Self::new(None, Basis::Runner, "no prober was running");
+        }
+        let mut longest = 0_u64;
+        for probe in [Probe::Login, Probe::TokenCheck] {
+            let mut failing_since = None;
+            for sample in samples.iter().filter(|sample| sample.probe == probe) {
+                let since = failing_since.unwrap_or(sample.at);
+                // A slow call keeps its client waiting too.
+                longest = longest.max(sample.at.plus(sample.latency_us / 1_000).since(since));
+                failing_since = sample.error.is_some().then_some(since);
+            }
+            if probe == Probe::Login && failing_since.is_some() {
+                return Self::new(
+                    None,
+                    Basis::Runner,
+                    "logins still failed when the run ended",
+                );
+            }
+        }
+        let failed = samples.iter().filter(|sample| sample.error.is_some());
+        let method = format!(
+            "the prober's longest wait for a successful call; {} of {} calls failed",
+            failed.count(),
+            samples.len()
+        );
+        let gaps = crate::run::gaps(samples).into_iter();
+        let method = match gaps.map(|(_, ms)| ms / 1_000).fold(0, u64::saturating_add) {
+            0 => method,
+            seconds => format!("{method}; {seconds} s are unmeasured and may hide a longer outage"),
+        };
+        Self::new(Some(longest), Basis::Runner, method)
+    }
+
+    /// The time from the last surviving write to the last lost one.
+    pub(crate) fn probed_loss(writes: &[ProbeWrite]) -> Self {
+        if writes.is_empty() {
+            return Self::new(None, Basis::Runner, "no prober was writing");
+        }
+        let mut writes = writes.to_vec();
+        writes.sort_by_key(|write| write.at);
+        let (mut kept, mut longest) = (None, 0_u64);
+        for write in &writes {
+            if write.survived {
+                kept = Some(write.at);
+            } else {
+                longest = longest.max(span(*kept.get_or_insert(write.at), write.at));
+            }
+        }
+        let lost = writes.iter().filter(|write| !write.survived).count();
+        let method = format!(
+            "the prober's acknowledged writes: {} checked, {lost} lost",
+            writes.len()
+        );
+        Self::new(Some(longest), Basis::Runner, method)
+    }
+
+    /// The outage of a real role change, by the audit trail.
+    pub(crate) fn recorded_outage(change: &Row, audit: &AuditSummary) -> Self {
+        let mut starts = audit.on_main(Kind::SwitchStarted);
+        let (from, method) = match change.kind == Kind::Promoted {
+            true => (
+                audit.fork.as_ref(),
+                "an upper bound: from the old primary's last replicated record to the promotion",
+            ),
+            false => (
+                starts.rfind(|start| start.sequence < change.sequence),
+                "the pause from the start of the switchover to its completion",
+            ),
+        };
+        let measured = from.map(|from| change.at.since(from.at));
+        Self::new(measured, Basis::Recomputed, method)
+    }
+
+    /// The loss of a real role change. `list` is absent for a switchover.
+    pub(crate) fn recorded_loss(list: Option<LossList>, audit: &AuditSummary) -> Self {
+        match list {
+            None => Self::new(Some(0), Basis::Nodes, "a switchover keeps the same log"),
+            Some(LossList::NothingLost) => {
+                Self::new(Some(0), Basis::Nodes, "no acknowledged write was lost")
+            }
+            Some(LossList::NotListed | LossList::Provisional) => {
+                Self::new(None, Basis::Nodes, "the list of lost changes is not final")
+            }
+            Some(LossList::Final) => {
+                let ends = audit.fork.as_ref().zip(audit.lost.last());
+                let measured = ends.map_or(0, |(kept, lost)| span(kept.at, lost.at));
+                let method = "from the last replicated record to the last lost change";
+                Self::new(Some(measured), Basis::Recomputed, method)
+            }
+        }
+    }
+
+    pub(crate) fn against(self, target_ms: Option<u64>) -> Self {
+        Self { target_ms, ..self }
+    }
+
+    /// Whether the target was met; absent without one. An unmeasured target is not met.
+    pub(crate) fn is_met(&self) -> Option<bool> {
+        let target = self.target_ms?;
+        Some(self.measured_ms.is_some_and(|measured| measured <= target))
+    }
+
+    /// The measurement, for people.
+    #[must_use]
+    pub fn measured_text(&self) -> String {
+        self.measured_ms
+            .map_or_else(|| "not measured".to_owned(), duration)
+    }
+
+    /// The target, for people.
+    #[must_use]
+    pub fn target_text(&self) -> String {
+        self.target_ms
+            .map_or_else(|| "not set".to_owned(), duration)
+    }
+
+    pub(crate) fn claim(&self, id: &str, what: &str) -> Option<Claim> {
+        let detail = format!("{}; target {}", self.measured_text(), self.target_text());
+        let claim = Claim::new(id, what, self.basis, found(self.is_met()?, detail));
+        Some(claim.with_severity(Severity::Loss))
+    }
+}
+
+/// At least a millisecond, so that any loss misses a target of zero.
+fn span(kept: UnixMs, lost: UnixMs) -> u64 {
+    lost.since(kept).max(1)
+}
+
+/// Formats a duration for people.
+pub(crate) fn duration(ms: u64) -> String {
+    match ms {
+        0 => "0 s".to_owned(),
+        1..1_000 => format!("{ms} ms"),
+        1_000..120_000 if ms.is_multiple_of(1_000) => format!("{} s", ms / 1_000),
+        1_000..120_000 => format!("{}.{} s", ms / 1_000, ms % 1_000 / 100),
+        120_000.. if ms.is_multiple_of(3_600_000) => format!("{} h", ms / 3_600_000),
+        120_000..7_200_000 if ms.is_multiple_of(60_000) => format!("{} min", ms / 60_000),
+        120_000..7_200_000 => format!("{} min {} s", ms / 60_000, ms % 60_000 / 1_000),
+        7_200_000.. => format!("{} h {} min", ms / 3_600_000, ms % 3_600_000 / 60_000),
+    }
+}

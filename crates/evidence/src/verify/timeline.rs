@@ -1,0 +1,167 @@
+//! Derives each centre's state over time, and the numbered events, from the audit records.
+
+use crate::bundle::{BundleSubject, ClusterFacts, Extract};
+use domain::UnixMs;
+use domain::audit::{Kind, Row};
+
+use super::extracts::{AuditSummary, milestone};
+use crate::detail::new_primary;
+use crate::run::RunRecord;
+
+/// The state of a centre.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CentreState {
+    Primary,
+    Standby,
+    Paused,
+    Branch,
+    Closed,
+    Unreachable,
+}
+
+impl CentreState {
+    /// Its CSS class and its label.
+    pub(crate) fn names(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Primary => ("primary", "primary"),
+            Self::Standby => ("standby", "standby"),
+            Self::Paused => ("paused", "paused"),
+            Self::Branch => ("branch", "test session"),
+            Self::Closed => ("paused", "closed"),
+            Self::Unreachable => ("down", "out of contact"),
+        }
+    }
+}
+
+/// One centre's states, each with its start.
+#[derive(Debug)]
+pub(crate) struct Lane {
+    pub(crate) centre: String,
+    pub(crate) states: Vec<(UnixMs, CentreState)>,
+}
+
+/// An audit event on the timeline.
+#[derive(Debug)]
+pub(crate) struct Milestone {
+    pub(crate) at: UnixMs,
+    pub(crate) name: &'static str,
+    pub(crate) line: &'static str,
+    pub(crate) by: String,
+}
+
+/// Both centres over the time that a report covers.
+#[derive(Debug)]
+pub(crate) struct Timeline {
+    pub(crate) start: UnixMs,
+    pub(crate) end: UnixMs,
+    /// The centre that was the primary at the start comes first.
+    pub(crate) lanes: [Lane; 2],
+    pub(crate) milestones: Vec<Milestone>,
+}
+
+impl Timeline {
+    pub(crate) fn new(facts: &ClusterFacts, audit: &AuditSummary, run: &RunRecord) -> Self {
+        let mut rows: Vec<&(Extract, Row)> = audit.milestones.iter().collect();
+        rows.retain(|(extract, _)| *extract != Extract::Selected);
+        rows.sort_by_key(|(_, row)| row.at);
+        let mut lanes = lanes(facts, &rows);
+        // The lanes are swapped along with the roles, and swapped back at the end.
+        let mut swapped = false;
+        let is_unplanned =
+            matches!(&facts.subject, BundleSubject::Session(plan) if plan.unplanned.is_some());
+        for (extract, row) in &rows {
+            use CentreState::{Branch, Closed, Paused, Primary, Standby, Unreachable};
+            let on_branch = *extract == Extract::Branch;
+            let [primary, secondary] = &mut lanes;
+            let is = |kinds: &[Kind]| kinds.contains(&row.kind);
+            if is(&[Kind::SessionOpened, Kind::SessionAdopted]) {
+                primary.states.push((row.at, Paused));
+            } else if is(&[Kind::BranchStarted]) {
+                secondary.states.push((row.at, Branch));
+                primary
+                    .states
+                    .extend(is_unplanned.then_some((row.at, Unreachable)));
+            } else if is(&[Kind::SessionClosed]) && on_branch {
+                secondary.states.push((row.at, Closed));
+            } else if is(&[Kind::SwitchStarted]) {
+                primary.states.push((row.at, Paused));
+            } else if is(&[
+                Kind::RolledOver,
+                Kind::SessionAbandoned,
+                Kind::SwitchGivenUp,
+            ]) {
+                primary.states.push((row.at, Primary));
+                secondary.states.push((row.at, Standby));
+            } else if is(&[Kind::SwitchDone, Kind::Promoted])
+                && new_primary(row) == secondary.centre
+            {
+                let last = audit
+                    .fork
+                    .as_ref()
+                    .filter(|last| last.sequence + 1 == row.sequence);
+                primary.states.push(match row.kind == Kind::Promoted {
+                    true => (last.map_or(row.at, |last| last.at), Unreachable),
+                    false => (row.at, Standby),
+                });
+                secondary.states.push((row.at, Primary));
+                lanes.reverse();
+                swapped = !swapped;
+            }
+        }
+        if swapped {
+            lanes.reverse();
+        }
+        let changes = lanes
+            .iter()
+            .flat_map(|lane| &lane.states)
+            .map(|(at, _)| *at);
+        let times = changes
+            .chain(rows.iter().map(|(_, row)| row.at))
+            .chain(run.samples.iter().map(|sample| sample.at))
+            .filter(|at| at.0 > 0);
+        let first = times.clone().min().unwrap_or(facts.at);
+        let last = times.max().unwrap_or(facts.at);
+        let margin = (last.since(first) / 12).max(500);
+        let milestones = rows.iter().map(|(extract, row)| Milestone {
+            at: row.at,
+            name: milestone(row.kind).unwrap_or_default(),
+            line: if *extract == Extract::Branch {
+                "branch"
+            } else {
+                "main"
+            },
+            by: row.actor.clone(),
+        });
+        Self {
+            start: first.minus(margin),
+            end: last.plus(margin),
+            lanes,
+            milestones: milestones.collect(),
+        }
+    }
+}
+
+/// The primary's and the secondary's lane before the first event.
+fn lanes(facts: &ClusterFacts, rows: &[&(Extract, Row)]) -> [Lane; 2] {
+    let secondary = facts.secondary.as_ref().map(ToString::to_string);
+    let mut names = [facts.primary.to_string(), secondary.unwrap_or_default()];
+    let mut moves = rows.iter().map(|(_, row)| row);
+    let first_move = moves.find(|row| matches!(row.kind, Kind::SwitchDone | Kind::Promoted));
+    let standby = match (first_move, &facts.subject) {
+        (Some(row), _) => new_primary(row),
+        (None, BundleSubject::Session(plan)) => plan.session.centre.as_str(),
+        (None, BundleSubject::Period | BundleSubject::RoleChange { .. }) => "",
+    };
+    if standby == facts.primary.as_str() {
+        names.reverse();
+    }
+    let [primary, secondary] = names;
+    [
+        (primary, CentreState::Primary),
+        (secondary, CentreState::Standby),
+    ]
+    .map(|(centre, state)| Lane {
+        centre,
+        states: vec![(UnixMs(0), state)],
+    })
+}

@@ -1,0 +1,128 @@
+//! Flags that many commands share. A command's own flags are in its module.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+
+use crate::exit::{Exit, Failure};
+use crate::render::Output;
+
+/// Which cluster to connect to, and as whom.
+#[derive(Debug, Clone, Args)]
+pub struct Connection {
+    /// The profile: the cluster's addresses and your credentials. `tidemark init` writes one.
+    #[arg(long, env = "TIDEMARK_PROFILE", value_name = "FILE")]
+    pub profile: PathBuf,
+    /// The operator or script to act as. Default: the first one in the profile.
+    #[arg(long = "as", value_name = "NAME")]
+    pub operator: Option<String>,
+    /// Use only this node: its id from `tidemark status`, or its number in the profile.
+    #[arg(long, value_name = "NUMBER")]
+    pub node: Option<u64>,
+    /// How long to wait for a response.
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
+    pub timeout: Duration,
+}
+
+/// Connection flags of a command that can also work offline.
+#[derive(Debug, Clone, Args)]
+pub struct MaybeConnection {
+    /// The profile: the cluster's addresses and your credentials. `tidemark init` writes one.
+    #[arg(long, env = "TIDEMARK_PROFILE", value_name = "FILE")]
+    pub profile: Option<PathBuf>,
+    /// The operator or script to act as. Default: the first one in the profile.
+    #[arg(long = "as", value_name = "NAME")]
+    pub operator: Option<String>,
+    /// Use only this node: its id from `tidemark status`, or its number in the profile.
+    #[arg(long, value_name = "NUMBER")]
+    pub node: Option<u64>,
+    /// How long to wait for a response.
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
+    pub timeout: Duration,
+}
+
+impl MaybeConnection {
+    /// The connection, once a node is to be asked.
+    ///
+    /// # Errors
+    /// Wrong usage when no profile was given; `instead` is how to do without.
+    pub fn get(&self, instead: &str) -> Result<Connection, Failure> {
+        let profile = self.profile.clone().ok_or_else(|| {
+            Failure::usage("no profile was given")
+                .next(format!("pass --profile FILE, or {instead}"))
+        })?;
+        Ok(Connection {
+            profile,
+            operator: self.operator.clone(),
+            node: self.node,
+            timeout: self.timeout,
+        })
+    }
+}
+
+/// Flags of every command that changes the cluster's state.
+#[derive(Debug, Clone, Args)]
+pub struct Change {
+    /// Validate the change and show it, but do not apply it.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Retry an earlier request whose outcome is unknown. It is applied at most once.
+    #[arg(long, value_name = "UUIDv7")]
+    pub request_id: Option<uuid::Uuid>,
+    /// The reason, for the audit trail.
+    #[arg(long, value_name = "TEXT")]
+    pub reason: Option<String>,
+    /// Exit with 0 instead of 8 if there is nothing to change.
+    #[arg(long)]
+    pub ok_if_done: bool,
+}
+
+/// Confirmation of an operation that cannot be undone.
+#[derive(Debug, Clone, Args)]
+pub struct Confirm {
+    /// Confirm without a prompt, by repeating the id of the target.
+    #[arg(long, value_name = "ID")]
+    pub confirm: Option<String>,
+}
+
+/// Like `already`, for a command without the shared change flags.
+pub fn well_if_done(
+    ok_if_done: bool,
+    done: Result<(), Failure>,
+    output: Output,
+) -> Result<(), Failure> {
+    match done {
+        Err(failure) if failure.exit == Exit::Already && ok_if_done => {
+            output.note(&failure.what);
+            Ok(())
+        }
+        other => other,
+    }
+}
+
+/// Reads `30s`, `500ms` or `2m`.
+pub fn duration(text: &str) -> Result<Duration, String> {
+    let signed: jiff::SignedDuration = text
+        .parse()
+        .map_err(|_| format!("\"{text}\" is not a valid time; write it as 30s, 500ms or 2m"))?;
+    Duration::try_from(signed)
+        .ok()
+        .filter(|time| !time.is_zero())
+        .ok_or_else(|| "the time must be greater than 0".to_owned())
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_read_with_their_unit() {
+        assert_eq!(duration("30s").unwrap(), Duration::from_secs(30));
+        assert_eq!(duration("500ms").unwrap(), Duration::from_millis(500));
+        for bad in ["", "30", "-1s", "0s", "soon"] {
+            assert!(duration(bad).is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! Reads a table from delimited text or an Excel workbook, as spreadsheet programs save it.
+//!
+//! Files are streamed, so memory use follows the rows that the caller keeps. Text may come from a
+//! pipe. The format is recognised by content, never by the file's name.
+
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::Path;
+
+use encoding_rs::Encoding;
+
+use crate::exit::Failure;
+
+mod delimited;
+mod lines;
+mod table;
+mod workbook;
+
+pub use lines::parse_encoding;
+pub use table::{Column, Layout, Record};
+
+const MIB: u64 = 1024 * 1024;
+/// Largest file. A million accounts with password hashes take about 200 MiB, or 400 MiB in UTF-16.
+pub const FILE_BYTES_MAX: u64 = 512 * MIB;
+/// Most text in one row, which includes the columns that are ignored.
+const ROW_BYTES_MAX: usize = 256 * 1024;
+/// The header must be among this many lines, or non-empty rows of a sheet.
+const HEADER_SEARCH_ROWS: usize = 100;
+/// The start of a file, from which its format and encoding are recognised.
+const SAMPLE_BYTES: u64 = MIB;
+
+const ZIP_MAGIC: &[u8] = b"PK\x03\x04";
+const OLE_MAGIC: &[u8] = b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1";
+const GZIP_MAGIC: &[u8] = b"\x1f\x8b";
+
+const SAVE_AGAIN: &str = "save it as CSV UTF-8, or as an .xlsx workbook without a password";
+
+/// A file and the user's choices for reading it.
+#[derive(Debug, Clone, Copy)]
+pub struct Source<'a> {
+    /// The file.
+    pub path: &'a Path,
+    /// The encoding of text that is not Unicode.
+    pub encoding: Option<&'static Encoding>,
+    /// The sheet, if the file is a workbook.
+    pub sheet: Option<&'a str>,
+}
+
+impl<'a> Source<'a> {
+    /// A file whose encoding and sheet are detected.
+    #[must_use]
+    pub fn new(path: &'a Path) -> Self {
+        Self {
+            path,
+            encoding: None,
+            sheet: None,
+        }
+    }
+
+    /// Passes each data row to `visit`, and returns notes on what was skipped or ignored.
+    pub fn read<const N: usize>(
+        &self,
+        layout: &Layout<N>,
+        visit: &mut dyn FnMut(Record<N>) -> Result<(), ReadError>,
+    ) -> Result<Vec<String>, Failure> {
+        let path = self.path.display();
+        match self.read_by_format(layout, visit) {
+            Ok(notes) => Ok(notes.iter().map(|note| format!("{path}: {note}")).collect()),
+            Err(ReadError { line, what, next }) => {
+                let line = line.map(|line| format!(":{line}")).unwrap_or_default();
+                Err(Failure::pre_check(format!("{path}{line}: {what}")).next(next))
+            }
+        }
+    }
+
+    fn read_by_format<const N: usize>(
+        &self,
+        layout: &Layout<N>,
+        visit: &mut dyn FnMut(Record<N>) -> Result<(), ReadError>,
+    ) -> Result<Vec<String>, ReadError> {
+        let mut file = File::open(self.path)?;
+        let metadata = file.metadata()?;
+        if metadata.len() > FILE_BYTES_MAX {
+            return Err(ReadError::too_large());
+        }
+        let mut sample = Vec::new();
+        (&mut file).take(SAMPLE_BYTES).read_to_end(&mut sample)?;
+        if sample.starts_with(OLE_MAGIC) {
+            let what = "this is an old .xls workbook, or a workbook with a password";
+            return Err(ReadError::new(what, SAVE_AGAIN));
+        }
+        if sample.starts_with(GZIP_MAGIC) {
+            return Err(ReadError::new("the file is compressed", "unpack it first"));
+        }
+        if !sample.starts_with(ZIP_MAGIC) {
+            let lines = lines::Lines::new(sample, file, self.encoding)?;
+            return delimited::read(lines, layout, visit);
+        }
+        if !metadata.is_file() {
+            let what = "a workbook cannot be read from a pipe";
+            return Err(ReadError::new(what, "give the path of the .xlsx file"));
+        }
+        workbook::read(file, self.sheet, layout, visit)
+    }
+}
+
+/// A fault that makes the whole file unusable, so it is reported once and not for every row.
+#[derive(Debug)]
+pub struct ReadError {
+    line: Option<u32>,
+    what: String,
+    next: String,
+}
+
+impl ReadError {
+    pub fn new(what: impl Into<String>, next: impl Into<String>) -> Self {
+        Self {
+            line: None,
+            what: what.into(),
+            next: next.into(),
+        }
+    }
+
+    pub fn at(mut self, line: u32) -> Self {
+        self.line = Some(line);
+        self
+    }
+
+    fn too_large() -> Self {
+        Self::new(
+            format!("too large: the limit is {} MiB", FILE_BYTES_MAX / MIB),
+            "check that it is the right file, or split it into several imports",
+        )
+    }
+
+    fn row_too_long(line: u32) -> Self {
+        let what = format!(
+            "the row is too large: the limit is {} KiB",
+            ROW_BYTES_MAX / 1024
+        );
+        Self::new(what, "check that the file is a CSV file or a workbook").at(line)
+    }
+}
+
+impl From<io::Error> for ReadError {
+    fn from(error: io::Error) -> Self {
+        Self::new(
+            format!("cannot read the file: {error}"),
+            "check the path and its permissions",
+        )
+    }
+}
+
+/// A row as the file has it, before its columns have a meaning.
+#[derive(Debug, Default)]
+struct RawRow {
+    /// The first line of the row in an editor, or its number in a spreadsheet program.
+    line: u32,
+    /// The number of fields in delimited text. Rows of a workbook have no width.
+    width: Option<usize>,
+    /// The non-empty cells by column index: trimmed text, or why the cell has no reliable text.
+    cells: Vec<(usize, Result<String, &'static str>)>,
+}
+
+impl RawRow {
+    fn push_text(&mut self, column: usize, text: &str) {
+        let text = credential::typed::trim(text);
+        if !text.is_empty() {
+            self.cells.push((column, Ok(text.to_owned())));
+        }
+    }
+
+    fn texts(&self) -> impl Iterator<Item = (usize, &str)> {
+        let cells = self.cells.iter();
+        cells.filter_map(|(column, text)| Some((*column, text.as_deref().ok()?)))
+    }
+}

@@ -1,0 +1,395 @@
+//! Finds a table's header and maps the rows below it to the expected columns.
+
+use std::collections::BTreeSet;
+
+use super::{FILE_BYTES_MAX, HEADER_SEARCH_ROWS, RawRow, ReadError};
+
+/// Most data rows: all that one import can hold.
+const DATA_ROWS_MAX: usize =
+    domain::directory::account::import::PARTS_MAX * domain::directory::account::IMPORT_ROWS_MAX;
+/// Highest line number. It stops an endless stream of empty lines.
+const LINES_MAX: u32 = 4_000_000;
+/// Longest value in an expected column. No valid value comes close.
+const VALUE_BYTES_MAX: usize = 1024;
+/// Most items that a note lists.
+const LISTED_MAX: usize = 10;
+
+/// An expected column.
+pub struct Column {
+    /// The documented name.
+    pub name: &'static str,
+    /// Other accepted names, in lower case and without punctuation.
+    pub aliases: &'static [&'static str],
+    pub required: bool,
+    /// All the values that the column allows, if they are few. They identify a data row.
+    pub keywords: &'static [&'static str],
+}
+
+/// The columns of one kind of table.
+pub struct Layout<const N: usize> {
+    /// The kind of table, for messages.
+    pub name: &'static str,
+    /// The flag that selects its sheet.
+    pub sheet_flag: &'static str,
+    pub columns: [Column; N],
+    /// Columns that together mark another kind of table, which has these columns too.
+    pub excluded_by: &'static [Column],
+}
+
+/// A data row.
+pub struct Record<const N: usize> {
+    pub line: u32,
+    /// The values in the layout's order; `None` where the file lacks the column.
+    pub values: [Option<String>; N],
+    /// Why the values cannot be trusted, if so.
+    pub problem: Option<String>,
+}
+
+/// A row that is read as column names.
+#[derive(Default)]
+pub(super) struct Header {
+    line: u32,
+    width: Option<usize>,
+    cells: Vec<HeaderCell>,
+}
+
+struct HeaderCell {
+    index: usize,
+    text: String,
+    key: String,
+    /// The position in the layout, if the column is expected.
+    position: Option<usize>,
+}
+
+impl Column {
+    fn is_named(&self, name_key: &str) -> bool {
+        let own = self.name.chars().filter(char::is_ascii_alphanumeric);
+        own.eq(name_key.chars()) || self.aliases.contains(&name_key)
+    }
+}
+
+/// Reduces `Card Password (PHC)` and `card_password_phc` to the same text.
+fn key(text: &str) -> String {
+    let mut key = credential::typed::identifier(text).to_lowercase();
+    key.retain(char::is_alphanumeric);
+    key
+}
+
+impl Header {
+    /// The first row with all required columns, or else the row with the most expected columns.
+    pub(super) fn closest<const N: usize>(
+        rows: impl Iterator<Item = RawRow>,
+        layout: &Layout<N>,
+    ) -> Self {
+        let mut best = Self::default();
+        for row in rows.take(HEADER_SEARCH_ROWS) {
+            let header = Self::new(&row, layout);
+            if header.missing(layout).is_empty() {
+                return header;
+            }
+            if header.score(layout) > best.score(layout) {
+                best = header;
+            }
+        }
+        best
+    }
+
+    fn new<const N: usize>(row: &RawRow, layout: &Layout<N>) -> Self {
+        let cells = row.texts().map(|(index, text)| {
+            let key = key(text);
+            HeaderCell {
+                index,
+                text: text.to_owned(),
+                position: layout
+                    .columns
+                    .iter()
+                    .position(|column| column.is_named(&key)),
+                key,
+            }
+        });
+        Self {
+            line: row.line,
+            width: row.width,
+            cells: cells.collect(),
+        }
+    }
+
+    pub(super) fn line(&self) -> u32 {
+        self.line
+    }
+
+    /// The number of columns up to the last one with a name.
+    pub(super) fn width(&self) -> usize {
+        self.cells.last().map_or(0, |cell| cell.index + 1)
+    }
+
+    /// Orders candidates: whether the row is this table's header, then its expected columns.
+    pub(super) fn score<const N: usize>(&self, layout: &Layout<N>) -> (bool, usize) {
+        let found = (0..N).filter(|position| self.named(*position).next().is_some());
+        let fits = self.missing(layout).is_empty() && !self.is_other_table(layout);
+        (fits, found.count())
+    }
+
+    /// Checks that the header identifies every column beyond doubt.
+    pub(super) fn check<const N: usize>(&self, layout: &Layout<N>) -> Result<(), ReadError> {
+        let names: Vec<&str> = layout.columns.iter().map(|column| column.name).collect();
+        let expected = format!(
+            "the {} table needs a header row with these columns: {}",
+            layout.name,
+            names.join(",")
+        );
+        let missing = self.missing(layout);
+        // One matching word may be a value, such as a title or a name.
+        if self.score(layout).1 < 2 && missing.len() > 1 {
+            let what = format!("no header row in the first {HEADER_SEARCH_ROWS} rows");
+            return Err(ReadError::new(what, expected));
+        }
+        if !missing.is_empty() {
+            let what = format!("the header lacks required columns: {}", missing.join(", "));
+            return Err(ReadError::new(what, expected).at(self.line));
+        }
+        if self.is_other_table(layout) {
+            let others = layout.excluded_by.iter().map(|column| column.name);
+            let what = format!(
+                "this is not the {} table: it has the columns {}",
+                layout.name,
+                listed(others)
+            );
+            return Err(ReadError::new(what, "check that the files are not swapped").at(self.line));
+        }
+        for (position, name) in names.iter().enumerate() {
+            if let [one, other, ..] = self.named(position).collect::<Vec<_>>().as_slice() {
+                let what = format!(
+                    "ambiguous header: column {name} is there twice, as column {} (\"{}\") and \
+                     column {} (\"{}\")",
+                    one.index + 1,
+                    one.text,
+                    other.index + 1,
+                    other.text
+                );
+                return Err(ReadError::new(what, "rename or remove one of them").at(self.line));
+            }
+        }
+        Ok(())
+    }
+
+    fn named(&self, position: usize) -> impl Iterator<Item = &HeaderCell> {
+        let cells = self.cells.iter();
+        cells.filter(move |cell| cell.position == Some(position))
+    }
+
+    fn cell(&self, index: usize) -> Option<&HeaderCell> {
+        let found = self.cells.binary_search_by_key(&index, |cell| cell.index);
+        self.cells.get(found.ok()?)
+    }
+
+    fn missing<const N: usize>(&self, layout: &Layout<N>) -> Vec<&'static str> {
+        let columns = layout.columns.iter().enumerate();
+        columns
+            .filter(|(position, column)| column.required && self.named(*position).next().is_none())
+            .map(|(_, column)| column.name)
+            .collect()
+    }
+
+    fn is_other_table<const N: usize>(&self, layout: &Layout<N>) -> bool {
+        let has = |column: &Column| self.cells.iter().any(|cell| column.is_named(&cell.key));
+        !layout.excluded_by.is_empty() && layout.excluded_by.iter().all(has)
+    }
+
+    /// Whether the row repeats the header, as in exports that were joined or split into pages.
+    fn is_repeated_by(&self, row: &RawRow) -> bool {
+        let mut pairs = self.cells.iter().zip(&row.cells);
+        row.cells.len() == self.cells.len()
+            && pairs.all(|(cell, (index, text))| {
+                *index == cell.index && text.as_ref().is_ok_and(|text| key(text) == cell.key)
+            })
+    }
+}
+
+/// Turns all rows of a file into records, and keeps track of the rows that it skips.
+pub(super) struct TableReader<'a, const N: usize> {
+    layout: &'a Layout<N>,
+    header: Header,
+    visit: &'a mut dyn FnMut(Record<N>) -> Result<(), ReadError>,
+    data_rows: usize,
+    text_bytes: u64,
+    title_lines: Vec<u32>,
+    empty_lines: Vec<u32>,
+    repeated_header_lines: Vec<u32>,
+    unnamed_columns: BTreeSet<usize>,
+}
+
+impl<'a, const N: usize> TableReader<'a, N> {
+    pub(super) fn new(
+        layout: &'a Layout<N>,
+        header: Header,
+        visit: &'a mut dyn FnMut(Record<N>) -> Result<(), ReadError>,
+    ) -> Self {
+        Self {
+            layout,
+            header,
+            visit,
+            data_rows: 0,
+            text_bytes: 0,
+            title_lines: Vec::new(),
+            empty_lines: Vec::new(),
+            repeated_header_lines: Vec::new(),
+            unnamed_columns: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn push(&mut self, row: RawRow) -> Result<(), ReadError> {
+        // Decoding and shared strings can make the text much larger than the file.
+        self.text_bytes += row.texts().map(|(_, text)| text.len() as u64).sum::<u64>();
+        if self.text_bytes > FILE_BYTES_MAX {
+            return Err(ReadError::too_large());
+        }
+        if row.cells.is_empty() {
+            self.empty_lines.push(row.line);
+        } else if row.line < self.header.line {
+            self.check_is_no_data(&row)?;
+            self.title_lines.push(row.line);
+        } else if row.line == self.header.line {
+            return Ok(());
+        } else if self.header.is_repeated_by(&row) {
+            self.repeated_header_lines.push(row.line);
+        } else {
+            self.data_rows += 1;
+            if self.data_rows > DATA_ROWS_MAX {
+                return Err(too_many(DATA_ROWS_MAX, "rows"));
+            }
+            let record = self.record(row);
+            return (self.visit)(record);
+        }
+        if row.line > LINES_MAX {
+            return Err(too_many(LINES_MAX, "lines"));
+        }
+        Ok(())
+    }
+
+    /// Sorting a sheet can move its header into the data. The rows above must not be dropped.
+    fn check_is_no_data(&self, row: &RawRow) -> Result<(), ReadError> {
+        let is_keyword = |(index, text): (usize, &str)| {
+            let position = self.header.cell(index).and_then(|cell| cell.position);
+            let column = position.and_then(|position| self.layout.columns.get(position));
+            column.is_some_and(|column| column.keywords.contains(&key(text).as_str()))
+        };
+        if row.cells.len() < self.header.score(self.layout).1.min(4) || !row.texts().any(is_keyword)
+        {
+            return Ok(());
+        }
+        let what = format!(
+            "this row looks like data, but the header is below it, on line {}",
+            self.header.line
+        );
+        Err(ReadError::new(what, "move the header above all data rows").at(row.line))
+    }
+
+    fn record(&mut self, row: RawRow) -> Record<N> {
+        let mut record = Record {
+            line: row.line,
+            values: std::array::from_fn(|position| {
+                self.header.named(position).next().map(|_| String::new())
+            }),
+            problem: self.width_problem(&row),
+        };
+        for (index, text) in row.cells {
+            let Some(cell) = self.header.cell(index) else {
+                if record.problem.is_none() {
+                    self.unnamed_columns.insert(index + 1);
+                }
+                continue;
+            };
+            let Some((column, value)) = cell.position.and_then(|position| {
+                let column = self.layout.columns.get(position)?;
+                Some((column, record.values.get_mut(position)?))
+            }) else {
+                continue;
+            };
+            let problem = match text {
+                Ok(text) if text.len() <= VALUE_BYTES_MAX => {
+                    *value = Some(text);
+                    continue;
+                }
+                Ok(_) => format!("{}: longer than {VALUE_BYTES_MAX} bytes", column.name),
+                Err(why) => format!("{}: {why}", column.name),
+            };
+            record.problem.get_or_insert(problem);
+        }
+        record
+    }
+
+    /// A row of another width has lost a value or has shifted. Empty trailing fields do no harm.
+    fn width_problem(&self, row: &RawRow) -> Option<String> {
+        let (found, expected) = row.width.zip(self.header.width)?;
+        if found < self.header.width() {
+            return Some(format!("{found} columns, not {expected}"));
+        }
+        let overflows = row
+            .cells
+            .last()
+            .is_some_and(|(index, _)| *index >= expected);
+        overflows.then(|| {
+            format!("{found} columns, not {expected}; put quotes around a value that contains the delimiter")
+        })
+    }
+
+    /// Notes on everything that was skipped or ignored.
+    pub(super) fn finish(self) -> Vec<String> {
+        let mut notes = Vec::new();
+        for (kind, lines) in [
+            ("title rows above the header", &self.title_lines),
+            ("empty rows", &self.empty_lines),
+            ("repeated header rows", &self.repeated_header_lines),
+        ] {
+            let unit = if lines.len() == 1 { "line" } else { "lines" };
+            if !lines.is_empty() {
+                notes.push(format!("skipped {kind}: {unit} {}", listed(lines.iter())));
+            }
+        }
+        let unknown = self
+            .header
+            .cells
+            .iter()
+            .filter(|cell| cell.position.is_none());
+        let unknown = listed(unknown.map(|cell| format!("\"{}\"", cell.text)));
+        let columns = self.layout.columns.iter().enumerate();
+        let absent = columns.filter(|(position, _)| self.header.named(*position).next().is_none());
+        for (what, list) in [
+            ("warning: ignored unknown columns", unknown),
+            (
+                "warning: ignored values in columns without a name",
+                listed(self.unnamed_columns.iter()),
+            ),
+            (
+                "optional columns are missing and read as empty",
+                listed(absent.map(|(_, column)| column.name)),
+            ),
+        ] {
+            if !list.is_empty() {
+                notes.push(format!("{what}: {list}"));
+            }
+        }
+        if self.data_rows == 0 {
+            notes.push("warning: there are no rows below the header".to_owned());
+        }
+        notes
+    }
+}
+
+fn too_many(limit: impl std::fmt::Display, unit: &str) -> ReadError {
+    ReadError::new(
+        format!("too large: the limit is {limit} {unit}"),
+        "check that it is the right file, or split it into several imports",
+    )
+}
+
+/// The first few items, and the number of the others.
+pub(super) fn listed(mut items: impl Iterator<Item = impl ToString>) -> String {
+    let first = items.by_ref().take(LISTED_MAX).map(|item| item.to_string());
+    let first = first.collect::<Vec<_>>().join(", ");
+    match items.count() {
+        0 => first,
+        more => format!("{first} and {more} more"),
+    }
+}

@@ -1,0 +1,16 @@
+//! The parts that operators' commands and drills share: the profile, connections to nodes, output,
+//! exit codes and import files.
+
+#![allow(
+    missing_docs,
+    reason = "clap prints the doc comment of a flattened field as help"
+)]
+
+pub mod args;
+pub mod exit;
+pub mod import;
+pub mod logging;
+pub mod operator;
+pub mod poll;
+pub mod profile;
+pub mod render;

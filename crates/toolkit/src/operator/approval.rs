@@ -1,0 +1,202 @@
+//! Signs an operator's approval with the key in their profile, after printing the statement.
+//!
+//! `domain` defines the statement, so the CLI and the nodes agree on it.
+
+use domain::access::approval::Act;
+use domain::{ClusterId, UnixMs};
+use proto::approval::v1::Approval;
+use proto::operator::v1::GetStatusResponse;
+use zeroize::Zeroizing;
+
+use crate::exit::Failure;
+use crate::profile::{Identity, Profile};
+use crate::render::Output;
+use crate::render::wire;
+
+/// How long an approval is valid. Below the nodes' limit, to allow for clock skew.
+const LIFE_MS: u64 = 25 * 60_000;
+
+/// The position on the main line at which an operator saw what they approve.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LinePosition {
+    /// The cluster.
+    pub cluster: ClusterId,
+    /// The main line's epoch.
+    pub epoch: u64,
+    /// The last entry that the node had applied.
+    pub index: u64,
+    /// The node's clock.
+    pub now: UnixMs,
+}
+
+impl LinePosition {
+    /// Reads the position from a node's status.
+    ///
+    /// # Errors
+    /// If it shows no main line.
+    pub fn from_status(status: &GetStatusResponse) -> Result<Self, Failure> {
+        let main = status.lines.first();
+        let line = main.and_then(|main| main.line.as_ref());
+        // A node that was restarted alone knows of no entry yet that it is committed.
+        let index = main.map(|main| main.applied_log_id.unwrap_or_default().index);
+        let cluster = line.and_then(|line| line.cluster.parse().ok());
+        match (cluster, line, index) {
+            (Some(cluster), Some(line), Some(index)) => Ok(Self {
+                cluster,
+                epoch: line.epoch,
+                index,
+                now: wire::unix_ms(status.clock_time.as_ref()),
+            }),
+            _ => Err(
+                Failure::pre_check("cannot sign: the node has not joined the main line yet")
+                    .next("tidemark status"),
+            ),
+        }
+    }
+}
+
+/// An operator's certificate and private key.
+#[derive(Clone)]
+pub struct Signer {
+    certificate_pem: String,
+    key_pem: Zeroizing<String>,
+}
+
+impl std::fmt::Debug for Signer {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Signer").finish_non_exhaustive()
+    }
+}
+
+impl Signer {
+    /// The key and certificate of an identity of the profile.
+    ///
+    /// # Errors
+    /// If a file cannot be read.
+    pub fn read(profile: &Profile, identity: &Identity) -> Result<Self, Failure> {
+        Ok(Self::new(
+            profile.text(&identity.cert)?,
+            Zeroizing::new(profile.text(&identity.key)?),
+        ))
+    }
+
+    /// Takes a certificate and its key, both in PEM.
+    #[must_use]
+    pub fn new(certificate_pem: String, key_pem: Zeroizing<String>) -> Self {
+        Self {
+            certificate_pem,
+            key_pem,
+        }
+    }
+
+    /// Signs the act, as of what was shown.
+    ///
+    /// # Errors
+    /// If the key or the certificate cannot be used.
+    pub fn sign(&self, act: &Act, seen: &LinePosition) -> Result<Approval, Failure> {
+        self.sign_until(act, seen, seen.now.plus(LIFE_MS))
+    }
+
+    /// As `sign`, valid until `expires_at`.
+    ///
+    /// # Errors
+    /// As `sign`.
+    pub fn sign_until(
+        &self,
+        act: &Act,
+        seen: &LinePosition,
+        expires_at: UnixMs,
+    ) -> Result<Approval, Failure> {
+        let statement = act.statement((seen.cluster, seen.epoch), seen.index, expires_at);
+        let signed = credential::approval::sign(&self.key_pem, &self.certificate_pem, statement)
+            .map_err(|error| Failure::pre_check(format!("nothing was signed: {error}")))?;
+        Ok(Approval {
+            certificate: signed.certificate,
+            signature: signed.signature,
+            index: seen.index,
+            expire_time: Some(wire::timestamp(expires_at)),
+        })
+    }
+}
+
+/// Formats an argument for display. Times are signed as numbers.
+fn display_argument(act: &Act, name: &str, value: String) -> String {
+    match (act, name) {
+        (Act::Grant(terms), "from") => wire::local(Some(&wire::timestamp(terms.from))),
+        (Act::Grant(terms), "until") => wire::local(Some(&wire::timestamp(terms.until))),
+        // This does not claim that nothing is dropped: the removed node's log was not read.
+        (Act::Nodes(change), "dropped") if change.tail.is_none() => {
+            "no list of an old primary's answers".to_owned()
+        }
+        _ => value,
+    }
+}
+
+/// Shows what is to be signed, on stderr.
+pub fn show(act: &Act, seen: &LinePosition, output: Output) {
+    let mut text = format!("signing       {}", act.name());
+    for (name, value) in act.arguments() {
+        if value.is_empty() {
+            continue;
+        }
+        text.push_str(&format!(
+            "\n  {name:<11} {}",
+            display_argument(act, name, value)
+        ));
+    }
+    let until = wire::local(Some(&wire::timestamp(seen.now.plus(LIFE_MS))));
+    text.push_str(&format!(
+        "\n  {:<12}{}, epoch {}, as of entry {}, until {until}",
+        "cluster", seen.cluster, seen.epoch, seen.index
+    ));
+    output.note(&text);
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use domain::access::script::{ScriptOperation, Terms};
+    use domain::topology::centre::nodes::Change;
+    use domain::{CentreName, Digest, SessionId};
+
+    use super::*;
+
+    fn shown(act: &Act, name: &str) -> String {
+        let mut arguments = act.arguments().into_iter();
+        let (_, value) = arguments.find(|(of, _)| *of == name).unwrap();
+        display_argument(act, name, value)
+    }
+
+    #[test]
+    fn the_times_of_a_grant_are_shown_as_times() {
+        let act = Act::Grant(Box::new(Terms {
+            script: "saturday".parse().unwrap(),
+            session: SessionId::parse("S2-2023-06-10").unwrap(),
+            plan: Digest::ZERO,
+            deeds: BTreeSet::from([ScriptOperation::Open]),
+            from: UnixMs(1_686_398_400_000),
+            until: UnixMs(1_686_420_000_000),
+            runs: 1,
+        }));
+        assert_eq!(shown(&act, "from"), "2023-06-10 20:00:00+08:00");
+        assert_eq!(shown(&act, "until"), "2023-06-11 02:00:00+08:00");
+        assert_eq!(shown(&act, "script"), "saturday");
+    }
+
+    #[test]
+    fn who_replaces_a_node_does_not_sign_that_nothing_is_dropped() {
+        let act = Act::Nodes(Box::new(Change {
+            centre: CentreName::parse("west").unwrap(),
+            add: Vec::new(),
+            remove: BTreeSet::new(),
+            tail: None,
+            moved: None,
+        }));
+        assert_eq!(
+            shown(&act, "dropped"),
+            "no list of an old primary's answers"
+        );
+    }
+}

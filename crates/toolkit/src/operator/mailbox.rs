@@ -1,0 +1,133 @@
+//! Reads one-time codes from the mail that nodes write to their outbox folders.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::exit::Failure;
+use crate::poll::Poller;
+use crate::profile::Profile;
+
+/// How long a mail may take to arrive.
+const MAIL_TIMEOUT: Duration = Duration::from_secs(4);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Larger files are ignored.
+const MAIL_BYTES_MAX: u64 = 64 * 1024;
+
+/// A reader of the nodes' outbox folders that returns each mail once.
+pub struct Mailbox {
+    folders: Vec<PathBuf>,
+    seen: BTreeSet<PathBuf>,
+}
+
+/// The parts of a mail that a drill uses.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Mail {
+    to: String,
+    kind: String,
+    code: Option<String>,
+}
+
+impl Mailbox {
+    /// Opens the profile's outbox folders, ignoring the mail that is already there.
+    pub fn open(profile: &Profile) -> Self {
+        let folders = profile.file().mailboxes.iter();
+        let mut mailbox = Self {
+            folders: folders.map(|folder| profile.path(folder)).collect(),
+            seen: BTreeSet::new(),
+        };
+        let _old = mailbox.take_unread();
+        mailbox
+    }
+
+    /// Waits for the next mail of this kind to this address, and returns its code.
+    pub async fn code(&mut self, to: &str, kind: &str) -> Result<String, Failure> {
+        let sent_to = server::mail::address::wire_form(to).map(|address| address.to_string());
+        let mut poller = Poller::new(MAIL_TIMEOUT, POLL_INTERVAL);
+        while poller.tick().await {
+            let found = self.take_unread().into_iter().rev().find_map(|mail| {
+                (Some(mail.to) == sent_to && mail.kind == kind)
+                    .then_some(mail.code)
+                    .flatten()
+            });
+            if let Some(code) = found {
+                return Ok(code);
+            }
+        }
+        Err(Failure::pre_check(format!(
+            "no {kind} mail reached {to} within {} s",
+            MAIL_TIMEOUT.as_secs()
+        )))
+    }
+
+    /// Returns the unread codes, keyed by recipient and kind.
+    pub fn codes(&mut self) -> Vec<((String, String), String)> {
+        let mails = self.take_unread().into_iter();
+        mails
+            .filter_map(|mail| Some(((mail.to, mail.kind), mail.code?)))
+            .collect()
+    }
+
+    /// Marks all mail as read.
+    pub fn forget(&mut self) {
+        let _old = self.take_unread();
+    }
+
+    /// Returns the unread mail, oldest first, and marks it as read.
+    fn take_unread(&mut self) -> Vec<Mail> {
+        let mut paths: Vec<PathBuf> = self
+            .folders
+            .iter()
+            .filter_map(|folder| fs::read_dir(folder).ok())
+            .flatten()
+            .filter_map(|entry| Some(entry.ok()?.path()))
+            .filter(|path| path.extension().is_some_and(|ending| ending == "eml"))
+            .filter(|path| !self.seen.contains(path))
+            .collect();
+        // File names are UUIDv7, so they sort by time across folders.
+        paths.sort_by(|a, b| a.file_name().cmp(&b.file_name()));
+        let small =
+            |path: &PathBuf| fs::metadata(path).is_ok_and(|facts| facts.len() <= MAIL_BYTES_MAX);
+        let mails = paths
+            .iter()
+            .filter(|path| small(path))
+            .filter_map(|path| fs::read_to_string(path).ok())
+            .map(|text| Mail::parse(&text))
+            .collect();
+        self.seen.extend(paths);
+        mails
+    }
+}
+
+impl Mail {
+    fn parse(text: &str) -> Self {
+        let after = |name: &str| {
+            text.lines()
+                .find_map(|line| line.strip_prefix(name))
+                .map(|rest| rest.trim().to_owned())
+        };
+        let to = after("To:").unwrap_or_default();
+        Self {
+            to: to.trim_matches(['<', '>']).to_owned(),
+            kind: after("X-Tidemark-Kind:").unwrap_or_default(),
+            code: after("Code:"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recipient_kind_and_code_are_parsed() {
+        let mail = Mail::parse(
+            "From: tidemark <no-reply@localhost>\r\nTo: lee@harbour.example\r\n\
+             X-Tidemark-Kind: login-code\r\n\r\nYour one-time password.\r\nCode: 123456\r\n",
+        );
+        assert_eq!(mail.to, "lee@harbour.example");
+        assert_eq!(mail.kind, "login-code");
+        assert_eq!(mail.code.as_deref(), Some("123456"));
+    }
+}

@@ -1,0 +1,474 @@
+//! An operator's connection to the cluster. Every node forwards calls to the leader, so any node
+//! that responds will do.
+
+pub mod approval;
+pub mod mailbox;
+pub mod queries;
+
+use std::future::Future;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use client::{RequestIds, Tls, is_degraded};
+use proto::operator::v1::{self as operator, GetStatusRequest, GetStatusResponse};
+use proto::{admin::v1 as admin, audit::v1 as audit};
+use server::transport::gate;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use tonic::transport::Channel;
+use tonic::{Code, Request, Status};
+
+use crate::args::{Change, Connection};
+use crate::exit::{Exit, Failure};
+use crate::operator::approval::{LinePosition, Signer};
+use crate::profile::{Identity, Profile};
+use crate::render::Output;
+use crate::render::refusal::{self, Asked};
+use crate::render::{local_time, wire};
+
+/// How long a node may take to respond to the first status request.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long to wait for one node before also trying the next. A dead machine sends no error.
+const HEAD_START: Duration = Duration::from_secs(1);
+/// The largest response accepted from a node.
+const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// Returns a channel to `address` that connects on first use.
+///
+/// # Errors
+/// If a PEM file cannot be read, or the address is invalid.
+pub fn dial(profile: &Profile, identity: &Identity, address: &str) -> Result<Channel, Failure> {
+    let file = profile.file();
+    let tls = Tls::from_pem(
+        &profile.text(&file.ca)?,
+        &profile.text(&identity.cert)?,
+        &profile.text(&identity.key)?,
+        &file.server_name,
+    );
+    tls.channel(address).map_err(|error| {
+        Failure::pre_check(error.to_string()).next("check the addresses and files in the profile")
+    })
+}
+
+/// Sends a change with its request id, through [`Operator::change`]:
+/// `send!(node.account().suspend_account(message), change)`.
+///
+/// This is a macro because the generated clients and messages share no trait.
+#[macro_export]
+macro_rules! send {
+    ($node:ident.$service:ident().$method:ident($message:expr), $change:expr) => {{
+        let (id, mut message) = ($node.request_id($change), $message);
+        message.request_id = id.to_string();
+        let call = |request| {
+            let mut client = $node.$service();
+            async move { client.$method(request).await }
+        };
+        $node.change(id, $change, message, call).await
+    }};
+}
+pub use send;
+
+/// Set when a change was committed while replication to the secondary centre was asynchronous.
+static DEGRADED: AtomicBool = AtomicBool::new(false);
+/// Set when a node served a read from its own state, without the leader or the secondary centre.
+static UNCONFIRMED: AtomicBool = AtomicBool::new(false);
+/// The warning for an unconfirmed read.
+pub const UNCONFIRMED_WARNING: &str = "not confirmed: this is one node's local view. It may be out \
+    of date, or include changes that the other centre lacks\n  next: tidemark status";
+
+/// Whether this process made a change that is lost if the primary centre fails now.
+#[must_use]
+pub fn was_degraded() -> bool {
+    DEGRADED.load(Ordering::Relaxed)
+}
+
+/// Whether this process read something that the leader or the secondary centre did not confirm.
+#[must_use]
+pub fn was_unconfirmed() -> bool {
+    UNCONFIRMED.load(Ordering::Relaxed)
+}
+
+/// A successful change makes a warning about the reads before it unnecessary.
+fn note_decided<T>(answer: &Result<tonic::Response<T>, Status>) {
+    if answer.is_ok() {
+        UNCONFIRMED.store(false, Ordering::Relaxed);
+    }
+}
+
+/// The slot of a node id. A replaced node keeps its slot and addresses: 1 becomes 1001.
+pub fn slot(id: u64) -> u64 {
+    domain::NodeId(id).slot().0
+}
+
+/// Whether the node that sent this status is stalled itself, so that its view is out of date.
+pub fn is_stalled(status: &GetStatusResponse) -> bool {
+    let mut nodes = status.nodes.iter();
+    nodes.any(|node| node.node_id == status.node_id && !node.stalls.is_empty())
+}
+
+/// An operator's connection to one node.
+#[derive(Debug, Clone)]
+pub struct Operator {
+    channel: Channel,
+    signer: Signer,
+    node: u64,
+    /// The id that `--node` gave, if it is a later one than the profile's number for that slot.
+    expected_id: Option<u64>,
+    timeout: Duration,
+    /// Follows the cluster's clock, if that is simulated.
+    ids: RequestIds,
+}
+
+impl Operator {
+    /// Connects to the node that the flags name, or to the first that responds. A stalled node is
+    /// used only if no healthy one responds, and a node fenced by a promotion only after that.
+    ///
+    /// # Errors
+    /// If the profile lacks the operator or the node, or no node answers.
+    pub async fn connect(flags: &Connection) -> Result<Self, Failure> {
+        let profile = Profile::read(&flags.profile)?;
+        Self::first(Self::each(flags, &profile)?).await
+    }
+
+    /// Returns the first of these nodes that responds.
+    async fn first(nodes: Vec<Self>) -> Result<Self, Failure> {
+        let (mut failures, mut stalled, mut stopped) = (Vec::new(), None, None);
+        let (mut left, mut asked) = (nodes.into_iter(), JoinSet::new());
+        loop {
+            if let Some(node) = left.next() {
+                asked.spawn(async move {
+                    let answer = node.probe().await;
+                    (node, answer)
+                });
+            } else if asked.is_empty() {
+                break;
+            }
+            let answer = match left.len() {
+                0 => asked.join_next().await,
+                _ => {
+                    let answer = tokio::time::timeout(HEAD_START, asked.join_next()).await;
+                    answer.ok().flatten()
+                }
+            };
+            match answer {
+                Some(Ok((node, Ok(status)))) => {
+                    node.check_id(&status)?;
+                    if !status.promoted_centre.is_empty() {
+                        stopped = stopped.or(Some(node));
+                    } else if is_stalled(&status) {
+                        stalled = stalled.or(Some(node));
+                    } else {
+                        return Ok(node);
+                    }
+                }
+                Some(Ok((node, Err(status)))) => {
+                    failures.push(format!("node {}: {}", node.node, status.message()));
+                }
+                Some(Err(error)) => failures.push(error.to_string()),
+                None => {}
+            }
+        }
+        if let Some(node) = stalled.or(stopped) {
+            return Ok(node);
+        }
+        failures.sort_unstable();
+        Err(Failure::new(
+            Exit::PreCheck,
+            format!("no node answers:\n  {}", failures.join("\n  ")),
+        )
+        .next(
+            "start the nodes with `tidemark serve`, or check the addresses and certificates in \
+             the profile; `tidemark doctor` finds expired ones",
+        ))
+    }
+
+    fn check_id(&self, status: &GetStatusResponse) -> Result<(), Failure> {
+        match self.expected_id {
+            Some(id) if id != status.node_id => Err(Failure::usage(format!(
+                "there is no node {id}: the machine in that slot runs as node {}",
+                status.node_id
+            ))
+            .next(format!("use --node {}", status.node_id))),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// As `connect`, to a node of this centre.
+    ///
+    /// # Errors
+    /// As `connect`, and if the profile has no such node there.
+    pub async fn connect_at(flags: &Connection, centre: &str) -> Result<Self, Failure> {
+        let profile = Profile::read(&flags.profile)?;
+        let there = profile.nodes().iter();
+        let there = there.filter(|node| node.centre.as_str() == centre);
+        let there: Vec<u64> = there.map(|node| node.id).collect();
+        let mut nodes = Self::each(flags, &profile)?;
+        nodes.retain(|node| there.contains(&node.node));
+        if nodes.is_empty() {
+            let what = match flags.node {
+                Some(only) => format!("the profile has no node {only} in {centre}"),
+                None => format!("the profile has no node in {centre}"),
+            };
+            return Err(Failure::usage(what));
+        }
+        Self::first(nodes).await
+    }
+
+    /// Like `connect`, but prefers the serving centre, where account changes must be made. Between
+    /// sessions, any node accepts them.
+    ///
+    /// # Errors
+    /// As `connect`.
+    pub async fn serving(flags: &Connection) -> Result<Self, Failure> {
+        let first = Self::connect(flags).await?;
+        let status = first.status().await?;
+        let serving = status.centres.iter().find(|centre| centre.serving);
+        let Some(serving) = serving.filter(|centre| centre.centre != status.node_centre) else {
+            return Ok(first);
+        };
+        if flags.node.is_some() {
+            return Ok(first);
+        }
+        if let Ok(found) = Self::connect_at(flags, &serving.centre).await {
+            return Ok(found);
+        }
+        // Its rejection will name the serving centre.
+        Ok(first)
+    }
+
+    /// A connection to each node that the flags allow, connected or not.
+    ///
+    /// # Errors
+    /// If the profile lacks the operator or the node.
+    pub fn each(flags: &Connection, profile: &Profile) -> Result<Vec<Self>, Failure> {
+        let identity = profile.actor(flags.operator.as_deref())?;
+        let signer = Signer::read(profile, identity)?;
+        let wanted = |id: u64| flags.node.is_none_or(|only| slot(only) == slot(id));
+        let nodes = profile
+            .nodes()
+            .iter()
+            .filter(|node| wanted(node.id))
+            .map(|node| {
+                Ok(Self {
+                    channel: dial(profile, identity, &node.operator)?,
+                    signer: signer.clone(),
+                    node: node.id,
+                    expected_id: flags.node.filter(|only| *only > node.id),
+                    timeout: flags.timeout,
+                    ids: RequestIds::default(),
+                })
+            })
+            .collect::<Result<Vec<Self>, Failure>>()?;
+        match (nodes.is_empty(), flags.node) {
+            (true, Some(only)) => Err(Failure::usage(format!("the profile has no node {only}"))
+                .next("list the nodes: tidemark node list")),
+            (true, None) | (false, _) => Ok(nodes),
+        }
+    }
+
+    async fn probe(&self) -> Result<GetStatusResponse, Status> {
+        let mut request = Request::new(GetStatusRequest {});
+        request.set_timeout(PROBE_TIMEOUT);
+        // A frozen node ignores the request's own timeout.
+        let mut client = self.cluster();
+        let answer = tokio::time::timeout(PROBE_TIMEOUT, client.get_status(request)).await;
+        let answer = answer.map_err(|_| Status::deadline_exceeded("no response in time"))?;
+        let status = answer?.into_inner();
+        local_time::set_zone(&status.time_zone);
+        if status.simulated_clock {
+            self.ids
+                .set_cluster_time(wire::unix_ms(status.clock_time.as_ref()).0);
+        }
+        Ok(status)
+    }
+
+    /// Returns `--request-id`, or a new id.
+    #[must_use]
+    pub fn request_id(&self, change: &Change) -> uuid::Uuid {
+        change.request_id.unwrap_or_else(|| self.ids.mint())
+    }
+
+    /// The cluster's time, as this machine knows it.
+    #[must_use]
+    pub fn now(&self) -> domain::UnixMs {
+        domain::UnixMs(self.ids.now_ms())
+    }
+
+    /// Returns the node's position on the main line, for an approval. Call this before reading what
+    /// is to be approved, so that the operator never signs for a later state than they saw.
+    ///
+    /// # Errors
+    /// If the node does not answer, or has no main line yet.
+    pub async fn seen(&self) -> Result<LinePosition, Failure> {
+        LinePosition::from_status(&self.status().await?)
+    }
+
+    /// Returns the node's view of the cluster.
+    ///
+    /// # Errors
+    /// If the node does not answer.
+    pub async fn status(&self) -> Result<GetStatusResponse, Failure> {
+        let request = self.request(GetStatusRequest {}, None);
+        told(self.cluster().get_status(request).await)
+    }
+
+    /// Prints the statement and signs it with the operator's key.
+    ///
+    /// # Errors
+    /// If the key cannot be used.
+    pub fn sign(
+        &self,
+        act: &domain::access::approval::Act,
+        seen: &LinePosition,
+        output: Output,
+    ) -> Result<proto::approval::v1::Approval, Failure> {
+        approval::show(act, seen, output);
+        self.signer.sign(act, seen)
+    }
+
+    /// Like `sign`, but a dry run only prints the statement.
+    ///
+    /// # Errors
+    /// If the key cannot be used.
+    pub fn sign_unless_dry(
+        &self,
+        change: &Change,
+        act: &domain::access::approval::Act,
+        seen: &LinePosition,
+        output: Output,
+    ) -> Result<Option<proto::approval::v1::Approval>, Failure> {
+        if change.dry_run {
+            output.note("dry run: nothing is signed; the statement would be:");
+            approval::show(act, seen, output);
+            return Ok(None);
+        }
+        self.sign(act, seen, output).map(Some)
+    }
+
+    /// Returns `--timeout`.
+    #[must_use]
+    pub fn patience(&self) -> Duration {
+        self.timeout
+    }
+
+    /// The node's number.
+    #[must_use]
+    pub fn node(&self) -> u64 {
+        self.node
+    }
+
+    /// Wraps a message in a request with the timeout and the reason for the audit trail.
+    pub fn request<T>(&self, message: T, reason: Option<&str>) -> Request<T> {
+        let mut request = Request::new(message);
+        request.set_timeout(self.timeout);
+        // Binary metadata, because the reason need not be ASCII.
+        if let Some(reason) = reason {
+            request.metadata_mut().insert_bin(
+                "tidemark-reason-bin",
+                tonic::metadata::MetadataValue::from_bytes(reason.as_bytes()),
+            );
+        }
+        request
+    }
+
+    /// Sends a change. Retries it with the same id until the timeout, for as long as the node is
+    /// unavailable and names a retry delay.
+    ///
+    /// # Errors
+    /// The node's refusal.
+    pub async fn change<B, T, Fut>(
+        &self,
+        id: uuid::Uuid,
+        change: &Change,
+        message: B,
+        call: impl Fn(Request<B>) -> Fut,
+    ) -> Result<T, Failure>
+    where
+        B: Clone,
+        Fut: Future<Output = Result<tonic::Response<T>, Status>>,
+    {
+        let deadline = Instant::now() + self.timeout;
+        loop {
+            let request = self.request(message.clone(), change.reason.as_deref());
+            let answer = call(request).await;
+            let error = answer.as_ref().err().map(client::Error::from);
+            let unavailable = error.filter(|error| error.code() == Code::Unavailable);
+            match unavailable.and_then(|error| error.retry_delay()) {
+                Some(wait) if Instant::now() + wait < deadline => tokio::time::sleep(wait).await,
+                Some(_) | None => {
+                    if !change.dry_run && answer.as_ref().is_ok_and(is_degraded) {
+                        DEGRADED.store(true, Ordering::Relaxed);
+                    }
+                    note_decided(&answer);
+                    return answer
+                        .map(tonic::Response::into_inner)
+                        .map_err(|status| refusal::failure(&status, Asked::Change(id)));
+                }
+            }
+        }
+    }
+}
+
+/// Defines an accessor for each gRPC service that operators call.
+macro_rules! services {
+    ($($name:ident: $client:ty,)*) => {
+        impl Operator {$(
+            #[doc = concat!("Returns a `", stringify!($client), "` for this node.")]
+            #[must_use]
+            pub fn $name(&self) -> $client {
+                <$client>::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+            }
+        )*}
+    };
+}
+
+services! {
+    account: admin::account_service_client::AccountServiceClient<Channel>,
+    audit: audit::audit_service_client::AuditServiceClient<Channel>,
+    backup: operator::backup_service_client::BackupServiceClient<Channel>,
+    calendar: operator::calendar_service_client::CalendarServiceClient<Channel>,
+    canary: operator::canary_service_client::CanaryServiceClient<Channel>,
+    centre: operator::centre_service_client::CentreServiceClient<Channel>,
+    change_request: admin::change_request_service_client::ChangeRequestServiceClient<Channel>,
+    clock: operator::clock_service_client::ClockServiceClient<Channel>,
+    cluster: operator::cluster_service_client::ClusterServiceClient<Channel>,
+    emergency: operator::emergency_service_client::EmergencyServiceClient<Channel>,
+    import: admin::import_service_client::ImportServiceClient<Channel>,
+    keys: operator::key_service_client::KeyServiceClient<Channel>,
+    nodes: operator::node_service_client::NodeServiceClient<Channel>,
+    participant: admin::participant_service_client::ParticipantServiceClient<Channel>,
+    policy: operator::policy_service_client::PolicyServiceClient<Channel>,
+    readiness: admin::readiness_service_client::ReadinessServiceClient<Channel>,
+    registration: operator::registration_service_client::RegistrationServiceClient<Channel>,
+    revocation_list: operator::revocation_list_service_client::RevocationListServiceClient<Channel>,
+    script: operator::script_service_client::ScriptServiceClient<Channel>,
+    session: operator::session_service_client::SessionServiceClient<Channel>,
+}
+
+/// Unwraps the response to an operation without a request id. A lost one is an unknown outcome.
+///
+/// # Errors
+/// The node's refusal.
+pub fn acted<T>(answer: Result<tonic::Response<T>, Status>) -> Result<T, Failure> {
+    note_decided(&answer);
+    answer
+        .map(tonic::Response::into_inner)
+        .map_err(|status| refusal::failure(&status, Asked::Act))
+}
+
+/// Unwraps the response to a read, and records whether it was unconfirmed.
+///
+/// # Errors
+/// The node's refusal.
+pub fn told<T>(answer: Result<tonic::Response<T>, Status>) -> Result<T, Failure> {
+    let protection = answer
+        .as_ref()
+        .ok()
+        .and_then(|answer| answer.metadata().get(gate::PROTECTION));
+    if protection.is_some_and(|value| value == gate::UNCONFIRMED) {
+        UNCONFIRMED.store(true, Ordering::Relaxed);
+    }
+    answer
+        .map(tonic::Response::into_inner)
+        .map_err(|status| refusal::failure(&status, Asked::Read))
+}

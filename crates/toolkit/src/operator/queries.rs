@@ -1,0 +1,91 @@
+//! Reads that both commands and drills need, with all their pages.
+
+use proto::operator::v1::{
+    Evidence, GetEvidenceRequest, Grant, ListDrillsRequest, ListDrillsResponse, ListGrantsRequest,
+    ListSessionsRequest, SessionEntry,
+};
+
+use super::{Operator, told};
+use crate::exit::Failure;
+
+/// The evidence with all pages of what was forgotten.
+pub async fn fetch_evidence(node: &Operator, session: &str) -> Result<Evidence, Failure> {
+    let mut message = GetEvidenceRequest {
+        session: session.to_owned(),
+        ..GetEvidenceRequest::default()
+    };
+    let mut forgotten = Vec::new();
+    loop {
+        let request = node.request(message.clone(), None);
+        let answer = told(node.session().get_evidence(request).await)?;
+        let mut evidence = answer
+            .evidence
+            .ok_or_else(|| Failure::pre_check(format!("{session} has no evidence yet; check its stage with tidemark session show {session}")))?;
+        forgotten.append(&mut evidence.forgotten);
+        message.page_token = std::mem::take(&mut evidence.next_page_token);
+        if message.page_token.is_empty() {
+            evidence.forgotten = forgotten;
+            return Ok(evidence);
+        }
+    }
+}
+
+/// Every session that the node lists.
+pub async fn entries(node: &Operator) -> Result<Vec<SessionEntry>, Failure> {
+    let mut entries = Vec::new();
+    let mut page_token = String::new();
+    loop {
+        let message = ListSessionsRequest {
+            page_size: 500,
+            page_token,
+        };
+        let request = node.request(message, None);
+        let answer = told(node.session().list_sessions(request).await)?;
+        entries.extend(answer.sessions);
+        if answer.next_page_token.is_empty() {
+            return Ok(entries);
+        }
+        page_token = answer.next_page_token;
+    }
+}
+
+pub async fn entry(node: &Operator, session: &str) -> Result<SessionEntry, Failure> {
+    let found = entries(node).await?.into_iter().find(|entry| {
+        let listed = entry.session.as_ref();
+        listed.is_some_and(|listed| listed.session == session)
+    });
+    found.ok_or_else(|| {
+        Failure::pre_check(format!("the calendar has no session {session}"))
+            .next("tidemark session list")
+    })
+}
+
+/// Lists the grants of one script, or of all.
+pub async fn grants(node: &Operator, script: Option<&str>) -> Result<Vec<Grant>, Failure> {
+    let mut grants = Vec::new();
+    let mut page_token = String::new();
+    loop {
+        let message = ListGrantsRequest {
+            script: script.unwrap_or_default().to_owned(),
+            page_size: 500,
+            page_token,
+        };
+        let request = node.request(message, None);
+        let answer = told(node.script().list_grants(request).await)?;
+        grants.extend(answer.grants);
+        if answer.next_page_token.is_empty() {
+            return Ok(grants);
+        }
+        page_token = answer.next_page_token;
+    }
+}
+
+/// Reads every recorded drill, and the policy's targets. One page holds all that are kept.
+pub async fn drills(node: &Operator) -> Result<ListDrillsResponse, Failure> {
+    let message = ListDrillsRequest {
+        page_size: 500,
+        page_token: String::new(),
+    };
+    let request = node.request(message, None);
+    told(node.session().list_drills(request).await)
+}

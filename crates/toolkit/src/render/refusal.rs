@@ -1,0 +1,371 @@
+//! Converts a gRPC error to a message, a next step and an exit code. An unknown reason is handled
+//! by its status code.
+
+use std::time::Duration;
+
+use tonic::{Code, Status};
+use tonic_types::StatusExt as _;
+
+use crate::exit::{Exit, Failure};
+
+/// The kind of request, which decides whether a lost response leaves the outcome unknown.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Asked {
+    /// A read.
+    Read,
+    /// A write with this request id.
+    Change(uuid::Uuid),
+    /// A write without a request id; a retry resumes it.
+    Act,
+}
+
+/// The next step for must-repeat items without a decision.
+pub const DECIDE_ITEMS: &str =
+    "add --repeat ITEM to apply an item to the main line, or --waive ITEM to discard it";
+
+/// The failure for a response in which `what` is missing or invalid.
+pub fn malformed(what: &str) -> Failure {
+    Failure::internal(format!("the node's response has no valid {what}"))
+        .next("check that this binary and the nodes run the same version: tidemark doctor")
+}
+
+/// The stable reason of a status, if it has one.
+#[must_use]
+pub fn reason(status: &Status) -> Option<String> {
+    status
+        .get_details_error_info()
+        .map(|info| info.reason)
+        .filter(|reason| !reason.is_empty())
+}
+
+/// A metadata value of the error, such as the serving centre.
+#[must_use]
+pub fn fact(status: &Status, name: &str) -> Option<String> {
+    status
+        .get_details_error_info()
+        .and_then(|info| info.metadata.get(name).cloned())
+}
+
+/// How long the node asks to wait before another try.
+#[must_use]
+pub fn retry_after(status: &Status) -> Option<Duration> {
+    status
+        .get_details_retry_info()
+        .and_then(|info| info.retry_delay)
+}
+
+/// Whether repeating the call, with the same request id, is what the status asks for.
+#[must_use]
+pub fn passing(status: &Status) -> bool {
+    status.code() == Code::Unavailable
+}
+
+/// Converts a gRPC error to a failure.
+#[must_use]
+pub fn failure(status: &Status, asked: Asked) -> Failure {
+    let reason = reason(status);
+    let (exit, advice) = match reason.as_deref().and_then(known) {
+        Some((exit, advice)) => (exit, (!advice.is_empty()).then(|| advice.to_owned())),
+        None => by_code(status, asked),
+    };
+    let next = fact(status, "next").or(advice);
+    let next = match (exit, asked) {
+        (Exit::Unknown, Asked::Change(id)) => Some(format!(
+            "repeat the command with --request-id {id}; the change is applied at most once"
+        )),
+        (Exit::Unknown, Asked::Act) => {
+            Some("repeat the command; it resumes where it stopped".to_owned())
+        }
+        _ => next,
+    };
+    let mut what = status.message().to_owned();
+    if what.is_empty() {
+        what = format!("the request failed: {}", status.code().description());
+    }
+    let fields = status.get_details_bad_request();
+    let fields = fields.into_iter().flat_map(|told| told.field_violations);
+    let states = status.get_details_precondition_failure();
+    let states = states.into_iter().flat_map(|told| told.violations);
+    let violations = fields
+        .map(|violation| (violation.field, violation.description))
+        .chain(states.map(|violation| (violation.subject, violation.description)));
+    let what = with_violations(what, violations);
+    Failure {
+        exit,
+        what,
+        next,
+        reason,
+    }
+}
+
+/// The message and each violation, on a line of its own and once: a message may be the list of its
+/// violations.
+fn with_violations(said: String, violations: impl Iterator<Item = (String, String)>) -> String {
+    let mut what = said.clone();
+    for (at, description) in violations.filter(|(_, description)| *description != said) {
+        let violation = if at.is_empty() {
+            description
+        } else {
+            format!("{at}: {description}")
+        };
+        if said.contains(&violation) {
+            what = what.replacen(&format!("; {violation}"), &format!("\n  {violation}"), 1);
+        } else {
+            what.push_str(&format!("\n  {violation}"));
+        }
+    }
+    what
+}
+
+/// The exit code and the advice for a known reason.
+fn known(reason: &str) -> Option<(Exit, &'static str)> {
+    let refused = |next| (Exit::Refused, next);
+    let pre_check = |next| (Exit::PreCheck, next);
+    Some(match reason {
+        "UNANSWERED" | "MUST_REPEAT_UNANSWERED" => pre_check(DECIDE_ITEMS),
+        "NOT_REPEATED" => {
+            pre_check("repeat the change on the main line first, or --waive the item")
+        }
+        "BAD_VALUES" | "BAD_TIMETABLE" | "BAD_ROWS" | "IMPORT_CONFLICTS" => {
+            pre_check("correct the values above, then run the command again")
+        }
+        "SESSION_NOT_CLOSED" => refused("close the session first: tidemark session close"),
+        "NO_EVIDENCE" => pre_check(
+            "start the unreachable nodes (tidemark status) and try again, or continue \
+                 without the audit records with --accept-gap REASON",
+        ),
+        "WRONG_PHASE" => refused("check the session's stage: tidemark session list"),
+        "ALREADY_SO" | "ALREADY_OPEN" | "ALREADY_CLOSED" | "ALREADY_DONE" | "ALREADY_FOUNDED" => {
+            (Exit::Already, "")
+        }
+        "NOT_APPROVED" => refused(
+            "two operators must first run tidemark session approve SESSION --as OPERATOR; \
+                 for an import, both run the import command",
+        ),
+        "APPROVAL_EXPIRED" | "APPROVAL_DIFFERS" => refused(
+            "the approval expired or its subject changed; review it, then run the command again",
+        ),
+        "APPROVAL_OTHER_KEY" => refused("see which key is registered: tidemark caller list"),
+        "KEY_PINNED" => refused("issue a certificate with a new key: tidemark certificate issue"),
+        "LAST_OPERATORS" => refused("register another operator first: tidemark caller register"),
+        "CALLER_ID_USED" | "RETIRED_WITH_ANOTHER_KEY" => {
+            refused("issue a certificate with another id: tidemark certificate issue")
+        }
+        "CALLER_NOT_RETIRED" => refused("retire the caller first: tidemark caller retire"),
+        "NOT_GRANTED" | "OUTSIDE_WINDOW" | "RUNS_USED" => {
+            refused("check the script's grants: tidemark script list")
+        }
+        "SCRIPT_MAY_NOT" => refused("run this as an operator: --as OPERATOR"),
+        "PLAN_DIFFERS" => refused(
+            "the plan changed after approval; check tidemark session show SESSION, then run \
+                 tidemark session approve SESSION",
+        ),
+        "EARLIER_SESSION_OPEN" => {
+            refused("close the earlier session first: tidemark session close SESSION")
+        }
+        "ROLLOVER_PENDING" => {
+            refused("roll the earlier session over first: tidemark session rollover")
+        }
+        "BRANCH_OPEN" => {
+            refused("wait for the session's rollover; tidemark status shows when it is due")
+        }
+        "BRANCH_RUNS" => refused("close the session: tidemark session close SESSION"),
+        "NO_GO_LIVE" => refused("schedule a go-live first: tidemark method go-live schedule DAY"),
+        "GO_LIVE_SCHEDULED" => refused(
+            "check the scheduled go-live with tidemark method show, then postpone or withdraw it",
+        ),
+        "ENROLMENT_CLOSED" => {
+            refused("give the session a later enrol_by first: tidemark calendar set")
+        }
+        "REVOCATION_LIST_OLDER" => refused("check the loaded list: tidemark revocation show"),
+        "NO_SUCH_KEY" => pre_check("announce it first: tidemark key announce ID"),
+        "KEY_NOT_PROVED" => pre_check(
+            "copy the key file to the nodes that lack the key; tidemark key list names them",
+        ),
+        "PARTICIPANT_ID_USED" => {
+            refused("choose another id; a deleted participant's id is never used again")
+        }
+        // The id belonged to another account, so this is not a repeat.
+        "ID_USED_BEFORE" => {
+            refused("choose another id; a deleted account's id is never used again")
+        }
+        "CHANGE_REQUEST_OUTDATED" => {
+            refused("check the account with tidemark account show, then submit a new request")
+        }
+        "ISSUER_CHOSE_EMAIL" => refused(
+            "another operator must issue it (--as OPERATOR); if there is none, run tidemark \
+                 caller register",
+        ),
+        "CARD_IN_USE" => refused("check the card number; a card can belong to only one account"),
+        "KEY_ID_USED" => {
+            refused("add a key with an id that was never used: tidemark key add --id ID")
+        }
+        "KEY_IN_USE" => {
+            refused("check its use with tidemark key list, and wait for tidemark key reseal")
+        }
+        "KEY_RETIRED" => refused("create a new key: tidemark key add FILE"),
+        "BAD_REVOCATION_LIST" => pre_check(
+            "download the complete, signed CRL from the card issuer, then run tidemark \
+                 revocation set",
+        ),
+        "SESSION_CLOSED" | "OUTSIDE_SESSION" => {
+            refused("see when a session opens: tidemark calendar show")
+        }
+        "CENTRE_NOT_SERVING" => refused(
+            "find the serving centre with tidemark status, and choose one of its nodes with --node",
+        ),
+        "NO_LEADER" | "CENTRE_CHANGING" | "CLOCK_OFF" | "NODE_STOPPING" => {
+            pre_check("try again shortly; if this persists, run tidemark status")
+        }
+        "SECONDARY_UNREACHABLE" => {
+            pre_check("restore the secondary's nodes or the link to them; see tidemark status")
+        }
+        "CHECK_FAILED" | "SWITCHOVER_GIVEN_UP" | "DEGRADED" => {
+            pre_check("list the checks: tidemark centre switchover --to CENTRE --dry-run")
+        }
+        "NOT_PROMOTED" => pre_check(
+            "run tidemark centre promote again, or unfreeze the nodes: tidemark centre \
+                 release --centre CENTRE",
+        ),
+        "NOT_REINSTATED" => pre_check(
+            "start the old primary's nodes and try again, or replace them: tidemark node add",
+        ),
+        "NOT_OPENED" => {
+            pre_check("check which nodes are reachable with tidemark status, then try again")
+        }
+        "PRIMARY_ANSWERS" => {
+            pre_check("open it without --unplanned: tidemark session open SESSION")
+        }
+        "NOT_FENCED" => refused(
+            "stop the old primary's nodes, then add --accept-split-brain; or configure \
+                 fence_hook and try again",
+        ),
+        "CENTRE_WITHOUT_NODES" => pre_check(
+            "move the sessions with tidemark calendar move, or add nodes with tidemark node add",
+        ),
+        "NO_SUCH_CENTRE" => (Exit::Usage, "see the centres: tidemark status"),
+        "OUTCOME_UNKNOWN" => (Exit::Unknown, ""),
+        "LINE_CHANGED" => refused(
+            "nothing was changed; check tidemark status, then run the command with a new \
+                 request id",
+        ),
+        "REQUEST_TOO_OLD" => refused(
+            "check whether the change took effect (tidemark audit list); if not, run the \
+                 command without --request-id",
+        ),
+        "DIGEST_MISMATCH" | "LOG_DAMAGED" => (
+            Exit::Mismatch,
+            "change nothing, preserve the data directories, and escalate; tidemark doctor \
+                 shows the affected nodes",
+        ),
+        _ => return None,
+    })
+}
+
+/// The exit code and the advice where there is only a status code.
+fn by_code(status: &Status, asked: Asked) -> (Exit, Option<String>) {
+    match status.code() {
+        Code::InvalidArgument | Code::OutOfRange | Code::NotFound => (Exit::PreCheck, None),
+        Code::PermissionDenied
+        | Code::Unauthenticated
+        | Code::FailedPrecondition
+        | Code::Aborted
+        | Code::ResourceExhausted => (Exit::Refused, None),
+        Code::AlreadyExists => (Exit::Already, None),
+        Code::DataLoss => (Exit::Mismatch, None),
+        // The call may have arrived before the connection or the time was gone.
+        Code::DeadlineExceeded | Code::Cancelled | Code::Unavailable | Code::Unknown => match asked
+        {
+            Asked::Change(_) | Asked::Act => (Exit::Unknown, None),
+            Asked::Read => (
+                Exit::PreCheck,
+                Some(
+                    "check that the node is running, or choose another with --node NUMBER"
+                        .to_owned(),
+                ),
+            ),
+        },
+        Code::Ok | Code::Unimplemented | Code::Internal => (
+            Exit::Internal,
+            Some("check the log of the node, and run tidemark doctor".to_owned()),
+        ),
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
+mod tests {
+    use std::collections::HashMap;
+
+    use tonic_types::ErrorDetails;
+
+    use super::*;
+
+    fn refused(code: Code, reason: &str) -> Status {
+        let details = ErrorDetails::with_error_info(reason, "tidemark", HashMap::new());
+        Status::with_error_details(code, "no", details)
+    }
+
+    fn change() -> Asked {
+        Asked::Change(uuid::Uuid::nil())
+    }
+
+    #[test]
+    fn an_unanswered_must_repeat_item_is_exit_3() {
+        let failure = failure(&refused(Code::FailedPrecondition, "UNANSWERED"), change());
+        assert_eq!(failure.exit, Exit::PreCheck);
+        assert!(failure.next.unwrap().contains("--waive"));
+    }
+
+    #[test]
+    fn a_change_whose_answer_was_lost_is_exit_5_and_names_its_request() {
+        let lost = Status::deadline_exceeded("too late");
+        let told = failure(&lost, change());
+        assert_eq!(told.exit, Exit::Unknown);
+        assert!(told.next.unwrap().contains(&uuid::Uuid::nil().to_string()));
+        assert_eq!(failure(&lost, Asked::Read).exit, Exit::PreCheck);
+    }
+
+    #[test]
+    fn an_act_without_a_request_id_whose_answer_was_lost_is_exit_5_too() {
+        let told = failure(&Status::deadline_exceeded("too late"), Asked::Act);
+        assert_eq!(told.exit, Exit::Unknown);
+        assert!(told.next.unwrap().contains("repeat the command"));
+    }
+
+    /// A refusal with this message and these violations, as a person reads it.
+    fn read(message: &str, violations: &[(&str, &str)]) -> String {
+        let mut details = ErrorDetails::with_error_info("BAD_VALUES", "tidemark", HashMap::new());
+        for (field, description) in violations {
+            details.add_bad_request_violation(*field, *description);
+        }
+        let status = Status::with_error_details(Code::InvalidArgument, message, details);
+        failure(&status, change()).what
+    }
+
+    #[test]
+    fn what_is_wrong_with_a_value_is_told_once() {
+        let one = [("values", "the reason is missing")];
+        let told = read("values: the reason is missing", &one);
+        assert_eq!(told, "values: the reason is missing");
+        let two = [("line 1", "no id"), ("line 2", "no day")];
+        let told = read("line 1: no id; line 2: no day; and 7 more", &two);
+        assert_eq!(told, "line 1: no id\n  line 2: no day; and 7 more");
+        let bare = [("", "no id"), ("password", "too short")];
+        let told = read("no id", &bare);
+        assert_eq!(told, "no id\n  password: too short");
+    }
+
+    #[test]
+    fn an_unknown_reason_falls_back_to_its_code() {
+        let told = failure(&refused(Code::FailedPrecondition, "NEW_REASON"), change());
+        assert_eq!(told.exit, Exit::Refused);
+        assert_eq!(told.reason.as_deref(), Some("NEW_REASON"));
+    }
+
+    #[test]
+    fn what_is_so_already_is_exit_8() {
+        let told = failure(&refused(Code::FailedPrecondition, "ALREADY_SO"), change());
+        assert_eq!(told.exit, Exit::Already);
+    }
+}

@@ -1,0 +1,69 @@
+//! Converts sessions and discarded changes from API messages to report rows.
+
+use evidence::rows::{Answered, Change, SessionRow};
+use proto::operator::v1::{Answer, Evidence, MustRepeat, SessionEntry};
+
+use crate::render::{Table, wire};
+
+/// A listed session as a row of the report.
+pub fn session_row(entry: &SessionEntry) -> Option<SessionRow> {
+    let session = entry.session.as_ref()?;
+    Some(SessionRow {
+        session: session.session.clone(),
+        centre: session.centre.clone(),
+        role: wire::centre_role(session.centre_role).to_owned(),
+        opens: wire::local(session.open_time.as_ref()),
+        closes: wire::local(session.close_time.as_ref()),
+        source: session.source.clone(),
+        stage: wire::stage(session.stage).to_owned(),
+    })
+}
+
+/// A change as the report shows it.
+pub fn change(change: &proto::operator::v1::Change) -> Change {
+    Change {
+        kind: change.kind.clone(),
+        account: change.account.clone(),
+        at: wire::local(change.time.as_ref()),
+        by: change.actor.clone(),
+    }
+}
+
+/// The must-repeat list with its answers.
+pub fn answered(evidence: &Evidence) -> Vec<Answered> {
+    evidence
+        .answered
+        .iter()
+        .filter_map(|row| {
+            let item = row.item.as_ref()?;
+            Some(Answered {
+                item: item.item.clone(),
+                change: item.change.as_ref().map(change).unwrap_or_default(),
+                answer: match row.answer() {
+                    Answer::Repeat => "repeated",
+                    Answer::Waive => "waived",
+                    Answer::Unspecified => "unanswered",
+                }
+                .to_owned(),
+                reason: row.reason.clone(),
+            })
+        })
+        .collect()
+}
+
+/// Formats must-repeat items as a table.
+pub fn must_repeat_table(items: &[MustRepeat]) -> String {
+    let mut table = Table::new(&["ITEM", "KIND", "ACCOUNT", "AT", "BY", "REASON"]);
+    for item in items {
+        let row = item.change.as_ref().map(change).unwrap_or_default();
+        table.row([
+            item.item.clone(),
+            row.kind,
+            row.account,
+            row.at,
+            row.by,
+            item.reason.clone(),
+        ]);
+    }
+    table.text()
+}
