@@ -1,10 +1,12 @@
 //! Runs drills and publishes their signed evidence.
 //!
 //! [`live`] drills a cluster in service. [`scenario`] plays a drill file against a test cluster, as
-//! the demo does. Both use only the gRPC API, and end in [`report`].
+//! the demo does. Both use only the gRPC API, take their proofs from the nodes' signed
+//! statements, and end with the bundle and reports that [`report`] writes.
 
 pub mod canary;
 pub mod live;
 pub mod prober;
 pub mod report;
 pub mod scenario;
+mod statements;

@@ -12,7 +12,7 @@ use domain::drill::statement::{Discards, Finding, Initiations, Statement};
 use crate::proof::Proof;
 
 /// Values that must be equal, keyed by their source.
-pub type Values = BTreeMap<String, String>;
+type Values = BTreeMap<String, String>;
 
 /// Verifies the statements, and returns the proofs that follow from them.
 ///
@@ -73,15 +73,13 @@ pub fn proofs(statements: &[Statement]) -> Vec<Proof> {
 }
 
 /// I1.
-#[must_use]
-pub fn branch_starts_at_boundary(digests: Values) -> Proof {
+fn branch_starts_at_boundary(digests: Values) -> Proof {
     let claim = "each node starts the branch from the main line's state at the boundary";
     Proof::from_values("I1", claim, digests)
 }
 
 /// The full digests, then the account digests, of the nodes at one entry.
-#[must_use]
-pub fn nodes_agree(full: Values, account: Values) -> [Proof; 2] {
+fn nodes_agree(full: Values, account: Values) -> [Proof; 2] {
     [("full", full), ("account", account)].map(|(kind, digests)| {
         let claim = format!("all nodes have the same {kind} digest at one entry of the main line");
         Proof::from_values(&format!("nodes, {kind}"), &claim, digests)
@@ -89,8 +87,7 @@ pub fn nodes_agree(full: Values, account: Values) -> [Proof; 2] {
 }
 
 /// I4. `replay` describes what was replayed, and where.
-#[must_use]
-pub fn replay_agrees(replay: &str, digests: Values) -> Proof {
+fn replay_agrees(replay: &str, digests: Values) -> Proof {
     let claim = format!("replaying {replay} gives every node's account digest");
     Proof::from_values("I4", &claim, digests)
 }

@@ -4,6 +4,18 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::exit::{Exit, Failure};
+
+/// The failure for a wait that reached its limit, with the last error seen.
+pub fn timed_out(what: &str, last: Option<Failure>) -> Failure {
+    let cause = last.map_or_else(String::new, |last| format!(": {}", last.what));
+    Failure::new(
+        Exit::PreCheck,
+        format!("timed out waiting for {what}{cause}"),
+    )
+    .next("check tidemark status, then run this command again")
+}
+
 /// The schedule of a retry loop, used as `while poller.tick().await { … }`.
 #[derive(Debug)]
 pub struct Poller {

@@ -108,6 +108,7 @@ pub struct Node {
 pub struct Profile {
     file: File,
     cluster: ClusterId,
+    path: PathBuf,
     folder: PathBuf,
 }
 
@@ -145,8 +146,15 @@ impl Profile {
         Ok(Self {
             file,
             cluster,
+            path: path.to_owned(),
             folder,
         })
+    }
+
+    /// The file that the profile was read from.
+    #[must_use]
+    pub fn source(&self) -> &Path {
+        &self.path
     }
 
     /// The cluster.

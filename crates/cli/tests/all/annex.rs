@@ -40,6 +40,7 @@ async fn run_drill_in(folder: &Path, drill: &Path, then: impl AsyncFnOnce(&Repor
         profile,
         folder: deploy().join("drills"),
         replayer: PathBuf::from(env!("CARGO_BIN_EXE_tidemark")),
+        evidence: Some(folder.join("evidence")),
     };
     let report = Box::pin(play(drill, setting, Output::new(Format::Json))).await;
     let report = report.unwrap();

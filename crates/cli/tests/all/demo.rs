@@ -22,8 +22,22 @@ fn run_demo(folder: &Path, arguments: &[&str]) -> String {
     assert_eq!(code, 0, "{text}");
     assert!(text.contains("PASS  92 steps, 9 proofs"), "{text}");
     assert!(!text.contains("WARN") && !text.contains("ERROR"), "{text}");
-    let left: Vec<_> = fs::read_dir(temporary.path()).unwrap().collect();
-    assert!(left.is_empty(), "temporary files remain: {left:?}");
+    let left = fs::read_dir(temporary.path()).unwrap();
+    let left: Vec<_> = left.map(|entry| entry.unwrap().path()).collect();
+    let [kept] = left.as_slice() else {
+        panic!("only the evidence may remain: {left:?}");
+    };
+    let html = fs::read_to_string(kept.join("evidence/report.html")).unwrap();
+    assert!(html.contains("Passed"), "{html}");
+    // The nodes are gone, so this is the auditor's offline check.
+    let (_, command) = text.split_once("verify  tidemark ").unwrap();
+    let arguments = command.lines().next().unwrap().split(' ');
+    let verified = Command::new(TIDEMARK).args(arguments).output().unwrap();
+    let (code, claims) = code_and_text(&verified);
+    assert_eq!(code, 0, "{claims}");
+    for basis in ["signed by nodes", "recomputed", "runner only"] {
+        assert!(claims.contains(basis), "{claims}");
+    }
     text
 }
 

@@ -7,8 +7,8 @@ use proto::operator::v1::{CheckSwitchoverRequest, CheckSwitchoverResponse, Verdi
 
 use super::operation::Operation;
 use super::probing::Probing;
+use super::proofs;
 use super::runner::{Runner, timed_out};
-use super::statements;
 use toolkit::exit::{Exit, Failure};
 use toolkit::operator::{Operator, told};
 
@@ -57,7 +57,7 @@ pub(super) async fn run(
     until_healthy(runner, &format!("{home} is the primary again")).await?;
     runner.report(&format!("{home} is the primary again"));
     probing.await_login(runner, &home).await?;
-    Box::pin(statements::main_line(runner)).await
+    Box::pin(proofs::main_line(runner)).await
 }
 
 /// Whether both switchovers are done.

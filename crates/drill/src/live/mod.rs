@@ -9,9 +9,9 @@ mod failover;
 mod journal;
 mod operation;
 mod probing;
+mod proofs;
 mod runner;
 mod session;
-mod statements;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use domain::UnixMs;
 
+use super::proofs::boundary_failed;
 use super::runner::{Runner, Step};
-use super::statements::boundary_failed;
 use crate::canary::{Canary, CanaryCheck};
 use crate::prober::{Measurements, Prober};
 use evidence::Proof;

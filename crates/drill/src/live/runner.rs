@@ -12,10 +12,11 @@ use super::journal::{Folder, Journal};
 use evidence::Verdict;
 use evidence::run::{RunStep, Targets};
 use toolkit::exit::ESCALATE;
-use toolkit::exit::{Exit, Failure};
+use toolkit::exit::Failure;
 use toolkit::operator::Operator;
 use toolkit::operator::queries;
 use toolkit::poll::Poller;
+pub(super) use toolkit::poll::timed_out;
 use toolkit::render::{Output, wire};
 
 /// One run of `drill start`.
@@ -180,16 +181,6 @@ impl<'a> Runner<'a> {
         }
         Ok(Some(status))
     }
-}
-
-/// The failure for a wait that reached its limit, with the last error seen.
-pub(super) fn timed_out(what: &str, last: Option<Failure>) -> Failure {
-    let cause = last.map_or_else(String::new, |last| format!(": {}", last.what));
-    Failure::new(
-        Exit::PreCheck,
-        format!("timed out waiting for {what}{cause}"),
-    )
-    .next("check tidemark status, then run this command again")
 }
 
 pub(super) fn millis(time: Duration) -> u64 {

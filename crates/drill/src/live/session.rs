@@ -8,8 +8,8 @@ use proto::operator::v1::{BoundaryFinding, PlanStage, PreviewRolloverRequest, Se
 
 use super::operation::Operation;
 use super::probing::Probing;
+use super::proofs;
 use super::runner::{Runner, Step, millis, timed_out};
-use super::statements;
 use toolkit::exit::{Exit, Failure, file_failure};
 use toolkit::operator::queries::entry;
 use toolkit::operator::{Operator, told};
@@ -40,16 +40,16 @@ pub(super) async fn run(
         None => DrillKind::Planned,
     };
     kind.name().clone_into(&mut runner.journal.record.kind);
-    if !statements::boundary(runner, centre).await? {
+    if !proofs::boundary(runner, centre).await? {
         return Ok(());
     }
     let closed = Box::pin(until_closed(runner, probing, centre)).await?;
-    statements::discards(runner, centre).await?;
+    proofs::discards(runner, centre).await?;
     if closed.stage() != PlanStage::RolledOver {
         until_adopted(runner, centre).await?;
         Box::pin(roll_over(runner, centre)).await?;
     }
-    Box::pin(statements::main_line(runner)).await?;
+    Box::pin(proofs::main_line(runner)).await?;
     Box::pin(probing.verify_after_rollover(runner)).await
 }
 

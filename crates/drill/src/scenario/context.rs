@@ -1,6 +1,7 @@
 //! The inputs and connections that all parts of a drill run share.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use client::Pool;
 use domain::schedule::calendar::Timetable;
@@ -10,6 +11,7 @@ use server::config::input_file::InputFile;
 use super::clock::Clock;
 use super::connections::{Connections, pool};
 use super::file::Drill;
+use toolkit::args::Connection;
 use toolkit::exit::{Failure, file_failure};
 use toolkit::profile::Profile;
 
@@ -22,6 +24,8 @@ pub struct Setting {
     pub folder: PathBuf,
     /// The `tidemark` binary that replays exported logs.
     pub replayer: PathBuf,
+    /// The folder for the signed bundle and its reports, if they are wanted.
+    pub evidence: Option<PathBuf>,
 }
 
 /// The read-only part of a drill run.
@@ -57,6 +61,16 @@ impl DrillContext {
             timetable_toml,
             timetable,
         })
+    }
+
+    /// The first operator's connection flags, with the default timeout.
+    pub(super) fn connection(&self) -> Connection {
+        Connection {
+            profile: self.setting.profile.source().to_owned(),
+            operator: None,
+            node: None,
+            timeout: Duration::from_secs(30),
+        }
     }
 
     /// Returns the first operator's pool over all nodes.

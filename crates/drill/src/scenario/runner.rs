@@ -12,8 +12,11 @@ use super::people::People;
 use super::proofs::{Prover, introspect};
 use super::records::{self, ClusterRecords};
 use super::step::{self, StepError, StepResult, millis};
-use evidence::Verdict;
+use crate::report::{BUNDLE_FILE, Subject, publish};
+use domain::drill::DrillKind;
+use evidence::run::{RunRecord, RunStep};
 use evidence::summary::{Report, SCHEMA, StepRow};
+use evidence::{Assessment, Proof, Severity, Verdict};
 use toolkit::exit::{Exit, Failure};
 use toolkit::render::Output;
 
@@ -28,6 +31,8 @@ struct DrillRunner<'a> {
     people: People<'a>,
     operators: Operators<'a>,
     prover: Prover<'a>,
+    /// The steps so far, for the bundle.
+    steps: Vec<RunStep>,
     /// Set when a step timed out waiting for the cluster. Later steps then fail at once, until one
     /// sets the time.
     stalled: bool,
@@ -40,7 +45,8 @@ impl<'a> DrillRunner<'a> {
             journal: Journal::new(context.centre_of(&context.drill.first_session)?),
             people: People::new(context)?,
             operators: Operators::new(context),
-            prover: Prover::new(context),
+            prover: Prover::new(context)?,
+            steps: Vec::new(),
             stalled: false,
         })
     }
@@ -66,7 +72,7 @@ impl<'a> DrillRunner<'a> {
             }
         }
         self.journal.record_time("whole drill", began);
-        Ok(self.report(rows).await)
+        Ok(Box::pin(self.report(rows, output)).await)
     }
 
     async fn run_step(&mut self, part: usize, step: &Step) -> Result<StepRow, Failure> {
@@ -91,12 +97,20 @@ impl<'a> DrillRunner<'a> {
                 }
             }
         };
+        let took_ms = millis(began.elapsed());
+        self.steps.push(RunStep {
+            title: step.title.clone(),
+            at,
+            took_ms,
+            result,
+            detail: told.clone(),
+        });
         Ok(StepRow {
             part,
             title: step.title.clone(),
             at: zone.format(at),
             result,
-            took_ms: millis(began.elapsed()),
+            took_ms,
             told,
             shows: step.shows.clone(),
         })
@@ -127,7 +141,16 @@ impl<'a> DrillRunner<'a> {
             Action::EmergencySuspend(args) => operators.suspend(args, journal).await,
             Action::Approve(args) => operators.approve(args).await,
             Action::Open(args) => operators.open(args, journal).await,
-            Action::Close(args) => operators.close(args, journal).await,
+            Action::Close(args) => {
+                let closed = operators.close(args, journal).await?;
+                if args.session == context.drill.second_session
+                    && let Err(failure) = prover.attest_discards().await
+                {
+                    let text = format!("the closed branch's states were not compared: {failure}");
+                    journal.anomalies.push(text);
+                }
+                Ok(closed)
+            }
             Action::Rollover(args) => operators.roll_over(args, journal).await,
 
             Action::Introspect(args) => {
@@ -147,15 +170,16 @@ impl<'a> DrillRunner<'a> {
         }
     }
 
-    async fn report(self, steps: Vec<StepRow>) -> Report {
+    async fn report(self, steps: Vec<StepRow>, output: Output) -> Report {
         let Self {
             context,
             mut journal,
             prover,
+            steps: run_steps,
             ..
         } = self;
         let records = ClusterRecords::fetch(context, journal.rolled_over).await;
-        let complete = records.is_ok();
+        let mut complete = records.is_ok();
         let records = records.unwrap_or_else(|error| {
             let failure = Failure::from(error);
             journal
@@ -163,7 +187,26 @@ impl<'a> DrillRunner<'a> {
                 .push(format!("the report is incomplete: {failure}"));
             ClusterRecords::default()
         });
-        let proofs = prover.finish(&journal);
+        let (mut proofs, record) = prover.finish(&journal).await;
+        if let Some(record) = record {
+            let record = record.map(|record| RunRecord {
+                kind: DrillKind::Planned.name().to_owned(),
+                started: run_steps.first().map(|step| step.at).unwrap_or_default(),
+                finished: context.clock.estimate(),
+                steps: run_steps,
+                notes: journal.anomalies.clone(),
+                ..record
+            });
+            match Box::pin(write_evidence(context, record, output)).await {
+                Ok(assessment) => add_failed_claim(&assessment, &mut proofs),
+                Err(failure) => {
+                    complete = false;
+                    let text = format!("there is no signed bundle: {failure}");
+                    output.note(&text);
+                    journal.anomalies.push(text);
+                }
+            }
+        }
         let passed = complete
             && steps.iter().all(|step| step.result == Verdict::Pass)
             && proofs.iter().all(|proof| proof.result == Verdict::Pass);
@@ -186,6 +229,41 @@ impl<'a> DrillRunner<'a> {
             matrix: records.matrix,
             anomalies: journal.anomalies,
         }
+    }
+}
+
+/// Fetches and verifies the bundle, also if nobody keeps it.
+async fn write_evidence(
+    context: &DrillContext,
+    record: Result<RunRecord, Failure>,
+    output: Output,
+) -> Result<Assessment, Failure> {
+    let scratch = tempfile::tempdir()
+        .map_err(|error| Failure::internal(format!("cannot create a temporary folder: {error}")))?;
+    let kept = context.setting.evidence.as_deref();
+    let subject = Subject::Session(context.drill.second_session.to_string());
+    let folder = kept.unwrap_or(scratch.path());
+    let assessment = publish(&context.connection(), &subject, &record?, folder).await?;
+    if kept.is_some() {
+        output.note(&format!(
+            "\nsigned evidence: {}\n  report  {}\n  verify  tidemark drill verify {} --key {}",
+            assessment.verdict().1.to_lowercase(),
+            folder.join("report.html").display(),
+            folder.join(BUNDLE_FILE).display(),
+            assessment.key
+        ));
+    }
+    Ok(assessment)
+}
+
+/// Keeps the summary from passing if the bundle shows a mismatch that no proof step found.
+fn add_failed_claim(assessment: &Assessment, proofs: &mut Vec<Proof>) {
+    let mut failed = assessment.failed();
+    if proofs.iter().all(|proof| proof.result == Verdict::Pass)
+        && let Some(claim) = failed.find(|claim| claim.severity == Severity::Mismatch)
+    {
+        let what = format!("{}: {}", claim.what, claim.detail);
+        proofs.push(Proof::from_check(&claim.id, &what, false));
     }
 }
 

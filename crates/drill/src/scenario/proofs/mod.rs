@@ -1,4 +1,7 @@
-//! The proofs of a drill: checks of the invariants against digests, evidence and audit records.
+//! The proof steps of a drill file.
+//!
+//! They use the same signed statements as a live drill. The runner adds the checks that need its
+//! people and their tokens, and a replay outside the nodes.
 
 mod branch_tokens;
 mod introspect;
@@ -22,8 +25,9 @@ use super::people::HeldTokens;
 use super::records;
 use super::step::{POLL_INTERVAL, StepError, StepOutput, StepResult};
 use super::words;
+use crate::statements::{Attested, Attestors};
 use branch_tokens::LiveTokens;
-use evidence::{Proof, Verdict, statements as claims};
+use evidence::{Proof, Verdict, run::RunRecord};
 pub(super) use introspect::introspect;
 pub use replay::Replayed;
 use toolkit::exit::Failure;
@@ -36,84 +40,127 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Runs the proof steps and collects their results.
 pub(super) struct Prover<'a> {
     context: &'a DrillContext,
+    attestors: Attestors,
+    /// One result per proof step, for the summary.
     proofs: Vec<Proof>,
+    /// The runner's own checks, for the bundle.
+    observed: Vec<Proof>,
+    boundary: Option<Attested>,
+    discards: Option<Attested>,
     /// The result of the `branch-tokens-live` step, if there was one.
     live_tokens: Option<LiveTokens>,
 }
 
 impl<'a> Prover<'a> {
-    pub(super) fn new(context: &'a DrillContext) -> Self {
-        Self {
+    pub(super) fn new(context: &'a DrillContext) -> Result<Self, Failure> {
+        let (connection, session) = (context.connection(), context.drill.second_session.as_str());
+        Ok(Self {
             context,
+            attestors: Attestors::new(&connection, session, connection.timeout)?,
             proofs: Vec::new(),
+            observed: Vec::new(),
+            boundary: None,
+            discards: None,
             live_tokens: None,
-        }
+        })
     }
 
-    /// Adds I3, which needs the whole drill, and returns all proofs.
-    pub(super) fn finish(mut self, journal: &Journal) -> Vec<Proof> {
+    /// Adds I3, which needs the whole drill. Returns the summary's proofs and, after a rollover,
+    /// the proofs and statements for the bundle.
+    pub(super) async fn finish(
+        mut self,
+        journal: &Journal,
+    ) -> (Vec<Proof>, Option<Result<RunRecord, Failure>>) {
         let claim = "every person who set up 2FA in session 1 logged in with it after the rollover";
         let carried = &journal.carried;
         let holds = !carried.is_empty() && carried.iter().all(|row| row.found_after);
-        self.proofs.push(Proof::from_check("I3", claim, holds));
-        self.proofs
+        self.observe(Proof::from_check("I3", claim, holds), None);
+        let record = match journal.rolled_over {
+            true => Some(Box::pin(self.run_record()).await),
+            false => None,
+        };
+        (self.proofs, record)
     }
 
-    /// Records an equality proof, and returns it as a step's result.
-    fn record(&mut self, proof: Proof) -> StepResult {
-        let result = match proof.equal.values().next() {
-            Some(value) if proof.result == Verdict::Pass => Ok(StepOutput::new(format!(
-                "all {} values are {value}",
-                proof.equal.len()
-            ))),
-            Some(_) | None => {
+    /// Collects the statements that no step did. The digests must be from after the rollover.
+    async fn run_record(&mut self) -> Result<RunRecord, Failure> {
+        let centre = self.context.centre_of(&self.context.drill.second_session)?;
+        let boundary = match self.boundary.take() {
+            Some(boundary) => boundary,
+            None => self.attestors.boundary(centre.as_str()).await?,
+        };
+        self.attest_discards().await?;
+        let initiations = self.attestors.initiations().await?;
+        let all = [boundary, initiations, self.attestors.agreement().await?];
+        let all = all.into_iter().chain(self.discards.take());
+        Ok(RunRecord {
+            statements: all.flat_map(|attested| attested.statements).collect(),
+            proofs: std::mem::take(&mut self.observed),
+            ..RunRecord::default()
+        })
+    }
+
+    /// Has a node check the discard list, once. Called after the close too, because only the
+    /// branch's states show a change that the audit trail lacks.
+    pub(super) async fn attest_discards(&mut self) -> Result<(), Failure> {
+        if self.discards.is_none() {
+            let centre = self.context.centre_of(&self.context.drill.second_session)?;
+            self.discards = Some(self.attestors.discards(centre.as_str()).await?);
+        }
+        Ok(())
+    }
+
+    /// Records the runner's own check of an invariant. The summary shows the nodes' proof instead
+    /// if only that one fails.
+    fn observe(&mut self, own: Proof, signed: Option<Proof>) {
+        let id = format!("{}, observed", own.id);
+        self.observed.push(Proof { id, ..own.clone() });
+        let failed = signed.filter(|signed| signed.result == Verdict::Fail);
+        let failed = failed.filter(|_| own.result == Verdict::Pass);
+        self.proofs.push(failed.unwrap_or(own));
+    }
+
+    /// Converts the last `count` equality proofs to a step's result.
+    fn result(&self, count: usize) -> StepResult {
+        let mut text = String::new();
+        for proof in self
+            .proofs
+            .iter()
+            .skip(self.proofs.len().saturating_sub(count))
+        {
+            let value = proof.equal.values().next();
+            let Some(value) = value.filter(|_| proof.result == Verdict::Pass) else {
                 let values = proof.equal.iter();
                 let values: Vec<_> = values
                     .map(|(from, value)| format!("{from} = {value}"))
                     .collect();
                 let text = format!("could not prove that {}: {}", proof.what, values.join(", "));
-                Err(Failure::mismatch(text).into())
-            }
-        };
-        self.proofs.push(proof);
-        result
+                return Err(Failure::mismatch(text).into());
+            };
+            text = format!("all {} values are {value}", proof.equal.len());
+        }
+        Ok(StepOutput::new(text))
     }
 
-    /// I1. A branch's name contains the digest that the node verified before starting it.
+    /// I1.
     pub(super) async fn branch_is_boundary(
         &mut self,
         args: &SessionArgs,
         journal: &Journal,
     ) -> StepResult {
-        let boundary = journal.boundary.as_ref();
-        let boundary =
-            boundary.ok_or_else(|| Failure::pre_check("no earlier step opened the session"))?;
-        let row = records::boundary(boundary);
-        let (session, centre) = (
-            args.session.as_str(),
-            self.context.centre_of(&args.session)?,
-        );
-        let mut equal = BTreeMap::from([("boundary".to_owned(), row.digest)]);
-        for endpoint in self.context.connections.operator(None)? {
-            let node = endpoint.node;
-            let main = main_digests(endpoint, boundary.log_id).await?.digests;
-            equal.insert(
-                format!("node {node} main line at {}", row.log_id),
-                main.unwrap_or_default().full,
-            );
-            if endpoint.centre == centre.as_str() {
-                let deadline = Instant::now() + CATCH_UP_TIMEOUT;
-                let genesis = poll_genesis(endpoint, session, true, deadline).await?;
-                let genesis = genesis.unwrap_or_else(|| "no branch".to_owned());
-                equal.insert(format!("node {node} branch at start"), genesis);
-            }
+        if journal.boundary.is_none() {
+            return Err(Failure::pre_check("no earlier step opened the session").into());
         }
-        let proof = claims::branch_starts_at_boundary(equal);
+        let centre = self.context.centre_of(&args.session)?;
+        let attested = self.attestors.boundary(centre.as_str()).await?;
+        let proofs = attested.proofs.clone();
+        self.boundary = Some(attested);
         // A wrong branch may never be confirmed, and the failed proof must reach the report.
-        if proof.result == Verdict::Pass {
-            self.wait_until_confirmed(session).await?;
+        if proofs.iter().all(|proof| proof.result == Verdict::Pass) {
+            self.wait_until_confirmed(args.session.as_str()).await?;
         }
-        self.record(proof)
+        self.proofs.extend(proofs);
+        self.result(1)
     }
 
     /// Waits until the main line has confirmed the branch. A simulated clock could outrun that.
@@ -132,29 +179,12 @@ impl<'a> Prover<'a> {
     }
 
     pub(super) async fn nodes_agree(&mut self) -> StepResult {
-        let endpoints = self.context.connections.operator(None)?;
-        let first = endpoints
-            .first()
-            .ok_or_else(|| Failure::pre_check("the profile has no nodes"))?;
-        let last = main_digests(first, None).await?.log_id;
-        let entry = last.as_ref().map(wire::log_id).unwrap_or_default();
-        let (mut account, mut full) = (BTreeMap::new(), BTreeMap::new());
-        for endpoint in endpoints {
-            let digests = main_digests(endpoint, last)
-                .await?
-                .digests
-                .unwrap_or_default();
-            let source = format!("node {} at {entry}", endpoint.node);
-            account.insert(source.clone(), digests.account);
-            full.insert(source, digests.full);
-        }
-        // Record both, even if the first fails.
-        let [full, account] = claims::nodes_agree(full, account);
-        let full = self.record(full);
-        full.and(self.record(account))
+        let proofs = self.attestors.agreement().await?.proofs.into_iter();
+        self.proofs.extend(proofs.filter(|proof| proof.id != "I4"));
+        self.result(2)
     }
 
-    /// I4, with the log of one node from each centre.
+    /// I4. The runner also replays one exported log of each centre, outside the nodes.
     pub(super) async fn replay_agrees(&mut self) -> StepResult {
         let endpoints = self.context.connections.operator(None)?;
         let (mut equal, mut centres) = (BTreeMap::new(), BTreeSet::new());
@@ -176,8 +206,12 @@ impl<'a> Prover<'a> {
                 );
             }
         }
-        let replay = "the exported log in a separate process";
-        self.record(claims::replay_agrees(replay, equal))
+        let claim =
+            "replaying the exported log in a separate process gives every node's account digest";
+        let mut signed = self.attestors.agreement().await?.proofs.into_iter();
+        let signed = signed.find(|proof| proof.id == "I4");
+        self.observe(Proof::from_values("I4", claim, equal), signed);
+        self.result(1)
     }
 
     /// I5.
@@ -198,7 +232,11 @@ impl<'a> Prover<'a> {
         ]);
         let claim =
             "the rollover discarded exactly the changes made in session 2, and at least one";
-        self.record(Proof::from_values("I5", claim, equal))
+        self.attest_discards().await?;
+        let signed = self.discards.as_ref();
+        let signed = signed.and_then(|attested| attested.proofs.first().cloned());
+        self.observe(Proof::from_values("I5", claim, equal), signed);
+        self.result(1)
     }
 
     /// R51.
@@ -227,7 +265,7 @@ impl<'a> Prover<'a> {
         }
         let claim = "the audit records show every login of the test as completed";
         let holds = missing.is_empty() && !journal.logins.is_empty();
-        self.proofs.push(Proof::from_check("R51", claim, holds));
+        self.observe(Proof::from_check("R51", claim, holds), None);
         if holds {
             Ok(StepOutput::new(format!(
                 "{} matrix rows match",
@@ -258,16 +296,20 @@ impl<'a> Prover<'a> {
         let deadline = Instant::now() + CATCH_UP_TIMEOUT;
         let mut holders = Vec::new();
         for endpoint in self.context.connections.operator(None)? {
-            let genesis = poll_genesis(endpoint, args.session.as_str(), false, deadline).await?;
+            let genesis = wait_for_removal(endpoint, args.session.as_str(), deadline).await?;
             holders.extend(genesis.map(|_| endpoint.node.to_string()));
         }
         let trial = branch_tokens::try_all(self.context, tokens, self.live_tokens.as_ref()).await?;
         let mut problems = trial.problems;
         let claim = "no node holds the branch after the rollover";
-        self.proofs.extend([
+        self.observe(
             Proof::from_check("branch gone", claim, holders.is_empty()),
+            None,
+        );
+        self.observe(
             Proof::from_check("I6", &trial.claim, problems.is_empty()),
-        ]);
+            None,
+        );
         if self.live_tokens.is_none() {
             journal.anomalies.push(
                 "I6 may have tried expired tokens only: close the session early, and add a \
@@ -310,12 +352,11 @@ async fn main_digests(
         .await?)
 }
 
-/// Polls a node until it has the session's branch (or, without `present`, no longer has it), or
-/// until the deadline. Returns the branch's genesis digest as last seen.
-async fn poll_genesis(
+/// Polls a node until it has deleted the session's branch. Returns the branch's genesis digest if
+/// the node still has it at the deadline.
+async fn wait_for_removal(
     endpoint: &Endpoint,
     session: &str,
-    present: bool,
     deadline: Instant,
 ) -> Result<Option<String>, StepError> {
     let node = pool(slice::from_ref(endpoint));
@@ -325,7 +366,7 @@ async fn poll_genesis(
             .await?;
         let mut lines = status.lines.iter().filter_map(|line| line.line.as_ref());
         let genesis = lines.find_map(|line| words::genesis(line, session));
-        if genesis.is_some() == present || Instant::now() >= deadline {
+        if genesis.is_none() || Instant::now() >= deadline {
             return Ok(genesis.map(str::to_owned));
         }
         tokio::time::sleep(POLL_INTERVAL).await;

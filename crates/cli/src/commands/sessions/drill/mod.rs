@@ -28,15 +28,24 @@ pub async fn run(flags: &Flags, output: Output) -> Result<(), Failure> {
 }
 
 async fn play(flags: &Run, output: Output) -> Result<(), Failure> {
-    let setting = setting(Profile::read(&flags.profile)?, &flags.file)?;
+    let setting = setting(
+        Profile::read(&flags.profile)?,
+        &flags.file,
+        flags.report.as_deref(),
+    )?;
     let report = scenario::play(&flags.file, setting, output).await?;
     finish(&report, flags.report.as_deref(), output)
 }
 
 /// What a drill needs besides its file: everything that the profile has, and this program.
-pub(crate) fn setting(profile: Profile, file: &Path) -> Result<Setting, Failure> {
+pub(crate) fn setting(
+    profile: Profile,
+    file: &Path,
+    report: Option<&Path>,
+) -> Result<Setting, Failure> {
     Ok(Setting {
         profile,
+        evidence: report.map(|folder| folder.join("evidence")),
         folder: file.parent().unwrap_or_else(|| Path::new("")).to_path_buf(),
         replayer: std::env::current_exe().map_err(|error| {
             Failure::internal(format!("cannot locate the tidemark binary: {error}"))

@@ -77,7 +77,7 @@ pub async fn run(flags: &Demo, output: Output) -> Result<(), Failure> {
     output.note(&format!("six nodes in {}", folder.display()));
     let mut nodes = Vec::new();
     let played = match start_all(&plan, &folder, &mut nodes).await {
-        Ok(()) => Box::pin(play(&file, &folder, output)).await,
+        Ok(()) => Box::pin(play(&file, &folder, flags, output)).await,
         Err(failure) => Err(failure),
     };
     if flags.keep && played.is_ok() {
@@ -93,9 +93,13 @@ pub async fn run(flags: &Demo, output: Output) -> Result<(), Failure> {
     verb::finish(&played?, flags.report.as_deref(), output)
 }
 
-async fn play(file: &Path, folder: &Path, output: Output) -> Result<Report, Failure> {
+async fn play(file: &Path, folder: &Path, flags: &Demo, output: Output) -> Result<Report, Failure> {
     let profile = Profile::read(&folder.join("profile.toml"))?;
-    let setting = verb::setting(profile, file)?;
+    // The evidence outlives a temporary cluster. Its folder is created with the bundle.
+    let id = profile.cluster().to_string();
+    let temporary = std::env::temp_dir().join(format!("tidemark-demo-{id}"));
+    let chosen = flags.report.as_deref().or(flags.data_dir.as_deref());
+    let setting = verb::setting(profile, file, Some(chosen.unwrap_or(&temporary)))?;
     scenario::play(file, setting, output).await
 }
 

@@ -1,7 +1,7 @@
 //! Collects the nodes' signed statements, from which the proofs follow.
 //!
-//! Each kind is collected once and kept in the journal. A statement that shows a difference is kept
-//! like any other; only a call that failed is retried.
+//! Every kind of drill gets its proofs here. A statement that shows a difference is kept like any
+//! other; only a call that failed is retried.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -12,12 +12,12 @@ use domain::drill::statement::{Finding, Statement};
 use futures::future::join_all;
 use proto::operator::v1::{AttestDrillRequest, DrillCheck};
 
-use super::runner::{Runner, Step, timed_out};
-use evidence::Verdict;
+use evidence::Proof;
 use evidence::statements::{parse, proofs};
 use toolkit::args::Connection;
 use toolkit::exit::Failure;
 use toolkit::operator::{Operator, told};
+use toolkit::poll::{Poller, timed_out};
 use toolkit::profile::Profile;
 use toolkit::render::refusal::malformed;
 
@@ -28,31 +28,47 @@ const QUICK_CHECK: Duration = Duration::from_secs(7);
 /// The longest pause between two rounds of requests.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
-const BOUNDARY: &str = "Prove that the branch starts at the boundary";
-const DISCARDS: &str = "Prove that the discard list is exact";
-const INITIATIONS: &str = "Prove that every initiation is carried forward";
-const AGREEMENT: &str = "Prove that the nodes agree with each other and with a replay";
-
 /// A statement with the bytes that the node sent.
 struct Signed {
     bytes: Vec<u8>,
     statement: Statement,
 }
 
+/// The statements of one check, and the proofs that follow from them.
+pub(crate) struct Attested {
+    /// The signed statements in Base64, for the bundle's run record.
+    pub(crate) statements: Vec<String>,
+    pub(crate) proofs: Vec<Proof>,
+}
+
+impl From<Vec<Signed>> for Attested {
+    fn from(signed: Vec<Signed>) -> Self {
+        let statements = signed.iter().map(|one| BASE64.encode(&one.bytes)).collect();
+        let parsed: Vec<Statement> = signed.into_iter().map(|one| one.statement).collect();
+        let proofs = proofs(&parsed);
+        Self { statements, proofs }
+    }
+}
+
 /// Every node of the profile, whatever `--node` says.
-struct Witnesses {
+pub(crate) struct Attestors {
     /// Each node with its centre.
     nodes: Vec<(String, Operator)>,
     session: String,
     settle: Duration,
 }
 
-impl Witnesses {
-    fn new(runner: &Runner<'_>) -> Result<Self, Failure> {
+impl Attestors {
+    /// Prepares the connections. Each check is retried for up to `settle`.
+    pub(crate) fn new(
+        connection: &Connection,
+        session: &str,
+        settle: Duration,
+    ) -> Result<Self, Failure> {
         let connection = Connection {
             node: None,
-            timeout: runner.flags.settle.max(QUICK_CHECK),
-            ..runner.flags.connection.clone()
+            timeout: settle.max(QUICK_CHECK),
+            ..connection.clone()
         };
         let profile = Profile::read(&connection.profile)?;
         let centres = profile.nodes().iter().map(|node| node.centre.to_string());
@@ -60,13 +76,56 @@ impl Witnesses {
             nodes: centres
                 .zip(Operator::each(&connection, &profile)?)
                 .collect(),
-            session: runner.session.clone(),
-            settle: runner.flags.settle,
+            session: session.to_owned(),
+            settle,
         })
     }
 
-    fn poller(&self) -> toolkit::poll::Poller {
-        toolkit::poll::Poller::new(self.settle, RETRY_PAUSE)
+    /// I1, once the session's centre runs the branch.
+    pub(crate) async fn boundary(&self, centre: &str) -> Result<Attested, Failure> {
+        let (mut poller, began) = (self.poller(), Instant::now());
+        while poller.tick().await {
+            let statements = self.each(DrillCheck::Boundary, None).await;
+            // A node that knows only its branch's digest has nothing to compare it with.
+            let complete = statements.iter().filter(|signed| {
+                matches!(
+                    &signed.statement.finding,
+                    Finding::Boundary { recorded, main, branch: Some(_), .. }
+                        if recorded.is_some() || main.is_some()
+                )
+            });
+            if self.are_enough(centre, complete, began.elapsed()) {
+                return Ok(statements.into());
+            }
+        }
+        Err(timed_out(&format!("{centre} to start the branch"), None))
+    }
+
+    /// I5. Before the rollover, the node can also compare the branch's states.
+    pub(crate) async fn discards(&self, centre: &str) -> Result<Attested, Failure> {
+        self.eventually(Some(centre), DrillCheck::Discards).await
+    }
+
+    /// I3.
+    pub(crate) async fn initiations(&self) -> Result<Attested, Failure> {
+        self.eventually(None, DrillCheck::Initiations).await
+    }
+
+    /// The proofs that the nodes agree with each other, and with a replay (I4).
+    pub(crate) async fn agreement(&self) -> Result<Attested, Failure> {
+        let (mut poller, began, mut last) = (self.poller(), Instant::now(), None);
+        while poller.tick().await {
+            // Each round takes a new entry: nodes keep the digests of recent entries only.
+            match self.try_agreement(began.elapsed()).await {
+                Ok(statements) => return Ok(statements.into()),
+                Err(failure) => last = Some(failure),
+            }
+        }
+        Err(timed_out("the nodes' digests", last))
+    }
+
+    fn poller(&self) -> Poller {
+        Poller::new(self.settle, RETRY_PAUSE)
     }
 
     fn at<'w>(&'w self, centre: Option<&'w str>) -> impl Iterator<Item = &'w Operator> {
@@ -135,11 +194,15 @@ impl Witnesses {
         Err(last)
     }
 
-    async fn eventually(&self, centre: Option<&str>, check: DrillCheck) -> Result<Signed, Failure> {
+    async fn eventually(
+        &self,
+        centre: Option<&str>,
+        check: DrillCheck,
+    ) -> Result<Attested, Failure> {
         let (mut poller, mut last) = (self.poller(), None);
         while poller.tick().await {
             match self.any(centre, check, None).await {
-                Ok(signed) => return Ok(signed),
+                Ok(signed) => return Ok(vec![signed].into()),
                 Err(failure) => last = Some(failure),
             }
         }
@@ -159,7 +222,7 @@ impl Witnesses {
     }
 
     /// Every node's digests at one entry, and a replay up to that entry in each centre.
-    async fn agreement(&self, waited: Duration) -> Result<Vec<Signed>, Failure> {
+    async fn try_agreement(&self, waited: Duration) -> Result<Vec<Signed>, Failure> {
         let latest = self.any(None, DrillCheck::Digests, None).await?;
         let Finding::Digests { entry, .. } = latest.statement.finding else {
             return Err(malformed("statement"));
@@ -178,86 +241,4 @@ impl Witnesses {
         }
         Ok(statements)
     }
-}
-
-/// Keeps the statements and ends the step. Returns whether their proofs hold.
-fn keep(runner: &mut Runner<'_>, step: Step, signed: Vec<Signed>) -> Result<bool, Failure> {
-    let kept = &mut runner.journal.record.statements;
-    kept.extend(signed.iter().map(|one| BASE64.encode(&one.bytes)));
-    let statements: Vec<Statement> = signed.into_iter().map(|one| one.statement).collect();
-    let proofs = proofs(&statements);
-    let holds = proofs.iter().all(|proof| proof.result == Verdict::Pass);
-    let verdicts = proofs.iter();
-    let verdicts = verdicts.map(|proof| format!("{} {}", proof.id, proof.result.word()));
-    runner.end(step, holds, &verdicts.collect::<Vec<_>>().join("; "))?;
-    Ok(holds)
-}
-
-/// Whether I1 failed. The drill then stops, and leaves the session as it is.
-pub(super) fn boundary_failed(runner: &Runner<'_>) -> bool {
-    let mut steps = runner.journal.record.steps.iter();
-    steps.any(|step| step.title == BOUNDARY && step.result == Verdict::Fail)
-}
-
-/// I1, once the session's centre runs the branch. Returns whether the proof holds.
-pub(super) async fn boundary(runner: &mut Runner<'_>, centre: &str) -> Result<bool, Failure> {
-    if !runner.can_attest || runner.has_done(BOUNDARY) {
-        return Ok(!boundary_failed(runner));
-    }
-    let (step, began) = (runner.begin(BOUNDARY), Instant::now());
-    let witnesses = Witnesses::new(runner)?;
-    let mut poller = witnesses.poller();
-    while poller.tick().await {
-        let statements = witnesses.each(DrillCheck::Boundary, None).await;
-        // A node that knows only its branch's digest has nothing to compare it with.
-        let complete = statements.iter().filter(|signed| {
-            matches!(
-                &signed.statement.finding,
-                Finding::Boundary { recorded, main, branch: Some(_), .. }
-                    if recorded.is_some() || main.is_some()
-            )
-        });
-        if witnesses.are_enough(centre, complete, began.elapsed()) {
-            return keep(runner, step, statements);
-        }
-    }
-    Err(timed_out(&format!("{centre} to start the branch"), None))
-}
-
-/// I5. Before the rollover, the node can also compare the branch's states.
-pub(super) async fn discards(runner: &mut Runner<'_>, centre: &str) -> Result<(), Failure> {
-    from_one_node(runner, DISCARDS, Some(centre), DrillCheck::Discards).await
-}
-
-/// The proofs about the main line after the drill: I3, that the nodes agree, and I4.
-pub(super) async fn main_line(runner: &mut Runner<'_>) -> Result<(), Failure> {
-    from_one_node(runner, INITIATIONS, None, DrillCheck::Initiations).await?;
-    if !runner.can_attest || runner.has_done(AGREEMENT) {
-        return Ok(());
-    }
-    let (step, began) = (runner.begin(AGREEMENT), Instant::now());
-    let witnesses = Witnesses::new(runner)?;
-    let (mut poller, mut last) = (witnesses.poller(), None);
-    while poller.tick().await {
-        // Each round takes a new entry: nodes keep the digests of recent entries only.
-        match witnesses.agreement(began.elapsed()).await {
-            Ok(statements) => return keep(runner, step, statements).map(drop),
-            Err(failure) => last = Some(failure),
-        }
-    }
-    Err(timed_out("the nodes' digests", last))
-}
-
-async fn from_one_node(
-    runner: &mut Runner<'_>,
-    title: &str,
-    centre: Option<&str>,
-    check: DrillCheck,
-) -> Result<(), Failure> {
-    if !runner.can_attest || runner.has_done(title) {
-        return Ok(());
-    }
-    let step = runner.begin(title);
-    let signed = Witnesses::new(runner)?.eventually(centre, check).await?;
-    keep(runner, step, vec![signed]).map(drop)
 }

@@ -1,0 +1,54 @@
+//! The proof steps of a live drill. Each runs once, and its statements are kept in the journal.
+
+use evidence::Verdict;
+use toolkit::exit::Failure;
+
+use super::runner::Runner;
+use crate::statements::{Attested, Attestors};
+
+const BOUNDARY: &str = "Prove that the branch starts at the boundary";
+const DISCARDS: &str = "Prove that the discard list is exact";
+const INITIATIONS: &str = "Prove that every initiation is carried forward";
+const AGREEMENT: &str = "Prove that the nodes agree with each other and with a replay";
+
+/// Runs a check as a step, unless an earlier run did or the nodes cannot sign statements.
+async fn prove(
+    runner: &mut Runner<'_>,
+    title: &str,
+    check: impl AsyncFnOnce(Attestors) -> Result<Attested, Failure>,
+) -> Result<(), Failure> {
+    if !runner.can_attest || runner.has_done(title) {
+        return Ok(());
+    }
+    let (step, flags) = (runner.begin(title), runner.flags);
+    let nodes = Attestors::new(&flags.connection, &runner.session, flags.settle)?;
+    let Attested { statements, proofs } = Box::pin(check(nodes)).await?;
+    runner.journal.record.statements.extend(statements);
+    let holds = proofs.iter().all(|proof| proof.result == Verdict::Pass);
+    let verdicts = proofs.iter();
+    let verdicts = verdicts.map(|proof| format!("{} {}", proof.id, proof.result.word()));
+    runner.end(step, holds, &verdicts.collect::<Vec<_>>().join("; "))
+}
+
+/// Whether I1 failed. The drill then stops, and leaves the session as it is.
+pub(super) fn boundary_failed(runner: &Runner<'_>) -> bool {
+    let mut steps = runner.journal.record.steps.iter();
+    steps.any(|step| step.title == BOUNDARY && step.result == Verdict::Fail)
+}
+
+/// I1. Returns whether the proof holds.
+pub(super) async fn boundary(runner: &mut Runner<'_>, centre: &str) -> Result<bool, Failure> {
+    prove(runner, BOUNDARY, async |nodes| nodes.boundary(centre).await).await?;
+    Ok(!boundary_failed(runner))
+}
+
+/// I5.
+pub(super) async fn discards(runner: &mut Runner<'_>, centre: &str) -> Result<(), Failure> {
+    prove(runner, DISCARDS, async |nodes| nodes.discards(centre).await).await
+}
+
+/// The proofs about the main line after the drill: I3, that the nodes agree, and I4.
+pub(super) async fn main_line(runner: &mut Runner<'_>) -> Result<(), Failure> {
+    prove(runner, INITIATIONS, async |nodes| nodes.initiations().await).await?;
+    prove(runner, AGREEMENT, async |nodes| nodes.agreement().await).await
+}
