@@ -169,7 +169,13 @@ impl<'a> CentreView<'a> {
 impl NodeView {
     fn new(t: &StatusTexts, status: &GetStatusResponse, node: &NodeStatus) -> Self {
         let applied = |node: &NodeStatus| Some(line(node, false)?.applied_log_id?.index);
-        let furthest = status.nodes.iter().filter_map(applied).max().unwrap_or(0);
+        // Log indexes restart in each epoch.
+        let epoch = |node: &NodeStatus| Some(line(node, false)?.line.as_ref()?.epoch);
+        let peers = status
+            .nodes
+            .iter()
+            .filter(|peer| epoch(peer) == epoch(node));
+        let furthest = peers.filter_map(applied).max().unwrap_or(0);
         let role = |line: &LineStatus| match line.role() {
             LineRole::Leader => t.leader,
             LineRole::Follower => t.follower,
@@ -181,7 +187,7 @@ impl NodeView {
             id: node.node_id,
             state: match main {
                 _ if !node.reachable => Tag::new(Tone::Bad, t.unreachable),
-                _ if node.frozen => Tag::new(Tone::Warning, t.frozen),
+                _ if node.frozen => Tag::new(Tone::Bad, t.frozen),
                 _ if !node.stalls.is_empty() => Tag::new(Tone::Warning, t.stalled),
                 Some(main) => Tag::new(Tone::Good, role(main)),
                 None => Tag::new(Tone::Bad, t.stopped),

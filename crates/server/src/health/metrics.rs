@@ -6,9 +6,7 @@ use std::time::Duration;
 
 use consensus::Line;
 use consensus::cluster::monitor::facts::VERSION;
-use consensus::cluster::session::reconcile::rollover_due;
 use consensus::runtime::clock::ClockVerdict;
-use domain::schedule::session::Phase;
 use domain::{LineId, UnixMs};
 use http::StatusCode;
 use prometheus_client::encoding::{EncodeLabelSet, text};
@@ -18,8 +16,9 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 
-use super::{certificates, probes};
+use super::{certificates, probes, rules};
 use crate::edge::Edge;
+use crate::edge::monitor::views::current_branch_plan;
 use crate::transport::plain_http;
 use crate::transport::rpc_metrics::RpcMetrics;
 
@@ -93,12 +92,13 @@ fn registry(edge: &Edge, rpc_metrics: &RpcMetrics) -> Registry {
         i64::from(node.clock_verdict().is_good()),
     );
     faults(&mut metrics, edge);
-    protection(&mut metrics, &state, edge.now(&state));
+    let (now, plan) = (edge.now(&state), current_branch_plan(&state));
+    protection(&mut metrics, &state, now);
     gauge(
         &mut metrics,
         "rollover_overdue",
         "1 while a closed branch is past the time of its automatic rollover",
-        i64::from(is_rollover_overdue(&state, edge.now(&state))),
+        i64::from(plan.is_some_and(|plan| rules::is_rollover_overdue(plan, &state, now))),
     );
     revocation_lists(&mut metrics, edge);
     lines(&mut metrics, edge);
@@ -136,14 +136,6 @@ fn faults(metrics: &mut Registry, edge: &Edge) {
         let help = "How far this machine's clock is ahead of its peers'; absent until compared";
         gauge(metrics, "clock_offset_milliseconds", help, ahead_ms);
     }
-}
-
-fn is_rollover_overdue(state: &domain::State, now: UnixMs) -> bool {
-    let standing = state.header().fence.as_ref().and_then(|id| state.plan(id));
-    let closed = standing.filter(|plan| plan.phase == Phase::Closed);
-    closed
-        .and_then(|plan| rollover_due(plan, state))
-        .is_some_and(|due| due <= now)
 }
 
 /// Registers the replication mode, and how often and how long replication has degraded.

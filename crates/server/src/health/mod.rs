@@ -17,6 +17,7 @@ use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 pub(crate) mod certificates;
 pub mod metrics;
 pub mod probes;
+pub mod rules;
 
 /// How often a watch polls. Polling is needed because sessions open by the clock, with no event.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -9,7 +9,7 @@ use consensus::runtime::clock::ClockVerdict;
 use domain::{CentreName, Rejection, SessionId, UnixMs};
 use http::StatusCode;
 
-use super::certificates;
+use super::{certificates, rules};
 use crate::edge::Edge;
 use crate::transport::plain_http::{self, TEXT};
 
@@ -118,7 +118,7 @@ pub fn readiness(edge: &Edge) -> Result<(), NotServingReason> {
         return Err(NotServingReason::NotJoined);
     }
     match edge.progress().lag(edge.node().id(), &line) {
-        Some(lag) if lag.is_far_behind() => Err(NotServingReason::CatchingUp(lag.entries)),
+        Some(lag) if lag.entries > rules::LAG_MAX => Err(NotServingReason::CatchingUp(lag.entries)),
         Some(_) | None => Ok(()),
     }
 }

@@ -20,8 +20,6 @@ use crate::edge::Edge;
 
 /// A node that stays behind for this long without applying an entry is stalled.
 const STALLED_AFTER: Duration = Duration::from_secs(5);
-/// A node that is further behind than this is still catching up.
-pub(crate) const BEHIND_MAX: u64 = 1_000;
 const SAMPLE_EVERY: Duration = Duration::from_millis(500);
 
 /// A node that is behind on a line.
@@ -45,10 +43,6 @@ impl Lag {
 
     pub(crate) fn is_stalled(&self) -> bool {
         self.duration() >= STALLED_AFTER
-    }
-
-    pub(crate) fn is_far_behind(&self) -> bool {
-        self.entries > BEHIND_MAX
     }
 
     fn is_at(&self, node: NodeId, line: &LineRef, applied: u64) -> bool {
@@ -179,12 +173,7 @@ pub(crate) async fn track(edge: Edge) {
     let mut stopping = edge.parts().stopping.clone();
     loop {
         let state = edge.node().main().state();
-        let open = state
-            .header()
-            .fence
-            .as_ref()
-            .and_then(|id| state.plan(id))
-            .filter(|plan| plan.phase == Phase::Open);
+        let open = views::current_branch_plan(&state).filter(|plan| plan.phase == Phase::Open);
         let open = open.map(|plan| &plan.session.id);
         edge.progress()
             .record(&views::nodes(&edge), open, Instant::now());

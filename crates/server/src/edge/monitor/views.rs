@@ -7,8 +7,9 @@ use consensus::Line;
 use consensus::cluster::monitor::facts::{self, HostFacts, VERSION};
 use consensus::replication::line::Role;
 use domain::primitives::id::{CentreName, NodeId};
+use domain::schedule::session::Plan;
 use domain::topology::cluster::Centre;
-use domain::{Digest, Digests, LineRef, LogId};
+use domain::{Digest, Digests, LineRef, LogId, State};
 use proto::operator::v1 as operator;
 use proto::peer::v1 as peer;
 use tokio::time::Instant;
@@ -180,6 +181,11 @@ pub(crate) async fn refresh(edge: &Edge) {
         _ = node.monitor().poll_peers() => {}
         () = refreshed => {}
     }
+}
+
+/// The plan of the branch that pauses the main line. It is open or awaits its rollover.
+pub(crate) fn current_branch_plan(state: &State) -> Option<&Plan> {
+    state.plan(state.header().fence.as_ref()?)
 }
 
 /// All registered nodes, the primary's first.

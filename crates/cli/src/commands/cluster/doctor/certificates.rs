@@ -7,6 +7,7 @@ use std::path::Path;
 
 use domain::UnixMs;
 use proto::operator::v1::{GetStatusResponse, NodeCertificate};
+use server::health::rules;
 
 use super::{Check, Level, NodeProbe};
 use crate::bootstrap::certificates::utc;
@@ -14,10 +15,6 @@ use crate::commands::setup::init;
 use crate::profile::{Identity, Profile};
 use crate::render::wire;
 
-/// An expiry within this time is a warning.
-const SOON_MS: u64 = 30 * DAY_MS;
-/// An expiry within this time is an error.
-const NOW_MS: u64 = 2 * DAY_MS;
 const DAY_MS: u64 = 86_400_000;
 /// What to do about a CA.
 const ROTATE: &str =
@@ -32,13 +29,8 @@ fn renew(holder: &str) -> String {
     format!("run tidemark certificate renew {holder} --dir DIR, {then}")
 }
 
-/// How near an end is.
-pub(super) fn level(now: UnixMs, not_after: UnixMs) -> Level {
-    match not_after.since(now) {
-        0..=NOW_MS => Level::Error,
-        left if left <= SOON_MS => Level::Warning,
-        _ => Level::Ok,
-    }
+fn level(now: UnixMs, not_after: UnixMs) -> Level {
+    rules::certificate(not_after.since(now)).into()
 }
 
 fn until(now: UnixMs, not_after: UnixMs) -> String {

@@ -1,16 +1,13 @@
 //! Checks of the whole cluster, based on one node's status.
 
 use proto::operator::v1::{GetStatusResponse, ProtectionMode, Verdict};
+use server::health::rules::{self, LAG_MAX, MAIL_LATE_MS};
 
 use super::{Check, Level};
 use crate::commands::cluster::format::{ESCALATE, duration, mode};
 use crate::render::wire;
 
-/// A larger lag, in log entries, is a warning.
-const TRAILS_MAX: u64 = 1_000;
-/// How long a notice may wait for its mail.
-const MAIL_LATE_MS: u64 = 10 * 60_000;
-/// Notices that may wait before that.
+/// This many queued notices are a warning, even if none is late.
 const MAIL_MANY: u64 = 1_000;
 /// How old the last backup may be: one is taken every week, and may come a day late.
 const BACKUP_OLD_MS: u64 = 8 * 86_400_000;
@@ -28,11 +25,10 @@ pub(super) fn of_status(status: &GetStatusResponse) -> Vec<Check> {
 
 fn verdict(status: &GetStatusResponse) -> Check {
     const NAME: &str = "status";
-    let level = match status.verdict() {
-        Verdict::Ok => return Check::ok(NAME, status.summary.clone()),
-        Verdict::Warning => Level::Warning,
-        Verdict::Error | Verdict::Unspecified => Level::Error,
-    };
+    if status.verdict() == Verdict::Ok {
+        return Check::ok(NAME, status.summary.clone());
+    }
+    let level = status.verdict().into();
     let reasons = status.reasons.join("; ");
     let found = format!("{}: {reasons}", status.summary);
     Check::problem(level, NAME, found, "follow it with tidemark status --watch")
@@ -49,20 +45,13 @@ fn digests(status: &GetStatusResponse) -> Check {
 
 fn lag(status: &GetStatusResponse) -> Check {
     const NAME: &str = "lag";
-    let index =
-        |line: &proto::operator::v1::LineStatus| line.applied_log_id.as_ref().map(|at| at.index);
-    let lines = || {
-        let reachable = status.nodes.iter().filter(|node| node.reachable);
-        reachable.flat_map(|node| node.lines.iter().map(move |line| (node.node_id, line)))
-    };
-    let trails = lines().filter_map(|(node, line)| {
-        let same = lines().filter(|(_, other)| other.line == line.line);
-        let furthest = same.filter_map(|(_, other)| index(other)).max()?;
-        // One that has applied nothing yet trails by everything.
-        Some((furthest.saturating_sub(index(line).unwrap_or(0)), node))
+    let reachable = status.nodes.iter().filter(|node| node.reachable);
+    let trails = reachable.flat_map(|node| {
+        let lines = node.lines.iter();
+        lines.filter_map(|line| Some((rules::lag(&status.nodes, line)?, node.node_id)))
     });
     match trails.max() {
-        Some((most, node)) if most > TRAILS_MAX => Check::problem(
+        Some((most, node)) if most > LAG_MAX => Check::problem(
             Level::Warning,
             NAME,
             format!("node {node} is {most} entries behind"),

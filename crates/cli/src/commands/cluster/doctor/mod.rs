@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use proto::operator::v1::{GetStatusRequest, GetStatusResponse, NodeStatus};
+use proto::operator::v1::{GetStatusRequest, GetStatusResponse, NodeStatus, Verdict};
 use serde::Serialize;
 use tonic::Status;
 
@@ -52,6 +52,16 @@ impl Level {
             Self::Ok => "OK",
             Self::Warning => "WARNING",
             Self::Error | Self::Mismatch => "ERROR",
+        }
+    }
+}
+
+impl From<Verdict> for Level {
+    fn from(verdict: Verdict) -> Self {
+        match verdict {
+            Verdict::Ok => Self::Ok,
+            Verdict::Warning => Self::Warning,
+            Verdict::Error | Verdict::Unspecified => Self::Error,
         }
     }
 }

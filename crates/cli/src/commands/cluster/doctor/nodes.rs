@@ -3,23 +3,15 @@
 use std::collections::BTreeMap;
 
 use proto::operator::v1::{GetStatusResponse, NodeStatus};
+use server::health::rules;
 
 use super::{Check, Level, NodeProbe, certificates, faults};
 use crate::commands::cluster::round_trip;
 use bytesize::ByteSize;
 
-/// A larger offset is a warning. Above two seconds, a node stops serving.
-const OFFSET_MS: u64 = 500;
-const OFFSET_MS_MAX: u64 = 2_000;
 /// A longer round trip between the centres is a warning. It leaves room for jitter above the
 /// supported 300 ms; switchovers stall from about 390 ms.
 const ROUND_TRIP_MS_MAX: f64 = 350.0;
-/// Too little room on a disk.
-const LITTLE_BYTES: u64 = 2 << 30;
-const LITTLE_PERCENT: u64 = 10;
-/// So little that a night may fill it.
-const NONE_BYTES: u64 = 512 << 20;
-const NONE_PERCENT: u64 = 2;
 
 /// Whether operators reach each node.
 pub(super) fn reached(found: &[NodeProbe<'_>]) -> Vec<Check> {
@@ -100,7 +92,7 @@ fn clocks(nodes: &[NodeStatus]) -> Check {
     const NAME: &str = "clocks";
     let off: Vec<String> = nodes
         .iter()
-        .filter(|node| node.clock_off)
+        .filter(|node| node.reachable && node.clock_off)
         .map(|node| node.node_id.to_string())
         .collect();
     let offset = |node: &NodeStatus| node.clock_ahead_ms.map(i64::unsigned_abs);
@@ -117,16 +109,13 @@ fn clocks(nodes: &[NodeStatus]) -> Check {
             );
             Check::problem(Level::Error, NAME, found, next)
         }
-        Some((ms, node)) if ms > OFFSET_MS => {
-            let level = if ms > OFFSET_MS_MAX {
-                Level::Error
-            } else {
-                Level::Warning
-            };
-            let found = format!("the clock of node {} is {ms} ms off", node.node_id);
-            Check::problem(level, NAME, found, next)
-        }
-        Some((ms, _)) => Check::ok(NAME, format!("at most {ms} ms apart")),
+        Some((ms, node)) => match Level::from(rules::clock_offset(ms)) {
+            Level::Ok => Check::ok(NAME, format!("at most {ms} ms apart")),
+            level @ (Level::Warning | Level::Error | Level::Mismatch) => {
+                let found = format!("the clock of node {} is {ms} ms off", node.node_id);
+                Check::problem(level, NAME, found, next)
+            }
+        },
         None => Check::problem(Level::Warning, NAME, "not compared yet", next),
     }
 }
@@ -153,14 +142,7 @@ fn versions(nodes: &[&NodeStatus]) -> Check {
 }
 
 fn room(free: u64, total: u64) -> Level {
-    let percent = |percent| total / 100 * percent;
-    if free < NONE_BYTES || free < percent(NONE_PERCENT) {
-        Level::Error
-    } else if free < LITTLE_BYTES || free < percent(LITTLE_PERCENT) {
-        Level::Warning
-    } else {
-        Level::Ok
-    }
+    rules::disk(free, total).into()
 }
 
 fn disks(nodes: &[&NodeStatus]) -> Vec<Check> {

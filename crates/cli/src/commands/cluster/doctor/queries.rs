@@ -10,7 +10,7 @@ use proto::admin::v1::{
 use proto::audit::v1::GetCheckpointRequest;
 use proto::operator::v1::{
     GetCalendarRequest, GetCalendarResponse, GetRevocationListRequest, GetStatusResponse, KeyStage,
-    LintCalendarRequest, ListKeysRequest, Verdict,
+    LintCalendarRequest, ListKeysRequest,
 };
 
 use super::{Check, Level, NodeProbe, grants};
@@ -146,11 +146,7 @@ async fn calendar(node: &Operator, now: UnixMs) -> Result<Vec<Check>, Failure> {
     let request = node.request(LintCalendarRequest::default(), None);
     let found = told(node.calendar().lint_calendar(request).await)?.findings;
     checks.extend(found.iter().map(|finding| {
-        let level = match finding.verdict() {
-            Verdict::Ok => Level::Ok,
-            Verdict::Warning => Level::Warning,
-            Verdict::Error | Verdict::Unspecified => Level::Error,
-        };
+        let level = finding.verdict().into();
         Check::problem(level, NAME, finding.text.clone(), "tidemark calendar set")
     }));
     if found.is_empty() {

@@ -4,6 +4,7 @@ use proto::operator::v1::{
     CentreRole, CentreStatus, GetStatusResponse, LineRole, LineStatus, NodeStatus, ProtectionMode,
 };
 use serde::Serialize;
+use server::health::rules;
 
 use crate::commands::cluster::round_trip;
 use crate::render::Table;
@@ -49,16 +50,8 @@ fn row(status: &GetStatusResponse, node: &NodeStatus, line: Option<&LineStatus>)
         .centres
         .iter()
         .find(|centre| centre.centre == node.centre);
-    let applied = |line: &LineStatus| Some(line.applied_log_id.as_ref()?.index);
     let name = line.and_then(name);
-    let furthest = status
-        .nodes
-        .iter()
-        .flat_map(|node| &node.lines)
-        .filter(|other| self::name(other) == name)
-        .filter_map(applied)
-        .max();
-    let here = line.and_then(applied);
+    let here = line.and_then(|line| Some(line.applied_log_id?.index));
     let is_branch = name
         .as_ref()
         .is_some_and(|name| name.starts_with("branch "));
@@ -77,7 +70,7 @@ fn row(status: &GetStatusResponse, node: &NodeStatus, line: Option<&LineStatus>)
         line: name,
         line_role: line.map(|line| line_role(line.role())),
         applied: here,
-        trails: here.and_then(|here| Some(furthest?.saturating_sub(here))),
+        trails: here.and_then(|_| rules::lag(&status.nodes, line?)),
         canary_age_ms: node.canary_age_ms.filter(|_| !is_branch),
         account_digest: digests.as_ref().map(|digests| digests.account.clone()),
         full_digest: digests.map(|digests| digests.full),

@@ -6,9 +6,8 @@ use domain::{CentreName, SessionId, State};
 use proto::operator::v1::Verdict;
 
 use super::reasons::branch_has_leader;
-use super::status::current_branch_plan;
 use crate::edge::Edge;
-use crate::edge::monitor::views::NodeView;
+use crate::edge::monitor::views::{NodeView, current_branch_plan};
 
 /// Whether a session is open, and whether its line has a leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,7 +35,6 @@ impl CurrentSession {
         let line = edge.router().serving_line();
         let serving = line.state();
         let open = serving.open_session(now).ok().map(|plan| &plan.session);
-        let branch_plan = state.header().fence.as_ref().and_then(|id| state.plan(id));
         let primary = state.primary().map(|primary| &primary.name);
         // Use the line's serving centre: a switchover may have moved an open session.
         let here = open.and(serving.serving_centre());
@@ -61,7 +59,7 @@ impl CurrentSession {
             let is_served = edge.router().has_leader(&line) && edge.router().superseded().is_none();
             return Some(current(session, open_state(is_served)));
         }
-        if let Some(plan) = branch_plan {
+        if let Some(plan) = current_branch_plan(state) {
             let session = &plan.session;
             let is_open = plan.phase == Phase::Open && session.holds(now);
             let open = match is_open {

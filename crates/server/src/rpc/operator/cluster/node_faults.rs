@@ -1,52 +1,35 @@
 //! Status reasons for reachable nodes that cannot do their work: stalled, frozen, with an expired
 //! certificate or with a clock fault. Every node reports these for all nodes.
 
-use std::collections::BTreeMap;
-
-use domain::{CentreName, LineId, NodeId, UnixMs};
+use domain::{NodeId, UnixMs};
 use proto::operator::v1::Verdict;
 
 use super::reasons::Reason;
 use crate::edge::monitor::progress::Lag;
-use crate::edge::monitor::views::{NodeView, listed};
+use crate::edge::monitor::views::NodeView;
 use crate::health::certificates;
+use crate::health::rules::{self, NodeFault};
 
 /// The reasons as node `own` reports them. `machine_time` is the time that TLS checks expiry by.
 pub(super) fn reasons(own: NodeId, views: &[NodeView], machine_time: UnixMs) -> Vec<Reason> {
     let nodes: Vec<&NodeView> = views.iter().filter(|node| node.is_reachable()).collect();
-    let mut reasons = frozen(&nodes);
-    reasons.extend(clocks_ahead(&nodes));
+    let messages: Vec<_> = nodes.iter().map(|node| node.message()).collect();
+    let messages: Vec<_> = messages.iter().collect();
+    let faults = [rules::frozen(&messages), rules::clock_faults(&messages)];
+    let mut reasons: Vec<Reason> = faults.into_iter().flatten().map(reason).collect();
     for node in &nodes {
         let stalls = node.stalls.iter();
         reasons.extend(stalls.map(|lag| stalled(own, node, lag, &nodes)));
         reasons.extend(expired_certificates(node, machine_time));
-        reasons.extend(clock_step_held(node));
     }
     reasons
 }
 
-fn frozen(nodes: &[&NodeView]) -> Vec<Reason> {
-    let mut by_centre: BTreeMap<&CentreName, Vec<NodeId>> = BTreeMap::new();
-    for node in nodes.iter().filter(|node| node.is_frozen()) {
-        by_centre.entry(&node.centre).or_default().push(node.id);
-    }
-    let reason = |(centre, ids): (&CentreName, Vec<NodeId>)| {
-        let (noun, verb) = match ids.len() {
-            1 => ("node", "is"),
-            _ => ("nodes", "are"),
-        };
-        let text = format!(
-            "NODE_FROZEN: {noun} {} of {centre} {verb} frozen for a promotion, so the main line \
-             does not replicate there: finish with tidemark centre promote, or undo it with \
-             tidemark centre release --centre {centre}",
-            listed(&ids)
-        );
-        (Verdict::Error, text)
-    };
-    by_centre.into_iter().map(reason).collect()
+fn reason((verdict, found, next): NodeFault) -> Reason {
+    (verdict, format!("{found}: {next}"))
 }
 
-/// A stall is an error if it stops writes, or if this node's own view is out of date.
+/// In the status, a stall is only a warning while writes continue and this node's view is current.
 fn stalled(own: NodeId, node: &NodeView, lag: &Lag, nodes: &[&NodeView]) -> Reason {
     let leads = |other: &NodeView| {
         let line = other.line(&lag.line);
@@ -59,62 +42,12 @@ fn stalled(own: NodeId, node: &NodeView, lag: &Lag, nodes: &[&NodeView]) -> Reas
         voters.contains(&other.id) && other.stalls.iter().all(|stall| stall.line != lag.line)
     });
     let has_quorum = !voters.contains(&node.id) || working.count() > voters.len() / 2;
-    let (id, line, seconds) = (node.id, &lag.line.line, lag.duration().as_secs());
-    if leads(node) {
-        let text = format!(
-            "NODE_STALLED: node {id} leads {line} but has applied nothing for {seconds} s, with {} \
-             entries waiting: check the logs and disks of the nodes of {}",
-            lag.entries, node.centre
-        );
-        return (Verdict::Error, text);
-    }
-    let text = format!(
-        "NODE_STALLED: node {id} of {} is {} entries behind on {line} and has made no progress for \
-         {seconds} s{}: check its log and disk; unless it is receiving a snapshot, restart it or \
-         run tidemark node replace {id}",
-        node.centre,
-        lag.entries,
-        if has_quorum {
-            ""
-        } else {
-            "; no quorum is left"
-        },
-    );
-    match has_quorum && id != own {
-        true => (Verdict::Warning, text),
-        false => (Verdict::Error, text),
-    }
-}
-
-/// One reason per line. Only the secondary's nodes can see a branch's clock.
-fn clocks_ahead(nodes: &[&NodeView]) -> Vec<Reason> {
-    let mut by_line: BTreeMap<&LineId, u64> = BTreeMap::new();
-    let lines = nodes.iter().flat_map(|node| &node.lines);
-    for line in lines.filter(|line| line.running) {
-        if let Some(ahead_ms) = line.clock_ahead_ms {
-            let most = by_line.entry(&line.reference.line).or_default();
-            *most = ahead_ms.max(*most);
-        }
-    }
-    let reason = |(line, ahead_ms): (&LineId, u64)| {
-        let text = format!(
-            "CLOCK_AHEAD: the clock of {line} is {} s ahead of the machines' clocks, so logins \
-             fail: check that the machines' time is right, then run tidemark clock repair",
-            ahead_ms.div_ceil(1_000)
-        );
-        (Verdict::Error, text)
-    };
-    by_line.into_iter().map(reason).collect()
-}
-
-fn clock_step_held(node: &NodeView) -> Option<Reason> {
-    let text = format!(
-        "CLOCK_STEP_HELD: the machine clock of node {} stepped {} s ahead, and the node ignores the \
-         step for up to five minutes: if the new time is wrong, correct it now",
-        node.id,
-        node.clock_step_held_ms?.div_ceil(1_000)
-    );
-    Some((Verdict::Warning, text))
+    let (verdict, found, next) = rules::stalled(&node.message(), &lag.message());
+    reason(match (leads(node), has_quorum) {
+        (false, false) => (verdict, format!("{found}; no quorum is left"), next),
+        (false, true) if node.id != own => (Verdict::Warning, found, next),
+        (_, _) => (verdict, found, next),
+    })
 }
 
 fn expired_certificates(node: &NodeView, now: UnixMs) -> Vec<Reason> {
@@ -199,6 +132,20 @@ mod tests {
         let mut nodes = cluster([9, 9, 9]);
         nodes[1].clock_step_held_ms = Some(60_000);
         assert_only_reason(1, &nodes, Verdict::Warning, &["CLOCK_STEP_HELD", "node 2"]);
+    }
+
+    #[test]
+    fn the_status_reports_the_faults_that_doctor_finds_in_its_message() {
+        let mut nodes = cluster([9, 9, 6]);
+        (nodes[1].frozen, nodes[1].clock_step_held_ms) = (Some(true), Some(60_000));
+        nodes[1].lines[0].clock_ahead_ms = Some(28_800_000);
+        let (faulty, behind) = (nodes[1].message(), nodes[2].message());
+        let mut faults = rules::frozen(&[&faulty]);
+        faults.extend(rules::clock_faults(&[&faulty]));
+        faults.push(rules::stalled(&behind, &behind.stalls[0]));
+        let expected: Vec<Reason> = faults.into_iter().map(reason).collect();
+        assert_eq!(expected.len(), 4, "{expected:?}");
+        assert_eq!(reasons(NodeId(3), &nodes, UnixMs(0)), expected);
     }
 
     #[test]

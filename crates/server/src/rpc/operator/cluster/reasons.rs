@@ -5,17 +5,16 @@ use std::cmp::{Ordering, Reverse};
 use domain::primitives::id::NodeId;
 use domain::schedule::session::{AccessTarget, Phase};
 use domain::topology::promotion::PromotionOrder;
-use domain::topology::protection::Mode;
-use domain::{LineId, LineRef, SessionId, State, UnixMs};
+use domain::topology::protection::{Mode, quorum};
+use domain::{LineId, SessionId, State, UnixMs};
 use proto::operator::v1 as operator;
 use proto::operator::v1::Verdict;
 
 use super::super::session;
-use super::status::current_branch_plan;
 use super::{node_faults, waiting};
 use crate::edge::Edge;
-use crate::edge::monitor::progress::BEHIND_MAX;
-use crate::edge::monitor::views::{NodeView, listed};
+use crate::edge::monitor::views::{NodeView, current_branch_plan, listed};
+use crate::health::rules::{self, LAG_MAX, MAIL_LATE_MS};
 
 /// Describes the subject of a hold: an account, a participant or a set of cards.
 fn describe_hold_subject(subject: &AccessTarget) -> String {
@@ -25,9 +24,6 @@ fn describe_hold_subject(subject: &AccessTarget) -> String {
         AccessTarget::Cards => "the set of smartcards revoked on a branch".to_owned(),
     }
 }
-
-/// A notice that has waited this long to be mailed causes a warning.
-const MAIL_LATE_MS: u64 = 10 * 60_000;
 
 pub(super) type Reason = (Verdict, String);
 
@@ -180,7 +176,7 @@ fn check_centres(edge: &Edge, state: &State, views: &[NodeView], reasons: &mut V
             continue;
         }
         let votes = centre.name == centres.primary.name || branch_at == Some(&centre.name);
-        let lost = unreachable.len() > centre.nodes.len().saturating_sub(1) / 2;
+        let lost = unreachable.len() + quorum(centre.nodes.len()) > centre.nodes.len();
         let verdict = if votes && lost {
             Verdict::Error
         } else {
@@ -225,14 +221,7 @@ fn left_behind(node: &NodeView, epoch: u64) -> Option<String> {
 }
 
 fn check_lines(views: &[NodeView], epoch: u64, reasons: &mut Vec<Reason>) {
-    let furthest = |reference: &LineRef| {
-        let lines = views.iter().flat_map(|node| &node.lines);
-        lines
-            .filter(|line| line.reference == *reference)
-            .filter_map(|line| line.applied)
-            .map(|at| at.index)
-            .max()
-    };
+    let messages: Vec<_> = views.iter().map(NodeView::message).collect();
     for node in views {
         if let Some(refusal) = &node.refusal {
             let text = format!(
@@ -278,11 +267,8 @@ fn check_lines(views: &[NodeView], epoch: u64, reasons: &mut Vec<Reason>) {
                 }
                 reasons.push((Verdict::Error, text));
             }
-            let applied = line.applied.map_or(0, |at| at.index);
-            let behind = furthest(&line.reference)
-                .unwrap_or(0)
-                .saturating_sub(applied);
-            if behind > BEHIND_MAX {
+            let behind = rules::lag(&messages, &line.message()).unwrap_or(0);
+            if behind > LAG_MAX {
                 let text = format!("node {}: {name} is {behind} entries behind", node.id);
                 reasons.push((Verdict::Warning, text));
             }
@@ -326,10 +312,7 @@ fn check_plan(state: &State, views: &[NodeView], now: domain::UnixMs, reasons: &
         );
         reasons.push((Verdict::Error, text));
     }
-    let overdue = plan.phase == Phase::Closed
-        && consensus::cluster::session::reconcile::rollover_due(plan, state)
-            .is_some_and(|due| due <= now);
-    if overdue {
+    if rules::is_rollover_overdue(plan, state, now) {
         let text = format!(
             "the rollover of {id} is overdue: run tidemark session rollover {id} to see what \
              blocks it"
@@ -424,7 +407,7 @@ fn check_revocation_lists(edge: &Edge, state: &State, now: UnixMs, reasons: &mut
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
 mod tests {
-    use domain::{CentreName, ClusterId, Digest, Digests, LogId};
+    use domain::{CentreName, ClusterId, Digest, Digests, LineRef, LogId};
 
     use super::*;
     use crate::edge::monitor::views::{LineView, digest_mismatches_with};

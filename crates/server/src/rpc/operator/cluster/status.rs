@@ -16,7 +16,7 @@ use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
 use crate::edge::monitor::tally;
-use crate::edge::monitor::views::{self, NodeView, digest_mismatches};
+use crate::edge::monitor::views::{self, NodeView, current_branch_plan, digest_mismatches};
 use crate::edge::request::RpcCall;
 use crate::rpc::audit;
 
@@ -119,12 +119,6 @@ fn backup(node: &consensus::Node) -> operator::BackupStatus {
         last_time: backups.last.map(convert::time),
         line_time: backups.began.map(convert::time),
     }
-}
-
-/// The plan of the branch that pauses the main line. It is open or awaits its rollover.
-pub(super) fn current_branch_plan(state: &State) -> Option<&Plan> {
-    let fence = state.header().fence.as_ref()?;
-    state.plan(fence)
 }
 
 async fn rollover(edge: &Edge, state: &State) -> Option<operator::RolloverStatus> {

@@ -1,20 +1,11 @@
 //! Pre-checks for a switchover. All of them run, so the operator sees every problem at once.
 
-use consensus::runtime::clock::AHEAD_MS_MAX;
 use domain::{CentreName, LineId, Rejection, State, UnixMs};
 use proto::operator::v1::{Check, Verdict};
 
 use crate::edge::Edge;
 use crate::edge::monitor::views::{self, NodeView, digest_mismatches};
-
-/// Maximum number of entries that a node of the target centre may be behind.
-const LAG_MAX: u64 = 1_000;
-
-/// A certificate that expires within this time causes a warning: 30 days, in milliseconds.
-const CERTIFICATE_SOON_MS: u64 = 30 * 86_400_000;
-/// Free disk space, in percent, below which a switchover is refused or causes a warning.
-const DISK_ERROR_PERCENT: u64 = 2;
-const DISK_WARNING_PERCENT: u64 = 10;
+use crate::health::rules::{self, LAG_MAX};
 
 fn check(name: &str, verdict: Verdict, text: impl Into<String>) -> Check {
     Check {
@@ -164,7 +155,7 @@ fn digests(differing: &[String]) -> Check {
 fn clocks(views: &[NodeView]) -> Check {
     let differs = |node: &NodeView| {
         let ahead = node.ahead_ms.map(i64::unsigned_abs);
-        node.clock_is_off || ahead > Some(AHEAD_MS_MAX)
+        node.clock_is_off || ahead.map(rules::clock_offset) == Some(Verdict::Error)
     };
     let off: Vec<String> = views
         .iter()
@@ -227,8 +218,8 @@ fn certificates(now: UnixMs, targets: &[&NodeView]) -> Check {
     let text = format!("earliest expiry: {name} of node {node}, at {ends}");
     let verdict = match ends.since(now) {
         0 => Verdict::Error,
-        left if left <= CERTIFICATE_SOON_MS => Verdict::Warning,
-        _ => Verdict::Ok,
+        // A certificate that is still valid does not block a switchover.
+        left => rules::certificate(left).min(Verdict::Warning),
     };
     check("CERTIFICATES", verdict, text)
 }
@@ -247,12 +238,7 @@ fn disks(targets: &[&NodeView]) -> Check {
         );
     };
     let text = format!("at least {percent} % free (lowest: node {node})");
-    let verdict = match percent {
-        0..DISK_ERROR_PERCENT => Verdict::Error,
-        DISK_ERROR_PERCENT..DISK_WARNING_PERCENT => Verdict::Warning,
-        _ => Verdict::Ok,
-    };
-    check("DISK", verdict, text)
+    check("DISK", rules::disk_share(percent), text)
 }
 
 #[cfg(test)]

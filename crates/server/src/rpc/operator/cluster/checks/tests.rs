@@ -6,6 +6,7 @@ use proto::operator::v1::LineRole;
 
 use super::*;
 use crate::edge::monitor::views::{LineView, digest_mismatches_with};
+use crate::health::rules::CERTIFICATE_SOON_MS;
 
 fn node(id: u64, facts: HostFacts, version: &str) -> NodeView {
     NodeView {
