@@ -24,6 +24,7 @@ mod disaster;
 mod drill_records;
 mod encoding;
 mod giving;
+mod grant;
 mod import;
 mod initiation;
 mod institution;

@@ -1,6 +1,7 @@
 //! A cluster of six nodes in this process, each of which can be stopped and started again.
 
-use std::future::Future;
+mod wait;
+
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -17,19 +18,19 @@ use proto::auth::v1::auth_service_server;
 use server::mail::post::RetryPace;
 use server::node::{Environment, Node};
 use tidemark::bootstrap::{self, Plan, PlannedNode};
-use tidemark::drill::{Clock, Connections, SETTLING_REASONS, at, seen};
+use tidemark::drill::{Clock, Connections, at, seen};
 use tidemark::operator::approval::Signer;
 use tidemark::operator::mailbox::Mailbox;
 use tidemark::profile::Profile;
 use tokio::time::Instant;
-use tonic::Status;
 use tonic::transport::Channel;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
+use self::wait::POLL_INTERVAL;
+pub use self::wait::{WAIT_TIMEOUT, refused, settled, until, until_ok};
 use crate::audit::AuditedFolder;
-use crate::calls::reason_of;
 use crate::cast::{self, Authenticators};
 
 /// The initial primary centre.
@@ -41,12 +42,9 @@ pub const S1: &str = "S1-2023-06-10";
 /// The session at the secondary.
 pub const S2: &str = "S2-2023-06-10";
 /// The demo timetable: the annex's test sessions and ordinary business days.
-pub const TIMETABLE: &str = include_str!("../../deploy/demo/timetable.toml");
-const HOLIDAYS: &str = include_str!("../../deploy/demo/holidays.txt");
+pub const TIMETABLE: &str = include_str!("../../../deploy/demo/timetable.toml");
+const HOLIDAYS: &str = include_str!("../../../deploy/demo/holidays.txt");
 
-/// The deadline for anything that nodes do in the background.
-pub const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The retry delays for failed mail.
 const MAIL_PACE: RetryPace = RetryPace {
     first: Duration::from_millis(50),
@@ -539,63 +537,5 @@ impl Cluster {
             Some(())
         })
         .await;
-    }
-}
-
-/// Polls until the closure returns a value.
-///
-/// # Panics
-/// At the deadline, with `what` in the message.
-pub async fn until<T>(what: &str, mut poll: impl AsyncFnMut() -> Option<T>) -> T {
-    until_ok(what, async || poll().await.ok_or_else(String::new)).await
-}
-
-/// Like `until`, but a timeout also reports the closure's last error.
-///
-/// # Panics
-/// At the deadline, with `what` in the message.
-pub async fn until_ok<T>(what: &str, mut poll: impl AsyncFnMut() -> Result<T, String>) -> T {
-    let deadline = Instant::now() + WAIT_TIMEOUT;
-    loop {
-        match poll().await {
-            Ok(found) => return found,
-            Err(error) => assert!(Instant::now() < deadline, "waited in vain: {what}\n{error}"),
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-}
-
-/// Retries an operation while it fails only because nodes have not caught up with the plan.
-///
-/// # Errors
-/// The first permanent error, or the last error at the deadline.
-pub async fn settled<T, F>(mut act: impl FnMut() -> F) -> Result<T, Status>
-where
-    F: Future<Output = Result<T, Status>>,
-{
-    let deadline = Instant::now() + WAIT_TIMEOUT;
-    loop {
-        match act().await {
-            Err(status) if settles(&status) && Instant::now() < deadline => {
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-            done => return done,
-        }
-    }
-}
-
-fn settles(status: &Status) -> bool {
-    let error = client::Error::from(status);
-    SETTLING_REASONS.iter().any(|reason| error.is(reason))
-}
-
-/// Returns the error reason of a rejected call.
-///
-/// # Panics
-/// If the call succeeded, or its error has no reason.
-pub fn refused<T>(done: Result<T, Status>) -> String {
-    match done {
-        Ok(_) => panic!("it was done, not refused"),
-        Err(status) => reason_of(&status).unwrap_or_else(|| panic!("no reason: {status:?}")),
     }
 }

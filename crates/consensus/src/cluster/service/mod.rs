@@ -3,27 +3,28 @@
 //! Every message names its line. That name is checked first, because Raft log ids do not identify a
 //! line. The server crate authenticates the caller.
 
+mod append;
+mod convert;
+
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
 
 use domain::primitives::encoding;
-use domain::topology::promotion::FreezeId;
 use domain::{Actor, LineId, NodeId, SessionId};
 use futures::stream::{self, Stream, StreamExt, TryStreamExt};
 use openraft::errors::Fatal;
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use proto::peer::v1 as peer;
 use proto::peer::v1::peer_service_server::{PeerService, PeerServiceServer};
-use serde::de::DeserializeOwned;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status, Streaming};
 
+use self::append::append;
+use self::convert::{decoded, precondition_failed, seal_id, stopped};
 use crate::cluster::failover::promotion::OrderResponse;
 use crate::cluster::membership::{join, rollback};
 use crate::cluster::monitor::status;
-use crate::cluster::{Node, audit, node};
+use crate::cluster::{Node, audit};
 use crate::replication::line::{Error, forward};
-use crate::replication::transport::network::is_contiguous;
 use crate::replication::transport::peers::MESSAGE_BYTES_MAX;
 use crate::replication::transport::transfer;
 use crate::replication::transport::versions::ProtocolCheck;
@@ -99,15 +100,6 @@ impl Service {
         }
         Ok(line)
     }
-}
-
-/// Maps a stopped Raft engine to `UNAVAILABLE`, so that the caller backs off and retries.
-fn stopped(fatal: Fatal<TypeConfig>) -> Status {
-    Status::unavailable(Error::from(fatal).to_string())
-}
-
-fn decoded<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Status> {
-    encoding::decode(bytes).map_err(|error| Status::invalid_argument(error.to_string()))
 }
 
 /// Rejects a proposal made in another node's name, such as a claim that it holds a key.
@@ -535,75 +527,4 @@ async fn all_lines_stopped(node: &Node) {
     if let Some(branch) = node.branch() {
         branch.stopped().await;
     }
-}
-
-fn seal_id(bytes: &[u8]) -> Result<FreezeId, Status> {
-    let bytes = <[u8; 16]>::try_from(bytes);
-    bytes
-        .map(FreezeId)
-        .map_err(|_| Status::invalid_argument("a freeze id must have 16 bytes"))
-}
-
-fn precondition_failed(error: &node::Error) -> Status {
-    Status::failed_precondition(error.to_string())
-}
-
-/// Feeds a stream of append requests to Raft, and returns its responses in order.
-fn append(
-    line: &Line,
-    first: peer::AppendRequest,
-    inbound: Streaming<peer::AppendRequest>,
-) -> stream::BoxStream<'static, Result<peer::AppendResponse, Status>> {
-    let expected = first.line.clone();
-    let refused: Arc<Mutex<Option<Status>>> = Arc::default();
-    let refusal = Arc::clone(&refused);
-    let requests = stream::once(async { Ok(first) })
-        .chain(inbound)
-        // Raft keeps reading until the stream ends, even after it has stopped.
-        .take_until(line.clone().stopped())
-        .map(move |message| {
-            let message = message?;
-            if message.line != expected {
-                let why = "the line changed within a stream";
-                return Err(Status::failed_precondition(why));
-            }
-            let request = decoded(&message.request)?;
-            if !is_contiguous(&request) {
-                return Err(Status::data_loss(
-                    "the append request has a gap in its entries",
-                ));
-            }
-            Ok(request)
-        })
-        // The first invalid message ends the stream, and its error is the last response.
-        .scan((), move |(), request| {
-            let request = request
-                .inspect_err(|status| {
-                    *refused.lock().unwrap_or_else(PoisonError::into_inner) = Some(status.clone());
-                })
-                .ok();
-            async { request }
-        });
-    let responses = line
-        .inner
-        .raft
-        .stream_append(requests)
-        .map(|response| match response {
-            Ok(result) => Ok(peer::AppendResponse {
-                result: encoding::encode(&result).into(),
-            }),
-            Err(fatal) => Err(stopped(fatal)),
-        });
-    let final_error = stream::once(async move {
-        refusal
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take()
-    })
-    .filter_map(|status| async { status.map(Err) });
-    let line = line.clone();
-    responses
-        .take_until(line.stopped())
-        .chain(final_error)
-        .boxed()
 }

@@ -1,0 +1,72 @@
+//! Connects a peer's stream of append requests to the Raft engine.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use domain::primitives::encoding;
+use futures::stream::{self, StreamExt};
+use proto::peer::v1 as peer;
+use tonic::{Status, Streaming};
+
+use super::convert::{decoded, stopped};
+use crate::replication::Line;
+use crate::replication::transport::network::is_contiguous;
+
+/// Feeds a stream of append requests to Raft, and returns its responses in order.
+pub(super) fn append(
+    line: &Line,
+    first: peer::AppendRequest,
+    inbound: Streaming<peer::AppendRequest>,
+) -> stream::BoxStream<'static, Result<peer::AppendResponse, Status>> {
+    let expected = first.line.clone();
+    let refused: Arc<Mutex<Option<Status>>> = Arc::default();
+    let refusal = Arc::clone(&refused);
+    let requests = stream::once(async { Ok(first) })
+        .chain(inbound)
+        // Raft keeps reading until the stream ends, even after it has stopped.
+        .take_until(line.clone().stopped())
+        .map(move |message| {
+            let message = message?;
+            if message.line != expected {
+                let why = "the line changed within a stream";
+                return Err(Status::failed_precondition(why));
+            }
+            let request = decoded(&message.request)?;
+            if !is_contiguous(&request) {
+                return Err(Status::data_loss(
+                    "the append request has a gap in its entries",
+                ));
+            }
+            Ok(request)
+        })
+        // The first invalid message ends the stream, and its error is the last response.
+        .scan((), move |(), request| {
+            let request = request
+                .inspect_err(|status| {
+                    *refused.lock().unwrap_or_else(PoisonError::into_inner) = Some(status.clone());
+                })
+                .ok();
+            async { request }
+        });
+    let responses = line
+        .inner
+        .raft
+        .stream_append(requests)
+        .map(|response| match response {
+            Ok(result) => Ok(peer::AppendResponse {
+                result: encoding::encode(&result).into(),
+            }),
+            Err(fatal) => Err(stopped(fatal)),
+        });
+    let final_error = stream::once(async move {
+        refusal
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .take()
+    })
+    .filter_map(|status| async { status.map(Err) });
+    let line = line.clone();
+    responses
+        .take_until(line.stopped())
+        .chain(final_error)
+        .boxed()
+}

@@ -1,0 +1,31 @@
+//! Decodes the fields of peer requests, and maps errors to gRPC statuses.
+
+use domain::primitives::encoding;
+use domain::topology::promotion::FreezeId;
+use openraft::errors::Fatal;
+use serde::de::DeserializeOwned;
+use tonic::Status;
+
+use crate::cluster::node;
+use crate::replication::line::Error;
+use crate::storage::raft::TypeConfig;
+
+/// Maps a stopped Raft engine to `UNAVAILABLE`, so that the caller backs off and retries.
+pub(super) fn stopped(fatal: Fatal<TypeConfig>) -> Status {
+    Status::unavailable(Error::from(fatal).to_string())
+}
+
+pub(super) fn decoded<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Status> {
+    encoding::decode(bytes).map_err(|error| Status::invalid_argument(error.to_string()))
+}
+
+pub(super) fn seal_id(bytes: &[u8]) -> Result<FreezeId, Status> {
+    let bytes = <[u8; 16]>::try_from(bytes);
+    bytes
+        .map(FreezeId)
+        .map_err(|_| Status::invalid_argument("a freeze id must have 16 bytes"))
+}
+
+pub(super) fn precondition_failed(error: &node::Error) -> Status {
+    Status::failed_precondition(error.to_string())
+}
