@@ -7,11 +7,13 @@ use domain::apply::planted::{self, Fault};
 use domain::schedule::session::{Command, Phase, Plan};
 use domain::{Digest, LineId, LineRef, NodeId, SessionId, State};
 
-use super::{evidence, main_line, step};
+use super::evidence;
+use super::plans::{self, current_plan, has_ended, verified_by};
+use super::step::step;
 use crate::cluster::session::branches::is_branch_of;
 use crate::cluster::session::unplanned;
 use crate::cluster::{Error, Node};
-use crate::replication::{Line, line, wire};
+use crate::replication::{Line, line};
 use crate::storage::FIRST_EPOCH;
 
 pub(super) async fn round(node: &Node) -> Result<(), Error> {
@@ -22,7 +24,7 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
         unplanned::learn(node).await?;
     }
     let plan = current_plan(node, &state);
-    let plan = plan.filter(|plan| main_line::voters(node, plan).contains(&node.id()));
+    let plan = plan.filter(|plan| plans::voters(node, plan).contains(&node.id()));
     let Some(plan) = &plan else { return Ok(()) };
     if let Some(LineId::Branch { session, .. }) = node.branch().map(|line| line.reference().line)
         && session != plan.session.id
@@ -46,33 +48,6 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
         },
     };
     lead(node, &branch, plan).await
-}
-
-/// The plan whose branch this node should run. In order of preference: an unplanned session that
-/// the main line has not adopted, the active plan, or the last plan if it ended without evidence
-/// (replication.md, Abandon).
-pub(super) fn current_plan(node: &Node, state: &State) -> Option<Plan> {
-    let epoch = node.main().reference().epoch;
-    let ordered = node.order_store().orders().into_iter().find(|order| {
-        let plan = state.plan(&order.session.id);
-        order.epoch == epoch
-            && plan
-                .is_none_or(|plan| plan.is_replaceable_by_order() && plan.phase != Phase::Abandoned)
-    });
-    if let Some(order) = ordered {
-        return Some(order.plan());
-    }
-    if let Some(session) = state.active_branch() {
-        return state.plan(session).cloned();
-    }
-    let plans = state.plans().filter(|plan| plan.boundary.is_some());
-    let last = plans.max_by_key(|plan| plan.opened_at)?;
-    // If one promotion dropped two plans, take the earlier: it served, and the later only waited.
-    let end = |plan: &Plan| plan.sealed.as_ref().map(|sealed| (sealed.log, sealed.at));
-    let ended = state
-        .plans()
-        .filter(|plan| end(plan) == end(last) && plan.awaits_evidence(state));
-    ended.min_by_key(|plan| plan.opened_at).cloned()
 }
 
 /// Whether the running branch belongs to the plan's session, but has a different genesis. This
@@ -101,11 +76,6 @@ fn logged(node: &Node) -> BTreeMap<SessionId, Digest> {
         LineId::Branch { session, genesis } => Some((session, genesis)),
     };
     node.disk.lines().into_iter().filter_map(branch).collect()
-}
-
-/// Whether the main line has rolled over or abandoned the session.
-pub(crate) fn has_ended(state: &State, session: &SessionId) -> bool {
-    state.plan(session).is_some_and(Plan::branch_is_over)
 }
 
 /// Deletes the branches that the main line has rolled over or finally abandoned.
@@ -235,7 +205,7 @@ async fn is_mail_done(node: &Node, plan: &Plan) -> Result<bool, Error> {
     }
     if node
         .branch_mail()
-        .needs_no_mail(plan, &main_line::voters(node, plan))
+        .needs_no_mail(plan, &plans::voters(node, plan))
     {
         return Ok(true);
     }
@@ -280,7 +250,7 @@ async fn start(node: &Node, plan: &Plan) -> Result<Option<Line>, Error> {
         return Ok(None);
     };
     if planted::is(Fault::SkipBoundaryWait) {
-        let voters = main_line::voters(node, plan);
+        let voters = plans::voters(node, plan);
         let early = State::clone(&node.main().state());
         return node
             .branches()
@@ -356,21 +326,6 @@ async fn fetch(node: &Node, plan: &Plan, expected: Digest) -> Result<Option<Stat
         }
     }
     failed.map_or(Ok(None), Err)
-}
-
-/// The digest that node `by` reports for the state at the plan's boundary, if it has verified it.
-pub(super) fn verified_by(node: &Node, plan: &Plan, by: NodeId) -> Option<Digest> {
-    let (session, boundary) = (&plan.session.id, plan.boundary?.at);
-    if by == node.id() {
-        return node.branches().verified_at(session, boundary);
-    }
-    let (_, status) = node.monitor().statuses().latest(by)?;
-    let genesis = status.geneses.into_iter().find(|genesis| {
-        // An older version reports no boundary (decision 18).
-        let named = genesis.boundary.map(wire::read_log_id);
-        genesis.session == session.as_str() && named.is_none_or(|named| named == boundary)
-    })?;
-    genesis.digest.as_ref().try_into().ok().map(Digest)
 }
 
 /// The digest of an unconfirmed genesis, as reported by the primary. A node that skipped the

@@ -12,7 +12,7 @@ use proto::peer::v1 as peer;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::{branch, main_line};
+use super::{main_line, plans};
 use crate::cluster::session::branches::is_branch_of;
 use crate::cluster::{AuditTrails, Branches, Error, LocalNode, Node, PeerMonitor};
 
@@ -127,7 +127,7 @@ impl EvidenceCollector {
         let Some(plan) = state.plan(session) else {
             return Vec::new();
         };
-        let requests = main_line::voters(&self.local, plan)
+        let requests = plans::voters(&self.local, plan)
             .into_iter()
             .map(|voter| async move {
                 match self.request_refusal(session, voter).await {
@@ -192,13 +192,13 @@ fn gathered(collector: &EvidenceCollector, evidence: Evidence) -> GatheredEviden
 /// without waiting for an operator.
 pub(super) async fn round(node: &Node) -> Result<(), Error> {
     let state = node.main().state();
-    let plan = branch::current_plan(node, &state).filter(|plan| match plan.phase {
+    let plan = plans::current_plan(node, &state).filter(|plan| match plan.phase {
         Phase::Closed | Phase::Abandoned => true,
         Phase::Opening | Phase::Open | Phase::RolledOver => false,
     });
     let Some(plan) = plan else { return Ok(()) };
     let plan = &plan;
-    let is_voter = main_line::voters(node, plan).contains(&node.id());
+    let is_voter = plans::voters(node, plan).contains(&node.id());
     if plan.awaits_evidence_of_dropped(&state) && is_voter {
         record_local_evidence(node, plan).await?;
         return finalise_dropped(node, plan).await;
@@ -208,7 +208,7 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
     }
     let branch = confirmed(node.branches(), plan)?;
     let mut last = no_node_reachable(plan);
-    for voter in main_line::voters(node, plan) {
+    for voter in plans::voters(node, plan) {
         match copy(node, &branch, voter).await {
             Ok(evidence) => {
                 node.evidence().copied().record(evidence);
@@ -244,7 +244,7 @@ async fn finalise_dropped(node: &Node, plan: &Plan) -> Result<(), Error> {
     }
     confirmed(node.branches(), plan)?;
     // Wait until a majority reports the rows, because the branch may be permanently lost.
-    let voters = main_line::voters(node, plan);
+    let voters = plans::voters(node, plan);
     let have = voters
         .iter()
         .filter(|voter| reports_copy(node, **voter, plan));
@@ -325,7 +325,7 @@ async fn fetch(collector: &EvidenceCollector, plan: &Plan) -> Result<Evidence, E
         }
         None => confirmed(&collector.branches, plan)?,
     };
-    for voter in main_line::voters(&collector.local, plan) {
+    for voter in plans::voters(&collector.local, plan) {
         if voter == collector.local.id() {
             continue;
         }

@@ -6,9 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use domain::schedule::session::{Command, Phase, Plan};
 use domain::{Digest, NodeId, SessionId, State, UnixMs};
 
-use super::step;
+use super::plans::{current_plan, verified_by, voters};
+use super::step::step;
 use crate::cluster::session::unplanned;
-use crate::cluster::{Error, LocalNode, Node};
+use crate::cluster::{Error, Node};
 use crate::replication::Line;
 
 pub(super) async fn round(node: &Node) -> Result<(), Error> {
@@ -43,7 +44,7 @@ async fn adopt_or_confirm(node: &Node, main: &Line, state: &State) -> Result<boo
     if unplanned::adopt(node, main, state).await? {
         return Ok(true);
     }
-    match super::branch::current_plan(node, state) {
+    match current_plan(node, state) {
         Some(plan) if plan.branch_is_over() && plan.is_replaceable_by_order() => {
             confirm(node, main, &plan).await
         }
@@ -185,17 +186,11 @@ async fn confirm(node: &Node, main: &Line, plan: &Plan) -> Result<bool, Error> {
     Ok(true)
 }
 
-/// The nodes that vote on the plan's branch.
-pub(super) fn voters(local: &LocalNode, plan: &Plan) -> BTreeSet<NodeId> {
-    let state = local.main().state();
-    state.nodes_of(&plan.session.centre).collect()
-}
-
 /// The voters that report a verified genesis for the plan's boundary, grouped by its digest.
 fn verified(node: &Node, plan: &Plan) -> BTreeMap<Digest, BTreeSet<NodeId>> {
     let mut verified: BTreeMap<Digest, BTreeSet<NodeId>> = BTreeMap::new();
     for voter in voters(node, plan) {
-        if let Some(digest) = super::branch::verified_by(node, plan, voter) {
+        if let Some(digest) = verified_by(node, plan, voter) {
             verified.entry(digest).or_default().insert(voter);
         }
     }

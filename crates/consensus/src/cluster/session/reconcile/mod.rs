@@ -5,24 +5,22 @@
 
 use std::time::Duration;
 
-use domain::Command;
-use domain::apply::outcome;
-use domain::schedule::session;
 use futures::future::join_all;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
-use crate::cluster::{Node, events, node};
-use crate::replication::line::propose;
-use crate::replication::{Line, Proposal};
+use crate::cluster::{Node, node};
 
 mod branch;
 pub(crate) mod evidence;
 mod main_line;
 pub(crate) mod notices;
+mod plans;
+mod step;
 
-pub(crate) use branch::has_ended;
 pub use evidence::{EvidenceCollector, EvidenceGoal, GatheredEvidence};
 pub use main_line::rollover_due;
+pub(crate) use plans::has_ended;
+pub(crate) use step::step;
 
 /// How often the timetable is checked when no event wakes the task.
 const POLL_EVERY: Duration = Duration::from_millis(100);
@@ -122,25 +120,5 @@ async fn changed(node: &Node, clock: &mut Interval) {
         () = main.changed() => {}
         () = branch_changed => {}
         _ = clock.tick() => {}
-    }
-}
-
-/// Proposes a session step with this node as the actor.
-pub(crate) async fn step(
-    node: &Node,
-    line: &Line,
-    command: session::Command,
-) -> Result<(), node::Error> {
-    let step = events::session_event(&command).map_or("other", |(_, event)| event);
-    let outcome = line
-        .propose(Proposal::by_node(node.id(), Command::Session(command)))
-        .await?;
-    tracing::debug!(line = %line.reference().line, step, result = %propose::outcome_name(&outcome), "proposed a session step");
-    match outcome.result {
-        // Return an error to delay the retry, because every rejection adds an audit record.
-        outcome::Result::Rejected(rejection) => Err(node::Error::Branch(format!(
-            "the step \"{step}\" was rejected: {rejection:?}"
-        ))),
-        outcome::Result::Done(_) | outcome::Result::FailedAttempt(_) => Ok(()),
     }
 }

@@ -1,0 +1,62 @@
+//! Queries about session plans that several loops share.
+
+use std::collections::BTreeSet;
+
+use domain::schedule::session::{Phase, Plan};
+use domain::{Digest, NodeId, SessionId, State};
+
+use crate::cluster::{LocalNode, Node};
+use crate::replication::wire;
+
+/// The plan whose branch this node should run. In order of preference: an unplanned session that
+/// the main line has not adopted, the active plan, or the last plan if it ended without evidence
+/// (replication.md, Abandon).
+pub(super) fn current_plan(node: &Node, state: &State) -> Option<Plan> {
+    let epoch = node.main().reference().epoch;
+    let ordered = node.order_store().orders().into_iter().find(|order| {
+        let plan = state.plan(&order.session.id);
+        order.epoch == epoch
+            && plan
+                .is_none_or(|plan| plan.is_replaceable_by_order() && plan.phase != Phase::Abandoned)
+    });
+    if let Some(order) = ordered {
+        return Some(order.plan());
+    }
+    if let Some(session) = state.active_branch() {
+        return state.plan(session).cloned();
+    }
+    let plans = state.plans().filter(|plan| plan.boundary.is_some());
+    let last = plans.max_by_key(|plan| plan.opened_at)?;
+    // If one promotion dropped two plans, take the earlier: it served, and the later only waited.
+    let end = |plan: &Plan| plan.sealed.as_ref().map(|sealed| (sealed.log, sealed.at));
+    let ended = state
+        .plans()
+        .filter(|plan| end(plan) == end(last) && plan.awaits_evidence(state));
+    ended.min_by_key(|plan| plan.opened_at).cloned()
+}
+
+/// Whether the main line has rolled over or abandoned the session.
+pub(crate) fn has_ended(state: &State, session: &SessionId) -> bool {
+    state.plan(session).is_some_and(Plan::branch_is_over)
+}
+
+/// The nodes that vote on the plan's branch.
+pub(super) fn voters(local: &LocalNode, plan: &Plan) -> BTreeSet<NodeId> {
+    let state = local.main().state();
+    state.nodes_of(&plan.session.centre).collect()
+}
+
+/// The digest that node `by` reports for the state at the plan's boundary, if it has verified it.
+pub(super) fn verified_by(node: &Node, plan: &Plan, by: NodeId) -> Option<Digest> {
+    let (session, boundary) = (&plan.session.id, plan.boundary?.at);
+    if by == node.id() {
+        return node.branches().verified_at(session, boundary);
+    }
+    let (_, status) = node.monitor().statuses().latest(by)?;
+    let genesis = status.geneses.into_iter().find(|genesis| {
+        // An older version reports no boundary (decision 18).
+        let named = genesis.boundary.map(wire::read_log_id);
+        genesis.session == session.as_str() && named.is_none_or(|named| named == boundary)
+    })?;
+    genesis.digest.as_ref().try_into().ok().map(Digest)
+}
