@@ -18,4 +18,4 @@ pub mod storage;
 pub use async_recursion::async_recursion as boxed;
 pub use cluster::node::Node;
 pub use replication::line::Line;
-pub use replication::line::propose::Proposal;
+pub use replication::line::proposal::Proposal;

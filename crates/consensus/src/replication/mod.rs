@@ -6,7 +6,7 @@ pub mod line;
 pub mod machine;
 pub mod transport;
 
-pub(crate) use self::line::propose::Proposal;
+pub(crate) use self::line::proposal::Proposal;
 pub(crate) use self::line::{DEFAULT_TIMEOUT, Line};
 pub(crate) use self::machine::{Machine, Shared};
 pub(crate) use self::transport::peers::Peers;

@@ -1,6 +1,7 @@
 //! Forwards proposals to the leader in batches. Each gets its response as soon as its outcome is
 //! known.
 
+use std::error::Error as _;
 use std::mem;
 
 use domain::primitives::encoding::{self, Undecodable};
@@ -9,10 +10,10 @@ use futures::stream::{BoxStream, FuturesUnordered};
 use proto::peer::v1 as peer;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
-use tonic::Status;
+use tonic::{Code, Status};
 
-use crate::replication::line::propose::{self, Attempt, Proposal};
-use crate::replication::line::{DEFAULT_TIMEOUT, Line, PROPOSALS_MAX};
+use crate::replication::line::proposal::{Attempt, Proposal};
+use crate::replication::line::{DEFAULT_TIMEOUT, Error, Line, PROPOSALS_MAX};
 use crate::replication::transport::peers::Client;
 use crate::replication::transport::wire;
 
@@ -112,7 +113,7 @@ async fn send(client: Option<Client>, line: peer::LineRef, batch: Vec<QueuedProp
     };
     let mut responses = match tokio::time::timeout(DEFAULT_TIMEOUT, client.propose(message)).await {
         Ok(Ok(responses)) => responses.into_inner(),
-        Ok(Err(status)) if propose::was_not_sent(&status) => return not_sent(waiting),
+        Ok(Err(status)) if was_not_sent(&status) => return not_sent(waiting),
         // Dropping the senders makes each caller's outcome unclear.
         Ok(Err(_)) | Err(_) => return,
     };
@@ -120,7 +121,7 @@ async fn send(client: Option<Client>, line: peer::LineRef, batch: Vec<QueuedProp
     {
         let place = usize::try_from(reply.place).unwrap_or(usize::MAX);
         if let Some(sender) = waiting.get_mut(place).and_then(Option::take) {
-            let _gone = sender.send(propose::decode_response(reply));
+            let _gone = sender.send(decode_response(reply));
         }
     }
 }
@@ -145,7 +146,7 @@ pub(crate) fn execute_batch(
                 // Let the sender retry: a later leader of another version may be able to decode it.
                 Err(_) => Attempt::Retry,
             };
-            Ok(propose::encode_response(place, attempt, line.leader()))
+            Ok(encode_response(place, attempt, line.leader()))
         });
     }
     Ok(Box::pin(pending))
@@ -158,4 +159,89 @@ fn read(message: &peer::Proposal) -> Result<Proposal, Undecodable> {
         request: request.map(encoding::decode).transpose()?,
         command: encoding::decode(&message.command)?,
     })
+}
+
+/// Whether the request certainly did not reach the leader, or was rejected before execution.
+fn was_not_sent(status: &Status) -> bool {
+    if matches!(
+        status.code(),
+        Code::FailedPrecondition | Code::InvalidArgument
+    ) {
+        return true;
+    }
+    let mut source = status.source();
+    while let Some(error) = source {
+        if error.is::<tonic::ConnectError>() {
+            return true;
+        }
+        source = error.source();
+    }
+    false
+}
+
+/// Decodes the leader's response to a forwarded proposal.
+fn decode_response(response: peer::ProposeResponse) -> Attempt {
+    match response.result {
+        Some(peer::propose_response::Result::Done(done)) => {
+            match (done.log_id, encoding::decode(&done.outcome)) {
+                (Some(log_id), Ok(outcome)) => Attempt::Done(wire::read_log_id(log_id), outcome),
+                (Some(_) | None, Ok(_) | Err(_)) => Attempt::Unclear,
+            }
+        }
+        Some(peer::propose_response::Result::Refusal(refusal)) => {
+            use peer::refusal::Reason;
+            match refusal.reason() {
+                // Retry: a leader with a bad clock hands over, and one with a failed disk has
+                // stopped.
+                Reason::NotLeader | Reason::ClockOff | Reason::Stopped | Reason::Storage => {
+                    Attempt::Retry
+                }
+                Reason::OutcomeUnknown | Reason::SecondaryUnreachable | Reason::Unspecified => {
+                    Attempt::Unclear
+                }
+                Reason::TooLarge => Attempt::Refused(Error::TooLarge {
+                    bytes: refusal.detail.parse().unwrap_or_default(),
+                }),
+            }
+        }
+        None => Attempt::Unclear,
+    }
+}
+
+/// Encodes the result of an attempt for the node that forwarded the proposal.
+fn encode_response(place: u32, attempt: Attempt, leader: Option<NodeId>) -> peer::ProposeResponse {
+    use peer::refusal::Reason;
+    let refusal = |reason: Reason, detail: String| {
+        peer::propose_response::Result::Refusal(peer::Refusal {
+            reason: reason.into(),
+            leader: leader.map_or(0, |node| node.0),
+            detail,
+        })
+    };
+    let result = match attempt {
+        Attempt::Done(log_id, outcome) => {
+            peer::propose_response::Result::Done(peer::propose_response::Done {
+                log_id: Some(wire::log_id(log_id)),
+                outcome: encoding::encode(&outcome).into(),
+            })
+        }
+        Attempt::Retry => refusal(Reason::NotLeader, String::new()),
+        Attempt::Unclear => refusal(Reason::OutcomeUnknown, String::new()),
+        Attempt::Refused(error) => match error {
+            Error::NoLeader | Error::WrongLine { .. } => {
+                refusal(Reason::NotLeader, error.to_string())
+            }
+            Error::OutcomeUnknown | Error::SecondaryUnreachable => {
+                refusal(Reason::OutcomeUnknown, String::new())
+            }
+            Error::ClockOff => refusal(Reason::ClockOff, String::new()),
+            Error::Stopped => refusal(Reason::Stopped, String::new()),
+            Error::Storage(detail) => refusal(Reason::Storage, detail),
+            Error::TooLarge { bytes } => refusal(Reason::TooLarge, bytes.to_string()),
+        },
+    };
+    peer::ProposeResponse {
+        place,
+        result: Some(result),
+    }
 }

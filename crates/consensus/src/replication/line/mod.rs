@@ -3,8 +3,10 @@
 //! This file starts and stops the member. See `propose` for writes, `read` for reads and `group`
 //! for membership.
 
+mod degrade;
 pub(crate) mod forward;
 pub mod group;
+pub(crate) mod proposal;
 pub mod propose;
 pub(crate) mod protection;
 pub(crate) mod read;
@@ -268,7 +270,7 @@ impl Line {
         if line.inner.reference.line == LineId::Main {
             let watched = protection::watch_secondary(line.clone(), persisted);
             tasks.spawn("replication progress", watched);
-            tasks.spawn("protection", protection::guard(line.clone()));
+            tasks.spawn("protection", degrade::guard(line.clone()));
         }
         tasks.spawn("ticks", ticks::suspend_while_following(line.clone()));
         tasks.spawn("heartbeats", ticks::send_heartbeats(line.clone()));

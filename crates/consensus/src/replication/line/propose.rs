@@ -4,19 +4,18 @@
 //! when nothing was executed, but after a lost response only with a request id, which the state
 //! deduplicates. Without one, a lost response is `OutcomeUnknown`.
 
-use std::error::Error as _;
 use std::time::Duration;
 
-use domain::apply::{outcome, request};
+use domain::apply::outcome;
 use domain::primitives::encoding;
 use domain::topology::cluster;
-use domain::{Actor, Command, Envelope, LineId, LogId, NodeId, Outcome};
+use domain::{Actor, Command, Envelope, LineId, Outcome};
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, RaftError};
 use proto::peer::v1 as peer;
 use tokio::time::Instant;
-use tonic::{Code, Status};
 
+use super::proposal::{Attempt, Proposal};
 use super::protection;
 use crate::replication::line::{DEFAULT_TIMEOUT, ENVELOPE_BYTES_MAX, Error, Line};
 use crate::replication::transport::wire;
@@ -24,53 +23,6 @@ use crate::storage::raft::{self, Proposed};
 
 /// The longest wait for a leader change before the next attempt.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
-
-/// A command to execute, with its actor and request id.
-#[derive(Debug, Clone)]
-pub struct Proposal {
-    /// The actor on whose behalf the command runs.
-    pub actor: Actor,
-    /// The caller's request id, which makes a retry idempotent.
-    pub request: Option<request::Key>,
-    /// The command to execute.
-    pub command: Command,
-}
-
-impl Proposal {
-    /// A command that a node proposes on its own behalf.
-    pub(crate) fn by_node(node: NodeId, command: Command) -> Self {
-        Self {
-            actor: Actor::Node(node),
-            request: None,
-            command,
-        }
-    }
-}
-
-/// The result of one attempt to execute a proposal.
-#[derive(Debug)]
-pub(crate) enum Attempt {
-    /// Executed, at this log id.
-    Done(LogId, Outcome),
-    /// Not executed, and worth retrying.
-    Retry,
-    /// The command may have been executed, or may still be.
-    Unclear,
-    /// Not executed, and not worth retrying.
-    Refused(Error),
-}
-
-impl Attempt {
-    /// The result of a single attempt that is not retried.
-    pub(crate) fn into_result(self) -> Result<(LogId, Outcome), Error> {
-        match self {
-            Self::Done(at, outcome) => Ok((at, outcome)),
-            Self::Retry => Err(Error::NoLeader),
-            Self::Unclear => Err(Error::OutcomeUnknown),
-            Self::Refused(error) => Err(error),
-        }
-    }
-}
 
 impl Line {
     /// Executes a command through the leader, and waits until this node has applied it too, so that
@@ -285,95 +237,6 @@ impl Line {
 
 fn is_too_old(outcome: &Outcome) -> bool {
     outcome.result == outcome::Result::Rejected(outcome::Rejection::RequestTooOld)
-}
-
-/// Whether the request certainly did not reach the leader, or was rejected before execution.
-pub(crate) fn was_not_sent(status: &Status) -> bool {
-    if matches!(
-        status.code(),
-        Code::FailedPrecondition | Code::InvalidArgument
-    ) {
-        return true;
-    }
-    let mut source = status.source();
-    while let Some(error) = source {
-        if error.is::<tonic::ConnectError>() {
-            return true;
-        }
-        source = error.source();
-    }
-    false
-}
-
-/// Decodes the leader's response to a forwarded proposal.
-pub(crate) fn decode_response(response: peer::ProposeResponse) -> Attempt {
-    match response.result {
-        Some(peer::propose_response::Result::Done(done)) => {
-            match (done.log_id, encoding::decode(&done.outcome)) {
-                (Some(log_id), Ok(outcome)) => Attempt::Done(wire::read_log_id(log_id), outcome),
-                (Some(_) | None, Ok(_) | Err(_)) => Attempt::Unclear,
-            }
-        }
-        Some(peer::propose_response::Result::Refusal(refusal)) => {
-            use peer::refusal::Reason;
-            match refusal.reason() {
-                // Retry: a leader with a bad clock hands over, and one with a failed disk has
-                // stopped.
-                Reason::NotLeader | Reason::ClockOff | Reason::Stopped | Reason::Storage => {
-                    Attempt::Retry
-                }
-                Reason::OutcomeUnknown | Reason::SecondaryUnreachable | Reason::Unspecified => {
-                    Attempt::Unclear
-                }
-                Reason::TooLarge => Attempt::Refused(Error::TooLarge {
-                    bytes: refusal.detail.parse().unwrap_or_default(),
-                }),
-            }
-        }
-        None => Attempt::Unclear,
-    }
-}
-
-/// Encodes the result of an attempt for the node that forwarded the proposal.
-pub(crate) fn encode_response(
-    place: u32,
-    attempt: Attempt,
-    leader: Option<NodeId>,
-) -> peer::ProposeResponse {
-    use peer::refusal::Reason;
-    let refusal = |reason: Reason, detail: String| {
-        peer::propose_response::Result::Refusal(peer::Refusal {
-            reason: reason.into(),
-            leader: leader.map_or(0, |node| node.0),
-            detail,
-        })
-    };
-    let result = match attempt {
-        Attempt::Done(log_id, outcome) => {
-            peer::propose_response::Result::Done(peer::propose_response::Done {
-                log_id: Some(wire::log_id(log_id)),
-                outcome: encoding::encode(&outcome).into(),
-            })
-        }
-        Attempt::Retry => refusal(Reason::NotLeader, String::new()),
-        Attempt::Unclear => refusal(Reason::OutcomeUnknown, String::new()),
-        Attempt::Refused(error) => match error {
-            Error::NoLeader | Error::WrongLine { .. } => {
-                refusal(Reason::NotLeader, error.to_string())
-            }
-            Error::OutcomeUnknown | Error::SecondaryUnreachable => {
-                refusal(Reason::OutcomeUnknown, String::new())
-            }
-            Error::ClockOff => refusal(Reason::ClockOff, String::new()),
-            Error::Stopped => refusal(Reason::Stopped, String::new()),
-            Error::Storage(detail) => refusal(Reason::Storage, detail),
-            Error::TooLarge { bytes } => refusal(Reason::TooLarge, bytes.to_string()),
-        },
-    };
-    peer::ProposeResponse {
-        place,
-        result: Some(result),
-    }
 }
 
 /// Names an outcome for a log line: `done`, `failed`, or the rejection's code.

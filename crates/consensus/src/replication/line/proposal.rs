@@ -1,0 +1,53 @@
+//! A proposal, and the result of one attempt to execute it.
+
+use domain::apply::request;
+use domain::{Actor, Command, LogId, NodeId, Outcome};
+
+use crate::replication::line::Error;
+
+/// A command to execute, with its actor and request id.
+#[derive(Debug, Clone)]
+pub struct Proposal {
+    /// The actor on whose behalf the command runs.
+    pub actor: Actor,
+    /// The caller's request id, which makes a retry idempotent.
+    pub request: Option<request::Key>,
+    /// The command to execute.
+    pub command: Command,
+}
+
+impl Proposal {
+    /// A command that a node proposes on its own behalf.
+    pub(crate) fn by_node(node: NodeId, command: Command) -> Self {
+        Self {
+            actor: Actor::Node(node),
+            request: None,
+            command,
+        }
+    }
+}
+
+/// The result of one attempt to execute a proposal.
+#[derive(Debug)]
+pub(crate) enum Attempt {
+    /// Executed, at this log id.
+    Done(LogId, Outcome),
+    /// Not executed, and worth retrying.
+    Retry,
+    /// The command may have been executed, or may still be.
+    Unclear,
+    /// Not executed, and not worth retrying.
+    Refused(Error),
+}
+
+impl Attempt {
+    /// The result of a single attempt that is not retried.
+    pub(crate) fn into_result(self) -> Result<(LogId, Outcome), Error> {
+        match self {
+            Self::Done(at, outcome) => Ok((at, outcome)),
+            Self::Retry => Err(Error::NoLeader),
+            Self::Unclear => Err(Error::OutcomeUnknown),
+            Self::Refused(error) => Err(error),
+        }
+    }
+}
