@@ -248,7 +248,8 @@ fn grant(state: &mut State, context: &Context<'_>, terms: &Terms, reason: &str) 
         return Effect::rejected(rejection, event);
     }
     let act = approval::Act::Grant(Box::new(terms.clone()));
-    let counted = match approval::record_approval(state, context, format!("grant {id}"), act) {
+    let target = approval::Target::Named(format!("grant {id}"), act);
+    let counted = match target.record(state, context) {
         Ok(counted) => counted,
         Err(rejection) => return Effect::rejected(rejection, event),
     };

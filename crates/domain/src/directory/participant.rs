@@ -291,12 +291,8 @@ fn approve(
         Err(rejection) => return Effect::rejected(rejection, event),
     };
     let about = format!("participant {}", act.participant);
-    let noted = approval::record_approval(
-        state,
-        context,
-        about,
-        approval::Act::Participant(act.clone()),
-    );
+    let target = approval::Target::Named(about, approval::Act::Participant(act.clone()));
+    let noted = target.record(state, context);
     let counted = match noted {
         Ok(counted) => counted,
         Err(rejection) => return Effect::rejected(rejection, event),

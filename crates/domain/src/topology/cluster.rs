@@ -367,7 +367,8 @@ pub(crate) fn set_policy(
         return Effect::rejected(Rejection::ChangedSince, event);
     }
     let act = approval::Act::Policy(Box::new(policy.clone()), expected.copied());
-    let counted = match approval::record_approval(state, context, "policy".to_owned(), act) {
+    let target = approval::Target::Named("policy".to_owned(), act);
+    let counted = match target.record(state, context) {
         Ok(counted) => counted,
         Err(rejection) => return Effect::rejected(rejection, Event::new(Kind::ActApproved)),
     };

@@ -359,12 +359,7 @@ fn check_approvals(
     for (operator, approval) in &certificate.by {
         approval::check_matches(state, operator, approval, &act, epoch)?;
     }
-    let have = u32::try_from(certificate.by.len()).unwrap_or(u32::MAX);
-    let need = state.policy.approvals;
-    if have < need {
-        return Err(Rejection::NotApproved { have, need });
-    }
-    Ok(())
+    approval::require_enough(state, &certificate.by)
 }
 
 /// The first entry of a new main line, proposed by its leader.

@@ -3,10 +3,13 @@
 //! Arguments are defined only here, in readable form, so that operators sign exactly what they are
 //! shown. The server verifies signatures; this module counts approvals and keeps them for audits.
 
+mod collect;
+
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::collect::{Target, require_enough};
 use crate::access::policy::Policy;
 use crate::access::registration::{self, CallerId, RegistrationTerms};
 use crate::access::script;
@@ -485,56 +488,4 @@ pub(crate) fn still_valid(state: &State, now: UnixMs, by: &ApprovalMap) -> Appro
         })
         .map(|(operator, approval)| (operator.clone(), approval.clone()))
         .collect()
-}
-
-/// An operation's approval count after an approval was added.
-pub(crate) struct ApprovalProgress {
-    /// All valid approvals, including the new one.
-    pub(crate) by: ApprovalMap,
-    /// The number of valid approvals.
-    pub(crate) have: u32,
-    /// The number of approvals that the policy requires.
-    pub(crate) need: u32,
-    /// The digest of the operation.
-    pub(crate) act: Digest,
-}
-
-/// Records an approval of `act`. Once there are enough, removes the pending entry, and the caller
-/// executes the operation. Approving a different operation on the same target restarts the count.
-pub(crate) fn record_approval(
-    state: &mut State,
-    context: &Context<'_>,
-    about: String,
-    act: Act,
-) -> Result<ApprovalProgress, Rejection> {
-    let (operator, approval) = current_approval(state, context, &act)?;
-    let act_digest = act.digest();
-    let now = context.now;
-    let waiting = state.pending.get(&about, now);
-    let mut by = waiting
-        .filter(|waiting| waiting.act == act)
-        .map(|waiting| still_valid(state, now, &waiting.by))
-        .unwrap_or_default();
-    if waiting.is_none() && state.pending.len() >= PENDING_MAX {
-        return Err(Rejection::TooMany);
-    }
-    by.insert(operator, approval);
-    let have = u32::try_from(by.len()).unwrap_or(u32::MAX);
-    let need = state.policy.approvals;
-    if have < need {
-        state.pending.set(PendingApproval {
-            about,
-            act,
-            by: by.clone(),
-            ends_at: now.plus(TTL_MS_MAX),
-        });
-    } else {
-        state.pending.remove(&about);
-    }
-    Ok(ApprovalProgress {
-        by,
-        have,
-        need,
-        act: act_digest,
-    })
 }

@@ -43,7 +43,8 @@ pub(super) fn delete(
         return Effect::rejected(rejection, event);
     }
     let act = Act::DeleteCaller(holder.clone());
-    let counted = match approval::record_approval(state, context, pending_key(holder), act) {
+    let target = approval::Target::Named(pending_key(holder), act);
+    let counted = match target.record(state, context) {
         Ok(counted) => counted,
         Err(rejection) => return Effect::rejected(rejection, event),
     };

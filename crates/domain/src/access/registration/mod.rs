@@ -399,12 +399,8 @@ fn register(
         return Effect::rejected(rejection, event);
     }
     let about = format!("register {holder}");
-    let counted = match approval::record_approval(
-        state,
-        context,
-        about,
-        Act::Register(registering.clone()),
-    ) {
+    let target = approval::Target::Named(about, Act::Register(registering.clone()));
+    let counted = match target.record(state, context) {
         Ok(counted) => counted,
         Err(rejection) => return Effect::rejected(rejection, event),
     };

@@ -1,8 +1,8 @@
 //! Collects operators' approvals of go-live and login method changes, and applies them.
 
 use super::{
-    Change, Command, ENROLMENTS_MAX, Enrolment, GoLive, Migration, PROPOSALS_MAX, ParticipantTerms,
-    Proposal, REFERENCE_BYTES_MAX, Subject, Switch, Topic,
+    Change, Command, ENROLMENTS_MAX, Enrolment, GoLive, Migration, ParticipantTerms,
+    REFERENCE_BYTES_MAX, Subject, Switch,
 };
 use crate::access::approval;
 use crate::apply::outcome::{Answer, Rejection};
@@ -71,41 +71,27 @@ fn approve(state: &mut State, context: &Context<'_>, change: &Change, reason: &s
     let now = context.now;
     let validated = cluster::may_set(state, context)
         .and_then(|()| validate_reason(reason))
-        .and_then(|()| validate_change(state, now, change))
-        .and_then(|()| {
-            approval::current_approval(state, context, &approval::Act::Migration(change.clone()))
-        });
-    let (operator, approval) = match validated {
-        Ok(given) => given,
+        .and_then(|()| validate_change(state, now, change));
+    if let Err(rejection) = validated {
+        return Effect::rejected(rejection, event);
+    }
+    let counted = match approval::Target::Migration(change).record(state, context) {
+        Ok(counted) => counted,
+        // This audit record has no detail, and old entries must replay to the same records.
+        Err(Rejection::TooMany) => {
+            return Effect::rejected(Rejection::TooMany, Event::new(Kind::MigrationProposed));
+        }
         Err(rejection) => return Effect::rejected(rejection, event),
     };
-    let topic = change.topic();
-    // Approving a different change on the same topic restarts the count.
-    let mut by = matching_approvals(state, &topic, change, now);
-    by.insert(operator, approval);
-    let have = u32::try_from(by.len()).unwrap_or(u32::MAX);
-    let need = state.policy.approvals;
+    let (have, need) = (counted.have, counted.need);
     let mut effect = Effect::done(Answer::Approved { have, need }, event);
     if have < need {
-        let full = state.proposals.len() >= PROPOSALS_MAX;
-        if full && state.proposals.get(&topic, now).is_none() {
-            let event = Event::new(Kind::MigrationProposed);
-            return Effect::rejected(Rejection::TooMany, event);
-        }
-        state.proposals.set(Proposal {
-            topic,
-            change: change.clone(),
-            by,
-            ends_at: now.plus(approval::TTL_MS_MAX),
-        });
         return effect;
     }
-    state.proposals.remove(&topic);
     apply_change(state, now, change);
-    let act = approval::Act::Migration(change.clone()).digest();
     let mut done = Event::new(change.kind())
         .detail(describe(change, reason, &state.calendar.zone))
-        .approved(act);
+        .approved(counted.act);
     if let Some(approval_event) = effect.events.first() {
         done.participant.clone_from(&approval_event.participant);
     }
@@ -124,21 +110,6 @@ fn validate_reason(reason: &str) -> Result<(), Rejection> {
     Err(invalid(format!(
         "a reason has 1 to {REASON_BYTES_MAX} bytes"
     )))
-}
-
-/// Returns the still valid approvals of exactly this change.
-fn matching_approvals(
-    state: &State,
-    topic: &Topic,
-    change: &Change,
-    now: UnixMs,
-) -> approval::ApprovalMap {
-    let same = state
-        .proposals
-        .get(topic, now)
-        .filter(|proposal| proposal.change == *change);
-    same.map(|proposal| approval::still_valid(state, now, &proposal.by))
-        .unwrap_or_default()
 }
 
 /// Checks that the change is valid in the current state.

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::{By, Class, IMPORT_ROWS_MAX, Imported};
-use crate::access::approval::{self, Act, PendingApproval};
+use crate::access::approval::{self, Act};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
@@ -165,20 +165,11 @@ pub(super) fn approve(state: &mut State, context: &Context<'_>, terms: &Terms) -
     if let Err(rejection) = checked {
         return Effect::rejected(rejection, event);
     }
-    let about = about(&import);
-    let counted = match approval::record_approval(state, context, about.clone(), terms.act()) {
-        Ok(counted) => counted,
+    let target = approval::Target::Named(about(&import), terms.act());
+    let (have, need) = match target.record(state, context) {
+        Ok(counted) => (counted.have, counted.need),
         Err(rejection) => return Effect::rejected(rejection, event),
     };
-    let (have, need) = (counted.have, counted.need);
-    if have >= need {
-        state.pending.set(PendingApproval {
-            about,
-            act: terms.act(),
-            by: counted.by,
-            ends_at: context.now.plus(approval::TTL_MS_MAX),
-        });
-    }
     Effect::done(Answer::Approved { have, need }, event)
 }
 

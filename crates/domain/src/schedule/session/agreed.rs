@@ -1,7 +1,7 @@
 //! Authorises session operations and counts their approvals (S34).
 
 use super::plan::{TransitionResult, may_open, plan_of};
-use super::{Act, Approvals, Plan};
+use super::{Act, Plan};
 use crate::access::approval;
 use crate::access::script::{self, ScriptOperation};
 use crate::apply::Context;
@@ -59,31 +59,9 @@ pub(super) fn approve(
     if Plan::digest_of(&session) != digest {
         return Err(Rejection::PlanDiffers);
     }
-    // Discard expired approvals, and approvals of an earlier version of the plan.
-    let mut approvals = Approvals {
-        act: act.clone(),
-        plan: digest,
-        by: valid_approvals(state, context.now, act, digest),
-    };
-    let signed = approval::Act::Session(act.clone(), digest);
-    let (operator, approval) = approval::current_approval(state, context, &signed)?;
-    approvals.by.insert(operator, approval);
-    let have = u32::try_from(approvals.by.len()).unwrap_or(u32::MAX);
-    state.approvals.set(approvals);
-    Ok(Answer::Approved {
-        have,
-        need: state.policy.approvals,
-    })
-}
-
-/// Returns the approvals of this operation and plan digest that are valid at `now`.
-fn valid_approvals(state: &State, now: UnixMs, act: &Act, plan: Digest) -> approval::ApprovalMap {
-    state
-        .approvals
-        .get(act)
-        .filter(|approvals| approvals.plan == plan)
-        .map(|approvals| approval::still_valid(state, now, &approvals.by))
-        .unwrap_or_default()
+    let counted = approval::Target::Session(act, digest).record(state, context)?;
+    let (have, need) = (counted.have, counted.need);
+    Ok(Answer::Approved { have, need })
 }
 
 /// Returns the approvals of this operation on this exact plan, or a rejection if there are too few.
@@ -103,11 +81,7 @@ pub(super) fn approved_at(
     act: &Act,
     session: &calendar::Session,
 ) -> Result<approval::ApprovalMap, Rejection> {
-    let by = valid_approvals(state, now, act, Plan::digest_of(session));
-    let have = u32::try_from(by.len()).unwrap_or(u32::MAX);
-    let need = state.policy.approvals;
-    if have < need {
-        return Err(Rejection::NotApproved { have, need });
-    }
+    let by = approval::Target::Session(act, Plan::digest_of(session)).approvals(state, now);
+    approval::require_enough(state, &by)?;
     Ok(by)
 }

@@ -315,7 +315,8 @@ pub(super) fn change(
     }
     let about = format!("nodes of {}", change.centre);
     let act = approval::Act::Nodes(Box::new(change.clone()));
-    let counted = match approval::record_approval(state, context, about, act) {
+    let target = approval::Target::Named(about, act);
+    let counted = match target.record(state, context) {
         Ok(counted) => counted,
         Err(rejection) => return Effect::rejected(rejection, event),
     };

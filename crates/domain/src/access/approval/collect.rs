@@ -1,0 +1,144 @@
+//! Collects operators' approvals of an operation, in the table that stores its kind.
+
+use super::{
+    Act, ApprovalMap, PENDING_MAX, PendingApproval, TTL_MS_MAX, current_approval, still_valid,
+};
+use crate::apply::Context;
+use crate::apply::outcome::Rejection;
+use crate::auth::migration::{Change, PROPOSALS_MAX, Proposal};
+use crate::primitives::digest::Digest;
+use crate::primitives::time::UnixMs;
+use crate::schedule::session;
+use crate::state::State;
+
+/// An operation, and the key under which its approvals are stored. Approving a different operation
+/// under the same key restarts the count.
+pub(crate) enum Target<'a> {
+    /// A session operation and its plan's digest, in `State::approvals`.
+    Session(&'a session::Act, Digest),
+    /// A migration change, in `State::proposals` under its topic.
+    Migration(&'a Change),
+    /// Any other operation, in `State::pending` under this name.
+    Named(String, Act),
+}
+
+/// An operation's approval count after an approval was added.
+pub(crate) struct ApprovalProgress {
+    /// All valid approvals, including the new one.
+    pub(crate) by: ApprovalMap,
+    /// The number of valid approvals.
+    pub(crate) have: u32,
+    /// The number of approvals that the policy requires.
+    pub(crate) need: u32,
+    /// The digest of the operation.
+    pub(crate) act: Digest,
+}
+
+impl Target<'_> {
+    /// Returns the stored approvals of exactly this operation that are valid at `now`.
+    pub(crate) fn approvals(&self, state: &State, now: UnixMs) -> ApprovalMap {
+        let by = match self {
+            Self::Session(act, plan) => {
+                let stored = state.approvals.get(act);
+                stored.and_then(|stored| (stored.plan == *plan).then_some(&stored.by))
+            }
+            Self::Migration(change) => {
+                let stored = state.proposals.get(&change.topic(), now);
+                stored.and_then(|stored| (stored.change == **change).then_some(&stored.by))
+            }
+            Self::Named(about, act) => {
+                let stored = state.pending.get(about, now);
+                stored.and_then(|stored| (stored.act == *act).then_some(&stored.by))
+            }
+        };
+        by.map(|by| still_valid(state, now, by)).unwrap_or_default()
+    }
+
+    /// Adds the calling operator's approval. Once there are enough, removes the entry, and the
+    /// caller executes the operation. Sessions and imports keep theirs, for later commands.
+    pub(crate) fn record(
+        self,
+        state: &mut State,
+        context: &Context<'_>,
+    ) -> Result<ApprovalProgress, Rejection> {
+        let act = match &self {
+            Self::Session(act, plan) => &Act::Session((*act).clone(), *plan),
+            Self::Migration(change) => &Act::Migration((*change).clone()),
+            Self::Named(_, act) => act,
+        };
+        let (operator, approval) = current_approval(state, context, act)?;
+        let mut by = self.approvals(state, context.now);
+        by.insert(operator, approval);
+        let ((have, need), act) = (count(state, &by), act.digest());
+        self.store(state, context.now, by.clone(), have >= need)?;
+        Ok(ApprovalProgress {
+            by,
+            have,
+            need,
+            act,
+        })
+    }
+
+    fn store(
+        self,
+        state: &mut State,
+        now: UnixMs,
+        by: ApprovalMap,
+        is_enough: bool,
+    ) -> Result<(), Rejection> {
+        let ends_at = now.plus(TTL_MS_MAX);
+        match self {
+            Self::Session(act, plan) => {
+                let act = act.clone();
+                state.approvals.set(session::Approvals { act, plan, by });
+            }
+            Self::Migration(change) if is_enough => {
+                state.proposals.remove(&change.topic());
+            }
+            Self::Migration(change) => {
+                let (topic, change) = (change.topic(), change.clone());
+                let is_new = state.proposals.get(&topic, now).is_none();
+                if is_new && state.proposals.len() >= PROPOSALS_MAX {
+                    return Err(Rejection::TooMany);
+                }
+                state.proposals.set(Proposal {
+                    topic,
+                    change,
+                    by,
+                    ends_at,
+                });
+            }
+            Self::Named(about, act) => {
+                if state.pending.get(&about, now).is_none() && state.pending.len() >= PENDING_MAX {
+                    return Err(Rejection::TooMany);
+                }
+                if is_enough && !matches!(act, Act::Import(_)) {
+                    state.pending.remove(&about);
+                } else {
+                    state.pending.set(PendingApproval {
+                        about,
+                        act,
+                        by,
+                        ends_at,
+                    });
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the number of approvals, and the number that the policy requires.
+fn count(state: &State, by: &ApprovalMap) -> (u32, u32) {
+    let have = u32::try_from(by.len()).unwrap_or(u32::MAX);
+    (have, state.policy.approvals)
+}
+
+/// Rejects fewer approvals than the policy requires.
+pub(crate) fn require_enough(state: &State, by: &ApprovalMap) -> Result<(), Rejection> {
+    let (have, need) = count(state, by);
+    if have < need {
+        return Err(Rejection::NotApproved { have, need });
+    }
+    Ok(())
+}
