@@ -68,24 +68,6 @@ pub fn token<'a>(state: &'a State, id: &TokenId, now: UnixMs) -> Option<&'a Toke
     token.filter(|token| token.account.is_canary())
 }
 
-/// Whether the command needs rules version 3. The commands that act as a canary do not count:
-/// they are refused until canaries have been enabled.
-pub(crate) fn needs_rules_v3(command: &Command) -> bool {
-    if let Command::Participant(command) = command {
-        return match command {
-            participant::Command::Suspend { participant, .. } => participant.is_canary(),
-            participant::Command::Say { act, .. } => act.participant.is_canary(),
-        };
-    }
-    if let Command::Script(script::Command::Grant { terms, .. }) = command {
-        return terms.deeds.contains(&ScriptOperation::Canary);
-    }
-    matches!(
-        command,
-        Command::Script(script::Command::ResetCanary { .. })
-    )
-}
-
 /// Whether a script may send the command as a canary. A password change and the second step of a
 /// login or initiation name no account, but can only reach records bound to [`FRONT_END`].
 pub(crate) fn covers(command: &Command) -> bool {

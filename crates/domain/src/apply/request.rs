@@ -163,7 +163,12 @@ impl Requests {
     }
 
     pub(crate) fn hashes(&self) -> [&SetHash; 2] {
-        [self.records.hash(), self.floors.hash()]
+        let Self {
+            records,
+            floors,
+            counts: _, // Derived from `records`.
+        } = self;
+        [records.hash(), floors.hash()]
     }
 
     pub(crate) fn look_up(&self, header: &Header, lookup: &RequestLookup<'_>) -> RequestStatus<'_> {

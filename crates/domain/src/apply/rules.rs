@@ -4,8 +4,19 @@
 //! same digests. So `apply` follows the version in the state, and a command that an older node
 //! could not decode, or would apply differently, is refused until the version has been raised.
 
+use crate::access::script::{self, ScriptOperation};
+use crate::access::{keys, registration};
 use crate::apply::envelope::Command;
-use crate::topology::cluster;
+use crate::auth::change::{self, StepUpProof};
+use crate::auth::factor::CardProof;
+use crate::auth::initiation::{self, SecondProof};
+use crate::auth::login::{self, Proof};
+use crate::auth::{migration, token};
+use crate::directory::account::{self, Imported};
+use crate::directory::change_request::{self, Act};
+use crate::directory::{notice, participant};
+use crate::schedule::session;
+use crate::topology::{centre, cluster, protection};
 
 /// The rules of release 0.1.0.
 pub const V1: u32 = 1;
@@ -16,46 +27,172 @@ pub const V3: u32 = 3;
 /// Evicts a caller's oldest request records at a limit, instead of refusing its new requests.
 pub const V4: u32 = 4;
 
-/// One predicate per feature, which is true for commands that need [`V3`].
-const NEEDS_V3: &[fn(&Command) -> bool] = &[
-    crate::access::canary::needs_rules_v3,
-    crate::schedule::calendar::needs_rules_v3,
-    crate::auth::institution::needs_rules_v3,
-    crate::topology::centre::address::needs_rules_v3,
-    crate::drill::needs_rules_v3,
-];
-
 impl Command {
     /// The lowest rules version under which this command may enter a log.
+    ///
+    /// Every sub-command is named, so that a new one does not compile until it has a version.
     #[must_use]
     pub fn rules_needed(&self) -> u32 {
-        if NEEDS_V3.iter().any(|needs| needs(self)) {
-            return V3;
+        match self {
+            Self::Signed(signed) => signed.command.rules_needed(),
+            Self::SetCalendar(calendar) if calendar.needs_rules_v3() => V3,
+            Self::SetCalendar(calendar) => needed_if(calendar.needs_rules_v2(), V2),
+            Self::SetPolicy { policy, seen: _ } => {
+                let needs_v3 = policy.institution.is_some() || policy.has_drill_settings();
+                needed_if(needs_v3, V3).max(needed_if(policy.totp_early_ms > 0, V2))
+            }
+            Self::SetRevocationList(list) => needed_if(list.needs_rules_v2(), V2),
+            Self::Cluster(cluster::Command::RepairClock(_)) => V2,
+            Self::Centre(centre::Command::ChangeNodes { change, .. }) => {
+                needed_if(change.moved.is_some(), V3)
+            }
+            // Commands that act as a canary need no version: they are refused until canaries have
+            // been enabled.
+            Self::Participant(participant::Command::Suspend { participant, .. }) => {
+                needed_if(participant.is_canary(), V3)
+            }
+            Self::Participant(participant::Command::Say { act, .. }) => {
+                needed_if(act.participant.is_canary(), V3)
+            }
+            Self::Script(script::Command::Grant { terms, .. }) => {
+                needed_if(terms.deeds.contains(&ScriptOperation::Canary), V3)
+            }
+            Self::Script(script::Command::ResetCanary { .. } | script::Command::RecordDrill(_)) => {
+                V3
+            }
+            // Release 0.1.0 would refuse to decode, or would ignore, some card data.
+            Self::Account(account::Command::Import { accounts, .. }) => {
+                accounts.iter().map(for_new_account).max().unwrap_or(V1)
+            }
+            Self::ChangeRequest(change_request::Command::Make { act, .. }) => for_change(act),
+            Self::Login(login::Command::Verify { proof, .. }) => match proof {
+                Proof::Card(card) => for_card(card.as_ref()),
+                Proof::RejectedCard(_) => V2,
+                Proof::Code(_) | Proof::None => V1,
+            },
+            Self::Initiation(initiation::Command::Begin { second, .. }) => match second {
+                SecondProof::CardSignature(card) => for_card(card.as_ref()),
+                SecondProof::RejectedCard(_) => V2,
+                SecondProof::CardPassword(_)
+                | SecondProof::IssuedHalf { .. }
+                | SecondProof::CurrentPassword(_) => V1,
+            },
+            Self::Change(change::Command::VerifyStepUp { proof, .. }) => match proof {
+                StepUpProof::Card(card) => for_card(card.as_ref()),
+                StepUpProof::RejectedCard(_) => V2,
+                StepUpProof::Code(_) => V1,
+            },
+            // A new command does not belong here, because older nodes could not decode it.
+            Self::Cluster(
+                cluster::Command::Found(_)
+                | cluster::Command::AdvanceClock { .. }
+                | cluster::Command::BackUp { .. }
+                | cluster::Command::RaiseRules { .. },
+            )
+            | Self::Session(
+                session::Command::Approve { .. }
+                | session::Command::Open { .. }
+                | session::Command::ConfirmOpen { .. }
+                | session::Command::BranchStart { .. }
+                | session::Command::BeginUnplanned { .. }
+                | session::Command::Adopt { .. }
+                | session::Command::Start { .. }
+                | session::Command::Close { .. }
+                | session::Command::RollOver { .. }
+                | session::Command::Abandon { .. }
+                | session::Command::AnswerHolds { .. },
+            )
+            | Self::Account(
+                account::Command::ApproveImport { .. }
+                | account::Command::Suspend { .. }
+                | account::Command::RevokeOtp { .. }
+                | account::Command::RevokeCard { .. }
+                | account::Command::DisableMethod { .. }
+                | account::Command::SetTitle { .. }
+                | account::Command::SetParticipant { .. }
+                | account::Command::IssueActivationCode { .. }
+                | account::Command::EndTokens { .. }
+                | account::Command::Review { .. },
+            )
+            | Self::ChangeRequest(
+                change_request::Command::Approve { .. }
+                | change_request::Command::Reject { .. }
+                | change_request::Command::Withdraw { .. },
+            )
+            | Self::Migration(migration::Command::Say { .. } | migration::Command::Enrol { .. })
+            | Self::Login(
+                login::Command::Begin { .. }
+                | login::Command::Resend { .. }
+                | login::Command::Unheard { .. }
+                | login::Command::Rehash { .. },
+            )
+            | Self::Token(token::Command::End { .. } | token::Command::Touch { .. })
+            | Self::Initiation(
+                initiation::Command::Request { .. } | initiation::Command::Confirm { .. },
+            )
+            | Self::Change(
+                change::Command::Password { .. }
+                | change::Command::BeginStepUp { .. }
+                | change::Command::BeginReplacement { .. }
+                | change::Command::ConfirmReplacement { .. },
+            )
+            | Self::Notice(
+                notice::Command::Remind { .. }
+                | notice::Command::TellForgotten(_)
+                | notice::Command::Sent { .. },
+            )
+            | Self::Registration(
+                registration::Command::Register { .. }
+                | registration::Command::Retire { .. }
+                | registration::Command::Delete { .. },
+            )
+            | Self::Script(script::Command::Withdraw { .. } | script::Command::Run { .. })
+            | Self::Keys(
+                keys::Command::Announce { .. }
+                | keys::Command::Prove { .. }
+                | keys::Command::Use { .. }
+                | keys::Command::Reseal { .. }
+                | keys::Command::Retire { .. },
+            )
+            | Self::Protection(protection::Command::Degrade | protection::Command::Recover)
+            | Self::Centre(
+                centre::Command::SwitchStart { .. }
+                | centre::Command::SwitchDone { .. }
+                | centre::Command::NodesSettled { .. }
+                | centre::Command::SwitchGivenUp { .. },
+            )
+            | Self::Promote(_) => V1,
         }
-        let needs_v2 = match self {
-            Self::Signed(signed) => return signed.command.rules_needed(),
-            Self::Cluster(command) => matches!(command, cluster::Command::RepairClock(_)),
-            Self::SetCalendar(calendar) => calendar.needs_rules_v2(),
-            Self::SetPolicy { policy, .. } => policy.totp_early_ms > 0,
-            Self::Session(_)
-            | Self::Account(_)
-            | Self::Participant(_)
-            | Self::ChangeRequest(_)
-            | Self::Migration(_)
-            | Self::SetRevocationList(_)
-            | Self::Login(_)
-            | Self::Token(_)
-            | Self::Initiation(_)
-            | Self::Change(_)
-            | Self::Notice(_)
-            | Self::Registration(_)
-            | Self::Script(_)
-            | Self::Keys(_)
-            | Self::Protection(_)
-            | Self::Centre(_)
-            | Self::Promote(_) => false,
-        };
-        let needs_v2 = needs_v2 || crate::auth::card::needs_rules_v2(self);
-        if needs_v2 { V2 } else { V1 }
+    }
+}
+
+fn needed_if(is_needed: bool, version: u32) -> u32 {
+    if is_needed { version } else { V1 }
+}
+
+fn for_card(card: Option<&CardProof>) -> u32 {
+    let needs_v2 = card.is_some_and(|card| {
+        card.number.needs_rules_v2() || card.chain.iter().any(|one| one.coverage.is_some())
+    });
+    needed_if(needs_v2, V2)
+}
+
+fn for_new_account(account: &Imported) -> u32 {
+    let card = account.card.as_ref();
+    needed_if(card.is_some_and(|(number, _)| number.needs_rules_v2()), V2)
+}
+
+fn for_change(act: &Act) -> u32 {
+    match act {
+        Act::Create(account) => for_new_account(account),
+        Act::RegisterCard { number, .. } => needed_if(number.needs_rules_v2(), V2),
+        Act::Resume
+        | Act::Unlock(_)
+        | Act::SetEmail(_)
+        | Act::ResetPassword
+        | Act::ResetChannel
+        | Act::ResetBoth
+        | Act::Delete
+        | Act::AllowMethod(_) => V1,
     }
 }

@@ -6,16 +6,11 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::primitives::card_number::{CardNumber, MalformedCardNumber};
 
-use crate::apply::envelope::Command;
 use crate::apply::rules;
 use crate::audit::Event;
-use crate::auth::change::{self, StepUpProof};
 use crate::auth::factor::CardProof;
-use crate::auth::initiation::{self, SecondProof};
-use crate::auth::login::{self, Proof};
 use crate::auth::revocation;
-use crate::directory::account::{self, Account, Imported};
-use crate::directory::change_request::{self, Act};
+use crate::directory::account::Account;
 use crate::primitives::time::UnixMs;
 use crate::state::State;
 
@@ -120,55 +115,5 @@ pub(crate) fn with_reason(state: &State, event: Event, reason: Option<CardReject
     match reason.filter(|_| state.has_rules(rules::V2)) {
         Some(reason) => event.detail(format!("card rejected: {reason}")),
         None => event,
-    }
-}
-
-/// Whether a command holds card data that release 0.1.0 would refuse to decode, or would ignore.
-pub(crate) fn needs_rules_v2(command: &Command) -> bool {
-    let in_proof = |presented: &Option<CardProof>| {
-        presented.as_ref().is_some_and(|presented| {
-            presented.number.needs_rules_v2()
-                || presented.chain.iter().any(|one| one.coverage.is_some())
-        })
-    };
-    let in_account = |account: &Imported| {
-        let card = account.card.as_ref();
-        card.is_some_and(|(number, _)| number.needs_rules_v2())
-    };
-    #[allow(clippy::wildcard_enum_match_arm, reason = "few commands hold a card")]
-    match command {
-        Command::SetRevocationList(list) => list.needs_rules_v2(),
-        Command::Account(account::Command::Import { accounts, .. }) => {
-            accounts.iter().any(in_account)
-        }
-        Command::ChangeRequest(change_request::Command::Make { act, .. }) => {
-            matches!(act, Act::RegisterCard { number, .. } if number.needs_rules_v2())
-                || act.new_account().is_some_and(in_account)
-        }
-        Command::Login(login::Command::Verify {
-            proof: Proof::Card(presented),
-            ..
-        })
-        | Command::Initiation(initiation::Command::Begin {
-            second: SecondProof::CardSignature(presented),
-            ..
-        })
-        | Command::Change(change::Command::VerifyStepUp {
-            proof: StepUpProof::Card(presented),
-            ..
-        }) => in_proof(presented),
-        Command::Login(login::Command::Verify {
-            proof: Proof::RejectedCard(_),
-            ..
-        })
-        | Command::Initiation(initiation::Command::Begin {
-            second: SecondProof::RejectedCard(_),
-            ..
-        })
-        | Command::Change(change::Command::VerifyStepUp {
-            proof: StepUpProof::RejectedCard(_),
-            ..
-        }) => true,
-        _ => false,
     }
 }

@@ -209,10 +209,18 @@ impl Tokens {
     }
 
     pub(crate) fn endings(&self) -> Endings {
+        let Self {
+            live: _,       // Has its own rows and hash.
+            by_account: _, // An index of `live`.
+            endings_of: _, // Derived from the participants.
+            endings,
+            ended,
+            hash,
+        } = self;
         Endings {
-            ended: self.ended,
-            hash: self.hash,
-            latest: self.endings.iter().cloned().collect(),
+            ended: *ended,
+            hash: *hash,
+            latest: endings.iter().cloned().collect(),
         }
     }
 
@@ -228,7 +236,9 @@ impl Tokens {
             ended: self.ended.saturating_add(self.live.len() as u64),
             hash: self.hash,
             endings_of: self.endings_of.clone(),
-            ..Self::default()
+            live: Expiring::default(),
+            by_account: OrdSet::new(),
+            endings: Vector::new(),
         };
     }
 

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 
 use super::statement::{ChangedAccounts, Discards, Initiations, LISTED_MAX};
 use crate::audit::{Kind, Row, Verdict};
-use crate::directory::account::Account;
+use crate::auth::factor::{Card, Otp, Password};
+use crate::directory::account::{Account, Email};
 use crate::primitives::id::AccountId;
 use crate::primitives::time::UnixMs;
 use crate::state::State;
@@ -113,13 +114,54 @@ impl DiscardCheck {
 /// Returns the parts of an account that only a listed change may alter. A login can alter the
 /// others: failure counters, the last code used, and a rehashed verifier.
 fn stable_fields(account: &Account) -> impl PartialEq + '_ {
-    let card = account.card.as_deref();
-    let otp = account.otp.as_deref();
-    (
-        (&account.participant, account.class, &account.title),
-        (&account.status, &account.methods),
-        account.email.as_ref().map(|email| &email.address),
-        card.map(|card| (&card.number, card.password.version)),
-        otp.map(|otp| (otp.password.version, otp.changed_at, otp.reset)),
-    )
+    let Account {
+        id: _, // Both accounts were looked up by it.
+        participant,
+        class,
+        title,
+        email,
+        status,
+        card,
+        otp,
+        attempts: _,      // A login changes it.
+        passwords_set: _, // Shows in the passwords' versions.
+        last_login: _,    // A login changes it.
+        taken_at: _,      // Only dates another change.
+        methods,
+    } = account;
+    let email = email.as_ref().map(|email| {
+        let Email {
+            address,
+            since: _,      // Changes with the address.
+            codes_from: _, // Changes with the address.
+            changed_by: _, // Changes with the address.
+            unproved: _,   // Changes with an initiation.
+        } = email;
+        address
+    });
+    let card = card
+        .as_deref()
+        .map(|Card { number, password }| (number, password_version(password)));
+    let otp = otp.as_deref().map(|otp| {
+        let Otp {
+            password,
+            channel: _,  // A login changes its last step; a replacement sets `changed_at`.
+            failures: _, // A login changes it.
+            initiated_at: _, // Set with `changed_at`.
+            changed_at,
+            reset,
+            spent_steps: _, // Only guards against the reuse of codes.
+        } = otp;
+        (password_version(password), changed_at, reset)
+    });
+    (participant, class, title, status, methods, email, card, otp)
+}
+
+fn password_version(password: &Password) -> u64 {
+    let Password {
+        verifier: _, // A login can rehash it.
+        version,
+        set_at: _, // Changes with the version.
+    } = password;
+    *version
 }

@@ -6,7 +6,7 @@ pub mod statement;
 use serde::{Deserialize, Serialize};
 
 use crate::access::script::{self, ScriptOperation};
-use crate::apply::envelope::{Actor, Command};
+use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
@@ -92,13 +92,6 @@ impl Record for DrillRecord {
 /// The recorded drills, oldest first.
 pub fn records(state: &State) -> impl Iterator<Item = &DrillRecord> {
     state.drills.iter()
-}
-
-pub(crate) fn needs_rules_v3(command: &Command) -> bool {
-    if let Command::SetPolicy { policy, .. } = command {
-        return policy.has_drill_settings();
-    }
-    matches!(command, Command::Script(script::Command::RecordDrill(_)))
 }
 
 /// Applies [`script::Command::RecordDrill`].

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Header, State};
+use super::{Header, ShortLived, State};
 use crate::directory::notice::Counts;
 use crate::primitives::digest::{Digest, SetHash};
 use crate::primitives::encoding;
@@ -45,80 +45,132 @@ fn sum(hashes: &[SetHash]) -> Digest {
 
 impl DigestInputs {
     pub(super) fn from_state(state: &State) -> Self {
-        let [notices, notified] = state.outbox.hashes();
-        let [requests, request_floors] = state.requests.hashes();
+        // No `..` in these patterns: a new field must be hashed, or ignored with a reason.
+        let State {
+            header,
+            founding,
+            centres,
+            promotion_order,
+            policy,
+            calendar,
+            participants,
+            erasing: _, // Derived from participants and accounts.
+            accounts,
+            by_participant: _, // An index of `accounts`.
+            admins: _,         // An index of `accounts`.
+            by_card: _,        // An index of `accounts`.
+            change_requests,
+            reviews,
+            migration,
+            terms,
+            proposals,
+            pending,
+            registrations,
+            grants,
+            revocations,
+            keys,
+            plans,
+            approvals,
+            holds,
+            drills,
+            unknown,
+            requests,
+            outbox,
+            short_lived,
+        } = state;
+        let ShortLived {
+            tokens,
+            logins,
+            activations,
+            procedures,
+            mailed,
+        } = short_lived;
+        let [notices, notified] = outbox.hashes();
+        let [requests, request_floors] = requests.hashes();
         let account = [
-            state.participants.hash(),
-            state.accounts.hash(),
-            state.change_requests.hash(),
-            state.terms.hash(),
+            participants.hash(),
+            accounts.hash(),
+            change_requests.hash(),
+            terms.hash(),
         ];
         let rest = [
             notices,
             notified,
-            state.reviews.hash(),
-            state.plans.hash(),
-            state.keys.hash(),
-            state.approvals.hash(),
-            state.proposals.hash(),
-            state.pending.hash(),
-            state.registrations.hash(),
-            state.grants.hash(),
-            state.holds.hash(),
-            state.drills.hash(),
-            state.unknown.hash(),
+            reviews.hash(),
+            plans.hash(),
+            keys.hash(),
+            approvals.hash(),
+            proposals.hash(),
+            pending.hash(),
+            registrations.hash(),
+            grants.hash(),
+            holds.hash(),
+            drills.hash(),
+            unknown.hash(),
             requests,
             request_floors,
-            state.short_lived.tokens.live().hash(),
-            state.short_lived.logins.hash(),
-            state.short_lived.activations.hash(),
-            state.short_lived.procedures.hash(),
-            state.short_lived.mailed.hash(),
+            tokens.live().hash(),
+            logins.hash(),
+            activations.hash(),
+            procedures.hash(),
+            mailed.hash(),
         ];
-        let founding = state.founding.as_ref().map(|held| held.digest);
-        let centres = state.centres.as_ref().map(|held| held.digest);
-        let promotion_order = state.promotion_order.as_ref().map(|held| held.digest);
+        let founding = founding.as_ref().map(|held| held.digest);
+        let centres = centres.as_ref().map(|held| held.digest);
+        let promotion_order = promotion_order.as_ref().map(|held| held.digest);
         Self {
             account: account.map(Clone::clone),
             rest: rest.map(Clone::clone),
-            header: state.header.clone(),
+            header: header.clone(),
             founding: founding.unwrap_or(Digest::ZERO),
             centres: centres.unwrap_or(Digest::ZERO),
             promotion_order: promotion_order.unwrap_or(Digest::ZERO),
-            policy: state.policy.digest,
-            calendar: state.calendar.digest,
-            migration: state.migration.digest,
-            revocations: (!state.revocations.is_empty()).then(|| state.revocations.hash().clone()),
-            tokens_ended: state.short_lived.tokens.ended(),
-            endings: state.short_lived.tokens.endings_hash(),
-            notices: state.outbox.counts(),
+            policy: policy.digest,
+            calendar: calendar.digest,
+            migration: migration.digest,
+            revocations: (!revocations.is_empty()).then(|| revocations.hash().clone()),
+            tokens_ended: tokens.ended(),
+            endings: tokens.endings_hash(),
+            notices: outbox.counts(),
         }
     }
 
     /// Computes the digests.
     #[must_use]
     pub fn digests(&self) -> Digests {
-        let account = sum(&self.account);
-        let revocations = self
-            .revocations
-            .as_ref()
-            .map_or(Digest::ZERO, SetHash::digest);
+        let Self {
+            account,
+            rest,
+            header,
+            founding,
+            centres,
+            promotion_order,
+            policy,
+            calendar,
+            migration,
+            revocations,
+            tokens_ended,
+            endings,
+            notices,
+        } = self;
+        let account = sum(account);
+        let revocations = revocations.as_ref().map_or(Digest::ZERO, SetHash::digest);
         let full = Digest::of(
             "tidemark full",
             &[
                 &account.0,
-                &sum(&self.rest).0,
-                &encoding::encode(&self.header),
-                &self.founding.0,
-                &self.centres.0,
-                &self.promotion_order.0,
-                &self.policy.0,
-                &self.calendar.0,
-                &self.migration.0,
+                &sum(rest).0,
+                &encoding::encode(header),
+                &founding.0,
+                &centres.0,
+                &promotion_order.0,
+                &policy.0,
+                &calendar.0,
+                &migration.0,
                 &revocations.0,
-                &self.tokens_ended.to_le_bytes(),
-                &self.endings.0,
-                &encoding::encode(&self.notices),
+                &tokens_ended.to_le_bytes(),
+                &endings.0,
+                &encoding::encode(notices),
             ],
         );
         Digests { account, full }

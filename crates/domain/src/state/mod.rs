@@ -106,11 +106,18 @@ pub(crate) struct ShortLived {
 
 impl ShortLived {
     pub(crate) fn end_all(&mut self) {
-        self.tokens.end_all();
-        self.logins = Expiring::default();
-        self.activations = Expiring::default();
-        self.procedures = Expiring::default();
-        self.mailed = Expiring::default();
+        let Self {
+            tokens,
+            logins,
+            activations,
+            procedures,
+            mailed,
+        } = self;
+        tokens.end_all();
+        *logins = Expiring::default();
+        *activations = Expiring::default();
+        *procedures = Expiring::default();
+        *mailed = Expiring::default();
     }
 }
 

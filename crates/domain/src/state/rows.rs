@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Digested, Header, RULES_VERSION, State};
+use super::{Digested, Header, RULES_VERSION, ShortLived, State};
 use crate::access::approval::PendingApproval;
 use crate::access::keys::Key;
 use crate::access::policy::Policy;
@@ -120,45 +120,85 @@ pub enum Damaged {
 impl State {
     /// Iterates over the state's rows.
     pub fn rows(&self) -> impl Iterator<Item = Row> + '_ {
-        std::iter::once(Row::Header(self.header.clone()))
-            .chain(
-                self.founding()
-                    .map(|founding| Row::Founding(Box::new(founding.clone()))),
-            )
-            .chain(boxed(self.centres().into_iter(), Row::Centres))
-            .chain(boxed(self.promotion_order().into_iter(), Row::Certificate))
+        // No `..` in these patterns: a new field must be stored, or ignored with a reason.
+        let Self {
+            header,
+            founding,
+            centres,
+            promotion_order,
+            policy,
+            calendar,
+            participants,
+            erasing: _, // Derived from participants and accounts.
+            accounts,
+            by_participant: _, // An index of `accounts`.
+            admins: _,         // An index of `accounts`.
+            by_card: _,        // An index of `accounts`.
+            change_requests,
+            reviews,
+            migration,
+            terms,
+            proposals,
+            pending,
+            registrations,
+            grants,
+            revocations,
+            keys,
+            plans,
+            approvals,
+            holds,
+            drills,
+            unknown,
+            requests,
+            outbox,
+            short_lived,
+        } = self;
+        let ShortLived {
+            tokens,
+            logins,
+            activations,
+            procedures,
+            mailed,
+        } = short_lived;
+        std::iter::once(Row::Header(header.clone()))
+            .chain(boxed(founding.as_deref().into_iter(), Row::Founding))
+            .chain(boxed(centres.as_deref().into_iter(), Row::Centres))
+            .chain(boxed(
+                promotion_order.as_deref().into_iter(),
+                Row::Certificate,
+            ))
             .chain([
-                Row::Policy(Policy::clone(&self.policy)),
-                Row::Calendar(Box::new(Calendar::clone(&self.calendar))),
-                Row::Endings(self.short_lived.tokens.endings()),
-                Row::Migration(Migration::clone(&self.migration)),
+                Row::Policy(Policy::clone(policy)),
+                Row::Calendar(Box::new(Calendar::clone(calendar))),
+                Row::Endings(tokens.endings()),
+                Row::Migration(Migration::clone(migration)),
             ])
-            .chain(self.participants.iter().cloned().map(Row::Participant))
-            .chain(boxed(self.accounts.iter(), Row::Account))
-            .chain(boxed(self.change_requests.iter(), Row::ChangeRequest))
-            .chain(boxed(self.revocations.iter(), Row::Revocations))
-            .chain(self.terms.iter().cloned().map(Row::Terms))
-            .chain(boxed(self.proposals.iter(), Row::Proposal))
-            .chain(boxed(self.plans.iter(), Row::Plan))
-            .chain(boxed(self.keys.iter(), Row::Key))
-            .chain(self.approvals.iter().cloned().map(Row::Approvals))
-            .chain(self.holds.iter().cloned().map(Row::Hold))
-            .chain(self.unknown.iter().cloned().map(Row::Unknown))
-            .chain(boxed(self.requests.records().iter(), Row::Request))
-            .chain(self.requests.floors().cloned().map(Row::RequestFloor))
-            .chain(boxed(self.short_lived.tokens.live().iter(), Row::Token))
-            .chain(boxed(self.short_lived.logins.iter(), Row::Login))
-            .chain(boxed(self.short_lived.activations.iter(), Row::Activation))
-            .chain(boxed(self.short_lived.procedures.iter(), Row::Procedure))
-            .chain(self.short_lived.mailed.iter().cloned().map(Row::Mailed))
-            .chain([Row::NoticeCounts(self.outbox.counts())])
-            .chain(boxed(self.outbox.iter(), Row::Notice))
-            .chain(self.outbox.history().cloned().map(Row::Told))
-            .chain(boxed(self.pending.iter(), Row::Pending))
-            .chain(boxed(self.registrations.iter(), Row::Registration))
-            .chain(boxed(self.grants.iter(), Row::Grant))
-            .chain(boxed(self.drills.iter(), Row::Drill))
-            .chain(boxed(self.reviews.iter(), Row::Review))
+            .chain(participants.iter().cloned().map(Row::Participant))
+            .chain(boxed(accounts.iter(), Row::Account))
+            .chain(boxed(change_requests.iter(), Row::ChangeRequest))
+            .chain(boxed(revocations.iter(), Row::Revocations))
+            .chain(terms.iter().cloned().map(Row::Terms))
+            .chain(boxed(proposals.iter(), Row::Proposal))
+            .chain(boxed(plans.iter(), Row::Plan))
+            .chain(boxed(keys.iter(), Row::Key))
+            .chain(approvals.iter().cloned().map(Row::Approvals))
+            .chain(holds.iter().cloned().map(Row::Hold))
+            .chain(unknown.iter().cloned().map(Row::Unknown))
+            .chain(boxed(requests.records().iter(), Row::Request))
+            .chain(requests.floors().cloned().map(Row::RequestFloor))
+            .chain(boxed(tokens.live().iter(), Row::Token))
+            .chain(boxed(logins.iter(), Row::Login))
+            .chain(boxed(activations.iter(), Row::Activation))
+            .chain(boxed(procedures.iter(), Row::Procedure))
+            .chain(mailed.iter().cloned().map(Row::Mailed))
+            .chain([Row::NoticeCounts(outbox.counts())])
+            .chain(boxed(outbox.iter(), Row::Notice))
+            .chain(outbox.history().cloned().map(Row::Told))
+            .chain(boxed(pending.iter(), Row::Pending))
+            .chain(boxed(registrations.iter(), Row::Registration))
+            .chain(boxed(grants.iter(), Row::Grant))
+            .chain(boxed(drills.iter(), Row::Drill))
+            .chain(boxed(reviews.iter(), Row::Review))
     }
 
     /// Rebuilds a state from its rows, in any order. The caller must verify the state's digests.

@@ -8,10 +8,11 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+mod incoming;
 mod sealed;
 
+pub(crate) use sealed::encrypted_values;
 pub use sealed::{Resealed, SecretLocation};
-pub(crate) use sealed::{encrypted_values, encrypted_values_in};
 
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
@@ -463,7 +464,7 @@ pub(crate) fn retired_key_in(
     if retired.is_empty() {
         return None;
     }
-    encrypted_values_in(command)
+    incoming::encrypted_values_in(command)
         .into_iter()
         .map(|sealed| sealed.key)
         .find(|key| retired.contains(key))

@@ -1,22 +1,20 @@
 //! Enumerates and replaces the encrypted values in the state, for key rotation.
 //!
-//! Add every new encrypted field here, or its key could be retired while still needed. A test
-//! compares the count with the encoded rows.
+//! If an encrypted field were missed here, its key could be retired while still needed. So the
+//! patterns that find values name every field, and a test compares the count with the encoded rows.
 
 use serde::{Deserialize, Serialize};
 
-use crate::access::script;
-use crate::apply::envelope::Command;
 use crate::auth::change::{self, Procedure};
-use crate::auth::factor::{Channel, Method, NewChannel, Password, Sealed};
-use crate::auth::initiation::{self, Activation, SetUpTarget};
-use crate::auth::login::{self, Login};
-use crate::directory::account::{self, Account};
-use crate::directory::change_request::{self, Act, ChangeRequest};
+use crate::auth::factor::{Card, Channel, Method, NewChannel, Otp, Password, Sealed};
+use crate::auth::initiation::{Activation, SetUpTarget};
+use crate::auth::login::Login;
+use crate::directory::account::{Account, Imported};
+use crate::directory::change_request::{Act, ChangeRequest};
 use crate::primitives::digest::Digest;
 use crate::primitives::encoding;
 use crate::primitives::id::{AccountId, ChangeRequestId, LoginId, ProcedureId};
-use crate::state::State;
+use crate::state::{ShortLived, State};
 
 /// The location of an encrypted value in the state. It determines the AEAD associated data.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -97,74 +95,234 @@ pub(crate) fn encrypted_values<'a>(
     state: &'a State,
     by: impl Fn(u32) -> bool + Copy + 'a,
 ) -> impl Iterator<Item = (SecretLocation, &'a Sealed)> + 'a {
-    let short = &state.short_lived;
-    let accounts = state.accounts.iter().flat_map(move |account| {
-        let verifier = move |method, password: &'a Password| {
-            let place = move || SecretLocation::Verifier {
-                account: account.id.clone(),
-                method,
-            };
-            if_key_matches(&password.verifier, by).map(|sealed| (place(), sealed))
-        };
-        let card = account.card.as_ref();
-        let card = card.and_then(|card| verifier(Method::Smartcard, &card.password));
-        let otp = account.otp.as_ref();
-        let password = otp.and_then(|otp| verifier(Method::Otp, &otp.password));
-        let seed = otp.and_then(|otp| seed_of(&otp.channel));
-        let seed = seed.and_then(|seed| if_key_matches(seed, by)).map(|seed| {
-            let account = account.id.clone();
-            (SecretLocation::Seed { account }, seed)
-        });
-        card.into_iter().chain(password).chain(seed)
-    });
-    let activations = short.activations.iter().flat_map(move |record| {
-        let account = || record.account.clone();
-        let mailed = record
-            .mailed
-            .as_ref()
-            .and_then(|half| if_key_matches(half, by));
-        let mailed = mailed.map(|half| (SecretLocation::MailedHalf { account: account() }, half));
-        let issued = record
-            .issued
-            .as_ref()
-            .and_then(|half| if_key_matches(half, by));
-        let issued = issued.map(|half| (SecretLocation::IssuedHalf { account: account() }, half));
-        mailed.into_iter().chain(issued)
-    });
-    let requested_cards = state.change_requests.iter().filter_map(move |request| {
-        let sealed = if_key_matches(requested_card_verifier(&request.act)?, by)?;
-        let place = SecretLocation::AskedFor {
-            request: request.id,
-            account: request.account.clone(),
-        };
-        Some((place, sealed))
-    });
-    let procedures = short.procedures.iter().filter_map(move |record| {
-        let (kind, sealed) = in_procedure(&record.kind)?;
-        let (procedure, account) = (record.id, record.account.clone());
-        let place = match kind {
-            ProcedureSecret::Seed => SecretLocation::ProcedureSeed { procedure, account },
-            ProcedureSecret::Code => SecretLocation::ProcedureCode { procedure, account },
-        };
-        Some((place, if_key_matches(sealed, by)?))
-    });
-    let logins = short.logins.iter().filter_map(move |record| {
-        // Skip unknown user ids: their code is never decrypted, and expires with the login.
-        let account = record.subject.account()?.clone();
-        let sealed = if_key_matches(record.code.as_ref()?, by)?;
-        Some((
-            SecretLocation::LoginCode {
-                login: record.id,
-                account,
-            },
-            sealed,
-        ))
-    });
+    let State {
+        header: _,          // Counters and ids.
+        founding: _,        // Key proofs, but no ciphertext.
+        centres: _,         // Topology.
+        promotion_order: _, // Topology.
+        policy: _,          // Settings.
+        calendar: _,        // Settings.
+        participants: _,    // Names and statuses.
+        erasing: _,         // An index.
+        accounts,
+        by_participant: _, // An index.
+        admins: _,         // An index.
+        by_card: _,        // An index.
+        change_requests,
+        reviews: _,       // Descriptions of past operations.
+        migration: _,     // Settings.
+        terms: _,         // Settings.
+        proposals: _,     // Signed terms, which name secrets only by digest.
+        pending: _,       // Signed terms, which name secrets only by digest.
+        registrations: _, // Public data.
+        grants: _,        // Signed terms, which name secrets only by digest.
+        revocations: _,   // Public data.
+        keys: _,          // Key proofs, but no ciphertext.
+        plans: _,         // Timetable and evidence.
+        approvals: _,     // Signed terms, which name secrets only by digest.
+        holds: _,         // Descriptions of past operations.
+        drills: _,        // Descriptions of past operations.
+        unknown: _,       // Failure counters.
+        requests: _,      // Outcomes, which hold no secrets.
+        outbox: _,        // Notices, which hold no codes.
+        short_lived,
+    } = state;
+    let ShortLived {
+        tokens: _, // Stored as digests.
+        logins,
+        activations,
+        procedures,
+        mailed: _, // Counters.
+    } = short_lived;
+
+    let accounts = accounts
+        .iter()
+        .flat_map(move |account| account_secrets(account, by));
+    let activations = activations
+        .iter()
+        .flat_map(move |record| activation_secrets(record, by));
+    let requests = change_requests
+        .iter()
+        .filter_map(move |record| request_secret(record, by));
+    let procedures = procedures
+        .iter()
+        .filter_map(move |record| procedure_secret(record, by));
+    let logins = logins
+        .iter()
+        .filter_map(move |record| login_secret(record, by));
     accounts
         .chain(activations)
-        .chain(requested_cards)
+        .chain(requests)
         .chain(procedures)
         .chain(logins)
+}
+
+type LocatedSecret<'a> = (SecretLocation, &'a Sealed);
+
+fn account_secrets(
+    account: &Account,
+    by: impl Fn(u32) -> bool + Copy,
+) -> impl Iterator<Item = LocatedSecret<'_>> {
+    let Account {
+        id,
+        participant: _, // Directory data.
+        class: _,       // Directory data.
+        title: _,       // Directory data.
+        email: _,       // Directory data.
+        status: _,      // Switches.
+        card,
+        otp,
+        attempts: _,      // A count.
+        passwords_set: _, // A count.
+        last_login: _,    // A time.
+        taken_at: _,      // A time.
+        methods: _,       // Switches.
+    } = account;
+
+    let verifier = |method, password| {
+        let sealed = if_key_matches(verifier_of(password), by)?;
+        let account = id.clone();
+        Some((SecretLocation::Verifier { account, method }, sealed))
+    };
+    let card = card.as_deref().and_then(|card| {
+        let Card {
+            number: _, // Public data.
+            password,
+        } = card;
+        verifier(Method::Smartcard, password)
+    });
+    let otp = otp.as_deref().map(|otp| {
+        let Otp {
+            password,
+            channel,
+            failures: _,     // A count.
+            initiated_at: _, // A time.
+            changed_at: _,   // A time.
+            reset: _,        // A switch.
+            spent_steps: _,  // A time.
+        } = otp;
+
+        let seed = seed_of(channel).and_then(|seed| if_key_matches(seed, by));
+        let seed = seed.map(|seed| {
+            (
+                SecretLocation::Seed {
+                    account: id.clone(),
+                },
+                seed,
+            )
+        });
+        verifier(Method::Otp, password).into_iter().chain(seed)
+    });
+    card.into_iter().chain(otp.into_iter().flatten())
+}
+
+fn activation_secrets(
+    activation: &Activation,
+    by: impl Fn(u32) -> bool + Copy,
+) -> impl Iterator<Item = LocatedSecret<'_>> {
+    let Activation {
+        account,
+        mailed,
+        mailed_ends: _, // A time.
+        issued,
+        issued_ends: _,  // A time.
+        serial: _,       // A count.
+        tries: _,        // A count.
+        mailed_count: _, // A count.
+        hour_began: _,   // A time.
+        challenge: _,    // Public data.
+    } = activation;
+
+    let account = || account.clone();
+    let mailed = mailed.as_ref().and_then(|half| if_key_matches(half, by));
+    let mailed = mailed.map(|half| (SecretLocation::MailedHalf { account: account() }, half));
+    let issued = issued.as_ref().and_then(|half| if_key_matches(half, by));
+    let issued = issued.map(|half| (SecretLocation::IssuedHalf { account: account() }, half));
+    mailed.into_iter().chain(issued)
+}
+
+fn request_secret(request: &ChangeRequest, by: impl Fn(u32) -> bool) -> Option<LocatedSecret<'_>> {
+    let ChangeRequest {
+        id,
+        account,
+        participant: _, // Directory data.
+        class: _,       // Directory data.
+        act,
+        verifier: _,      // A digest.
+        basis: _,         // A digest.
+        reason: _,        // Who and why.
+        change_reason: _, // Who and why.
+        maker: _,         // Who and why.
+        made_at: _,       // A time.
+        expires_at: _,    // A time.
+        decided: _,       // Who and why.
+    } = request;
+
+    let sealed = if_key_matches(requested_card_verifier(act)?, by)?;
+    let (request, account) = (*id, account.clone());
+    Some((SecretLocation::AskedFor { request, account }, sealed))
+}
+
+fn procedure_secret(procedure: &Procedure, by: impl Fn(u32) -> bool) -> Option<LocatedSecret<'_>> {
+    let Procedure {
+        id,
+        account,
+        front_end: _, // An id.
+        tries: _,     // A count.
+        ends_at: _,   // A time.
+        kind,
+    } = procedure;
+
+    let (kind, sealed) = in_procedure(kind)?;
+    let (procedure, account) = (*id, account.clone());
+    let place = match kind {
+        ProcedureSecret::Seed => SecretLocation::ProcedureSeed { procedure, account },
+        ProcedureSecret::Code => SecretLocation::ProcedureCode { procedure, account },
+    };
+    Some((place, if_key_matches(sealed, by)?))
+}
+
+fn login_secret(login: &Login, by: impl Fn(u32) -> bool) -> Option<LocatedSecret<'_>> {
+    let Login {
+        id,
+        subject,
+        option: _,         // Where the login comes from.
+        front_end: _,      // Where the login comes from.
+        address: _,        // Where the login comes from.
+        password_right: _, // A version.
+        code,
+        code_ends: _, // A time.
+        codes: _,     // A count.
+        tries: _,     // A count.
+        nonce: _,     // Public data.
+        ends_at: _,   // A time.
+    } = login;
+
+    // Skip unknown user ids: their code is never decrypted, and expires with the login.
+    let (login, account) = (*id, subject.account()?.clone());
+    let sealed = if_key_matches(code.as_ref()?, by)?;
+    Some((SecretLocation::LoginCode { login, account }, sealed))
+}
+
+fn verifier_of(password: &Password) -> &Sealed {
+    let Password {
+        verifier,
+        version: _, // A count.
+        set_at: _,  // A time.
+    } = password;
+    verifier
+}
+
+pub(super) fn imported_card_verifier(account: &Imported) -> Option<&Sealed> {
+    let Imported {
+        id: _,          // Directory data.
+        participant: _, // Directory data.
+        class: _,       // Directory data.
+        title: _,       // Directory data.
+        email: _,       // Directory data.
+        card,
+    } = account;
+    card.as_ref().map(|(_, sealed)| sealed)
 }
 
 fn if_key_matches(sealed: &Sealed, by: impl Fn(u32) -> bool) -> Option<&Sealed> {
@@ -173,15 +331,21 @@ fn if_key_matches(sealed: &Sealed, by: impl Fn(u32) -> bool) -> Option<&Sealed> 
 
 fn seed_of(channel: &Channel) -> Option<&Sealed> {
     match channel {
-        Channel::Authenticator { seed, .. } => Some(seed),
+        Channel::Authenticator {
+            seed,
+            last_step: _, // A time.
+        } => Some(seed),
         Channel::Email => None,
     }
 }
 
-fn requested_card_verifier(act: &Act) -> Option<&Sealed> {
+pub(super) fn requested_card_verifier(act: &Act) -> Option<&Sealed> {
     match act {
-        Act::Create(imported) => imported.card.as_ref().map(|(_, sealed)| sealed),
-        Act::RegisterCard { password, .. } => Some(password),
+        Act::Create(imported) => imported_card_verifier(imported),
+        Act::RegisterCard {
+            password,
+            number: _, // Public data.
+        } => Some(password),
         Act::Resume
         | Act::Unlock(_)
         | Act::SetEmail(_)
@@ -193,12 +357,12 @@ fn requested_card_verifier(act: &Act) -> Option<&Sealed> {
     }
 }
 
-enum ProcedureSecret {
+pub(super) enum ProcedureSecret {
     Seed,
     Code,
 }
 
-fn in_channel(channel: &NewChannel) -> (ProcedureSecret, &Sealed) {
+pub(super) fn in_channel(channel: &NewChannel) -> (ProcedureSecret, &Sealed) {
     match channel {
         NewChannel::Authenticator { seed } => (ProcedureSecret::Seed, seed),
         NewChannel::Email { code } => (ProcedureSecret::Code, code),
@@ -207,13 +371,26 @@ fn in_channel(channel: &NewChannel) -> (ProcedureSecret, &Sealed) {
 
 fn in_procedure(kind: &change::Kind) -> Option<(ProcedureSecret, &Sealed)> {
     match kind {
-        change::Kind::SetUp { setting, .. } => in_setting(setting),
-        change::Kind::StepUp { code, .. } => Some((ProcedureSecret::Code, code.as_ref()?)),
-        change::Kind::Replacement { channel, .. } => Some(in_channel(channel)),
+        change::Kind::SetUp {
+            setting,
+            passwords_set: _, // A count.
+        } => in_setting(setting),
+        change::Kind::StepUp {
+            code,
+            token: _,    // A digest.
+            act: _,      // An id.
+            nonce: _,    // Public data.
+            verified: _, // A switch.
+        } => Some((ProcedureSecret::Code, code.as_ref()?)),
+        change::Kind::Replacement {
+            channel,
+            token: _,  // A digest.
+            reason: _, // A switch.
+        } => Some(in_channel(channel)),
     }
 }
 
-fn in_setting(setting: &SetUpTarget) -> Option<(ProcedureSecret, &Sealed)> {
+pub(super) fn in_setting(setting: &SetUpTarget) -> Option<(ProcedureSecret, &Sealed)> {
     match setting {
         SetUpTarget::Channel(channel) => Some(in_channel(channel)),
         SetUpTarget::Password { code } => Some((ProcedureSecret::Code, code.as_ref()?)),
@@ -332,89 +509,5 @@ fn in_procedure_mut(kind: &mut change::Kind) -> Option<&mut Sealed> {
         },
         change::Kind::StepUp { code, .. } => code.as_mut(),
         change::Kind::Replacement { channel, .. } => Some(in_channel_mut(channel)),
-    }
-}
-
-/// Returns every encrypted value that the command would add to the state.
-pub(crate) fn encrypted_values_in(command: &Command) -> Vec<&Sealed> {
-    match command {
-        Command::Account(command) => in_account_command(command),
-        Command::ChangeRequest(change_request::Command::Make { act, .. }) => {
-            requested_card_verifier(act).into_iter().collect()
-        }
-        Command::Login(command) => match command {
-            login::Command::Begin { code, .. } | login::Command::Resend { code, .. } => {
-                code.iter().collect()
-            }
-            login::Command::Rehash { verifier, .. } => vec![verifier],
-            login::Command::Verify { .. } | login::Command::Unheard { .. } => Vec::new(),
-        },
-        Command::Initiation(command) => match command {
-            initiation::Command::Request { code, .. } => code.iter().collect(),
-            initiation::Command::Begin { setting, .. } => {
-                let found = in_setting(setting).map(|(_, sealed)| sealed);
-                found.into_iter().collect()
-            }
-            initiation::Command::Confirm { password, .. } => password.iter().collect(),
-        },
-        Command::Change(command) => match command {
-            change::Command::Password { password, .. } => vec![password],
-            change::Command::BeginStepUp { code, .. } => code.iter().collect(),
-            change::Command::BeginReplacement { channel, .. } => vec![in_channel(channel).1],
-            change::Command::VerifyStepUp { .. } | change::Command::ConfirmReplacement { .. } => {
-                Vec::new()
-            }
-        },
-        Command::Script(script::Command::ResetCanary { mailed, issued, .. }) => {
-            vec![mailed, issued]
-        }
-        Command::Keys(super::Command::Reseal { values, .. }) => {
-            values.iter().map(|value| &value.sealed).collect()
-        }
-        Command::ChangeRequest(
-            change_request::Command::Approve { .. }
-            | change_request::Command::Reject { .. }
-            | change_request::Command::Withdraw { .. },
-        )
-        | Command::Protection(_)
-        | Command::Centre(_)
-        | Command::Promote(_)
-        | Command::Keys(
-            super::Command::Announce { .. }
-            | super::Command::Prove { .. }
-            | super::Command::Use { .. }
-            | super::Command::Retire { .. },
-        )
-        | Command::Cluster(_)
-        | Command::Session(_)
-        | Command::SetCalendar(_)
-        | Command::SetPolicy { .. }
-        | Command::Migration(_)
-        | Command::SetRevocationList(_)
-        | Command::Token(_)
-        | Command::Notice(_)
-        | Command::Participant(_)
-        | Command::Registration(_)
-        | Command::Script(_) => Vec::new(),
-        Command::Signed(signed) => encrypted_values_in(&signed.command),
-    }
-}
-
-fn in_account_command(command: &account::Command) -> Vec<&Sealed> {
-    match command {
-        account::Command::Import { accounts, .. } => {
-            let cards = accounts.iter().filter_map(|record| record.card.as_ref());
-            cards.map(|(_, sealed)| sealed).collect()
-        }
-        account::Command::IssueActivationCode { code, .. } => vec![code],
-        account::Command::ApproveImport { .. }
-        | account::Command::Suspend { .. }
-        | account::Command::RevokeOtp { .. }
-        | account::Command::RevokeCard { .. }
-        | account::Command::DisableMethod { .. }
-        | account::Command::SetTitle { .. }
-        | account::Command::SetParticipant { .. }
-        | account::Command::EndTokens { .. }
-        | account::Command::Review { .. } => Vec::new(),
     }
 }

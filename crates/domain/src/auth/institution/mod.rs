@@ -11,7 +11,6 @@ use std::sync::LazyLock;
 use serde::{Deserialize, Serialize};
 
 use crate::access::policy::Policy;
-use crate::apply::envelope::Command;
 use crate::apply::outcome::Rejection;
 use crate::audit::Event;
 use crate::auth::factor::Method;
@@ -218,11 +217,6 @@ impl Institution {
         });
         changed.map(Offer::option).collect()
     }
-}
-
-/// Whether the command sets an institution, which nodes before rules version 3 cannot decode.
-pub(crate) fn needs_rules_v3(command: &Command) -> bool {
-    matches!(command, Command::SetPolicy { policy, .. } if policy.institution.is_some())
 }
 
 /// Refuses a login whose option was removed after the node had looked it up.

@@ -317,7 +317,11 @@ impl ChangeRequests {
     }
 
     pub(crate) fn hash(&self) -> &SetHash {
-        self.all.hash()
+        let Self {
+            all,
+            by_participant: _, // An index of `all`.
+        } = self;
+        all.hash()
     }
 }
 

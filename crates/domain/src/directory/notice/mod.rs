@@ -294,7 +294,13 @@ impl Outbox {
     }
 
     pub(crate) fn hashes(&self) -> [&SetHash; 2] {
-        [self.notices.hash(), self.history.hash()]
+        let Self {
+            notices,
+            history,
+            counts: _, // The full digest encodes it directly.
+            due: _,    // Empty between entries.
+        } = self;
+        [notices.hash(), history.hash()]
     }
 
     /// Inserts a stored notice unchanged.

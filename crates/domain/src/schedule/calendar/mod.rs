@@ -32,7 +32,7 @@ pub use link::{LINKS_MAX, Link, URL_BYTES_MAX, Url};
 pub use lint::{Finding, Severity, lint_for_cluster};
 pub use session::{Initiation, Purpose, Session};
 pub use set::calendar_refusals;
-pub(crate) use set::{needs_rules_v3, set};
+pub(crate) use set::set;
 pub use timetable::{Problem, Timetable};
 pub use weekly::WeeklyRule;
 pub use zone::{Zone, ZoneRules};

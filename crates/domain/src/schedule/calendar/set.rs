@@ -2,7 +2,6 @@
 
 use super::Calendar;
 use crate::UnixMs;
-use crate::apply::envelope::Command;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::rules;
 use crate::apply::{Context, Effect};
@@ -17,10 +16,6 @@ use crate::topology::cluster;
 pub fn calendar_refusals(state: &State, calendar: &Calendar, now: UnixMs) -> Vec<String> {
     let tried = session::reschedule(&mut state.clone(), calendar, now);
     tried.err().unwrap_or_default()
-}
-
-pub(crate) fn needs_rules_v3(command: &Command) -> bool {
-    matches!(command, Command::SetCalendar(calendar) if calendar.needs_rules_v3())
 }
 
 pub(crate) fn set(state: &mut State, context: &Context<'_>, calendar: &Calendar) -> Effect {

@@ -2,19 +2,10 @@
 
 use std::net::SocketAddr;
 
+use super::Centres;
 use super::nodes::{ADDRESS_BYTES_MAX, Change};
-use super::{Centres, Command};
-use crate::apply::envelope;
 use crate::apply::outcome::Rejection;
 use crate::topology::cluster::Node;
-
-/// Whether the command moves a node, which nodes before rules version 3 would ignore.
-pub(crate) fn needs_rules_v3(command: &envelope::Command) -> bool {
-    matches!(
-        command,
-        envelope::Command::Centre(Command::ChangeNodes { change, .. }) if change.moved.is_some()
-    )
-}
 
 /// Validates a change that moves `moved`.
 pub(super) fn check(centres: &Centres, change: &Change, moved: &Node) -> Result<(), Rejection> {

@@ -19,7 +19,7 @@ use crate::schedule::calendar::SessionsToMove;
 use crate::state::{Digested, State};
 use crate::topology::cluster::{Centre, Founding};
 
-pub(crate) mod address;
+mod address;
 pub mod nodes;
 
 pub use nodes::may_change_nodes;
