@@ -26,15 +26,19 @@ const HEAVY_DEPENDENCIES: [(&str, &[&str]); 12] = [
 ];
 
 /// The workspace crates on which each crate may depend.
-const LAYERS: [(&str, &[&str]); 9] = [
+const LAYERS: [(&str, &[&str]); 10] = [
     ("domain", &[]),
     ("credential", &["domain"]),
     ("proto", &[]),
     ("paxos", &[]),
+    ("listen", &[]),
     ("client", &["proto"]),
-    ("portal", &["client", "proto"]),
+    ("portal", &["client", "listen", "proto"]),
     ("consensus", &["domain", "paxos", "proto"]),
-    ("server", &["domain", "credential", "proto", "consensus"]),
+    (
+        "server",
+        &["domain", "credential", "listen", "proto", "consensus"],
+    ),
     (
         "cli",
         &[

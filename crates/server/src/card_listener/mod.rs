@@ -18,6 +18,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use listen::Acceptor;
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
 use serde::Deserialize;
@@ -27,7 +28,7 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::config::reloadable::Reloadable;
 use crate::edge::{Edge, card};
-use crate::transport::listener::{Acceptor, DescriptorBudget};
+use crate::transport::listener::DescriptorBudget;
 use page::CardProblem;
 
 /// The handshake timeout is long, because the person chooses a certificate and types a PIN.

@@ -15,10 +15,11 @@ use http::{StatusCode, header};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use listen::Acceptor;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-use crate::transport::listener::{self, Acceptor, DescriptorBudget, Port};
+use crate::transport::listener::{self, DescriptorBudget, Port};
 
 /// The content type of probes and errors.
 pub(crate) const TEXT: &str = "text/plain; charset=utf-8";

@@ -11,6 +11,7 @@ use consensus::cluster::monitor::facts;
 use consensus::runtime::tasks::{TaskFailure, TaskSet};
 use credential::pki::certificate;
 use futures::{Stream, StreamExt as _};
+use listen::Acceptor;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::Routes;
@@ -23,14 +24,12 @@ use crate::identity::Listener;
 use crate::transport::gate::Gate;
 use crate::transport::plain_http;
 
-mod acceptor;
 mod connection;
 mod credentials;
 mod descriptors;
 mod handshake_log;
 mod port;
 
-pub(crate) use acceptor::Acceptor;
 use connection::TlsConnection;
 pub(crate) use credentials::Credentials;
 pub(crate) use descriptors::DescriptorBudget;

@@ -21,11 +21,11 @@ const BACKOFF_MAX: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Counts a connection against its listener's cap until it is dropped.
-pub(crate) type ConnectionPermit = OwnedSemaphorePermit;
+pub type ConnectionPermit = OwnedSemaphorePermit;
 
 /// Accepts the connections of one listening socket.
 #[derive(Debug)]
-pub(crate) struct Acceptor {
+pub struct Acceptor {
     socket: TcpListener,
     name: &'static str,
     cap: usize,
@@ -37,7 +37,9 @@ pub(crate) struct Acceptor {
 }
 
 impl Acceptor {
-    pub(crate) fn new(socket: TcpListener, name: &'static str, cap: usize) -> Self {
+    /// Creates an acceptor for at most `cap` connections. Its warnings carry `name`.
+    #[must_use]
+    pub fn new(socket: TcpListener, name: &'static str, cap: usize) -> Self {
         Self {
             socket,
             name,
@@ -51,7 +53,7 @@ impl Acceptor {
 
     /// Runs `set_up` in a task for each connection, until this future is dropped. The task needs
     /// its own timeout. The connection can be evicted until the task ends.
-    pub(crate) async fn run<F>(mut self, set_up: impl Fn(TcpStream, ConnectionPermit) -> F)
+    pub async fn run<F>(mut self, set_up: impl Fn(TcpStream, ConnectionPermit) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
     {
