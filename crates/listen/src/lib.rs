@@ -1,10 +1,12 @@
 //! The accept loop of every listener: a cap on connections, and back-off on errors.
 //!
 //! At the cap, a new connection evicts the oldest one that is still being set up. Idle sockets
-//! therefore cannot lock out real clients, and established connections are never evicted.
+//! therefore cannot lock out real clients, and established connections are never evicted. An
+//! acceptor from [`Acceptor::queueing`] evicts nothing, and leaves new connections in the backlog.
 
 use std::collections::VecDeque;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,6 +31,9 @@ pub struct Acceptor {
     socket: TcpListener,
     name: &'static str,
     cap: usize,
+    evicts: bool,
+    /// The first and the longest pause after a failed `accept`.
+    backoff: (Duration, Duration),
     permits: Arc<Semaphore>,
     setups: JoinSet<()>,
     /// The set-up tasks and their start times, oldest first.
@@ -44,6 +49,8 @@ impl Acceptor {
             socket,
             name,
             cap,
+            evicts: true,
+            backoff: (BACKOFF_MIN, BACKOFF_MAX),
             permits: Arc::new(Semaphore::new(cap)),
             setups: JoinSet::new(),
             evictable: VecDeque::new(),
@@ -51,33 +58,64 @@ impl Acceptor {
         }
     }
 
-    /// Runs `set_up` in a task for each connection, until this future is dropped. The task needs
-    /// its own timeout. The connection can be evicted until the task ends.
-    pub async fn run<F>(mut self, set_up: impl Fn(TcpStream, ConnectionPermit) -> F)
+    /// At the cap, waits for a connection to close instead of evicting one. Pauses for `pause`
+    /// after each failed `accept`.
+    #[must_use]
+    pub fn queueing(mut self, pause: Duration) -> Self {
+        (self.evicts, self.backoff) = (false, (pause, pause));
+        self
+    }
+
+    /// Runs `set_up` in a task for each connection. The task needs its own timeout, and the
+    /// connection can be evicted until the task ends.
+    ///
+    /// When `stop` completes, closes the socket and returns the tasks. Dropping them aborts them.
+    pub async fn run<F>(
+        mut self,
+        stop: impl Future,
+        set_up: impl Fn(TcpStream, SocketAddr, ConnectionPermit) -> F,
+    ) -> JoinSet<()>
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        tokio::select! {
+            () = self.accept_all(set_up) => {}
+            _ = stop => {}
+        }
+        self.setups
+    }
+
+    async fn accept_all<F>(&mut self, set_up: impl Fn(TcpStream, SocketAddr, ConnectionPermit) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
     {
         loop {
-            let stream = self.accept().await;
+            if !self.evicts {
+                // Only this loop takes permits, so `make_room` finds this one free.
+                drop(self.permits.acquire().await);
+            }
+            let (stream, peer) = self.accept().await;
             while self.setups.try_join_next().is_some() {}
             if let Some(permit) = self.make_room().await {
-                let task = self.setups.spawn(set_up(stream, permit));
-                self.evictable.push_back((Instant::now(), task));
+                let task = self.setups.spawn(set_up(stream, peer, permit));
+                if self.evicts {
+                    self.evictable.push_back((Instant::now(), task));
+                }
             }
         }
     }
 
-    async fn accept(&mut self) -> TcpStream {
-        let mut backoff = BACKOFF_MIN;
+    async fn accept(&mut self) -> (TcpStream, SocketAddr) {
+        let (mut backoff, backoff_max) = self.backoff;
         loop {
             match self.socket.accept().await {
-                Ok((stream, _)) => return stream,
+                Ok(accepted) => return accepted,
                 // The client disconnected while it was in the backlog.
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
                 Err(error) => {
                     self.warn(&format!("cannot accept connections: {error}"));
                     tokio::time::sleep(backoff).await;
-                    backoff = BACKOFF_MAX.min(backoff * 2);
+                    backoff = backoff_max.min(backoff * 2);
                 }
             }
         }
@@ -133,17 +171,17 @@ impl Acceptor {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
 mod tests {
-    use std::net::SocketAddr;
+    use std::convert::identity;
 
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     use super::*;
 
     /// An echo server, whose connections count as established after their first byte.
-    async fn echo_server(cap: usize) -> SocketAddr {
+    async fn echo_server(cap: usize, configure: fn(Acceptor) -> Acceptor) -> SocketAddr {
         let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = socket.local_addr().unwrap();
-        let set_up = |mut stream: TcpStream, permit| async move {
+        let set_up = |mut stream: TcpStream, _, permit| async move {
             let _closed = stream.peek(&mut [0]).await;
             tokio::spawn(async move {
                 let _permit = permit;
@@ -151,7 +189,8 @@ mod tests {
                 let _closed = tokio::io::copy(&mut from, &mut to).await;
             });
         };
-        tokio::spawn(Acceptor::new(socket, "test", cap).run(set_up));
+        let acceptor = configure(Acceptor::new(socket, "test", cap));
+        tokio::spawn(acceptor.run(std::future::pending::<()>(), set_up));
         address
     }
 
@@ -163,7 +202,7 @@ mod tests {
 
     #[tokio::test]
     async fn idle_connections_are_evicted_and_established_ones_stay() {
-        let address = echo_server(4).await;
+        let address = echo_server(4, identity).await;
         let mut established = TcpStream::connect(address).await.unwrap();
         assert!(is_served(&mut established).await);
         let mut idle = Vec::new();
@@ -177,12 +216,24 @@ mod tests {
 
     #[tokio::test]
     async fn a_listener_full_of_established_connections_refuses_until_one_closes() {
-        let address = echo_server(1).await;
+        let address = echo_server(1, identity).await;
         let mut first = TcpStream::connect(address).await.unwrap();
         assert!(is_served(&mut first).await);
         assert!(!is_served(&mut TcpStream::connect(address).await.unwrap()).await);
         first.shutdown().await.unwrap();
         assert!(first.read_u8().await.is_err());
         assert!(is_served(&mut TcpStream::connect(address).await.unwrap()).await);
+    }
+
+    #[tokio::test]
+    async fn a_full_queueing_listener_evicts_nothing_and_serves_the_next_connection_later() {
+        let address = echo_server(1, |acceptor| acceptor.queueing(BACKOFF_MIN)).await;
+        let mut idle = TcpStream::connect(address).await.unwrap();
+        let mut queued = TcpStream::connect(address).await.unwrap();
+        let early = timeout(3 * EVICTION_GRACE, is_served(&mut queued)).await;
+        assert!(early.is_err());
+        assert!(is_served(&mut idle).await);
+        drop(idle);
+        assert!(is_served(&mut queued).await);
     }
 }

@@ -1,6 +1,6 @@
 //! Accepts HTTP connections, with limits on their number, headers and lifetime.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,13 +8,13 @@ use axum::Router;
 use data_encoding::HEXLOWER;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use listen::{Acceptor, ConnectionPermit};
 use ring::digest::{SHA256, digest};
 use rustls::server::ParsedCertificate;
 use rustls_pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tower::Service as _;
@@ -65,30 +65,18 @@ pub(crate) async fn serve(
     shutdown: impl Future<Output = ()>,
 ) {
     let (stop, stopping) = watch::channel(());
-    let mut connections = JoinSet::new();
-    tokio::pin!(shutdown);
-    loop {
-        let accepted = tokio::select! {
-            () = &mut shutdown => break,
-            Some(_) = connections.join_next() => continue,
-            accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => accepted,
+    let set_up = move |stream, peer: SocketAddr, permit| {
+        let connection = Connection {
+            peer: peer.ip().to_canonical(),
+            router: router.clone(),
+            stopping: stopping.clone(),
+            _permit: permit,
         };
-        match accepted {
-            Ok((stream, peer)) => {
-                let connection = Connection {
-                    peer: peer.ip().to_canonical(),
-                    router: router.clone(),
-                    stopping: stopping.clone(),
-                };
-                connections.spawn(connection.accept(stream, transport.clone()));
-            }
-            Err(error) => {
-                tracing::warn!(%error, "cannot accept a connection");
-                sleep(ACCEPT_PAUSE).await;
-            }
-        }
-    }
-    drop((listener, stop));
+        connection.accept(stream, transport.clone())
+    };
+    let acceptor = Acceptor::new(listener, "portal", CONNECTIONS_MAX).queueing(ACCEPT_PAUSE);
+    let mut connections = acceptor.run(shutdown, set_up).await;
+    drop(stop);
     while connections.join_next().await.is_some() {}
 }
 
@@ -97,6 +85,7 @@ struct Connection {
     router: Router,
     /// Its sender is dropped at shutdown.
     stopping: watch::Receiver<()>,
+    _permit: ConnectionPermit,
 }
 
 impl Connection {

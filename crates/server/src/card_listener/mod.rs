@@ -49,7 +49,7 @@ struct CardQuery {
 /// Serves one request per connection, until the node stops.
 pub(crate) async fn serve(socket: TcpListener, tls: Reloadable<ServerConfig>, edge: Edge) {
     let cap = DescriptorBudget::current().http_connections();
-    let set_up = |stream, permit| {
+    let set_up = |stream, _, permit| {
         let (tls, edge) = (tls.get(), edge.clone());
         async move {
             let _permit = permit;
@@ -59,10 +59,8 @@ pub(crate) async fn serve(socket: TcpListener, tls: Reloadable<ServerConfig>, ed
         }
     };
     let mut stopping = edge.parts().stopping.clone();
-    tokio::select! {
-        () = Acceptor::new(socket, "card", cap).run(set_up) => {}
-        _ = stopping.wait_for(|stop| *stop) => {}
-    }
+    let stop = stopping.wait_for(|stop| *stop);
+    drop(Acceptor::new(socket, "card", cap).run(stop, set_up).await);
 }
 
 async fn connection(

@@ -88,17 +88,15 @@ pub fn router(
 /// `axum::serve` is not used, because it cannot limit connections, header size or time.
 pub async fn serve(socket: TcpListener, router: Router, mut stopping: watch::Receiver<bool>) {
     let cap = DescriptorBudget::current().http_connections();
-    let accepting = Acceptor::new(socket, "http", cap).run(move |stream, permit| {
+    let set_up = move |stream, _, permit| {
         let router = router.clone();
         async move {
             let _permit = permit;
             let _too_slow = tokio::time::timeout(CONNECTION_LIMIT, serve_one(stream, router)).await;
         }
-    });
-    tokio::select! {
-        () = accepting => {}
-        _ = stopping.wait_for(|stop| *stop) => {}
-    }
+    };
+    let stop = stopping.wait_for(|stop| *stop);
+    drop(Acceptor::new(socket, "http", cap).run(stop, set_up).await);
 }
 
 /// Serves one request and closes the connection.

@@ -239,7 +239,7 @@ impl ListenerSet {
         let acceptor = Acceptor::new(bound.port.listen()?, listener.role(), cap);
         let (established, incoming) = mpsc::channel(HANDOVER_QUEUE);
         let log = HandshakeLog::new(listener);
-        let accepting = acceptor.run(move |socket, permit| {
+        let set_up = move |socket: tokio::net::TcpStream, _, permit| {
             let (config, established) = (credentials.get().server(listener), established.clone());
             let (log, from) = (log.clone(), socket.peer_addr().ok());
             async move {
@@ -248,13 +248,10 @@ impl ListenerSet {
                     Err(error) => log.failed(from, &error),
                 }
             }
-        });
+        };
         let mut stopping = self.stopping();
         self.tasks.spawn("accept loop", async move {
-            tokio::select! {
-                () = accepting => {}
-                _ = stopping.wait_for(|stop| *stop) => {}
-            }
+            drop(acceptor.run(stopping.wait_for(|stop| *stop), set_up).await);
         });
         Ok(ReceiverStream::new(incoming).map(Ok))
     }
