@@ -26,18 +26,26 @@ const HEAVY_DEPENDENCIES: [(&str, &[&str]); 12] = [
 ];
 
 /// The workspace crates on which each crate may depend.
-const LAYERS: [(&str, &[&str]); 12] = [
+const LAYERS: [(&str, &[&str]); 13] = [
     ("domain", &[]),
     ("credential", &["domain"]),
     ("proto", &[]),
     ("paxos", &[]),
+    ("listen", &[]),
     ("client", &["proto"]),
-    ("portal", &["client", "proto"]),
+    ("portal", &["client", "listen", "proto"]),
     ("consensus", &["domain", "paxos", "proto"]),
     ("evidence", &["domain", "credential"]),
     (
         "server",
-        &["domain", "credential", "evidence", "proto", "consensus"],
+        &[
+            "domain",
+            "credential",
+            "evidence",
+            "listen",
+            "proto",
+            "consensus",
+        ],
     ),
     (
         "toolkit",

@@ -18,6 +18,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use listen::Acceptor;
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
 use serde::Deserialize;
@@ -27,7 +28,7 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::config::reloadable::Reloadable;
 use crate::edge::{Edge, card};
-use crate::transport::listener::{Acceptor, DescriptorBudget};
+use crate::transport::listener::DescriptorBudget;
 use page::CardProblem;
 
 /// The handshake timeout is long, because the person chooses a certificate and types a PIN.
@@ -48,7 +49,7 @@ struct CardQuery {
 /// Serves one request per connection, until the node stops.
 pub(crate) async fn serve(socket: TcpListener, tls: Reloadable<ServerConfig>, edge: Edge) {
     let cap = DescriptorBudget::current().http_connections();
-    let set_up = |stream, permit| {
+    let set_up = |stream, _, permit| {
         let (tls, edge) = (tls.get(), edge.clone());
         async move {
             let _permit = permit;
@@ -58,10 +59,8 @@ pub(crate) async fn serve(socket: TcpListener, tls: Reloadable<ServerConfig>, ed
         }
     };
     let mut stopping = edge.parts().stopping.clone();
-    tokio::select! {
-        () = Acceptor::new(socket, "card", cap).run(set_up) => {}
-        _ = stopping.wait_for(|stop| *stop) => {}
-    }
+    let stop = stopping.wait_for(|stop| *stop);
+    drop(Acceptor::new(socket, "card", cap).run(stop, set_up).await);
 }
 
 async fn connection(

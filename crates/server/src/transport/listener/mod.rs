@@ -11,6 +11,7 @@ use consensus::cluster::monitor::facts;
 use consensus::runtime::tasks::{TaskFailure, TaskSet};
 use credential::pki::certificate;
 use futures::{Stream, StreamExt as _};
+use listen::Acceptor;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::Routes;
@@ -23,14 +24,12 @@ use crate::identity::Listener;
 use crate::transport::gate::Gate;
 use crate::transport::plain_http;
 
-mod acceptor;
 mod connection;
 mod credentials;
 mod descriptors;
 mod handshake_log;
 mod port;
 
-pub(crate) use acceptor::Acceptor;
 use connection::TlsConnection;
 pub(crate) use credentials::Credentials;
 pub(crate) use descriptors::DescriptorBudget;
@@ -240,7 +239,7 @@ impl ListenerSet {
         let acceptor = Acceptor::new(bound.port.listen()?, listener.role(), cap);
         let (established, incoming) = mpsc::channel(HANDOVER_QUEUE);
         let log = HandshakeLog::new(listener);
-        let accepting = acceptor.run(move |socket, permit| {
+        let set_up = move |socket: tokio::net::TcpStream, _, permit| {
             let (config, established) = (credentials.get().server(listener), established.clone());
             let (log, from) = (log.clone(), socket.peer_addr().ok());
             async move {
@@ -249,13 +248,10 @@ impl ListenerSet {
                     Err(error) => log.failed(from, &error),
                 }
             }
-        });
+        };
         let mut stopping = self.stopping();
         self.tasks.spawn("accept loop", async move {
-            tokio::select! {
-                () = accepting => {}
-                _ = stopping.wait_for(|stop| *stop) => {}
-            }
+            drop(acceptor.run(stopping.wait_for(|stop| *stop), set_up).await);
         });
         Ok(ReceiverStream::new(incoming).map(Ok))
     }
