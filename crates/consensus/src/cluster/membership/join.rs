@@ -131,7 +131,7 @@ pub(crate) async fn settle(
             tracing::error!("{}", lost_disk(node));
             continue;
         }
-        let told = told.into_iter().max_by_key(|told| told.epoch);
+        let told = most_recent(told);
         let node = told.as_ref().and_then(|told| told.node);
         match (told, node) {
             (Some(told), Some(node)) => {
@@ -150,6 +150,13 @@ pub(crate) async fn settle(
             }
         }
     }
+}
+
+/// Selects the response with the latest epoch, and then the latest id. A peer that lags may still
+/// report the id from before a replacement, without knowing that this id has held log entries.
+fn most_recent(responses: Vec<JoinAnswer>) -> Option<JoinAnswer> {
+    let responses = responses.into_iter();
+    responses.max_by_key(|response| (response.epoch, response.node))
 }
 
 /// Whether a node on this folder has no id yet, and so may wait for its peers when it opens. Blocks.
@@ -364,4 +371,26 @@ fn finish_wipe(data: &Path) -> Result<(), Error> {
     layout::sync_folder(data)?;
     tracing::warn!(%former, "wiped this node's data except its audit trails; requesting a new id");
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replaced_node_does_not_take_its_old_id_from_a_lagging_peer() {
+        let response = |epoch, id| JoinAnswer {
+            node: Some(NodeId(id)),
+            epoch,
+            ..JoinAnswer::default()
+        };
+        let (current, lagging) = (response(1, 1_002), response(1, 2));
+        for responses in [[&current, &lagging], [&lagging, &current]] {
+            let selected = most_recent(responses.map(Clone::clone).into());
+            assert_eq!(selected.as_ref(), Some(&current));
+        }
+        // A promotion can drop a replacement, so the epoch comes first.
+        let promoted = response(2, 2);
+        assert_eq!(most_recent(vec![promoted.clone(), current]), Some(promoted));
+    }
 }
