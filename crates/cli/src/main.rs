@@ -10,7 +10,7 @@ use tidemark::parser::{Command, Tidemark};
 use tidemark::render::{Format, Output, stdout};
 
 /// A change makes hundreds of allocations on several threads. With the system allocator, they take
-/// a fifth of its time (docs/performance.md).
+/// a fifth of its time.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
