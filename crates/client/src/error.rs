@@ -117,7 +117,10 @@ fn response_lost(status: &Status, reason: Option<&str>) -> bool {
         Code::Cancelled,
         Code::Unknown,
     ];
-    broken.contains(&status.code()) && !never_sent
+    // A call that meets a stopping node's GOAWAY gets INTERNAL. Unlike a node's own, it has a source.
+    let is_local = std::error::Error::source(status).is_some();
+    (broken.contains(&status.code()) || (is_local && status.code() == Code::Internal))
+        && !never_sent
 }
 
 impl From<Status> for Error {
@@ -127,7 +130,7 @@ impl From<Status> for Error {
             status,
             outcome_unknown: false,
         };
-        // INTERNAL is not worth a retry, but the fault may have come after the commit.
+        // A node's INTERNAL is not worth a retry, but the fault may have come after the commit.
         error.outcome_unknown =
             response_lost(&error.status, error.reason()) || error.code() == Code::Internal;
         error
@@ -143,5 +146,22 @@ impl From<&Status> for Error {
 impl From<Error> for Status {
     fn from(error: Error) -> Self {
         error.status
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+
+    #[test]
+    fn http2_error_is_retried_and_a_nodes_internal_error_is_not() {
+        let mut status = Status::internal("h2 protocol error: http2 error");
+        let from_node = Error::from(status.clone());
+        assert!(!from_node.is_transient() && from_node.outcome_unknown());
+        status.set_source(Arc::new(std::io::Error::other("GOAWAY")));
+        let from_transport = Error::from(status);
+        assert!(from_transport.is_transient() && from_transport.outcome_unknown());
     }
 }

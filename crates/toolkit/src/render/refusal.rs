@@ -264,7 +264,12 @@ fn known(reason: &str) -> Option<(Exit, &'static str)> {
 
 /// The exit code and the advice where there is only a status code.
 fn by_code(status: &Status, asked: Asked) -> (Exit, Option<String>) {
-    match status.code() {
+    // The transport reports some broken connections as INTERNAL.
+    let code = match client::Error::from(status).is_transient() {
+        true => Code::Unavailable,
+        false => status.code(),
+    };
+    match code {
         Code::InvalidArgument | Code::OutOfRange | Code::NotFound => (Exit::PreCheck, None),
         Code::PermissionDenied
         | Code::Unauthenticated
@@ -324,6 +329,14 @@ mod tests {
         assert_eq!(told.exit, Exit::Unknown);
         assert!(told.next.unwrap().contains(&uuid::Uuid::nil().to_string()));
         assert_eq!(failure(&lost, Asked::Read).exit, Exit::PreCheck);
+    }
+
+    #[test]
+    fn change_that_meets_an_http2_error_is_exit_5() {
+        let mut status = Status::internal("h2 protocol error: http2 error");
+        assert_eq!(failure(&status, change()).exit, Exit::Internal);
+        status.set_source(std::sync::Arc::new(std::io::Error::other("GOAWAY")));
+        assert_eq!(failure(&status, change()).exit, Exit::Unknown);
     }
 
     #[test]
