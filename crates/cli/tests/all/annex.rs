@@ -257,5 +257,11 @@ async fn drill_with_a_failed_proof_exits_with_7() {
     let report = run_drill(&write_drill_file(folder.path(), head)).await;
     let proof = report.proofs.iter().find(|proof| proof.id == "I3").unwrap();
     assert_eq!(proof.result, Verdict::Fail);
+    assert!(
+        report
+            .anomalies
+            .concat()
+            .contains("did not reach the rollover")
+    );
     assert_eq!(failure(&report).unwrap().exit.code(), 7);
 }

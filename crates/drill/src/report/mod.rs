@@ -4,7 +4,7 @@ mod publish;
 mod verify;
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use evidence::Assessment;
 use evidence::summary::{Report, SCHEMA};
@@ -14,6 +14,8 @@ use toolkit::render::{Output, Table};
 
 pub use publish::{BUNDLE_FILE, Subject, publish};
 pub use verify::{Verify, verify};
+
+const EARLIER_RUNS_MAX: u32 = 10_000;
 
 /// Prints a bundle's claims.
 ///
@@ -69,6 +71,26 @@ pub fn write_summary(report: &Report, folder: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Prepares for a bundle in `folder`, so that a run fails before it starts if it cannot write there.
+/// An earlier run's folder is renamed, because its bundle must be neither lost nor taken for the new
+/// run's. Returns its new path.
+pub(crate) fn make_room(folder: &Path) -> Result<Option<PathBuf>, Failure> {
+    let parent = folder.parent().unwrap_or(folder);
+    fs::create_dir_all(parent)
+        .and_then(|()| tempfile::tempfile_in(parent))
+        .map_err(|error| file_failure("write to", parent, &error).next("choose another folder"))?;
+    if !folder.exists() {
+        return Ok(None);
+    }
+    let mut names = (1..=EARLIER_RUNS_MAX).map(|number| folder.with_extension(number.to_string()));
+    let kept = names.find(|name| !name.exists()).ok_or_else(|| {
+        let what = format!("{} holds {EARLIER_RUNS_MAX} earlier runs", parent.display());
+        Failure::pre_check(what).next("choose another folder")
+    })?;
+    fs::rename(folder, &kept).map_err(|error| file_failure("rename", folder, &error))?;
+    Ok(Some(kept))
+}
+
 /// Reads a drill file's `report.json`.
 ///
 /// # Errors
@@ -88,4 +110,50 @@ pub fn read_summary(path: &Path) -> Result<Report, Failure> {
         )));
     }
     Ok(report)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn earlier_bundles_are_kept_under_other_names() {
+        let report = tempfile::tempdir().unwrap();
+        let folder = report.path().join("evidence");
+        assert_eq!(make_room(&folder), Ok(None));
+        for run in ["1", "2"] {
+            fs::create_dir(&folder).unwrap();
+            fs::write(folder.join(BUNDLE_FILE), run).unwrap();
+            let kept = make_room(&folder).unwrap().unwrap();
+            assert_eq!(kept, folder.with_extension(run));
+            assert_eq!(fs::read_to_string(kept.join(BUNDLE_FILE)).unwrap(), run);
+            assert!(!folder.exists());
+        }
+    }
+
+    #[test]
+    fn folder_that_cannot_be_created_is_refused() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let failure = make_room(&file.path().join("report/evidence")).unwrap_err();
+        assert!(failure.what.starts_with("cannot write to"), "{failure}");
+    }
+
+    #[test]
+    fn summary_is_read_back_unless_its_schema_is_unknown() {
+        let empty = serde_json::json!({
+            "schema": SCHEMA, "drill": "d", "title": "t", "source": "s", "cluster": "c",
+            "result": "PASS", "timetable": [], "approved_by": ["alice"], "boundary": null,
+            "steps": [], "measured_ms": {}, "carried": [], "forgotten": [], "must_repeat": [],
+            "proofs": [], "matrix": [], "anomalies": [],
+        });
+        let mut report: Report = serde_json::from_value(empty).unwrap();
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("out/report.json");
+        write_summary(&report, &folder.path().join("out")).unwrap();
+        assert_eq!(read_summary(&path).as_ref(), Ok(&report));
+        assert!(path.with_extension("md").exists());
+        report.schema = "tidemark.drill-report/2".to_owned();
+        write_summary(&report, &folder.path().join("out")).unwrap();
+        assert!(read_summary(&path).unwrap_err().what.contains("schema"));
+    }
 }

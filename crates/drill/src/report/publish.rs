@@ -131,8 +131,12 @@ pub(super) fn assess(file: &File, path: &Path, keys: &[PublicKey]) -> Result<Ass
         if let BundleError::Io(error) = &error {
             return file_failure("read", path, error);
         }
+        let advice = match matches!(error, BundleError::NotABundle) {
+            true => "to check a drill file's unsigned report.json, leave out --key",
+            false => "compare the key with `tidemark key list`",
+        };
         Failure::mismatch(format!("{} failed verification: {error}", path.display()))
-            .next("do not use it as evidence; compare the key with `tidemark key list`")
+            .next(format!("do not use it as evidence; {advice}"))
     })
 }
 

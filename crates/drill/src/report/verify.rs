@@ -68,7 +68,7 @@ fn verify_report(path: &Path, output: Output) -> Result<(), Failure> {
     output.data(&document, || {
         if found.is_empty() {
             format!(
-                "OK  {}: {} proofs verified",
+                "OK  {}: {} proofs verified; this summary is unsigned, so give auditors the bundle",
                 report.drill,
                 report.proofs.len()
             )

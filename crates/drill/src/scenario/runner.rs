@@ -12,7 +12,7 @@ use super::people::People;
 use super::proofs::{Prover, introspect};
 use super::records::{self, ClusterRecords};
 use super::step::{self, StepError, StepResult, millis};
-use crate::report::{BUNDLE_FILE, Subject, publish};
+use crate::report::{BUNDLE_FILE, Subject, make_room, publish};
 use domain::drill::DrillKind;
 use evidence::run::{RunRecord, RunStep};
 use evidence::summary::{Report, SCHEMA, StepRow};
@@ -206,6 +206,10 @@ impl<'a> DrillRunner<'a> {
                     journal.anomalies.push(text);
                 }
             }
+        } else {
+            let text = "the drill did not reach the rollover, which I3 and the signed bundle need";
+            output.note(text);
+            journal.anomalies.push(text.to_owned());
         }
         let passed = complete
             && steps.iter().all(|step| step.result == Verdict::Pass)
@@ -284,6 +288,14 @@ pub async fn play(file: &Path, setting: Setting, output: Output) -> Result<Repor
         .next(
             "use a test cluster from tidemark init --simulated-clock; to drill this cluster, \
              follow docs/runbooks/drill.md",
+        ));
+    }
+    if let Some(folder) = &context.setting.evidence
+        && let Some(kept) = make_room(folder)?
+    {
+        output.note(&format!(
+            "an earlier run's evidence is now in {}",
+            kept.display()
         ));
     }
     let report = runner.run(output).await?;

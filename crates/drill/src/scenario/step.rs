@@ -120,7 +120,10 @@ pub(super) fn verify(step: &Step, result: &StepResult) -> Result<String, String>
             if expected.as_deref() == Some(reason) && text.contains(wanted) {
                 Ok(format!("rejected as expected: {text}"))
             } else {
-                Err(format!("rejected with {reason}: {text}"))
+                let expected = expected.as_deref().unwrap_or("success");
+                Err(format!(
+                    "rejected with {reason}: {text} (expected {expected})"
+                ))
             }
         }
         (Err(StepError::Failed(failure)), _) => Err(failure.what.clone()),
