@@ -107,7 +107,7 @@ async fn losing_leadership_while_waiting_for_the_secondary_returns_outcome_unkno
     main.group().leave().await;
     assert!(!main.is_leader());
     let result = tokio::time::timeout(AT_ONCE, response).await;
-    let result = result.expect("it is told at once").unwrap();
+    let result = result.expect("the write returns without delay").unwrap();
     assert_eq!(result.unwrap_err(), Error::OutcomeUnknown);
     bring_back(&mut cluster).await;
     until("the change stands", async || {

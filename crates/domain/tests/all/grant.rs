@@ -1,4 +1,4 @@
-//! What a script may do under a grant, and the limits of a grant.
+//! Tests of the operations that a grant allows a script, and of a grant's limits.
 
 use std::collections::BTreeSet;
 

@@ -19,7 +19,7 @@ pub struct Start {
     /// The session at the secondary. Default: the one whose grant is valid now. For a
     /// failover-and-return, it only names the work folder.
     pub session: Option<String>,
-    /// What to rehearse.
+    /// The kind of drill.
     #[arg(long, default_value = "planned", value_parser = kinds())]
     pub kind: DrillKind,
     /// The work folder, for progress and evidence. Use a new one for each drill. Default: ./SESSION.

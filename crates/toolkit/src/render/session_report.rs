@@ -139,7 +139,7 @@ fn is_partial(evidence: &Evidence) -> bool {
     (evidence.forgotten.len() as u64) < evidence.forgotten_count
 }
 
-/// What was forgotten, and what had to be repeated.
+/// Lists the discarded changes and the must-repeat items.
 fn discarded_changes(evidence: &Evidence) -> String {
     let mut text = format!("## Discarded changes: {}\n\n", evidence.forgotten_count);
     if is_partial(evidence) {

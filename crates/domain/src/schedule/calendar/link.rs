@@ -7,7 +7,7 @@
 //! text = "Two-factor authentication: registration guide"
 //! text_zh_hant = "雙重認證登記指引"       # English where there is none
 //! url = "https://www.example.com/guide"
-//! from = "2023-06-02"                    # that day is in it, Hong Kong time
+//! from = "2023-06-02"                    # inclusive, in the calendar's time zone
 //! portals = ["CCMS", "DMS"]              # both, if not said
 //! ```
 

@@ -181,7 +181,10 @@ fn end_user_errors_are_translated_and_no_translation_is_unused_r12() {
     }
     let known: Vec<_> = words::reasons().collect();
     for reason in &known {
-        assert!(returned.contains(*reason), "nobody is told {reason}");
+        assert!(
+            returned.contains(*reason),
+            "the server never returns {reason}"
+        );
     }
     let mut once = known.clone();
     once.sort_unstable();
