@@ -1,49 +1,106 @@
-//! Reads facts from the English `detail` text of audit records. No other module parses that text.
+//! Returns the typed facts of an audit record.
 //!
-//! The wording is part of each record's hash, so it never changes for an existing rules version.
+//! Records from before rules version 5 have only English `detail` text. That text is part of the
+//! record's hash and so never changes. No other module parses it.
 
 use domain::Digest;
-use domain::audit::{Head, Kind, Row};
+use domain::audit::{Facts, Kind, Row};
+use domain::topology::cluster::KeyPin;
+use domain::topology::promotion::Loss;
 
-fn text(row: &Row) -> &str {
-    row.detail.as_deref().unwrap_or_default()
+pub(crate) fn facts(row: &Row) -> Option<Facts> {
+    match &row.facts {
+        Some(facts) => Some(Facts::clone(facts)),
+        None => parse_released(row.kind, row.detail.as_deref()?),
+    }
 }
 
 /// The centre that a promotion or a completed switchover made the primary.
-pub(crate) fn new_primary(row: &Row) -> &str {
-    text(row).split(' ').next().unwrap_or_default()
+pub(crate) fn new_primary(row: &Row) -> String {
+    match facts(row) {
+        Some(Facts::Switchover { primary } | Facts::Promotion { primary, .. }) => primary,
+        Some(_) | None => String::new(),
+    }
 }
 
-/// Whether the nodes established before this promotion that it loses nothing.
-pub(crate) fn accepts_no_loss(promoted: &Row) -> bool {
-    text(promoted).split("; ").nth(1) == Some("loss accepted: 0")
-}
-
-/// Whether this reinstatement confirms that the old epoch's dropped records end at `head`.
-pub(crate) fn confirms_dropped_list(row: &Row, epoch: u64, head: Option<Head>) -> bool {
-    let list = match head {
-        Some(head) => format!(" head {},", head.hash),
-        None => ", 0 audit records ".to_owned(),
-    };
-    let tail = text(row).rsplit_once("; dropped, and kept apart: ");
-    tail.is_some_and(|(_, tail)| {
-        let is_partial = tail.contains("and not what");
-        tail.starts_with(&format!("epoch {epoch},")) && tail.contains(&list) && !is_partial
+#[allow(
+    clippy::wildcard_enum_match_arm,
+    reason = "the released kinds are fixed"
+)]
+fn parse_released(kind: Kind, text: &str) -> Option<Facts> {
+    let primary = || text.split(' ').next().map(str::to_owned);
+    Some(match kind {
+        Kind::SwitchDone => Facts::Switchover {
+            primary: primary()?,
+        },
+        Kind::Promoted => {
+            let loss = text.split("; ").nth(1).unwrap_or_default();
+            let at_most = || between(loss, "at most ", " ")?.parse().ok();
+            Facts::Promotion {
+                primary: primary()?,
+                loss: match loss {
+                    "loss accepted: 0" => Loss::None,
+                    _ => at_most().map_or(Loss::Unknown, Loss::AtMost),
+                },
+            }
+        }
+        Kind::NodesChanged => {
+            let (_, tail) = text.rsplit_once("; dropped, and kept apart: ")?;
+            let (before_count, _) = tail.split_once(" audit records ")?;
+            Facts::Reinstatement {
+                epoch: between(tail, "epoch ", ",")?.parse().ok()?,
+                records: before_count.rsplit(' ').next()?.parse().ok()?,
+                head: between(tail, " head ", ",")?.parse().ok()?,
+                complete: !tail.contains("and not what"),
+            }
+        }
+        Kind::ChangeRequested | Kind::ChangeApproved => Facts::ChangeRequest {
+            id: between(text, " (", "): ")?.to_owned(),
+        },
+        Kind::CallerRegistered => {
+            let (holder, rest) = text.split_once(", key ")?;
+            let key = rest.split(':').next()?.parse().ok();
+            Facts::Registration {
+                holder: holder.to_owned(),
+                key: key.map(|Digest(key)| KeyPin(key)),
+            }
+        }
+        _ => return None,
     })
 }
 
-/// The id of the change request that the record is about.
-pub(crate) fn change_request_id(row: &Row) -> Option<&str> {
-    let (_, rest) = text(row).split_once(" (")?;
-    rest.split_once("): ").map(|(id, _)| id)
+fn between<'t>(text: &'t str, start: &str, end: &str) -> Option<&'t str> {
+    Some(text.split_once(start)?.1.split_once(end)?.0)
 }
 
-/// The caller that this record registers, and the fingerprint of its key if that is readable.
-pub(crate) fn registered_key(row: &Row) -> Option<(&str, Option<Digest>)> {
-    if row.kind != Kind::CallerRegistered {
-        return None;
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn released_texts_give_the_same_facts_as_typed_records() {
+        let head = Digest([7; 32]);
+        let tail = format!(
+            "east: add 1001 at a:1: back; dropped, and kept apart: epoch 1, entries to 2-1-9, 3 \
+             audit records from 40 on, head {head}, of node 1"
+        );
+        let reinstatement = |complete| Facts::Reinstatement {
+            epoch: 1,
+            records: 3,
+            head,
+            complete,
+        };
+        let partial = format!("{tail}, and not what node 2, 3 had");
+        for (text, complete) in [(&tail, true), (&partial, false)] {
+            let found = parse_released(Kind::NodesChanged, text);
+            assert_eq!(found, Some(reinstatement(complete)));
+        }
+        for loss in [Loss::None, Loss::AtMost(12), Loss::Unknown] {
+            let text =
+                format!("west in epoch 2; loss accepted: {loss}; signed by a, b: at most 1 ");
+            let primary = "west".to_owned();
+            let found = parse_released(Kind::Promoted, &text);
+            assert_eq!(found, Some(Facts::Promotion { primary, loss }));
+        }
     }
-    let (holder, rest) = text(row).split_once(", key ")?;
-    let key = rest.split(':').next().unwrap_or_default();
-    Some((holder, key.parse().ok()))
 }

@@ -360,6 +360,7 @@ fn record(
     // Store the approval in the first audit record, so that it can be verified later.
     let mut approval = context.approval.filter(|_| verdict == Verdict::Done);
     let done = verdict == Verdict::Done;
+    let has_facts = state.header.rules_version >= rules::V5;
     let mut rows = Vec::with_capacity(events.len());
     for event in events {
         let actor = String::from(&*context.caller);
@@ -382,6 +383,7 @@ fn record(
             detail: event.detail,
             approval: approval.take().cloned().map(Box::new),
             approved: event.approved.filter(|_| done).map(Box::new),
+            facts: event.facts.filter(|_| has_facts).map(Box::new),
         };
         state.header.audit = row.head();
         rows.push(row);

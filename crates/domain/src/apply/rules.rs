@@ -26,6 +26,8 @@ pub const V2: u32 = 2;
 pub const V3: u32 = 3;
 /// Evicts a caller's oldest request records at a limit, instead of refusing its new requests.
 pub const V4: u32 = 4;
+/// Adds typed facts to audit records.
+pub const V5: u32 = 5;
 
 impl Command {
     /// The lowest rules version under which this command may enter a log.

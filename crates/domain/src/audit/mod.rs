@@ -1,8 +1,12 @@
 //! Audit records, hash-chained per line. The state holds only the head. Records hold no secrets.
 
+mod facts;
+
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+
+pub use facts::Facts;
 
 use crate::access::approval::{self, Approval};
 use crate::apply::planted::{self, Fault};
@@ -389,6 +393,7 @@ pub(crate) struct Event {
     pub(crate) repeat: Option<RepeatReason>,
     pub(crate) detail: Option<String>,
     pub(crate) approved: Option<Approved>,
+    pub(crate) facts: Option<Facts>,
 }
 
 impl Event {
@@ -404,6 +409,7 @@ impl Event {
             repeat: None,
             detail: None,
             approved: None,
+            facts: None,
         }
     }
 
@@ -443,6 +449,11 @@ impl Event {
     pub(crate) fn approved_by(mut self, act: Digest, by: &approval::ApprovalMap) -> Self {
         let by = by.values().cloned().collect();
         self.approved = Some(Approved { act, by });
+        self
+    }
+
+    pub(crate) fn facts(mut self, facts: Facts) -> Self {
+        self.facts = Some(facts);
         self
     }
 
@@ -503,6 +514,9 @@ pub struct Row {
     /// The approved operation, if this record describes its execution.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approved: Option<Box<Approved>>,
+    /// The facts that verifiers need, from rules version 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub facts: Option<Box<Facts>>,
 }
 
 impl Row {

@@ -50,7 +50,7 @@ use crate::topology::promotion::PromotionOrder;
 use crate::topology::protection::Protection;
 
 /// The newest rules version in this binary. The leader raises a line to it once all nodes have it.
-pub const RULES_VERSION: u32 = rules::V4;
+pub const RULES_VERSION: u32 = rules::V5;
 
 /// A line's metadata: identity, clock, log position and similar small values.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

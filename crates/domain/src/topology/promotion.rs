@@ -14,7 +14,7 @@ use crate::access::registration::validate_reason;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
-use crate::audit::{Event, Kind};
+use crate::audit::{Event, Facts, Kind};
 use crate::line::{self, LineId, LogId};
 use crate::primitives::digest::Digest;
 use crate::primitives::encoding;
@@ -476,6 +476,10 @@ fn apply_promotion(
     let act = Act::Promotion(Box::new(terms.clone())).digest();
     let event = Event::new(Kind::Promoted)
         .detail(detail)
+        .facts(Facts::Promotion {
+            primary: terms.centre.to_string(),
+            loss: terms.accepted_loss,
+        })
         .approved_by(act, &certificate.by);
     let mut effect = Effect::done(Answer::Nothing, event);
     while let Some(plan) = unfinished_branch_plan(state) {

@@ -4,12 +4,13 @@ use crate::reschedule::{set, weekly};
 use crate::world::*;
 use domain::access::policy::Policy;
 use domain::apply::rules;
+use domain::audit::Facts;
 use domain::auth::factor::CodeProof;
 use domain::auth::login::Proof;
 use domain::auth::portal::LandingOption::OtpOnline;
 use domain::auth::totp;
-use domain::topology::cluster;
-use domain::{Command, Rejection};
+use domain::topology::{centre, cluster};
+use domain::{CentreName, Command, Rejection};
 
 fn under_version_1() -> World {
     let mut world = World::empty();
@@ -42,6 +43,27 @@ fn commands_of_version_2_wait_until_the_rules_are_raised() {
         let raise = cluster::Command::RaiseRules { to: rules::V2 };
         world.done(&node(), Command::Cluster(raise));
         world.done(&operator("ann"), command);
+    }
+}
+
+#[test]
+fn audit_records_have_typed_facts_only_from_version_5() {
+    for (to, expected) in [(rules::V4, false), (rules::V5, true)] {
+        let mut world = under_version_1();
+        let raise = cluster::Command::RaiseRules { to };
+        world.done(&node(), Command::Cluster(raise));
+        let to = CentreName::parse("west").unwrap();
+        let start = centre::Command::SwitchStart {
+            to: to.clone(),
+            reason: "a test".to_owned(),
+        };
+        world.done(&operator("ann"), Command::Centre(start));
+        world.done(&node(), Command::Centre(centre::Command::SwitchDone { to }));
+        let facts = Facts::Switchover {
+            primary: "west".to_owned(),
+        };
+        let found = world.rows.last().unwrap().facts.as_deref();
+        assert_eq!(found, expected.then_some(&facts));
     }
 }
 

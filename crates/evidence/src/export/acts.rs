@@ -96,12 +96,15 @@ impl TwoPersonVerifier {
         row: &Row,
         last: Option<(LogId, Kind)>,
     ) -> Result<(), &'static str> {
-        let request = crate::detail::change_request_id(row);
+        let request = match crate::detail::facts(row) {
+            Some(domain::audit::Facts::ChangeRequest { id }) => Some(id),
+            Some(_) | None => None,
+        };
         match (row.kind, request) {
             (Kind::ChangeRequested, Some(id)) => {
-                self.makers.insert(id.to_owned(), row.by.clone());
+                self.makers.insert(id, row.by.clone());
             }
-            (Kind::ChangeApproved, said) => match said.and_then(|id| self.makers.get(id)) {
+            (Kind::ChangeApproved, id) => match id.and_then(|id| self.makers.get(&id)) {
                 Some(maker) if *maker == row.by => {
                     return Err("the change request was approved by its own maker");
                 }

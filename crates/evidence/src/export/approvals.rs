@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use domain::Digest;
 use domain::access::approval::{Approval, TTL_MS_MAX, is_executed_as, is_recorded_as};
-use domain::audit::{Kind, Row, Verdict};
+use domain::audit::{Facts, Kind, Row, Verdict};
 use domain::primitives::id::ClusterId;
 use domain::topology::cluster::KeyPin;
 
@@ -142,12 +142,11 @@ impl ApprovalVerifier {
 
     /// If the row registers an operator, expects the registered key in their later approvals.
     fn note_registration(&mut self, row: &Row) {
-        match crate::detail::registered_key(row) {
-            Some((holder, Some(Digest(key)))) => {
-                self.keys.insert(holder.to_owned(), KeyPin(key));
-            }
-            Some((holder, None)) => drop(self.keys.remove(holder)),
-            None => {}
+        if let Some(Facts::Registration { holder, key }) = crate::detail::facts(row) {
+            match key {
+                Some(key) => self.keys.insert(holder, key),
+                None => self.keys.remove(&holder),
+            };
         }
     }
 }

@@ -64,6 +64,7 @@ fn append(rows: &mut Vec<Row>, after: Head, kind: Kind, account: Option<usize>) 
         detail: None,
         approval: None,
         approved: None,
+        facts: None,
     });
 }
 

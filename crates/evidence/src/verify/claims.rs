@@ -6,9 +6,9 @@ use crate::bundle::{BundleSubject, ClusterFacts};
 use credential::approval;
 use credential::pki::certificate::{self, Holder};
 use domain::access::approval::{Act, Approval};
-use domain::audit::{Kind, Row};
+use domain::audit::{Facts, Kind, Row};
 use domain::schedule::session::{self, BranchRecord, Evidence, Phase, Plan};
-use domain::topology::promotion::Terms;
+use domain::topology::promotion::{Loss, Terms};
 use domain::{ClusterId, Digest};
 use serde::Serialize;
 
@@ -316,7 +316,7 @@ fn must_repeat(sealed: &BranchRecord, evidence: &Evidence) -> Claim {
 }
 
 fn there_and_back(audit: &AuditSummary) -> Claim {
-    let primaries: Vec<&str> = audit.on_main(Kind::SwitchDone).map(new_primary).collect();
+    let primaries: Vec<String> = audit.on_main(Kind::SwitchDone).map(new_primary).collect();
     // Each switchover swaps the roles.
     let returned = !primaries.is_empty() && primaries.len().is_multiple_of(2);
     let detail = format!("new primaries: {}", listed(&primaries));
@@ -372,10 +372,26 @@ impl LossList {
     pub(crate) fn of_promotion(promoted: &Row, is_listed: bool, audit: &AuditSummary) -> Self {
         let approvals = promoted.approved.iter().flat_map(|approved| &approved.by);
         let epoch = approvals.map(|signed| signed.statement.epoch).next();
-        let confirms = |row: &Row| {
-            detail::confirms_dropped_list(row, epoch.unwrap_or_default(), audit.dropped.head)
+        let confirms = |row: &Row| match detail::facts(row) {
+            Some(Facts::Reinstatement {
+                epoch: signed,
+                records,
+                head,
+                complete,
+            }) => {
+                let listed = audit.dropped.head;
+                let is_same = listed.map_or(records == 0, |listed| listed.hash == head);
+                complete && is_same && Some(signed) == epoch
+            }
+            Some(_) | None => false,
         };
-        if detail::accepts_no_loss(promoted) {
+        if matches!(
+            detail::facts(promoted),
+            Some(Facts::Promotion {
+                loss: Loss::None,
+                ..
+            })
+        ) {
             Self::NothingLost
         } else if audit.on_main(Kind::NodesChanged).any(confirms) {
             Self::Final

@@ -149,8 +149,8 @@ fn lanes(facts: &ClusterFacts, rows: &[&(Extract, Row)]) -> [Lane; 2] {
     let first_move = moves.find(|row| matches!(row.kind, Kind::SwitchDone | Kind::Promoted));
     let standby = match (first_move, &facts.subject) {
         (Some(row), _) => new_primary(row),
-        (None, BundleSubject::Session(plan)) => plan.session.centre.as_str(),
-        (None, BundleSubject::Period | BundleSubject::RoleChange { .. }) => "",
+        (None, BundleSubject::Session(plan)) => plan.session.centre.to_string(),
+        (None, BundleSubject::Period | BundleSubject::RoleChange { .. }) => String::new(),
     };
     if standby == facts.primary.as_str() {
         names.reverse();

@@ -116,6 +116,7 @@ fn row(kind: Kind, actor: &str, detail: String) -> Row {
         detail: Some(detail),
         approval: None,
         approved: None,
+        facts: None,
     }
 }
 

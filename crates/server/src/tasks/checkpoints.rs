@@ -286,6 +286,7 @@ mod tests {
             detail: None,
             approval: None,
             approved: None,
+            facts: None,
         };
         assert!(matches_signed_head(&end, Some(&row)), "it is the first one");
         assert!(matches_signed_head(&row.head(), Some(&row)));

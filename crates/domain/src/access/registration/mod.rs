@@ -17,7 +17,7 @@ use crate::access::approval::{self, Act};
 use crate::apply::envelope::{Actor, Command as AnyCommand};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
-use crate::audit::{Event, Kind};
+use crate::audit::{Event, Facts, Kind};
 use crate::auth::portal::Portal;
 use crate::directory::account::{By, review};
 use crate::line::LineId;
@@ -420,6 +420,10 @@ fn register(
             deleted: None,
         });
         let done = Event::new(Kind::CallerRegistered)
+            .facts(Facts::Registration {
+                holder: holder.to_string(),
+                key: Some(registering.key),
+            })
             .detail(detail)
             .approved(counted.act);
         effect.events.push(done);

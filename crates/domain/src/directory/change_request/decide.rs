@@ -399,10 +399,13 @@ fn describe_request(mut event: Event, request: &ChangeRequest) -> Event {
     event.account = Some(request.account.clone());
     event.participant = Some(request.participant.clone());
     event.class = Some(request.class);
-    event.detail(format!(
-        "{} ({}): {}",
-        request.act.kind(),
-        request.id,
-        request.reason
-    ))
+    let id = request.id.to_string();
+    event
+        .facts(crate::audit::Facts::ChangeRequest { id })
+        .detail(format!(
+            "{} ({}): {}",
+            request.act.kind(),
+            request.id,
+            request.reason
+        ))
 }

@@ -11,7 +11,7 @@ use crate::access::script::{self, ScriptOperation};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
-use crate::audit::{Event, Kind};
+use crate::audit::{Event, Facts, Kind};
 use crate::line::LineId;
 use crate::primitives::id::{CentreName, NodeId};
 use crate::primitives::time::UnixMs;
@@ -215,10 +215,14 @@ impl Command {
 }
 
 pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command) -> Effect {
-    let event = Event::new(command.kind());
+    let mut event = Event::new(command.kind());
     let detail = match command {
         Command::SwitchStart { to, reason } => start(state, context, to, reason),
-        Command::SwitchDone { to } => finish(state, context, to, SwitchoverOutcome::Done),
+        Command::SwitchDone { to } => {
+            let primary = to.to_string();
+            event = event.facts(Facts::Switchover { primary });
+            finish(state, context, to, SwitchoverOutcome::Done)
+        }
         Command::SwitchGivenUp { to } => finish(state, context, to, SwitchoverOutcome::GivenUp),
         Command::ChangeNodes { change, reason } => {
             return nodes::change(state, context, change, reason);

@@ -13,7 +13,7 @@ use crate::access::registration::validate_reason;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect, rules};
-use crate::audit::{Event, Head, Kind};
+use crate::audit::{Event, Facts, Head, Kind};
 use crate::line::LogId;
 use crate::primitives::id::{CentreName, NodeId};
 use crate::state::{Digested, State};
@@ -333,9 +333,15 @@ pub(super) fn change(
     let dropped = change.tail.as_ref().map_or_else(String::new, |tail| {
         format!("; dropped, and kept apart: {}", tail.describe())
     });
-    let done = Event::new(Kind::NodesChanged)
+    let mut done = Event::new(Kind::NodesChanged)
         .detail(format!("{detail}{dropped}"))
         .approved(counted.act);
+    done.facts = change.tail.as_ref().map(|tail| Facts::Reinstatement {
+        epoch: tail.epoch,
+        records: tail.records(),
+        head: tail.head.hash,
+        complete: tail.lost.is_empty(),
+    });
     effect.events.push(done);
     effect
 }

@@ -54,6 +54,7 @@ fn rows(from: Head, count: u64) -> Vec<Row> {
                 detail: None,
                 approval: None,
                 approved: None,
+                facts: None,
             };
             head = row.head();
             row
