@@ -1,9 +1,9 @@
-//! The generated gRPC types, one module a package (`proto::auth::v1`).
+//! The generated gRPC types, with one module per package (`proto::auth::v1`).
 //!
-//! The sources are in `/proto`; only the codec and the access to the descriptors are
-//! written by hand. Conversions to and from domain types live at the edge.
+//! The sources are in `/proto`. Only the codec and the health rules are written by hand.
 
 mod codec;
+pub mod health;
 
 #[allow(
     missing_docs,
@@ -20,7 +20,7 @@ mod generated {
 
 pub use generated::tidemark::*;
 
-/// Messages with a secret are told by name alone: nothing prints what they hold (R52).
+/// `Debug` for messages that hold a secret. It prints only the message's name (R52).
 mod kept {
     use crate::*;
 

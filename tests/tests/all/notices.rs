@@ -145,8 +145,7 @@ async fn mail_that_is_down_for_an_hour_delays_notices_and_loses_none() {
     // Status warns about the backlog, and logins are not delayed.
     until("the status says it", async || {
         let reasons = cluster.warnings().await;
-        let is_backlog =
-            |text: &String| text.starts_with("5 notices of main are waiting to be mailed");
+        let is_backlog = |text: &String| text.starts_with("5 notices are waiting to be mailed");
         reasons.iter().any(is_backlog).then_some(())
     })
     .await;

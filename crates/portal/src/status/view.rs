@@ -2,6 +2,7 @@
 
 use askama::Template;
 use jiff::tz::TimeZone;
+use proto::health::{self, has_quorum};
 use proto::operator::v1::{
     CentreRole, CentreStatus, GetStatusResponse, LineRole, LineStatus, NodeStatus, PlanStage,
     PromotionOutlook, ProtectionMode, ProtectionStatus, Session, Verdict,
@@ -154,7 +155,7 @@ impl<'a> CentreView<'a> {
             } else {
                 t.secondary
             },
-            state: if !has_quorum(status, centre) {
+            state: if !has_quorum(&status.nodes, &centre.centre) {
                 Tag::new(Tone::Bad, t.no_quorum)
             } else if centre.serving {
                 Tag::new(Tone::Good, t.serving)
@@ -168,14 +169,11 @@ impl<'a> CentreView<'a> {
 
 impl NodeView {
     fn new(t: &StatusTexts, status: &GetStatusResponse, node: &NodeStatus) -> Self {
-        let applied = |node: &NodeStatus| Some(line(node, false)?.applied_log_id?.index);
-        // Log indexes restart in each epoch.
-        let epoch = |node: &NodeStatus| Some(line(node, false)?.line.as_ref()?.epoch);
-        let peers = status
-            .nodes
-            .iter()
-            .filter(|peer| epoch(peer) == epoch(node));
-        let furthest = peers.filter_map(applied).max().unwrap_or(0);
+        let tone = |fault: health::Fault| match fault.impact.verdict() {
+            Verdict::Error => Tone::Bad,
+            Verdict::Ok | Verdict::Warning | Verdict::Unspecified => Tone::Warning,
+        };
+        let stall = node.stalls.first();
         let role = |line: &LineStatus| match line.role() {
             LineRole::Leader => t.leader,
             LineRole::Follower => t.follower,
@@ -185,18 +183,18 @@ impl NodeView {
         let main = line(node, false).filter(|main| main.role() != LineRole::Unspecified);
         Self {
             id: node.node_id,
-            state: match main {
+            state: match (stall, main) {
                 _ if !node.reachable => Tag::new(Tone::Bad, t.unreachable),
                 _ if node.frozen => Tag::new(Tone::Bad, t.frozen),
-                _ if !node.stalls.is_empty() => Tag::new(Tone::Warning, t.stalled),
-                Some(main) => Tag::new(Tone::Good, role(main)),
-                None => Tag::new(Tone::Bad, t.stopped),
+                (Some(stall), _) => Tag::new(tone(health::stalled(node, stall)), t.stalled),
+                (None, Some(main)) => Tag::new(Tone::Good, role(main)),
+                (None, None) => Tag::new(Tone::Bad, t.stopped),
             },
             on_branch: line(node, true).filter(|_| node.reachable).map_or("", role),
             behind: number(
-                applied(node)
+                line(node, false)
                     .filter(|_| node.reachable)
-                    .map(|own| furthest.saturating_sub(own)),
+                    .and_then(|main| health::lag(&status.nodes, main)),
             ),
             lag: match node.canary_age_ms.filter(|_| node.reachable) {
                 Some(ms @ ..10_000) => format!("{ms} ms"),
@@ -278,7 +276,7 @@ fn replication(t: &StatusTexts, status: &GetStatusResponse, protection: &Protect
     let is_linked = status
         .centres
         .iter()
-        .all(|centre| has_quorum(status, centre));
+        .all(|centre| has_quorum(&status.nodes, &centre.centre));
     match protection.mode() {
         _ if protection.degraded_time.is_some() => Tag::new(Tone::Bad, t.degraded),
         _ if !is_linked => Tag::new(Tone::Bad, t.interrupted),
@@ -288,14 +286,6 @@ fn replication(t: &StatusTexts, status: &GetStatusResponse, protection: &Protect
             Tag::new(Tone::Warning, t.asynchronous)
         }
     }
-}
-
-fn has_quorum(status: &GetStatusResponse, centre: &CentreStatus) -> bool {
-    let nodes = status
-        .nodes
-        .iter()
-        .filter(|node| node.centre == centre.centre);
-    nodes.clone().filter(|node| node.reachable).count() > nodes.count() / 2
 }
 
 /// The node's branch, or its main line.

@@ -8,8 +8,9 @@ use consensus::Line;
 use consensus::runtime::clock::ClockVerdict;
 use domain::{CentreName, Rejection, SessionId, UnixMs};
 use http::StatusCode;
+use proto::health::LAG_MAX;
 
-use super::{certificates, rules};
+use super::certificates;
 use crate::edge::Edge;
 use crate::transport::plain_http::{self, TEXT};
 
@@ -118,7 +119,7 @@ pub fn readiness(edge: &Edge) -> Result<(), NotServingReason> {
         return Err(NotServingReason::NotJoined);
     }
     match edge.progress().lag(edge.node().id(), &line) {
-        Some(lag) if lag.entries > rules::LAG_MAX => Err(NotServingReason::CatchingUp(lag.entries)),
+        Some(lag) if lag.entries > LAG_MAX => Err(NotServingReason::CatchingUp(lag.entries)),
         Some(_) | None => Ok(()),
     }
 }

@@ -1,14 +1,12 @@
 //! Checks of the whole cluster, based on one node's status.
 
+use proto::health::{self, LAG_MAX};
 use proto::operator::v1::{GetStatusResponse, ProtectionMode, Verdict};
-use server::health::rules::{self, LAG_MAX, MAIL_LATE_MS};
 
 use super::{Check, Level};
 use crate::commands::cluster::format::{ESCALATE, duration, mode};
 use crate::render::wire;
 
-/// This many queued notices are a warning, even if none is late.
-const MAIL_MANY: u64 = 1_000;
 /// How old the last backup may be: one is taken every week, and may come a day late.
 const BACKUP_OLD_MS: u64 = 8 * 86_400_000;
 
@@ -48,7 +46,7 @@ fn lag(status: &GetStatusResponse) -> Check {
     let reachable = status.nodes.iter().filter(|node| node.reachable);
     let trails = reachable.flat_map(|node| {
         let lines = node.lines.iter();
-        lines.filter_map(|line| Some((rules::lag(&status.nodes, line)?, node.node_id)))
+        lines.filter_map(|line| Some((health::lag(&status.nodes, line)?, node.node_id)))
     });
     match trails.max() {
         Some((most, node)) if most > LAG_MAX => Check::problem(
@@ -109,18 +107,11 @@ fn protection(status: &GetStatusResponse) -> Option<Check> {
 fn mail(status: &GetStatusResponse) -> Check {
     const NAME: &str = "mail";
     let mail = status.mail.unwrap_or_default();
-    let now = wire::unix_ms(status.clock_time.as_ref());
-    let waits_ms = mail
-        .oldest_time
-        .as_ref()
-        .map_or(0, |oldest| now.since(wire::unix_ms(Some(oldest))));
-    let waiting = mail.waiting_count;
-    if waits_ms >= MAIL_LATE_MS || waiting >= MAIL_MANY {
-        let age = duration(waits_ms);
-        let found = format!("{waiting} notices queued, the oldest for {age}");
-        let next = "check the mail server and the leader's log";
-        return Check::problem(Level::Warning, NAME, found, next);
+    let now = status.clock_time.unwrap_or_default();
+    if let Some(fault) = health::mail_queue(&mail, now.seconds) {
+        return Check::from_fault(NAME, fault);
     }
+    let waiting = mail.waiting_count;
     let dropped = match mail.dropped_count {
         0 => String::new(),
         dropped => format!("; {dropped} dropped so far because the queue was full"),
@@ -128,7 +119,7 @@ fn mail(status: &GetStatusResponse) -> Check {
     Check::ok(NAME, format!("{waiting} notices queued{dropped}"))
 }
 
-/// Whether there is a backup that is not too old. A line that has just begun wants none yet.
+/// Checks the age of the last backup. A new main line needs none until it is that old.
 fn backup(status: &GetStatusResponse) -> Option<Check> {
     const NAME: &str = "backup";
     let known = status.backup.as_ref()?;
@@ -239,19 +230,20 @@ mod tests {
 
     fn wrong(status: &GetStatusResponse) -> Vec<(&'static str, Level)> {
         let checks = of_status(status).into_iter();
-        let told = checks.map(|check| (check.name, check.level));
-        // Nothing is applied in these.
-        told.filter(|(name, level)| *level != Level::Ok && *name != "lag")
+        let levels = checks.map(|check| (check.name, check.level));
+        // These statuses have no log entries, so `lag` always warns.
+        levels
+            .filter(|(name, level)| *level != Level::Ok && *name != "lag")
             .collect()
     }
 
     #[test]
-    fn what_is_well_is_not_told_of() {
+    fn a_healthy_status_has_no_problems() {
         assert_eq!(wrong(&well()), []);
     }
 
     #[test]
-    fn a_backup_is_wanted_every_week_and_of_a_new_line_once_it_is_that_old() {
+    fn a_backup_is_due_eight_days_after_the_last_one_or_the_line_start() {
         const DAY_MS: i64 = 86_400_000;
         let level = |last: Option<i64>, today: i64| {
             let known = BackupStatus {
@@ -272,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn each_thing_that_waits_for_somebody_is_told_of() {
+    fn each_problem_in_the_status_fails_its_own_check() {
         let cases = [
             (
                 "digests",

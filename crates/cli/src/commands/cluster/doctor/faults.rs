@@ -3,14 +3,13 @@
 
 use std::collections::BTreeMap;
 
+use proto::health::{self, Fault};
 use proto::operator::v1::NodeStatus;
-use server::health::rules::{self, NodeFault};
 
 use super::{Check, Level};
 
-fn render(name: &'static str, faults: Vec<NodeFault>) -> Vec<Check> {
-    let check =
-        |(verdict, found, next): NodeFault| Check::problem(verdict.into(), name, found, next);
+fn render(name: &'static str, faults: Vec<Fault>) -> Vec<Check> {
+    let check = |fault| Check::from_fault(name, fault);
     faults.into_iter().map(check).collect()
 }
 
@@ -21,10 +20,10 @@ pub(super) fn progress(views: &[&NodeStatus]) -> Vec<Check> {
     for node in views.iter().filter(|node| node.reachable) {
         for stall in &node.stalls {
             let line = stall.line.as_ref().map(|line| &line.line);
-            stalls.insert((node.node_id, line), rules::stalled(node, stall));
+            stalls.insert((node.node_id, line), health::stalled(node, stall));
         }
     }
-    let faults = stalls.into_values().chain(rules::frozen(views));
+    let faults = stalls.into_values().chain(health::frozen(views));
     let mut checks = render(NAME, faults.collect());
     if checks.is_empty() {
         checks.push(Check::ok(NAME, "no node is stalled or frozen"));
@@ -35,7 +34,7 @@ pub(super) fn progress(views: &[&NodeStatus]) -> Vec<Check> {
 /// Adds the faults that `compared`, the comparison of the machines' clocks, cannot find. Clocks that
 /// agree are not reported as fine beside such a fault.
 pub(super) fn with_clock_faults(compared: Check, views: &[&NodeStatus]) -> Vec<Check> {
-    let mut checks = render(compared.name, rules::clock_faults(views));
+    let mut checks = render(compared.name, health::clock_faults(views));
     if checks.is_empty() || compared.level != Level::Ok {
         checks.push(compared);
     }
@@ -87,11 +86,11 @@ mod tests {
             ..healthy()
         };
         let views = [&node];
-        let mut faults = vec![rules::stalled(&node, &stall)];
-        faults.extend(rules::frozen(&views));
+        let mut faults = vec![health::stalled(&node, &stall)];
+        faults.extend(health::frozen(&views));
         assert_eq!(progress(&views), render("progress", faults));
         let clocks = with_clock_faults(Check::ok("clocks", "agree"), &views);
-        assert_eq!(clocks, render("clocks", rules::clock_faults(&views)));
+        assert_eq!(clocks, render("clocks", health::clock_faults(&views)));
     }
 
     #[test]
@@ -114,5 +113,10 @@ mod tests {
             ..healthy()
         };
         assert_eq!(check(held), [Level::Warning]);
+        let off = NodeStatus {
+            clock_off: true,
+            ..healthy()
+        };
+        assert_eq!(check(off), [Level::Error]);
     }
 }

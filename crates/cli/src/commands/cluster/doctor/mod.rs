@@ -6,6 +6,7 @@
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use proto::health::Fault;
 use proto::operator::v1::{GetStatusRequest, GetStatusResponse, NodeStatus, Verdict};
 use serde::Serialize;
 use tonic::Status;
@@ -29,14 +30,14 @@ mod mail;
 mod nodes;
 mod queries;
 
-/// How long one node may take to answer.
+/// The timeout for one node's response.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
 /// The severity of a result, in ascending order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "UPPERCASE")]
 enum Level {
-    /// As it should be.
+    /// No problem.
     Ok,
     /// Needs attention soon.
     Warning,
@@ -97,6 +98,11 @@ impl Check {
             found: found.into(),
             next: Some(next.into()),
         }
+    }
+
+    fn from_fault(name: &'static str, fault: Fault) -> Self {
+        let level = fault.impact.before_operation().into();
+        Self::problem(level, name, fault.found, fault.next)
     }
 
     /// A check that could not run counts as a warning.
@@ -170,7 +176,7 @@ pub async fn run(flags: &Doctor, output: Output) -> Result<(), Failure> {
     for check in &mut checks {
         check.found = zone.localise(&check.found);
     }
-    // The worst first; among equals the order stays, so that two runs can be compared by eye.
+    // Worst first. The sort is stable, so that two runs are easy to compare.
     checks.sort_by_key(|check| std::cmp::Reverse(check.level));
     print_report(&checks, began.elapsed(), output)?;
     exit_status(&checks)
@@ -184,29 +190,29 @@ async fn probe_nodes<'p>(
         timeout: connection.timeout.min(ANSWER_MAX),
         ..connection.clone()
     };
-    let asks = Operator::each(&limited, profile)?
+    let calls = Operator::each(&limited, profile)?
         .into_iter()
-        .filter_map(|asked| {
+        .filter_map(|operator| {
             let node = profile
                 .nodes()
                 .iter()
-                .find(|node| node.id == asked.node())?;
+                .find(|node| node.id == operator.node())?;
             Some(async move {
-                let request = asked.request(GetStatusRequest {}, None);
+                let request = operator.request(GetStatusRequest {}, None);
                 let began = Instant::now();
-                let mut client = asked.cluster();
+                let mut client = operator.cluster();
                 let answer = tokio::time::timeout(ANSWER_MAX, client.get_status(request)).await;
                 let silent = |_| Err(Status::deadline_exceeded("timed out"));
                 let answer = told(answer.unwrap_or_else(silent));
                 NodeProbe {
                     node,
-                    client: asked,
+                    client: operator,
                     answer,
                     took: began.elapsed(),
                 }
             })
         });
-    Ok(join_all(asks).await)
+    Ok(join_all(calls).await)
 }
 
 fn count(checks: &[Check], level: impl Fn(Level) -> bool) -> usize {
@@ -294,11 +300,7 @@ mod tests {
         assert_eq!(exit(&[Level::Ok, Level::Warning]), Some(Exit::Loss));
         assert_eq!(exit(&[Level::Error, Level::Warning]), Some(Exit::PreCheck));
         assert_eq!(exit(&[Level::Mismatch, Level::Error]), Some(Exit::Mismatch));
-        assert_eq!(
-            exit(&[]),
-            Some(Exit::PreCheck),
-            "nothing checked is not well"
-        );
+        assert_eq!(exit(&[]), Some(Exit::PreCheck), "no checks is not a pass");
     }
 
     #[test]

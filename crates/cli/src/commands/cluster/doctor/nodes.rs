@@ -37,7 +37,7 @@ pub(super) fn reached(found: &[NodeProbe<'_>]) -> Vec<Check> {
     found.iter().map(check).collect()
 }
 
-/// What nodes say of themselves.
+/// Checks the facts that each node reports about itself.
 pub(super) fn facts(found: &[NodeProbe<'_>], status: &GetStatusResponse) -> Vec<Check> {
     let nodes: Vec<&NodeStatus> = found.iter().filter_map(NodeProbe::itself).collect();
     let mut checks = vec![peers(found, status)];
@@ -46,7 +46,7 @@ pub(super) fn facts(found: &[NodeProbe<'_>], status: &GetStatusResponse) -> Vec<
     let answers = found.iter().filter_map(|found| found.answer.as_ref().ok());
     let current = answers.filter(|answer| answer.promoted_centre.is_empty());
     let views: Vec<&NodeStatus> = current.flat_map(|answer| &answer.nodes).collect();
-    // How far clocks are apart, one node can tell of all.
+    // One node's status has the clock offsets of all nodes.
     checks.extend(faults::with_clock_faults(clocks(&status.nodes), &views));
     checks.extend(faults::progress(&views));
     checks.push(versions(&nodes));
@@ -90,11 +90,6 @@ fn link(round_trip_ms: f64) -> Check {
 
 fn clocks(nodes: &[NodeStatus]) -> Check {
     const NAME: &str = "clocks";
-    let off: Vec<String> = nodes
-        .iter()
-        .filter(|node| node.reachable && node.clock_off)
-        .map(|node| node.node_id.to_string())
-        .collect();
     let offset = |node: &NodeStatus| node.clock_ahead_ms.map(i64::unsigned_abs);
     let known = nodes.iter().filter(|node| node.reachable);
     let furthest = known
@@ -102,13 +97,6 @@ fn clocks(nodes: &[NodeStatus]) -> Check {
         .max_by_key(|(ms, _)| *ms);
     let next = "check NTP on that machine";
     match furthest {
-        _ if !off.is_empty() => {
-            let found = format!(
-                "node {} is not serving: its clock is too far from its peers'",
-                off.join(", ")
-            );
-            Check::problem(Level::Error, NAME, found, next)
-        }
         Some((ms, node)) => match Level::from(rules::clock_offset(ms)) {
             Level::Ok => Check::ok(NAME, format!("at most {ms} ms apart")),
             level @ (Level::Warning | Level::Error | Level::Mismatch) => {
@@ -178,14 +166,11 @@ fn disks(nodes: &[&NodeStatus]) -> Vec<Check> {
 }
 
 fn key_files(nodes: &[&NodeStatus]) -> Vec<Check> {
-    let wrong: Vec<Check> = nodes
+    let faults = nodes
         .iter()
-        .filter(|node| !node.key_problem.is_empty())
-        .map(|node| {
-            let found = format!("node {}: {}", node.node_id, node.key_problem);
-            let next = "copy keys.toml from another node; this node cannot restart until then";
-            Check::problem(Level::Error, "key files", found, next)
-        })
+        .filter_map(|node| proto::health::key_file(node));
+    let wrong: Vec<Check> = faults
+        .map(|fault| Check::from_fault("key files", fault))
         .collect();
     if wrong.is_empty() {
         return vec![Check::ok("key files", "readable on every reachable node")];
@@ -246,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_is_told_of_before_it_is_full() {
+    fn a_disk_is_reported_before_it_is_full() {
         assert_eq!(room(50 * GIB, 100 * GIB), Level::Ok);
         assert_eq!(room(9 * GIB, 100 * GIB), Level::Warning);
         assert_eq!(room(GIB, 5 * GIB), Level::Warning);
@@ -262,19 +247,17 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_is_told_of_before_it_stops_the_node() {
-        let with = |ahead: i64, off: bool| {
+    fn a_clock_offset_is_reported_before_it_stops_the_node() {
+        let with = |ahead: i64| {
             let other = NodeStatus {
                 clock_ahead_ms: Some(ahead),
-                clock_off: off,
                 ..node(2)
             };
             clocks(&[node(1), other]).level
         };
-        assert_eq!(with(-400, false), Level::Ok);
-        assert_eq!(with(-600, false), Level::Warning);
-        assert_eq!(with(2_100, false), Level::Error);
-        assert_eq!(with(0, true), Level::Error);
+        assert_eq!(with(-400), Level::Ok);
+        assert_eq!(with(-600), Level::Warning);
+        assert_eq!(with(2_100), Level::Error);
     }
 
     #[test]
@@ -299,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fence_hook_is_told_of_before_it_is_needed() {
+    fn a_broken_fence_hook_is_reported_before_it_is_needed() {
         let hooked = |node_id, problem: &str| NodeStatus {
             fence_hook: true,
             fence_hook_problem: problem.to_owned(),

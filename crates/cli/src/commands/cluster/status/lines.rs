@@ -1,10 +1,10 @@
 //! Renders the status tables: one row per centre and line, and one row per node and line.
 
+use proto::health;
 use proto::operator::v1::{
     CentreRole, CentreStatus, GetStatusResponse, LineRole, LineStatus, NodeStatus, ProtectionMode,
 };
 use serde::Serialize;
-use server::health::rules;
 
 use crate::commands::cluster::round_trip;
 use crate::render::Table;
@@ -70,7 +70,7 @@ fn row(status: &GetStatusResponse, node: &NodeStatus, line: Option<&LineStatus>)
         line: name,
         line_role: line.map(|line| line_role(line.role())),
         applied: here,
-        trails: here.and_then(|_| rules::lag(&status.nodes, line?)),
+        trails: here.and_then(|_| health::lag(&status.nodes, line?)),
         canary_age_ms: node.canary_age_ms.filter(|_| !is_branch),
         account_digest: digests.as_ref().map(|digests| digests.account.clone()),
         full_digest: digests.map(|digests| digests.full),

@@ -2,34 +2,36 @@
 //! certificate or with a clock fault. Every node reports these for all nodes.
 
 use domain::{NodeId, UnixMs};
+use proto::health::{self, Fault, Impact};
 use proto::operator::v1::Verdict;
 
 use super::reasons::Reason;
 use crate::edge::monitor::progress::Lag;
 use crate::edge::monitor::views::NodeView;
 use crate::health::certificates;
-use crate::health::rules::{self, NodeFault};
 
 /// The reasons as node `own` reports them. `machine_time` is the time that TLS checks expiry by.
 pub(super) fn reasons(own: NodeId, views: &[NodeView], machine_time: UnixMs) -> Vec<Reason> {
     let nodes: Vec<&NodeView> = views.iter().filter(|node| node.is_reachable()).collect();
     let messages: Vec<_> = nodes.iter().map(|node| node.message()).collect();
     let messages: Vec<_> = messages.iter().collect();
-    let faults = [rules::frozen(&messages), rules::clock_faults(&messages)];
+    let faults = [health::frozen(&messages), health::clock_faults(&messages)];
     let mut reasons: Vec<Reason> = faults.into_iter().flatten().map(reason).collect();
     for node in &nodes {
         let stalls = node.stalls.iter();
         reasons.extend(stalls.map(|lag| stalled(own, node, lag, &nodes)));
+        reasons.extend(health::key_file(&node.message()).map(reason));
         reasons.extend(expired_certificates(node, machine_time));
     }
     reasons
 }
 
-fn reason((verdict, found, next): NodeFault) -> Reason {
-    (verdict, format!("{found}: {next}"))
+pub(super) fn reason(fault: Fault) -> Reason {
+    let text = format!("{}: {}", fault.found, fault.next);
+    (fault.impact.verdict(), text)
 }
 
-/// In the status, a stall is only a warning while writes continue and this node's view is current.
+/// A stall affects the service if it costs the quorum, or if the stalled node is the one responding.
 fn stalled(own: NodeId, node: &NodeView, lag: &Lag, nodes: &[&NodeView]) -> Reason {
     let leads = |other: &NodeView| {
         let line = other.line(&lag.line);
@@ -42,12 +44,14 @@ fn stalled(own: NodeId, node: &NodeView, lag: &Lag, nodes: &[&NodeView]) -> Reas
         voters.contains(&other.id) && other.stalls.iter().all(|stall| stall.line != lag.line)
     });
     let has_quorum = !voters.contains(&node.id) || working.count() > voters.len() / 2;
-    let (verdict, found, next) = rules::stalled(&node.message(), &lag.message());
-    reason(match (leads(node), has_quorum) {
-        (false, false) => (verdict, format!("{found}; no quorum is left"), next),
-        (false, true) if node.id != own => (Verdict::Warning, found, next),
-        (_, _) => (verdict, found, next),
-    })
+    let mut fault = health::stalled(&node.message(), &lag.message());
+    if !has_quorum && !leads(node) {
+        fault.found.push_str("; no quorum is left");
+    }
+    if !has_quorum || node.id == own {
+        fault.impact = Impact::Service;
+    }
+    reason(fault)
 }
 
 fn expired_certificates(node: &NodeView, now: UnixMs) -> Vec<Reason> {
@@ -140,9 +144,12 @@ mod tests {
         (nodes[1].frozen, nodes[1].clock_step_held_ms) = (Some(true), Some(60_000));
         nodes[1].lines[0].clock_ahead_ms = Some(28_800_000);
         let (faulty, behind) = (nodes[1].message(), nodes[2].message());
-        let mut faults = rules::frozen(&[&faulty]);
-        faults.extend(rules::clock_faults(&[&faulty]));
-        faults.push(rules::stalled(&behind, &behind.stalls[0]));
+        let mut faults = health::frozen(&[&faulty]);
+        faults.extend(health::clock_faults(&[&faulty]));
+        faults.push(Fault {
+            impact: Impact::Service,
+            ..health::stalled(&behind, &behind.stalls[0])
+        });
         let expected: Vec<Reason> = faults.into_iter().map(reason).collect();
         assert_eq!(expected.len(), 4, "{expected:?}");
         assert_eq!(reasons(NodeId(3), &nodes, UnixMs(0)), expected);

@@ -7,6 +7,7 @@ use domain::schedule::session::{AccessTarget, Phase};
 use domain::topology::promotion::PromotionOrder;
 use domain::topology::protection::{Mode, quorum};
 use domain::{LineId, SessionId, State, UnixMs};
+use proto::health::{self, LAG_MAX};
 use proto::operator::v1 as operator;
 use proto::operator::v1::Verdict;
 
@@ -14,7 +15,7 @@ use super::super::session;
 use super::{node_faults, waiting};
 use crate::edge::Edge;
 use crate::edge::monitor::views::{NodeView, current_branch_plan, listed};
-use crate::health::rules::{self, LAG_MAX, MAIL_LATE_MS};
+use crate::health::{probes, rules};
 
 /// Describes the subject of a hold: an account, a participant or a set of cards.
 fn describe_hold_subject(subject: &AccessTarget) -> String {
@@ -57,7 +58,8 @@ pub(super) fn all(
     check_plan(state, views, now, &mut reasons);
     check_migration(state, now, &mut reasons);
     check_revocation_lists(edge, state, now, &mut reasons);
-    check_mail(edge, now, &mut reasons);
+    let mail = health::mail_queue(&waiting::mail(edge), crate::convert::time(now).seconds);
+    reasons.extend(mail.map(node_faults::reason));
     reasons.extend(session::unplanned::reasons(edge, state));
     check_protection(state, &mut reasons);
     for hold in state.holds() {
@@ -84,16 +86,17 @@ pub(super) fn all(
         };
         reasons.push((verdict, format!("calendar: {}", finding.what)));
     }
+    // The status is never OK at a node whose probes fail.
+    let is_ok = reasons.iter().all(|(verdict, _)| *verdict == Verdict::Ok);
+    if let (true, Err(why)) = (is_ok, probes::readiness(edge)) {
+        reasons.push((Verdict::Warning, why.to_string()));
+    }
     reasons.sort_by_key(|(verdict, _)| Reverse(*verdict as i32));
     reasons
 }
 
 fn check_this_node(edge: &Edge, reasons: &mut Vec<Reason>) {
     let node = edge.node();
-    if let Some(problem) = edge.keys().problem() {
-        let text = format!("node {}: {problem}", node.id());
-        reasons.push((Verdict::Warning, text));
-    }
     if let Some(text) = stopped_by_promotion(node) {
         reasons.push((Verdict::Error, text));
     } else if node.failover().standing().releasable().is_none()
@@ -238,13 +241,6 @@ fn check_lines(views: &[NodeView], epoch: u64, reasons: &mut Vec<Reason>) {
             reasons.push((Verdict::Warning, text));
             continue;
         }
-        if node.clock_is_off {
-            let text = format!(
-                "node {}: its clock differs from its peers'; check time synchronisation",
-                node.id
-            );
-            reasons.push((Verdict::Warning, text));
-        }
         for line in &node.lines {
             let name = &line.reference.line;
             let is_main = *name == LineId::Main;
@@ -267,7 +263,7 @@ fn check_lines(views: &[NodeView], epoch: u64, reasons: &mut Vec<Reason>) {
                 }
                 reasons.push((Verdict::Error, text));
             }
-            let behind = rules::lag(&messages, &line.message()).unwrap_or(0);
+            let behind = health::lag(&messages, &line.message()).unwrap_or(0);
             if behind > LAG_MAX {
                 let text = format!("node {}: {name} is {behind} entries behind", node.id);
                 reasons.push((Verdict::Warning, text));
@@ -336,32 +332,6 @@ fn check_protection(state: &State, reasons: &mut Vec<Reason>) {
         }
     };
     reasons.push((Verdict::Warning, text));
-}
-
-/// Reports notices that are late to be mailed, and the number dropped from a full queue.
-fn check_mail(edge: &Edge, now: UnixMs, reasons: &mut Vec<Reason>) {
-    let node = edge.node();
-    for line in std::iter::once(node.main()).chain(node.branch()) {
-        let (state, name) = (line.state(), line.reference().line);
-        let outbox = state.outbox();
-        // Until its first entry, a branch's state still holds the main line's outbox.
-        let late = outbox
-            .iter()
-            .next()
-            .filter(|oldest| state.header().line == name && now.since(oldest.at) >= MAIL_LATE_MS);
-        let Some(oldest) = late else { continue };
-        let lost = match outbox.counts().dropped {
-            0 => String::new(),
-            dropped => format!("; {dropped} were dropped because the queue was full"),
-        };
-        let text = format!(
-            "{} notices of {name} are waiting to be mailed, the oldest since {}: check the mail \
-             server and the leader's log{lost}",
-            outbox.len(),
-            oldest.at,
-        );
-        reasons.push((Verdict::Warning, text));
-    }
 }
 
 /// Reports a go-live whose date has come without approval.

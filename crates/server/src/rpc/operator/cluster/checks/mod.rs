@@ -1,11 +1,12 @@
 //! Pre-checks for a switchover. All of them run, so the operator sees every problem at once.
 
 use domain::{CentreName, LineId, Rejection, State, UnixMs};
+use proto::health::LAG_MAX;
 use proto::operator::v1::{Check, Verdict};
 
 use crate::edge::Edge;
 use crate::edge::monitor::views::{self, NodeView, digest_mismatches};
-use crate::health::rules::{self, LAG_MAX};
+use crate::health::rules;
 
 fn check(name: &str, verdict: Verdict, text: impl Into<String>) -> Check {
     Check {
