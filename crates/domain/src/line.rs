@@ -113,7 +113,8 @@ pub(crate) fn end_short_lived(state: &mut State, latest: UnixMs) {
     raise_totp_floor(state, latest);
 }
 
-/// Raises the TOTP floor to the highest step that can have been accepted by `latest`.
+/// Raises the TOTP floor to the highest step that can have been accepted by `latest`. Codes of
+/// steps at or below the floor are rejected.
 pub(crate) fn raise_totp_floor(state: &mut State, latest: UnixMs) {
     let latest = latest.max(state.header.clock);
     let greatest = state.policy.latest_totp_step(latest);

@@ -24,8 +24,8 @@ use crate::primitives::time::UnixMs;
 use crate::schedule::calendar::{Initiation, Purpose, Session};
 use crate::state::State;
 
-/// The number of canary accounts. An account can log in once per 30-second TOTP step, so this
-/// allows one account for the drill's proofs and one login per second.
+/// The number of canary accounts. An account can log in once per 30-second TOTP step, so this many
+/// accounts allow one login per second and leave one account for the drill's proofs.
 pub const ACCOUNTS: u8 = 33;
 
 /// The front end that canaries' logins, initiations and tokens are bound to.
@@ -127,7 +127,8 @@ pub(crate) fn admitting_session<'a>(
     }))
 }
 
-/// Checks that the login method is enabled. Scripts are exempt, so canaries can test it earlier.
+/// Checks that the login method is enabled. Scripts are exempt, so canaries can test a method
+/// before it is enabled.
 pub(crate) fn admit_method(
     state: &State,
     context: &Context<'_>,

@@ -79,8 +79,9 @@ pub struct Policy {
     /// The support contact in Traditional Chinese (R12). If empty, `support_contact` is shown.
     #[serde(default)]
     pub support_contact_zh_hant: String,
-    /// How long before its step begins an authenticator code is accepted, for phones that run
-    /// fast (S8). Zero is not stored, so that policies from rules version 1 keep their digests.
+    /// How early an authenticator code is accepted before its time step, for phones whose clocks
+    /// are ahead (S8). Zero is not stored, so that policies from rules version 1 keep their
+    /// digests.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub totp_early_ms: u64,
     /// The institution's name, languages and applications; `None` for the preset (rules version 3).
@@ -89,10 +90,10 @@ pub struct Policy {
     /// How old the last passed drill may be before `doctor` warns.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill_interval_ms: Option<u64>,
-    /// The longest outage with which a drill passes.
+    /// The recovery time objective: a drill with a longer outage fails.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill_rto_ms: Option<u64>,
-    /// The longest span of lost writes with which a drill passes.
+    /// The recovery point objective: a drill that loses a longer span of writes fails.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill_rpo_ms: Option<u64>,
 }

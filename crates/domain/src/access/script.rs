@@ -387,7 +387,8 @@ fn check_grant_valid(
     if Plan::digest_of(&planned(state, &terms.session)?) != terms.plan {
         return Err(Rejection::PlanDiffers);
     }
-    // Canary checks need no run: the final ones come after the rollover has used the last run.
+    // Canary operations are allowed with no runs left, because the final canary checks follow the
+    // rollover, which uses the last run.
     if grant.used >= terms.runs && deed != ScriptOperation::Canary {
         return Err(Rejection::RunsUsed { runs: terms.runs });
     }

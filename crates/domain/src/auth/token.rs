@@ -53,7 +53,8 @@ pub struct Token {
     pub address: Option<IpAddr>,
     /// The token's step-up or channel replacement in progress. It can have only one.
     pub procedure: Option<ProcedureId>,
-    /// The participant's `endings` count at issue. The token is invalid once that count changes.
+    /// The participant's `endings` count when the token was issued. Raising that count ends all of
+    /// the participant's tokens.
     #[serde(default)]
     pub endings: u64,
     /// When the token was issued.

@@ -124,9 +124,9 @@ fn stable_fields(account: &Account) -> impl PartialEq + '_ {
         card,
         otp,
         attempts: _,      // A login changes it.
-        passwords_set: _, // Shows in the passwords' versions.
+        passwords_set: _, // Reflected in the passwords' versions.
         last_login: _,    // A login changes it.
-        taken_at: _,      // Only dates another change.
+        taken_at: _,      // Only the time of another change.
         methods,
     } = account;
     let email = email.as_ref().map(|email| {

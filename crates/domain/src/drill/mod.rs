@@ -60,7 +60,7 @@ pub struct DrillResult {
     pub kind: DrillKind,
     /// The session. A failover-and-return needs none.
     pub session: Option<SessionId>,
-    /// Whether every proof held and every target was met.
+    /// Whether every proof passed and every target was met.
     pub passed: bool,
     /// The digest of the evidence bundle.
     pub bundle: Digest,

@@ -1,8 +1,8 @@
 //! Sets a line's clock back after wrong machine clocks have moved it ahead.
 //!
-//! The line's clock never falls by itself, so one entry with a future time makes every request id
-//! and every authenticator code look too old. This is the one operation that lowers it. It ends
-//! all tokens and short-lived codes, and keeps used authenticator codes unusable.
+//! The line's clock never moves back by itself, so one entry with a future time makes every request
+//! id and every authenticator code look too old. This is the only operation that sets it back. It
+//! ends all tokens and short-lived codes, and keeps used authenticator codes unusable.
 
 use std::ops::RangeInclusive;
 
@@ -22,7 +22,7 @@ use crate::schedule::session::Plan;
 use crate::state::State;
 
 /// How far a line's clock may be ahead of a node's, beyond the policy's clock skew, before it
-/// counts as wrong. Up to here, current authenticator codes still match.
+/// counts as wrong. Within this tolerance, current authenticator codes still match.
 pub const TOLERANCE_MS: u64 = totp::STEP_MS;
 
 /// The command that repairs a line's clock.

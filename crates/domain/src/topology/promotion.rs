@@ -70,7 +70,7 @@ pub enum Loss {
 }
 
 impl Loss {
-    /// Whether accepting this loss also accepts the loss that was `found`.
+    /// Whether this accepted loss is at least as large as the assessed loss, `found`.
     #[must_use]
     pub fn covers(self, found: Self) -> bool {
         match (self, found) {
@@ -110,7 +110,8 @@ pub struct Terms {
     pub accepted_loss: Loss,
     /// Whether to start the new line even if the old primary is not known to be fenced.
     pub accepts_split_brain: bool,
-    /// Identifies the old line, since its epoch may have had several. `None` for the first epoch.
+    /// Identifies the old main line, since its epoch may have had several lines. `None` for the
+    /// first epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub old: Option<Digest>,
     /// The operators' reason.
@@ -402,7 +403,8 @@ fn may_begin(
 }
 
 /// Returns the centres after the promotion. The old primary's nodes are retired, to return under
-/// new ids. So are nodes that were left out, unless the voters are a majority of the centre.
+/// new ids. Nodes that were left out are retired too, unless the voters are a majority of the
+/// centre.
 fn after(centres: &Centres, terms: &Terms) -> Option<Centres> {
     let mut primary = centres.named(&terms.centre)?.clone();
     if terms.voters.len() <= primary.nodes.len() / 2 {

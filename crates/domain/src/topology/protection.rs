@@ -191,11 +191,15 @@ mod tests {
         assert_eq!(protection.needed(Mode::Async, 90), 40);
         assert!(
             !protection.may_degrade(Mode::Async, 39),
-            "strict is believed in"
+            "the secondary still assumes strict mode"
         );
         assert!(protection.may_degrade(Mode::Async, 40));
         protection.degraded_since = Some(UnixMs(1));
-        assert_eq!(protection.needed(Mode::Async, 90), 40, "degraded or not");
+        assert_eq!(
+            protection.needed(Mode::Async, 90),
+            40,
+            "applies even while degraded"
+        );
 
         let mut protection = Protection::default();
         protection.note_mode(Mode::Sync, Mode::Async, 50);

@@ -11,7 +11,7 @@
 #![allow(
     clippy::print_stdout,
     clippy::disallowed_methods,
-    reason = "how many lives is said from outside, and what came of them is told"
+    reason = "the number of cases comes from the environment, and their coverage is printed"
 )]
 
 use crate::world::*;

@@ -315,8 +315,8 @@ fn operator_can_register_again_only_with_same_key_and_if_not_deleted() {
     let email = domain::directory::change_request::Act::SetEmail("new@example.com".to_owned());
     let (request, made) = world.make(&operator("dan"), None, "AD1", email);
     assert!(matches!(made.result, ApplyResult::Done(_)), "{made:?}");
-    let may_still = world.rejected(&ann, delete(dan.clone()));
-    assert_eq!(may_still, Rejection::CallerNotRetired);
+    let still_registered = world.rejected(&ann, delete(dan.clone()));
+    assert_eq!(still_registered, Rejection::CallerNotRetired);
 
     world.done(&ann, retire(dan.clone()));
     let stranger = world.rejected(&ann, register(dan.clone(), 61, &[]));

@@ -102,7 +102,7 @@ fn card_rejection_reason_is_audited_but_hidden_from_the_caller_s23() {
 }
 
 #[test]
-fn the_reason_does_not_reveal_the_password_to_someone_without_the_card() {
+fn audited_card_rejection_does_not_reveal_whether_the_password_was_correct() {
     let mut world = World::in_session_1();
     let mut detail = |card: &str, password: &str| {
         assert_eq!(world.login_with("AU1", card, password).result, REJECTED);

@@ -3,7 +3,7 @@
 #![allow(
     clippy::print_stdout,
     clippy::disallowed_methods,
-    reason = "how many histories is said from outside, and what came of them is told"
+    reason = "the number of cases comes from the environment, and their coverage is printed"
 )]
 
 use std::cell::Cell;
@@ -51,15 +51,15 @@ fn steps(most: usize) -> impl Strategy<Value = Vec<Step>> {
 fn run_step(world: &mut World, step: Step) -> ApplyResult {
     let who = PEOPLE[usize::from(step.who)];
     let password = PASSWORDS[usize::from(step.how)];
-    let is_da = who.contains('D');
+    let is_admin = who.contains('D');
     world.now = world.now.plus(u64::from(step.wait_s) * 1_000);
     let latest = world.tokens.last().copied().unwrap_or(Digest::ZERO);
-    let by_card = if is_da {
+    let by_card = if is_admin {
         LandingOption::SmartcardSecurity
     } else {
         LandingOption::SmartcardOnlineAndReports
     };
-    let by_otp = match (is_da, step.how % 2) {
+    let by_otp = match (is_admin, step.how % 2) {
         (true, _) => LandingOption::OtpSecurity,
         (false, 0) => LandingOption::OtpOnline,
         (false, _) => LandingOption::OtpReports,
@@ -86,7 +86,7 @@ fn run_step(world: &mut World, step: Step) -> ApplyResult {
                 _ if step.what == 14 => Act::ResetChannel,
                 _ => Act::Unlock(Method::Smartcard),
             };
-            let (maker, token) = match is_da {
+            let (maker, token) = match is_admin {
                 true => (operator("ann"), None),
                 false => (front(), Some(latest)),
             };
@@ -336,7 +336,7 @@ fn check_all_histories() -> Result<(), String> {
     if enough {
         Ok(())
     } else {
-        Err(format!("too little happened: {coverage:?}"))
+        Err(format!("the histories cover too few events: {coverage:?}"))
     }
 }
 
@@ -356,13 +356,13 @@ mod faults {
         let seen = std::panic::catch_unwind(check_all_histories);
         assert!(
             !matches!(seen, Ok(Ok(()))),
-            "{fault:?} went unseen in {} histories",
+            "{fault:?} was not detected in {} histories",
             config().cases
         );
     }
 
     #[test]
-    #[ignore = "its process is of no use after it: scripts/check runs it"]
+    #[ignore = "a planted fault affects its whole process: scripts/check runs it"]
     fn command_leaked_from_branch_to_main_line_is_detected() {
         assert_detected(planted::Fault::LeakFromBranch);
     }

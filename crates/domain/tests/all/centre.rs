@@ -427,7 +427,11 @@ fn two_operators_replace_a_node_with_its_next_incarnation_s34() {
         "one operator alone changes nothing"
     );
     world.done(&operator("ann"), change_nodes(&change));
-    assert_eq!(west(&world), [4, 5, 6], "nor one twice");
+    assert_eq!(
+        west(&world),
+        [4, 5, 6],
+        "a repeated approval by one operator changes nothing"
+    );
     world.done(&operator("ben"), change_nodes(&change));
     assert_eq!(west(&world), [4, 6, 1_005]);
     let centres = world.state.centres().unwrap();

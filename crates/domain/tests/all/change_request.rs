@@ -528,6 +528,6 @@ fn no_sequence_allows_self_approval_or_changes_to_another_firm_s34_r9() {
     let done = done.into_inner();
     for kind in EXPECTED {
         let count = done.iter().filter(|found| **found == kind).count();
-        assert!(count > 0, "{kind:?} was never done");
+        assert!(count > 0, "{kind:?} was never approved");
     }
 }

@@ -81,7 +81,7 @@ fn repair_restores_logins_without_reviving_tokens_codes_or_requests() {
     assert_eq!(
         submit_with_key(&mut world, executed),
         too_old,
-        "it must not run twice"
+        "the request must not run twice"
     );
     assert!(!logs_in_with(&mut world, totp::step(NINE)));
     world.at(NINE.plus(40_000));
@@ -163,7 +163,7 @@ fn repair_shortens_login_delays_equally_for_known_and_unknown_ids_s23() {
 }
 
 #[test]
-fn a_branch_that_the_wrong_time_closed_rolls_over_without_raising_the_floor() {
+fn branch_closed_by_a_wrong_clock_rolls_over_without_raising_the_totp_floor() {
     let (mut main, mut branch) = drill();
     let wrong = SATURDAY_2200.plus(8 * HOUR);
     branch.close("S2", wrong);

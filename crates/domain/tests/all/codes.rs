@@ -108,7 +108,7 @@ fn mailed_codes_are_limited_per_account_and_hour() {
     });
     assert_eq!(world.rejected(&front(), step_up), Rejection::TooMany);
     world.initiate("BU2", "first", true);
-    assert!(begins(&mut world, "BU2"), "nobody else goes without");
+    assert!(begins(&mut world, "BU2"), "other accounts still get codes");
     world.at(first.plus(HOUR - 1));
     assert!(!begins(&mut world, "AU2"));
     world.at(first.plus(HOUR));
@@ -188,7 +188,7 @@ fn mailed_codes_for_step_up_and_channel_replacement_expire_s10() {
     let replacement = ProcedureId(world.next_id());
     let version = match world.verdict("AU2", Method::Otp, "first") {
         Verdict::Right { version } => version,
-        Verdict::Wrong => panic!("it is the password"),
+        Verdict::Wrong => panic!("the password should be correct"),
     };
     let begin = Command::Change(change::Command::BeginReplacement {
         procedure: replacement,
@@ -262,7 +262,11 @@ fn disabled_channel_works_again_only_after_reset_and_new_set_up_s12() {
     }
     let enter =
         |world: &mut World| world.login_later("AU1", LandingOption::OtpOnline, "first", None);
-    assert_eq!(enter(&mut world).result, REJECTED, "the right code");
+    assert_eq!(
+        enter(&mut world).result,
+        REJECTED,
+        "even a correct code is rejected"
+    );
     // Neither waiting nor a password unlock enables the channel again.
     world.at(world.now.plus(HOUR));
     assert_eq!(enter(&mut world).result, REJECTED);

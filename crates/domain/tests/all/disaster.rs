@@ -64,7 +64,11 @@ fn new_main_line_records_dropped_branch_evidence_and_places_holds_i2_i5() {
     let (mut main, mut branch) = lost_in_session_2();
     assert_eq!(plan(&main).phase, Phase::Abandoned);
     assert!(plan(&main).awaits_evidence_of_dropped(&main.state));
-    assert_eq!(main.state.holds().count(), 0, "nothing is known of it yet");
+    assert_eq!(
+        main.state.holds().count(),
+        0,
+        "the branch's evidence is not recorded yet"
+    );
     // The branch's nodes close it a minute later.
     branch.close("S2", SATURDAY_2200.plus(11 * MINUTE));
     let evidence = branch.evidence();
@@ -74,7 +78,10 @@ fn new_main_line_records_dropped_branch_evidence_and_places_holds_i2_i5() {
     main.done(&node(), record_evidence(&evidence));
     assert_eq!(main.state.digests().account, accounts, "I2");
     let header = main.state.header();
-    assert!(floor < header.totp_floor, "a code of 22:11 counts once");
+    assert!(
+        floor < header.totp_floor,
+        "a code used at 22:11 must not work again"
+    );
     let sealed = plan(&main).sealed.unwrap();
     assert_eq!(sealed.evidence.as_ref(), Some(&evidence));
     assert_eq!(
@@ -110,17 +117,21 @@ fn session_continues_after_promotion_with_main_line_passwords_i6() {
     assert!(issued(&main.login("AU2", CARD, "friday")));
     branch.close("S2", SATURDAY_2200.plus(11 * MINUTE));
     main.done(&node(), record_evidence(&branch.evidence()));
-    assert_eq!(current(&main), Some(session("S2")), "it is not ended by it");
+    assert_eq!(
+        current(&main),
+        Some(session("S2")),
+        "the session stays open"
+    );
     assert!(
         !issued(&main.login("AU2", CARD, "friday")),
-        "held until somebody says what becomes of the suspension"
+        "on hold until an operator repeats or waives the suspension"
     );
     main.close("S2", SATURDAY_2300);
     assert_eq!(current(&main), None);
     assert_eq!(
         plan(&main).phase,
         Phase::Abandoned,
-        "its branch was dropped"
+        "the session's branch was dropped"
     );
     let phase = Phase::Abandoned;
     let again = main.rejected(&node(), start());
@@ -201,7 +212,7 @@ fn promotion_drops_an_unplanned_branch_that_did_not_pause_the_main_line() {
     assert_eq!(plan(&main).phase, Phase::Abandoned);
     main.done(&node(), record_evidence(&branch.evidence()));
     assert_eq!(main.state.holds().count(), 1);
-    assert_eq!(current(&main), Some(session("S3")), "that one goes on");
+    assert_eq!(current(&main), Some(session("S3")), "session 3 continues");
 }
 
 #[test]
@@ -219,7 +230,7 @@ fn unplanned_branch_adopted_after_promotion_is_dropped_and_its_evidence_recorded
         if !begun {
             main.done(&node(), start());
         }
-        assert_eq!(current(&main), Some(session("S2")), "it goes on");
+        assert_eq!(current(&main), Some(session("S2")), "session 2 continues");
         branch.close("S2", SATURDAY_2200.plus(11 * MINUTE));
         main.done(&node(), record_evidence(&branch.evidence()));
         assert_eq!(main.state.holds().count(), 1);

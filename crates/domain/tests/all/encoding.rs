@@ -97,9 +97,13 @@ fn check_firm_fields_affect_digest(firm: &Participant) {
         let leaf = changed.pointer_mut(&path).unwrap();
         *leaf = mutate(leaf).unwrap();
         let changed: Participant = serde_json::from_value(changed).unwrap();
-        assert_ne!(changed.etag(), firm.etag(), "{path} does not move the etag");
+        assert_ne!(
+            changed.etag(),
+            firm.etag(),
+            "{path} does not change the etag"
+        );
         let after = table(changed).hash().digest();
-        assert_ne!(after, before, "{path} does not move the digest");
+        assert_ne!(after, before, "{path} does not change the digest");
     }
     let active = Participant {
         status: Status::Active,
@@ -127,14 +131,14 @@ fn every_stored_field_of_an_account_affects_the_digest_i4() {
             let Ok(changed) = serde_json::from_value::<Account>(changed) else {
                 assert!(
                     ["/class", "/status", "/otp/channel"].contains(&path.as_str()),
-                    "{path} takes no other value"
+                    "{path} has no other valid value"
                 );
                 continue;
             };
             assert_ne!(
                 table(changed).hash().digest(),
                 before,
-                "{path} does not move the digest"
+                "{path} does not change the digest"
             );
             checked += 1;
         }

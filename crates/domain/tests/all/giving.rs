@@ -125,7 +125,7 @@ fn step_up_needs_a_fresh_second_factor_as_well_as_the_token() {
     assert_eq!(
         refused(&issued),
         Rejection::StepUpRequired,
-        "begun is not proved"
+        "an unverified step-up does not count"
     );
     // The login's code is already used, so only the next code passes the step-up.
     for (wait, proves) in [(0, false), (MINUTE, true)] {
@@ -269,7 +269,7 @@ fn operator_cannot_grant_access_to_users_with_an_active_administrator_r9() {
     assert_eq!(
         refused(&issued),
         Rejection::LookedAfterByAdmins,
-        "one is left"
+        "one administrator is still active"
     );
     world.suspend(&ann, None, "AD2");
     // Dan issues the code because Ann imported the e-mail address.

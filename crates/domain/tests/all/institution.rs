@@ -137,7 +137,11 @@ fn changing_an_option_permanently_ends_only_its_own_tokens() {
         log_in(&mut world, "AU2", "margin-otp");
         let accounts = world.state.digests().account;
         world.done(&operator("ann"), set(policy(london(old, new))));
-        assert_eq!(scopes(&world, "AU1"), ["margin-calls"], "one approval");
+        assert_eq!(
+            scopes(&world, "AU1"),
+            ["margin-calls"],
+            "one approval is not enough"
+        );
         let before = world.state.tokens().ended();
         world.done(&operator("ben"), set(policy(london(old, new))));
         let (endings, _) = world.state.tokens().endings_from(before).unwrap();

@@ -164,8 +164,8 @@ fn key_proofs_from_unknown_nodes_or_changed_after_the_check_are_rejected() {
     let checked: BTreeMap<_, _> = world.state.key(3).unwrap().proofs.clone();
     // Node 6 submits a different proof after the operator's check.
     let code = Digest::of("a guess", &[]);
-    let lie = Command::Keys(keys::Command::Prove { key: 3, code });
-    world.done(&Actor::Node(NodeId(6)), lie);
+    let false_proof = Command::Keys(keys::Command::Prove { key: 3, code });
+    world.done(&Actor::Node(NodeId(6)), false_proof);
     let command = Command::Keys(keys::Command::Use { key: 3, checked });
     let refused = world.rejected(&operator("ann"), command);
     assert_eq!(refused, Rejection::ChangedSince);

@@ -97,8 +97,8 @@ fn users_and_administrators_cannot_use_each_others_portal_r50() {
     let wrong_portal =
         ApplyResult::FailedAttempt(Answer::Refused(Box::new(Rejection::WrongPortal)));
     assert_eq!(user.result, wrong_portal);
-    let da = world.login("AD1", LandingOption::SmartcardOnlineAndReports, "friday");
-    assert_eq!(da.result, wrong_portal);
+    let administrator = world.login("AD1", LandingOption::SmartcardOnlineAndReports, "friday");
+    assert_eq!(administrator.result, wrong_portal);
     // A wrong password reveals nothing about the account.
     let guess = world.login("AD1", LandingOption::SmartcardOnlineAndReports, "guess");
     assert_eq!(
@@ -163,12 +163,12 @@ fn code_submitted_a_hundred_times_is_accepted_once_s6() {
     world.initiate("AU1", "first", false);
     world.at(world.now.plus(MINUTE));
     let code = Proof::Code(CodeProof::Step(Some(totp::step(world.now))));
-    let mut won = 0;
+    let mut successes = 0;
     for _ in 0..100 {
         world.begin_login("AU1", LandingOption::OtpOnline, "first");
-        won += u32::from(issued(&world.verify_login(code.clone())));
+        successes += u32::from(issued(&world.verify_login(code.clone())));
     }
-    assert_eq!(won, 1);
+    assert_eq!(successes, 1);
 }
 
 #[test]
@@ -317,8 +317,8 @@ fn suspension_ends_tokens_and_logins_fail_like_a_wrong_password_s23_s32() {
     let mut world = World::in_session_1();
     world.login("AU1", LandingOption::SmartcardOnlineAndReports, "friday");
     world.login("AD1", LandingOption::SmartcardSecurity, "friday");
-    let (user, da) = (world.tokens[0], world.tokens[1]);
-    let outcome = world.suspend(&front(), Some(da), "AU1");
+    let (user, administrator) = (world.tokens[0], world.tokens[1]);
+    let outcome = world.suspend(&front(), Some(administrator), "AU1");
     assert!(
         matches!(outcome.result, ApplyResult::Done(_)),
         "{outcome:?}"
@@ -335,10 +335,10 @@ fn suspension_ends_tokens_and_logins_fail_like_a_wrong_password_s23_s32() {
 fn administrator_can_suspend_only_users_of_the_same_firm_r9() {
     let mut world = World::in_session_1();
     world.login("AD1", LandingOption::SmartcardSecurity, "friday");
-    let da = world.tokens[0];
+    let administrator = world.tokens[0];
     for other in ["BU1", "AD2", "NOBODY"] {
         let before = world.state.digests().account;
-        let outcome = world.suspend(&front(), Some(da), other);
+        let outcome = world.suspend(&front(), Some(administrator), other);
         assert_eq!(
             outcome.result,
             ApplyResult::Rejected(Rejection::OtherParticipant)
@@ -482,15 +482,15 @@ fn a_rehash_replaces_the_verifier_and_nothing_else_s21() {
     assert!(matches!(begun.result, ApplyResult::Done(_)));
     let before = world.state.account(&id("AU1")).cloned().unwrap();
     let right = world.verdict("AU1", Method::Smartcard, "friday");
-    let done = world.rehash("AU1", Method::Smartcard, right, "anew");
+    let done = world.rehash("AU1", Method::Smartcard, right, "rehashed");
     assert_eq!(done.result, ApplyResult::Done(Answer::Nothing));
     let mut expected = before;
-    expected.card.as_mut().unwrap().password.verifier = sealed("anew");
+    expected.card.as_mut().unwrap().password.verifier = sealed("rehashed");
     assert_eq!(world.state.account(&id("AU1")), Some(&expected));
     // A rehash is not a password change: tokens stay valid, and the audit records no change.
     assert!(world.state.tokens().get(&token, world.now).is_some());
     let changes = world.rows.iter().filter(|row| row.is_change());
-    assert_eq!(changes.count(), 1, "the import alone");
+    assert_eq!(changes.count(), 1, "the import is the only change");
     let row = world.rows.last().unwrap();
     assert_eq!(row.kind, Kind::PasswordRehashed);
     assert_eq!(row.repeat, None);
@@ -512,14 +512,14 @@ fn rehash_is_rejected_for_a_stale_or_wrong_password_or_closed_session_s21() {
         (Method::Smartcard, Verdict::Wrong),
         (Method::Otp, current),
     ] {
-        let refused = world.rehash("AU1", method, verdict, "friday anew");
+        let refused = world.rehash("AU1", method, verdict, "friday rehashed");
         assert_eq!(
             refused.result,
             ApplyResult::Rejected(Rejection::ChangedSince)
         );
     }
     world.close("S1", SATURDAY_2000);
-    let refused = world.rehash("AU1", Method::Smartcard, current, "second anew");
+    let refused = world.rehash("AU1", Method::Smartcard, current, "second rehashed");
     assert!(matches!(
         refused.result,
         ApplyResult::Rejected(Rejection::SessionClosed { .. })

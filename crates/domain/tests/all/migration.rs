@@ -124,7 +124,7 @@ fn card_logins_after_go_live_are_rejected_whatever_the_password_r2() {
     world.at(world.now.plus(MINUTE));
     assert!(
         issued(&world.login("AU1", CARD, "friday")),
-        "until then both work"
+        "both methods work until go-live"
     );
     world.close("S1", SATURDAY_2000);
     monday(&mut world);

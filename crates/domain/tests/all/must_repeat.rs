@@ -147,7 +147,7 @@ fn closed_after_many(of_a: u64) -> (World, Evidence) {
 }
 
 #[test]
-fn excess_items_collapse_into_one_that_holds_the_whole_firm() {
+fn excess_items_are_combined_into_one_that_puts_the_whole_firm_on_hold() {
     let max = MUST_REPEAT_MAX as u64;
     let (_, evidence) = closed_after_many(max - 3);
     assert_eq!(evidence.must_repeat.len(), MUST_REPEAT_MAX);
@@ -156,7 +156,7 @@ fn excess_items_collapse_into_one_that_holds_the_whole_firm() {
 
     let (mut main, evidence) = closed_after_many(max - 2);
     let [first, others @ ..] = &evidence.must_repeat[..] else {
-        panic!("nothing is to be repeated");
+        panic!("expected a must-repeat item");
     };
     let firm = AccessTarget::Participant(ParticipantId::parse("A").unwrap());
     assert_eq!((&first.of, first.stands_for), (&firm, Some(max - 2)));
@@ -223,15 +223,15 @@ fn card_revoked_only_on_the_branch_is_blocked_until_an_operator_answers_s36() {
     );
     let item = item.sequence;
     let untrue = main.clone().roll_over(evidence.clone(), repeated(item));
-    let not_so = || Rejection::NotRepeated { item };
-    assert_eq!(untrue.result, ApplyResult::Rejected(not_so()));
+    let not_repeated = || Rejection::NotRepeated { item };
+    assert_eq!(untrue.result, ApplyResult::Rejected(not_repeated()));
     roll_over_automatically(&mut main, evidence);
     main.start("day-2023-06-12", MONDAY_0800);
     assert!(!card_logs_in(&mut main, 3));
-    assert!(card_logs_in(&mut main, 4), "others are not held for it");
+    assert!(card_logs_in(&mut main, 4), "other cards are not blocked");
     assert_eq!(
         main.rejected(&operator("ann"), answer(repeated(item))),
-        not_so()
+        not_repeated()
     );
     let mut waived = main.clone();
     let reason = "the list was a test".to_owned();
@@ -242,7 +242,7 @@ fn card_revoked_only_on_the_branch_is_blocked_until_an_operator_answers_s36() {
     main.done(&operator("ann"), answer(repeated(item)));
     assert!(
         !card_logs_in(&mut main, 3),
-        "the line's own list has it now"
+        "the main line's own list now revokes the card"
     );
 }
 

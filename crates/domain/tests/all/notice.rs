@@ -50,7 +50,7 @@ fn notice_for(account: &str, kind: Kind) -> (String, String, Kind) {
 #[test]
 fn each_credential_change_queues_a_notice_in_the_same_entry_s28() {
     let mut world = World::in_session_1();
-    assert!(waiting(&world).is_empty(), "an import tells nobody");
+    assert!(waiting(&world).is_empty(), "an import sends no notice");
     world.initiate("AD1", "first", false);
     let before = world.state.outbox().iter().next().unwrap().clone();
     assert_eq!(before.id.entry, world.log.last().unwrap().0);
@@ -59,7 +59,7 @@ fn each_credential_change_queues_a_notice_in_the_same_entry_s28() {
     world.at(world.now.plus(MINUTE));
     world.login("AD1", LandingOption::OtpSecurity, "first");
     let token = *world.tokens.last().unwrap();
-    assert!(waiting(&world).is_empty(), "a login is no change");
+    assert!(waiting(&world).is_empty(), "a login sends no notice");
     world.change_password(token, "first", "second", Reason::Routine);
     let changed = Kind::PasswordChanged(Method::Otp);
     assert_eq!(mailed(&mut world), [notice_for("AD1", changed.clone())]);
@@ -313,7 +313,10 @@ fn account_holders_are_notified_of_their_discarded_changes() {
     let replies: BTreeMap<u64, Reply> = waive(&evidence);
     let refused = main.roll_over(evidence.clone(), BTreeMap::new());
     assert!(matches!(refused.result, ApplyResult::Rejected(_)));
-    assert!(waiting(&main).is_empty(), "a refused rollover tells nobody");
+    assert!(
+        waiting(&main).is_empty(),
+        "a rejected rollover sends no notice"
+    );
     main.roll_over(evidence.clone(), replies.clone());
     assert_eq!(notify_all_discarded(&mut main, &branch.rows, 1), 3);
     let not_carried = |kind: audit::Kind, at: domain::UnixMs| Kind::NotCarriedForward {
@@ -337,9 +340,9 @@ fn account_holders_are_notified_of_their_discarded_changes() {
 /// The next batch of discarded changes that the leader would propose, from the branch's records.
 fn next_part(main: &World, rows: &[audit::Row], accounts_max: usize) -> Option<NoticeBatch> {
     let progress = main.state.plan(&session("S2")).unwrap().telling()?;
-    let mut gathering = BatchCollector::new(progress, accounts_max);
-    rows.iter().for_each(|row| gathering.add(row));
-    let (changes, last) = gathering.finish();
+    let mut collector = BatchCollector::new(progress, accounts_max);
+    rows.iter().for_each(|row| collector.add(row));
+    let (changes, last) = collector.finish();
     Some(NoticeBatch {
         session: session("S2"),
         changes,

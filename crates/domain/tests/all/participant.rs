@@ -76,7 +76,7 @@ fn firm_suspension_is_immediate_and_revealed_only_after_authentication_s23() {
     );
     assert_eq!((row.repeat, row.account.as_ref()), (None, None));
     let now: Vec<_> = world.state.accounts().cloned().collect();
-    assert_eq!(now, accounts, "nothing of the accounts is touched");
+    assert_eq!(now, accounts, "the accounts are unchanged");
     // Only correct credentials reveal the suspension. Wrong ones get the usual response.
     for (who, option, password) in [("AU1", CARD, "friday"), ("AU1", OTP, "first")] {
         let right = world.login(who, option, password);
@@ -99,7 +99,7 @@ fn firm_suspension_is_immediate_and_revealed_only_after_authentication_s23() {
     assert_eq!(revealed_rejection(&admin), Rejection::ParticipantSuspended);
     assert!(
         issued(&world.login("BU1", CARD, "friday")),
-        "another firm's"
+        "another firm's users can still log in"
     );
     let again = world.suspend_firm("ben", "A");
     assert_eq!(refused(&again), Rejection::AlreadySo);
@@ -140,7 +140,7 @@ fn firm_suspension_ends_all_its_tokens_with_one_record_s32() {
     assert_eq!(
         endings,
         [Ending::Participant(firm("A"))],
-        "one ending, not one a token"
+        "one ending covers all tokens"
     );
     assert_eq!(next, position + 1);
     let now = world.now;
@@ -148,8 +148,8 @@ fn firm_suspension_ends_all_its_tokens_with_one_record_s32() {
     assert!(own.iter().all(|token| !live(&world.state, token)));
     assert!(live(&world.state, &other));
     // The administrator's token no longer works, and resuming the firm restores no token.
-    let acted = world.suspend(&front(), Some(admin), "AU1");
-    assert_eq!(refused(&acted), Rejection::TokenEnded);
+    let with_old_token = world.suspend(&front(), Some(admin), "AU1");
+    assert_eq!(refused(&with_old_token), Rejection::TokenEnded);
     approve_by_both(&mut world, "A", ParticipantChange::Resume);
     assert!(own.iter().all(|token| !live(&world.state, token)));
     assert!(issued(&world.login("AU1", CARD, "friday")));
@@ -189,7 +189,7 @@ fn resuming_a_firm_takes_two_operators_s34() {
     let one = ApplyResult::Done(Answer::Approved { have: 1, need: 2 });
     assert_eq!(first.result, one);
     let again = world.approve_firm_change("ann", "A", ParticipantChange::Resume);
-    assert_eq!(again.result, one, "one person twice is one");
+    assert_eq!(again.result, one, "a repeated approval counts once");
     assert!(!stored_firm(&world, "A").active());
     // An approval of a different change starts a new count.
     let other = world.approve_firm_change("ben", "A", ParticipantChange::Delete);
@@ -332,12 +332,16 @@ fn large_firm_is_deleted_immediately_and_its_accounts_erased_in_batches() {
     let last = world.state.account(&id("LU0196")).unwrap();
     assert!(
         !last.deleted() && world.state.is_deleted(last),
-        "not erased yet, and gone"
+        "the account counts as deleted before it is erased"
     );
     let (_, made) = world.make(&operator("ann"), None, "LU0196", Act::Resume);
     assert!(matches!(made.result, ApplyResult::Rejected(_)));
     expected -= ERASED_PER_ENTRY;
-    assert_eq!(left(&world.state), expected, "any entry erases some");
+    assert_eq!(
+        left(&world.state),
+        expected,
+        "every entry erases a batch of accounts"
+    );
     // A node that is restored from a snapshot halfway continues in step with the others.
     let mut restored = world.clone();
     restored.state = State::from_rows(world.state.rows().collect::<Vec<_>>()).unwrap();
@@ -395,7 +399,7 @@ fn firm_suspension_on_a_branch_is_discarded_and_must_be_repeated_r44() {
     assert_eq!(refused(&untrue), Rejection::NotRepeated { item: sequence });
     assert!(
         stored_firm(&main, "A").active(),
-        "nothing flows from line to line"
+        "a change on one line does not affect the other"
     );
     let mut waived = main.clone();
     let replies = waive(&evidence);
@@ -420,7 +424,7 @@ fn firm_suspension_on_the_paused_main_line_survives_rollover() {
     assert_eq!(done.result, ApplyResult::Done(Answer::Changed { carry }));
     assert!(
         issued(&branch.login("AU1", CARD, "friday")),
-        "not on the branch"
+        "the firm is not suspended on the branch"
     );
     close_both(&mut main, &mut branch);
     main.roll_over(branch.evidence(), BTreeMap::new());

@@ -182,7 +182,7 @@ fn code_used_on_the_branch_is_rejected_on_the_main_line_i6() {
 }
 
 #[test]
-#[ignore = "its process is of no use after it: scripts/check runs it"]
+#[ignore = "a planted fault affects its whole process: scripts/check runs it"]
 fn missing_totp_floor_is_detected() {
     domain::apply::planted::plant(Some(domain::apply::planted::Fault::NoTotpFloor));
     let seen = std::panic::catch_unwind(code_used_on_the_branch_is_rejected_on_the_main_line_i6);
@@ -252,7 +252,7 @@ fn confirming_an_opening_needs_a_majority_of_the_secondarys_nodes() {
     main.open_session_2(SATURDAY_2000);
     let branch = main.branch_at(main.now);
     let domain::LineId::Branch { genesis, .. } = branch.line.clone() else {
-        panic!("a branch");
+        panic!("expected a branch");
     };
     let confirm = |verified: &[u64]| {
         Command::Session(Plan::ConfirmOpen {

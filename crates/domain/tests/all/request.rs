@@ -91,7 +91,7 @@ fn request_from_before_the_boundary_cannot_be_retried_after_it() {
 }
 
 #[test]
-#[ignore = "its process is of no use after it: scripts/check runs it"]
+#[ignore = "a planted fault affects its whole process: scripts/check runs it"]
 fn request_accepted_by_the_wrong_line_is_detected() {
     domain::apply::planted::plant(Some(domain::apply::planted::Fault::AnyLine));
     let seen =

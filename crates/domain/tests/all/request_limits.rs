@@ -113,7 +113,7 @@ fn longer_request_ttl_does_not_revive_an_expired_id() {
 }
 
 #[test]
-fn clock_repair_drops_a_floor_from_the_wrong_time() {
+fn clock_repair_removes_a_request_id_floor_set_by_the_wrong_clock() {
     let mut world = World::in_session_1();
     let right = world.now.plus(MINUTE);
     world.at(right.plus(HOUR));

@@ -215,7 +215,7 @@ fn item_is_reviewed_once_and_never_by_its_author_r50() {
     assert_eq!(
         rejection,
         Rejection::NoSuchReview,
-        "another firm's is not there"
+        "another firm's item is not visible"
     );
     let rejection = world.rejected(&front(), review(ReviewId(999_999), Some(two)));
     assert_eq!(rejection, Rejection::NoSuchReview);
@@ -313,7 +313,10 @@ fn full_review_list_evicts_its_oldest_item_with_an_audit_record() {
     assert_eq!(kinds, [Kind::AccountSuspended, Kind::ActUnreviewed]);
     let gone = world.rows.last().unwrap();
     assert_eq!(gone.account, Some(id("BU1")));
-    assert!(!format!("{gone:?}").contains("AD1"), "firm B reads it");
+    assert!(
+        !format!("{gone:?}").contains("AD1"),
+        "firm B can read this record, so it must not name AD1"
+    );
     let detail = gone.detail.clone().unwrap();
     let named = format!("TokensEnded ({}) by operator ann: act ", oldest.id);
     assert!(detail.starts_with(&named), "{detail}");
@@ -357,7 +360,11 @@ fn reviewed_items_are_evicted_before_unreviewed_ones() {
     let waits = waiting(&world).len();
     let before = world.rows.len();
     world.done(&operator("ann"), suspend("AU1", None));
-    assert_eq!(world.rows.len(), before + 1, "nothing went unreviewed");
+    assert_eq!(
+        world.rows.len(),
+        before + 1,
+        "no unreviewed item was evicted"
+    );
     assert_eq!(waiting(&world).len(), waits + 1);
     assert_eq!(listed(&world).len(), REVIEWS_MAX);
 }
@@ -372,7 +379,7 @@ fn branch_has_its_own_review_list_that_rollover_discards_r44() {
     assert_eq!(
         listed(&branch),
         listed(&world),
-        "it begins with the main line's"
+        "the branch starts with the main line's list"
     );
     branch.initiate("AU2", "first", true);
     let done = branch.done(&operator("ben"), review(main, None));
@@ -423,7 +430,7 @@ fn branch_has_its_own_review_list_that_rollover_discards_r44() {
     let done = world.roll_over(evidence, replies);
     assert!(matches!(done.result, ApplyResult::Done(_)), "{done:?}");
     let left: Vec<ReviewId> = waiting(&world).iter().map(|review| review.id).collect();
-    assert_eq!(left, [main, emergency], "nothing of the branch's is left");
+    assert_eq!(left, [main, emergency], "the branch's items are discarded");
     assert_eq!(world.line, LineId::Main);
 }
 

@@ -110,7 +110,10 @@ fn overdue_list_blocks_only_its_own_authoritys_cards_s36() {
         overdue
     );
     assert!(issued(&login(&mut world, &[(2, 3)])));
-    assert!(issued(&login(&mut world, &[(3, 3)])), "it has no list");
+    assert!(
+        issued(&login(&mut world, &[(3, 3)])),
+        "authority 3 has no list"
+    );
     // A caller without the right card does not learn that the list is overdue.
     world.begin_login("AU1", CARD, "friday");
     let others = card_proof("CARD-AU2", &[(1, 3)]);
@@ -203,13 +206,13 @@ fn every_list_set_on_a_branch_must_be_repeated_on_the_main_line() {
     close_both(&mut main, &mut branch);
     let evidence = branch.evidence();
     assert_eq!(evidence.revocations, lists);
-    assert_eq!(evidence.must_repeat.len(), 1, "one answer is for both");
+    assert_eq!(evidence.must_repeat.len(), 1, "one item covers both lists");
     let item = evidence.must_repeat[0].sequence;
     let repeated = BTreeMap::from([(item, Reply::Repeated)]);
     main.done(&ann, set(&lists[0]));
     let untrue = main.roll_over(evidence.clone(), repeated.clone());
-    let not_so = ApplyResult::Rejected(Rejection::NotRepeated { item });
-    assert_eq!(untrue.result, not_so);
+    let not_repeated = ApplyResult::Rejected(Rejection::NotRepeated { item });
+    assert_eq!(untrue.result, not_repeated);
     main.done(&ann, set(&lists[1]));
     let done = main.roll_over(evidence, repeated).result;
     assert!(matches!(done, ApplyResult::Done(_)), "{done:?}");

@@ -78,7 +78,7 @@ fn a_list_replaces_only_its_own_partition_s36() {
     assert!(!logs_in(&mut world, 1, 3) && !logs_in(&mut world, 2, 4));
     assert!(
         !logs_in(&mut world, 2, 3),
-        "every list of the issuer revokes"
+        "any of the issuer's lists can revoke a card"
     );
     set(&mut world, &partition(1, 6, now, &[]));
     assert!(logs_in(&mut world, 1, 3) && !logs_in(&mut world, 2, 4));
@@ -129,7 +129,7 @@ fn required_lists_must_cover_the_cards_point_kind_and_every_reason() {
 }
 
 #[test]
-fn numbers_of_up_to_20_octets_are_ordered_by_value() {
+fn crl_numbers_of_up_to_20_octets_are_ordered_by_value() {
     let mut world = World::in_session_1();
     let mut lists = vec![revocation_list(1, u64::MAX, world.now, &[])];
     for bytes in [vec![0xff; 9], vec![1; 20], vec![2; 20]] {

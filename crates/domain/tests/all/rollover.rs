@@ -22,7 +22,7 @@ fn rollover_is_rejected_until_the_session_closes() {
 }
 
 #[test]
-fn rollover_needs_a_truthful_reply_to_every_must_repeat_item() {
+fn rollover_needs_every_must_repeat_item_repeated_or_waived() {
     let (mut main, mut branch) = drill();
     branch.suspend(&operator("ann"), None, "AU2");
     branch.login("AU1", LandingOption::OtpOnline, "first");
@@ -68,11 +68,11 @@ fn rehash_on_a_branch_is_discarded_and_not_counted_as_a_change_r44_s21() {
     let method = domain::auth::factor::Method::Smartcard;
     let kept = main.state.account(&id("AU1")).cloned();
     let right = branch.verdict("AU1", method, "friday");
-    let fenced = main.rehash("AU1", method, right, "anew").result;
+    let fenced = main.rehash("AU1", method, right, "rehashed").result;
     let serving = domain::CentreName::parse("west").unwrap();
     let expected = Rejection::CentreNotServing { serving };
     assert_eq!(fenced, ApplyResult::Rejected(expected));
-    let done = branch.rehash("AU1", method, right, "anew").result;
+    let done = branch.rehash("AU1", method, right, "rehashed").result;
     assert!(matches!(done, ApplyResult::Done(_)), "{done:?}");
     assert_ne!(branch.state.account(&id("AU1")).cloned(), kept);
     close_both(&mut main, &mut branch);
@@ -159,8 +159,11 @@ fn automatic_rollover_places_holds_for_unanswered_items() {
             replies: BTreeMap::from([(item, waived.clone())]),
         })
     };
-    let strange = main.rejected(&operator("ann"), answer(item + 1));
-    assert!(matches!(strange, Rejection::BadValues(_)), "{strange:?}");
+    let unknown_item = main.rejected(&operator("ann"), answer(item + 1));
+    assert!(
+        matches!(unknown_item, Rejection::BadValues(_)),
+        "{unknown_item:?}"
+    );
     main.done(&operator("ann"), answer(item));
     assert!(issued(&main.login("AU2", card, "friday")));
 }

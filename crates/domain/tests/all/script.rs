@@ -146,7 +146,7 @@ fn r41_unplanned_open_by_a_script_uses_one_run_at_adoption() {
     let once = terms_for(&main, ScriptOperation::OpenUnplanned, 1);
     granted(&mut main, &once);
     let order = order_by(script_actor(), &main.state, SATURDAY_2200).unwrap();
-    assert_eq!(order.approved_by.len(), 2, "those who granted it");
+    assert_eq!(order.approved_by.len(), 2, "the grant's approvers");
     serving(&main, &order);
     assert_eq!(used(&main), 0);
     // The run is counted at adoption, even after the grant's window has ended.

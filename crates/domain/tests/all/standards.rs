@@ -52,7 +52,7 @@ fn resending_a_code_does_not_reset_failure_counters_s11() {
     assert_eq!(
         world.state.login(&login, world.now).unwrap().tries,
         tries,
-        "of the login too"
+        "the login's own failure count is kept too"
     );
 }
 

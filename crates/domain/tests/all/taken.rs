@@ -67,7 +67,7 @@ fn disabling_a_method_takes_one_person_and_enabling_it_takes_two() {
     assert!(matches!(made.result, ApplyResult::Done(_)));
     assert!(
         !issued(&world.login("AU1", CARD, "friday")),
-        "asked for is not given"
+        "an unapproved request enables nothing"
     );
     let own = world.approve_change(&front(), Some(maker), request);
     assert_eq!(refused(&own), Rejection::MakerIsChecker);
@@ -180,7 +180,7 @@ fn branch_and_main_line_have_separate_revocation_lists() {
     branch.begin_login("AU1", CARD, "friday");
     assert!(
         issued(&branch.verify_login(card(&[(1, 3)]))),
-        "nothing flows from line to line"
+        "a change on one line does not affect the other"
     );
     let set = list(&branch, 2, &[3]);
     branch.done(&operator("ann"), set);

@@ -231,7 +231,7 @@ fn outdated_zone_rules_apply_with_a_warning_until_the_timetable_is_replaced() {
     let current = parsed(&(LONDON.to_owned() + &rule("day", "Mon", "08:00", "20:00")));
     let mut stored = current.clone();
     let Zone::Rules(rules) = &mut stored.zone else {
-        panic!("London has rules");
+        panic!("expected stored zone rules for London");
     };
     // As if an older database had no summer time from 2027 on.
     rules.transitions.retain(|(at, _)| *at < 1_798_761_600);

@@ -77,7 +77,11 @@ fn promotion_moves_business_sessions_to_the_new_primary() {
     let mut world = with_a_monday();
     promoted(&mut world);
     assert_eq!(held_at(&world, "monday"), "west");
-    assert_eq!(held_at(&world, "S1"), "east", "a test is of its centre");
+    assert_eq!(
+        held_at(&world, "S1"),
+        "east",
+        "a test session stays at its centre"
+    );
     let promotion = world.rows.last().and_then(|row| row.detail.as_deref());
     assert!(promotion.unwrap().ends_with("go with the role: 1"));
     world.start("monday", MONDAY_0800);
@@ -96,7 +100,11 @@ fn business_sessions_follow_the_primary_through_switchovers() {
     assert!(east.contains("S2") || west.contains("S2"));
     switched(&mut world, "east");
     assert_eq!(held_at(&world, "monday"), "east");
-    assert_eq!(centre_findings(&world), [], "all is as it was planned");
+    assert_eq!(
+        centre_findings(&world),
+        [],
+        "the centres have their original roles again"
+    );
 }
 
 #[test]
@@ -136,7 +144,7 @@ fn past_and_started_sessions_are_neither_moved_nor_reported() {
     world.start("S3", SATURDAY_2300);
     promoted(&mut world);
     let found = centre_findings(&world);
-    assert_eq!(found, [], "S2's time is over, and S3 goes on");
+    assert_eq!(found, [], "S2 is in the past, and S3 has started");
     assert_eq!(held_at(&world, "S1"), "east");
 }
 

@@ -161,7 +161,7 @@ fn main_line_adopts_an_unplanned_session_once_and_rolls_it_over_i4_i8_i10() {
     assert_eq!(
         main.rejected(&operator("ann"), again),
         Rejection::AlreadySo,
-        "it is not opened twice"
+        "the session is not opened twice"
     );
     branch.close("S2", SATURDAY_2300);
     main.close("S2", SATURDAY_2300);

@@ -55,7 +55,8 @@ impl Target<'_> {
     }
 
     /// Adds the calling operator's approval. Once there are enough, removes the entry, and the
-    /// caller executes the operation. Sessions and imports keep theirs, for later commands.
+    /// caller executes the operation. Approvals of sessions and imports stay stored, because later
+    /// commands need them.
     pub(crate) fn record(
         self,
         state: &mut State,

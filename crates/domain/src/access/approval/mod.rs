@@ -55,7 +55,7 @@ pub struct Statement {
     pub act: String,
     /// The digest of the operation's arguments.
     pub arguments: Digest,
-    /// The log index that the operator was shown.
+    /// The log index of the state that the operator saw when signing.
     pub index: u64,
     /// When the approval expires.
     pub expires_at: UnixMs,
@@ -331,9 +331,10 @@ pub fn is_executed_as(kind: Kind, act: &str) -> bool {
     own.any(|(listed, acts)| *listed == kind && acts.contains(&act))
 }
 
-/// Whether the audit record is for an operation that needs several operators' approval. Three cases
-/// need none of their own: one account's login method (one person or a change request decides), a
-/// planned branch's start (the boundary is approved), and a session abandoned by a promotion.
+/// Whether the audit record is for an operation that needs several operators' approval. There are
+/// three exceptions: changing one account's login method (one person or a change request decides),
+/// starting a planned branch (its opening was approved), and abandoning a session as part of a
+/// promotion.
 #[must_use]
 pub fn requires_approvals(row: &Row) -> bool {
     let listed = EXECUTED_AS.iter().any(|(kind, _)| *kind == row.kind);
@@ -462,8 +463,9 @@ pub(crate) fn check_matches(
     is_match.then_some(()).ok_or(Rejection::ApprovalDiffers)
 }
 
-/// Whether the operator can have seen `index`, which may be that of an entry without a command. On
-/// a branch, `index` refers to the main line, so only the server can check it.
+/// Whether log entry `index` already exists, so that the operator can have seen it. The entry need
+/// not hold a command. On a branch, `index` refers to the main line, so only the server can check
+/// it.
 fn was_seen(state: &State, context: &Context<'_>, index: u64) -> bool {
     match state.header.line {
         LineId::Main => index < context.at.index,

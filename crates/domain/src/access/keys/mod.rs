@@ -281,8 +281,8 @@ fn detail(command: &Command) -> String {
     }
 }
 
-/// Checks that the actor is an operator and that this is the main line. An open branch is no
-/// obstacle: it has its own copy of the keys, and its values are never re-encrypted.
+/// Checks that the actor is an operator and that this is the main line. Keys may change while a
+/// branch is open, because it has its own copy of the keys, and its values are never re-encrypted.
 fn require_operator_on_main(state: &State, context: &Context<'_>) -> Result<(), Rejection> {
     match context.actor {
         Actor::Operator(_) => require_main_line(state),

@@ -26,7 +26,8 @@ pub enum Reason {
     /// A routine change.
     Routine,
     /// The old value is lost or compromised. On a branch, the change is a must-repeat item. This is
-    /// the default, because a needless prompt is better than a stolen factor working again.
+    /// the default, because a needless must-repeat item is better than a stolen factor that works
+    /// again after rollover.
     #[default]
     LostOrCompromised,
 }
@@ -38,7 +39,7 @@ impl Reason {
     }
 }
 
-/// An operation that needs a step-up, with its target.
+/// An operation that needs a step-up (a fresh proof of the second factor), with its target.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Act {
     /// Replacing the OTP channel.

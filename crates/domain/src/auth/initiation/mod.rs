@@ -353,8 +353,8 @@ fn begin(
     let (Some(mut account), Some(mut activation)) = (account, activation) else {
         return Effect::failed(Answer::CredentialsRejected, event);
     };
-    // Check the mailed code first. Throttling or counting a password failure for someone without it
-    // would reveal that the account exists (S23).
+    // Check the mailed code first. Throttling or counting a password failure for someone without
+    // that code would reveal that the account exists (S23).
     let code_right = proofs.code_matched && activation.mailed(now).is_some();
     if !code_right {
         activation.tries = activation.tries.saturating_add(1);

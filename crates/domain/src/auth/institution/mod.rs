@@ -236,8 +236,8 @@ pub(crate) fn with_option(event: Event, option: LandingOption) -> Event {
     event
 }
 
-/// Refuses a policy that omits the cluster's institution. A policy file from before the institution
-/// was set would otherwise bring the preset back and lock everybody out.
+/// Refuses a policy that omits the cluster's institution. Otherwise an old policy file, written
+/// before the institution was set, would restore the preset and lock everybody out.
 pub(crate) fn check_not_dropped(state: &State, next: &Policy) -> Result<(), Rejection> {
     if state.policy.institution.is_some() && next.institution.is_none() {
         let problem = "the policy omits this cluster's [institution] table; start from the output \

@@ -6,12 +6,12 @@ use super::{Application, Audience, Institution, Language};
 use crate::primitives::id::{NAME_BYTES_MAX, well_formed};
 use crate::primitives::text::is_misleading;
 
-/// The name is in an authenticator's URI twice, which must fit a QR code.
+/// Kept short, because the name appears twice in an authenticator URI, which must fit in a QR code.
 const INSTITUTION_NAME_BYTES_MAX: usize = 64;
 const LABEL_BYTES_MAX: usize = 128;
 /// The limit on applications, on scopes and on options, each counted separately.
 const IDS_MAX: usize = 64;
-/// A front end may keep a token's scopes in a cookie.
+/// Kept small, because a front end may store a token's scopes in a cookie.
 const SCOPES_PER_OPTION_MAX: usize = 16;
 
 pub(super) fn problems(institution: &Institution) -> Vec<String> {

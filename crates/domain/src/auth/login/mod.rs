@@ -43,7 +43,7 @@ pub const CODES_MAX: u8 = 3;
 pub const UNKNOWN_MAX: usize = 50_000;
 /// Maximum number of codes mailed to one account per hour.
 pub const MAILS_PER_HOUR_MAX: u32 = 20;
-/// Maximum number of addresses in one `Command::Unheard`.
+/// Maximum number of addresses in one report of unchecked attempts (`Command::Unheard`).
 pub const UNCHECKED_ADDRESSES_MAX: usize = 64;
 /// The window of the rate limit on mailed codes.
 const HOUR_MS: u64 = 3_600_000;
@@ -222,7 +222,7 @@ pub enum Command {
         /// The hash of the token to issue.
         token: TokenId,
     },
-    /// Records about a minute's count of attempts that a node rejected without checking them.
+    /// Records how many attempts a node rejected without checking them, over about one minute.
     /// Throttled attempts get no individual records (accounts.md, "Audit").
     Unheard {
         /// The number of attempts per IP address, as reported by the front end.

@@ -167,7 +167,8 @@ fn factor_proved(
     }
 }
 
-/// Rejects a verified card whose revocation lists are overdue. Its issuer is not known earlier.
+/// Rejects a verified card whose revocation lists are overdue. This cannot be checked earlier in
+/// the login, when the card's issuer is still unknown.
 fn overdue(state: &State, proof: &Proof, now: UnixMs) -> Option<Rejection> {
     match proof {
         Proof::Card(card_proof) => revocation::overdue(state, card_proof.as_ref(), now),

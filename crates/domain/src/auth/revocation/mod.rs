@@ -133,7 +133,7 @@ pub struct List {
     pub issuer: Issuer,
     /// The trust anchor of the issuer, which is usually the issuer itself.
     pub anchor: IssuerId,
-    /// Its CRL number, or `u64::MAX` if that needs `long_number`.
+    /// The CRL number, or `u64::MAX` if the number is too large and is stored in `long_number`.
     pub number: u64,
     /// When the list was issued.
     pub this_update: UnixMs,
@@ -322,9 +322,9 @@ pub fn admit(state: &State, issuer: &IssuerId, now: UnixMs) -> Result<(), Reject
 /// # Errors
 /// `Revoked` or `AuthorityRevoked`.
 pub fn check_chain(state: &State, chain: &[Certificate]) -> Result<(), CardRejection> {
-    let revoked = chain.iter().position(|shown| {
-        let mut lists = issuer_lists(state, shown.issuer).chain(lists_on_hold(state));
-        lists.any(|list| list.revokes(shown))
+    let revoked = chain.iter().position(|certificate| {
+        let mut lists = issuer_lists(state, certificate.issuer).chain(lists_on_hold(state));
+        lists.any(|list| list.revokes(certificate))
     });
     match revoked {
         None => Ok(()),
@@ -334,11 +334,13 @@ pub fn check_chain(state: &State, chain: &[Certificate]) -> Result<(), CardRejec
 }
 
 /// Returns a rejection if a certificate in the card's chain lacks current revocation lists.
-pub(crate) fn overdue(state: &State, shown: Option<&CardProof>, now: UnixMs) -> Option<Rejection> {
-    let mut chain = shown.into_iter().flat_map(|shown| &shown.chain);
-    chain.find_map(|shown| {
-        let lists = issuer_lists(state, shown.issuer);
-        shown.check_lists_current(lists, state.policy(), now).err()
+pub(crate) fn overdue(state: &State, card: Option<&CardProof>, now: UnixMs) -> Option<Rejection> {
+    let mut chain = card.into_iter().flat_map(|card| &card.chain);
+    chain.find_map(|certificate| {
+        let lists = issuer_lists(state, certificate.issuer);
+        certificate
+            .check_lists_current(lists, state.policy(), now)
+            .err()
     })
 }
 

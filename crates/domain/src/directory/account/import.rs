@@ -1,7 +1,7 @@
 //! Bulk import of participants and accounts.
 //!
 //! Two operators approve the complete files (S34), then each log entry carries one approved part.
-//! This holds for an empty cluster too: otherwise one operator would control the first
+//! Even an empty cluster needs both approvals: otherwise one operator would control the first
 //! administrator.
 
 use std::collections::BTreeSet;
@@ -20,7 +20,7 @@ use crate::topology::cluster;
 
 /// Maximum log entries per import: about a million rows.
 pub const PARTS_MAX: usize = 2_048;
-/// Maximum total entries of all imports with an unexpired approval, partial or complete.
+/// Maximum total log entries of all imports that have at least one unexpired approval.
 pub const PENDING_PARTS_MAX: usize = 16 * PARTS_MAX;
 /// Maximum conflicts listed in a rejection.
 const CONFLICTS_LISTED_MAX: usize = 20;
@@ -149,7 +149,7 @@ pub fn part_digest<'a>(
     Digest::of("tidemark import part", &[&firms.0, &people.0, &verifiers.0])
 }
 
-fn about(import: &Digest) -> String {
+fn pending_key(import: &Digest) -> String {
     format!("import {import}")
 }
 
@@ -165,7 +165,7 @@ pub(super) fn approve(state: &mut State, context: &Context<'_>, terms: &Terms) -
     if let Err(rejection) = checked {
         return Effect::rejected(rejection, event);
     }
-    let target = approval::Target::Named(about(&import), terms.act());
+    let target = approval::Target::Named(pending_key(&import), terms.act());
     let (have, need) = match target.record(state, context) {
         Ok(counted) => (counted.have, counted.need),
         Err(rejection) => return Effect::rejected(rejection, event),
@@ -178,7 +178,7 @@ fn check_limits(state: &State, context: &Context<'_>, terms: &Terms) -> Result<(
         let problem = format!("an import has 1 to {PARTS_MAX} entries");
         return Err(Rejection::BadValues(vec![problem]));
     }
-    let about = about(&terms.id());
+    let about = pending_key(&terms.id());
     let others = state.pending(context.now).filter_map(|waiting| {
         let Act::Import(other) = &waiting.act else {
             return None;
@@ -201,7 +201,7 @@ fn approved(
 ) -> Result<(Digest, Vec<By>), Rejection> {
     let need = state.policy.approvals;
     let part = part.ok_or(Rejection::NotApproved { have: 0, need })?;
-    let waiting = state.pending.get(&about(&part.import), context.now);
+    let waiting = state.pending.get(&pending_key(&part.import), context.now);
     let by = waiting.map(|waiting| approval::still_valid(state, context.now, &waiting.by));
     let by: Vec<By> = by
         .into_iter()

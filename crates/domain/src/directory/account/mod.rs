@@ -123,8 +123,8 @@ impl Email {
         self.codes_from <= now
     }
 
-    /// Whether `by` chose this address, and so may not yet reset the account or issue the spoken
-    /// half of an activation code.
+    /// Whether `by` chose this address, and so may not yet reset the account or issue the
+    /// administrator's half of an activation code.
     ///
     /// After a change, this lasts for a waiting period, so that the old address can be warned. If
     /// the account was never initiated, there is no owner to warn, so it does not expire.

@@ -82,7 +82,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             let decision = Decision::Rejected {
                 reason: reason.clone(),
             };
-            let found = found(state, context.now, &person, id).and_then(|request| {
+            let found = find_request(state, context.now, &person, id).and_then(|request| {
                 check_reason_length(reason)?;
                 may_check(state, &person, &request)?;
                 Ok(request)
@@ -90,7 +90,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             decide(state, context.now, found, decision, &person, event)
         }
         Command::Withdraw { id, .. } => {
-            let found = found(state, context.now, &person, id).and_then(|request| {
+            let found = find_request(state, context.now, &person, id).and_then(|request| {
                 let own = request.maker == person.by;
                 own.then_some(request).ok_or(Rejection::NotAllowed)
             });
@@ -249,7 +249,7 @@ fn check_preconditions(
 }
 
 /// Returns the request, if it exists and the person may see it.
-fn found(
+fn find_request(
     state: &State,
     now: UnixMs,
     person: &Person,
@@ -307,7 +307,7 @@ fn approve(
     event: Event,
 ) -> Effect {
     let now = context.now;
-    let request = match found(state, now, person, id) {
+    let request = match find_request(state, now, person, id) {
         Ok(request) => request,
         Err(rejection) => return Effect::rejected(rejection, event),
     };

@@ -1,8 +1,10 @@
-//! Change requests: granting access needs a maker and a checker (S34).
+//! Change requests: granting access needs a maker, who requests it, and a checker, who approves it
+//! (S34).
 //!
-//! Delegated administrators handle their users' requests; an operator checks if there is no second
-//! one. Operators handle requests about administrators (R9) and all card registrations, because
-//! whoever supplies the hash could choose the password (S25). Removing access is in `account`.
+//! Delegated administrators handle their users' requests; an operator is the checker if there is no
+//! second administrator. Operators handle requests about administrators (R9) and all card
+//! registrations, because whoever supplies the hash could choose the password (S25). Removing
+//! access is in `account`.
 
 use serde::{Deserialize, Serialize};
 

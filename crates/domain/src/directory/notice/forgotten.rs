@@ -42,9 +42,9 @@ pub struct BatchCollector {
 impl BatchCollector {
     /// Starts a batch of at most `accounts_max` accounts, after the last one notified.
     #[must_use]
-    pub fn new(telling: &NotificationProgress, accounts_max: usize) -> Self {
+    pub fn new(progress: &NotificationProgress, accounts_max: usize) -> Self {
         Self {
-            after: telling.after.clone(),
+            after: progress.after.clone(),
             accounts_max,
             changes: Changes::new(),
             is_last: true,
@@ -97,13 +97,13 @@ fn validate(state: &State, context: &Context<'_>, part: &NoticeBatch) -> Result<
         }
     }
     let plan = state.plan(&part.session).ok_or(Rejection::NoSuchSession)?;
-    let telling = plan.telling().ok_or(Rejection::AlreadySo)?;
+    let progress = plan.telling().ok_or(Rejection::AlreadySo)?;
     if part.changes.len() > BATCH_ACCOUNTS_MAX {
         return Err(Rejection::TooMany);
     }
     match part.changes.keys().next() {
         // Another leader has already notified these accounts.
-        Some(first) if telling.after.as_ref() >= Some(first) => Err(Rejection::AlreadySo),
+        Some(first) if progress.after.as_ref() >= Some(first) => Err(Rejection::AlreadySo),
         None if !part.last => Err(Rejection::AlreadySo),
         Some(_) | None => Ok(()),
     }
@@ -130,8 +130,8 @@ pub(super) fn apply(
     }
     let through = part.changes.keys().next_back().cloned();
     state.plans.change(&part.session, |plan: &mut Plan| {
-        if let Some(sealing) = &mut plan.sealed {
-            sealing.telling = (!part.last).then_some(NotificationProgress { after: through });
+        if let Some(branch_record) = &mut plan.sealed {
+            branch_record.telling = (!part.last).then_some(NotificationProgress { after: through });
         }
     });
     let count = part.changes.len();

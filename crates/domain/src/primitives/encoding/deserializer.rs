@@ -94,8 +94,8 @@ impl<'de> Deserializer<'de> {
         })
     }
 
-    /// Reads the name of a field or variant. These are most of all tokens, so short ones take a
-    /// fast path. They are only compared with known names, and need no UTF-8 validation.
+    /// Reads the name of a field or variant. Most tokens are such names, so short ones take a fast
+    /// path. They are only compared with known names, and need no UTF-8 validation.
     fn identifier(&mut self) -> Result<&'de [u8]> {
         if let Some((marker @ FIXSTR_FIRST..=FIXSTR_LAST, rest)) = self.input.split_first() {
             self.input = rest;

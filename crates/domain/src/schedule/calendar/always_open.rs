@@ -87,7 +87,8 @@ pub(super) fn closed_by_operator(state: &State, now: UnixMs) -> Option<&SessionI
     due_session(state, now).is_none().then_some(&closed.id)
 }
 
-/// Returns the due session at the secondary that nobody has opened, which keeps the service closed.
+/// Returns the session at the secondary that is due but that nobody has opened. The service stays
+/// closed meanwhile.
 pub(super) fn awaiting_opening(state: &State, now: UnixMs) -> Option<SessionId> {
     let primary = &state
         .primary()

@@ -23,7 +23,7 @@ pub fn parse(text: &str) -> Result<BTreeSet<Day>, Vec<Problem>> {
 /// ```
 ///
 /// # Errors
-/// Every line that is no date or names a date again, with its number.
+/// Every line that is not a date or repeats a date, with its line number.
 pub fn parse_in(text: &str, zone: &Zone) -> Result<BTreeSet<Day>, Vec<Problem>> {
     let text = text.trim_start_matches('\u{feff}');
     let (days, mut problems) = if icalendar::is_icalendar(text) {

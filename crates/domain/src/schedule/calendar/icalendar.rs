@@ -110,11 +110,11 @@ impl Event {
                 "the event repeats; use a calendar with one event for each date".to_owned(),
             );
         }
-        let first = boundary(self.get("DTSTART").ok_or("the event has no DTSTART")?, zone)?;
+        let first = day_starting_at(self.get("DTSTART").ok_or("the event has no DTSTART")?, zone)?;
         let days = std::iter::successors(Some(first), |day| day.tomorrow());
         // The end is exclusive, but some publishers repeat the start for a single day.
         let count = match (self.get("DTEND"), self.get("DURATION")) {
-            (Some(end), _) => match boundary(end, zone)? {
+            (Some(end), _) => match day_starting_at(end, zone)? {
                 end if end < first => return Err("the event ends before it starts".to_owned()),
                 end => days
                     .clone()
@@ -134,7 +134,7 @@ impl Event {
 }
 
 /// The day that begins at `value`: a date, or a time at local midnight.
-fn boundary(value: &str, zone: &Zone) -> Result<Day, String> {
+fn day_starting_at(value: &str, zone: &Zone) -> Result<Day, String> {
     let (date, time) = value.split_once('T').unwrap_or((value, "000000"));
     let day = jiff::civil::Date::strptime("%Y%m%d", date).ok();
     let day = day.and_then(|day| Day::new(day.year(), day.month(), day.day()));

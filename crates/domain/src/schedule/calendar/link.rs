@@ -5,10 +5,10 @@
 //! [[link]]
 //! id = "guide"
 //! text = "Two-factor authentication: registration guide"
-//! text_zh_hant = "雙重認證登記指引"       # English where there is none
+//! text_zh_hant = "雙重認證登記指引"       # default: the English text
 //! url = "https://www.example.com/guide"
 //! from = "2023-06-02"                    # inclusive, in the calendar's time zone
-//! portals = ["CCMS", "DMS"]              # both, if not said
+//! portals = ["CCMS", "DMS"]              # default: both
 //! ```
 
 use std::collections::BTreeSet;
@@ -164,7 +164,7 @@ fn portals(fields: &mut FieldReader<'_, '_>) -> BTreeSet<Portal> {
         .collect();
     let named = named.unwrap_or_default();
     if named.is_empty() {
-        fields.wrong("portals", "must list \"CCMS\", \"DMS\" or both");
+        fields.report("portals", "must list \"CCMS\", \"DMS\" or both");
     }
     named
 }

@@ -163,7 +163,7 @@ impl Calendar {
         problems
     }
 
-    /// Settings that contradict `always_open`, or need it.
+    /// Reports settings that contradict `always_open`, or that are valid only with it.
     fn always_open_problems(&self) -> Vec<Problem> {
         let mut found = Vec::new();
         if self.always_open {

@@ -142,8 +142,9 @@ impl Calendar {
         })
     }
 
-    /// The business day at `now`, given the one that the last session or rollover `recorded`.
-    /// An always-open service has no event at midnight, so its business day is the local date.
+    /// Returns the business day at `now`. `recorded` is the day that the last session or rollover
+    /// stored. An always-open service has no event at midnight, so its business day is the local
+    /// date.
     #[must_use]
     pub fn business_day(&self, recorded: Option<Day>, now: UnixMs) -> Option<Day> {
         if self.always_open {

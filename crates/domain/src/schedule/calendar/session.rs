@@ -134,8 +134,8 @@ impl Session {
         self.opens < other.closes && other.opens < self.closes
     }
 
-    /// The parts of this session that `others`, ordered by opening, leave free. The first part
-    /// keeps the id; later ones get `.2`, `.3` and so on.
+    /// Returns the parts of this session that do not overlap `others`, which must be sorted by
+    /// opening time. The first part keeps the id; later ones get `.2`, `.3` and so on.
     pub(super) fn around(&self, others: &[Self]) -> Vec<Self> {
         let mut free = Vec::new();
         let mut from = self.opens;

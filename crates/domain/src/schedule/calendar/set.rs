@@ -11,7 +11,7 @@ use crate::state::{Digested, State};
 use crate::topology::centre::Centres;
 use crate::topology::cluster;
 
-/// The changes in `calendar` that cannot apply to sessions that have already opened.
+/// Describes each change in `calendar` that cannot be applied to sessions that have already opened.
 #[must_use]
 pub fn calendar_refusals(state: &State, calendar: &Calendar, now: UnixMs) -> Vec<String> {
     let tried = session::reschedule(&mut state.clone(), calendar, now);

@@ -1,8 +1,8 @@
 //! Parses the timetable file (TOML) and reports all of its problems at once.
 //!
 //! ```toml
-//! # zone = "Europe/London"               Asia/Hong_Kong unless named
-//! # weekend = ["Fri", "Sat"]             Saturday and Sunday unless named
+//! # zone = "Europe/London"               default: Asia/Hong_Kong
+//! # weekend = ["Fri", "Sat"]             default: Saturday and Sunday
 //! # always_open = true                   instead of weekly rules
 //!
 //! [[weekly]]
@@ -12,7 +12,7 @@
 //! opens = "08:00"
 //! closes = "20:00"
 //! # overnight = true                     closes on the next day; also for a [[day.session]]
-//! # centre: the one that is primary at the time, unless named
+//! # centre = "east"                      default: the centre that is primary at the time
 //!
 //! [[day]]
 //! date = 2023-06-10                      # or: heading = "10 June 2023 (Saturday) – A title"
@@ -26,11 +26,11 @@
 //! closes = "20:00"
 //! purpose = "connectivity-test"          # or "business", "drill"
 //! source = "CD/OEC/SEOCH/093/2023"
-//! business_functions_open = false        # by default as the purpose is "business" or not
+//! business_functions_open = false        # default: true only if the purpose is "business"
 //! enrolled_only = false
-//! # enrol_by = "2023-06-02"             the last day of enrolment; the session's own if not said
-//! # not_enrolled_text = "…"             what people of other participants are told
-//! # not_enrolled_text_zh_hant = "…"     the same in Traditional Chinese
+//! # enrol_by = "2023-06-02"              the last day of enrolment; default: the session's day
+//! # not_enrolled_text = "…"              shown to users of participants that are not enrolled
+//! # not_enrolled_text_zh_hant = "…"      the same in Traditional Chinese
 //! initiation = "allow"                   # or "deny"
 //! ```
 
@@ -208,7 +208,7 @@ fn date_and_title(fields: &mut FieldReader<'_, '_>) -> Option<(Day, Option<Strin
             "is missing; write it as date = 2023-06-12".to_owned(),
         ),
     };
-    fields.wrong(field, &problem);
+    fields.report(field, &problem);
     None
 }
 
@@ -245,7 +245,7 @@ fn session(
     let not_enrolled_text_zh_hant =
         display_text(&mut fields, "not_enrolled_text_zh_hant", Presence::Optional);
     if not_enrolled_text.is_none() && not_enrolled_text_zh_hant.is_some() {
-        fields.wrong(
+        fields.report(
             "not_enrolled_text_zh_hant",
             "wants not_enrolled_text beside it",
         );
@@ -253,7 +253,7 @@ fn session(
     if let (Some(last), Some((day, _))) = (enrol_by, heading)
         && last > *day
     {
-        fields.wrong("enrol_by", "must not be after the session's day");
+        fields.report("enrol_by", "must not be after the session's day");
     }
     let initiation = fields
         .word(
@@ -296,7 +296,7 @@ fn overnight(
     let overnight = fields.flag("overnight").unwrap_or(false);
     if overnight && opens.is_some() && closes > opens {
         let what = "the session would last more than a day; remove overnight";
-        fields.wrong("overnight", what);
+        fields.report("overnight", what);
     }
     overnight
 }
@@ -313,7 +313,7 @@ fn local_timestamp(
     if zone.local(at) != Some((day, time)) {
         let (name, to) = (zone.name(), zone.time_of(at));
         let what = format!("{time} does not exist on {day} in {name}: the clocks jump to {to}");
-        fields.wrong(field, &what);
+        fields.report(field, &what);
     }
     Some(at)
 }
@@ -328,7 +328,7 @@ pub(super) fn display_text(
     let too_long = |text: &String| text.is_empty() || text.len() > DISPLAY_TEXT_BYTES_MAX;
     if text.as_ref().is_some_and(too_long) {
         let what = format!("must have 1 to {DISPLAY_TEXT_BYTES_MAX} bytes");
-        fields.wrong(name, &what);
+        fields.report(name, &what);
     }
     text
 }
@@ -397,7 +397,7 @@ impl<'t, 'p> FieldReader<'t, 'p> {
         }
     }
 
-    pub(super) fn wrong(&mut self, field: &str, what: &str) {
+    pub(super) fn report(&mut self, field: &str, what: &str) {
         self.problems
             .push(Problem::new(self.at.clone(), format!("{field}: {what}")));
     }
@@ -406,7 +406,7 @@ impl<'t, 'p> FieldReader<'t, 'p> {
         self.read.insert(field);
         let value = self.table.get(field);
         if value.is_none() && presence == Presence::Required {
-            self.wrong(field, "is missing");
+            self.report(field, "is missing");
         }
         value
     }
@@ -414,7 +414,7 @@ impl<'t, 'p> FieldReader<'t, 'p> {
     fn text(&mut self, field: &'static str, presence: Presence) -> Option<&'t str> {
         let text = self.value(field, presence)?.as_str();
         if text.is_none() {
-            self.wrong(field, "must be a text in quotes");
+            self.report(field, "must be a text in quotes");
         }
         text
     }
@@ -439,7 +439,7 @@ impl<'t, 'p> FieldReader<'t, 'p> {
         match text.parse() {
             Ok(parsed) => Some(parsed),
             Err(wrong) => {
-                self.wrong(field, &wrong.to_string());
+                self.report(field, &wrong.to_string());
                 None
             }
         }
@@ -448,7 +448,7 @@ impl<'t, 'p> FieldReader<'t, 'p> {
     fn flag(&mut self, field: &'static str) -> Option<bool> {
         let flag = self.value(field, Presence::Optional)?.as_bool();
         if flag.is_none() {
-            self.wrong(field, "must be true or false");
+            self.report(field, "must be true or false");
         }
         flag
     }
@@ -461,7 +461,7 @@ impl<'t, 'p> FieldReader<'t, 'p> {
             .map(|(_, value)| *value);
         if found.is_none() {
             let known: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
-            self.wrong(field, &format!("must be one of {}", known.join(", ")));
+            self.report(field, &format!("must be one of {}", known.join(", ")));
         }
         found
     }
@@ -476,13 +476,13 @@ impl<'t, 'p> FieldReader<'t, 'p> {
                 Ok(day) => {
                     weekdays.insert(day);
                 }
-                Err(wrong) => self.wrong(field, &wrong.to_string()),
+                Err(wrong) => self.report(field, &wrong.to_string()),
             }
         }
         if listed.is_empty() && presence == Presence::Required {
-            self.wrong(field, "must list at least one weekday");
+            self.report(field, "must list at least one weekday");
         } else if list.is_none() {
-            self.wrong(field, "must be a list such as ['Fri', 'Sat']");
+            self.report(field, "must be a list such as ['Fri', 'Sat']");
         }
         Some(weekdays)
     }
@@ -494,10 +494,10 @@ impl<'t, 'p> FieldReader<'t, 'p> {
         let listed = value.as_array().map(Vec::as_slice).unwrap_or_default();
         let tables: Vec<&Table> = listed.iter().filter_map(Value::as_table).collect();
         if tables.len() != listed.len() || tables.is_empty() {
-            self.wrong(field, &format!("must be written as [[{field}]]"));
+            self.report(field, &format!("must be written as [[{field}]]"));
         }
         if tables.len() > SESSIONS_MAX {
-            self.wrong(field, &format!("at most {SESSIONS_MAX} are read"));
+            self.report(field, &format!("at most {SESSIONS_MAX} are read"));
             return Vec::new();
         }
         tables
@@ -514,7 +514,7 @@ impl<'t, 'p> FieldReader<'t, 'p> {
         for key in unknown {
             let known: Vec<&str> = self.read.iter().copied().collect();
             let what = format!("is no known field; known are {}", known.join(", "));
-            self.wrong(&key, &what);
+            self.report(&key, &what);
         }
         self.problems.len() == self.problems_before
     }

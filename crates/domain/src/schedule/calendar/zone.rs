@@ -18,7 +18,8 @@ use crate::primitives::time::ZONE;
 const HONG_KONG_OFFSET: i32 = 8 * 3_600;
 /// Offsets are stored from 2000 until 2100. Outside those years, the nearest one applies.
 const STORED_SECONDS: std::ops::Range<i64> = 946_684_800..4_102_444_800;
-/// Twice the number that a zone with two daylight saving periods a year needs.
+/// Maximum stored clock changes: twice as many as a zone needs with two daylight saving periods a
+/// year.
 const TRANSITIONS_MAX: usize = 800;
 /// A sample of how [`UnixMs`] is displayed, and the offset suffix that marks it in a text.
 const DISPLAYED: (&str, &str) = ("2023-06-10 18:00:00+08:00", "+08:00");

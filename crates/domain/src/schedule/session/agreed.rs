@@ -35,10 +35,10 @@ pub(super) fn authorise(
     state: &State,
     context: &Context<'_>,
     session: &SessionId,
-    deed: ScriptOperation,
+    operation: ScriptOperation,
 ) -> Result<(), Rejection> {
     match context.actor {
-        Actor::Script(_) => script::check_granted(state, context, Some(session), deed),
+        Actor::Script(_) => script::check_granted(state, context, Some(session), operation),
         Actor::Operator(_) | Actor::FrontEnd(_) | Actor::BackEnd(_) | Actor::Node(_) => {
             operator_or_node(context)
         }

@@ -105,8 +105,9 @@ impl Plan {
     }
 
     /// Whether the branch was abandoned or dropped, and its evidence can still be recorded. Even an
-    /// unconfirmed branch may have served, unless it was planned and abandoned before its end: that
-    /// requires a majority to have refused to start it.
+    /// unconfirmed branch may have served logins. The exception is a planned branch that was
+    /// abandoned before its closing time, which requires that a majority of nodes refused to start
+    /// it.
     #[must_use]
     pub fn awaits_evidence(&self, main: &State) -> bool {
         let ends = self.session.closes.plus(main.policy().clock_skew_ms);
@@ -268,7 +269,8 @@ pub struct MustRepeat {
 /// An operator's answer to a must-repeat item.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
-    /// The change has been repeated on the main line. The rollover is rejected if that is untrue.
+    /// The change has been repeated on the main line. The rollover is rejected if the main line's
+    /// state shows otherwise.
     Repeated,
     /// The change will not be repeated.
     Waived {

@@ -64,14 +64,14 @@ pub(crate) fn apply(
     });
     let event = event.detail(detail(command));
     if result.is_ok()
-        && let Some(deed) = deed_of(command)
+        && let Some(operation) = script_operation(command)
     {
         script::use_run(
             state,
             context.actor,
             context.now,
             Some(command.session()),
-            deed,
+            operation,
         );
     }
     match result {
@@ -117,7 +117,7 @@ fn with_approvals(state: &State, command: &Command, event: Event) -> Event {
 }
 
 /// Returns the script permission that covers this command, if there is one.
-fn deed_of(command: &Command) -> Option<ScriptOperation> {
+fn script_operation(command: &Command) -> Option<ScriptOperation> {
     match command {
         Command::Open { .. } => Some(ScriptOperation::Open),
         Command::Close { .. } => Some(ScriptOperation::Close),
@@ -220,7 +220,7 @@ pub(super) fn plan_of<'a>(state: &'a State, session: &SessionId) -> Result<&'a P
     state.plan(session).ok_or(Rejection::NoSuchSession)
 }
 
-pub(super) fn need(plan: &Plan, phases: &[Phase]) -> Result<(), Rejection> {
+pub(super) fn require_phase(plan: &Plan, phases: &[Phase]) -> Result<(), Rejection> {
     if phases.contains(&plan.phase) {
         Ok(())
     } else {
@@ -376,7 +376,7 @@ fn confirm_open(
     }
     // Confirmation may come late, after the plan has closed or been abandoned.
     if !plan.awaits_evidence(state) {
-        need(&plan, &[Phase::Opening, Phase::Closed])?;
+        require_phase(&plan, &[Phase::Opening, Phase::Closed])?;
     }
     if !is_majority(state, &plan.session.centre, verified) || planted::is(Fault::StuckOpening) {
         return Err(Rejection::EvidenceDiffers);
@@ -457,7 +457,7 @@ fn start(state: &mut State, context: &Context<'_>, id: &SessionId) -> Transition
         (None, true) => return Err(Rejection::NoSuchSession),
         (None, false) => new_primary_plan(state, context, id)?,
     };
-    need(&plan, &[Phase::Opening, Phase::Open, Phase::Abandoned])?;
+    require_phase(&plan, &[Phase::Opening, Phase::Open, Phase::Abandoned])?;
     if !plan.session.holds(now) {
         return Err(Rejection::OutsideSession {
             opens: plan.session.opens,
@@ -515,7 +515,7 @@ fn close(state: &mut State, context: &Context<'_>, id: &SessionId) -> Transition
     }
     let is_current = state.header.current.as_ref() == Some(id);
     if !(is_current && plan.continues_without_branch()) {
-        need(&plan, &[Phase::Opening, Phase::Open])?;
+        require_phase(&plan, &[Phase::Opening, Phase::Open])?;
         plan.phase = Phase::Closed;
     }
     let phase = plan.phase;

@@ -67,7 +67,7 @@ impl PlanUpdate {
                 plan.session = *session;
                 state.plans.set(plan);
             }
-            // Not a `Close`, which would end every token.
+            // Do not close the session here: that would end every token.
             Self::Continue(session) => {
                 state.header.current = Some(session.id.clone());
                 state.plans.set(Plan {
@@ -163,7 +163,7 @@ impl TimetableChange<'_> {
     fn successor(&self, plan: &Plan) -> Option<Session> {
         plan.boundary.is_none().then_some(())?;
         let mut sessions = self.calendar.sessions_on(plan.session.day, &self.primary);
-        // Only these calendars have sessions that outlast their day.
+        // Only calendars that need rules version 3 have sessions that run past midnight.
         if self.state.calendar.needs_rules_v3() || self.calendar.needs_rules_v3() {
             sessions.extend(self.calendar.session_at(self.now, &self.primary));
         }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::agreed::{approved, authorise, operator};
-use super::plan::{TransitionResult, is_majority, need, plan_answer, plan_of};
+use super::plan::{TransitionResult, is_majority, plan_answer, plan_of, require_phase};
 use super::{
     AccessTarget, Act, BranchRecord, Evidence, Hold, MustRepeat, Phase, Plan, REASON_BYTES_MAX,
     Reply,
@@ -36,15 +36,12 @@ pub(super) fn roll_over(
 ) -> TransitionResult {
     authorise(state, context, id, ScriptOperation::RollOver)?;
     let plan = plan_of(state, id)?.clone();
-    let sealed = plan
-        .sealed
-        .as_ref()
-        .map(|sealing| sealing.evidence.is_some());
+    let sealed = plan.sealed.as_ref().map(|record| record.evidence.is_some());
     if plan.phase == Phase::RolledOver || sealed == Some(true) {
         return Err(Rejection::AlreadySo);
     }
     // An abandoned session's evidence may be found later, and is then attached.
-    need(&plan, &[Phase::Closed, Phase::Abandoned])?;
+    require_phase(&plan, &[Phase::Closed, Phase::Abandoned])?;
     check_evidence(state, context, &plan, evidence)?;
     check_answers(&evidence.must_repeat, replies)?;
     if gap_accepted.is_some_and(|gap| gap.is_empty() || gap.len() > REASON_BYTES_MAX) {
@@ -62,8 +59,8 @@ pub(super) fn roll_over(
     }
     // Keep the reason for the abandonment.
     let before = plan.sealed.as_ref();
-    let before = before.and_then(|sealing| sealing.gap_accepted.clone());
-    let sealing = BranchRecord {
+    let before = before.and_then(|record| record.gap_accepted.clone());
+    let record = BranchRecord {
         evidence: Some(evidence.clone()),
         replies: replies.clone(),
         held,
@@ -77,7 +74,7 @@ pub(super) fn roll_over(
         let served_until = closing_time(state, context, evidence).min(plan.session.closes);
         line::raise_totp_floor(state, served_until);
         state.plans.set(Plan {
-            sealed: Some(sealing),
+            sealed: Some(record),
             ..plan
         });
         return plan_answer(id, Phase::Abandoned);
@@ -90,7 +87,7 @@ pub(super) fn roll_over(
         }
     }
     let closed_at = closing_time(state, context, evidence);
-    end_plan(state, context, plan, Phase::RolledOver, sealing, closed_at);
+    end_plan(state, context, plan, Phase::RolledOver, record, closed_at);
     plan_answer(id, Phase::RolledOver)
 }
 
@@ -252,7 +249,7 @@ fn end_plan(
     context: &Context<'_>,
     mut plan: Plan,
     phase: Phase,
-    sealing: BranchRecord,
+    record: BranchRecord,
     latest: UnixMs,
 ) {
     let primary = state.primary().filter(|_| state.has_rules(rules::V2));
@@ -266,7 +263,7 @@ fn end_plan(
     state.approvals.remove(&Act::Open(id.clone()));
     state.approvals.remove(&Act::Abandon(id.clone()));
     plan.phase = phase;
-    plan.sealed = Some(sealing);
+    plan.sealed = Some(record);
     state.plans.set(plan);
     // An unplanned session may not have paused the main line, whose own session then continues.
     if state.header.fence.as_ref() == Some(&id) {
@@ -297,7 +294,7 @@ pub(crate) fn end_without_evidence(
     plan: Plan,
     why: &str,
 ) {
-    let sealing = BranchRecord {
+    let record = BranchRecord {
         evidence: None,
         replies: BTreeMap::new(),
         held: BTreeSet::new(),
@@ -306,7 +303,7 @@ pub(crate) fn end_without_evidence(
         gap_accepted: Some(why.to_owned()),
         telling: None,
     };
-    end_plan(state, context, plan, Phase::Abandoned, sealing, context.now);
+    end_plan(state, context, plan, Phase::Abandoned, record, context.now);
 }
 
 pub(super) fn abandon(
@@ -324,7 +321,7 @@ pub(super) fn abandon(
     if plan.boundary.is_none() {
         return Err(Rejection::NotAtSecondary);
     }
-    need(&plan, &[Phase::Opening, Phase::Open, Phase::Closed])?;
+    require_phase(&plan, &[Phase::Opening, Phase::Open, Phase::Closed])?;
     if reason.is_empty() || reason.len() > REASON_BYTES_MAX {
         let problem = format!("a reason of 1 to {REASON_BYTES_MAX} bytes is needed");
         return Err(Rejection::BadValues(vec![problem]));
@@ -351,10 +348,10 @@ pub(super) fn answer_holds(
     operator(context)?;
     let mut plan = plan_of(state, id)?.clone();
     let since = plan.opened_at;
-    let Some(sealing) = plan.sealed.as_mut() else {
+    let Some(record) = plan.sealed.as_mut() else {
         return Err(Rejection::WrongPhase { phase: plan.phase });
     };
-    let Some(evidence) = &sealing.evidence else {
+    let Some(evidence) = &record.evidence else {
         check_answers(&[], replies)?;
         return Err(Rejection::AlreadySo);
     };
@@ -362,7 +359,7 @@ pub(super) fn answer_holds(
     let items: Vec<MustRepeat> = evidence
         .must_repeat
         .iter()
-        .filter(|item| sealing.held.contains(&item.sequence))
+        .filter(|item| record.held.contains(&item.sequence))
         .filter(|item| replies.contains_key(&item.sequence))
         .cloned()
         .collect();
@@ -371,9 +368,9 @@ pub(super) fn answer_holds(
     }
     check_replies(state, context, (evidence, since), &items, replies)?;
     for item in &items {
-        sealing.held.remove(&item.sequence);
+        record.held.remove(&item.sequence);
         if let Some(reply) = replies.get(&item.sequence) {
-            sealing.replies.insert(item.sequence, reply.clone());
+            record.replies.insert(item.sequence, reply.clone());
         }
         let mut has_items_left = false;
         state.holds.change(&item.of, |hold| {

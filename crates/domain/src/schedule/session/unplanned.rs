@@ -73,7 +73,7 @@ pub struct UncommittedChange {
     pub participant: Option<ParticipantId>,
     /// The time of the change, by the line's clock.
     pub time: UnixMs,
-    /// The person or operator who acted.
+    /// The person or operator who made the change.
     pub by: String,
 }
 
@@ -251,7 +251,7 @@ fn may_open_from(
             closes: session.closes,
         });
     }
-    if let Some(pending) = state.active_branch().filter(|standing| *standing != id) {
+    if let Some(pending) = state.active_branch().filter(|active| *active != id) {
         return Err(Rejection::RolloverPending {
             session: pending.clone(),
         });

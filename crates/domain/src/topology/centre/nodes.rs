@@ -24,8 +24,8 @@ pub const NODES_MAX: usize = 9;
 /// Maximum length of a node's address, in bytes.
 pub const ADDRESS_BYTES_MAX: usize = 256;
 
-/// Describes an old primary's entries that the new main line lacks. They are read and saved before
-/// its nodes are wiped.
+/// Describes an old primary's entries that the new main line lacks. The entries are read and saved
+/// before the old primary's nodes are wiped.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DroppedTail {
     /// The old main line's epoch.

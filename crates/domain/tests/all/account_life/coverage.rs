@@ -38,19 +38,19 @@ const EXPECTED: &[&str] = &[
     "firm deleted",
     "token ended",
     "ended token refused",
-    "shut firm's person refused",
-    "other firm's act refused",
-    "stranger's review refused",
-    "stranger's end of a request refused",
+    "inactive firm's member refused",
+    "other firm's operation refused",
+    "outsider's review refused",
+    "outsider's decision on a request refused",
     "maker's approval refused",
-    "stranger's begin refused",
+    "set-up with one proof refused",
     "begun with both proofs",
     "ended login refused",
-    "password that counts works",
-    "ended password refused",
+    "current password accepted",
+    "old password refused",
     "former card refused",
-    "thing of another line refused",
-    "token of Saturday refused",
+    "other line's login or set-up refused",
+    "Saturday's token refused",
 ];
 
 impl Coverage {
@@ -67,7 +67,7 @@ impl Coverage {
     /// Returns the expected events that occurred too rarely.
     pub(super) fn too_rare(&self, cases: u64) -> Vec<&'static str> {
         let counts = self.0.borrow();
-        let seldom = |event: &&&str| counts.get(**event).copied().unwrap_or(0) <= cases / 20;
-        EXPECTED.iter().filter(seldom).copied().collect()
+        let is_rare = |event: &&&str| counts.get(**event).copied().unwrap_or(0) <= cases / 20;
+        EXPECTED.iter().filter(is_rare).copied().collect()
     }
 }

@@ -24,7 +24,7 @@ pub(super) fn indexes_match_accounts(world: &World) -> TestCaseResult {
         if let Some(card) = &account.card {
             prop_assert!(
                 cards.insert(card.number.clone()),
-                "two accounts have one card"
+                "two accounts share a card"
             );
             let owner = world.state.account_of_card(&card.number);
             prop_assert_eq!(owner.map(|owner| &owner.id), Some(&account.id));
@@ -53,7 +53,10 @@ pub(super) fn ended_tokens_stay_invalid(
     for token in &world.tokens {
         let live = world.state.tokens().get(token, world.now).is_some();
         if live {
-            prop_assert!(!model.ended.contains(token), "an ended token lives");
+            prop_assert!(
+                !model.ended.contains(token),
+                "an ended token is valid again"
+            );
         } else if model.ended.insert(*token) {
             coverage.note("token ended");
             check_token_rejected(&mut copy, *token)?;
@@ -118,7 +121,7 @@ pub(super) fn inactive_firm_has_no_access(
             prop_assert!(!done(&made));
             prop_assert!(!done(&copy.approve_change(&front(), Some(admin), request)));
         }
-        coverage.note("shut firm's person refused");
+        coverage.note("inactive firm's member refused");
     }
     let [by_card, _] = options(world, "AD1");
     prop_assert!(!issued(&copy.login("AD1", by_card, "friday")));
@@ -217,19 +220,19 @@ pub(super) fn outsiders_are_rejected(
         for command in commands {
             let outcome = copy.submit(&front(), Command::Account(command.clone()));
             prop_assert!(!done(&outcome), "{:?}", command);
-            coverage.note("other firm's act refused");
+            coverage.note("other firm's operation refused");
         }
         for act in world.state.reviews(world.now) {
             if act.account.as_ref() == Some(&id(who)) && act.reviewed.is_none() {
                 let review = account::Command::Review { act: act.id, token };
                 prop_assert!(!done(&copy.submit(&front(), Command::Account(review))));
-                coverage.note("stranger's review refused");
+                coverage.note("outsider's review refused");
             }
         }
         for (whom, act) in granting_acts(who) {
             let (_, made) = copy.make(&front(), token, &whom, act.clone());
             prop_assert!(!done(&made), "{:?}", act);
-            coverage.note("other firm's act refused");
+            coverage.note("other firm's operation refused");
         }
     }
     prop_assert_eq!(copy.state.digests().account, before);
@@ -268,7 +271,7 @@ pub(super) fn maker_cannot_approve(
             for end in ends {
                 let ended = copy.submit(by, Command::ChangeRequest(end));
                 prop_assert!(!done(&ended), "{:?}", act);
-                coverage.note("stranger's end of a request refused");
+                coverage.note("outsider's decision on a request refused");
             }
         }
         let stored = copy.state.change_requests().get(&request, copy.now);
@@ -346,7 +349,7 @@ pub(super) fn one_code_is_not_enough(
         prop_assert!(!done(&set), "{:?}", second);
         let after = copy.state.account(&id(who)).and_then(|one| one.otp.clone());
         prop_assert_eq!(after, before, "{:?}", second);
-        coverage.note("stranger's begin refused");
+        coverage.note("set-up with one proof refused");
     }
     // Control case: with both proofs the set-up begins, if the account needs one.
     let begun = begin_set_up(&mut world.clone(), who, setting);
@@ -417,9 +420,9 @@ pub(super) fn old_passwords_fail(
                         "{}",
                         who
                     );
-                    coverage.note("password that counts works");
+                    coverage.note("current password accepted");
                 } else {
-                    coverage.note("ended password refused");
+                    coverage.note("old password refused");
                 }
             }
         }
@@ -451,13 +454,13 @@ pub(super) fn other_line_procedures_fail(
     for begun in &model.begun {
         let proof = copy.factor(begun.who, begun.option.method());
         prop_assert!(!issued(&copy.end_login(begun.login, proof, 1)));
-        coverage.note("thing of another line refused");
+        coverage.note("other line's login or set-up refused");
     }
     for (who, procedure) in &model.set_ups {
         let mailed = CodeProof::Mailed { matched: true };
         let set = confirm(&mut copy, *procedure, mailed, Some("first"));
         prop_assert!(!done(&set), "{}", who);
-        coverage.note("thing of another line refused");
+        coverage.note("other line's login or set-up refused");
     }
     for who in PEOPLE {
         let kept = world.state.activation(&id(who), world.now);
@@ -476,7 +479,7 @@ pub(super) fn saturday_tokens_fail(
     for token in tokens {
         prop_assert!(world.state.tokens().get(token, world.now).is_none());
         check_token_rejected(&mut copy, *token)?;
-        coverage.note("token of Saturday refused");
+        coverage.note("Saturday's token refused");
     }
     Ok(())
 }

@@ -311,9 +311,9 @@ fn run_approved_change(
 ) {
     let who = step.who();
     let key = |method| (who.to_owned(), method);
-    let is_there = world.state.account(&id(who)).is_some();
+    let exists = world.state.account(&id(who)).is_some();
     let act = match (step.what, step.how % 12) {
-        (10..=12, variant) if !is_there => {
+        (10..=12, variant) if !exists => {
             Act::Create(Box::new(newcomer(who, variant.is_multiple_of(2))))
         }
         (10..=12, _) => Act::Resume,

@@ -1,6 +1,6 @@
 //! The test fixture: one cluster, two firms, Saturday's sessions and the following Monday. Every
 //! change goes through `apply`.
-#![allow(unreachable_pub, reason = "not each test needs all of the world")]
+#![allow(unreachable_pub, reason = "not every test uses the whole fixture")]
 
 mod cards;
 mod drill;
@@ -439,7 +439,7 @@ impl World {
     /// Builds the evidence of this closed branch, for rollover.
     pub fn evidence(&self) -> Evidence {
         let LineId::Branch { session, genesis } = &self.line else {
-            panic!("the main line leaves nothing behind");
+            panic!("only a branch has evidence");
         };
         let digests = self.state.digests();
         let mut evidence = Evidence {

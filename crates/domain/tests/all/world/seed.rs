@@ -2,7 +2,7 @@
 #![allow(
     clippy::disallowed_methods,
     clippy::print_stdout,
-    reason = "where is said from outside, and told"
+    reason = "the seed comes from the environment, and is printed"
 )]
 
 use domain::Digest;
