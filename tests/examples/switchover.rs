@@ -34,7 +34,7 @@ const GAP_MEDIAN_MAX: Duration = Duration::from_secs(2);
 /// The target for every gap, and for the time from starting a promotion to the first login.
 const GAP_MAX: Duration = Duration::from_secs(10);
 /// How long the client keeps logging in before and after each switchover.
-const AROUND: Duration = Duration::from_millis(500);
+const LOGIN_MARGIN: Duration = Duration::from_millis(500);
 
 fn endpoint(cluster: &Cluster, operator: usize, node: u64) -> &Endpoint {
     let endpoints = cluster.operators(operator);
@@ -68,7 +68,7 @@ async fn longest_gap(cluster: &Cluster, stop: &AtomicBool) -> Duration {
 }
 
 async fn wait_for_sync_replication(cluster: &Cluster) {
-    until("the other centre is relied on", async || {
+    until("replication is not degraded", async || {
         let channel = endpoint(cluster, 1, 2).channel.clone();
         let status = ClusterServiceClient::new(channel)
             .get_status(request(GetStatusRequest {}))
@@ -85,7 +85,7 @@ async fn switch(cluster: &Cluster, to: &str) -> Duration {
     let stop = Arc::new(AtomicBool::new(false));
     let client = longest_gap(cluster, &stop);
     let act = async {
-        tokio::time::sleep(AROUND).await;
+        tokio::time::sleep(LOGIN_MARGIN).await;
         let message = SwitchoverRequest {
             request_id: cluster.id(),
             centre: to.to_owned(),
@@ -95,7 +95,7 @@ async fn switch(cluster: &Cluster, to: &str) -> Duration {
             .switchover(request(message))
             .await
             .unwrap();
-        tokio::time::sleep(AROUND).await;
+        tokio::time::sleep(LOGIN_MARGIN).await;
         stop.store(true, Ordering::SeqCst);
     };
     tokio::join!(client, act).0
@@ -110,13 +110,13 @@ async fn promote(cluster: &Cluster) -> Duration {
         .await
         .unwrap()
         .into_inner();
-    let wanted = PromotionTerms {
+    let accepted_terms = PromotionTerms {
         accepted_loss: Loss::Unknown.into(),
         accept_split_brain: true,
         reason: "a measurement".to_owned(),
         ..found.terms.unwrap()
     };
-    let act = Act::Promotion(Box::new(terms::read(&wanted).unwrap()));
+    let act = Act::Promotion(Box::new(terms::read(&accepted_terms).unwrap()));
     for operator in [1, 2] {
         let channel = endpoint(cluster, operator, 4).channel.clone();
         let status = ClusterServiceClient::new(channel.clone())
@@ -126,7 +126,7 @@ async fn promote(cluster: &Cluster) -> Duration {
         let position =
             tidemark::operator::approval::LinePosition::from_status(&status.into_inner()).unwrap();
         let message = PromoteRequest {
-            terms: Some(wanted.clone()),
+            terms: Some(accepted_terms.clone()),
             approval: Some(cluster.signer(operator).sign(&act, &position).unwrap()),
         };
         CentreServiceClient::new(channel)
@@ -160,17 +160,20 @@ async fn main() {
     assert!(
         gaps.get(RUNS / 2)
             .is_some_and(|median| *median <= GAP_MEDIAN_MAX),
-        "the median is above {GAP_MEDIAN_MAX:?}"
+        "the median gap exceeds {GAP_MEDIAN_MAX:?}"
     );
     assert!(
         gaps.last().is_some_and(|worst| *worst <= GAP_MAX),
-        "the worst is above {GAP_MAX:?}"
+        "the longest gap exceeds {GAP_MAX:?}"
     );
     for node in 1..=3 {
         cluster.stop(node).await;
     }
     let took = promote(&cluster).await;
-    println!("promotion, from the first look to the first login: {took:?}");
-    assert!(took <= GAP_MAX, "it is above {GAP_MAX:?}");
+    println!("promotion, from the assessment to the first login: {took:?}");
+    assert!(
+        took <= GAP_MAX,
+        "the promotion took longer than {GAP_MAX:?}"
+    );
     cluster.end().await;
 }

@@ -23,7 +23,7 @@ fn act(change: Act) -> Option<ChangeAct> {
 }
 
 impl FrontEnd<'_> {
-    /// Proves the card again, as every operation that grants access requires.
+    /// Performs a step-up with the card. Every operation that grants access needs a step-up.
     async fn step_up_by_card(&self, admin: &Person, token: &str, act: (StepUpAct, &str)) {
         self.step_up(token, act, async |begun| {
             Factor::Card(self.cluster.sign(admin, begun.card_challenge.as_ref()))
@@ -48,7 +48,7 @@ impl FrontEnd<'_> {
             .await;
         let made = made.unwrap();
         println!(
-            "asked about {}, {}: {}",
+            "change requested for {}, {}: {}",
             message.account, message.reason, made.notice
         );
         made.name
@@ -74,15 +74,15 @@ impl FrontEnd<'_> {
     pub(super) async fn register_an_email(
         &self,
         token: &str,
-        seen: &Account,
+        current: &Account,
         address: &str,
     ) -> String {
         let request = CreateChangeRequestRequest {
-            account: seen.name.clone(),
+            account: current.name.clone(),
             act: act(Act::SetEmail(address.to_owned())),
-            reason: "told at the desk".to_owned(),
+            reason: "given at the help desk".to_owned(),
             // The request is rejected if the account has changed since it was read.
-            etag: seen.etag.clone(),
+            etag: current.etag.clone(),
             // Required when a factor or an address is replaced.
             change_reason: ChangeReason::Routine.into(),
             ..CreateChangeRequestRequest::default()
@@ -141,7 +141,7 @@ impl FrontEnd<'_> {
             .await;
         let waiting = waiting.unwrap().change_requests;
         let found = waiting.iter().find(|request| request.name == name).unwrap();
-        println!("  waits: {}, because: {}", found.account, found.reason);
+        println!("  pending: {}, reason: {}", found.account, found.reason);
         let act = (StepUpAct::ApproveChangeRequest, name);
         self.step_up_by_card(admin, token, act).await;
         let message = ApproveChangeRequestRequest {
@@ -227,7 +227,10 @@ impl FrontEnd<'_> {
             .send(message, rpc!(AccountServiceClient::issue_activation_code))
             .await;
         let issued = issued.unwrap();
-        println!("half a code for {}: {}", person.id, issued.notice);
+        println!(
+            "second half of the activation code for {}: {}",
+            person.id, issued.notice
+        );
         issued.second_half
     }
 }

@@ -30,8 +30,8 @@ pub(super) async fn validate_and_watch(web: &FrontEnd<'_>) {
     let service = TokenServiceClient::new(endpoints.first().unwrap().channel.clone());
     // Streams have no deadline. After a disconnect, resume from the last position at any node.
     let now = WatchRevocationsRequest::default();
-    let mut ended = service.clone().watch_revocations(now).await;
-    let ended = ended.as_mut().unwrap().get_mut();
+    let mut revocations = service.clone().watch_revocations(now).await;
+    let revocations = revocations.as_mut().unwrap().get_mut();
 
     let token = web.log_in_by_card(&TAM).await;
     let found = introspect(&service, &token).await;
@@ -41,7 +41,7 @@ pub(super) async fn validate_and_watch(web: &FrontEnd<'_>) {
     // A heartbeat without an event arrives each second. After two seconds of silence or an error,
     // do not trust cached results until the stream resumes at another node.
     let event = loop {
-        let message = ended.message().await.unwrap().unwrap();
+        let message = revocations.message().await.unwrap().unwrap();
         if let Some(event) = message.event {
             break event;
         }
@@ -50,8 +50,10 @@ pub(super) async fn validate_and_watch(web: &FrontEnd<'_>) {
         Event::TokenEnded(one) => {
             println!("back end: ended {}…", one.token_digest.get(..16).unwrap())
         }
-        Event::ParticipantEnded(firm) => println!("back end: ask anew of {}", firm.participant),
-        Event::AllEnded(_) => println!("back end: forget what was cached"),
+        Event::ParticipantEnded(firm) => {
+            println!("back end: revalidate the tokens of {}", firm.participant)
+        }
+        Event::AllEnded(_) => println!("back end: clear the cache"),
     }
     assert!(!introspect(&service, &token).await.active);
 }

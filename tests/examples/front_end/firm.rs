@@ -60,12 +60,12 @@ impl FrontEnd<'_> {
     }
 
     /// Changes an account's title immediately. No other field can be updated this way.
-    pub(super) async fn rename(&self, token: &str, seen: &Account, title: &str) {
+    pub(super) async fn rename(&self, token: &str, current: &Account, title: &str) {
         let message = UpdateAccountRequest {
             request_id: self.request_id(),
             account: Some(Account {
-                name: seen.name.clone(),
-                etag: seen.etag.clone(),
+                name: current.name.clone(),
+                etag: current.etag.clone(),
                 title: title.to_owned(),
                 ..Account::default()
             }),

@@ -23,7 +23,7 @@ impl FrontEnd<'_> {
             )
             .await;
         let page = page.unwrap();
-        println!("landing page: {} ways in", page.options.len());
+        println!("landing page: {} login options", page.options.len());
         let session = page.session.unwrap();
         println!(
             "  {} at {}, open: {}",

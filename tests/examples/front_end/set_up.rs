@@ -48,7 +48,7 @@ impl FrontEnd<'_> {
             .await;
     }
 
-    /// The calls that all set-ups share. The response's `set_up` field tells what is being set up.
+    /// The calls that all set-ups share. The response's `set_up` field names the factors to set.
     async fn set_up(
         &self,
         person: &Person,
@@ -113,7 +113,7 @@ impl FrontEnd<'_> {
         println!("  done: {}", done.unwrap().notice);
     }
 
-    /// Changing the password of the method that the token was obtained with.
+    /// Changes the password of the login method that issued this token.
     pub(super) async fn change_password(&self, token: &str) {
         let message = ChangePasswordRequest {
             request_id: self.request_id(),

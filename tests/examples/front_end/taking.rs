@@ -31,7 +31,7 @@ impl FrontEnd<'_> {
                 .await;
             let notice = done.unwrap().notice;
             println!(
-                "suspended {} (only tried: {validate_only}): {notice}",
+                "suspended {} (dry run: {validate_only}): {notice}",
                 person.id
             );
         }
@@ -117,7 +117,7 @@ impl FrontEnd<'_> {
             .send(message, rpc!(ChangeRequestServiceClient::list_act_reviews))
             .await;
         let waiting = waiting.unwrap().act_reviews;
-        assert!(!waiting.is_empty(), "what was taken away waits");
+        assert!(!waiting.is_empty(), "the removals must await review");
         for act in waiting {
             let message = ReviewActRequest {
                 request_id: self.request_id(),

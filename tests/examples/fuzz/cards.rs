@@ -35,30 +35,33 @@ pub(crate) fn fuzz_cards(run: &mut Run) {
     let original = revocation::read(list.as_bytes(), authority.certificate_pem()).unwrap();
 
     while run.should_continue() {
-        let altered = run.dice.mutate(&caller.certificate);
+        let altered = run.rng.mutate(&caller.certificate);
         // The TLS library checks the signature. This checks only that parsing does not panic.
         run.count(certificate::peer(&altered).is_ok());
 
         let mut altered = chain.clone();
-        let at = run.dice.below(altered.len());
-        altered[at] = run.dice.mutate(&altered[at]);
+        let at = run.rng.below(altered.len());
+        altered[at] = run.rng.mutate(&altered[at]);
         let proved = card::verify(&anchors, &altered, &challenge, &signature, NOW);
         if let Ok(proved) = &proved {
-            assert_eq!(proved.number, number, "another card was believed");
+            assert_eq!(
+                proved.number, number,
+                "an altered chain verified as another card"
+            );
         }
         run.count(proved.is_ok());
 
-        let altered = run.dice.mutate(&signature);
+        let altered = run.rng.mutate(&signature);
         if altered != signature {
             let proved = card::verify(&anchors, &chain, &challenge, &altered, NOW);
-            assert!(proved.is_err(), "an altered signature was believed");
+            assert!(proved.is_err(), "an altered signature was accepted");
             run.count(false);
         }
 
-        let altered = run.dice.mutate(list.as_bytes());
+        let altered = run.rng.mutate(list.as_bytes());
         let read = revocation::read(&altered, authority.certificate_pem());
         if let Ok(read) = &read {
-            assert_eq!(*read, original, "an altered list was believed");
+            assert_eq!(*read, original, "an altered revocation list was accepted");
         }
         run.count(read.is_ok());
     }

@@ -14,9 +14,9 @@ pub(crate) fn fuzz_csv(run: &mut Run) {
     let whole = [(&accounts, ACCOUNTS), (&participants, PARTICIPANTS)];
     while run.should_continue() {
         for (path, text) in whole {
-            let altered = match run.dice.below(4) {
+            let altered = match run.rng.below(4) {
                 0 => text.as_bytes().to_vec(),
-                _ => run.dice.mutate(text.as_bytes()),
+                _ => run.rng.mutate(text.as_bytes()),
             };
             std::fs::write(path, altered).unwrap();
         }
@@ -29,7 +29,10 @@ fn read(accounts: &Path, participants: &Path) -> bool {
     match tidemark::import::read(accounts, Some(participants)) {
         Ok(_) => true,
         Err(failure) => {
-            assert!(!failure.to_string().is_empty(), "a refusal says why");
+            assert!(
+                !failure.to_string().is_empty(),
+                "the import error has no message"
+            );
             false
         }
     }

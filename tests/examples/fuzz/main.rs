@@ -28,7 +28,7 @@ const TRIED_MAX: u64 = 10_000;
 /// One target's run: its deadline, random generator and counters.
 struct Run {
     until: Instant,
-    dice: FuzzRng,
+    rng: FuzzRng,
     /// The number of inputs tried, and the number accepted.
     tried: u64,
     accepted: u64,
@@ -54,8 +54,8 @@ fn fuzz_corpus(target: &str, run: &mut Run) {
         run.count((target.read)(input));
     }
     while run.should_continue() {
-        let input: &Vec<u8> = run.dice.choose(&corpus);
-        run.count((target.read)(&(target.mutate)(&run.dice, input)));
+        let input: &Vec<u8> = run.rng.choose(&corpus);
+        run.count((target.read)(&(target.mutate)(&run.rng, input)));
     }
 }
 
@@ -79,7 +79,7 @@ async fn main() {
         };
         let mut run = Run {
             until: Instant::now() + Duration::from_secs(seconds),
-            dice: FuzzRng::new(seed),
+            rng: FuzzRng::new(seed),
             tried: 0,
             accepted: 0,
         };
@@ -94,11 +94,11 @@ async fn main() {
         let Run {
             tried, accepted, ..
         } = run;
-        println!("{target}: {tried} inputs, {accepted} taken, the others refused");
-        assert!(tried > 0, "nothing was tried");
+        println!("{target}: {tried} inputs, {accepted} accepted, the others rejected");
+        assert!(tried > 0, "the fuzzer ran no input");
         assert!(
             accepted > 0,
-            "nothing was taken: what was thrown was of no use"
+            "every input was rejected, so the run tested too little"
         );
         if let Some(cluster) = cluster {
             cluster.end().await;

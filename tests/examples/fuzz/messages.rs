@@ -49,35 +49,38 @@ const DEPTH_MAX: usize = 4;
 /// The deadline for every call.
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Inputs between fresh logins, which are needed because inputs end tokens and suspend accounts.
-const LOGGED_IN_EVERY: u64 = 250;
+const LOG_IN_EVERY: u64 = 250;
 /// The accounts whose tokens are sent.
 const PEOPLE: [&Person; 5] = [&CHEUNG, &SIT, &MAK, &CHAN, &LAU];
 /// Inputs between comparisons of the nodes' digests.
 pub(crate) const COMPARED_EVERY: u64 = 500;
 /// Not fuzzed: an operator may use it to move the cluster's clock irreversibly.
-const LEFT_OUT: &str = "/tidemark.operator.v1.ClockService/AdvanceClock";
+const EXCLUDED_RPC: &str = "/tidemark.operator.v1.ClockService/AdvanceClock";
 
 pub(crate) async fn fuzz_messages(cluster: &Cluster, run: &mut Run) {
     cluster.serves_at("2023-06-10 18:00").await;
     let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).unwrap();
     let table = MethodTable::read().unwrap();
-    let rpcs: Vec<&Rpc> = table.rpcs().filter(|rpc| rpc.path != LEFT_OUT).collect();
+    let rpcs: Vec<&Rpc> = table
+        .rpcs()
+        .filter(|rpc| rpc.path != EXCLUDED_RPC)
+        .collect();
     let mut tokens = Vec::new();
     let mut accepted_with_token = 0_u64;
     while run.should_continue() {
-        if run.tried.is_multiple_of(LOGGED_IN_EVERY) {
-            tokens = logged_in(cluster, tokens).await;
+        if run.tried.is_multiple_of(LOG_IN_EVERY) {
+            tokens = log_in_all(cluster, tokens).await;
         }
-        let rpc = *run.dice.choose(&rpcs);
-        let input = input_of(&pool, rpc);
-        let mut message = message(cluster, &run.dice, &input, 0).encode_to_vec();
-        if run.dice.below(2) == 0 {
-            message = run.dice.mutate(&message);
+        let rpc = *run.rng.choose(&rpcs);
+        let input = input_type(&pool, rpc);
+        let mut message = message(cluster, &run.rng, &input, 0).encode_to_vec();
+        if run.rng.below(2) == 0 {
+            message = run.rng.mutate(&message);
         }
         message.truncate(server::config::MESSAGE_BYTES_MAX);
-        let token = (!tokens.is_empty() && run.dice.below(2) == 0)
-            .then(|| run.dice.choose(&tokens).clone());
-        let endpoint = pick_endpoint(cluster, &run.dice, rpc, token.is_some());
+        let token =
+            (!tokens.is_empty() && run.rng.below(2) == 0).then(|| run.rng.choose(&tokens).clone());
+        let endpoint = pick_endpoint(cluster, &run.rng, rpc, token.is_some());
         let request = match &token {
             Some(token) => request_as(message, token),
             None => Request::new(message),
@@ -85,7 +88,7 @@ pub(crate) async fn fuzz_messages(cluster: &Cluster, run: &mut Run) {
         let sent = send_request(&endpoint, &rpc.path, request);
         let response = tokio::time::timeout(RESPONSE_TIMEOUT, sent).await;
         let Ok(response) = response else {
-            panic!("{} does not answer", rpc.path);
+            panic!("{} timed out", rpc.path);
         };
         if let Err(status) = &response {
             let reason = reason_of(status);
@@ -99,8 +102,8 @@ pub(crate) async fn fuzz_messages(cluster: &Cluster, run: &mut Run) {
         }
     }
     assert_nodes_agree(cluster).await;
-    println!("messages: {accepted_with_token} taken with somebody's token");
-    assert!(accepted_with_token > 0, "no token was good for anything");
+    println!("messages: {accepted_with_token} accepted with a user's token");
+    assert!(accepted_with_token > 0, "no call with a token succeeded");
 }
 
 /// Asserts that all nodes have equal digests. First unfreezes the secondary's nodes, which stop
@@ -117,7 +120,7 @@ pub(crate) async fn assert_nodes_agree(cluster: &Cluster) {
 }
 
 /// Logs in every account that still can. If none can, returns the previous tokens.
-async fn logged_in(cluster: &Cluster, before: Vec<String>) -> Vec<String> {
+async fn log_in_all(cluster: &Cluster, before: Vec<String>) -> Vec<String> {
     let mut tokens = Vec::new();
     for person in PEOPLE {
         let option = person.card_option();
@@ -128,7 +131,7 @@ async fn logged_in(cluster: &Cluster, before: Vec<String>) -> Vec<String> {
     if tokens.is_empty() { before } else { tokens }
 }
 
-fn input_of(pool: &DescriptorPool, rpc: &Rpc) -> MessageDescriptor {
+fn input_type(pool: &DescriptorPool, rpc: &Rpc) -> MessageDescriptor {
     let method = rpc.path.rsplit('/').next().unwrap();
     let service = pool.get_service_by_name(&rpc.service).unwrap();
     let found = service.methods().find(|found| found.name() == method);
@@ -136,40 +139,40 @@ fn input_of(pool: &DescriptorPool, rpc: &Rpc) -> MessageDescriptor {
 }
 
 /// Picks an endpoint for the RPC. With a token, admin RPCs go to the front-end listener.
-fn pick_endpoint(cluster: &Cluster, dice: &FuzzRng, rpc: &Rpc, by_person: bool) -> Endpoint {
+fn pick_endpoint(cluster: &Cluster, rng: &FuzzRng, rpc: &Rpc, by_person: bool) -> Endpoint {
     let endpoints = match rpc.service.as_str() {
         admin if by_person && admin.starts_with("tidemark.admin.") => cluster.front(),
         "tidemark.auth.v1.AuthService" => cluster.front(),
         "tidemark.token.v1.TokenService" => cluster.back().to_vec(),
         _ => cluster.operators(1).to_vec(),
     };
-    dice.choose(&endpoints).clone()
+    rng.choose(&endpoints).clone()
 }
 
 /// Generates a message of this type with random field values.
 pub(crate) fn message(
     cluster: &Cluster,
-    dice: &FuzzRng,
+    rng: &FuzzRng,
     descriptor: &MessageDescriptor,
     depth: usize,
 ) -> DynamicMessage {
     let mut message = DynamicMessage::new(descriptor.clone());
     for field in descriptor.fields() {
         let is_id = field.name() == "request_id";
-        if depth > DEPTH_MAX || (!is_id && dice.below(4) == 0) {
+        if depth > DEPTH_MAX || (!is_id && rng.below(4) == 0) {
             continue;
         }
-        let value = if is_id && dice.below(8) != 0 {
+        let value = if is_id && rng.below(8) != 0 {
             Value::String(cluster.id())
         } else {
-            value(cluster, dice, &field, depth)
+            value(cluster, rng, &field, depth)
         };
         message.set_field(&field, value);
     }
     message
 }
 
-fn value(cluster: &Cluster, dice: &FuzzRng, field: &FieldDescriptor, depth: usize) -> Value {
+fn value(cluster: &Cluster, rng: &FuzzRng, field: &FieldDescriptor, depth: usize) -> Value {
     if field.is_map() {
         let entry = (
             MapKey::String("key".to_owned()),
@@ -181,28 +184,20 @@ fn value(cluster: &Cluster, dice: &FuzzRng, field: &FieldDescriptor, depth: usiz
         return Value::Map(text.then_some(entry).into_iter().collect());
     }
     if field.is_list() {
-        let count = dice.below(4);
-        let items = (0..count).map(|_| single(cluster, dice, &field.kind(), depth));
+        let count = rng.below(4);
+        let items = (0..count).map(|_| single(cluster, rng, &field.kind(), depth));
         return Value::List(items.collect());
     }
-    single(cluster, dice, &field.kind(), depth)
+    single(cluster, rng, &field.kind(), depth)
 }
 
-fn single(cluster: &Cluster, dice: &FuzzRng, kind: &Kind, depth: usize) -> Value {
-    let number = *dice.choose(&[
-        0,
-        1,
-        2,
-        60,
-        u64::MAX,
-        i64::MAX.unsigned_abs(),
-        dice.number(),
-    ]);
+fn single(cluster: &Cluster, rng: &FuzzRng, kind: &Kind, depth: usize) -> Value {
+    let number = *rng.choose(&[0, 1, 2, 60, u64::MAX, i64::MAX.unsigned_abs(), rng.number()]);
     // Truncated values are useful inputs too.
     #[allow(
         clippy::cast_possible_truncation,
         clippy::cast_possible_wrap,
-        reason = "whatever comes out is as good"
+        reason = "any value is a useful input"
     )]
     let (short, signed) = (number as u32, number as i64);
     match kind {
@@ -213,17 +208,17 @@ fn single(cluster: &Cluster, dice: &FuzzRng, kind: &Kind, depth: usize) -> Value
         Kind::Uint32 | Kind::Fixed32 => Value::U32(short),
         Kind::Uint64 | Kind::Fixed64 => Value::U64(number),
         Kind::Bool => Value::Bool(number.is_multiple_of(2)),
-        Kind::String => Value::String(text(dice)),
-        Kind::Bytes => Value::Bytes(dice.bytes(200).into()),
-        Kind::Enum(_) => Value::EnumNumber(i32::try_from(dice.below(7)).unwrap() - 1),
-        Kind::Message(descriptor) => Value::Message(message(cluster, dice, descriptor, depth + 1)),
+        Kind::String => Value::String(text(rng)),
+        Kind::Bytes => Value::Bytes(rng.bytes(200).into()),
+        Kind::Enum(_) => Value::EnumNumber(i32::try_from(rng.below(7)).unwrap() - 1),
+        Kind::Message(descriptor) => Value::Message(message(cluster, rng, descriptor, depth + 1)),
     }
 }
 
-fn text(dice: &FuzzRng) -> String {
-    match dice.below(8) {
-        0 => String::from_utf8_lossy(&dice.bytes(64)).into_owned(),
-        1 => "9".repeat(dice.below(3_000)),
-        _ => (*dice.choose(TEXTS)).to_owned(),
+fn text(rng: &FuzzRng) -> String {
+    match rng.below(8) {
+        0 => String::from_utf8_lossy(&rng.bytes(64)).into_owned(),
+        1 => "9".repeat(rng.below(3_000)),
+        _ => (*rng.choose(TEXTS)).to_owned(),
     }
 }

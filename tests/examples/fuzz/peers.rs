@@ -57,7 +57,7 @@ impl ValidIds {
         }
     }
 
-    fn put(&self, dice: &FuzzRng, message: &mut DynamicMessage) {
+    fn fill_in(&self, rng: &FuzzRng, message: &mut DynamicMessage) {
         let fields: Vec<_> = message.descriptor().fields().collect();
         for field in fields {
             match (field.name(), field.kind()) {
@@ -66,14 +66,14 @@ impl ValidIds {
                 }
                 (part @ ("actor" | "command"), Kind::Bytes) => {
                     let bytes = proposal_part(part);
-                    let bytes = match dice.below(3) {
-                        0 => dice.mutate(&bytes),
+                    let bytes = match rng.below(3) {
+                        0 => rng.mutate(&bytes),
                         _ => bytes,
                     };
                     message.set_field(&field, Value::Bytes(bytes.into()));
                 }
                 ("deadline_ms", Kind::Uint32) => {
-                    let deadline_ms = u32::try_from(dice.below(DEADLINE_MS_MAX)).unwrap();
+                    let deadline_ms = u32::try_from(rng.below(DEADLINE_MS_MAX)).unwrap();
                     message.set_field(&field, Value::U32(deadline_ms));
                 }
                 (_, Kind::Message(descriptor)) if descriptor.name() == "LineRef" => {
@@ -81,8 +81,8 @@ impl ValidIds {
                     message.set_field(&field, Value::Message(line));
                 }
                 (_, Kind::Message(_)) if message.has_field(&field) && !field.is_list() => {
-                    if let Value::Message(within) = message.get_field_mut(&field) {
-                        self.put(dice, within);
+                    if let Value::Message(nested) = message.get_field_mut(&field) {
+                        self.fill_in(rng, nested);
                     }
                 }
                 _ => {}
@@ -104,14 +104,14 @@ fn proposal_part(part: &str) -> Vec<u8> {
     }))
 }
 
-fn body(cluster: &Cluster, run: &Run, names: &ValidIds, input: &MessageDescriptor) -> Vec<u8> {
-    let mut body = message(cluster, &run.dice, input, 0);
-    if run.dice.below(8) != 0 {
-        names.put(&run.dice, &mut body);
+fn body(cluster: &Cluster, run: &Run, ids: &ValidIds, input: &MessageDescriptor) -> Vec<u8> {
+    let mut body = message(cluster, &run.rng, input, 0);
+    if run.rng.below(8) != 0 {
+        ids.fill_in(&run.rng, &mut body);
     }
     let body = body.encode_to_vec();
-    match run.dice.below(4) {
-        0 => run.dice.mutate(&body),
+    match run.rng.below(4) {
+        0 => run.rng.mutate(&body),
         _ => body,
     }
 }
@@ -125,19 +125,19 @@ pub(crate) async fn fuzz_peers(cluster: &Cluster, run: &mut Run) {
         .methods()
         .collect();
     let nodes: Vec<Channel> = (2..=6).map(|node| dial(cluster, node)).collect();
-    let names = ValidIds::from_cluster(cluster);
+    let ids = ValidIds::from_cluster(cluster);
     while run.should_continue() {
-        let rpc = run.dice.choose(&rpcs);
-        let body = body(cluster, run, &names, &rpc.input());
+        let rpc = run.rng.choose(&rpcs);
+        let body = body(cluster, run, &ids, &rpc.input());
         let path = format!("/{SERVICE}/{}", rpc.name());
-        let sent = send_whole(run.dice.choose(&nodes), &path, body);
+        let sent = send_whole(run.rng.choose(&nodes), &path, body);
         let Ok(response) = tokio::time::timeout(RESPONSE_TIMEOUT, sent).await else {
-            panic!("{path} does not answer");
+            panic!("{path} timed out");
         };
         if let Err(status) = &response {
             let is_fault = matches!(status.code(), Code::Internal | Code::Unknown);
-            let is_unread = status.message().starts_with(DECODE_ERROR);
-            assert!(!is_fault || is_unread, "{path}: {status:?}");
+            let is_decode_error = status.message().starts_with(DECODE_ERROR);
+            assert!(!is_fault || is_decode_error, "{path}: {status:?}");
         }
         run.count(response.is_ok());
         if rpc.name() == "Seal" && response.is_ok() {

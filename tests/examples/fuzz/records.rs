@@ -48,12 +48,15 @@ pub(crate) async fn fuzz_records(cluster: &mut Cluster, run: &mut Run) {
     let data = cluster.folder().join("nodes/1/data");
     let snapshots = layout::snapshots(&data, &reference);
     let snapshot = until("a snapshot is written", async || {
-        only_file(&snapshots, "snapshot")
+        find_file(&snapshots, "snapshot")
     })
     .await;
     let session = SessionId::parse(S2).unwrap();
-    let kept = layout::genesis(&cluster.folder().join("nodes/4/data"), &session);
-    let genesis = until("the genesis file is written", async || fs::read(&kept).ok()).await;
+    let stored = layout::genesis(&cluster.folder().join("nodes/4/data"), &session);
+    let genesis = until("the genesis file is written", async || {
+        fs::read(&stored).ok()
+    })
+    .await;
     // Stop the node, so that its files do not change while they are read.
     cluster.stop(1).await;
 
@@ -64,23 +67,32 @@ pub(crate) async fn fuzz_records(cluster: &mut Cluster, run: &mut Run) {
         genesis_file(&folder, genesis),
         snapshot_file(&folder, fs::read(snapshot).unwrap()),
         segment(&folder, &layout::audit(&data, &reference), &reference),
-        promise(&folder),
+        standing_file(&folder),
         encrypted_backup(&folder, backup, &cluster.key_file(1)),
     ];
-    for kept in &records {
-        fs::write(&kept.path, &kept.original).unwrap();
-        assert_eq!((kept.read)(&kept.path), Some(true), "{}", kept.what);
+    for stored in &records {
+        fs::write(&stored.path, &stored.original).unwrap();
+        assert_eq!((stored.read)(&stored.path), Some(true), "{}", stored.what);
     }
     let store = Store::from_data_folder(&data, &folder, reference);
     while run.should_continue() {
-        let kept = run.dice.choose(&records);
-        fs::write(&kept.path, run.dice.mutate(&kept.original)).unwrap();
-        let same = (kept.read)(&kept.path);
-        assert_ne!(same, Some(false), "{} gives something else", kept.what);
+        let stored = run.rng.choose(&records);
+        fs::write(&stored.path, run.rng.mutate(&stored.original)).unwrap();
+        let same = (stored.read)(&stored.path);
+        assert_ne!(
+            same,
+            Some(false),
+            "{} was accepted with different content",
+            stored.what
+        );
         run.count(same.is_some());
-        if run.dice.below(LOG_EVERY) == 0 {
+        if run.rng.below(LOG_EVERY) == 0 {
             let same = store.altered(run);
-            assert_ne!(same, Some(false), "the log gives something else");
+            assert_ne!(
+                same,
+                Some(false),
+                "the log was accepted with different content"
+            );
             run.count(same.is_some());
         }
     }
@@ -93,7 +105,7 @@ fn files(folder: &Path) -> Vec<PathBuf> {
     files
 }
 
-fn only_file(folder: &Path, ending: &str) -> Option<PathBuf> {
+fn find_file(folder: &Path, ending: &str) -> Option<PathBuf> {
     let mut found = files(folder).into_iter();
     found.find(|path| path.extension().is_some_and(|known| known == ending))
 }
@@ -167,25 +179,25 @@ fn segment(folder: &Path, trail: &Path, reference: &LineRef) -> StoredFile {
     }
 }
 
-fn promise(folder: &Path) -> StoredFile {
+fn standing_file(folder: &Path) -> StoredFile {
     let folder = folder.join("promise");
     fs::create_dir(&folder).unwrap();
-    let promised = EpochStanding {
+    let written = EpochStanding {
         sealed: Some(Freeze {
             epoch: 7,
             id: FreezeId([5; 16]),
         }),
         ..EpochStanding::default()
     };
-    standing::write(&folder, &promised).unwrap();
+    standing::write(&folder, &written).unwrap();
     let path = folder.join("standing");
     let original = fs::read(&path).unwrap();
     let read = move |path: &Path| {
         let found = standing::read(path.parent().unwrap()).ok()?;
-        Some(found == promised)
+        Some(found == written)
     };
     StoredFile {
-        what: "a promise",
+        what: "the standing file",
         path,
         original,
         read: Box::new(read),
@@ -197,10 +209,10 @@ fn encrypted_backup(folder: &Path, original: Vec<u8>, keys: &Path) -> StoredFile
     let keys = fs::read_to_string(keys).unwrap();
     let keyring = Keyring::parse(&keys).ok().unwrap();
     let content = move |path: &Path| {
-        let mut opener = BackupReader::open(&keyring, fs::File::open(path).unwrap()).ok()?;
+        let mut reader = BackupReader::open(&keyring, fs::File::open(path).unwrap()).ok()?;
         let mut content = Vec::new();
-        opener.read_to_end(&mut content).ok()?;
-        Some((opener.backup().clone(), content))
+        reader.read_to_end(&mut content).ok()?;
+        Some((reader.backup().clone(), content))
     };
     fs::write(&path, &original).unwrap();
     let known = content(&path).unwrap();
@@ -266,8 +278,8 @@ impl Store {
     }
 
     fn altered(&self, run: &Run) -> ReadResult {
-        let number = run.dice.below(self.files.len());
-        let bytes = run.dice.mutate(&self.files[number].1);
+        let number = run.rng.below(self.files.len());
+        let bytes = run.rng.mutate(&self.files[number].1);
         self.write(Some((number, bytes)));
         Some(self.read()? == self.entries)
     }

@@ -52,7 +52,7 @@ impl TokenService for Echo {
         &self,
         _request: Request<BatchIntrospectTokensRequest>,
     ) -> Result<Response<BatchIntrospectTokensResponse>, Status> {
-        Err(Status::unimplemented("nobody asks"))
+        Err(Status::unimplemented("not used by the benchmark"))
     }
 
     type WatchRevocationsStream = futures::stream::Empty<Result<WatchRevocationsResponse, Status>>;
@@ -61,7 +61,7 @@ impl TokenService for Echo {
         &self,
         _request: Request<WatchRevocationsRequest>,
     ) -> Result<Response<Self::WatchRevocationsStream>, Status> {
-        Err(Status::unimplemented("nobody asks"))
+        Err(Status::unimplemented("not used by the benchmark"))
     }
 }
 

@@ -41,11 +41,11 @@ impl Put {
 
     async fn put(&self, client: usize) -> Result<(), Status> {
         let number = self.puts.fetch_add(1, Ordering::Relaxed);
-        let drawn = Digest::of("put", &[&number.to_le_bytes()]);
+        let hash = Digest::of("put", &[&number.to_le_bytes()]);
         let message = PutRequest {
             key: format!("account/{:06}", number % KEYS).into_bytes(),
             // A 32-byte hash, repeated to the requested size.
-            value: drawn.0.iter().copied().cycle().take(self.bytes).collect(),
+            value: hash.0.iter().copied().cycle().take(self.bytes).collect(),
         };
         let channel = self.channels[client % self.channels.len()].clone();
         let mut grpc = Grpc::new(channel);

@@ -63,7 +63,7 @@ enum Rival {
     /// Prints the summary as an SVG plot.
     Plot { files: Vec<PathBuf> },
     /// Prints one number of a measurement, selected by a JSON pointer.
-    Number { file: PathBuf, place: String },
+    Number { file: PathBuf, json_pointer: String },
 }
 
 #[derive(clap::Args)]
@@ -130,6 +130,6 @@ async fn main() {
         Rival::Table { title, files } => table::print(&title, &files),
         Rival::Summary { files } => rounds::print(&files),
         Rival::Plot { files } => println!("{}", rounds::plot(&files)),
-        Rival::Number { file, place } => println!("{}", table::number(&file, &place)),
+        Rival::Number { file, json_pointer } => println!("{}", table::number(&file, &json_pointer)),
     }
 }

@@ -10,9 +10,9 @@ fn read(file: &Path) -> Value {
 }
 
 /// Returns the number at a JSON pointer, such as `/runs/0/median_ms`.
-pub(crate) fn number(file: &Path, place: &str) -> f64 {
-    let value = read(file).pointer(place).and_then(Value::as_f64);
-    value.unwrap_or_else(|| panic!("{} has no {place}", file.display()))
+pub(crate) fn number(file: &Path, json_pointer: &str) -> f64 {
+    let value = read(file).pointer(json_pointer).and_then(Value::as_f64);
+    value.unwrap_or_else(|| panic!("{} has no {json_pointer}", file.display()))
 }
 
 /// Prints one row per run, with its throughput relative to the first run.

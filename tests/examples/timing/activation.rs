@@ -10,7 +10,7 @@ use tests::Cluster;
 use tokio::time::Instant;
 
 use crate::code::People;
-use crate::login::stranger;
+use crate::login::new_address;
 use crate::{ResponseTimes, import, order};
 
 const UNKNOWN: usize = 0;
@@ -28,7 +28,7 @@ async fn time_request(cluster: &Cluster, user_id: &str, round: usize) -> Duratio
         request_id: cluster.id(),
         user_id: user_id.to_owned(),
         portal: Portal::Ccms.into(),
-        client_address: stranger(round),
+        client_address: new_address(round),
     };
     let endpoint = cluster.front().into_iter().next().unwrap();
     let mut client = AuthServiceClient::new(endpoint.channel);
@@ -52,7 +52,7 @@ pub(crate) async fn measure(cluster: &Cluster, tries: usize, people: &People) ->
                 SET_UP => people.known[round % people.known.len()].id,
                 _ => people.locked[round % people.locked.len()].id,
             };
-            timings.note(kind, time_request(cluster, user_id, round).await);
+            timings.record(kind, time_request(cluster, user_id, round).await);
         }
     }
     timings

@@ -10,8 +10,8 @@ use tests::cast::{CHAN, HO, LAU, LEE, NG, TAM, WONG};
 use tests::cluster::refused;
 use tests::{Cluster, Person};
 
-use crate::login::{LoginMethod, begin, locked, stranger, tries_between_waits, verify};
-use crate::{ResponseTimes, TRIES_AN_ACCOUNT, import, order};
+use crate::login::{LoginMethod, begin, locked, new_address, tries_between_delays, verify};
+use crate::{ResponseTimes, TRIES_PER_ACCOUNT, import, order};
 
 /// Locked accounts: one group for attempts with a wrong password, and one for the correct password.
 const LOCKED: [[&Person; 3]; 2] = [[&CHAN, &WONG, &LEE], [&HO, &NG, &LAU]];
@@ -64,8 +64,8 @@ impl Kind {
             | Self::WrongPassword
             | Self::Suspended
             | Self::SuspendedRightPassword => {
-                let user = self.user(round / TRIES_AN_ACCOUNT);
-                (user, stranger(round))
+                let user = self.user(round / TRIES_PER_ACCOUNT);
+                (user, new_address(round))
             }
         }
     }
@@ -76,7 +76,7 @@ impl Kind {
 
     /// Returns all user ids that `tries` rounds need.
     fn users(self, tries: usize) -> Vec<String> {
-        let accounts = 0..tries.div_ceil(TRIES_AN_ACCOUNT);
+        let accounts = 0..tries.div_ceil(TRIES_PER_ACCOUNT);
         accounts.map(|number| self.user(number)).collect()
     }
 }
@@ -120,7 +120,7 @@ pub(crate) async fn measure(cluster: &Cluster, tries: usize) -> Vec<ResponseTime
     let mut first = ResponseTimes::new("BeginLogin, by card", &names);
     let mut second = ResponseTimes::new("VerifyFactor, by card", &names);
     for round in 0..tries {
-        if round.is_multiple_of(tries_between_waits(LOCKED[0].len())) {
+        if round.is_multiple_of(tries_between_delays(LOCKED[0].len())) {
             cluster.skip_login_delays().await;
         }
         for at in order(round, KINDS.len()) {
@@ -128,12 +128,12 @@ pub(crate) async fn measure(cluster: &Cluster, tries: usize) -> Vec<ResponseTime
             let (user_id, from) = kind.target(round);
             let who = (user_id.as_str(), kind.password());
             let (begun, took) = begin(cluster, LoginMethod::Card, who, &from).await;
-            first.note(at, took);
+            first.record(at, took);
             // Always sign with TAM's card, which belongs to none of these accounts.
             let card = Factor::Card(cluster.sign(&TAM, begun.card_challenge.as_ref()));
             let (ended, took) = verify(cluster, &begun.login_id, card, &from).await;
             assert_eq!(refused(ended), "CREDENTIALS_REJECTED");
-            second.note(at, took);
+            second.record(at, took);
         }
     }
     vec![first, second]

@@ -6,11 +6,11 @@ use proto::auth::v1::verify_factor_request::Factor;
 use tests::cluster::refused;
 use tests::{Cluster, Person};
 
-use crate::login::{LoginMethod, begin, locked, stranger, tries_between_waits, verify};
-use crate::{ResponseTimes, TRIES_AN_ACCOUNT, email, import, order};
+use crate::login::{LoginMethod, begin, locked, new_address, tries_between_delays, verify};
+use crate::{ResponseTimes, TRIES_PER_ACCOUNT, email, import, order};
 
 /// Wrong codes per account, a little below the number that disables the channel.
-const CODES_AN_ACCOUNT: usize = 90;
+const CODES_PER_ACCOUNT: usize = 90;
 /// The number of locked accounts for each of the two kinds of attempt on them.
 const LOCKED: usize = 4;
 
@@ -63,11 +63,14 @@ async fn with_apps(cluster: &Cluster, letter: char, count: usize) -> Vec<&'stati
 fn target(people: &People, kind: usize, round: usize) -> (String, String, &'static str) {
     let right = matches!(kind, WRONG_CODE | LOCKED_RIGHT_PASSWORD);
     let (some, others) = people.locked.split_at(LOCKED);
-    let from = stranger(round);
+    let from = new_address(round);
     let (user_id, from) = match kind {
-        UNKNOWN => (format!("OUN{:04}", round / TRIES_AN_ACCOUNT), from),
-        WRONG_PASSWORD => (people.known[round / TRIES_AN_ACCOUNT].id.to_owned(), from),
-        WRONG_CODE => (people.guessed[round / CODES_AN_ACCOUNT].id.to_owned(), from),
+        UNKNOWN => (format!("OUN{:04}", round / TRIES_PER_ACCOUNT), from),
+        WRONG_PASSWORD => (people.known[round / TRIES_PER_ACCOUNT].id.to_owned(), from),
+        WRONG_CODE => (
+            people.guessed[round / CODES_PER_ACCOUNT].id.to_owned(),
+            from,
+        ),
         LOCKED_WRONG_PASSWORD => locked(some, round),
         _ => locked(others, round),
     };
@@ -77,26 +80,26 @@ fn target(people: &People, kind: usize, round: usize) -> (String, String, &'stat
 /// Measures both calls of a login, for each kind of attempt.
 pub(crate) async fn measure(cluster: &Cluster, tries: usize) -> (Vec<ResponseTimes>, People) {
     let people = People {
-        known: with_apps(cluster, 'W', tries.div_ceil(TRIES_AN_ACCOUNT)).await,
-        guessed: with_apps(cluster, 'C', tries.div_ceil(CODES_AN_ACCOUNT)).await,
+        known: with_apps(cluster, 'W', tries.div_ceil(TRIES_PER_ACCOUNT)).await,
+        guessed: with_apps(cluster, 'C', tries.div_ceil(CODES_PER_ACCOUNT)).await,
         locked: with_apps(cluster, 'L', 2 * LOCKED).await,
     };
     cluster.lock(&people.locked, Method::Otp).await;
     let mut first = ResponseTimes::new("BeginLogin, by one-time code", &KINDS);
     let mut second = ResponseTimes::new("VerifyFactor, by one-time code", &KINDS);
     for round in 0..tries {
-        if round.is_multiple_of(tries_between_waits(LOCKED)) {
+        if round.is_multiple_of(tries_between_delays(LOCKED)) {
             cluster.skip_login_delays().await;
         }
         for kind in order(round, KINDS.len()) {
             let (user_id, from, password) = target(&people, kind, round);
             let (begun, took) =
                 begin(cluster, LoginMethod::Code, (&user_id, password), &from).await;
-            first.note(kind, took);
+            first.record(kind, took);
             let code = Factor::Code("000000".to_owned());
             let (ended, took) = verify(cluster, &begun.login_id, code, &from).await;
             assert_eq!(refused(ended), "CREDENTIALS_REJECTED");
-            second.note(kind, took);
+            second.record(kind, took);
         }
     }
     (vec![first, second], people)

@@ -39,7 +39,7 @@ impl LoginMethod {
 
 /// An address that has never logged in. Each round gets a new one, to avoid the per-address rate
 /// limit.
-pub(crate) fn stranger(round: usize) -> String {
+pub(crate) fn new_address(round: usize) -> String {
     format!("198.18.{}.{}", round / 250, round % 250 + 1)
 }
 
@@ -84,13 +84,13 @@ pub(crate) async fn verify(
 }
 
 /// The number of attempts on locked accounts before every failure counter imposes a delay.
-pub(crate) fn tries_between_waits(people: usize) -> usize {
+pub(crate) fn tries_between_delays(people: usize) -> usize {
     people * (KNOWN_MAX + 1)
 }
 
 /// Returns the locked account and the address for a round. Each round uses another failure counter.
 pub(crate) fn locked(people: &[&Person], round: usize) -> (String, String) {
-    let turn = round % tries_between_waits(people.len());
+    let turn = round % tries_between_delays(people.len());
     let person = people[turn / (KNOWN_MAX + 1)];
     (person.id.to_owned(), address(turn % (KNOWN_MAX + 1)))
 }

@@ -33,7 +33,7 @@ use tests::import::verifier;
 /// The default number of attempts of each kind.
 const TRIES: usize = 1_000;
 /// Attempts per account, a little below the number that triggers a delay.
-const TRIES_AN_ACCOUNT: usize = 8;
+const TRIES_PER_ACCOUNT: usize = 8;
 /// The acceptable range of the AUC.
 const AUC_BOUNDS: [f64; 2] = [0.45, 0.55];
 
@@ -51,14 +51,14 @@ impl ResponseTimes {
         }
     }
 
-    fn note(&mut self, kind: usize, took: Duration) {
+    fn record(&mut self, kind: usize, took: Duration) {
         self.kinds[kind].1.push(took);
     }
 
     /// Prints the results, and returns whether every pair's AUC is within `AUC_BOUNDS`.
     fn report(&self) -> bool {
         println!(
-            "answers to {}, {} tries of each kind, interleaved",
+            "responses to {}, {} tries of each kind, interleaved",
             self.rpc,
             self.kinds[0].1.len()
         );
@@ -82,9 +82,9 @@ impl ResponseTimes {
 /// Shuffles the kinds for a round. A node's work after one response delays the next, so no kind may
 /// follow any other more often.
 fn order(round: usize, kinds: usize) -> Vec<usize> {
-    let drawn = Digest::of("order", &[&round.to_le_bytes()]);
+    let hash = Digest::of("order", &[&round.to_le_bytes()]);
     let mut order: Vec<usize> = (0..kinds).collect();
-    for (last, chance) in (1..kinds).rev().zip(drawn.0.chunks(4)) {
+    for (last, chance) in (1..kinds).rev().zip(hash.0.chunks(4)) {
         let chance = chance
             .iter()
             .fold(0, |sum: usize, byte| sum * 256 + usize::from(*byte));
@@ -150,7 +150,7 @@ async fn main() -> ExitCode {
     let asserts = arguments.iter().any(|word| word == "--assert");
     let tries = arguments.iter().find(|word| !word.starts_with("--"));
     let tries = tries.map_or(TRIES, |text| text.parse().unwrap());
-    assert!(tries > 0, "nothing would be tried");
+    assert!(tries > 0, "TRIES must be at least 1");
 
     let cluster = Box::pin(Cluster::with_cost(TIMETABLE, Params::STANDARD)).await;
     // Use business days, whose sessions are long enough for the delays of locked accounts.

@@ -61,14 +61,14 @@ async fn submit_approval(
     Ok(response.approval_count)
 }
 
-async fn plan_of(cluster: &Cluster, id: &str) -> String {
+async fn plan_digest_for(cluster: &Cluster, id: &str) -> String {
     let listed = cluster.sessions().await;
     let mut listed = listed.into_iter();
     let found = listed.find(|entry| entry.session.as_ref().unwrap().session == id);
     found.unwrap().plan_digest
 }
 
-fn opening(id: &str, plan: &str) -> Act {
+fn open_operation(id: &str, plan: &str) -> Act {
     let operation = domain::schedule::session::Act::Open(id.parse().unwrap());
     Act::Session(operation, plan.parse().unwrap())
 }
@@ -77,8 +77,8 @@ fn opening(id: &str, plan: &str) -> Act {
 async fn s34_approval_counts_only_if_signed_by_its_sender_for_that_operation() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.shut_at("2023-06-10 20:01").await;
-    let plan = plan_of(&cluster, S2).await;
-    let operation = opening(S2, &plan);
+    let plan = plan_digest_for(&cluster, S2).await;
+    let operation = open_operation(S2, &plan);
     let open = (PlanAct::Open, plan.as_str());
     let right = cluster.signed(1, &operation).await;
     let now: LinePosition = seen(cluster.operators(1)).await.unwrap();
@@ -92,8 +92,8 @@ async fn s34_approval_counts_only_if_signed_by_its_sender_for_that_operation() {
     let abandon = (PlanAct::Abandon, plan.as_str());
     let replayed = submit_approval(&cluster, 1, abandon, Some(right.clone())).await;
     assert_eq!(refused(replayed), "APPROVAL_DIFFERS");
-    let other = opening(S1, &plan_of(&cluster, S1).await);
-    let tampered = opening(S2, &"0".repeat(64));
+    let other = open_operation(S1, &plan_digest_for(&cluster, S1).await);
+    let tampered = open_operation(S2, &"0".repeat(64));
     let elsewhere = [
         (&other, now),
         (&tampered, now),

@@ -108,10 +108,10 @@ async fn each_filter_returns_exactly_the_matching_records() {
             Box::new(session),
         ),
     ];
-    for (filter, fits) in filters {
+    for (filter, is_match) in filters {
         let expected: Vec<u64> = all
             .iter()
-            .filter(|one| fits(one))
+            .filter(|one| is_match(one))
             .map(|one| one.sequence)
             .collect();
         assert!(
@@ -175,17 +175,17 @@ async fn next_matching(
                 .message()
                 .await
                 .unwrap()
-                .expect("a watch does not end");
+                .expect("the watch must stay open");
             if is_wanted(&response.line, response.what.as_ref().unwrap()) {
                 return response;
             }
         }
     };
     let found = tokio::time::timeout(WATCH_TIMEOUT, search).await;
-    found.unwrap_or_else(|_| panic!("not told: {what}"))
+    found.unwrap_or_else(|_| panic!("the watch did not deliver {what}"))
 }
 
-fn event_of(line: &str, kind: &str) -> impl Fn(&str, &What) -> bool {
+fn is_event(line: &str, kind: &str) -> impl Fn(&str, &What) -> bool {
     let (line, kind) = (line.to_owned(), kind.to_owned());
     move |at, what| at == line && matches!(what, What::Event(event) if event.kind == kind)
 }
@@ -210,8 +210,8 @@ async fn administrator_reads_only_own_participant_and_each_read_is_recorded_once
         participant: "C00002".to_owned(),
         ..none()
     };
-    let of_other = list(&front, Some(&token), "main", other).await.unwrap();
-    assert!(of_other.events.is_empty());
+    let other_firm = list(&front, Some(&token), "main", other).await.unwrap();
+    assert!(other_firm.events.is_empty());
     let nobody = list(&front, None, "main", none()).await;
     assert_eq!(refused(nobody), "TOKEN_EXPIRED");
     let reads = list(&front, Some(&token), "reads", none()).await;
@@ -250,7 +250,7 @@ async fn watch_resumes_from_its_position_and_reports_branch_start_and_end() {
     let suspension = next_matching(
         &mut watching,
         "a suspension",
-        event_of("main", "AccountSuspended"),
+        is_event("main", "AccountSuspended"),
     )
     .await;
     drop(watching);
@@ -260,22 +260,22 @@ async fn watch_resumes_from_its_position_and_reports_branch_start_and_end() {
     next_matching(
         &mut watching,
         "the boundary",
-        event_of("main", "SessionOpened"),
+        is_event("main", "SessionOpened"),
     )
     .await;
     let began = |line: &str, what: &What| line == S2 && matches!(what, What::LineBegan(_));
     next_matching(&mut watching, "the branch", began).await;
     next_matching(
         &mut watching,
-        "its first event",
-        event_of(S2, "BranchStarted"),
+        "the branch's first event",
+        is_event(S2, "BranchStarted"),
     )
     .await;
     cluster.with_card(&CHEUNG).await;
     next_matching(
         &mut watching,
-        "a login on it",
-        event_of(S2, "LoginVerified"),
+        "a login on the branch",
+        is_event(S2, "LoginVerified"),
     )
     .await;
     cluster.at("2023-06-10 23:00").await;
@@ -284,7 +284,7 @@ async fn watch_resumes_from_its_position_and_reports_branch_start_and_end() {
     next_matching(
         &mut watching,
         "the rollover",
-        event_of("main", "RolledOver"),
+        is_event("main", "RolledOver"),
     )
     .await;
     let ended = |line: &str, what: &What| line == S2 && matches!(what, What::LineEnded(_));
@@ -299,7 +299,7 @@ async fn watch_resumes_from_its_position_and_reports_branch_start_and_end() {
         .filter(|event| event.kind == "WatchBegun");
     assert_eq!(begun.count(), 2);
     // The node detects a dropped watch after a short delay.
-    let ended = until("the ends of both watches are noted", async || {
+    let ended = until("the read log records the end of both watches", async || {
         let recorded = list(&endpoint, None, "reads", AuditFilter::default()).await;
         let mut recorded = recorded.unwrap().events;
         recorded.retain(|event| event.kind == "WatchEnded");

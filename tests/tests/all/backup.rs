@@ -20,11 +20,11 @@ use tidemark::exit::Exit;
 fn decrypt_backup(cluster: &Cluster, file: &[u8]) -> (Backup, State) {
     let keys = fs::read_to_string(cluster.key_file(1)).unwrap();
     let keys = Keyring::parse(&keys).ok().unwrap();
-    let opener = credential::backup::BackupReader::open(&keys, file)
+    let reader = credential::backup::BackupReader::open(&keys, file)
         .ok()
         .unwrap();
-    let backup = opener.backup().clone();
-    let image = consensus::storage::image::read_from(Path::new("backup"), opener).unwrap();
+    let backup = reader.backup().clone();
+    let image = consensus::storage::image::read_from(Path::new("backup"), reader).unwrap();
     assert_eq!(image.digests, backup.digests);
     (backup, image.state)
 }
@@ -157,7 +157,7 @@ async fn assert_old_certificates_rejected(old: &Cluster, new: &Cluster) {
     };
     let mut theirs = PeerServiceClient::new(member(old));
     let result = theirs.get_node_status(status_request(new)).await;
-    assert!(result.is_err(), "an old node's certificate is believed");
+    assert!(result.is_err(), "an old node's certificate was accepted");
     // A new node's request with the old cluster's id is rejected.
     let mut ours = PeerServiceClient::new(member(new));
     let wrong = ours.get_node_status(status_request(old)).await.unwrap_err();
@@ -179,7 +179,10 @@ async fn assert_old_certificates_rejected(old: &Cluster, new: &Cluster) {
                 .await
         }
     };
-    assert!(status(old).await.is_err(), "an old operator is believed");
+    assert!(
+        status(old).await.is_err(),
+        "an old operator's certificate was accepted"
+    );
     assert!(status(new).await.is_ok());
 }
 
@@ -247,7 +250,7 @@ async fn start_error(node: &Path) -> String {
     match Box::pin(server::Node::start(config)).await {
         Ok(started) => {
             started.stop().await;
-            panic!("it started")
+            panic!("the node started, but should have failed")
         }
         Err(error) => error.to_string(),
     }

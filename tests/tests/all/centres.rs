@@ -39,7 +39,7 @@ pub(crate) async fn status(cluster: &Cluster, node: u64) -> GetStatusResponse {
 }
 
 pub(crate) async fn wait_until_protected(cluster: &Cluster) {
-    until("the other centre is relied on", async || {
+    until("replication is not degraded", async || {
         let protection = status(cluster, 2).await.protection?;
         protection.degraded_time.is_none().then_some(())
     })
@@ -81,7 +81,7 @@ async fn switchover_moves_logins_and_keeps_tokens_valid() {
     wait_until_protected(&cluster).await;
     let token = cluster.with_card(&CHAN).await;
     // Peer status can be one second old.
-    until("every check holds", async || {
+    until("all switchover checks pass", async || {
         let found = checks(&cluster, WEST).await;
         // Allow warnings: a test machine may be low on disk space.
         let passes = found.iter().all(|check| check.verdict() != Verdict::Error);
@@ -93,7 +93,7 @@ async fn switchover_moves_logins_and_keeps_tokens_valid() {
     cluster.send_to(WEST);
     assert!(
         cluster.is_valid(&token, token.scope()).await,
-        "nothing was lost"
+        "the token must survive the switchover"
     );
     cluster.with_card(&WONG).await;
     // The landing response shows the new centre, and that changes are permanent.
@@ -220,7 +220,10 @@ async fn two_operators_promote_the_other_centre_when_the_primary_is_lost() {
     let first = promote(&cluster, 1, 4, &accepted).await.unwrap();
     assert_eq!((first.approval_count, first.primary.as_str()), (1, ""));
     let again = promote(&cluster, 1, 4, &accepted).await.unwrap();
-    assert_eq!(again.approval_count, 1, "one person counts once");
+    assert_eq!(
+        again.approval_count, 1,
+        "two approvals by one operator must count once"
+    );
     let done = promote(&cluster, 2, 4, &accepted).await.unwrap();
     assert_eq!(done.primary, WEST);
     assert_eq!((done.fence(), done.loss()), (Fence::None, Loss::Unknown));
@@ -228,7 +231,7 @@ async fn two_operators_promote_the_other_centre_when_the_primary_is_lost() {
     cluster.with_card(&WONG).await;
     assert!(
         !cluster.is_valid(&token, token.scope()).await,
-        "tokens have ended"
+        "a promotion must end all tokens"
     );
     // After a restart, the old primary receives the promotion order and stops serving.
     cluster.restart(1).await;
@@ -267,7 +270,7 @@ async fn status_shows_no_serving_centre_when_no_leader_is_reachable() {
     for node in 1..=3 {
         cluster.stop(node).await;
     }
-    until("node 4 hears nobody who serves", async || {
+    until("node 4 reports no serving centre", async || {
         let reported = status(&cluster, 4).await;
         let is_reported = reported.summary.contains("no reachable node serves it");
         (is_reported && reported.centres.iter().all(|centre| !centre.serving)).then_some(())
@@ -304,7 +307,7 @@ async fn releasing_a_promotion_assessment_leaves_the_primary_unaffected() {
     assert!(again.is_empty(), "{again:?}");
     assert!(
         began.iter().all(|line| line.running().is_ok()),
-        "it never stopped"
+        "a release must not stop unfrozen nodes"
     );
     assert_eq!(refused(release(&cluster, 1).await), "ALREADY_SO");
 }
@@ -324,13 +327,13 @@ async fn primary_frozen_by_an_interrupted_promotion_serves_again_after_release()
     assert!(read.iter().all(|(_, report)| report.is_ok()), "{read:?}");
     cluster.stop(4).await;
     let login = cluster.log_in(&CHAN, CHAN.card_option(), CARD, By::Card);
-    assert!(login.await.is_err(), "nobody serves");
+    assert!(login.await.is_err(), "a frozen primary must reject logins");
     let reported = status(&cluster, 2).await;
     let next = "tidemark centre release --centre east";
     let is_reported = |reason: &String| reason.contains(next);
     assert!(reported.reasons.iter().any(is_reported), "{reported:?}");
     assert_eq!(release(&cluster, 1).await.unwrap(), [1, 2, 3]);
-    until("the east serves again", async || {
+    until("east serves again", async || {
         let login = cluster.log_in(&CHAN, CHAN.card_option(), CARD, By::Card);
         login.await.ok()
     })

@@ -1,6 +1,6 @@
 //! Tests conflicting operations that two operators start concurrently. One wins and the other gets
 //! an error. Every node must then agree on the winner's result.
-#![allow(clippy::print_stdout, reason = "it says what was told")]
+#![allow(clippy::print_stdout, reason = "the test prints each race's outcome")]
 
 use std::sync::Arc;
 
@@ -64,7 +64,7 @@ async fn wait_for_primary(cluster: &Cluster, centre: &str) {
 
 /// Waits until the switchover checks pass on every node.
 async fn wait_for_checks(cluster: &Cluster, to: &str) {
-    until("every check holds", async || {
+    until("all switchover checks pass", async || {
         for node in 1..=6 {
             let message = CheckSwitchoverRequest {
                 centre: to.to_owned(),
@@ -138,7 +138,7 @@ async fn remove(
             remove_node_ids: vec![6],
             ..NodesChange::default()
         }),
-        reason: "its rack goes".to_owned(),
+        reason: "its rack is being removed".to_owned(),
         dry_run: false,
         approval: Some(
             cluster
@@ -170,7 +170,7 @@ async fn one_of_two_identical_concurrent_switchovers_gets_already_so() {
             assert_eq!(done.primary, WEST);
             assert_reason_in(refusal, &["ALREADY_SO"]);
         }
-        both => panic!("one of them: {both:?}"),
+        both => panic!("exactly one operation must succeed: {both:?}"),
     }
     wait_for_primary(&cluster, WEST).await;
     cluster.end().await;
@@ -183,12 +183,12 @@ async fn opposite_concurrent_switchovers_are_serialised_or_one_is_rejected() {
     // Alternate the direction of the switchover.
     for _ in 0..4 {
         wait_for_checks(&cluster, other).await;
-        let (goes, stays) = tokio::join!(
+        let (to_other, to_home) = tokio::join!(
             switch(&cluster, ALICE, 1, other),
             switch(&cluster, BOB, 4, home)
         );
-        assert_eq!(goes.unwrap().primary, other);
-        match stays {
+        assert_eq!(to_other.unwrap().primary, other);
+        match to_home {
             // `home` was still the primary, or the other switchover was in progress.
             Err(refusal) => assert_reason_in(refusal, &["ALREADY_SO", "CENTRE_CHANGING"]),
             // This request arrived after the other completed, and moved the primary back.
@@ -205,18 +205,19 @@ async fn opposite_concurrent_switchovers_are_serialised_or_one_is_rejected() {
 }
 
 /// Races bob's opening of session 2 against alice's switchover to the session's centre.
-async fn race_open_and_switchover(is_first: bool) {
+async fn race_open_and_switchover(open_first: bool) {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.shut_at("2023-06-10 20:01").await;
     cluster.approved().await;
     wait_for_checks(&cluster, WEST).await;
-    let (moves, opens) = if is_first {
-        let (opens, moves) = tokio::join!(open(&cluster, BOB, 2), switch(&cluster, ALICE, 3, WEST));
-        (moves, opens)
+    let (switchover_result, open_result) = if open_first {
+        let (open_result, switchover_result) =
+            tokio::join!(open(&cluster, BOB, 2), switch(&cluster, ALICE, 3, WEST));
+        (switchover_result, open_result)
     } else {
         tokio::join!(switch(&cluster, ALICE, 3, WEST), open(&cluster, BOB, 2))
     };
-    match (moves, opens) {
+    match (switchover_result, open_result) {
         (Ok(_), Err(refusal)) => {
             assert_reason_in(refusal, &["CENTRE_CHANGING", "NOT_AT_SECONDARY"]);
             wait_for_primary(&cluster, WEST).await;
@@ -232,7 +233,7 @@ async fn race_open_and_switchover(is_first: bool) {
             })
             .await;
         }
-        both => panic!("one of them: {both:?}"),
+        both => panic!("exactly one operation must succeed: {both:?}"),
     }
     cluster.end().await;
 }
@@ -249,18 +250,22 @@ async fn concurrent_switchover_and_node_removal_leave_all_nodes_in_agreement() {
     wait_for_checks(&cluster, WEST).await;
     let first = remove(&cluster, ALICE, 1).await.unwrap();
     assert_eq!((first.approval_count, first.needed_count), (1, 2));
-    let (moves, changes) = tokio::join!(switch(&cluster, ALICE, 3, WEST), remove(&cluster, BOB, 2));
-    let is_moved = moves.is_ok();
-    let is_changed = changes.is_ok();
-    assert!(is_moved || is_changed, "{moves:?}, {changes:?}");
-    if let Err(refusal) = moves {
+    let (switchover_result, removal_result) =
+        tokio::join!(switch(&cluster, ALICE, 3, WEST), remove(&cluster, BOB, 2));
+    let is_moved = switchover_result.is_ok();
+    let is_changed = removal_result.is_ok();
+    assert!(
+        is_moved || is_changed,
+        "{switchover_result:?}, {removal_result:?}"
+    );
+    if let Err(refusal) = switchover_result {
         assert_reason_in(refusal, &["TOO_MANY", "CHECK_FAILED"]);
     }
-    if let Err(refusal) = changes {
+    if let Err(refusal) = removal_result {
         assert_reason_in(refusal, &["CENTRE_CHANGING", "TOO_MANY"]);
     }
     let expected = if is_moved { WEST } else { EAST };
-    until("the nodes that stay agree", async || {
+    until("the remaining nodes agree", async || {
         (1..=5)
             .all(|node| {
                 let state = state(&cluster, node);
@@ -282,7 +287,7 @@ async fn promote_west(cluster: &Cluster, node: u64) -> Result<PromoteResponse, S
     let terms = PromotionTerms {
         accepted_loss: Loss::Unknown.into(),
         accept_split_brain: true,
-        reason: "the east is to be left".to_owned(),
+        reason: "planned failover from east".to_owned(),
         ..found.terms.unwrap()
     };
     promote(cluster, ALICE, node, &terms).await?;
@@ -311,12 +316,12 @@ fn is_promoted(cluster: &Cluster) -> bool {
 async fn only_one_of_a_concurrent_promotion_and_switchover_succeeds() {
     let cluster = Box::pin(Cluster::start()).await;
     wait_for_checks(&cluster, WEST).await;
-    let (promotion, moves) =
+    let (promotion, switchover_result) =
         tokio::join!(promote_west(&cluster, 4), switch(&cluster, BOB, 3, WEST));
-    let epoch = match (promotion, moves) {
+    let epoch = match (promotion, switchover_result) {
         (Ok(done), Err(refusal)) => {
             assert_eq!(done.primary, WEST);
-            println!("the switchover was told {refusal:?}");
+            println!("the switchover failed with {refusal:?}");
             let old = ["CHECK_FAILED", "SECONDARY_UNREACHABLE", "OUTCOME_UNKNOWN"];
             let stopped = ["NO_LEADER", "SWITCHOVER_GIVEN_UP", "NODE_STOPPING"];
             assert_reason_in(refusal, &[old, stopped].concat());
@@ -324,20 +329,23 @@ async fn only_one_of_a_concurrent_promotion_and_switchover_succeeds() {
         }
         (Err(refusal), Ok(done)) => {
             assert_eq!(done.primary, WEST);
-            println!("the promotion was told {refusal:?}");
+            println!("the promotion failed with {refusal:?}");
             assert_reason_in(refusal, &["ALREADY_SO", "NOT_PROMOTED"]);
             1
         }
-        both => panic!("one of them: {both:?}"),
+        both => panic!("exactly one operation must succeed: {both:?}"),
     };
-    until("the west is the primary, of one epoch", async || {
-        (4..=6)
-            .all(|node| {
-                let state = state(&cluster, node);
-                state.header().epoch == epoch && primary(&cluster, node) == WEST
-            })
-            .then_some(())
-    })
+    until(
+        "all of west's nodes see west as the primary, in the same epoch",
+        async || {
+            (4..=6)
+                .all(|node| {
+                    let state = state(&cluster, node);
+                    state.header().epoch == epoch && primary(&cluster, node) == WEST
+                })
+                .then_some(())
+        },
+    )
     .await;
     if epoch == 2 {
         until("the old primary has stopped", async || {
@@ -355,7 +363,7 @@ async fn concurrent_promotions_at_two_nodes_produce_one_promotion_order() {
     let cluster = Box::pin(Cluster::start()).await;
     wait_for_checks(&cluster, WEST).await;
     let both = tokio::join!(promote_west(&cluster, 4), promote_west(&cluster, 5));
-    println!("they were told {both:?}");
+    println!("the promotions returned {both:?}");
     let mut done = 0;
     for result in <[_; 2]>::from(both) {
         match result {
@@ -367,14 +375,17 @@ async fn concurrent_promotions_at_two_nodes_produce_one_promotion_order() {
             Err(refusal) => assert_reason_in(refusal, &["ALREADY_SO", "NOT_PROMOTED"]),
         }
     }
-    assert!(done > 0, "one of them");
-    until("the west is the primary, once", async || {
+    assert!(done > 0, "at least one promotion must succeed");
+    until("west is the primary of epoch 2", async || {
         is_promoted(&cluster).then_some(())
     })
     .await;
     for node in 4..=6 {
         let standing = cluster.node(node).lines().failover().standing();
-        assert!(standing.conflicting.is_none(), "I12: one certificate");
+        assert!(
+            standing.conflicting.is_none(),
+            "I12: there must be only one promotion order"
+        );
     }
     cluster.end().await;
 }
@@ -385,14 +396,14 @@ async fn promotion_racing_a_release_completes_or_leaves_all_nodes_unfrozen() {
     let cluster = Box::pin(Cluster::start()).await;
     wait_for_checks(&cluster, WEST).await;
     let (released, promotion) = tokio::join!(release(&cluster, 5), promote_west(&cluster, 4));
-    println!("the promotion was told {promotion:?}, the release {released:?}");
+    println!("the promotion returned {promotion:?}, the release {released:?}");
     if let Err(refusal) = released {
         assert_reason_in(refusal, &["ALREADY_SO"]);
     }
     match promotion {
         Ok(done) => {
             assert_eq!(done.primary, WEST);
-            until("the west is the primary", async || {
+            until("west is the primary", async || {
                 is_promoted(&cluster).then_some(())
             })
             .await;
@@ -402,7 +413,7 @@ async fn promotion_racing_a_release_completes_or_leaves_all_nodes_unfrozen() {
             // A node may have been frozen after the release. If any node has accepted the promotion
             // order, the promotion completes, even on released nodes.
             let _released = release(&cluster, 5).await;
-            let is_promoted = until("it is the one or the other", async || {
+            let is_promoted = until("west is promoted or all nodes are unfrozen", async || {
                 if is_promoted(&cluster) {
                     return Some(true);
                 }
@@ -436,12 +447,16 @@ async fn reported_loss_is_an_upper_bound_when_old_primary_is_released_concurrent
     clients.creates_firms('R', cluster.operators_at(EAST));
     let found = assess(&cluster, 4).await.unwrap();
     clients
-        .acknowledged("the east answers alone", 5, ClientAttempt::is_firm)
+        .acknowledged(
+            "east acknowledges unreplicated writes",
+            5,
+            ClientAttempt::is_firm,
+        )
         .await;
     let terms = PromotionTerms {
         accepted_loss: Loss::AtMost.into(),
         accepted_loss_entries: 100_000,
-        reason: "the east is to be left".to_owned(),
+        reason: "planned failover from east".to_owned(),
         ..found.terms.unwrap()
     };
     promote(&cluster, ALICE, 4, &terms).await.unwrap();
@@ -452,7 +467,7 @@ async fn reported_loss_is_an_upper_bound_when_old_primary_is_released_concurrent
             release(&cluster, 1).await
         };
         let (promotion, released) = tokio::join!(promote(&cluster, BOB, 4, &terms), release_east);
-        println!("the promotion was told {promotion:?}, the release {released:?}");
+        println!("the promotion returned {promotion:?}, the release {released:?}");
         match promotion {
             Ok(response) => {
                 done = Some(response);
@@ -464,9 +479,10 @@ async fn reported_loss_is_an_upper_bound_when_old_primary_is_released_concurrent
     let done = match done {
         Some(done) => done,
         None => {
-            until("it is promoted, with nobody in its way", async || {
-                promote(&cluster, BOB, 4, &terms).await.ok()
-            })
+            until(
+                "the promotion succeeds without a concurrent release",
+                async || promote(&cluster, BOB, 4, &terms).await.ok(),
+            )
             .await
         }
     };
@@ -474,7 +490,7 @@ async fn reported_loss_is_an_upper_bound_when_old_primary_is_released_concurrent
     let record = clients.end().await;
     let firms = cluster.firms_at(&cluster.operators_at(WEST)).await;
     let lost = record.lost_firms(&firms, |_| true).len() as u64;
-    assert!(lost > 0, "the east answered alone");
+    assert!(lost > 0, "east must have acknowledged unreplicated writes");
     assert!(lost <= done.loss_entries, "{lost} of {done:?}");
     cluster.end().await;
 }

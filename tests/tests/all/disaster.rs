@@ -1,6 +1,6 @@
 //! Tests the permanent loss of a centre during a drill (replication.md, "A real disaster during a
 //! drill", "Abandon").
-#![allow(clippy::print_stdout, reason = "it says what it measured")]
+#![allow(clippy::print_stdout, reason = "the test prints its measurements")]
 
 use std::time::Duration;
 
@@ -55,7 +55,7 @@ async fn by_card(cluster: &Cluster, person: &'static Person, password: &str) -> 
 
 /// Waits until the new main line has finalised the branch's evidence, and returns it.
 async fn finalised_evidence(cluster: &Cluster) -> Evidence {
-    until("the branch's evidence is sealed", async || {
+    until("the branch's evidence is finalised", async || {
         let evidence = cluster.evidence().await;
         let stage = evidence.session.as_ref().map(Session::stage);
         assert_eq!(stage, Some(PlanStage::Abandoned));
@@ -128,9 +128,12 @@ async fn promotion_during_a_drill_is_no_slower_and_finalises_the_branch_evidence
     let accounts: Vec<&str> = accounts.map(|change| change.account.as_str()).collect();
     assert_eq!(accounts, [NG.id]);
     let held = by_card(&cluster, &NG, CARD).await;
-    assert!(held.is_err(), "held until an operator answers");
+    assert!(
+        held.is_err(),
+        "the account must be blocked until an operator decides"
+    );
     let notice = cluster.notice(&WONG, S2).await;
-    assert!(!notice.drill, "it is of the main line");
+    assert!(!notice.drill, "the notice must come from the main line");
 
     let answers: Vec<MustRepeatAnswer> = items
         .into_iter()
@@ -156,7 +159,10 @@ async fn promotion_during_a_drill_is_no_slower_and_finalises_the_branch_evidence
     let state = cluster.node(4).lines().main().state();
     assert_eq!(state.holds().count(), 0);
     let suspended = state.account(&AccountId::parse(NG.id).unwrap()).unwrap();
-    assert!(!suspended.active(), "it is repeated on the main line");
+    assert!(
+        !suspended.active(),
+        "the suspension must be repeated on the main line"
+    );
 
     // The session ends on schedule, and Monday's session opens normally.
     cluster.shut_at("2023-06-10 23:01").await;
@@ -208,6 +214,9 @@ async fn drill_is_abandoned_and_monday_opens_after_the_secondary_is_lost() {
     let new = by_card(&cluster, &WONG, CARD_S2).await;
     assert_eq!(refused(new), "CREDENTIALS_REJECTED", "R44");
     cluster.with_card(&TAM).await;
-    assert!(cluster.running().all(|node| node <= 3), "it is still away");
+    assert!(
+        cluster.running().all(|node| node <= 3),
+        "the secondary must still be down"
+    );
     cluster.agreed_digests().await;
 }

@@ -81,7 +81,7 @@ async fn strict_mode_serves_clients_and_status_shows_the_round_trip() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_strict_read_takes_one_round_trip_even_behind_another_read() {
+async fn a_strict_read_takes_one_round_trip_even_while_another_read_is_pending() {
     let (cluster, link) = serving(Mode::Strict).await;
     link.set_round_trip(BEYOND_HEARTBEATS);
     let follower = cluster.main_leader().await % 3 + 1;
@@ -93,7 +93,9 @@ async fn a_strict_read_takes_one_round_trip_even_behind_another_read() {
             main.read_index().await.map(|_| began.elapsed())
         };
         match tokio::join!(main.read_index(), second).1 {
-            Ok(took) if took < BEYOND_HEARTBEATS => panic!("the secondary was not asked"),
+            Ok(took) if took < BEYOND_HEARTBEATS => {
+                panic!("the read did not wait for the secondary")
+            }
             Ok(took) if took < BEYOND_HEARTBEATS * 3 / 2 => Ok(()),
             other => Err(format!("{other:?}")),
         }
@@ -117,7 +119,7 @@ async fn sync_recovers_from_a_degrade_while_writes_continue() {
     let (mut cluster, link) = serving(Mode::Sync).await;
     cluster.stop_together(&[5, 6]).await;
     cluster.create_firm("C00091").await.unwrap();
-    until("it has degraded", async || {
+    until("replication has degraded", async || {
         is_degraded(&cluster, 1).then_some(())
     })
     .await;
@@ -126,7 +128,7 @@ async fn sync_recovers_from_a_degrade_while_writes_continue() {
     let mut clients = clients.pausing(Duration::from_millis(50));
     clients.creates_firms('D', cluster.operators_at(EAST));
     cluster.restart(5).await;
-    until("it has recovered", async || {
+    until("replication has recovered", async || {
         (!is_degraded(&cluster, 1)).then_some(())
     })
     .await;
@@ -136,7 +138,7 @@ async fn sync_recovers_from_a_degrade_while_writes_continue() {
     assert!(began.elapsed() >= FAR, "writes wait for the secondary");
 }
 
-/// The next leader needs votes and heartbeats from both centres.
+/// During a switchover, a new leader needs votes and heartbeats from both centres.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_switchover_survives_its_leader_stopping_while_both_centres_vote() {
     let (mut cluster, link) = serving(Mode::Async).await;
@@ -158,7 +160,7 @@ async fn a_switchover_survives_its_leader_stopping_while_both_centres_vote() {
     main.stop().await;
     drop(main);
     cluster.stop_together(&[leader]).await;
-    until("the west leads as the primary", async || {
+    until("west is the primary and has the leader", async || {
         let mut west = (4..=6).map(|node| cluster.node(node).lines().main());
         let state = west.find(consensus::Line::is_leader)?.state();
         (state.primary()?.name.as_str() == WEST).then_some(())

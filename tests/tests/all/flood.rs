@@ -56,12 +56,12 @@ async fn begin(
         .map(drop)
 }
 
-/// Floods node 1 through `web-1` with the user ids from `named`, while a normal user logs in
+/// Floods node 1 through `web-1` with the user ids from `user_id_for`, while a normal user logs in
 /// through `others`. Returns the number of flood calls served, and the rejections by reason.
 async fn log_in_during_flood(
     cluster: &Cluster,
     others: &Channel,
-    named: impl Fn(usize, usize) -> String,
+    user_id_for: impl Fn(usize, usize) -> String,
 ) -> (usize, BTreeMap<String, usize>) {
     let chan = || (CHAN.id.to_owned(), OTHERS);
     begin(others, cluster.id(), chan(), CARD).await.unwrap();
@@ -70,7 +70,7 @@ async fn log_in_during_flood(
         let channel = cluster.dial_front("web-1", 1);
         for call in 0..CALLS {
             let (channel, id) = (channel.clone(), cluster.id());
-            let who = (named(connection, call), FLOOD);
+            let who = (user_id_for(connection, call), FLOOD);
             let began = async move { begin(&channel, id, who, OTP).await };
             flood.push(tokio::spawn(began));
         }
@@ -88,7 +88,7 @@ async fn log_in_during_flood(
     );
     assert!(
         slowest < LOGIN_TIME_MAX,
-        "a login took {slowest:?} beside the flood"
+        "a login took {slowest:?} during the flood"
     );
 
     let (mut served, mut refused) = (0, BTreeMap::new());
@@ -194,7 +194,7 @@ async fn flood_with_activations(cluster: &Cluster, from: &str, calls: usize) -> 
     served
 }
 
-fn why_refused<T>(result: Result<T, Status>) -> Option<String> {
+fn rejection_reason<T>(result: Result<T, Status>) -> Option<String> {
     refusal::reason(&result.err()?)
 }
 
@@ -207,20 +207,22 @@ async fn call_unauthenticated_rpcs(
     let mut client = AuthServiceClient::new(channel.clone());
     let address = || FLOOD.to_owned();
     let login = begin(channel, cluster.id(), (who.to_owned(), FLOOD), CARD);
-    let mut reasons = vec![why_refused(login.await)];
+    let mut reasons = vec![rejection_reason(login.await)];
     let verify = VerifyFactorRequest {
         request_id: cluster.id(),
         login_id: UNKNOWN_ID.to_owned(),
         factor: None,
         client_address: address(),
     };
-    reasons.push(why_refused(client.verify_factor(request(verify)).await));
+    reasons.push(rejection_reason(
+        client.verify_factor(request(verify)).await,
+    ));
     let resend = ResendCodeRequest {
         request_id: cluster.id(),
         login_id: UNKNOWN_ID.to_owned(),
         client_address: address(),
     };
-    reasons.push(why_refused(client.resend_code(request(resend)).await));
+    reasons.push(rejection_reason(client.resend_code(request(resend)).await));
     let initiation = BeginInitiationRequest {
         request_id: cluster.id(),
         user_id: who.to_owned(),
@@ -230,7 +232,7 @@ async fn call_unauthenticated_rpcs(
         client_address: address(),
         proof: None,
     };
-    reasons.push(why_refused(
+    reasons.push(rejection_reason(
         client.begin_initiation(request(initiation)).await,
     ));
     let confirmation = ConfirmInitiationRequest {
@@ -240,14 +242,14 @@ async fn call_unauthenticated_rpcs(
         new_password: OTP.to_owned(),
         client_address: address(),
     };
-    reasons.push(why_refused(
+    reasons.push(rejection_reason(
         client.confirm_initiation(request(confirmation)).await,
     ));
     let logout = LogoutRequest {
         request_id: cluster.id(),
         client_address: address(),
     };
-    reasons.push(why_refused(
+    reasons.push(rejection_reason(
         client.logout(request_as(logout, "invented")).await,
     ));
     reasons
@@ -261,7 +263,7 @@ async fn rate_limited_address_neither_fills_the_log_nor_blocks_others_s13_s23() 
     let served = flood_with_activations(&cluster, FLOOD, TOO_MANY).await;
     assert!((1..TOO_MANY).contains(&served), "{served}");
 
-    // The limit refills one call every two seconds. Use it up, so at most one call passes below.
+    // The rate limit admits one call every two seconds. Exhaust it, so at most one passes below.
     while flood_with_activations(&cluster, FLOOD, 20).await > 0 {}
     for who in [CHAN.id, "NOBODY"] {
         let reasons = call_unauthenticated_rpcs(&cluster, &channel, who).await;
@@ -297,8 +299,8 @@ async fn rate_limited_address_neither_fills_the_log_nor_blocks_others_s13_s23() 
     let counted = events
         .iter()
         .filter(|event| event.kind == "AttemptsUnheard");
-    let of_the_flood = counted.filter(|event| event.detail_json.contains(FLOOD));
-    let records = of_the_flood.count();
+    let from_flood = counted.filter(|event| event.detail_json.contains(FLOOD));
+    let records = from_flood.count();
     assert!((1..10).contains(&records), "{records}");
     cluster.end().await;
 }

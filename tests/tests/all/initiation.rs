@@ -40,14 +40,18 @@ async fn no_password_is_hashed_without_the_mailed_code_or_during_back_off_s13() 
     let before = hash_count(&cluster).await;
     let begun = cluster.begin_initiation(&CHAN, "ABCDE-12345", proof(), app);
     assert_eq!(refused(begun.await), "CREDENTIALS_REJECTED");
-    assert_eq!(hash_count(&cluster).await, before, "without the code");
+    assert_eq!(
+        hash_count(&cluster).await,
+        before,
+        "a password was hashed without the mailed code"
+    );
     let invented = "07".repeat(16);
     let confirmed = cluster.confirm_initiation(&invented, "12345678", OTP);
     assert_eq!(refused(confirmed.await), "PROCEDURE_ENDED");
     assert_eq!(
         hash_count(&cluster).await,
         before,
-        "where nothing was begun"
+        "a password was hashed for an unknown initiation"
     );
 
     // Fail enough logins from this address to start the back-off delay.
@@ -61,7 +65,11 @@ async fn no_password_is_hashed_without_the_mailed_code_or_during_back_off_s13() 
     assert_eq!(refused(begun.await), "RATE_LIMITED");
     let changed = cluster.change_password(&card, CARD, CARD_S2);
     assert_eq!(refused(changed.await), "RATE_LIMITED");
-    assert_eq!(hash_count(&cluster).await, before, "during a wait");
+    assert_eq!(
+        hash_count(&cluster).await,
+        before,
+        "a password was hashed during the back-off"
+    );
     cluster.end().await;
 }
 
@@ -130,7 +138,7 @@ async fn front_end_restricted_to_users_does_not_serve_administrators_r50() {
     let begun = cluster.begin(&users, &CHEUNG, CHEUNG.card_option(), CARD);
     assert_eq!(refused(begun.await), "PORTAL_NOT_REGISTERED");
 
-    // The response looks normal, but no code is mailed, and the limit of three an hour is unused.
+    // The response looks normal, but no code is mailed or counted towards the hourly limit.
     for _ in 0..3 {
         let message = RequestActivationRequest {
             request_id: cluster.id(),

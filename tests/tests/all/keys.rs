@@ -40,7 +40,7 @@ async fn s22_s39_key_rotation_requires_a_proof_from_every_node() {
     let file = cluster.with_new_key(3, Purpose::Seal);
     cluster.install_key_file(&file, 1..=5);
     cluster.announced(1, 3).await;
-    until("five nodes proved it", async || {
+    until("five nodes have proved that they hold key 3", async || {
         (cluster.key(3).await.missing_node_ids == [6]).then_some(())
     })
     .await;
@@ -49,7 +49,7 @@ async fn s22_s39_key_rotation_requires_a_proof_from_every_node() {
     assert_ne!(other, file);
     let founding = std::fs::read_to_string(cluster.key_file(6)).unwrap();
     cluster.install_key_file(&other, [6]);
-    until("node 6 says what is wrong", async || {
+    until("node 6 reports a problem with its key file", async || {
         let at_6 = cluster.keys_at(6).await.ok()?;
         (!at_6.file_problem.is_empty()).then_some(())
     })
@@ -57,14 +57,14 @@ async fn s22_s39_key_rotation_requires_a_proof_from_every_node() {
     assert_eq!(refused(cluster.use_key(3).await), "KEY_NOT_PROVED");
     assert_eq!(cluster.key(1).await.stage(), KeyStage::InUse);
     cluster.install_key_file(&founding, [6]);
-    until("node 6 dropped it", async || {
+    until("node 6 has dropped the wrong key", async || {
         let at_6 = cluster.keys_at(6).await.ok()?;
         at_6.file_problem.is_empty().then_some(())
     })
     .await;
     cluster.install_key_file(&file, [6]);
-    let sealed_before = cluster.key(1).await.sealed_count;
-    assert!(sealed_before > 10);
+    let encrypted_before = cluster.key(1).await.sealed_count;
+    assert!(encrypted_before > 10);
     cluster.put_to_use(3).await;
     let early = cluster.retire_key(3).await;
     assert_eq!(refused(early), "KEY_IN_USE");
@@ -74,7 +74,7 @@ async fn s22_s39_key_rotation_requires_a_proof_from_every_node() {
     cluster.wait_for_re_encryption().await;
     assert_all_log_in(&cluster).await;
     assert_eq!(cluster.key(1).await.sealed_count, 0);
-    assert!(cluster.key(3).await.sealed_count >= sealed_before);
+    assert!(cluster.key(3).await.sealed_count >= encrypted_before);
     cluster.agreed_digests().await;
     let retired = cluster.retire_key(1).await.unwrap();
     assert_eq!(retired.stage(), KeyStage::Retired);
@@ -82,7 +82,7 @@ async fn s22_s39_key_rotation_requires_a_proof_from_every_node() {
 
     // A node cannot start without the active key, but can start without the retired one.
     let left = cluster.folder().join("nodes/5/data/keys.json");
-    until("node 5 has heard that key 1 is retired", async || {
+    until("node 5 has recorded that key 1 is retired", async || {
         let left = std::fs::read_to_string(&left).unwrap();
         (!left.contains("\"id\":1,")).then_some(())
     })
@@ -95,7 +95,7 @@ async fn s22_s39_key_rotation_requires_a_proof_from_every_node() {
     let without_1 = format!("{}{}", &file[..first], &file[second..]);
     cluster.install_key_file(&without_1, [5]);
     cluster.restart(5).await;
-    until("node 5 follows", async || {
+    until("node 5 accepts its key file", async || {
         let at_5 = cluster.keys_at(5).await.ok()?;
         at_5.file_problem.is_empty().then_some(())
     })
@@ -125,9 +125,10 @@ async fn new_key_cannot_be_used_while_a_node_is_down() {
     let file = cluster.with_new_key(3, Purpose::Seal);
     cluster.install_key_file(&file, 1..=6);
     cluster.announced(1, 3).await;
-    until("the others proved it", async || {
-        (cluster.key(3).await.missing_node_ids == [5]).then_some(())
-    })
+    until(
+        "the running nodes have proved that they hold key 3",
+        async || (cluster.key(3).await.missing_node_ids == [5]).then_some(()),
+    )
     .await;
     let status = cluster.use_key(3).await.unwrap_err();
     assert!(status.message().contains("node 5"), "{status:?}");
@@ -173,7 +174,7 @@ async fn node_cannot_prove_a_key_for_another_node_or_without_holding_it() {
     assert_eq!(other.code(), tonic::Code::PermissionDenied, "{other:?}");
     // A node can submit a false proof for itself, but the nodes that hold the key refute it.
     submit_proof(6, 6, guess).await.unwrap();
-    until("the lie is seen", async || {
+    until("the false proof is refuted", async || {
         let key = cluster.key(3).await;
         (key.refuted_node_ids == [6] && key.proved_node_ids == [1, 2, 3]).then_some(())
     })
@@ -182,7 +183,7 @@ async fn node_cannot_prove_a_key_for_another_node_or_without_holding_it() {
     let state = cluster.node(1).lines().main().state();
     let copied = state.key(3).unwrap().proofs[&NodeId(1)];
     submit_proof(6, 6, copied).await.unwrap();
-    until("the copy is seen", async || {
+    until("the copied proof is refuted", async || {
         (cluster.key(3).await.refuted_node_ids == [6]).then_some(())
     })
     .await;
@@ -217,10 +218,10 @@ async fn re_encryption_continues_after_the_leader_stops() {
     import_card_accounts(&cluster, 2_500).await;
     cluster.rotate(3, Purpose::Seal).await;
     let leader = cluster.main_leader().await;
-    until("some are sealed anew, and not all", async || {
+    until("re-encryption is in progress", async || {
         let state = cluster.node(leader).lines().main().state();
         let (old, new) = (state.values_encrypted_by(1), state.values_encrypted_by(3));
-        assert!(old > 0, "it was done before anybody could look");
+        assert!(old > 0, "re-encryption finished before the first poll");
         (new > 0).then_some(())
     })
     .await;
@@ -229,7 +230,7 @@ async fn re_encryption_continues_after_the_leader_stops() {
     let state = cluster.node(next).lines().main().state();
     assert!(
         state.values_encrypted_by(1) > 0,
-        "nothing was left to the next leader"
+        "re-encryption finished before the leader changed"
     );
     cluster.wait_for_re_encryption().await;
     cluster.restart(leader).await;

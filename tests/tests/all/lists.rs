@@ -44,16 +44,16 @@ macro_rules! pages {
         let mut rows = Vec::new();
         let mut pages = 0;
         loop {
-            let answer = call!($cluster, $by, $client, $rpc, message.clone()).unwrap();
+            let response = call!($cluster, $by, $client, $rpc, message.clone()).unwrap();
             let most = usize::try_from(message.page_size).unwrap();
-            assert!(answer.$rows.len() <= most, "a page is too full");
+            assert!(response.$rows.len() <= most, "a page exceeds the page size");
             pages += 1;
-            assert!(pages <= PAGES_MAX, "the pages do not end");
-            rows.extend(answer.$rows);
-            if answer.next_page_token.is_empty() {
+            assert!(pages <= PAGES_MAX, "the list has more pages than expected");
+            rows.extend(response.$rows);
+            if response.next_page_token.is_empty() {
                 break (rows, pages);
             }
-            message.page_token = answer.next_page_token;
+            message.page_token = response.next_page_token;
         }
     }};
 }
@@ -152,7 +152,7 @@ async fn administrators_read_only_their_own_firm_and_users_read_nothing_r9_r47()
             "{result:?}"
         );
     }
-    let of_own_firm = GetAccountRequest {
+    let own_account = GetAccountRequest {
         name: MAK.resource(),
     };
     let result = call!(
@@ -160,9 +160,13 @@ async fn administrators_read_only_their_own_firm_and_users_read_nothing_r9_r47()
         stranger,
         AccountServiceClient,
         get_account,
-        of_own_firm
+        own_account
     );
-    assert_eq!(refused(result), "OTHER_PARTICIPANT", "R9: operators look");
+    assert_eq!(
+        refused(result),
+        "OTHER_PARTICIPANT",
+        "R9: only operators may read an administrator's account"
+    );
     // A user may not read any account, even in their own participant.
     let result = read_errors(&cluster, user, "C00001", &CHAN).await;
     assert!(result.iter().all(|one| one == "NOT_ALLOWED"), "{result:?}");
@@ -272,9 +276,9 @@ async fn accounts_are_listed_page_by_page_and_by_each_filter() {
             paged,
             accounts
         );
-        assert_eq!(found, all, "{page_size} a page");
+        assert_eq!(found, all, "page size {page_size}");
         let size = usize::try_from(page_size).unwrap();
-        assert_eq!(count, ALL.len().div_ceil(size), "{page_size} a page");
+        assert_eq!(count, ALL.len().div_ceil(size), "page size {page_size}");
     }
     assert!(ids(&all).is_sorted());
     for (wrong, reason) in [
@@ -400,7 +404,7 @@ async fn change_requests_are_listed_page_by_page_and_by_state_s34() {
     cluster.reject(with, &made[1]).await.unwrap();
     cluster.approve_change(with, &made[2]).await.unwrap();
 
-    let of_firm = |page_size, state: ChangeRequestState| ListChangeRequestsRequest {
+    let firm_request = |page_size, state: ChangeRequestState| ListChangeRequestsRequest {
         parent: parent("C00001"),
         state: state.into(),
         page_size,
@@ -412,7 +416,7 @@ async fn change_requests_are_listed_page_by_page_and_by_state_s34() {
         names.collect::<Vec<_>>()
     };
     for page_size in [1, 2, 4, 5, 500] {
-        let message = of_firm(page_size, any);
+        let message = firm_request(page_size, any);
         let (found, count) = pages!(
             &cluster,
             by,
@@ -421,9 +425,9 @@ async fn change_requests_are_listed_page_by_page_and_by_state_s34() {
             message,
             change_requests
         );
-        assert_eq!(names(found), made, "{page_size} a page");
+        assert_eq!(names(found), made, "page size {page_size}");
         let size = usize::try_from(page_size).unwrap();
-        assert_eq!(count, made.len().div_ceil(size), "{page_size} a page");
+        assert_eq!(count, made.len().div_ceil(size), "page size {page_size}");
     }
     for (state, expected) in [
         (ChangeRequestState::Withdrawn, &made[..1]),
@@ -431,7 +435,7 @@ async fn change_requests_are_listed_page_by_page_and_by_state_s34() {
         (ChangeRequestState::Approved, &made[2..3]),
         (ChangeRequestState::Open, &made[3..]),
     ] {
-        let message = of_firm(1, state);
+        let message = firm_request(1, state);
         let (found, _) = pages!(
             &cluster,
             by,
@@ -444,7 +448,7 @@ async fn change_requests_are_listed_page_by_page_and_by_state_s34() {
     }
     let everybody = ListChangeRequestsRequest {
         parent: parent("-"),
-        ..of_firm(2, ChangeRequestState::Open)
+        ..firm_request(2, ChangeRequestState::Open)
     };
     let (found, _) = pages!(
         &cluster,
@@ -513,7 +517,7 @@ async fn firms_and_callers_are_listed_page_by_page_and_by_filter() {
         );
         let found: Vec<_> = found.into_iter().map(|firm| firm.name).collect();
         let expected: Vec<_> = expected.into_iter().map(parent).collect();
-        assert_eq!(found, expected, "{state:?}, {page_size} a page");
+        assert_eq!(found, expected, "{state:?}, page size {page_size}");
     }
     let wrong = ListParticipantsRequest {
         state: 9,
@@ -562,7 +566,7 @@ async fn firms_and_callers_are_listed_page_by_page_and_by_filter() {
             registrations
         );
         let found: Vec<_> = found.into_iter().map(|one| one.caller).collect();
-        assert_eq!(found, expected, "{role}, {page_size} a page");
+        assert_eq!(found, expected, "{role}, page size {page_size}");
     }
     let wrong = callers(1, "nobody", false);
     let result = call!(

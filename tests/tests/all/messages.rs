@@ -44,7 +44,10 @@ async fn malformed_or_oversized_message_is_rejected_and_changes_nothing() {
             (vec![0; too_large], "MESSAGE_TOO_LARGE"),
         ] {
             let Err(refused) = send(&endpoint, &rpc.path, bytes).await else {
-                panic!("{}: {expected} was answered", rpc.path);
+                panic!(
+                    "{}: the call succeeded instead of failing with {expected}",
+                    rpc.path
+                );
             };
             assert_eq!(
                 refused.code(),
@@ -68,7 +71,7 @@ async fn malformed_or_oversized_message_is_rejected_and_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_rpc_of_another_listener_is_unknown() {
+async fn rpc_sent_to_the_wrong_listener_is_rejected_as_unknown() {
     let cluster = Box::pin(Cluster::start()).await;
     let front = cluster.front().into_iter().next().unwrap();
     let refused = SessionServiceClient::new(front.channel)

@@ -76,7 +76,7 @@ async fn metrics_count_degradations_and_responses() {
     let after = scrape(&cluster, 1).await;
     assert_eq!(after[degradations], before[degradations] + 1.0);
     let spent = "tidemark_protection_degraded_seconds_total";
-    until("the time without it is counted", async || {
+    until("the degraded time is counted", async || {
         (scrape(&cluster, 1).await[spent] > before[spent]).then_some(())
     })
     .await;

@@ -99,7 +99,7 @@ async fn after_an_approved_go_live_smartcards_are_refused_with_a_clear_text_r1_r
     let planned = cluster.migration().await.go_live.unwrap();
     assert!(
         planned.approval.is_empty(),
-        "another day wants its own approval"
+        "a postponed go-live needs a new approval"
     );
     cluster.with_card(&CHAN).await;
     let options = cluster.landing_options().await;
@@ -172,7 +172,7 @@ async fn method_disabled_per_firm_or_account_is_revealed_only_after_authenticati
     let options = cluster.landing_options().await;
     assert!(
         options.contains(&CCMS_CARD.to_owned()),
-        "nobody else's business"
+        "one participant's setting must not change the landing page"
     );
     cluster.set_method(1, firm, card, on).await.unwrap();
     cluster.set_method(2, firm, card, on).await.unwrap();
@@ -223,7 +223,7 @@ async fn method_disabled_per_firm_or_account_is_revealed_only_after_authenticati
 
 #[tokio::test(flavor = "multi_thread")]
 async fn session_admits_only_participants_that_enrolled_by_the_deadline_r5_r6() {
-    let last = |day: &str| {
+    let enrol_by = |day: &str| {
         let only = format!(
             "closes = \"20:00\"\nenrolled_only = true\nenrol_by = \"{day}\"\n\
              not_enrolled_text = \"This test is for participants that enrolled.\"\n"
@@ -232,7 +232,7 @@ async fn session_admits_only_participants_that_enrolled_by_the_deadline_r5_r6() 
         let day = annex.1.replacen("closes = \"20:00\"\n", &only, 1);
         format!("{}[[day]]{day}", annex.0)
     };
-    let cluster = Box::pin(Cluster::with_timetable(&last("2023-06-10"))).await;
+    let cluster = Box::pin(Cluster::with_timetable(&enrol_by("2023-06-10"))).await;
     let enrolled = cluster.enrol("C00001", S1).await.unwrap();
     assert_eq!(enrolled.last_day, "2023-06-10");
     let firm = enrolled.participant.unwrap();
@@ -258,7 +258,7 @@ async fn session_admits_only_participants_that_enrolled_by_the_deadline_r5_r6() 
     cluster.end().await;
 
     // Enrolment closed on Friday 2 June.
-    let cluster = Box::pin(Cluster::with_timetable(&last("2023-06-02"))).await;
+    let cluster = Box::pin(Cluster::with_timetable(&enrol_by("2023-06-02"))).await;
     let late = cluster.enrol("C00001", S1).await.err().unwrap();
     assert!(late.message().contains("Fri 2 Jun 2023"), "{late:?}");
     assert_eq!(fact(&late, "last_day").unwrap(), "2023-06-02");
@@ -270,12 +270,12 @@ async fn session_admits_only_participants_that_enrolled_by_the_deadline_r5_r6() 
 async fn readiness_report_counts_each_stage_by_participant_r8_r10() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    let of_firm = |rows: Vec<proto::admin::v1::ParticipantReadiness>| {
+    let firm_row = |rows: Vec<proto::admin::v1::ParticipantReadiness>| {
         let mut rows = rows.into_iter();
         rows.find(|row| row.participant == "participants/C00001")
             .unwrap()
     };
-    let before = of_firm(cluster.readiness().await);
+    let before = firm_row(cluster.readiness().await);
     assert_eq!((before.without_email_count, before.initiated_count), (1, 0));
     cluster.sets_up_app(&WONG).await;
     cluster.sets_up_mail(&LEE).await;
@@ -287,7 +287,7 @@ async fn readiness_report_counts_each_stage_by_participant_r8_r10() {
     cluster
         .apply_change([&maker, &checker], &HO.resource(), operation)
         .await;
-    let after = of_firm(cluster.readiness().await);
+    let after = firm_row(cluster.readiness().await);
     assert_eq!(after.account_count, before.account_count);
     assert_eq!((after.without_email_count, after.initiated_count), (0, 2));
     assert_eq!((after.two_factor_only_count, after.suspended_count), (1, 1));

@@ -47,7 +47,9 @@ async fn start_clients(cluster: &Cluster) -> Recorder {
         ClientAttempt::is_password,
         ClientAttempt::is_firm,
     ] {
-        clients.acknowledged("they are answered", 3, kind).await;
+        clients
+            .acknowledged("each kind of client is served", 3, kind)
+            .await;
     }
     clients
 }
@@ -72,7 +74,9 @@ pub(crate) async fn start_clients_per_centre(
         |one| one.is_firm() && one.is_at(WEST),
     ];
     for kind in kinds {
-        clients.acknowledged("they are answered", 3, kind).await;
+        clients
+            .acknowledged("each kind of client is served", 3, kind)
+            .await;
     }
     clients
 }
@@ -112,7 +116,7 @@ async fn switch_over_and_back(mode: Mode) {
         switch_with_retry(&cluster, to).await;
         let is_new_login = |one: &ClientAttempt| one.is_login() && one.is_at(to);
         clients
-            .acknowledged("people log in there", 5, is_new_login)
+            .acknowledged("logins succeed at the new primary", 5, is_new_login)
             .await;
         moves.push((began, Instant::now()));
     }
@@ -158,7 +162,7 @@ pub(crate) fn reinstate(cluster: &Cluster, operator: &str, out: &Path, dry_run: 
         change: Change {
             dry_run,
             request_id: None,
-            reason: Some("the east is mended".to_owned()),
+            reason: Some("east is repaired".to_owned()),
             ok_if_done: false,
         },
         confirm: Confirm {
@@ -176,7 +180,7 @@ async fn run_command(flags: &Centre) {
 pub(crate) async fn list_dropped(cluster: &Cluster, folder: &Path) -> (Vec<AuditSummary>, PathBuf) {
     let out = folder.join("dropped.json");
     let flags = reinstate(cluster, "alice", &out, true);
-    until("the old primary says what it has", async || {
+    until("the dry run lists the dropped records", async || {
         let result = commands::cluster::centre::run(&flags, Output::new(Format::Json)).await;
         result.ok()
     })
@@ -205,11 +209,11 @@ async fn reinstate_and_restart(cluster: &mut Cluster, out: &Path) {
         }
     };
     tokio::join!(run_command(&second), nodes);
-    protected_by_the_east(cluster).await;
+    wait_until_east_is_in_sync(cluster).await;
 }
 
-async fn protected_by_the_east(cluster: &Cluster) {
-    until("the east protects", async || {
+async fn wait_until_east_is_in_sync(cluster: &Cluster) {
+    until("replication to east is not degraded", async || {
         let status = crate::centres::status(cluster, 4).await;
         status.protection?.degraded_time.is_none().then_some(())
     })
@@ -227,10 +231,7 @@ pub(crate) async fn assert_losses_listed(
     let lost = record.lost_firms(&firms, |one| {
         one.durability() == Some(Durability::Protected)
     });
-    assert!(
-        lost.is_empty(),
-        "I11: it was said to be protected: {lost:?}"
-    );
+    assert!(lost.is_empty(), "I11: protected writes were lost: {lost:?}");
     let on_list = |one: &&ClientAttempt| {
         let (kind, about) = one.operation.row();
         let mut rows = listed.iter();
@@ -238,7 +239,10 @@ pub(crate) async fn assert_losses_listed(
     };
     let mut lost = record.lost_firms(&firms, |_| true);
     lost.retain(|one| !on_list(one));
-    assert!(lost.is_empty(), "I12: lost, and on no list: {lost:?}");
+    assert!(
+        lost.is_empty(),
+        "I12: lost writes are not listed as dropped: {lost:?}"
+    );
 }
 
 /// Two operators promote the west at node 4, on these terms.
@@ -273,7 +277,7 @@ async fn promotion_replaces_dead_primary_within_10_s_and_lists_lost_writes_i11_i
     promote_west(&cluster, &terms).await;
     let is_new_login = |one: &ClientAttempt| one.is_login() && one.is_at(WEST);
     clients
-        .acknowledged("people log in there", 1, is_new_login)
+        .acknowledged("logins succeed at the new primary", 1, is_new_login)
         .await;
     let took = began.elapsed();
     assert!(took <= GAP_MAX, "the first login came after {took:?}");
@@ -285,11 +289,13 @@ async fn promotion_replaces_dead_primary_within_10_s_and_lists_lost_writes_i11_i
     let (listed, out) = list_dropped(&cluster, folder.path()).await;
     assert_losses_listed(&cluster, &clients.so_far(), &listed).await;
     reinstate_and_restart(&mut cluster, &out).await;
-    clients.acknowledged("they go on", 10, is_new_login).await;
+    clients
+        .acknowledged("logins continue at west", 10, is_new_login)
+        .await;
     switch_with_retry(&cluster, EAST).await;
     let is_east_login = |one: &ClientAttempt| one.is_login() && one.is_at(EAST);
     clients
-        .acknowledged("people log in here again", 5, is_east_login)
+        .acknowledged("logins succeed at east again", 5, is_east_login)
         .await;
     let record = clients.end().await;
     assert_eq!(record.centre_changes(EAST), 2, "I12");
@@ -311,12 +317,12 @@ async fn fenced_primary_stops_serving_and_all_its_lost_writes_are_listed_i11_i12
     for kind in [ClientAttempt::is_firm, ClientAttempt::is_login] {
         let kind = |one: &ClientAttempt| alone(one) && kind(one);
         clients
-            .acknowledged("the east answers alone", 5, kind)
+            .acknowledged("east acknowledges unreplicated writes", 5, kind)
             .await;
     }
     let terms = PromotionTerms {
         accepted_loss: Loss::Unknown.into(),
-        reason: "the east is to be left".to_owned(),
+        reason: "planned failover from east".to_owned(),
         ..found.terms.unwrap()
     };
     let done = promote_west(&cluster, &terms).await;
@@ -324,7 +330,7 @@ async fn fenced_primary_stops_serving_and_all_its_lost_writes_are_listed_i11_i12
     assert_eq!(done.fence(), Fence::Acknowledged);
     let is_new_login = |one: &ClientAttempt| one.is_login() && one.is_at(WEST);
     clients
-        .acknowledged("people log in there", 5, is_new_login)
+        .acknowledged("logins succeed at the new primary", 5, is_new_login)
         .await;
 
     let folder = tempfile::tempdir().unwrap();
@@ -344,7 +350,9 @@ async fn fenced_primary_stops_serving_and_all_its_lost_writes_are_listed_i11_i12
         .await;
 
     reinstate_and_restart(&mut cluster, &out).await;
-    clients.acknowledged("they go on", 10, is_new_login).await;
+    clients
+        .acknowledged("logins continue at west", 10, is_new_login)
+        .await;
     let record = clients.end().await;
     assert_eq!(record.centre_changes(EAST), 1, "I12");
     assert_losses_listed(&cluster, &record, &listed).await;
@@ -361,7 +369,7 @@ async fn strict_mode_promotion_loses_no_acknowledged_write_i11_i12() {
     let frozen_at = Instant::now();
     let terms = PromotionTerms {
         accepted_loss: Loss::None.into(),
-        reason: "the east is to be left".to_owned(),
+        reason: "planned failover from east".to_owned(),
         ..found.terms.unwrap()
     };
     let done = promote_west(&cluster, &terms).await;
@@ -371,7 +379,7 @@ async fn strict_mode_promotion_loses_no_acknowledged_write_i11_i12() {
     );
     let is_new_login = |one: &ClientAttempt| one.is_login() && one.is_at(WEST);
     clients
-        .acknowledged("people log in there", 5, is_new_login)
+        .acknowledged("logins succeed at the new primary", 5, is_new_login)
         .await;
     let record = clients.end().await;
     assert_eq!(record.centre_changes(EAST), 1, "I12");
@@ -380,7 +388,7 @@ async fn strict_mode_promotion_loses_no_acknowledged_write_i11_i12() {
     assert_eq!(
         late.next().map(|one| &one.operation),
         None,
-        "nobody protects it"
+        "east acknowledged a write in strict mode while west was frozen"
     );
     let firms = cluster.firms_at(&cluster.operators_at(WEST)).await;
     let lost = record.lost_firms(&firms, |_| true);
@@ -408,12 +416,12 @@ async fn long_list_of_dropped_records_is_complete_retained_and_without_secrets_i
     for _ in 0..35 {
         let firms = |one: &ClientAttempt| alone(one) && one.is_firm();
         clients
-            .acknowledged("the east answers alone", 30, firms)
+            .acknowledged("east acknowledges unreplicated writes", 30, firms)
             .await;
     }
     let terms = PromotionTerms {
         accepted_loss: Loss::Unknown.into(),
-        reason: "the east is to be left".to_owned(),
+        reason: "planned failover from east".to_owned(),
         ..found.terms.unwrap()
     };
     promote_west(&cluster, &terms).await;

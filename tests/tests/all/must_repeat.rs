@@ -73,7 +73,10 @@ async fn access_removed_on_the_branch_is_repeated_at_rollover_r44_s36() {
             ("RevocationList", "smartcards"),
         ]
     );
-    assert!(cluster.revocations().await.is_none(), "nothing flows");
+    assert!(
+        cluster.revocations().await.is_none(),
+        "a branch change must not reach the main line by itself"
+    );
     cluster.rolled_over(Answer::Repeat).await;
     assert_eq!(cluster.revocations().await.unwrap().number, 7);
 

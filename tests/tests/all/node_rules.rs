@@ -68,7 +68,7 @@ async fn a_minority_is_promoted_only_if_both_operators_declare_the_other_nodes_d
         refused(promote(&cluster, 2, 4, &terms).await),
         "NOT_PROMOTED"
     );
-    // A released CLI omits `dead_nodes`, even with `--name-dead 5,6`.
+    // An earlier release's CLI omits `dead_nodes`, even with `--name-dead 5,6`.
     let released = PromotionTerms {
         dead_nodes: None,
         ..terms

@@ -15,8 +15,8 @@ const CHANGED: &str = "The password of your account was changed.";
 const SUSPENDED: &str = "Your account was suspended.";
 
 /// Waits until the main line's outbox is empty on every running node.
-async fn all_mailed(cluster: &Cluster) {
-    until("all is mailed", async || {
+async fn wait_until_all_mailed(cluster: &Cluster) {
+    until("every outbox is empty", async || {
         let mut running = cluster.running();
         running
             .all(|node| cluster.waiting_at(node) == 0)
@@ -25,7 +25,7 @@ async fn all_mailed(cluster: &Cluster) {
     .await;
 }
 
-async fn no_branch(cluster: &Cluster) {
+async fn wait_until_branch_dropped(cluster: &Cluster) {
     until("the branch is dropped", async || {
         let mut running = cluster.running();
         let none = |node: u64| cluster.node(node).lines().branch().is_none();
@@ -34,7 +34,7 @@ async fn no_branch(cluster: &Cluster) {
     .await;
 }
 
-async fn changes_card_password(cluster: &Cluster, person: &'static Person) {
+async fn change_card_password(cluster: &Cluster, person: &'static Person) {
     let token = cluster.with_card(person).await;
     let changed = cluster.change_password(&token, CARD, CARD_S2).await;
     changed.unwrap();
@@ -44,13 +44,13 @@ async fn changes_card_password(cluster: &Cluster, person: &'static Person) {
 async fn branch_change_is_notified_as_a_drill_and_later_as_discarded_s28() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    changes_card_password(&cluster, &TAM).await;
+    change_card_password(&cluster, &TAM).await;
     let real = cluster.notice(&TAM, CARD_CHANGED).await;
     assert!(!real.drill, "{}", real.text);
     cluster.sets_up_app(&WONG).await;
 
     cluster.session_2().await;
-    changes_card_password(&cluster, &CHAN).await;
+    change_card_password(&cluster, &CHAN).await;
     let drill = cluster.notice(&CHAN, CARD_CHANGED).await;
     assert!(drill.drill && drill.text.contains("DRILL: changes made"));
     let token = cluster.with_app(&WONG).await;
@@ -90,8 +90,8 @@ async fn branch_change_is_notified_as_a_drill_and_later_as_discarded_s28() {
     }
     // A user with no change on the branch gets no such notice.
     assert!(cluster.notices(&TAM, "not carried forward").is_empty());
-    no_branch(&cluster).await;
-    all_mailed(&cluster).await;
+    wait_until_branch_dropped(&cluster).await;
+    wait_until_all_mailed(&cluster).await;
     cluster.end().await;
 }
 
@@ -101,7 +101,7 @@ async fn a_leader_stopped_between_commit_and_mail_loses_no_notice() {
     cluster.serves_at("2023-06-10 18:00").await;
     let leader = cluster.main_leader().await;
     cluster.mail_is_down_at(leader);
-    changes_card_password(&cluster, &CHAN).await;
+    change_card_password(&cluster, &CHAN).await;
     // The notice is committed, but not mailed.
     assert_eq!(cluster.waiting_at(leader), 1);
     let id = {
@@ -116,7 +116,7 @@ async fn a_leader_stopped_between_commit_and_mail_loses_no_notice() {
     assert!(mail.id.contains(&format!("notice.{id}.")), "{}", mail.id);
     cluster.mail_is_up_at(leader);
     cluster.restart(leader).await;
-    all_mailed(&cluster).await;
+    wait_until_all_mailed(&cluster).await;
     // The notice may be sent more than once, but always with the same message id.
     let ids: BTreeSet<String> = cluster
         .notices(&CHAN, CARD_CHANGED)
@@ -136,14 +136,14 @@ async fn mail_that_is_down_for_an_hour_delays_notices_and_loses_none() {
     }
     let people = [&CHAN, &TAM, &LAU, &CHEUNG];
     for person in people {
-        changes_card_password(&cluster, person).await;
+        change_card_password(&cluster, person).await;
     }
     cluster.suspend_main(&NG).await.unwrap();
     let leader = cluster.main_leader().await;
     assert_eq!(cluster.waiting_at(leader), 5);
     cluster.at("2023-06-10 19:00").await;
     // Status warns about the backlog, and logins are not delayed.
-    until("the status says it", async || {
+    until("status reports the mail backlog", async || {
         let reasons = cluster.warnings().await;
         let is_backlog = |text: &String| text.starts_with("5 notices are waiting to be mailed");
         reasons.iter().any(is_backlog).then_some(())
@@ -159,12 +159,12 @@ async fn mail_that_is_down_for_an_hour_delays_notices_and_loses_none() {
         let mail = cluster.notice(person, CARD_CHANGED).await;
         assert!(
             mail.text.contains("18:0"),
-            "when it was done: {}",
+            "the notice must give the time of the change: {}",
             mail.text
         );
     }
     cluster.notice(&NG, SUSPENDED).await;
-    all_mailed(&cluster).await;
+    wait_until_all_mailed(&cluster).await;
     cluster.end().await;
 }
 
@@ -175,18 +175,18 @@ async fn branch_is_deleted_only_after_its_notices_are_mailed() {
     for node in 4..=6 {
         cluster.mail_is_down_at(node);
     }
-    changes_card_password(&cluster, &CHAN).await;
+    change_card_password(&cluster, &CHAN).await;
     cluster.at("2023-06-10 23:00").await;
     cluster.closed().await;
     settled(|| cluster.preview()).await.unwrap();
     cluster.rolled_over(Answer::Waive).await;
-    // East mails the main line's notice.
+    // East mails the main line's notice, while the branch's notice is still pending.
     let discarded = cluster.notice(&CHAN, "was not carried forward").await;
     assert!(!discarded.drill);
     assert!(cluster.notices(&CHAN, CARD_CHANGED).is_empty());
     for node in 4..=6 {
         let branch = cluster.node(node).lines().branch();
-        assert!(branch.is_some(), "node {node} dropped it");
+        assert!(branch.is_some(), "node {node} dropped the branch");
     }
     // The notice survives a stop of the branch's leader.
     let leader = cluster.branch_leader().await;
@@ -197,7 +197,7 @@ async fn branch_is_deleted_only_after_its_notices_are_mailed() {
     cluster.restart(leader).await;
     let drill = cluster.notice(&CHAN, CARD_CHANGED).await;
     assert!(drill.drill, "{}", drill.text);
-    no_branch(&cluster).await;
+    wait_until_branch_dropped(&cluster).await;
     cluster.end().await;
 }
 
@@ -208,14 +208,14 @@ async fn mail_that_is_down_for_an_hour_across_a_rollover_loses_no_notice_of_eith
     for node in 1..=6 {
         cluster.mail_is_down_at(node);
     }
-    changes_card_password(&cluster, &CHAN).await;
+    change_card_password(&cluster, &CHAN).await;
     cluster.suspend_main(&NG).await.unwrap();
     cluster.at("2023-06-10 23:00").await;
     cluster.closed().await;
     cluster.rolled_over(Answer::Waive).await;
     cluster.at("2023-06-11 00:01").await;
     until(
-        "the branch waits with its notice at all nodes",
+        "every secondary node keeps the branch and its notice",
         async || {
             let waits = |node: u64| {
                 let branch = cluster.node(node).lines().branch();
@@ -235,8 +235,8 @@ async fn mail_that_is_down_for_an_hour_across_a_rollover_loses_no_notice_of_eith
     let forgotten = cluster.notice(&CHAN, "was not carried forward").await;
     assert!(!forgotten.drill, "{}", forgotten.text);
     assert!(!cluster.notice(&NG, SUSPENDED).await.drill);
-    no_branch(&cluster).await;
-    all_mailed(&cluster).await;
+    wait_until_branch_dropped(&cluster).await;
+    wait_until_all_mailed(&cluster).await;
     cluster.end().await;
 }
 

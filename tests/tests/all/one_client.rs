@@ -66,11 +66,14 @@ async fn a_client_configured_once_logs_in_at_either_centre_r4() {
 
     cluster.session_2().await;
     // While the name resolves to the primary, the error names the serving centre (R19).
-    let refused = until("the primary's node has heard of it", async || {
-        let status = log_in(&name_is_primary).await.unwrap_err();
-        let reason = refusal::reason(&status);
-        (reason.as_deref() == Some("CENTRE_NOT_SERVING")).then_some(status)
-    })
+    let refused = until(
+        "the primary's node knows that west is serving",
+        async || {
+            let status = log_in(&name_is_primary).await.unwrap_err();
+            let reason = refusal::reason(&status);
+            (reason.as_deref() == Some("CENTRE_NOT_SERVING")).then_some(status)
+        },
+    )
     .await;
     assert_eq!(refusal::fact(&refused, "centre").as_deref(), Some(WEST));
 

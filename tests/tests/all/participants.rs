@@ -36,9 +36,12 @@ async fn assert_revoked_everywhere(cluster: &Cluster, tokens: &[&Token], ended: 
     assert_eq!(endpoints.len(), 3);
     for endpoint in &endpoints {
         for token in tokens {
-            let question = token.introspection_request(token.scope(), true);
+            let introspect_request = token.introspection_request(token.scope(), true);
             let mut client = TokenServiceClient::new(endpoint.channel.clone());
-            let response = client.introspect_token(request(question)).await.unwrap();
+            let response = client
+                .introspect_token(request(introspect_request))
+                .await
+                .unwrap();
             let active = response.into_inner().introspection.unwrap().active;
             assert!(!active, "node {}", endpoint.node);
         }
@@ -94,10 +97,10 @@ async fn firm_suspension_is_immediate_and_revealed_only_after_authentication_s23
     assert_eq!(done.carry_forward(), CarryForward::CarriedForward);
     assert!(
         cluster.is_valid(&other, other.scope()).await,
-        "another firm's"
+        "another participant's token must stay valid"
     );
     let Event::ParticipantEnded(ending) = next_event(&mut revocations).await else {
-        panic!("another ending");
+        panic!("expected a ParticipantEnded event");
     };
     assert_eq!(ending.participant, "participants/C00001");
     let again = cluster.suspend_firm(FIRM, false).await;
@@ -122,8 +125,8 @@ async fn firm_suspension_is_immediate_and_revealed_only_after_authentication_s23
     cluster.at("2023-06-10 18:01").await;
     let right = cluster.log_in(&WONG, CCMS_OTP, OTP, By::App(APP)).await;
     assert_eq!(refused(right), "PARTICIPANT_SUSPENDED");
-    let acted = cluster.suspend(&admin, &NG).await;
-    assert_eq!(refused(acted), "TOKEN_EXPIRED");
+    let suspension = cluster.suspend(&admin, &NG).await;
+    assert_eq!(refused(suspension), "TOKEN_EXPIRED");
     let proof = Proof::CardPassword(CARD.to_owned());
     let begun = cluster.begin_initiation(&LEE, &code, proof, Channel::Email);
     assert_eq!(refused(begun.await), "CREDENTIALS_REJECTED");
@@ -156,12 +159,12 @@ async fn firm_suspension_is_immediate_and_revealed_only_after_authentication_s23
     let by = by.unwrap();
     assert_eq!((by.participant.as_str(), by.account.as_str()), (FIRM, ""));
     assert!(by.detail_json.contains("by order of the board"));
-    let kept_out = events.iter().any(|event| {
+    let was_blocked = events.iter().any(|event| {
         event.kind == "LoginVerified"
             && event.account == CHAN.id
             && event.detail_json.contains("ParticipantSuspended")
     });
-    assert!(kept_out);
+    assert!(was_blocked);
     cluster.end().await;
 }
 
@@ -198,7 +201,7 @@ async fn resuming_a_firm_needs_two_operators_and_deletion_is_permanent_s34() {
     assert!(cluster.is_valid(&again, again.scope()).await);
     assert!(
         !cluster.is_valid(&before, before.scope()).await,
-        "no token comes back"
+        "resuming must not restore revoked tokens"
     );
     let active = cluster.resume_firm(1, FIRM, "").await;
     assert_eq!(refused(active), "ALREADY_SO");
@@ -252,7 +255,7 @@ async fn firm_suspension_on_a_branch_can_be_repeated_at_rollover_r44() {
     assert!(main.notice.contains("do the same there"), "{}", main.notice);
     assert!(
         cluster.is_valid(&tam, tam.scope()).await,
-        "not on the branch"
+        "a main-line suspension must not affect the branch"
     );
     let paused = cluster.resume_firm(1, "C00003", "").await;
     assert_eq!(refused(paused), "BRANCH_OPEN");
@@ -260,8 +263,12 @@ async fn firm_suspension_on_a_branch_can_be_repeated_at_rollover_r44() {
     cluster.at("2023-06-10 23:00").await;
     cluster.closed().await;
     let state = cluster.firm(FIRM).await.unwrap().state();
-    assert_eq!(state, ParticipantState::Active, "nothing flows");
-    let preview = until("the branch's audit is at hand", async || {
+    assert_eq!(
+        state,
+        ParticipantState::Active,
+        "a branch change must not reach the main line by itself"
+    );
+    let preview = until("the rollover preview is available", async || {
         cluster.preview().await.ok()
     });
     let preview = preview.await;
@@ -355,7 +362,11 @@ async fn disabled_method_is_audited_and_revealed_only_after_authentication_s23()
     let method_off_events = events
         .iter()
         .filter(|event| event.detail_json.contains("MethodOff"));
-    assert_eq!(method_off_events.count(), 2, "of no try that failed before");
+    assert_eq!(
+        method_off_events.count(),
+        2,
+        "attempts with wrong credentials must not record MethodOff"
+    );
     let switched = events.iter().filter(|event| event.kind == "MethodsSet");
     let whose: Vec<_> = switched
         .map(|event| (event.account.as_str(), event.participant.as_str()))

@@ -4,10 +4,7 @@
 //! "Protection"). Also covers switchover, promotion, reinstatement and a drill. These tests need
 //! network namespaces, so `scripts/netns test` runs them.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail loudly")]
-#![allow(
-    clippy::print_stdout,
-    reason = "who runs them wants to know how long it took"
-)]
+#![allow(clippy::print_stdout, reason = "the tests print their timings")]
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -82,14 +79,14 @@ pub(crate) async fn wait_until_healthy(cluster: &Cluster, after: &str) {
     until_ok(after, async || {
         for node in 1..=6 {
             let status = status(cluster, node).await;
-            let status = status.ok_or_else(|| format!("node {node} does not answer"))?;
+            let status = status.ok_or_else(|| format!("node {node} does not respond"))?;
             // Ignore calendar warnings, which persist after the primary moves, and pending reviews.
             let is_ignorable = |reason: &String| {
                 reason.starts_with("calendar: ") || reason.contains("of access await")
             };
             let is_healthy = status.reasons.iter().all(is_ignorable) && !status.digests_differ;
             if !is_healthy || status.nodes.iter().any(|node| !node.reachable) {
-                return Err(format!("node {node} says {:?}", status.reasons));
+                return Err(format!("node {node} reports {:?}", status.reasons));
             }
         }
         match is_degraded(cluster).await {
@@ -112,13 +109,13 @@ async fn until_degraded(cluster: &Cluster) -> (Duration, usize) {
         }
         assert!(
             began.elapsed() < DEGRADE_MAX,
-            "it waits for the secondary still"
+            "replication has not degraded in time"
         );
     }
     (began.elapsed(), logins)
 }
 
-async fn while_the_link_flaps(cluster: &Cluster) {
+async fn check_flapping_link(cluster: &Cluster) {
     let flapping = std::thread::spawn(|| link(&["flap", "10"]));
     let mut logins = 0;
     while !flapping.is_finished() {
@@ -128,15 +125,15 @@ async fn while_the_link_flaps(cluster: &Cluster) {
     flapping.join().unwrap();
     println!("{logins} logins while the link flapped");
     assert!(logins > 0);
-    wait_until_healthy(cluster, "it ends well").await;
+    wait_until_healthy(cluster, "the cluster is healthy after the flapping").await;
 }
 
-async fn while_the_link_is_cut(cluster: &Cluster, way: &str) {
+async fn check_cut_link(cluster: &Cluster, cut_kind: &str) {
     let before = status(cluster, 1).await.unwrap().protection.unwrap();
-    link(&["cut", way]);
+    link(&["cut", cut_kind]);
     let (took, logins) = until_degraded(cluster).await;
     println!(
-        "cut {way}: degraded after {} ms, {logins} logins by then",
+        "cut {cut_kind}: degraded after {} ms, {logins} logins by then",
         took.as_millis()
     );
     // The timeout counts from the last confirmation, which may be before the cut.
@@ -145,13 +142,16 @@ async fn while_the_link_is_cut(cluster: &Cluster, way: &str) {
     for person in [&CHAN, &LAU, &TAM] {
         let began = Instant::now();
         cluster.with_card(person).await;
-        assert!(began.elapsed() < DEGRADE, "an answer waits no more");
+        assert!(
+            began.elapsed() < DEGRADE,
+            "a login still waits for the secondary"
+        );
     }
     let cut = status(cluster, 1).await.unwrap();
     assert_eq!(cut.verdict(), Verdict::Warning, "{:?}", cut.reasons);
     // A secondary that gets no heartbeats from the leader reports an error.
-    if way != "west-east" {
-        until("the secondary hears nobody", async || {
+    if cut_kind != "west-east" {
+        until("the secondary reports an error", async || {
             let there = status(cluster, 4).await?;
             (there.verdict() == Verdict::Error).then_some(())
         })
@@ -160,7 +160,7 @@ async fn while_the_link_is_cut(cluster: &Cluster, way: &str) {
 
     link(&["heal"]);
     let began = Instant::now();
-    wait_until_healthy(cluster, "protection comes back").await;
+    wait_until_healthy(cluster, "replication recovers").await;
     println!(
         "healed: protected again after {} ms",
         began.elapsed().as_millis()
@@ -170,10 +170,10 @@ async fn while_the_link_is_cut(cluster: &Cluster, way: &str) {
 }
 
 /// Cuts the link in this direction, or makes it flap for a while.
-async fn fail_link(way: &'static str) {
-    let args = match way {
-        "flap" => [way, FLAPS_S],
-        way => ["cut", way],
+async fn fail_link(cut_kind: &'static str) {
+    let args = match cut_kind {
+        "flap" => [cut_kind, FLAPS_S],
+        cut_kind => ["cut", cut_kind],
     };
     let done = tokio::task::spawn_blocking(move || link(&args));
     done.await.unwrap();
@@ -184,7 +184,7 @@ async fn fail_link(way: &'static str) {
 async fn switch_with_link_failure(
     cluster: &Cluster,
     clients: &Recorder,
-    way: &'static str,
+    cut_kind: &'static str,
     after: Duration,
 ) -> bool {
     let from = primary(cluster).await;
@@ -193,14 +193,17 @@ async fn switch_with_link_failure(
     let (result, ()) = tokio::join!(switch(cluster, node, to), async {
         // The delay selects the step of the switchover that is interrupted.
         tokio::time::sleep(after).await;
-        fail_link(way).await;
+        fail_link(cut_kind).await;
     });
     let outcome = match &result {
         Ok(done) => {
-            assert_eq!(done.primary, to, "what is answered is so");
+            assert_eq!(
+                done.primary, to,
+                "the response must name the requested centre"
+            );
             "done"
         }
-        Err(_) => "not answered, or refused",
+        Err(_) => "timed out or rejected",
     };
     link(&["heal"]);
     wait_until_healthy(cluster, "the link is back").await;
@@ -213,14 +216,16 @@ async fn switch_with_link_failure(
     })
     .await;
     if result.is_ok() {
-        assert_eq!(now, to, "what was answered stays so");
+        assert_eq!(now, to, "an acknowledged switchover must not be undone");
     }
     println!(
-        "switchover from {from}, link {way} after {} ms: {outcome}; the primary is {now}",
+        "switchover from {from}, link {cut_kind} after {} ms: {outcome}; the primary is {now}",
         after.as_millis()
     );
     let there = |one: &ClientAttempt| !one.is_firm() && one.is_at(&now);
-    clients.acknowledged("clients go on there", 5, there).await;
+    clients
+        .acknowledged("clients are served at the primary", 5, there)
+        .await;
     now != from
 }
 
@@ -236,9 +241,9 @@ async fn switch_with_each_link_failure(cluster: &Cluster) {
     let there = |one: &ClientAttempt| !one.is_firm() && one.is_at(&first);
     clients.acknowledged("clients are served", 5, there).await;
     let mut moves = 0;
-    for (way, after_ms) in SWITCHOVER_CUTS {
+    for (cut_kind, after_ms) in SWITCHOVER_CUTS {
         let after = Duration::from_millis(after_ms);
-        let moved = switch_with_link_failure(cluster, &clients, way, after).await;
+        let moved = switch_with_link_failure(cluster, &clients, cut_kind, after).await;
         moves += usize::from(moved);
     }
     let record = clients.end().await;
@@ -274,17 +279,17 @@ async fn logins_continue_during_partitions_and_failovers_i11_i12() {
     let folder = std::env::var_os("TIDEMARK_CLUSTER").map(PathBuf::from);
     let cluster = Box::pin(Cluster::external(&folder.unwrap())).await;
     cluster.at("2023-06-10 18:00").await;
-    wait_until_healthy(&cluster, "it begins well").await;
+    wait_until_healthy(&cluster, "the new cluster is healthy").await;
 
     let cuts = std::env::var("TIDEMARK_CUTS").unwrap_or_default();
     match cuts.as_str() {
         "drill" => return drill::while_the_primary_is_cut_off(&cluster).await,
-        "one-way" => return promoted_over_one_way_cuts(&cluster).await,
+        "one-way" => return check_promotions_over_one_way_cuts(&cluster).await,
         _ => {}
     }
-    while_the_link_flaps(&cluster).await;
-    for way in ["both", "east-west", "west-east"] {
-        while_the_link_is_cut(&cluster, way).await;
+    check_flapping_link(&cluster).await;
+    for cut_kind in ["both", "east-west", "west-east"] {
+        check_cut_link(&cluster, cut_kind).await;
     }
 
     switch_with_each_link_failure(&cluster).await;
@@ -296,20 +301,20 @@ async fn logins_continue_during_partitions_and_failovers_i11_i12() {
         );
     }
     back::ensure_primary(&cluster, EAST).await;
-    for (way, person) in [("both", &LAU), ("flap", &MAK)] {
-        back::promote_and_reinstate(&cluster, way, person).await;
+    for (cut_kind, person) in [("both", &LAU), ("flap", &MAK)] {
+        back::promote_and_reinstate(&cluster, cut_kind, person).await;
     }
     // `scripts/soak network` runs the short form; `scripts/netns test all` goes on.
     if cuts != "all" {
         return;
     }
-    promoted_over_one_way_cuts(&cluster).await;
+    check_promotions_over_one_way_cuts(&cluster).await;
     back::promote_and_reinstate_strict(&cluster, &SIT).await;
     drill::while_the_primary_is_cut_off(&cluster).await;
 }
 
-async fn promoted_over_one_way_cuts(cluster: &Cluster) {
-    for (way, person) in [("west-east", &HO), ("east-west", &LEE)] {
-        back::promote_and_reinstate(cluster, way, person).await;
+async fn check_promotions_over_one_way_cuts(cluster: &Cluster) {
+    for (cut_kind, person) in [("west-east", &HO), ("east-west", &LEE)] {
+        back::promote_and_reinstate(cluster, cut_kind, person).await;
     }
 }

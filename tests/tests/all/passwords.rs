@@ -131,7 +131,11 @@ async fn wrong_current_passwords_share_the_login_rate_limit_s13_s19_s37() {
     let login = cluster
         .log_in(&CHAN, CHAN.card_option(), CARD, By::Card)
         .await;
-    assert_eq!(refused(login), "RATE_LIMITED", "one count for both");
+    assert_eq!(
+        refused(login),
+        "RATE_LIMITED",
+        "logins and password changes must share one failure counter"
+    );
     cluster.until(cluster.now().await.plus(61_000)).await;
     cluster
         .change_password(&token, CARD, CARD_S2)
@@ -215,7 +219,11 @@ async fn mailed_code_works_once_for_its_own_login_and_expires_s10_s11() {
         ..longest.clone()
     };
     let set = cluster.set_policy(1, &longer).await;
-    assert_eq!(refused(set), "BAD_POLICY", "ten minutes at most");
+    assert_eq!(
+        refused(set),
+        "BAD_POLICY",
+        "a code may be valid for at most ten minutes"
+    );
     assert_eq!(cluster.policy().await, longest);
     cluster.sets_up_mail(&LEE).await;
     assert_one_code_per_login(&cluster).await;

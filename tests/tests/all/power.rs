@@ -7,7 +7,7 @@
     clippy::unwrap_used,
     clippy::panic,
     clippy::print_stdout,
-    reason = "a test may fail loudly; who runs them wants to know what came of it"
+    reason = "a test may fail loudly, and prints its results"
 )]
 
 use std::collections::BTreeMap;
@@ -139,7 +139,7 @@ async fn finish(cluster: &Cluster, clients: Recorder) {
         .await;
     let (total, kept) = (record.0.len(), record.acknowledged().count());
     println!(
-        "{total} answers, of which {kept} acknowledged; {} audit rows",
+        "{total} responses, of which {kept} acknowledged; {} audit rows",
         rows.len()
     );
     power(&["stop"]);
@@ -153,19 +153,19 @@ async fn acknowledged_writes_survive_a_power_cut_i11() {
     let clients = start_clients(&cluster).await;
     for round in 1..=rounds {
         clients
-            .acknowledged("all are at work", 3, ClientAttempt::is_firm)
+            .acknowledged("the clients' writes succeed", 3, ClientAttempt::is_firm)
             .await;
         // Cut the power at a random moment.
         tokio::time::sleep(Duration::from_millis(rng.below(1_500))).await;
         let nodes = rng.nodes();
-        let way = if rng.below(2) == 0 { "cut" } else { "lose" };
+        let cut_kind = if rng.below(2) == 0 { "cut" } else { "lose" };
         let kept = clients.so_far().acknowledged().count();
-        power(&[&[way], nodes.as_slice()].concat());
+        power(&[&[cut_kind], nodes.as_slice()].concat());
         let began = Instant::now();
         power(&["back"]);
         let back = began.elapsed().as_millis();
         assert_consistent(&cluster, &clients.so_far()).await;
-        println!("{round}: {way} {nodes:?} after {kept} acknowledged, back in {back} ms");
+        println!("{round}: {cut_kind} {nodes:?} after {kept} acknowledged, back in {back} ms");
     }
     finish(&cluster, clients).await;
 }
@@ -179,22 +179,29 @@ async fn node_with_a_failed_disk_exits_and_no_acknowledged_write_is_lost_i11() {
     let faults = ["full", "fail", "readonly"].into_iter().cycle();
     for (round, fault) in (1..=rounds.div_ceil(4).max(3)).zip(faults) {
         clients
-            .acknowledged("all are at work", 3, ClientAttempt::is_firm)
+            .acknowledged("the clients' writes succeed", 3, ClientAttempt::is_firm)
             .await;
         tokio::time::sleep(Duration::from_millis(rng.below(500))).await;
         let nodes = rng.nodes();
         let began = Instant::now();
         power(&[&[fault], nodes.as_slice()].concat());
         // Wait for at most two nodes: without a quorum, the third has nothing to write.
-        until("its node ends, or a majority", async || {
-            let runs = |node: &&&str| try_power(&["runs", node]).status.success();
-            let ended = nodes.len() - nodes.iter().filter(runs).count();
-            (ended >= nodes.len().min(2)).then_some(())
-        })
+        until(
+            "the affected nodes exit, or at least two of them",
+            async || {
+                let runs = |node: &&&str| try_power(&["runs", node]).status.success();
+                let ended = nodes.len() - nodes.iter().filter(runs).count();
+                (ended >= nodes.len().min(2)).then_some(())
+            },
+        )
         .await;
         let took = began.elapsed().as_millis();
         if nodes.len() == 1 {
-            let going_on = clients.acknowledged("the other two go on", 3, ClientAttempt::is_firm);
+            let going_on = clients.acknowledged(
+                "the other two nodes keep serving",
+                3,
+                ClientAttempt::is_firm,
+            );
             going_on.await;
         }
         for node in &nodes {
@@ -214,7 +221,7 @@ async fn node_with_a_corrupt_byte_reports_it_or_matches_the_other_nodes_i4() {
     let cluster = started().await;
     let clients = start_clients(&cluster).await;
     clients
-        .acknowledged("there is something to damage", 100, |_| true)
+        .acknowledged("enough data is written", 100, |_| true)
         .await;
     assert_consistent(&cluster, &clients.end().await).await;
     let others = cluster.operators(1).iter();
@@ -233,10 +240,10 @@ async fn node_with_a_corrupt_byte_reports_it_or_matches_the_other_nodes_i4() {
         let mut clients = Recorder::start(&cluster).await;
         clients.creates_firms('R', others.clone());
         clients
-            .acknowledged("the others go on", 3, ClientAttempt::is_firm)
+            .acknowledged("the other nodes keep serving", 3, ClientAttempt::is_firm)
             .await;
         clients.end().await;
-        let how = if try_power(&["back"]).status.success() {
+        let outcome = if try_power(&["back"]).status.success() {
             cluster.agreed_digests().await;
             // Checkpoint signatures are read only on demand, so verify the trails too.
             let error = verify_trails().err();
@@ -253,7 +260,7 @@ async fn node_with_a_corrupt_byte_reports_it_or_matches_the_other_nodes_i4() {
             power(&["mend", CORRUPTED_NODE]);
             power(&["back"]);
             cluster.agreed_digests().await;
-            "it has the others' state"
+            "the node has the same state as the others"
         } else {
             assert!(
                 !try_power(&["runs", CORRUPTED_NODE]).status.success(),
@@ -265,11 +272,11 @@ async fn node_with_a_corrupt_byte_reports_it_or_matches_the_other_nodes_i4() {
             println!("  {text}");
             // The error must name the damaged location.
             assert!(text.contains("nodes/3/data"), "{damage}: {text}");
-            "it says where it is damaged"
+            "the node reports the damaged location"
         };
-        println!("{round}: {damage}: {how}");
-        is_restored = how == "it has the others' state";
-        *outcomes.entry(how).or_default() += 1;
+        println!("{round}: {damage}: {outcome}");
+        is_restored = outcome == "the node has the same state as the others";
+        *outcomes.entry(outcome).or_default() += 1;
         power(&["kill", CORRUPTED_NODE]);
     }
     println!("{outcomes:?}");

@@ -39,7 +39,7 @@ fn accepting(found: &AssessPromotionResponse, loss: Loss, entries: u64) -> Promo
         dead_nodes: Some(DeadNodes { node_ids }),
         accepted_loss: loss.into(),
         accepted_loss_entries: entries,
-        reason: "the east is to be left".to_owned(),
+        reason: "planned failover from east".to_owned(),
         ..found.terms.clone().unwrap()
     }
 }
@@ -71,7 +71,7 @@ async fn promotion_loses_nothing_if_the_fenced_primary_had_not_degraded_i11() {
     assert_eq!(
         assessed.accepted_loss(),
         Loss::Unknown,
-        "nobody has asked it"
+        "the loss is unknown until the old primary is contacted"
     );
     assert_eq!(found.best_loss(), Loss::None);
     let zero = accepting(&found, Loss::None, 0);
@@ -123,7 +123,7 @@ async fn promotion_is_rejected_if_unreplicated_writes_exceed_the_accepted_loss_i
         assert!(claimed.message().contains("it is at most"), "{claimed:?}");
         assert_eq!(refused::<()>(Err(claimed)), "NOT_PROMOTED");
         // After the rejected promotion, the old primary is unfrozen and serves again.
-        until("the old primary goes on", async || {
+        until("the old primary serves requests", async || {
             let login = cluster.log_in(&CHAN, CHAN.card_option(), CARD, By::Card);
             login.await.ok()
         })
@@ -181,7 +181,10 @@ async fn strict_loss_is_zero_with_two_nodes_and_unknown_with_one_i11() {
     promote(&cluster, 1, 6, &zero).await.unwrap();
     let done = promote(&cluster, 2, 6, &zero).await.unwrap();
     assert_eq!((done.fence(), done.loss()), (Fence::None, Loss::None));
-    assert!(is_suspended(&cluster, 6, &LAU), "the best node had it");
+    assert!(
+        is_suspended(&cluster, 6, &LAU),
+        "the most up-to-date node had the write"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -233,7 +236,7 @@ async fn sync_loss_is_always_unknown_when_the_primary_is_dead_i11() {
     assert_eq!(done.loss(), Loss::Unknown);
     assert!(
         !is_suspended(&cluster, 6, &LAU),
-        "that is what was accepted"
+        "the write is lost, as the operators accepted"
     );
 }
 
@@ -243,7 +246,7 @@ async fn loss_is_unknown_when_a_degraded_primary_is_destroyed_i11() {
     cluster.stop(5).await;
     cluster.stop(6).await;
     cluster.suspend_serving(&LAU).await.unwrap();
-    until("it is degraded, as the west knows", async || {
+    until("west knows that replication is degraded", async || {
         let state = cluster.node(4).lines().main().state();
         state.header().protection.degraded_since.map(|_| ())
     })

@@ -58,7 +58,7 @@ async fn suspend_via(cluster: &Cluster, node: u64, person: &Person) -> Option<St
 async fn change_that_the_secondary_lacks_is_flagged_as_degraded() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    until("the secondary is relied on", async || {
+    until("replication is not degraded", async || {
         let protection = status(&cluster, 2).await.protection?;
         protection.degraded_time.is_none().then_some(())
     })
@@ -87,7 +87,7 @@ async fn change_that_the_secondary_lacks_is_flagged_as_degraded() {
 
     cluster.restart(5).await;
     cluster.restart(6).await;
-    let after = until("the secondary is relied on again", async || {
+    let after = until("replication has recovered", async || {
         let protection = status(&cluster, 4).await.protection?;
         protection.degraded_time.is_none().then_some(protection)
     })
@@ -162,7 +162,7 @@ async fn notice_is_mailed_only_after_its_change_is_protected() {
     }
     let state = main.state();
     let account = state.account(&TAM.id.parse().unwrap()).unwrap().clone();
-    assert!(!account.active(), "it is not committed");
+    assert!(!account.active(), "the suspension was not committed");
     assert_eq!(cluster.waiting_at(leader), 1);
     assert!(cluster.notices(&TAM, SUSPENDED).is_empty());
 
@@ -194,7 +194,7 @@ async fn strict_login_without_the_secondary_is_rejected_and_mails_no_code() {
     let by_mail = || cluster.log_in(&LEE, LEE.otp_option(), OTP, By::Mail);
     settled(by_mail).await.unwrap();
     let before = login_codes(&cluster, &LEE);
-    assert!(before > 0, "that is how a code looks");
+    assert!(before > 0, "the test must be able to count mailed codes");
 
     cluster.stop(5).await;
     cluster.stop(6).await;
@@ -215,7 +215,7 @@ async fn strict_login_without_the_secondary_is_rejected_and_mails_no_code() {
     assert_eq!(login_codes(&cluster, &LEE), before);
 
     cluster.restart(5).await;
-    until("answers go out again", async || {
+    until("reads succeed again", async || {
         let message = GetAccountRequest {
             name: LEE.resource(),
         };

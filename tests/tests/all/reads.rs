@@ -187,7 +187,7 @@ fn message(rpc: &Rpc, fixture: &ReadFixture<'_>) -> ReadCase {
                 .encode_to_vec(),
             )
         }
-        unknown => panic!("does {unknown} leave a record of what it reads? say so here"),
+        unknown => panic!("add {unknown} to this match as Recorded or NotRecorded"),
     }
 }
 
@@ -198,10 +198,10 @@ fn endpoint_for(cluster: &Cluster, rpc: &Rpc, node: u64) -> Endpoint {
         "tidemark.token.v1.TokenService" => cluster.back().to_vec(),
         _ => cluster.operators(1).to_vec(),
     };
-    let mut of_node = endpoints
+    let mut node_endpoints = endpoints
         .into_iter()
         .filter(|endpoint| endpoint.node == node);
-    of_node.next().unwrap()
+    node_endpoints.next().unwrap()
 }
 
 /// The number of this RPC's calls in the node's read log.
@@ -219,11 +219,11 @@ async fn recorded_reads(cluster: &Cluster, node: u64, rpc: &Rpc) -> usize {
     // Exclude this function's own listing of the read log, which is recorded too.
     let own = |detail: &str| detail.contains("line=reads");
     let events = response.into_inner().events;
-    let of_rpc = events.iter().filter(|event| {
+    let rpc_events = events.iter().filter(|event| {
         let begun = event.kind == "Read" || event.kind == "WatchBegun";
         begun && event.detail_json.contains(&format!("{name} ")) && !own(&event.detail_json)
     });
-    of_rpc.count()
+    rpc_events.count()
 }
 
 async fn own_tokens(endpoint: &Endpoint, token: &Token) {

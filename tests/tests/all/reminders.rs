@@ -50,7 +50,11 @@ async fn uninitiated_users_get_at_most_one_reminder_a_day_r1_r8_r11_r12() {
     for person in [&WONG, &HO, &NG] {
         assert!(!all.contains(&person.resource()), "{}", person.id);
     }
-    assert_eq!(due(&cluster, ALL, 2).await, all, "by pages it is the same");
+    assert_eq!(
+        due(&cluster, ALL, 2).await,
+        all,
+        "paging must not change the result"
+    );
     let firm = due(&cluster, "participants/C00002", 0).await;
     let admin = "participants/C00002/delegatedAdmins/C00002A1".to_owned();
     assert_eq!(firm, [admin, LAU.resource(), YIP.resource()]);
@@ -114,7 +118,11 @@ async fn uninitiated_users_get_at_most_one_reminder_a_day_r1_r8_r11_r12() {
         .map(|mail| mail.to)
         .collect();
     let people: BTreeSet<&String> = to.iter().collect();
-    assert_eq!(to.len(), people.len(), "nobody twice: {to:?}");
+    assert_eq!(
+        to.len(),
+        people.len(),
+        "somebody was reminded twice: {to:?}"
+    );
     cluster.end().await;
 }
 

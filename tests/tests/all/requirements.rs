@@ -36,13 +36,13 @@ async fn saturday_drill_and_monday_meet_the_circular_r8_to_r57() {
     r30_r31_initiation_sets_password_and_channel_at_once(&cluster).await;
     r3_r23_r32_initiated_user_logs_in_with_otp_or_card(&cluster).await;
     r50_portals_are_not_interchangeable(&cluster).await;
-    r48_a_password_changed_in_session_1(&cluster).await;
+    r48_password_change_in_session_1_is_carried_forward(&cluster).await;
 
-    r17_both_centres_refuse_in_the_gap(&cluster).await;
+    r17_both_centres_reject_logins_between_sessions(&cluster).await;
     r17_opening_takes_the_boundary_once(&cluster).await;
 
     cluster.serves_at("2023-06-10 22:00").await;
-    r16_r33_r35_r37_r38_r39_r40_r41_session_2_takes_the_credentials_of_session_1(&cluster).await;
+    r16_r33_r35_r37_r38_r39_r40_r41_session_2_accepts_session_1_credentials(&cluster).await;
     r42_r43_r45_r47_r53_session_2_accepts_writes_and_flags_them_as_temporary(&cluster).await;
 
     cluster.at("2023-06-10 23:00").await;
@@ -51,8 +51,8 @@ async fn saturday_drill_and_monday_meet_the_circular_r8_to_r57() {
     r54_nobody_logs_in_on_sunday(&cluster).await;
 
     cluster.serves_at("2023-06-12 08:00").await;
-    r34_r36_r48_r49_monday_has_what_session_1_set_up(&cluster).await;
-    r44_r45_r47_r53_monday_has_nothing_of_session_2(&cluster).await;
+    r34_r36_r48_r49_session_1_changes_persist_on_monday(&cluster).await;
+    r44_r45_r47_r53_session_2_changes_are_gone_on_monday(&cluster).await;
     r51_r56_completion_matrix_records_each_login(&cluster).await;
     r57_each_session_names_its_source(&cluster).await;
     r52_no_secret_is_on_disk_in_clear(cluster.folder());
@@ -140,7 +140,7 @@ async fn r21_r24_landing_page_has_five_login_options_with_stable_ids(cluster: &C
 async fn r22_r25_r27_r29_a_card_login_has_both_scopes_and_ends_at_logout(cluster: &Cluster) {
     let token = cluster.with_card(&CHAN).await;
     assert_eq!(token.response.function_status, NOT_AVAILABLE);
-    assert!(token.response.initiation_required, "CHAN has a card alone");
+    assert!(token.response.initiation_required, "CHAN has only a card");
     for scope in ["online-functions", "overnight-report-download"] {
         assert!(cluster.is_valid(&token, scope).await);
     }
@@ -211,7 +211,7 @@ async fn r50_portals_are_not_interchangeable(cluster: &Cluster) {
     assert_eq!(refused(unproved), "CREDENTIALS_REJECTED");
 }
 
-async fn r48_a_password_changed_in_session_1(cluster: &Cluster) {
+async fn r48_password_change_in_session_1_is_carried_forward(cluster: &Cluster) {
     let token = cluster.with_card(&TAM).await;
     let done = cluster
         .change_password(&token, CARD, CARD_S2)
@@ -220,7 +220,7 @@ async fn r48_a_password_changed_in_session_1(cluster: &Cluster) {
     assert_eq!(done.carry_forward(), CarryForward::CarriedForward);
 }
 
-async fn r17_both_centres_refuse_in_the_gap(cluster: &Cluster) {
+async fn r17_both_centres_reject_logins_between_sessions(cluster: &Cluster) {
     let token = cluster.with_card(&CHAN).await;
     cluster.at("2023-06-10 19:59").await;
     cluster.approved().await;
@@ -249,7 +249,7 @@ async fn r17_opening_takes_the_boundary_once(cluster: &Cluster) {
 }
 
 /// Every initiation from session 1 is in the boundary, so nobody has to set up 2FA again.
-async fn r16_r33_r35_r37_r38_r39_r40_r41_session_2_takes_the_credentials_of_session_1(
+async fn r16_r33_r35_r37_r38_r39_r40_r41_session_2_accepts_session_1_credentials(
     cluster: &Cluster,
 ) {
     for person in [&CHAN, &MAK, &WONG, &HO] {
@@ -322,7 +322,7 @@ async fn r54_nobody_logs_in_on_sunday(cluster: &Cluster) {
     }
 }
 
-async fn r34_r36_r48_r49_monday_has_what_session_1_set_up(cluster: &Cluster) {
+async fn r34_r36_r48_r49_session_1_changes_persist_on_monday(cluster: &Cluster) {
     for person in [&WONG, &CHEUNG, &LAU] {
         let token = cluster.with_app(person).await;
         assert_eq!(token.response.function_status, "");
@@ -335,7 +335,7 @@ async fn r34_r36_r48_r49_monday_has_what_session_1_set_up(cluster: &Cluster) {
         .unwrap();
 }
 
-async fn r44_r45_r47_r53_monday_has_nothing_of_session_2(cluster: &Cluster) {
+async fn r44_r45_r47_r53_session_2_changes_are_gone_on_monday(cluster: &Cluster) {
     for (person, option, password, by) in [
         (&WONG, CCMS_OTP, OTP_S2, By::App(APP)),
         (&CHEUNG, DMS_OTP, OTP_S2, By::App(APP)),

@@ -7,7 +7,7 @@
 #![allow(
     clippy::unwrap_used,
     clippy::print_stdout,
-    reason = "a test may fail loudly; who runs them wants to know what came of it"
+    reason = "a test may fail loudly, and prints its results"
 )]
 
 use std::collections::BTreeMap;
@@ -172,7 +172,7 @@ impl Fault {
             FaultKind::ClockOff => "clock off",
         };
         let served = if self.leaves_majority() {
-            "a majority of the primary well"
+            "primary has a quorum"
         } else {
             "no majority"
         };
@@ -191,12 +191,12 @@ async fn started() -> Cluster {
     script("cluster", &["start"]);
     let cluster = Box::pin(Cluster::external(&folder)).await;
     cluster.serves_at("2023-06-10 18:00").await;
-    wait_until_healthy(&cluster, "it begins well").await;
+    wait_until_healthy(&cluster, "the new cluster is healthy").await;
     cluster
 }
 
 /// Waits until each person has completed a new login.
-async fn each_logs_in(people: &Recorder, what: &str) {
+async fn wait_for_each_login(people: &Recorder, what: &str) {
     for person in PEOPLE {
         let own = |one: &ClientAttempt| one.operation == ClientOperation::Login(person.id);
         people.acknowledged(what, 1, own).await;
@@ -223,7 +223,7 @@ async fn run_round(cluster: &Cluster, fault: &Fault) -> Round {
     }
     // The secondary must reject all of these logins.
     people.logs_in(&TAM, cluster.front_at(WEST));
-    each_logs_in(&people, "people log in").await;
+    wait_for_each_login(&people, "people log in").await;
 
     let began = Instant::now();
     fault.inject();
@@ -231,8 +231,8 @@ async fn run_round(cluster: &Cluster, fault: &Fault) -> Round {
     tokio::time::sleep(Duration::from_secs(fault.lasts_s)).await;
     let ended = Instant::now();
     fault.heal();
-    each_logs_in(&people, "the primary serves everybody again").await;
-    wait_until_healthy(cluster, "all nodes are well again").await;
+    wait_for_each_login(&people, "the primary serves everybody again").await;
+    wait_until_healthy(cluster, "all nodes are healthy again").await;
     let (recovery, until) = (ended.elapsed(), Instant::now());
 
     let record = people.end().await;
@@ -259,11 +259,14 @@ async fn assert_consistent(cluster: &Cluster, record: &ClientHistory) {
     }
     cluster.agreed_digests().await;
     // Check logins and password changes too. Retry: the last records may not be written yet.
-    until_ok("I11: the audit trail has it", async || {
-        let missing = record.unlisted(&cluster.trail().await, |_| true);
-        let is_there = missing.is_empty().then_some(());
-        is_there.ok_or_else(|| format!("{missing:?}"))
-    })
+    until_ok(
+        "I11: the audit trail has every acknowledged write",
+        async || {
+            let missing = record.unlisted(&cluster.trail().await, |_| true);
+            let is_there = missing.is_empty().then_some(());
+            is_there.ok_or_else(|| format!("{missing:?}"))
+        },
+    )
     .await;
 }
 
@@ -301,7 +304,7 @@ async fn cluster_recovers_quickly_from_random_faults_i4_i11_i12() {
         let fault = Fault::random(kind, rounds, &mut rng);
         let round = run_round(&cluster, &fault).await;
         let (gap, recovery) = (round.gap.as_millis(), round.recovery.as_millis());
-        println!("{number}: {fault}: {gap} ms without a login, all well after {recovery} ms");
+        println!("{number}: {fault}: {gap} ms without a login, healthy after {recovery} ms");
         gaps += &format!("{gap} {}\n", fault.row());
         assert!(round.recovery <= RECOVERY_MAX, "{fault}: {recovery} ms");
         let is_served = round.gap <= GAP_MAX || !fault.leaves_majority();
@@ -317,6 +320,6 @@ async fn cluster_recovers_quickly_from_random_faults_i4_i11_i12() {
         .assert_passwords_survive(&cluster, &endpoints, |_| true)
         .await;
     let (total, kept) = (record.0.len(), record.acknowledged().count());
-    println!("{total} answers, of which {kept} acknowledged");
+    println!("{total} responses, of which {kept} acknowledged");
     print_gaps(&gaps);
 }

@@ -75,7 +75,7 @@ fn timestamp(at: UnixMs) -> prost_types::Timestamp {
 /// Approves the grant as both operators, and returns its id.
 async fn approve_grant(cluster: &Cluster, terms: &Terms) -> String {
     let operation = Act::Grant(Box::new(terms.clone()));
-    let mut named = String::new();
+    let mut grant_id = String::new();
     for operator in [1, 2] {
         let message = ApproveGrantRequest {
             request_id: cluster.id(),
@@ -97,9 +97,9 @@ async fn approve_grant(cluster: &Cluster, terms: &Terms) -> String {
             &message,
             rpc!(ScriptServiceClient::approve_grant),
         );
-        named = response.await.unwrap().grant;
+        grant_id = response.await.unwrap().grant;
     }
-    named
+    grant_id
 }
 
 async fn withdraw_grant(cluster: &Cluster, grant: &str) {
@@ -167,13 +167,16 @@ async fn script_without_a_usable_grant_is_rejected_with_the_reason() {
 
     // One operator can withdraw a grant, with immediate effect.
     let window = ("2023-06-10 20:10", "2023-06-11 02:00");
-    let back = approve_grant(&cluster, &terms(&cluster, window.0, window.1, 2).await).await;
-    withdraw_grant(&cluster, &back).await;
+    let withdrawn = approve_grant(&cluster, &terms(&cluster, window.0, window.1, 2).await).await;
+    withdraw_grant(&cluster, &withdrawn).await;
     withdraw_grant(&cluster, &name).await;
     let refusal = script.opens(&cluster).await.unwrap_err();
     assert_eq!(refusal.code(), Code::PermissionDenied);
     assert_eq!(refused(Err::<(), _>(refusal)), "NOT_GRANTED");
-    assert_eq!(grant(&cluster, &back).await.state(), GrantState::Withdrawn);
+    assert_eq!(
+        grant(&cluster, &withdrawn).await.state(),
+        GrantState::Withdrawn
+    );
 
     // Rejected if the plan changed after the grant.
     let window = ("2023-06-10 20:11", "2023-06-11 02:00");

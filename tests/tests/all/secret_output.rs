@@ -28,7 +28,7 @@ async fn initiation_returns_a_qr_code_that_debug_output_hides() {
     let begun = start_initiation(&cluster, &WONG, Channel::Authenticator).await;
     let app = begun.authenticator.as_ref().unwrap();
     let drawn = credential::otp::qr::svg(&app.otpauth_uri).unwrap();
-    assert_eq!(app.qr_code_svg, *drawn, "the drawing is of this key");
+    assert_eq!(app.qr_code_svg, *drawn, "the QR code must encode this key");
     assert!(app.otpauth_uri.contains(&app.secret_base32));
     assert!(app.qr_code_svg.len() <= credential::otp::qr::SVG_BYTES_MAX);
     for printed in [

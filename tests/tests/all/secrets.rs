@@ -134,7 +134,7 @@ async fn set_password_after_reset(cluster: &Cluster, person: &Person, password: 
 
 /// Uses secrets on the branch: a resent code, a step-up, an app replacement, an initiation for each
 /// channel, and changes of both passwords.
-async fn on_the_branch(cluster: &Cluster, secrets: &mut Secrets) {
+async fn use_secrets_on_branch(cluster: &Cluster, secrets: &mut Secrets) {
     let by = || By::App(APP);
     let app = settled(|| cluster.log_in(&WONG, WONG.otp_option(), OTP_S2, by())).await;
     let app = app.unwrap();
@@ -174,10 +174,10 @@ async fn on_the_branch(cluster: &Cluster, secrets: &mut Secrets) {
     let by_mail = cluster.verify(&front, &login_id, code).await.unwrap();
     secrets.add("a branch's token", &by_mail.access_token);
 
-    // Initiate with the spoken half of a code, and with a card password.
+    // Initiate with the second half of an activation code, and with a card password.
     let admin = cluster.with_card(&MAK).await;
     let half = cluster.issue_half(&admin, &YIP).await.unwrap().second_half;
-    secrets.add("a spoken half of the branch", &half);
+    secrets.add("the second half of a branch's activation code", &half);
     let channel = proto::account::v1::Channel::Authenticator;
     let set = cluster
         .initiate(&YIP, Proof::SecondHalf(half), channel, ON_BRANCH)
@@ -190,7 +190,7 @@ async fn on_the_branch(cluster: &Cluster, secrets: &mut Secrets) {
 }
 
 /// Adds every mailed code, app code, app seed and card key to `secrets`.
-fn codes(cluster: &Cluster, secrets: &mut Secrets) {
+fn add_codes_and_keys(cluster: &Cluster, secrets: &mut Secrets) {
     let mut mailed = 0;
     for mail in cluster.mails() {
         for code in mail
@@ -199,22 +199,25 @@ fn codes(cluster: &Cluster, secrets: &mut Secrets) {
             .filter_map(|line| line.strip_prefix("Code: "))
         {
             secrets.add("a mailed code", code.trim());
-            secrets.add("a mailed code, as it is kept", code.trim().replace('-', ""));
+            secrets.add(
+                "a mailed code without hyphens",
+                code.trim().replace('-', ""),
+            );
             mailed += 1;
         }
     }
-    let pockets = cluster.authenticators();
-    for card in pockets.cards() {
+    let authenticators = cluster.authenticators();
+    for card in authenticators.cards() {
         secrets.add("a card's private key", private(card.pem()));
     }
-    for seed in pockets.seeds() {
+    for seed in authenticators.seeds() {
         let seed = BASE32_NOPAD.decode(seed.as_bytes()).unwrap();
         secrets.add("an app's key", seed);
     }
-    for code in pockets.codes() {
+    for code in authenticators.codes() {
         secrets.add("an app's code", code);
     }
-    let (keys, shown) = (pockets.seeds().len(), pockets.codes().len());
+    let (keys, shown) = (authenticators.seeds().len(), authenticators.codes().len());
     assert!(
         mailed >= 12 && keys >= 3 && shown >= 6,
         "{mailed} {keys} {shown}"
@@ -235,8 +238,11 @@ async fn r52_no_secret_of_a_full_run_is_in_any_file_nor_in_the_log() {
         ("a card's password in a change request", CARD_REQUESTED),
         ("a password that was set after a reset", AFTER_RESET),
         ("a password of the branch", ON_BRANCH),
-        ("a password in the place of a user id", MISTYPED.id),
-        ("the same in capitals", &MISTYPED.id.to_uppercase()),
+        ("a password typed as a user id", MISTYPED.id),
+        (
+            "a password typed as a user id, in capitals",
+            &MISTYPED.id.to_uppercase(),
+        ),
         ("a verifier", "$argon2id$"),
     ] {
         secrets.add(what, password);
@@ -273,7 +279,7 @@ async fn r52_no_secret_of_a_full_run_is_in_any_file_nor_in_the_log() {
     let checker = cluster.with_card(&SIT).await;
     let other = cluster.with_card(&MAK).await;
     let half = cluster.issue_half(&other, &YIP).await.unwrap();
-    secrets.add("a spoken half", &half.second_half);
+    secrets.add("the second half of an activation code", &half.second_half);
 
     // Logins of each kind, and their tokens.
     let by_app = cluster.with_app(&WONG).await;
@@ -314,7 +320,7 @@ async fn r52_no_secret_of_a_full_run_is_in_any_file_nor_in_the_log() {
 
     // Make changes on a branch, then discard it.
     cluster.session_2().await;
-    on_the_branch(&cluster, &mut secrets).await;
+    use_secrets_on_branch(&cluster, &mut secrets).await;
     cluster.at("2023-06-10 23:00").await;
     cluster.closed().await;
     cluster.rolled_over(Answer::Waive).await;
@@ -346,7 +352,7 @@ async fn r52_no_secret_of_a_full_run_is_in_any_file_nor_in_the_log() {
     write_exports(&cluster).await;
     let backup = cluster.backup("as every night").await.unwrap();
     std::fs::write(cluster.folder().join("nodes/backup"), backup).unwrap();
-    codes(&cluster, &mut secrets);
+    add_codes_and_keys(&cluster, &mut secrets);
     let folder = cluster.folder().join("nodes");
 
     let search = Search::new(&secrets);
@@ -370,7 +376,7 @@ async fn r52_no_secret_of_a_full_run_is_in_any_file_nor_in_the_log() {
         assert!(found.is_empty(), "{} holds {found:?}", path.display());
         controls += control.find(&bytes).len();
     }
-    assert!(controls > 6, "nothing is found that is known to be there");
+    assert!(controls > 6, "the search missed the control values");
     assert!(bytes_searched > 100_000);
 
     let bytes = log.0.lock().unwrap().clone();

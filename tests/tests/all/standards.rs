@@ -1,4 +1,4 @@
-//! Checks the standards that need a cluster or the whole API (docs/rules/STANDARDS.md).
+//! Checks the security standards that need a cluster or the whole API (docs/rules/STANDARDS.md).
 
 use domain::auth::attempts::{CONSECUTIVE_FAILURES_MAX, FREE_FAILURES};
 use domain::auth::login::TRIES_MAX;
@@ -41,7 +41,7 @@ fn secret_fields(package: &str) -> Vec<String> {
 }
 
 /// Submits `count` wrong codes after a correct password, with as many per login as allowed.
-async fn wrong_codes(cluster: &Cluster, count: u32) {
+async fn submit_wrong_codes(cluster: &Cluster, count: u32) {
     let running: Vec<u64> = cluster.running().collect();
     let mut front = cluster.front();
     front.retain(|endpoint| running.contains(&endpoint.node));
@@ -59,7 +59,7 @@ async fn wrong_codes(cluster: &Cluster, count: u32) {
 }
 
 /// Asserts that the channel is disabled: the correct password and code are rejected (S12).
-async fn app_is_disabled(cluster: &Cluster) {
+async fn assert_app_is_disabled(cluster: &Cluster) {
     let tried = settled(|| cluster.log_in(&WONG, CCMS_OTP, OTP, By::App(APP))).await;
     assert_eq!(refused(tried), "CREDENTIALS_REJECTED");
 }
@@ -71,7 +71,7 @@ async fn failure_counters_survive_a_restart_and_a_leader_change_s14() {
     cluster.sets_up_app(&WONG).await;
     cluster.with_app(&WONG).await;
     // Submit 100 wrong codes in total. If any count were lost, the final login would succeed.
-    wrong_codes(&cluster, 40).await;
+    submit_wrong_codes(&cluster, 40).await;
     let wrong = CARD_S2;
     for _ in 0..FREE_FAILURES {
         let front = cluster.front();
@@ -79,9 +79,11 @@ async fn failure_counters_survive_a_restart_and_a_leader_change_s14() {
             .await
             .unwrap();
     }
-    let waits = |status: Result<_, tonic::Status>| refused(status) == "RATE_LIMITED";
+    let is_rate_limited = |status: Result<_, tonic::Status>| refused(status) == "RATE_LIMITED";
     let front = cluster.front();
-    assert!(waits(cluster.begin(&front, &CHAN, CCMS_CARD, CARD).await));
+    assert!(is_rate_limited(
+        cluster.begin(&front, &CHAN, CCMS_CARD, CARD).await
+    ));
     let leader = cluster.main_leader().await;
     cluster.stop(leader).await;
     let left: Vec<_> = cluster
@@ -90,8 +92,11 @@ async fn failure_counters_survive_a_restart_and_a_leader_change_s14() {
         .filter(|endpoint| endpoint.node != leader)
         .collect();
     let tried = settled(|| cluster.begin(&left, &CHAN, CCMS_CARD, CARD)).await;
-    assert!(waits(tried), "under another leader");
-    wrong_codes(&cluster, 30).await;
+    assert!(
+        is_rate_limited(tried),
+        "the back-off must survive a leader change"
+    );
+    submit_wrong_codes(&cluster, 30).await;
     cluster.restart(leader).await;
     for node in 1..=3 {
         cluster.stop(node).await;
@@ -99,9 +104,12 @@ async fn failure_counters_survive_a_restart_and_a_leader_change_s14() {
     }
     let front = cluster.front();
     let tried = settled(|| cluster.begin(&front, &CHAN, CCMS_CARD, CARD)).await;
-    assert!(waits(tried), "after every node restarted");
-    wrong_codes(&cluster, CONSECUTIVE_FAILURES_MAX - 70).await;
-    app_is_disabled(&cluster).await;
+    assert!(
+        is_rate_limited(tried),
+        "the back-off must survive a restart of every node"
+    );
+    submit_wrong_codes(&cluster, CONSECUTIVE_FAILURES_MAX - 70).await;
+    assert_app_is_disabled(&cluster).await;
     cluster.end().await;
 }
 
@@ -130,23 +138,23 @@ async fn failure_counters_survive_a_switchover_and_a_promotion_s14() {
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;
     cluster.with_app(&WONG).await;
-    wrong_codes(&cluster, 40).await;
+    submit_wrong_codes(&cluster, 40).await;
     reach_longest_back_off(&cluster).await;
-    let waits = async |cluster: &Cluster, when: &str| {
+    let assert_rate_limited = async |cluster: &Cluster, when: &str| {
         let front = cluster.front();
         let tried = settled(|| cluster.begin(&front, &CHAN, CCMS_CARD, CARD)).await;
         assert_eq!(refused(tried), "RATE_LIMITED", "{when}");
     };
-    waits(&cluster, "before").await;
+    assert_rate_limited(&cluster, "before").await;
 
     centres::wait_until_protected(&cluster).await;
-    until("the role moves", async || {
+    until("the switchover succeeds", async || {
         centres::switch(&cluster, 3, WEST).await.ok()
     })
     .await;
     cluster.send_to(WEST);
-    waits(&cluster, "after a switchover").await;
-    wrong_codes(&cluster, 30).await;
+    assert_rate_limited(&cluster, "after a switchover").await;
+    submit_wrong_codes(&cluster, 30).await;
 
     // Stop west, which is the primary, and promote east.
     centres::wait_until_protected(&cluster).await;
@@ -166,9 +174,9 @@ async fn failure_counters_survive_a_switchover_and_a_promotion_s14() {
     let done = centres::promote(&cluster, 2, 1, &terms).await.unwrap();
     assert_eq!(done.primary, EAST);
     cluster.send_to(EAST);
-    waits(&cluster, "after a promotion").await;
-    wrong_codes(&cluster, CONSECUTIVE_FAILURES_MAX - 70).await;
-    app_is_disabled(&cluster).await;
+    assert_rate_limited(&cluster, "after a promotion").await;
+    submit_wrong_codes(&cluster, CONSECUTIVE_FAILURES_MAX - 70).await;
+    assert_app_is_disabled(&cluster).await;
     // Other users are unaffected, and the back-off ends on time.
     cluster.with_card(&WONG).await;
     cluster.until(cluster.now().await.plus(15 * 60_000)).await;

@@ -92,7 +92,7 @@ impl SteeredClient {
 
     /// Waits until the client sees this session and its person has logged in.
     async fn wait_for_login(&self, cluster: &Cluster, session: &str, centre: &str) {
-        let what = format!("{} gets to {session}", self.what);
+        let what = format!("{} reaches {session}", self.what);
         until(&what, async || {
             (self.open_session().await? == session).then_some(())
         })
@@ -180,7 +180,7 @@ async fn clients_with_fresh_or_stale_dns_follow_switchovers_r19() {
 
     for (to, balancer) in [(WEST, &west), (EAST, &east)] {
         wait_until_protected(&cluster).await;
-        let moved = until("no check fails", async || {
+        let moved = until("the switchover succeeds", async || {
             switch(&cluster, 2, to).await.ok()
         })
         .await;

@@ -28,7 +28,7 @@ use crate::moves::{promote_west, reinstate};
 fn accepting_any_loss(terms: Option<PromotionTerms>) -> PromotionTerms {
     PromotionTerms {
         accepted_loss: Loss::Unknown.into(),
-        reason: "the east is to be left".to_owned(),
+        reason: "planned failover from east".to_owned(),
         ..terms.unwrap()
     }
 }
@@ -87,7 +87,7 @@ async fn promotion_retried_after_fencing_has_known_loss_and_no_conflict_i12() {
     assert_ne!(
         done.loss(),
         Loss::Unknown,
-        "the old primary says what it has"
+        "the fenced primary must still report its log"
     );
     cluster.send_to(WEST);
     cluster.with_card(&CHAN).await;
@@ -103,7 +103,8 @@ async fn promotion_retried_after_fencing_has_known_loss_and_no_conflict_i12() {
     }
 }
 
-/// The approvals are lost with the node that collected them, and the next terms omit that node.
+/// The node that collected the approvals stops, so they are lost. The next assessment leaves that
+/// node out of the promotion terms.
 #[tokio::test(flavor = "multi_thread")]
 async fn losing_the_promoting_node_after_fencing_requires_a_release_before_retry_i12() {
     let mut cluster = Box::pin(Cluster::start()).await;
@@ -146,7 +147,7 @@ async fn losing_the_promoting_node_after_fencing_requires_a_release_before_retry
 /// The arguments of `centre reinstate` for east, with these nodes declared dead.
 fn reinstate_args(cluster: &Cluster, operator: &str, out: &Path, dead: &[u64]) -> Centre {
     let Centre::Reinstate(flags) = reinstate(cluster, operator, out, false) else {
-        panic!("another act");
+        panic!("expected a reinstate command");
     };
     Centre::Reinstate(Reinstate {
         name_dead: dead.to_vec(),
@@ -162,7 +163,7 @@ async fn run_command(flags: &Centre) -> Result<(), Failure> {
 async fn add_east_node(cluster: &Cluster, out: &Path) {
     for operator in ["alice", "bob"] {
         let Centre::Reinstate(flags) = reinstate(cluster, operator, out, false) else {
-            panic!("another act");
+            panic!("expected a reinstate command");
         };
         let add = Node::Add(Add {
             number: 7,
@@ -187,7 +188,7 @@ async fn reinstatement_lists_dropped_writes_from_a_single_surviving_node_i12() {
     let alone =
         |one: &ClientAttempt| one.durability() == Some(Durability::PrimaryOnly) && one.is_firm();
     clients
-        .acknowledged("the east answers alone", 5, alone)
+        .acknowledged("east acknowledges unreplicated writes", 5, alone)
         .await;
     let record = clients.end().await;
     // East is destroyed, and only node 1 survives.
@@ -207,7 +208,7 @@ async fn reinstatement_lists_dropped_writes_from_a_single_surviving_node_i12() {
     cluster.restart(1).await;
 
     let unnamed = reinstate_args(&cluster, "alice", &out, &[]);
-    until_ok("it says whom to name", async || {
+    until_ok("the error names the nodes to declare dead", async || {
         let reported = run_command(&unnamed).await.unwrap_err().to_string();
         let is_reported = reported.contains("1 of 3 nodes") && reported.contains("--name-dead 2,3");
         is_reported.then_some(()).ok_or(reported)

@@ -35,9 +35,15 @@ fn back_endpoints(cluster: &Cluster) -> Vec<Endpoint> {
     drill::scenario::at(cluster.back(), &cluster.centre())
 }
 
-async fn introspected(endpoint: &Endpoint, question: IntrospectTokenRequest) -> Introspection {
+async fn introspect(
+    endpoint: &Endpoint,
+    introspect_request: IntrospectTokenRequest,
+) -> Introspection {
     let mut client = TokenServiceClient::new(endpoint.channel.clone());
-    let response = client.introspect_token(request(question)).await.unwrap();
+    let response = client
+        .introspect_token(request(introspect_request))
+        .await
+        .unwrap();
     response.into_inner().introspection.unwrap()
 }
 
@@ -46,7 +52,7 @@ async fn assert_revoked_everywhere(cluster: &Cluster, token: &Token, ended: Inst
     let endpoints = back_endpoints(cluster);
     assert_eq!(endpoints.len(), 3);
     for endpoint in endpoints {
-        while introspected(&endpoint, token.introspection_request(token.scope(), true))
+        while introspect(&endpoint, token.introspection_request(token.scope(), true))
             .await
             .active
         {
@@ -72,7 +78,7 @@ async fn logout_suspension_deletion_and_revocation_end_tokens_on_every_node_s32_
         let token = cluster.with_card(person).await;
         for endpoint in back_endpoints(&cluster) {
             let introspection =
-                introspected(&endpoint, token.introspection_request(token.scope(), false)).await;
+                introspect(&endpoint, token.introspection_request(token.scope(), false)).await;
             assert!(
                 introspection.active,
                 "{} at node {}",
@@ -94,7 +100,7 @@ async fn logout_suspension_deletion_and_revocation_end_tokens_on_every_node_s32_
     assert_revoked_everywhere(&cluster, &tokens[3], Instant::now()).await;
     assert!(
         cluster.is_valid(&sit, sit.scope()).await,
-        "nobody else's ended"
+        "other people's tokens must stay valid"
     );
     cluster.end().await;
 }
@@ -175,9 +181,9 @@ async fn revocation_watch_resumes_on_another_node_and_reports_a_line_change() {
     }
     // Session 2 runs on another line, so resuming from session 1's position yields `AllEnded`. The
     // centre that is not serving knows nothing of the new tokens, so it must end its streams.
-    let mut stays = watch(&east[2], &two.position).await.unwrap();
+    let mut old_stream = watch(&east[2], &two.position).await.unwrap();
     cluster.session_2().await;
-    while next(&mut stays).await.is_ok() {}
+    while next(&mut old_stream).await.is_ok() {}
     let attempt = watch(&east[2], &two.position).await;
     assert_eq!(refused(attempt.map(|_| ())), "CENTRE_NOT_SERVING");
     let west = back_endpoints(&cluster);
@@ -242,7 +248,7 @@ async fn watch_sends_heartbeats_and_ends_soon_after_losing_the_leader_s32() {
     let mut stream = watch(&other, &revocation.position).await.unwrap();
     assert!(
         is_revocation_of(&tam, &next_event(&mut stream).await),
-        "nothing was missed"
+        "the resumed watch must deliver the revocation"
     );
     cluster.end().await;
 }
@@ -259,14 +265,14 @@ async fn local_introspection_is_at_most_one_second_stale_s32() {
         ..token.introspection_request(token.scope(), false)
     };
     for endpoint in back_endpoints(&cluster) {
-        assert!(introspected(&endpoint, local(&chan)).await.active);
+        assert!(introspect(&endpoint, local(&chan)).await.active);
     }
     cluster.log_out(&chan).await.unwrap();
     let ended = Instant::now();
     for endpoint in back_endpoints(&cluster) {
         loop {
             let age = ended.elapsed();
-            if !introspected(&endpoint, local(&chan)).await.active {
+            if !introspect(&endpoint, local(&chan)).await.active {
                 break;
             }
             assert!(age <= AGE_MAX, "node {}: {age:?}", endpoint.node);
@@ -281,7 +287,7 @@ async fn local_introspection_is_at_most_one_second_stale_s32() {
         .find(|endpoint| endpoint.node == others[0])
         .unwrap();
     cluster.stop(others[1]).await;
-    assert!(introspected(&endpoint, local(&tam)).await.active);
+    assert!(introspect(&endpoint, local(&tam)).await.active);
     cluster.stop(leader).await;
     let gone = Instant::now();
     let mut client = TokenServiceClient::new(endpoint.channel.clone());
@@ -454,21 +460,21 @@ async fn token_is_valid_only_for_its_portal_and_scope_and_until_idle_s31() {
     }
     assert_eq!(introspection[0].account, CHAN.resource());
     let many = batch(&cluster, vec![query(&busy); 501]).await;
-    assert!(many.is_err(), "at most 500 at once");
+    assert!(many.is_err(), "a batch may have at most 500 requests");
 
     let touched = |token: &Token| token.introspection_request(token.scope(), true);
     cluster.serves_at("2023-06-10 18:14").await;
     let endpoint = &back_endpoints(&cluster)[0];
     for node in back_endpoints(&cluster) {
-        assert!(introspected(&node, touched(&busy)).await.active);
+        assert!(introspect(&node, touched(&busy)).await.active);
     }
     assert!(
-        introspected(endpoint, query(&idle)).await.active,
-        "to ask is no activity"
+        introspect(endpoint, query(&idle)).await.active,
+        "the idle token is still valid; this check does not count as activity"
     );
     cluster.serves_at("2023-06-10 18:16").await;
     assert_revoked_everywhere(&cluster, &idle, Instant::now()).await;
-    assert!(introspected(endpoint, query(&busy)).await.active);
+    assert!(introspect(endpoint, query(&busy)).await.active);
     cluster.serves_at("2023-06-10 18:30").await;
     assert_revoked_everywhere(&cluster, &busy, Instant::now()).await;
     // Activity reported to three nodes within a minute is recorded only once.

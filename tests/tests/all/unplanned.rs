@@ -1,5 +1,5 @@
 //! Tests opening session 2 with the primary off (R41; replication.md, "Opening, unplanned").
-#![allow(clippy::print_stdout, reason = "it says what it measured")]
+#![allow(clippy::print_stdout, reason = "the test prints its measurements")]
 
 use std::time::{Duration, Instant};
 
@@ -57,7 +57,11 @@ async fn warnings(cluster: &Cluster) -> Vec<String> {
             .await
     });
     let status = response.await.unwrap();
-    assert_eq!(status.verdict(), Verdict::Error, "the primary is away");
+    assert_eq!(
+        status.verdict(),
+        Verdict::Error,
+        "the verdict must be an error while the primary is down"
+    );
     status.reasons
 }
 
@@ -86,7 +90,7 @@ async fn primary_off(cluster: &mut Cluster) -> (u64, Session) {
     }
     cluster.stop(leader).await;
     cluster.send_to(WEST);
-    let opened = until("the primary is heard no more", async || {
+    let opened = until("the session opens without the primary", async || {
         match open(cluster, WEST).await {
             Ok(session) => Some(session),
             Err(status) => {
@@ -138,7 +142,7 @@ async fn r41_unplanned_session_serves_every_login_method_and_rolls_over_normally
     // Log in by card, by e-mail, and by app once its next code is valid.
     cluster.with_card(&CHAN).await;
     println!(
-        "opened without the primary: the first login {:?} after the order was taken",
+        "unplanned open: first login after {:?}",
         opened_at.elapsed()
     );
     cluster
@@ -150,7 +154,7 @@ async fn r41_unplanned_session_serves_every_login_method_and_rolls_over_normally
     assert!(cluster.is_valid(&token, token.scope()).await, "R41");
     let changed = cluster.change_password(&token, OTP, OTP_S2).await;
     changed.unwrap();
-    until("the holder is told of the change by mail", async || {
+    until("the change notice is mailed", async || {
         let reported = cluster.notices(&WONG, "");
         reported.iter().any(|mail| mail.drill).then_some(())
     })
@@ -163,13 +167,13 @@ async fn r41_unplanned_session_serves_every_login_method_and_rolls_over_normally
     cluster.restart(rest[0]).await;
     cluster.main_leader().await;
     cluster.restart(rest[1]).await;
-    let taken = until("the main line has taken it over", async || {
+    let adopted = until("the main line has adopted the session", async || {
         let session = listed(&cluster).await;
         let finding = session.unplanned.as_ref()?.finding();
         (finding != BoundaryFinding::Unspecified).then_some(session)
     })
     .await;
-    let unplanned = taken.unplanned.unwrap();
+    let unplanned = adopted.unplanned.unwrap();
     assert_eq!(unplanned.finding(), BoundaryFinding::OnMainLine);
     // The boundary is a node's last entry, which may not have been known to be committed. The main
     // line has applied it by this point.
@@ -179,14 +183,17 @@ async fn r41_unplanned_session_serves_every_login_method_and_rolls_over_normally
         main.digests_at(at)
     })
     .await;
-    assert_eq!(passed.full, genesis, "I1: it began with what was there");
+    assert_eq!(
+        passed.full, genesis,
+        "I1: the genesis must equal the main line's state at the boundary"
+    );
     assert_eq!(
         refused(cluster.open().await),
         "ALREADY_OPEN",
-        "not a second time"
+        "the session must not open twice"
     );
     cluster.at("2023-06-10 23:01").await;
-    until("it closes by the timetable", async || {
+    until("the session closes on schedule", async || {
         let stage = listed(&cluster).await.stage();
         (stage == PlanStage::Closed).then_some(())
     })
@@ -289,21 +296,28 @@ async fn boundary_missing_from_the_main_line_is_reported_with_exit_code_6() {
         (4..=6).all(|node| last(node) > before).then_some(())
     });
     tokio::select! {
-        done = opening => panic!("nobody can commit it: {done:?}"),
+        done = opening => panic!("the proposal ended without a quorum: {done:?}"),
         () = reached => {}
     }
     drop(main);
     cluster.stop(others[1]).await;
     cluster.stop(leader).await;
     // Retry: the outcome is unknown while the secondary still believes in the old leader.
-    until("an opening as planned is told the other way", async || {
-        let planned = cli_open(&cluster, S2, false).await.unwrap_err();
-        planned.next.filter(|next| next.contains("--unplanned"))
-    })
+    until(
+        "a planned open fails and suggests --unplanned",
+        async || {
+            let planned = cli_open(&cluster, S2, false).await.unwrap_err();
+            planned.next.filter(|next| next.contains("--unplanned"))
+        },
+    )
     .await;
     let untyped = cli_open(&cluster, S2, true).await.unwrap_err();
-    assert_eq!(untyped.exit, Exit::Usage, "the centre's name is typed");
-    until("the primary is heard no more", async || {
+    assert_eq!(
+        untyped.exit,
+        Exit::Usage,
+        "the confirmation must be the centre's name"
+    );
+    until("the session opens without the primary", async || {
         let done = cli_open(&cluster, WEST, true).await;
         done.is_ok().then_some(())
     })
@@ -316,14 +330,14 @@ async fn boundary_missing_from_the_main_line_is_reported_with_exit_code_6() {
     for node in &others {
         cluster.restart(*node).await;
     }
-    until("the main line has taken it over", async || {
+    until("the main line has adopted the session", async || {
         let unplanned = listed(&cluster).await.unplanned?;
         (unplanned.finding() == BoundaryFinding::NotOnMainLine).then_some(())
     })
     .await;
     cluster.restart(leader).await;
     cluster.at("2023-06-10 23:01").await;
-    until("its evidence is in both centres", async || {
+    until("the rollover completes with exit code 6", async || {
         let done = cli_rollover(&cluster).await.unwrap_err();
         (done.exit == Exit::Loss).then_some(())
     })

@@ -58,12 +58,12 @@ async fn every_serving_write_works_in_session_2_and_none_leaves_a_trace_r46_i6()
     Box::pin(super::canaries::prepare(&cluster)).await;
     let boundary = cluster.session_2().await;
 
-    let mut held = BranchLeftovers::default();
+    let mut leftovers = BranchLeftovers::default();
     for path in serving_writes() {
-        Box::pin(try_in_session_2(&cluster, &path, &mut held)).await;
+        Box::pin(call_in_session_2(&cluster, &path, &mut leftovers)).await;
     }
     cluster.at("2023-06-10 23:00").await;
-    for token in &held.tokens {
+    for token in &leftovers.tokens {
         cluster.wait_until_invalid(token).await;
     }
     let done = cluster.rolled_over(Answer::Waive).await;
@@ -82,7 +82,7 @@ async fn every_serving_write_works_in_session_2_and_none_leaves_a_trace_r46_i6()
         let listed = forgotten
             .iter()
             .any(|change| normalise_kind(&change.kind) == normalise_kind(kind));
-        assert!(listed, "{kind} is not on the list of what is forgotten");
+        assert!(listed, "{kind} is not listed as discarded");
     }
 
     // The accounts match the boundary in both centres, and in a replay of the exported log, which
@@ -97,7 +97,7 @@ async fn every_serving_write_works_in_session_2_and_none_leaves_a_trace_r46_i6()
     }
 
     cluster.serves_at("2023-06-12 08:00").await;
-    nothing_of_the_branch_is_accepted(&cluster, &held).await;
+    assert_leftovers_rejected(&cluster, &leftovers).await;
     cluster.with_app(&WONG).await;
     cluster.with_app(&LAU).await;
     cluster.with_app(&CHEUNG).await;
@@ -126,7 +126,7 @@ fn normalise_kind(kind: &str) -> String {
 }
 
 /// Makes a successful call to the RPC. Panics if it fails, or if the RPC is not listed here.
-async fn try_in_session_2(cluster: &Cluster, path: &str, held: &mut BranchLeftovers) {
+async fn call_in_session_2(cluster: &Cluster, path: &str, leftovers: &mut BranchLeftovers) {
     let front = cluster.front();
     match path.trim_start_matches("/tidemark.") {
         "operator.v1.CanaryService/BeginCanaryInitiation" => {
@@ -144,12 +144,12 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, held: &mut BranchLeftov
                 .await
                 .unwrap();
             let code = cluster.mailed(&LEE, "login-code").await;
-            held.logins.push((begun.login_id, code));
+            leftovers.logins.push((begun.login_id, code));
         }
         "auth.v1.AuthService/VerifyFactor" => {
-            held.tokens.push(cluster.with_card(&CHAN).await);
-            held.tokens.push(cluster.with_card(&MAK).await);
-            held.tokens.push(cluster.with_app(&WONG).await);
+            leftovers.tokens.push(cluster.with_card(&CHAN).await);
+            leftovers.tokens.push(cluster.with_card(&MAK).await);
+            leftovers.tokens.push(cluster.with_app(&WONG).await);
         }
         "auth.v1.AuthService/ResendCode" => {
             let begun = cluster
@@ -174,16 +174,16 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, held: &mut BranchLeftov
             .await
             .unwrap();
             let code = cluster.mailed(&LEE, "login-code").await;
-            held.logins.push((begun.login_id, code));
+            leftovers.logins.push((begun.login_id, code));
         }
         "auth.v1.AuthService/Logout" => {
             let token = cluster.with_card(&CHAN).await;
             cluster.log_out(&token).await.unwrap();
-            held.tokens.push(token);
+            leftovers.tokens.push(token);
         }
         "auth.v1.AuthService/RequestActivation" => {
             cluster.request_activation(&CHAN).await.unwrap();
-            held.activation = Some(cluster.mailed(&CHAN, "activation-code").await);
+            leftovers.activation = Some(cluster.mailed(&CHAN, "activation-code").await);
         }
         "auth.v1.AuthService/BeginInitiation" => {
             cluster.request_activation(&MAK).await.unwrap();
@@ -194,7 +194,7 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, held: &mut BranchLeftov
                 .await
                 .unwrap();
             let code = cluster.mailed(&MAK, "channel-code").await;
-            held.initiations.push((begun.initiation_id, code));
+            leftovers.initiations.push((begun.initiation_id, code));
         }
         "auth.v1.AuthService/ConfirmInitiation" => {
             let proof = Proof::CardPassword(CARD.to_owned());
@@ -204,12 +204,12 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, held: &mut BranchLeftov
                 .unwrap();
             let by = By::App(APP);
             let token = cluster.log_in(&NG, CCMS_OTP, OTP_S2, by).await;
-            held.tokens.push(token.unwrap());
+            leftovers.tokens.push(token.unwrap());
         }
         "auth.v1.AuthService/BeginStepUp" => {
             let token = cluster.with_app(&WONG).await;
-            held.step_up = Some(cluster.begin_step_up(&token).await.unwrap());
-            held.tokens.push(token);
+            leftovers.step_up = Some(cluster.begin_step_up(&token).await.unwrap());
+            leftovers.tokens.push(token);
         }
         "auth.v1.AuthService/VerifyStepUp" => {
             let token = cluster.with_app(&WONG).await;
@@ -219,7 +219,7 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, held: &mut BranchLeftov
                 .verify_step_up(&token, &step_up, &code)
                 .await
                 .unwrap();
-            held.tokens.push(token);
+            leftovers.tokens.push(token);
         }
         "auth.v1.AuthService/BeginReplaceChannel" => {
             let token = cluster.with_app(&TAM).await;
@@ -232,15 +232,15 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, held: &mut BranchLeftov
             let begun = cluster.begin_replace(&token, &step_up, OTP).await.unwrap();
             let enrolment = begun.authenticator.as_ref();
             let code = cluster.channel_code(&TAM, "never", enrolment).await;
-            held.replacement = Some((begun.replacement_id, code));
-            held.tokens.push(token);
+            leftovers.replacement = Some((begun.replacement_id, code));
+            leftovers.tokens.push(token);
         }
         "auth.v1.AuthService/ConfirmReplaceChannel" => {
             let token = cluster.with_app(&LAU).await;
             cluster.replace_app(&token, OTP, "app-s2").await.unwrap();
             let by = By::App("app-s2");
             let token = cluster.log_in(&LAU, CCMS_OTP, OTP, by).await.unwrap();
-            held.tokens.push(token);
+            leftovers.tokens.push(token);
         }
         "auth.v1.AuthService/ChangePassword" => {
             // A login with the new password shows that the change worked.
@@ -250,14 +250,14 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, held: &mut BranchLeftov
             let token = cluster
                 .log_in(&CHEUNG, CHEUNG.otp_option(), OTP_S2, by)
                 .await;
-            held.tokens.push(token.unwrap());
+            leftovers.tokens.push(token.unwrap());
             let token = cluster.with_card(&TAM).await;
             cluster
                 .change_password(&token, CARD, CARD_S2)
                 .await
                 .unwrap();
             let token = cluster.log_in(&TAM, CCMS_CARD, CARD_S2, By::Card).await;
-            held.tokens.push(token.unwrap());
+            leftovers.tokens.push(token.unwrap());
         }
         "auth.v1.AuthService/EndOwnTokens" => {
             let token = cluster.with_card(&CHAN).await;
@@ -278,17 +278,17 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, held: &mut BranchLeftov
             .await
             .unwrap();
             assert!(ended.ended_count > 0);
-            held.tokens.push(token);
+            leftovers.tokens.push(token);
         }
         "admin.v1.AccountService/SuspendAccount" => {
             let admin = cluster.with_card(&CHEUNG).await;
             cluster.suspend(&admin, &HO).await.unwrap();
-            held.tokens.push(admin);
+            leftovers.tokens.push(admin);
         }
         "admin.v1.AccountService/UpdateAccount" => {
             let admin = cluster.with_card(&CHEUNG).await;
             cluster.rename(&admin, &LEE, "Lee", "").await.unwrap();
-            held.tokens.push(admin);
+            leftovers.tokens.push(admin);
         }
         "admin.v1.AccountService/DisableMethod" => {
             let admin = cluster.with_card(&CHEUNG).await;
@@ -297,7 +297,7 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, held: &mut BranchLeftov
             let whose = HO.resource();
             let done = cluster.disable_method(by, &whose, card, false).await;
             done.unwrap();
-            held.tokens.push(admin);
+            leftovers.tokens.push(admin);
         }
         "admin.v1.ParticipantService/SuspendParticipant" => {
             // Use the empty participant, so that the other users can continue.
@@ -317,13 +317,13 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, held: &mut BranchLeftov
         "admin.v1.AccountService/RevokeCard" => {
             let admin = cluster.with_card(&CHEUNG).await;
             cluster.revoke_card(&admin, &LEE).await.unwrap();
-            held.tokens.push(admin);
+            leftovers.tokens.push(admin);
         }
         "admin.v1.ChangeRequestService/CreateChangeRequest"
         | "admin.v1.ChangeRequestService/ApproveChangeRequest" => {
             let maker = cluster.with_card(&CHEUNG).await;
             let checker = cluster.with_card(&SIT).await;
-            let id = format!("C00001N{}", held.tokens.len());
+            let id = format!("C00001N{}", leftovers.tokens.len());
             let resource = format!("participants/C00001/users/{id}");
             let operation = Act::Create(NewAccount {
                 title: "New".to_owned(),
@@ -332,7 +332,7 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, held: &mut BranchLeftov
             cluster
                 .apply_change([&maker, &checker], &resource, operation)
                 .await;
-            held.tokens.extend([maker, checker]);
+            leftovers.tokens.extend([maker, checker]);
         }
         "admin.v1.ChangeRequestService/RejectChangeRequest"
         | "admin.v1.ChangeRequestService/WithdrawChangeRequest" => {
@@ -349,7 +349,7 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, held: &mut BranchLeftov
             } else {
                 cluster.withdraw(Admin::Token(&maker), &name).await.unwrap();
             }
-            held.tokens.extend([maker, checker]);
+            leftovers.tokens.extend([maker, checker]);
         }
         "admin.v1.ChangeRequestService/ReviewAct" => {
             let maker = cluster.with_card(&CHEUNG).await;
@@ -363,44 +363,44 @@ async fn try_in_session_2(cluster: &Cluster, path: &str, held: &mut BranchLeftov
             assert_eq!(operation.account, CHAN.resource());
             let reviewed = cluster.review(by, &operation.name, false).await.unwrap();
             assert_eq!(reviewed.carry_forward(), CarryForward::DiscardedAtRollover);
-            held.tokens.extend([maker, checker, ended]);
+            leftovers.tokens.extend([maker, checker, ended]);
         }
         "admin.v1.AccountService/IssueActivationCode" => {
             let admin = cluster.with_card(&MAK).await;
             let half = cluster.issue_half(&admin, &YIP).await.unwrap();
-            held.half = Some(half.second_half);
-            held.tokens.push(admin);
+            leftovers.half = Some(half.second_half);
+            leftovers.tokens.push(admin);
         }
         "admin.v1.AccountService/EndAccountTokens" => {
             let token = cluster.with_card(&CHAN).await;
             let admin = cluster.with_card(&CHEUNG).await;
             assert!(cluster.end_tokens_of(&admin, &CHAN).await.unwrap() > 0);
-            held.tokens.extend([token, admin]);
+            leftovers.tokens.extend([token, admin]);
         }
         "token.v1.TokenService/IntrospectToken" => {
             let token = cluster.with_card(&CHAN).await;
             let message = token.introspection_request(token.scope(), true);
-            assert!(introspected(cluster, vec![message], IntrospectionRpc::Single).await);
-            held.tokens.push(token);
+            assert!(all_active(cluster, vec![message], IntrospectionRpc::Single).await);
+            leftovers.tokens.push(token);
         }
         "token.v1.TokenService/BatchIntrospectTokens" => {
             let token = cluster.with_card(&CHAN).await;
             let message = token.introspection_request(token.scope(), true);
             assert!(
-                introspected(
+                all_active(
                     cluster,
                     vec![message.clone(), message],
                     IntrospectionRpc::Batch
                 )
                 .await
             );
-            held.tokens.push(token);
+            leftovers.tokens.push(token);
         }
         "operator.v1.SessionService/CloseSession" => {
             let closed = cluster.close().await.unwrap();
             assert_eq!(closed.session.unwrap().session, S2);
         }
-        unknown => panic!("nobody has tried {unknown} in session 2: say here how"),
+        unknown => panic!("add a call of {unknown} in session 2 to this match"),
     }
 }
 
@@ -411,7 +411,7 @@ enum IntrospectionRpc {
 }
 
 /// Introspects the tokens, recording activity. Returns whether all are active.
-async fn introspected(
+async fn all_active(
     cluster: &Cluster,
     requests: Vec<IntrospectTokenRequest>,
     which: IntrospectionRpc,
@@ -444,10 +444,10 @@ async fn introspected(
 }
 
 /// Asserts that on Monday no token, code, id or password from the branch is accepted (I6).
-async fn nothing_of_the_branch_is_accepted(cluster: &Cluster, held: &BranchLeftovers) {
+async fn assert_leftovers_rejected(cluster: &Cluster, leftovers: &BranchLeftovers) {
     let front = cluster.front();
-    assert!(held.tokens.len() > 15);
-    for token in &held.tokens {
+    assert!(leftovers.tokens.len() > 15);
+    for token in &leftovers.tokens {
         assert!(!cluster.is_valid(token, token.scope()).await);
         let own = call(&front, |channel| {
             let text = token.text.clone();
@@ -473,19 +473,19 @@ async fn nothing_of_the_branch_is_accepted(cluster: &Cluster, held: &BranchLefto
         );
         assert_eq!(refused(cluster.log_out(token).await), "TOKEN_EXPIRED");
     }
-    assert_eq!(held.logins.len(), 2);
-    for (login, code) in &held.logins {
+    assert_eq!(leftovers.logins.len(), 2);
+    for (login, code) in &leftovers.logins {
         let done = cluster
             .verify(&front, login, Factor::Code(code.clone()))
             .await;
         assert_eq!(refused(done), "CREDENTIALS_REJECTED");
     }
-    assert_eq!(held.initiations.len(), 1);
-    for (initiation, code) in &held.initiations {
+    assert_eq!(leftovers.initiations.len(), 1);
+    for (initiation, code) in &leftovers.initiations {
         let done = cluster.confirm_initiation(initiation, code, OTP_S2).await;
         assert_eq!(refused(done), "PROCEDURE_ENDED");
     }
-    let code = held.activation.clone().unwrap();
+    let code = leftovers.activation.clone().unwrap();
     let proof = Proof::CardPassword(CARD.to_owned());
     let done = cluster
         .begin_initiation(&CHAN, &code, proof, OtpChannel::Email)
@@ -495,7 +495,7 @@ async fn nothing_of_the_branch_is_accepted(cluster: &Cluster, held: &BranchLefto
     // Saturday's second half does not work with Monday's mailed half.
     cluster.request_activation(&YIP).await.unwrap();
     let code = cluster.mailed(&YIP, "activation-code").await;
-    let proof = Proof::SecondHalf(held.half.clone().unwrap());
+    let proof = Proof::SecondHalf(leftovers.half.clone().unwrap());
     let done = cluster
         .begin_initiation(&YIP, &code, proof, OtpChannel::Email)
         .await;
@@ -503,12 +503,12 @@ async fn nothing_of_the_branch_is_accepted(cluster: &Cluster, held: &BranchLefto
 
     // The branch's ids do not work with Monday's token.
     let token = cluster.with_app(&WONG).await;
-    let step_up = held.step_up.clone().unwrap();
+    let step_up = leftovers.step_up.clone().unwrap();
     let code = cluster.app_code(&WONG, APP).await;
     refused(cluster.verify_step_up(&token, &step_up, &code).await);
     refused(cluster.begin_replace(&token, &step_up, OTP).await);
     let token = cluster.with_app(&TAM).await;
-    let (replacement, code) = held.replacement.clone().unwrap();
+    let (replacement, code) = leftovers.replacement.clone().unwrap();
     refused(cluster.confirm_replace(&token, &replacement, &code).await);
 
     for (person, password, by) in [

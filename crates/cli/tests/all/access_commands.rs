@@ -286,7 +286,10 @@ fn block_branch_audit_copies(cluster: &Cluster) -> &'static str {
     });
     for node in [2, 3] {
         let folder = audit(node).join(Path::new(branch.as_ref().unwrap()));
-        assert!(!folder.exists(), "there before the close");
+        assert!(
+            !folder.exists(),
+            "the folder exists before the session closed"
+        );
         fs::write(folder, "in the way").unwrap();
     }
     "1"
@@ -308,7 +311,9 @@ fn abandon_session(cluster: &Cluster) {
     let abandon = with(&abandon, &["--reason", "the disks of west are gone"]);
     cluster.expect(&abandon, REFUSED, &[]);
     set_clock(cluster, "23:30", "refused = \"BRANCH_OPEN\"");
-    until("the close is known", || stage(cluster).contains(" closed "));
+    until("the session is listed as closed", || {
+        stage(cluster).contains(" closed ")
+    });
     let rollover = [
         "session",
         "rollover",
@@ -320,7 +325,7 @@ fn abandon_session(cluster: &Cluster) {
         "--timeout",
         "3s",
     ];
-    until("one node of the primary has the records", || {
+    until("one primary node has the branch's records", || {
         let (code, text) = cluster.operator(&rollover);
         assert_eq!(code, PRE_CHECK, "{text}");
         text.contains("durable at 1 of the 3 nodes") && text.contains("--accept-gap REASON")

@@ -26,8 +26,8 @@ fn json(cluster: &Cluster, args: &[&str]) -> serde_json::Value {
 /// Grants access in three steps: a dry run, alice's change request, and bob's approval.
 fn request_and_approve(cluster: &Cluster, args: &[&str]) {
     let args = with(args, &["--reason", "asked for by telephone"]);
-    let tried = json(cluster, &with(&args, &["--dry-run"]));
-    assert_eq!(tried["dry_run"], true, "{tried}");
+    let dry_run = json(cluster, &with(&args, &["--dry-run"]));
+    assert_eq!(dry_run["dry_run"], true, "{dry_run}");
     let open = json(cluster, &["request", "list"]);
     assert_eq!(open["requests"], serde_json::json!([]), "{args:?}");
     let made = json(cluster, &args);
@@ -91,14 +91,14 @@ fn assert_removals_need_review(cluster: &Cluster) {
         .collect();
     assert_eq!(kinds, ["TokensEnded", "CardRevoked"]);
     assert_eq!(removals[0]["reason"], "a forgotten desk");
-    let noted = |status: &serde_json::Value| {
+    let mentions_reviews = |status: &serde_json::Value| {
         let notes = status["reasons"].as_array().unwrap().iter();
         let mut notes = notes.map(|note| note.as_str().unwrap());
         notes.any(|note| note.starts_with("2 removals of access await"))
     };
-    until("the status tells of them, and all is well", || {
+    until("status is OK and reports the pending reviews", || {
         let status = json(cluster, &["status"]);
-        noted(&status) && status["verdict"] == "OK"
+        mentions_reviews(&status) && status["verdict"] == "OK"
     });
     for removal in &removals {
         let review = ["account", "review", removal["act"].as_str().unwrap()];
@@ -276,8 +276,12 @@ fn operator_commands_manage_the_whole_account_lifecycle_s26_s34_r10() {
     assert_eq!(dry["second_half"], serde_json::Value::Null, "{dry}");
     // Alice and bob chose the e-mail address, so neither may issue the code (S24).
     for who in ["alice", "bob"] {
-        let chose = with(&issue, &["--as", who]);
-        cluster.expect(&chose, REFUSED, &["ISSUER_CHOSE_EMAIL", "--as OPERATOR"]);
+        let as_approver = with(&issue, &["--as", who]);
+        cluster.expect(
+            &as_approver,
+            REFUSED,
+            &["ISSUER_CHOSE_EMAIL", "--as OPERATOR"],
+        );
     }
     let issue = with(&issue, &["--as", "carol"]);
     cluster.expect(&issue, 0, &["to pass on by voice"]);

@@ -49,7 +49,7 @@ fn move_to<'a>(node: &'a str, address: &'a str) -> Vec<&'a str> {
 /// Waits until every node reports three healthy nodes and has the imported accounts.
 fn wait_until_healthy(cluster: &Cluster) {
     for node in NODES {
-        until_ok("the cluster is whole", || {
+        until_ok("all three nodes are healthy", || {
             let (code, text) = code_and_text(&cluster.status(node, &[]));
             (code == DONE && text.contains("3/3"))
                 .then_some(())
@@ -90,7 +90,7 @@ fn one_node_moves_while_the_others_keep_running() {
     cluster.terminate(3);
     let address = change_ports(&cluster, 3);
     cluster.spawn(&[3]);
-    until("it listens", || {
+    until("node 3 serves again", || {
         cluster.log(3).matches("serving:").count() == 2
     });
 

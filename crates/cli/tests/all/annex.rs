@@ -223,7 +223,7 @@ async fn r52_files_written_by_the_cli_contain_no_drill_secrets() {
             assert_eq!(found, None, "{}", path.display());
         }
     }
-    assert!(controls > 6, "nothing is found that is known to be there");
+    assert!(controls > 6, "the search missed the control values");
     // Positive control: the format check detects a token and a seed.
     let token = Token::random(&SystemEntropy::new());
     let text = format!("a token: {}, it says", *token.text());

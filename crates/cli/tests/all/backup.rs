@@ -202,8 +202,8 @@ fn cli_takes_verifies_and_restores_a_backup() {
     let dry = [&flags[..], &["--dry-run"]].concat();
     expect(&dry, 0, &["nothing was written"]);
     assert!(!dir.exists());
-    let strange = [&flags[..], &["--primary", "north"]].concat();
-    expect(&strange, USAGE, &["east and west"]);
+    let unknown_centre = [&flags[..], &["--primary", "north"]].concat();
+    expect(&unknown_centre, USAGE, &["east and west"]);
     let nobody = [&flags[..], &["--operators", "carol,dave"]].concat();
     expect(&nobody, USAGE, &["not an operator of the new cluster"]);
     expect(
@@ -295,7 +295,9 @@ fn killed_restore_leaves_a_complete_cluster_or_none() {
     expect(&serve, PRE_CHECK, &["has not ended"]);
     // The next restore starts from scratch.
     expect(&restore(&file, &keys, &dir, port), 0, &[]);
-    until("it is there", || files(&dir) == complete);
+    until("the restored folder is complete", || {
+        files(&dir) == complete
+    });
 }
 
 /// Returns a top-level field of a command's JSON output.
@@ -314,9 +316,9 @@ fn restored_cluster_killed_during_first_start_bootstraps_only_once_i9() {
     let (mut new, dir, port) = restore_target();
     expect(&restore(&file, &keys, &dir, &port), 0, &[]);
     // Kill later each time: before the first election, during bootstrap, and after it.
-    for tried in 0..FIRST_STARTS {
+    for attempt in 0..FIRST_STARTS {
         new.spawn(&ALL);
-        std::thread::sleep(FIRST_START_STEP * tried);
+        std::thread::sleep(FIRST_START_STEP * attempt);
         new.kill(&ALL);
     }
     new.spawn(&ALL);
@@ -376,7 +378,7 @@ fn backup_is_complete_or_absent_after_its_command_or_node_is_killed() {
         child.wait().unwrap();
         killed += 1;
     }
-    assert!(killed > 1, "it was never in the middle");
+    assert!(killed > 1, "no kill interrupted a backup");
 
     // Kill the node once this many bytes have arrived.
     let mut cut = 0;
@@ -384,7 +386,7 @@ fn backup_is_complete_or_absent_after_its_command_or_node_is_killed() {
         let file = cluster.path(&format!("{bytes}.backup"));
         let part = cluster.path(&format!("{bytes}.backup.part"));
         let child = spawn_backup(&cluster, &file, "2");
-        until("so much has come", || {
+        until("enough bytes have arrived", || {
             let received = fs::metadata(&part).map_or(0, |part| part.len());
             received >= bytes || file.exists()
         });
@@ -398,7 +400,7 @@ fn backup_is_complete_or_absent_after_its_command_or_node_is_killed() {
         }
         until("node 2 is back", || cluster.status(2, &[]).status.success());
     }
-    assert!(cut > 0, "it was never in the middle");
+    assert!(cut > 0, "no kill interrupted a backup");
 }
 
 fn signal(name: &str, process: u32) {
@@ -419,7 +421,7 @@ fn interrupted_backup_cleans_up_and_killed_backup_does_not_block_the_next() {
     signal("STOP", node);
     for (name, left) in [("INT", false), ("TERM", false), ("KILL", true)] {
         let child = spawn_backup(&cluster, &file, "1");
-        until("it has begun", || part.exists());
+        until("the partial file exists", || part.exists());
         signal(name, child.id());
         let exit = child.wait_with_output().unwrap();
         let stderr_text = String::from_utf8_lossy(&exit.stderr);

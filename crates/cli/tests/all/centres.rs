@@ -25,7 +25,9 @@ fn primary_moves_by_switchover_and_by_promotion_after_a_centre_is_lost() {
     // A dry run performs all checks. A real switchover requires `--confirm`.
     let dry = switchover("west", &["--dry-run"]);
     // Peer status can be one second old, and this cluster has just started.
-    until("all checks hold", || cluster.operator(&dry).0 == 0);
+    until("all switchover checks pass", || {
+        cluster.operator(&dry).0 == 0
+    });
     cluster.expect(&dry, 0, &["PLAN", "LAG", "DIGESTS", "nothing was changed"]);
     cluster.expect(&switchover("west", &[]), USAGE, &["--confirm west"]);
     let nowhere = switchover("north", &["--confirm", "north"]);
@@ -46,7 +48,7 @@ fn primary_moves_by_switchover_and_by_promotion_after_a_centre_is_lost() {
 
     cluster.kill(&[1, 2, 3]);
     // A node counts as reachable for a few seconds after its last contact.
-    until("the east is not heard", || {
+    until("east is unreachable", || {
         let output = cluster.operator(&promote(&["--dry-run"])).1;
         output.contains("east is unreachable")
     });
@@ -93,13 +95,13 @@ fn primary_moves_by_switchover_and_by_promotion_after_a_centre_is_lost() {
     cluster.expect(&there, 0, &["A firm"]);
     // The new main line resumes after all its nodes restart.
     cluster.kill_and_start(&[4, 5, 6]);
-    until("the new main line goes on", || {
+    until("the new main line serves reads", || {
         cluster.operator(&there).0 == 0
     });
 }
 
 fn wait_until_protected(cluster: &Cluster) {
-    until("the other centre is relied on", || {
+    until("replication is not degraded", || {
         let output = cluster.operator(&["status", "--node", "4"]).1;
         output.contains("main, epoch 2") && !output.contains("DEGRADED")
     });
@@ -130,7 +132,12 @@ fn old_primary_is_reinstated_and_a_node_with_a_lost_disk_is_replaced() {
     let both = promote(&["--accept-loss", "unknown", "--accept-split-brain"]);
     let both = [&both[..], &["--node", "4"]].concat();
     cluster.expect(&both, 0, &["1 of 2"]);
-    let alone = ["participant", "create", "C00082", "Told by the east alone"];
+    let alone = [
+        "participant",
+        "create",
+        "C00082",
+        "Acknowledged by east alone",
+    ];
     cluster.expect(&alone, LOSS, &["C00082"]);
     cluster.kill(&[1, 2, 3]);
     cluster.expect(&both, 0, &["1 of 2"]);
@@ -169,7 +176,10 @@ fn old_primary_is_reinstated_and_a_node_with_a_lost_disk_is_replaced() {
     let output = cluster.expect(&dry, 0, &["ParticipantSet", "nothing was changed"]);
     let named = |line: &&str| line.contains("C00082") && line.contains("operator/alice");
     assert_eq!(output.lines().filter(named).count(), 1, "{output}");
-    assert!(!output.contains("C00081"), "both have it: {output}");
+    assert!(
+        !output.contains("C00081"),
+        "a replicated write is listed as dropped: {output}"
+    );
     let text = std::fs::read_to_string(&out).unwrap();
     let dropped = tests::record::listed(&text);
     let about: Vec<&str> = dropped.iter().map(|row| row.about.as_str()).collect();
@@ -215,7 +225,7 @@ fn old_primary_is_reinstated_and_a_node_with_a_lost_disk_is_replaced() {
     cluster.kill(&[5]);
     std::fs::remove_dir_all(cluster.path("nodes/5/data")).unwrap();
     cluster.spawn(&[5]);
-    until("it says what is to be done", || {
+    until("node 5 logs the replace command", || {
         cluster.log(5).contains("tidemark node replace 5")
     });
     let replace = ["node", "replace", "5", "--reason", "its disk is lost"];
@@ -223,7 +233,7 @@ fn old_primary_is_reinstated_and_a_node_with_a_lost_disk_is_replaced() {
     cluster.expect(&replace, USAGE, &["--confirm 5"]);
     let confirmed = [&replace[..], &["--confirm", "5"]].concat();
     cluster.expect_two_approvals(&confirmed, 0, "done, 2 of 2");
-    until("it has what the others have", || {
+    until("node 5 has caught up", || {
         let show = ["participant", "show", "C00081", "--node", "5"];
         cluster.operator(&show).0 == 0
     });

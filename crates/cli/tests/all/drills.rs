@@ -57,7 +57,7 @@ pub(crate) fn register_script(cluster: &Cluster) {
     }
 }
 
-/// Grants the script these operations until `until`, with as many runs as there are operations.
+/// Grants the script these operations until the time `until`, with one run per operation.
 pub(crate) fn grant_operations(cluster: &Cluster, operations: &[&str], until: &str) {
     let mut grant = vec!["script", "grant", "saturday", S2, "--reason", "the drill"];
     for operation in operations {
@@ -89,7 +89,7 @@ fn report(cluster: &Cluster) -> PathBuf {
 }
 
 fn wait_until_protected(cluster: &Cluster) {
-    until("the other centre is relied on", || {
+    until("replication is not degraded", || {
         let (code, output) = cluster.operator(&["status"]);
         code == 0 && output.contains("main, epoch 1") && !output.contains("DEGRADED")
     });
@@ -168,7 +168,7 @@ fn r41_script_runs_a_drill_with_the_primary_off_through_to_rollover() {
     cluster.kill(&PRIMARY);
     // A node counts as reachable for a few seconds after its last contact.
     let mut run = None;
-    until("the primary is heard no more", || {
+    until("the session opens without the primary", || {
         let mut started = RunningCommand::start(script(&cluster, "drill-primary-off", &[S2]));
         let opened = started.until_one(&["is opening", "is open", "tidemark: "]) != "tidemark: ";
         run = opened.then_some(started);
@@ -176,7 +176,7 @@ fn r41_script_runs_a_drill_with_the_primary_off_through_to_rollover() {
     });
     let run = run.unwrap();
     cluster.spawn(&PRIMARY);
-    until("the main line has taken it over", || {
+    until("the main line has adopted the session", || {
         let (_, output) = cluster.operator(&["session", "show", S2]);
         output.contains("boundary on the main line")
     });
@@ -202,7 +202,7 @@ fn expect_failover_script(cluster: &Cluster, code: i32, words: &[&str]) {
 fn wait_for_primary(cluster: &Cluster, centre: &str) {
     let words = format!("{centre}    primary");
     // Check both conditions in one response, because another node may lag briefly.
-    until(&format!("{words}, and all is well"), || {
+    until(&format!("{words}, and status exits with 0"), || {
         let (code, output) = cluster.operator(&["status"]);
         code == 0 && output.contains(&words)
     });
@@ -220,7 +220,9 @@ fn failover_script_switches_over_and_back_and_stops_at_a_failed_check() {
     assert!(grants(&cluster).contains("0 of 1"));
     wait_for_primary(&cluster, "east");
     cluster.spawn(&[4, 5]);
-    until("all checks hold", || cluster.operator(&dry).0 == 0);
+    until("all switchover checks pass", || {
+        cluster.operator(&dry).0 == 0
+    });
 
     // The grant covers one switchover. The script stops after it, and resumes with a new grant.
     let one_way = [
@@ -246,7 +248,9 @@ fn script_killed_during_a_switchover_uses_one_run_of_its_grant() {
     let cluster = cluster_with_script();
     grant_operations(&cluster, &["switchover"], "2023-06-11 02:00");
     let dry = ["centre", "switchover", "--to", "west", "--dry-run"];
-    until("all checks hold", || cluster.operator(&dry).0 == 0);
+    until("all switchover checks pass", || {
+        cluster.operator(&dry).0 == 0
+    });
     let journal = || std::fs::read_to_string(cluster.path("moved/journal.json"));
 
     let first = RunningCommand::start(script(&cluster, "failover-and-return", &["west", "moved"]));

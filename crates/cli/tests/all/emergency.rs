@@ -92,7 +92,7 @@ fn emergency_revocation_is_per_line_and_main_line_change_survives_rollover_r9() 
         people.closed().await;
         people.rolled_over(Answer::Waive).await;
     });
-    until_ok("the main line's stays", || {
+    until_ok("the account shows the main line's changes", || {
         let (_, output) = cluster.operator(&show);
         let stays = output.contains("suspended") && output.contains("e-mail registered");
         stays.then_some(()).ok_or(output)

@@ -67,14 +67,14 @@ fn promotion_completes_only_after_the_fence_hook_succeeds_i11_i12() {
     let mut cluster = (0..5)
         .find_map(|_| cluster_with_hook())
         .expect("free ports");
-    until("the other centre is relied on", || {
+    until("replication is not degraded", || {
         let (code, output) = cluster.operator(&["status"]);
         code == 0 && !output.contains("DEGRADED")
     });
     // `doctor` checks the hook in advance. Here, the primary's nodes have no hook.
     let hook = cluster.path("hook");
     let wait_for_doctor = |found: &str| {
-        until("doctor tells of the hook", || {
+        until("doctor reports the hook's problem", || {
             cluster.operator(&["doctor"]).1.contains(found)
         });
     };
@@ -84,7 +84,7 @@ fn promotion_completes_only_after_the_fence_hook_succeeds_i11_i12() {
     fs::remove_file(&hook).unwrap();
     wait_for_doctor("hook does not exist");
     write_hook(&hook);
-    until("doctor has nothing against it", || {
+    until("doctor accepts the hook", || {
         !cluster.operator(&["doctor"]).1.contains("the fence hook")
     });
     let create = ["participant", "create", "C00081", "A firm"];
@@ -95,7 +95,7 @@ fn promotion_completes_only_after_the_fence_hook_succeeds_i11_i12() {
     cluster.pause(&PRIMARY);
     let processes = PRIMARY.map(|node| cluster.process(node).to_string());
     fs::write(cluster.path("processes"), processes.join(" ")).unwrap();
-    until("the east is not heard", || {
+    until("east is unreachable", || {
         let status = ["status", "--node", "4"];
         cluster.operator(&status).1.contains("0/3")
     });
@@ -149,7 +149,7 @@ fn interrupt_after_the_approval_is_sent_reports_an_unknown_outcome() {
     let mut cluster = (0..5)
         .find_map(|_| cluster_with_hook())
         .expect("free ports");
-    until("the other centre is relied on", || {
+    until("replication is not degraded", || {
         let (code, output) = cluster.operator(&["status"]);
         code == 0 && !output.contains("DEGRADED")
     });
@@ -168,7 +168,7 @@ fn interrupt_after_the_approval_is_sent_reports_an_unknown_outcome() {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    until("the hook is at work", || !hook_calls(&cluster).is_empty());
+    until("the hook is called", || !hook_calls(&cluster).is_empty());
     let pid = invocation.id().to_string();
     assert!(
         Command::new("kill")
@@ -206,11 +206,11 @@ fn interrupt_after_the_approval_is_sent_reports_an_unknown_outcome() {
 const IPMITOOL: &str = r#"#!/bin/sh
 here=$(dirname "$0")/..
 cat >/dev/null
-host=$2 act=$9
-echo "$host $act" >>"$here/asked"
+host=$2 action=$9
+echo "$host $action" >>"$here/calls"
 : >"$here/ordered.$host"
 case $host in *absent*) exit 1 ;; esac
-if [ "$act" = off ]; then
+if [ "$action" = off ]; then
     left=200
     for other in $(cat "$here/together"); do
         until [ -e "$here/ordered.$other" ]; do
@@ -221,9 +221,9 @@ if [ "$act" = off ]; then
     done
     exit 0
 fi
-looks=$(grep -c "^$host status" "$here/asked")
-case $host in *stuck*) looks=0 ;; *slow*) ;; *) looks=4 ;; esac
-[ "$looks" -ge 4 ] && echo 'Chassis Power is off' || echo 'Chassis Power is on'
+polls=$(grep -c "^$host status" "$here/calls")
+case $host in *stuck*) polls=0 ;; *slow*) ;; *) polls=4 ;; esac
+[ "$polls" -ge 4 ] && echo 'Chassis Power is off' || echo 'Chassis Power is on'
 "#;
 
 /// Runs the example hook with `hosts` as its hosts file. Returns whether it succeeded, and the log
@@ -252,7 +252,7 @@ fn run_example_hook(hosts: Option<&str>) -> (bool, String) {
         .status()
         .unwrap();
     assert!(!at("alone").exists(), "hosts were switched off in turn");
-    let calls = fs::read_to_string(at("asked")).unwrap_or_default();
+    let calls = fs::read_to_string(at("calls")).unwrap_or_default();
     (ended.success(), calls)
 }
 

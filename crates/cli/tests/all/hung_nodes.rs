@@ -1,7 +1,7 @@
 //! Measures promotion time when machines hang without closing their connections (replication.md,
 //! "Promotion").
 
-#![allow(clippy::print_stdout, reason = "it says what it measured")]
+#![allow(clippy::print_stdout, reason = "the test prints its measurements")]
 
 use std::time::{Duration, Instant};
 
@@ -20,7 +20,7 @@ const FIRST_LOGIN_MAX: Duration = Duration::from_secs(10);
 fn logins_resume_within_10_s_when_primary_and_one_secondary_node_hang() {
     let cluster = Cluster::start();
     let grpc = GrpcClients::connect(&cluster);
-    until_ok("both centres are well", || {
+    until_ok("both centres are healthy", || {
         let text = || cluster.operator(&["status"]).1;
         cluster.is_healthy(EAST, "1").then_some(()).ok_or_else(text)
     });
@@ -37,7 +37,7 @@ fn logins_resume_within_10_s_when_primary_and_one_secondary_node_hang() {
         clients
     });
     cluster.pause(&[1, 2, 3, 4]);
-    until_ok("who is left sees it", || {
+    until_ok("node 5 reports the hung nodes", || {
         let (_, text) = cluster.operator(&["status", "--node", "5"]);
         let is_detected = text.contains("0/3") && text.contains("2/3");
         is_detected.then_some(()).ok_or(text)
@@ -55,7 +55,7 @@ fn logins_resume_within_10_s_when_primary_and_one_secondary_node_hang() {
     grpc.runtime.block_on(async {
         let is_west_login = |one: &tests::record::ClientAttempt| one.is_login() && one.is_at(WEST);
         clients
-            .acknowledged("people log in there", 1, is_west_login)
+            .acknowledged("logins succeed at the new primary", 1, is_west_login)
             .await;
     });
     let took = began.elapsed();

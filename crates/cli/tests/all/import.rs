@@ -73,7 +73,7 @@ fn read_until(lines: &mut dyn Iterator<Item = String>, text: &str) -> Option<Str
             return id;
         }
     }
-    panic!("it never said \"{text}\"");
+    panic!("the command never printed \"{text}\"");
 }
 
 fn wait_for_output(child: Child) -> (i32, String) {

@@ -37,7 +37,7 @@ fn cli_rotates_a_key_and_a_node_without_that_key_stops() {
 
     let run = |args: &[&str]| cluster.operator(args);
     let announce = ["key", "announce", "3", "--node", "1"];
-    until("node 1 has read its file again", || run(&announce).0 == 0);
+    until("node 1 has reloaded its key file", || run(&announce).0 == 0);
     cluster.expect(&announce, ALREADY, &[]);
     cluster.expect(&["key", "use", "3"], PRE_CHECK, &["2, 3, 4, 5, 6"]);
     for node in 2..=6 {
@@ -45,7 +45,9 @@ fn cli_rotates_a_key_and_a_node_without_that_key_stops() {
         fs::copy(&first, &partial).unwrap();
         fs::rename(partial, file(node)).unwrap();
     }
-    until("every node proved it", || run(&["key", "use", "3"]).0 == 0);
+    until("every node has proved that it holds key 3", || {
+        run(&["key", "use", "3"]).0 == 0
+    });
     cluster.expect(
         &["key", "reseal"],
         0,

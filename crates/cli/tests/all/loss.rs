@@ -1,7 +1,7 @@
 //! Measures the data lost when the primary fails suddenly, in each replication mode
 //! (replication.md, "Protection"; I11).
 
-#![allow(clippy::print_stdout, reason = "it says what it measured")]
+#![allow(clippy::print_stdout, reason = "the test prints its measurements")]
 
 use std::time::{Duration, Instant};
 
@@ -29,7 +29,7 @@ fn kill_primary_and_promote(cluster: &mut Cluster, grpc: &GrpcClients) -> (Clien
             clients.creates_firms(letter, grpc.cluster.operators_at(EAST));
         }
         let firms = clients.acknowledged(
-            "firms are entered",
+            "participants are created",
             WRITES_BEFORE_KILL,
             ClientAttempt::is_firm,
         );
@@ -39,7 +39,7 @@ fn kill_primary_and_promote(cluster: &mut Cluster, grpc: &GrpcClients) -> (Clien
     cluster.kill(&PRIMARY);
     let died = Instant::now();
     for who in ["alice", "bob"] {
-        until_ok("the west is promoted", || {
+        until_ok("the promotion command succeeds", || {
             let (code, text) = cluster.operator(&promote(who, PrimaryState::Dead));
             [0, LOSS].contains(&code).then_some(()).ok_or(text)
         });
@@ -59,7 +59,7 @@ fn protected_writes_survive_sudden_loss_of_the_primary_i11() {
         let lost = record.lost_firms(&firms, |_| true);
         let oldest = lost.iter().map(|one| died.duration_since(one.ended)).max();
         println!(
-            "{mode}: {} of {} acknowledged changes died with the primary, the oldest {:?} old",
+            "{mode}: {} of {} acknowledged changes were lost with the primary, the oldest {:?} old",
             lost.len(),
             record.acknowledged().count(),
             oldest.unwrap_or(Duration::ZERO)

@@ -11,10 +11,10 @@ use crate::grpc_clients::GrpcClients;
 /// Waits until a dry run of the command passes, then runs it as both operators.
 fn run_as_both_operators(cluster: &Cluster, args: &[&str]) {
     let args = [args, &["--reason", "a drill"]].concat();
-    until_ok("it can be done", || {
+    until_ok("the dry run passes", || {
         let (code, text) = cluster.operator(&[&args[..], &["--dry-run"]].concat());
-        let can_be = code == 0 && text.contains("nothing was changed");
-        can_be.then_some(()).ok_or(text)
+        let passed = code == 0 && text.contains("nothing was changed");
+        passed.then_some(()).ok_or(text)
     });
     for (who, word) in [("alice", "1 of 2"), ("bob", "done, 2 of 2")] {
         let (code, text) = cluster.operator(&[&args[..], &["--as", who]].concat());
@@ -26,11 +26,11 @@ fn run_as_both_operators(cluster: &Cluster, args: &[&str]) {
 
 /// Waits until the centre's node count is `nodes` (such as "3/3") and replication is not degraded.
 fn wait_for_nodes(cluster: &Cluster, centre: &str, nodes: &str) {
-    until_ok("the centre has its nodes", || {
+    until_ok("the centre has the expected node count", || {
         let (_, text) = cluster.operator(&["status", "--timeout", "2s"]);
         let mut rows = text.lines().map(str::split_whitespace);
-        let is_there = rows.any(|mut row| row.next() == Some(centre) && row.nth(2) == Some(nodes));
-        let is_healthy = is_there && !text.contains("DEGRADED");
+        let has_count = rows.any(|mut row| row.next() == Some(centre) && row.nth(2) == Some(nodes));
+        let is_healthy = has_count && !text.contains("DEGRADED");
         is_healthy.then_some(()).ok_or(text)
     });
 }
@@ -62,7 +62,9 @@ fn add_node(cluster: &mut Cluster, node: u64, centre: &str) {
     let next = format!("tidemark node add {name} --centre {centre}");
     assert!(text.contains(&next), "{text}");
     cluster.spawn(&[node]);
-    until("it waits", || cluster.log(node).contains("register it"));
+    until("the new node waits for registration", || {
+        cluster.log(node).contains("register it")
+    });
     let address = format!("127.0.0.1:{}", port + 3);
     let add = ["node", "add", &name, "--centre", centre];
     run_as_both_operators(cluster, &[&add[..], &["--address", &address]].concat());
@@ -105,10 +107,12 @@ fn nodes_are_replaced_added_and_removed_while_people_log_in_s34_i11_i12() {
     }
     assert_mistakes_are_rejected(&cluster);
 
-    // A dry run of replacing node 1 passes once the two new nodes vote. They then serve without it.
+    // The dry run passes once east's new nodes are voters. They can then serve without node 1.
     let last = ["node", "replace", "1", "--confirm", "1", "--dry-run"];
     let last = [&last[..], &["--reason", "a drill"]].concat();
-    until("they vote", || cluster.operator(&last).0 == 0);
+    until("the new nodes are voters", || {
+        cluster.operator(&last).0 == 0
+    });
     grpc.wait_for_logins(&clients, EAST);
     cluster.kill(&[1]);
     grpc.wait_for_logins(&clients, EAST);

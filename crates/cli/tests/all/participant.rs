@@ -53,10 +53,10 @@ fn a_participant_is_suspended_by_one_operator_and_resumed_or_deleted_by_two_s34(
     cluster.expect(&with(&main, &["--ok-if-done"]), 0, &[]);
     cluster.expect(&["account", "readiness"], 0, &["STATE", "suspended"]);
     let output = cluster.expect(&["participant", "list"], 0, &["STATE", "active"]);
-    let of_firm = output.lines().find(|line| line.contains(FIRM)).unwrap();
-    assert!(of_firm.contains("suspended"), "{output}");
-    let of_state = ["participant", "list", "--state", "suspended"];
-    let output = cluster.expect(&of_state, 0, &[FIRM]);
+    let firm_row = output.lines().find(|line| line.contains(FIRM)).unwrap();
+    assert!(firm_row.contains("suspended"), "{output}");
+    let by_state = ["participant", "list", "--state", "suspended"];
+    let output = cluster.expect(&by_state, 0, &[FIRM]);
     assert!(!output.contains("active"), "{output}");
 
     // Resuming needs two signed approvals of the participant's displayed state.

@@ -37,7 +37,7 @@ fn wait_for_genesis_file(cluster: &Cluster, drill: &mut RunningCommand) {
 }
 
 /// Runs the annex, and in each phase kills and restarts the nodes that `next` returns.
-fn survives_in_each_phase(mut next: impl FnMut() -> Vec<u64>) {
+fn run_annex_with_kills(mut next: impl FnMut() -> Vec<u64>) {
     let mut cluster = Cluster::start();
     let mut drill = cluster.annex();
     drill.until(IN_SESSION_1);
@@ -69,17 +69,17 @@ fn the_annex_passes_against_six_processes() {
 fn the_annex_passes_when_one_process_is_killed_in_each_phase() {
     // Kill a different node each time, so that both centres' leaders are hit.
     let mut order = [1, 4, 5, 6, 2, 3, 1].into_iter();
-    survives_in_each_phase(|| vec![order.next().unwrap()]);
+    run_annex_with_kills(|| vec![order.next().unwrap()]);
 }
 
 #[test]
 fn the_annex_passes_when_the_whole_secondary_is_killed_in_each_phase() {
-    survives_in_each_phase(|| SECONDARY.to_vec());
+    run_annex_with_kills(|| SECONDARY.to_vec());
 }
 
 #[test]
 fn the_annex_passes_when_all_six_are_killed_in_each_phase() {
-    survives_in_each_phase(|| ALL.to_vec());
+    run_annex_with_kills(|| ALL.to_vec());
 }
 
 #[test]

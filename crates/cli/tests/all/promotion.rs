@@ -139,7 +139,7 @@ fn aborted_promotion_unfreezes_nodes_and_lossless_promotion_exits_with_0() {
     let odd = promote(&["--accept-loss", "some"]);
     cluster.expect(&odd, USAGE, &["0, a number of entries, or unknown"]);
     assert!(!is_frozen(&cluster));
-    until("the other centre is relied on", || {
+    until("replication is not degraded", || {
         !cluster.operator(&["status"]).1.contains("DEGRADED")
     });
 
@@ -178,7 +178,7 @@ fn strict_mode_promotion_loses_nothing_when_the_primary_is_dead() {
     cluster.expect(&create("C00081"), 0, &[]);
     cluster.kill(&[1, 2, 3]);
     // No data is lost, but the old primary is not fenced, so `--accept-split-brain` is required.
-    until("the east is not heard", || {
+    until("east is unreachable", || {
         let output = cluster.operator(&promote(&["--dry-run"])).1;
         output.contains("east is unreachable")
     });
@@ -207,7 +207,9 @@ fn two_promoted_halves_stop_until_operators_promote_one_again() {
     cluster.expect(&create("C00081"), 0, &[]);
     for node in ["5", "6"] {
         let show = ["participant", "show", "C00081", "--node", node];
-        until("it is there", || cluster.operator(&show).0 == 0);
+        until("the node has the participant", || {
+            cluster.operator(&show).0 == 0
+        });
     }
     cluster.kill(&[1, 2, 3, 5, 6]);
     let unknown = ["--accept-loss", "unknown", "--accept-split-brain"];
@@ -228,7 +230,7 @@ fn two_promoted_halves_stop_until_operators_promote_one_again() {
     );
     cluster.kill(&[4]);
     cluster.spawn(&[5, 6]);
-    until("the other half can be sealed", || {
+    until("nodes 5 and 6 can be frozen", || {
         let output = cluster.operator(&promote(&["--dry-run", "--node", "5"])).1;
         output.contains("6     yes")
     });
@@ -240,17 +242,20 @@ fn two_promoted_halves_stop_until_operators_promote_one_again() {
     );
 
     cluster.spawn(&[4]);
-    until("both lines have stopped, and say so", || {
-        ["4", "5", "6"].iter().all(|node| {
-            let output = cluster.operator(&["status", "--node", node]).1;
-            output.contains("there are two promotion orders for epoch 2")
-                && output.contains("ERROR")
-        })
-    });
+    until(
+        "both halves report the conflicting promotion orders",
+        || {
+            ["4", "5", "6"].iter().all(|node| {
+                let output = cluster.operator(&["status", "--node", node]).1;
+                output.contains("there are two promotion orders for epoch 2")
+                    && output.contains("ERROR")
+            })
+        },
+    );
 
     // The other half's acknowledged writes can be read before its data is wiped.
     cluster.expect(&["audit", "list", "--node", "4"], 0, &["C00084"]);
-    until("the other half is heard", || {
+    until("the dry run reports node 4's competing main line", || {
         let output = cluster.operator(&promote(&["--dry-run", "--node", "5"])).1;
         output.contains("a competing main line for this epoch was started by node 4 of west")
     });
@@ -261,7 +266,7 @@ fn two_promoted_halves_stop_until_operators_promote_one_again() {
     ];
     let unknown = ["--accept-loss", "unknown"];
     promote_as_both_operators(&cluster, "5", &unknown, LOSS, &words);
-    until("the other half knows", || {
+    until("node 4 reports the new promotion", || {
         let output = cluster.operator(&["status", "--node", "4"]).1;
         output.contains("from a line that this node does not have")
     });
@@ -270,7 +275,7 @@ fn two_promoted_halves_stop_until_operators_promote_one_again() {
     let replace = [&replace[..], &["--confirm", "4", "--node", "5"]].concat();
     cluster.expect(&replace, LOSS, &["1 of 2"]);
     cluster.expect(&[&replace[..], &["--as", "bob"]].concat(), LOSS, &["done"]);
-    until("it is back with what the others have", || {
+    until("node 4 has rejoined and caught up", || {
         let show = ["participant", "show", "C00085", "--node", "4"];
         cluster.operator(&show).0 == 0
     });

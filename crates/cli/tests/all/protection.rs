@@ -33,7 +33,7 @@ fn change_unconfirmed_by_the_secondary_commits_and_exits_with_6() {
     cluster.expect(&json, LOSS, &["participants/C00074"]);
 
     cluster.spawn(&[5, 6]);
-    until("the secondary is relied on again", || {
+    until("replication has recovered", || {
         !cluster.operator(&["status"]).1.contains("DEGRADED")
     });
     let output = cluster.expect(&create("C00075"), 0, &["C00075"]);
@@ -77,7 +77,7 @@ fn change_with_unknown_outcome_exits_with_5_and_its_retry_applies_once() {
     cluster.expect(&policy, 0, &["\"strict\"", NOT_CONFIRMED]);
 
     cluster.spawn(&[5, 6]);
-    until("the same request is answered", || {
+    until("the retried request succeeds", || {
         let (code, output) = cluster.operator(&again);
         assert!([0, UNKNOWN, PRE_CHECK].contains(&code), "{code}: {output}");
         code == 0

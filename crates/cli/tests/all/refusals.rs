@@ -27,7 +27,7 @@ fn refuses_to_start(cluster: &mut Cluster, node: u64, words: &[&str]) {
 fn edit(path: &Path, change: impl FnOnce(String) -> String) {
     let text = fs::read_to_string(path).unwrap();
     let changed = change(text.clone());
-    assert_ne!(text, changed, "{} is as it was", path.display());
+    assert_ne!(text, changed, "the edit did not change {}", path.display());
     fs::write(path, changed).unwrap();
 }
 
@@ -121,7 +121,7 @@ fn data_folder_in_use_is_refused_and_the_running_node_is_unaffected() {
 fn node_with_a_damaged_log_record_stops_and_names_the_file() {
     let mut cluster = Cluster::start();
     cluster.import();
-    cluster::until("node 5 has followed", || {
+    cluster::until("node 5 has stored the import", || {
         store(&cluster, 5)
             .windows(NAME.len())
             .any(|part| part == NAME)
@@ -218,7 +218,7 @@ fn node_with_clock_a_year_ahead_neither_leads_nor_changes_cluster_time() {
         let (code, output) = code_and_text(&cluster.status(2, &["--output", "json"]));
         (code == 0 || code == 6) && output.contains("\"leader\"")
     });
-    cluster::until("node 3 knows that its clock is off", || {
+    cluster::until("node 3 reports its clock offset", || {
         let (_, output) = code_and_text(&cluster.status(3, &[]));
         output.contains("clock")
     });
@@ -280,7 +280,7 @@ fn invalid_timetable_is_rejected_by_lint_set_and_init() {
         ]));
         assert_eq!(code, PRE_CHECK, "{output}");
         assert_contains(&output, words);
-        assert!(!dir.exists(), "a refused cluster leaves a folder");
+        assert!(!dir.exists(), "a rejected init left a folder behind");
     }
     assert_eq!(cluster.operator(&["calendar", "show"]).1, before);
 }
@@ -316,8 +316,8 @@ fn import_with_bad_rows_imports_nothing_and_reports_each_bad_row() {
         assert_eq!(code, PRE_CHECK, "{output}");
         let bad = ["a.csv:3:", "a.csv:4:", "a.csv:5:", "a.csv:6:", "p.csv:3:"];
         assert_contains(&output, &bad);
-        let stranger = "a.csv:7: participant: there is no participant C00009";
-        assert_contains(&output, &[stranger, "nothing was imported"]);
+        let unknown_participant = "a.csv:7: participant: there is no participant C00009";
+        assert_contains(&output, &[unknown_participant, "nothing was imported"]);
         for good in ["a.csv:2:", "a.csv:8:", "p.csv:2:"] {
             assert!(!output.contains(good), "{output}");
         }
@@ -408,7 +408,7 @@ fn session_commands_out_of_order_are_rejected_with_the_next_step() {
     expect(&open, 0, &["boundary"]);
     expect(&open, ALREADY, &["open"]);
     expect(&with(&open, "--ok-if-done"), 0, &[]);
-    cluster::until("the branch has begun", || {
+    cluster::until("the branch has started", || {
         !cluster.operator(&rollover).1.contains("is still opening")
     });
     expect(&rollover, REFUSED, &["session close"]);
@@ -475,7 +475,11 @@ fn node_closes_connections_that_send_garbage_and_keeps_serving() {
         let mut response = Vec::new();
         if let Err(error) = stream.read_to_end(&mut response) {
             let kind = error.kind();
-            assert_ne!(kind, std::io::ErrorKind::WouldBlock, "{address} holds on");
+            assert_ne!(
+                kind,
+                std::io::ErrorKind::WouldBlock,
+                "{address} kept the connection open"
+            );
         }
     }
     let (code, output) = code_and_text(&cluster.status(1, &[]));

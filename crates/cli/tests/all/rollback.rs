@@ -16,7 +16,9 @@ fn node_on_an_older_data_folder_exits_and_rejoins_after_replacement() {
     cluster.spawn(&[5]);
     cluster.expect(&["participant", "create", "C00081", "A firm"], 0, &[]);
     let show = ["participant", "show", "C00081", "--node", "5"];
-    until("node 5 has the firm", || cluster.operator(&show).0 == 0);
+    until("node 5 has the participant", || {
+        cluster.operator(&show).0 == 0
+    });
 
     cluster.kill(&[5]);
     std::fs::remove_dir_all(&data).unwrap();

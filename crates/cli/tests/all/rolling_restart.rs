@@ -1,6 +1,6 @@
 //! Checks that SIGTERM stops a node without failing or stalling its in-flight calls.
 
-#![allow(clippy::print_stdout, reason = "it prints what it measured")]
+#![allow(clippy::print_stdout, reason = "the test prints its measurements")]
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -35,7 +35,7 @@ async fn call_until(
     let mut back = drill::scenario::at(cluster.back(), &cluster.centre());
     operators.rotate_left(first);
     back.rotate_left(first);
-    let (question, mut durations) = (
+    let (introspect_request, mut durations) = (
         token.introspection_request(token.scope(), false),
         Vec::new(),
     );
@@ -54,7 +54,12 @@ async fn call_until(
         send(&operators, &message, create).await.unwrap();
         durations.push(began.elapsed());
         let began = Instant::now();
-        let checked = send(&back, &question, rpc!(TokenServiceClient::introspect_token)).await;
+        let checked = send(
+            &back,
+            &introspect_request,
+            rpc!(TokenServiceClient::introspect_token),
+        )
+        .await;
         assert!(checked.unwrap().introspection.unwrap().active);
         durations.push(began.elapsed());
         tokio::time::sleep(PAUSE).await;

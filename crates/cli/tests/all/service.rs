@@ -41,7 +41,7 @@ fn serve_check_does_not_bind_ports_take_locks_or_create_files() {
 }
 
 #[test]
-fn check_names_the_setting_or_file_that_is_wrong() {
+fn serve_check_names_the_invalid_setting_or_file() {
     let (cluster, other) = (nodes("2"), nodes("1"));
     let path = cluster.path("nodes/1/node.toml");
     let good = fs::read_to_string(&path).unwrap();

@@ -25,7 +25,7 @@ fn switchover(cluster: &Cluster, to: &str, node: &str) {
 
 /// Waits until `centre` is the primary and serves the session that opened before the switchover.
 fn wait_until_serving(cluster: &Cluster, centre: &str) {
-    until("the status says who serves", || {
+    until("status shows the serving primary", || {
         let text = cluster.operator(&["status"]).1;
         let mut rows = text.lines().map(str::split_whitespace);
         rows.any(|row| row.take(3).eq([centre, "primary", "yes"]))
@@ -70,7 +70,7 @@ fn one_node_per_centre_supports_promotion_and_reinstatement() {
         text.contains("has stopped: west was promoted")
     });
     let back = ["centre", "reinstate", "--centre", "east", "--node", "2"];
-    let back = [&back[..], &["--confirm", "east", "--reason", "mended"]].concat();
+    let back = [&back[..], &["--confirm", "east", "--reason", "repaired"]].concat();
     cluster.expect_two_approvals(&back, LOSS, "1 of 1 nodes are back");
     switchover(&cluster, "east", "2");
     cluster.expect(&[&SHOW[..], &["--node", "1"]].concat(), 0, &["A firm"]);

@@ -55,7 +55,7 @@ fn finding(report: &serde_json::Value, name: &str) -> Option<String> {
     let failed_check = wrong.find(|check| check["check"] == name)?;
     assert!(
         failed_check["next"].is_string(),
-        "what to do: {failed_check}"
+        "the failed check has no next step: {failed_check}"
     );
     Some(failed_check["found"].as_str().unwrap().to_owned())
 }
@@ -75,7 +75,7 @@ fn status_watch_survives_node_failures_and_doctor_reports_them() {
     let mut cluster = Cluster::start();
 
     // A new cluster may be degraded for a moment.
-    until("it begins well", || {
+    until("the new cluster is healthy", || {
         let is_ok = |node: &u64| {
             code_and_text(&cluster.status(*node, &[]))
                 .1
@@ -108,7 +108,7 @@ fn status_watch_survives_node_failures_and_doctor_reports_them() {
     assert_eq!(lines.lines().count(), 3);
 
     // Every second, nodes exchange the client certificates that were presented to them.
-    until("nodes tell of an operator's certificate", || {
+    until("doctor checks the presented certificates", || {
         let report = doctor(&cluster, &[]).1;
         let checks = report["checks"].as_array().unwrap();
         checks
@@ -162,11 +162,14 @@ fn status_watch_survives_node_failures_and_doctor_reports_them() {
     watch.until("at node 2");
     cluster.kill(&SECONDARY);
     watch.until("DEGRADED");
-    until("the secondary is missed, and given up", || {
-        let report = doctor(&cluster, &[]).1;
-        let unreachable = finding(&report, "peers").unwrap_or_default();
-        finding(&report, "protection").is_some() && unreachable.contains("4 from node 2")
-    });
+    until(
+        "doctor reports an unreachable secondary and degraded replication",
+        || {
+            let report = doctor(&cluster, &[]).1;
+            let unreachable = finding(&report, "peers").unwrap_or_default();
+            finding(&report, "protection").is_some() && unreachable.contains("4 from node 2")
+        },
+    );
     let (code, report) = doctor(&cluster, &[]);
     assert_eq!(code, PRE_CHECK, "{report}");
     assert_eq!(report["verdict"], "ERROR");

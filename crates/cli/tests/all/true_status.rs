@@ -106,7 +106,7 @@ fn after_a_promotion_every_command_reports_the_new_primary() {
     cluster.expect(&west, ALREADY, &["west is the primary"]);
 
     // Degraded replication is a warning.
-    until("the new primary only warns", || {
+    until("the new primary's verdict is WARNING", || {
         status_json(&cluster, 2)["verdict"] == "WARNING"
     });
     cluster.expect(&["status"], 0, &["WARNING"]);

@@ -117,10 +117,14 @@ fn every_kind_of_input_file_has_a_size_limit() {
 fn sighup_reloads_certificates_and_a_bad_file_does_not_stop_the_node() {
     let mut cluster = Cluster::start_nodes(&[1], one_node);
     signal(cluster.process(1), "-HUP");
-    until("it reloads", || cluster.log(1).contains("reloaded the"));
+    until("the node reloads", || {
+        cluster.log(1).contains("reloaded the")
+    });
     fs::write(cluster.path("nodes/1/node.pem"), "half a file").unwrap();
     signal(cluster.process(1), "-HUP");
-    until("it refuses", || cluster.log(1).contains("reload failed"));
+    until("the reload fails", || {
+        cluster.log(1).contains("reload failed")
+    });
     cluster.expect(&["status"], DONE, &[]);
     assert_eq!(cluster.terminate(1).0, DONE);
 }
@@ -169,7 +173,9 @@ fn node_serves_and_stops_with_a_closed_full_or_stalled_stderr() {
                 .spawn()
                 .unwrap(),
         );
-        until("it serves", || cluster.status(1, &[]).status.success());
+        until("the node serves", || {
+            cluster.status(1, &[]).status.success()
+        });
         node.signal("-TERM");
         assert_eq!(node.exit_code(), Some(DONE));
     }

@@ -34,7 +34,7 @@ fn login_at(centre: &str) -> impl Fn(&ClientAttempt) -> bool {
 pub(super) async fn ensure_primary(cluster: &Cluster, centre: &str) {
     if primary(cluster).await != centre {
         switch_with_retry(cluster, centre).await;
-        wait_until_healthy(cluster, "the role has moved").await;
+        wait_until_healthy(cluster, "the cluster is healthy after the switchover").await;
     }
     cluster.send_to(centre);
 }
@@ -42,7 +42,7 @@ pub(super) async fn ensure_primary(cluster: &Cluster, centre: &str) {
 /// Waits until every node of east rejects logins.
 async fn wait_until_east_stops_serving(cluster: &Cluster) {
     for node in 1..=3 {
-        until("the old primary serves nobody", async || {
+        until("the old primary rejects logins", async || {
             let endpoints = cluster.front_at(EAST);
             let endpoint: Vec<Endpoint> = endpoints
                 .into_iter()
@@ -64,24 +64,30 @@ async fn reinstate_and_switch_back(cluster: &Cluster, clients: &Recorder, out: &
         "  back after {} ms, from the first signature",
         began.elapsed().as_millis()
     );
-    clients.acknowledged("they go on", 5, login_at(WEST)).await;
+    clients
+        .acknowledged("logins continue at west", 5, login_at(WEST))
+        .await;
     ensure_primary(cluster, EAST).await;
     clients
-        .acknowledged("they log in at the east again", 5, login_at(EAST))
+        .acknowledged("logins succeed at east again", 5, login_at(EAST))
         .await;
 }
 
 /// Promotes west while the link is cut or flapping, then reinstates east. Every write that the old
 /// primary acknowledged alone must be listed as dropped.
-pub(super) async fn promote_and_reinstate(cluster: &Cluster, way: &str, person: &'static Person) {
+pub(super) async fn promote_and_reinstate(
+    cluster: &Cluster,
+    cut_kind: &str,
+    person: &'static Person,
+) {
     let clients = start_clients_per_centre(cluster, person).await;
-    if way == "both" {
+    if cut_kind == "both" {
         cluster.suspend_serving(&NG).await.unwrap();
     }
-    let flapping = match way {
+    let flapping = match cut_kind {
         "flap" => Some(std::thread::spawn(|| link(&["flap", FLAPS_S]))),
-        way => {
-            link(&["cut", way]);
+        cut_kind => {
+            link(&["cut", cut_kind]);
             None
         }
     };
@@ -91,36 +97,36 @@ pub(super) async fn promote_and_reinstate(cluster: &Cluster, way: &str, person: 
     let terms = PromotionTerms {
         accepted_loss: Loss::Unknown.into(),
         accept_split_brain: true,
-        reason: format!("the east is not heard: {way}"),
+        reason: format!("east is unreachable: {cut_kind}"),
         ..found.terms.unwrap()
     };
     let done = promote_west(cluster, &terms).await;
     let since = Instant::now();
     clients
-        .acknowledged("people log in at the west", 1, login_at(WEST))
+        .acknowledged("logins succeed at west", 1, login_at(WEST))
         .await;
     let took = began.elapsed();
     assert!(took <= PROMOTION_MAX, "{took:?}");
     println!(
-        "promoted, {way}: first login after {} ms, fence {:?}",
+        "promoted, {cut_kind}: first login after {} ms, fence {:?}",
         took.as_millis(),
         done.fence()
     );
     let alone =
         |one: &ClientAttempt| one.is_at(EAST) && one.durability() == Some(Durability::PrimaryOnly);
     // If west can still reach east, east may get the promotion order and stop without confirming.
-    let east_keeps_serving = flapping.is_none() && way != "east-west";
+    let east_keeps_serving = flapping.is_none() && cut_kind != "east-west";
     if east_keeps_serving {
         // The operators accepted this with `accept_split_brain`.
         assert_eq!(done.fence(), Fence::None);
         for kind in [ClientAttempt::is_firm, ClientAttempt::is_login] {
             let kind = |one: &ClientAttempt| alone(one) && kind(one);
             clients
-                .acknowledged("the old primary goes on", 5, kind)
+                .acknowledged("the old primary serves requests", 5, kind)
                 .await;
         }
     }
-    if way == "both" {
+    if cut_kind == "both" {
         let there = cluster.log_in(&NG, NG.card_option(), CARD, By::Card);
         assert_eq!(refused(there.await), "CREDENTIALS_REJECTED", "I11");
     }
@@ -139,15 +145,18 @@ pub(super) async fn promote_and_reinstate(cluster: &Cluster, way: &str, person: 
     assert!(missing.is_empty(), "I12: {missing:?}");
     let late = record.acknowledged();
     let late = late.filter(|one| one.is_at(EAST) && one.began >= since);
-    let (late, claims): (Vec<&ClientAttempt>, Vec<&ClientAttempt>) =
+    let (late, unflagged): (Vec<&ClientAttempt>, Vec<&ClientAttempt>) =
         late.partition(|one| alone(one));
-    assert!(claims.is_empty(), "I11: nobody protected it: {claims:?}");
+    assert!(
+        unflagged.is_empty(),
+        "I11: unreplicated writes were not flagged: {unflagged:?}"
+    );
     println!(
-        "  {} answers of the old primary after the promotion, {} records on the list",
+        "  {} responses from the old primary after the promotion, {} dropped records",
         late.len(),
         listed.len()
     );
-    assert!(!(east_keeps_serving && late.is_empty()), "{way}");
+    assert!(!(east_keeps_serving && late.is_empty()), "{cut_kind}");
     let protected = |one: &ClientAttempt| one.durability() == Some(Durability::Protected);
     let endpoints = cluster.front_at(WEST);
     record
@@ -167,7 +176,7 @@ pub(super) async fn promote_and_reinstate_strict(cluster: &Cluster, person: &'st
         ..sync.clone()
     };
     cluster.apply_policy(&strict).await;
-    wait_until_healthy(cluster, "it is strict").await;
+    wait_until_healthy(cluster, "the cluster is healthy in strict mode").await;
     let clients = start_clients_per_centre(cluster, person).await;
     link(&["cut", "both"]);
     let found = assess(cluster, 4).await.unwrap();
@@ -175,13 +184,13 @@ pub(super) async fn promote_and_reinstate_strict(cluster: &Cluster, person: &'st
     let terms = PromotionTerms {
         accepted_loss: Loss::None.into(),
         accept_split_brain: true,
-        reason: "the east is not heard".to_owned(),
+        reason: "east is unreachable".to_owned(),
         ..found.terms.unwrap()
     };
     let done = promote_west(cluster, &terms).await;
     assert_eq!((done.fence(), done.loss()), (Fence::None, Loss::None));
     clients
-        .acknowledged("people log in at the west", 20, login_at(WEST))
+        .acknowledged("logins succeed at west", 20, login_at(WEST))
         .await;
     link(&["heal"]);
     wait_until_east_stops_serving(cluster).await;
@@ -193,7 +202,10 @@ pub(super) async fn promote_and_reinstate_strict(cluster: &Cluster, person: &'st
     let late: Vec<&ClientAttempt> = late
         .filter(|one| one.is_at(EAST) && one.began >= frozen_at)
         .collect();
-    assert!(late.is_empty(), "I12: nobody protected it: {late:?}");
+    assert!(
+        late.is_empty(),
+        "I12: east acknowledged unreplicated writes: {late:?}"
+    );
     assert_losses_listed(cluster, &record, &[]).await;
     let endpoints = cluster.front_at(WEST);
     record
@@ -202,5 +214,5 @@ pub(super) async fn promote_and_reinstate_strict(cluster: &Cluster, person: &'st
     reinstate_and_switch_back(cluster, &clients, &out).await;
     clients.end().await;
     cluster.apply_policy(&sync).await;
-    wait_until_healthy(cluster, "it is as before").await;
+    wait_until_healthy(cluster, "the cluster is healthy in its original mode").await;
 }

@@ -21,7 +21,7 @@ async fn listed(cluster: &Cluster) -> Session {
 
 async fn open_unplanned_session(cluster: &Cluster) -> Session {
     let endpoints = cluster.operators_at(WEST);
-    until("the primary is heard no more", async || {
+    until("the session opens without the primary", async || {
         let response = call(&endpoints, |channel| async move {
             let message = OpenUnplannedRequest {
                 validate_only: false,
@@ -54,7 +54,7 @@ pub(super) async fn while_the_primary_is_cut_off(cluster: &Cluster) {
         settled(|| cluster.approve(operator)).await.unwrap();
     }
     cluster.at("2023-06-10 22:00").await;
-    wait_until_healthy(cluster, "both centres have it").await;
+    wait_until_healthy(cluster, "both centres have the approvals").await;
     link(&["cut", "both"]);
     open_unplanned_session(cluster).await;
     cluster.send_to(WEST);
@@ -65,27 +65,29 @@ pub(super) async fn while_the_primary_is_cut_off(cluster: &Cluster) {
     clients.logs_in(&TAM, cluster.front_at(EAST));
     clients.creates_firms('D', cluster.operators_at(EAST));
     clients
-        .acknowledged("people change on the branch", 3, |one| one.is_password())
+        .acknowledged("passwords are changed on the branch", 3, |one| {
+            one.is_password()
+        })
         .await;
     clients
-        .acknowledged("the primary goes on", 3, |one| {
+        .acknowledged("the primary acknowledges unreplicated writes", 3, |one| {
             one.is_firm() && one.durability() == Some(Durability::PrimaryOnly)
         })
         .await;
     let record = clients.end().await;
     let served = record.acknowledged().filter(|one| !one.is_firm());
     let east = served.filter(|one| one.is_at(EAST)).count();
-    assert_eq!(east, 0, "nobody is served between two sessions");
+    assert_eq!(east, 0, "the primary must serve no user between sessions");
 
     link(&["heal"]);
-    let taken = until("the main line has taken it over", async || {
+    let adopted = until("the main line has adopted the session", async || {
         let unplanned = listed(cluster).await.unplanned?;
         (unplanned.finding() != BoundaryFinding::Unspecified).then_some(unplanned)
     })
     .await;
-    assert_eq!(taken.finding(), BoundaryFinding::OnMainLine);
+    assert_eq!(adopted.finding(), BoundaryFinding::OnMainLine);
     cluster.at("2023-06-10 23:01").await;
-    until("it closes by the timetable", async || {
+    until("the session closes on schedule", async || {
         let stage = listed(cluster).await.stage();
         (stage == PlanStage::Closed).then_some(())
     })

@@ -39,7 +39,7 @@ async fn a_double_click_logs_in_once_and_revokes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tabs_keep_their_own_flows_and_going_back_is_no_error() {
+async fn tabs_have_independent_logins_and_the_back_button_shows_no_error() {
     let site = site_with_wong().await;
     let browser = site.browser();
     let first_tab = site.begin_login(&browser, &WONG, OTP).await;

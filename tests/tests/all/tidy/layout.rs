@@ -12,7 +12,7 @@ const FOLDER_ENTRIES_MAX: usize = 15;
 type Graph = BTreeMap<String, BTreeSet<String>>;
 
 /// A crate's product code, without comments and unit tests, by path below `src/`.
-fn code_of(name: &str) -> Vec<(PathBuf, String)> {
+fn crate_code(name: &str) -> Vec<(PathBuf, String)> {
     let src = root().join("crates").join(name).join("src");
     let files = sources().into_iter().filter_map(|(path, text)| {
         let path = path.strip_prefix(&src).ok()?.to_owned();
@@ -106,7 +106,7 @@ fn cycles(mut graph: Graph) -> Graph {
 fn top_level_modules_import_in_one_direction() {
     let mut problems = Vec::new();
     for (name, _) in LAYERS {
-        let graph = imports(&code_of(name));
+        let graph = imports(&crate_code(name));
         if name == "domain" {
             // `domain` has cycles: every rule uses `State`, which holds every rule's records.
             assert_eq!(graph["primitives"], BTreeSet::new());
@@ -135,7 +135,7 @@ fn the_import_check_finds_cycles_through_groups_and_re_exports() {
 
 #[test]
 fn only_the_node_imports_the_rpc_handlers() {
-    let graph = imports(&code_of("server"));
+    let graph = imports(&crate_code("server"));
     let importers = graph.iter().filter(|(_, used)| used.contains("rpc"));
     let importers: Vec<&String> = importers.map(|(module, _)| module).collect();
     assert_eq!(importers, ["node", "simulated"]);
@@ -159,7 +159,7 @@ fn implemented_type(line: &str) -> Option<&str> {
 fn no_type_has_methods_in_more_than_three_files() {
     let mut scattered = Vec::new();
     for (name, _) in LAYERS {
-        let files = code_of(name);
+        let files = crate_code(name);
         let mut elsewhere: BTreeMap<&str, BTreeSet<&PathBuf>> = BTreeMap::new();
         for (path, code) in &files {
             for kind in code.lines().filter_map(implemented_type) {

@@ -108,7 +108,7 @@ fn feed_misses_no_event_across_restarts_a_drill_and_a_lost_node() {
     wait_until_caught_up(&cluster, &["main"]);
 
     cluster.kill_and_start(&[1]);
-    until("a change is made", || {
+    until("the participant is created", || {
         let (code, _) = cluster.operator(&["participant", "create", "C00082", "Two"]);
         code == 0 || cluster.operator(&["participant", "show", "C00082"]).0 == 0
     });

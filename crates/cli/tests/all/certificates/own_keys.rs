@@ -39,7 +39,7 @@ fn request(cluster: &Cluster, id: &str, flags: &str) {
     copy(cluster, &request, &format!("requests/{id}.csr"));
 }
 
-fn hand_back(cluster: &Cluster, from: &str, id: &str) {
+fn deliver_certificate(cluster: &Cluster, from: &str, id: &str) {
     let own = ["pem", "profile.toml"].map(|end| format!("operators/{id}.{end}"));
     for file in ["ca/peer.pem", &own[0], &own[1]] {
         copy(cluster, &format!("{from}/{file}"), &format!("{id}/{file}"));
@@ -81,7 +81,7 @@ fn operators_keep_rsa_and_p384_keys_and_their_approvals_verify_offline() {
     expect(&cluster, &init, 0, "Give each operator");
     for id in ["alice", "bob"] {
         assert!(!cluster.path(&format!("operators/{id}.key")).exists());
-        hand_back(&cluster, "cluster", id);
+        deliver_certificate(&cluster, "cluster", id);
     }
     cluster.spawn(&NODES);
     wait_until_healthy(&cluster, ALICE);
@@ -93,7 +93,7 @@ fn operators_keep_rsa_and_p384_keys_and_their_approvals_verify_offline() {
     let issue = "certificate issue operator/carol --dir cluster --request requests/carol.csr";
     assert!(!expect(&cluster, issue, 0, "").contains("private key"));
     register(&cluster, "cluster/operators/carol.pem", [ALICE, BOB]);
-    hand_back(&cluster, "cluster", "carol");
+    deliver_certificate(&cluster, "cluster", "carol");
     wait_until_healthy(&cluster, "carol/operators/carol.profile.toml");
 
     let export = format!("audit export audit.bin --profile {BOB}");
@@ -128,7 +128,7 @@ fn doctor_warns_of_a_shared_profile_until_the_operators_have_replaced_their_keys
             format!("new/operators/{id}.pem"),
         );
         register(&cluster, &new, [&old, &other]);
-        hand_back(&cluster, "new", id);
+        deliver_certificate(&cluster, "new", id);
         let (code, output) = run(&cluster, &format!("status --profile {old}"));
         assert!(code != 0 && output.contains("another key"), "{output}");
     }

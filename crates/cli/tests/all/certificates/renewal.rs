@@ -192,17 +192,17 @@ fn doctor_names_the_command_that_renews_a_node_without_a_restart() {
     });
     let [renew] = runbook("certificates");
     let doctor = format!("doctor --profile {PROFILE}");
-    let names_it = || {
+    let suggests_renewal = || {
         run(&cluster, &doctor)
             .1
             .contains("certificate renew node/1")
     };
-    crate::cluster::until("doctor names the command", names_it);
+    crate::cluster::until("doctor names the command", suggests_renewal);
     let key = read(cluster.path("nodes/1/node.key"));
     expect(&cluster, &renew, 0, "cluster/nodes/1/node.pem");
     assert_eq!(read(cluster.path("nodes/1/node.key")), key);
     reload(&cluster, 1);
-    crate::cluster::until("doctor sees the new date", || !names_it());
+    crate::cluster::until("doctor sees the new date", || !suggests_renewal());
 
     expect(&cluster, &format!("{renew} --new-key"), 0, "");
     assert_ne!(read(cluster.path("nodes/1/node.key")), key);

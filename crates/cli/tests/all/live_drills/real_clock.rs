@@ -1,7 +1,7 @@
 //! Runs one drill of each kind in a row, on six processes and the real clock, under client load.
 //! The drill runner and a node are killed in each phase.
 
-#![allow(clippy::print_stdout, reason = "it prints what it measured")]
+#![allow(clippy::print_stdout, reason = "the test prints its measurements")]
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -26,7 +26,7 @@ const PHASE_MAX: Duration = Duration::from_secs(150);
 const TEST_MINUTES: u64 = 20;
 
 /// The cluster's local date and time, `minutes` from now.
-fn local(minutes: u64) -> (String, String) {
+fn local_time_in(minutes: u64) -> (String, String) {
     let now = u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap();
     let text = UnixMs(now).plus(minutes * MINUTE_MS).to_string();
     (text[..10].to_owned(), text[11..16].to_owned())
@@ -34,7 +34,7 @@ fn local(minutes: u64) -> (String, String) {
 
 /// Writes a timetable whose only session today has just opened, and returns its path.
 fn timetable(folder: &Path, id: &str, centre: &str) -> String {
-    let ((day, opens), (_, closes)) = (local(0), local(TEST_MINUTES / 2));
+    let ((day, opens), (_, closes)) = (local_time_in(0), local_time_in(TEST_MINUTES / 2));
     let text = format!(
         "[[weekly]]\nid = \"late\"\nweekdays = [\"Mon\", \"Tue\", \"Wed\", \"Thu\", \"Fri\"]\n\
          opens = \"23:00\"\ncloses = \"23:30\"\n\
@@ -63,14 +63,15 @@ fn initialise() -> Cluster {
     cluster
 }
 
-/// Runs an operator's command. Nodes were killed a moment ago, so replication may be degraded.
+/// Runs an operator's command. Accepts `LOSS`, because a recent kill may degrade replication.
 fn operate(cluster: &Cluster, arguments: &[&str]) {
     let (code, output) = cluster.operator(arguments);
     assert!([DONE, LOSS].contains(&code), "{arguments:?}\n{output}");
 }
 
 fn grant(cluster: &Cluster, session: &str, operations: &[&str], runs: &str) {
-    let [from, until] = [local(0), local(TEST_MINUTES)].map(|(day, time)| format!("{day} {time}"));
+    let [from, until] =
+        [local_time_in(0), local_time_in(TEST_MINUTES)].map(|(day, time)| format!("{day} {time}"));
     let mut grant = vec!["script", "grant", "saturday", session, "--runs", runs];
     grant.extend(["--from", &from, "--until", &until, "--reason", "a drill"]);
     for operation in operations.iter().chain(&["canary"]) {
@@ -172,7 +173,7 @@ fn three_drills_pass_in_a_row_while_clients_work_and_processes_are_killed() {
         "canary-branch-token",
     ];
     // Wait if midnight is near: this test's sessions must not span it.
-    while local(0).0 != local(TEST_MINUTES).0 {
+    while local_time_in(0).0 != local_time_in(TEST_MINUTES).0 {
         std::thread::sleep(Duration::from_secs(10));
     }
     let mut cluster = Cluster::start_nodes(&ALL, initialise);

@@ -84,7 +84,7 @@ fn a_password_changed_at_the_secondary_is_gone_on_the_next_business_day() {
     let folder = tempfile::tempdir().unwrap();
     let server = Server::start(folder.path(), &["demo", "--serve", "--port", "0"]);
     let port = server.port("Open http://localhost:", "/demo");
-    until_ok("the sample people", || {
+    until_ok("the demo prints its sample accounts", || {
         server
             .output()
             .contains("Ctrl-C")

@@ -207,7 +207,7 @@ fn remove_statements(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn people_get_exactly_their_applications_scopes_until_it_is_removed() {
+async fn tokens_have_only_their_applications_scopes_and_end_when_it_is_removed() {
     let cluster = Cluster::start_nodes(&[1, 2], init);
     let (accounts, firms) = (example("accounts.csv"), example("participants.csv"));
     cluster.import_with(&["account", "import", &accounts, "--participants", &firms]);

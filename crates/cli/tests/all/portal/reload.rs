@@ -14,7 +14,7 @@ fn config(listen: &str, scheme: &str) -> String {
 }
 
 #[test]
-fn sighup_applies_valid_settings_and_ignores_others() {
+fn sighup_applies_valid_settings_and_ignores_unusable_ones() {
     let cluster = Cluster::initialise();
     let path = cluster.parent().join("portal.toml");
     fs::write(&path, config("127.0.0.1:0", "http")).unwrap();

@@ -3,7 +3,10 @@
 //!
 //! These tests need root and loop devices, so `scripts/power aim` runs them.
 
-#![allow(clippy::print_stdout, reason = "it reports where each cut fell")]
+#![allow(
+    clippy::print_stdout,
+    reason = "the test prints the moment of each cut"
+)]
 
 mod rig;
 mod switch;
@@ -24,7 +27,7 @@ use crate::cluster::{code_and_text, until, until_ok};
 use crate::exit::{ALREADY, LOSS};
 use crate::grpc_clients::GrpcClients;
 
-const fn aim(operations: &'static [&'static str], count: u64) -> CutTarget {
+const fn cut_target(operations: &'static [&'static str], count: u64) -> CutTarget {
     CutTarget {
         after: None,
         operations,
@@ -52,13 +55,13 @@ fn cut_one_node(
     rig: &mut PowerCutRig,
     saved: &ClientHistory,
     phase: &str,
-    aim: CutTarget,
+    cut_target: CutTarget,
     import: Option<u32>,
 ) {
     for round in rounds() {
         rig.restore();
         rig.power_on();
-        let cut = rig.arm(aim, round);
+        let cut = rig.arm(cut_target, round);
         let grpc = rig.connect();
         // Pace the writers, so that the node reaches the snapshot threshold under light load.
         let clients = writers(&grpc, 10);
@@ -73,17 +76,17 @@ fn cut_one_node(
 }
 
 /// Imports 40,000 accounts, and writes until shortly before the first snapshot.
-fn cut_at_first_snapshot(phase: &str, aim: impl FnOnce(&PowerCutRig) -> CutTarget) {
+fn cut_at_first_snapshot(phase: &str, cut_target: impl FnOnce(&PowerCutRig) -> CutTarget) {
     let mut rig = PowerCutRig::start(&binary(), &[1]);
     assert_eq!(rig.begin_import(40_000).end().0, 0);
-    let (saved, aim) = (saved_after_writes(&mut rig, 13_800), aim(&rig));
-    cut_one_node(&mut rig, &saved, phase, aim, None);
+    let (saved, cut_target) = (saved_after_writes(&mut rig, 13_800), cut_target(&rig));
+    cut_one_node(&mut rig, &saved, phase, cut_target, None);
 }
 
-fn cut_during_import(phase: &str, aim: CutTarget, accounts: u32) {
+fn cut_during_import(phase: &str, cut_target: CutTarget, accounts: u32) {
     let mut rig = PowerCutRig::start(&binary(), &[1]);
     let saved = saved_after_writes(&mut rig, 100);
-    cut_one_node(&mut rig, &saved, phase, aim, Some(accounts));
+    cut_one_node(&mut rig, &saved, phase, cut_target, Some(accounts));
 }
 
 /// With release 0.2.0 in `TIDEMARK_BIN`, this targets sled's clean-up and fails.
@@ -92,8 +95,8 @@ fn cut_during_import(phase: &str, aim: CutTarget, accounts: u32) {
 fn aimed_purge_cut_loses_nothing_i11() {
     cut_at_first_snapshot("purge", |rig| {
         let removals = match rig.data(1).join("store").exists() {
-            true => aim(&["write store/db"], 150),
-            false => aim(&["remove wal/"], 3),
+            true => cut_target(&["write store/db"], 150),
+            false => cut_target(&["remove wal/"], 3),
         };
         let after = Some("rename snapshots/");
         CutTarget { after, ..removals }
@@ -103,21 +106,21 @@ fn aimed_purge_cut_loses_nothing_i11() {
 #[test]
 #[ignore = "needs loop devices: scripts/power aim"]
 fn aimed_snapshot_cut_loses_nothing_i11() {
-    let snapshot = aim(&["create snapshots/", "rename snapshots/"], 2);
+    let snapshot = cut_target(&["create snapshots/", "rename snapshots/"], 2);
     cut_at_first_snapshot("snapshot", |_| snapshot);
 }
 
 #[test]
 #[ignore = "needs loop devices: scripts/power aim"]
 fn aimed_segment_change_cut_loses_nothing_i11() {
-    let change = aim(&["wal/main.e1/unfinished", "000000000002.wal"], 5);
+    let change = cut_target(&["wal/main.e1/unfinished", "000000000002.wal"], 5);
     cut_during_import("segment change", change, 12_000);
 }
 
 #[test]
 #[ignore = "needs loop devices: scripts/power aim"]
 fn aimed_checkpoint_cut_loses_nothing_i11() {
-    let checkpoint = aim(&["main.e1/checkpoints"], 2);
+    let checkpoint = cut_target(&["main.e1/checkpoints"], 2);
     cut_during_import("audit checkpoint", checkpoint, 1_200);
 }
 
@@ -138,7 +141,7 @@ fn aimed_fsync_failure_then_restart_and_cut_loses_nothing_i11() {
         rig.power_on();
         let grpc = rig.connect();
         let clients = writers(&grpc, 10);
-        let cut = rig.arm(aim(&["write wal/"], 20), round);
+        let cut = rig.arm(cut_target(&["write wal/"], 20), round);
         rig.reboot("restart after a failed fsync", round, cut);
         let record = clients.so_far();
         drop((clients, grpc));
@@ -179,7 +182,7 @@ fn aimed_migration_cut_loses_nothing_i11() {
     for round in rounds() {
         rig.restore();
         rig.cluster.use_binary(&binary());
-        let cut = rig.arm(aim(STEPS, 30), round);
+        let cut = rig.arm(cut_target(STEPS, 30), round);
         rig.spawn();
         rig.reboot("migration", round, cut);
         rig.power_on();
@@ -227,7 +230,7 @@ fn aimed_drill_cuts_at_genesis_branch_and_discard_keep_the_boundary_rule_i9_i11(
         let (runtime, cluster) = (&grpc.runtime, &grpc.cluster);
         runtime.block_on(cluster.at("2023-06-10 20:01"));
         runtime.block_on(cluster.approved());
-        let cut = rig.arm(aim(&[" genesis"], 3), round);
+        let cut = rig.arm(cut_target(&[" genesis"], 3), round);
         attempt(&grpc, tests::cluster::settled(|| cluster.open()));
         rig.reboot("genesis", round, cut);
         rig.spawn();
@@ -244,14 +247,14 @@ fn aimed_drill_cuts_at_genesis_branch_and_discard_keep_the_boundary_rule_i9_i11(
             changes.await;
             clients
         });
-        let cut = rig.arm(aim(&["write wal/branch."], 7), round);
+        let cut = rig.arm(cut_target(&["write wal/branch."], 7), round);
         rig.reboot("branch", round, cut);
         rig.power_on();
         grpc.assert_writes_kept(WEST, &runtime.block_on(clients.end()), |_| true);
 
         assert_eq!(branch_logs(&rig), 1);
         runtime.block_on(cluster.closed());
-        let cut = rig.arm(aim(&["wal/manifest", "remove "], 6), round);
+        let cut = rig.arm(cut_target(&["wal/manifest", "remove "], 6), round);
         let rollover = ["session", "rollover", S2, "--confirm", S2];
         runtime.block_on(cluster.evidence());
         let rollover = rig.cluster.begin(&rollover);
@@ -293,7 +296,7 @@ fn aimed_promotion_cut_of_both_centres_loses_nothing_i9_i11_i12() {
         let grpc = rig.connect();
         let clients = grpc.clients(&LAU);
         rig.cluster.expect(&promote("alice"), 0, &["1 of 2"]);
-        let cut = rig.arm(aim(STEPS, 24), round);
+        let cut = rig.arm(cut_target(STEPS, 24), round);
         let second = rig.cluster.begin(&promote("bob"));
         rig.reboot("promotion", round, cut);
         drop(second);

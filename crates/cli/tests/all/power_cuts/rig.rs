@@ -19,7 +19,7 @@ pub(super) fn binary() -> PathBuf {
     std::env::var_os("TIDEMARK_BIN").map_or_else(|| TIDEMARK.into(), PathBuf::from)
 }
 
-/// The round numbers of this run. Each number selects one moment in a phase.
+/// The round numbers of this run. Each number selects the file operation at which to cut.
 pub(super) fn rounds() -> std::ops::Range<u64> {
     let number = |name| std::env::var(name).unwrap().parse::<u64>().unwrap();
     let first = number("TIDEMARK_SEED");
@@ -140,9 +140,9 @@ impl PowerCutRig {
     }
 
     /// Arms a power cut of all nodes, triggered when the last node reaches this round's operation.
-    pub(super) fn arm(&self, aim: CutTarget, round: u64) -> JoinHandle<String> {
+    pub(super) fn arm(&self, target: CutTarget, round: u64) -> JoinHandle<String> {
         let disks = &self.disks.mounted;
-        switch::arm(disks.last().unwrap(), disks, aim, round)
+        switch::arm(disks.last().unwrap(), disks, target, round)
     }
 
     /// Waits for the cut, kills the processes, and remounts the disks.

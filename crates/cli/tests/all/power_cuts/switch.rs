@@ -19,7 +19,8 @@ use crate::cluster::repository;
 const PHASE_START_TIMEOUT: Duration = Duration::from_secs(120);
 /// A phase with fewer operations than expected is cut after this time.
 const PHASE_MAX: Duration = Duration::from_secs(3);
-/// Spreads consecutive rounds over a long phase. No `count` is a multiple of this stride.
+/// The number of operations between the cuts of consecutive rounds, so that a few rounds cover a
+/// long phase. No `CutTarget::count` is a multiple of it.
 const STRIDE: u64 = 11;
 const POLL: Duration = Duration::from_micros(50);
 
@@ -95,7 +96,7 @@ impl Watcher {
 pub(super) fn arm(
     watched: &Path,
     disks: &[PathBuf],
-    aim: CutTarget,
+    target: CutTarget,
     round: u64,
 ) -> JoinHandle<String> {
     let mut switch = Command::new(repository("scripts/power"));
@@ -104,28 +105,32 @@ pub(super) fn arm(
     let stdout = switch.stdout.as_mut().unwrap();
     stdout.read_exact(&mut [0]).unwrap();
     let mut watcher = Watcher::new(watched);
-    let mut is_waiting = aim.after;
+    let mut awaited_prefix = target.after;
     let mut counted = move || {
         let mut operations = watcher.take();
         operations.retain(|operation| {
-            is_waiting = is_waiting.filter(|start| !operation.starts_with(start));
-            is_waiting.is_none() && aim.operations.iter().any(|part| operation.contains(part))
+            awaited_prefix = awaited_prefix.filter(|start| !operation.starts_with(start));
+            awaited_prefix.is_none()
+                && target
+                    .operations
+                    .iter()
+                    .any(|part| operation.contains(part))
         });
         operations
     };
     std::thread::spawn(move || {
         let (mut seen, mut deadline) = (Vec::new(), Instant::now() + PHASE_START_TIMEOUT);
-        while seen.len() as u64 <= round * STRIDE % aim.count && Instant::now() < deadline {
+        while seen.len() as u64 <= round * STRIDE % target.count && Instant::now() < deadline {
             std::thread::sleep(POLL);
             seen.extend(counted());
             if !seen.is_empty() {
                 deadline = deadline.min(Instant::now() + PHASE_MAX);
             }
         }
-        std::thread::sleep(Duration::from_micros(round / aim.count % 4 * 200));
+        std::thread::sleep(Duration::from_micros(round / target.count % 4 * 200));
         switch.stdin.take().unwrap().write_all(b"\n").unwrap();
         assert!(switch.wait().unwrap().success());
-        assert!(!seen.is_empty(), "none of {:?} occurred", aim.operations);
+        assert!(!seen.is_empty(), "none of {:?} occurred", target.operations);
         seen.extend(counted());
         format!("after operation {}: {}", seen.len(), seen.last().unwrap())
     })
