@@ -73,10 +73,7 @@ pub enum Error {
 pub fn sign(key_pem: &str, certificate_pem: &str, statement: Statement) -> Result<Approval, Error> {
     let key = PrivateKey::from_pem(key_pem).map_err(|_| Error::Key)?;
     key.public().key_type().ok_or(Error::Key)?;
-    let certificate = certificate::from_pem(certificate_pem)?
-        .into_iter()
-        .next()
-        .ok_or(certificate::Error::Unreadable)?;
+    let certificate = certificate::first_from_pem(certificate_pem)?;
     let signature = key.sign(&to_bytes(&statement)).map_err(|_| Error::Sign)?;
     Ok(Approval {
         key: certificate::spki_fingerprint(&certificate)?,
@@ -153,13 +150,6 @@ pub fn verify_signature(approval: &Approval) -> Result<(), Error> {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test may fail loudly"
-)]
 mod tests {
     use super::*;
     use crate::pki::authority::{Authority, IssuedCertificate, Validity};

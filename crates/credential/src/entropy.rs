@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use ring::hmac;
 use ring::rand::{SecureRandom, SystemRandom};
 
+use crate::digest::copy_prefix;
+
 /// A source of random bytes.
 pub trait Entropy: Send + Sync {
     /// Fills the whole buffer with random bytes.
@@ -14,24 +16,14 @@ pub trait Entropy: Send + Sync {
 }
 
 /// The operating system's random number generator (S7, S24, S30).
-#[derive(Debug, Clone)]
-pub struct SystemEntropy {
-    source: SystemRandom,
-}
+#[derive(Debug, Clone, Default)]
+pub struct SystemEntropy(());
 
 impl SystemEntropy {
     /// Creates a handle to the generator. This is cheap.
     #[must_use]
     pub fn new() -> Self {
-        Self {
-            source: SystemRandom::new(),
-        }
-    }
-}
-
-impl Default for SystemEntropy {
-    fn default() -> Self {
-        Self::new()
+        Self(())
     }
 }
 
@@ -41,7 +33,7 @@ impl Entropy for SystemEntropy {
         reason = "a process without randomness must not go on issuing secrets"
     )]
     fn fill(&self, buffer: &mut [u8]) {
-        if self.source.fill(buffer).is_err() {
+        if SystemRandom::new().fill(buffer).is_err() {
             panic!("the operating system's random number generator failed");
         }
     }
@@ -72,9 +64,7 @@ impl Entropy for SeededEntropy {
         for chunk in buffer.chunks_mut(32) {
             let block = self.counter.fetch_add(1, Ordering::Relaxed);
             let tag = hmac::sign(&self.key, &block.to_be_bytes());
-            for (byte, random) in chunk.iter_mut().zip(tag.as_ref()) {
-                *byte = *random;
-            }
+            copy_prefix(chunk, tag.as_ref());
         }
     }
 }
@@ -97,13 +87,6 @@ pub(crate) fn below(bound: u32, entropy: &dyn Entropy) -> u32 {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test may fail loudly"
-)]
 mod tests {
     use super::*;
 

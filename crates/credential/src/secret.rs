@@ -250,19 +250,12 @@ impl Seed {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test may fail loudly"
-)]
 mod tests {
     use super::*;
     use crate::entropy::SeededEntropy;
 
     fn password(wire: &str) -> Password {
-        Password::parse(wire).ok().unwrap()
+        Password::parse(wire).unwrap()
     }
 
     fn refusal<T>(result: Result<T, Malformed>) -> Malformed {
@@ -312,7 +305,7 @@ mod tests {
         assert_eq!(one.text().len(), 43);
         assert_ne!(*one.text(), *two.text());
         assert_ne!(one.digest(), two.digest());
-        let back = Token::parse(&one.text()).ok().unwrap();
+        let back = Token::parse(&one.text()).unwrap();
         assert_eq!(back.digest(), one.digest());
     }
 
@@ -342,7 +335,7 @@ mod tests {
     fn s7_a_seed_is_160_bits_and_one_below_128_is_refused() {
         let seed = Seed::random(&SeededEntropy::new(1));
         assert_eq!(seed.as_bytes().len() * 8, 160);
-        let back = Seed::parse(&seed.text().to_lowercase()).ok().unwrap();
+        let back = Seed::parse(&seed.text().to_lowercase()).unwrap();
         assert_eq!(back.as_bytes(), seed.as_bytes());
         assert_eq!(
             refusal(Seed::from_bytes(Zeroizing::new(vec![1; 15]))),

@@ -2,6 +2,8 @@
 //!
 //! Bytes built for one purpose are never valid for another.
 
+use domain::line::LineId;
+
 /// A builder for the bytes to sign or authenticate.
 pub(crate) struct Statement(Vec<u8>);
 
@@ -28,6 +30,16 @@ impl Statement {
 
     pub(crate) fn text(self, field: &str) -> Self {
         self.bytes(field.as_bytes())
+    }
+
+    /// Adds `main`, or `branch` followed by the session and the genesis.
+    pub(crate) fn line(self, line: &LineId) -> Self {
+        match line {
+            LineId::Main => self.text("main"),
+            LineId::Branch { session, genesis } => {
+                self.text("branch").text(session.as_str()).bytes(&genesis.0)
+            }
+        }
     }
 
     pub(crate) fn finish(self) -> Vec<u8> {

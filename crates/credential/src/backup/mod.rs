@@ -217,11 +217,10 @@ struct RecordReader<R> {
     pieces: u64,
 }
 
-/// A record after the header: an encrypted piece, or the verified checksum (`End`).
-enum NextRecord {
-    Piece(Vec<u8>),
-    Last(Vec<u8>),
-    End,
+/// An encrypted piece of the file.
+struct Piece {
+    ciphertext: Vec<u8>,
+    is_last: bool,
 }
 
 impl<R: Read> RecordReader<R> {
@@ -271,7 +270,21 @@ impl<R: Read> RecordReader<R> {
         }
     }
 
-    fn next(&mut self) -> Result<NextRecord, Error> {
+    fn next_piece(&mut self) -> Result<Piece, Error> {
+        let piece = self.next()?;
+        piece.ok_or_else(|| self.damaged("the last piece is missing"))
+    }
+
+    /// Verifies that only the checksum follows the last piece.
+    fn finish(&mut self) -> Result<(), Error> {
+        match self.next()? {
+            Some(_) => Err(self.damaged("there is data after the last piece")),
+            None => Ok(()),
+        }
+    }
+
+    /// Reads a record. Returns `None` if it is the checksum, which is then verified.
+    fn next(&mut self) -> Result<Option<Piece>, Error> {
         let mut kind = [0];
         self.fill(&mut kind)?;
         self.sum.add(&kind);
@@ -286,7 +299,7 @@ impl<R: Read> RecordReader<R> {
             if fill(&mut self.from, &mut [0])? {
                 return Err(self.damaged("there is data after the checksum"));
             }
-            return Ok(NextRecord::End);
+            return Ok(None);
         }
         if kind != PIECE && kind != LAST {
             return Err(self.damaged("its type is unknown"));
@@ -302,11 +315,10 @@ impl<R: Read> RecordReader<R> {
         self.sum.add(&length_bytes);
         self.sum.add(&ciphertext);
         self.pieces += 1;
-        Ok(if kind == LAST {
-            NextRecord::Last(ciphertext)
-        } else {
-            NextRecord::Piece(ciphertext)
-        })
+        Ok(Some(Piece {
+            ciphertext,
+            is_last: kind == LAST,
+        }))
     }
 }
 
@@ -334,18 +346,9 @@ pub fn read_header(from: impl Read) -> Result<Backup, Error> {
 /// `NotABackup`, `Damaged`, or an I/O error.
 pub fn check(from: impl Read) -> Result<Backup, Error> {
     let mut records = RecordReader::open(from)?;
-    let mut ended = false;
-    loop {
-        match records.next()? {
-            NextRecord::Piece(_) | NextRecord::Last(_) if ended => {
-                return Err(records.damaged("there is data after the last piece"));
-            }
-            NextRecord::Piece(_) => {}
-            NextRecord::Last(_) => ended = true,
-            NextRecord::End if ended => return Ok(records.header.backup),
-            NextRecord::End => return Err(records.damaged("the last piece is missing")),
-        }
-    }
+    while !records.next_piece()?.is_last {}
+    records.finish()?;
+    Ok(records.header.backup)
 }
 
 /// Decrypts a backup file. Reports end of file only after the whole file is authenticated.
@@ -387,13 +390,9 @@ impl<R: Read> BackupReader<R> {
     }
 
     fn advance(&mut self) -> Result<(), Error> {
-        let (last, ciphertext) = match self.records.next()? {
-            NextRecord::Piece(ciphertext) => (false, ciphertext),
-            NextRecord::Last(ciphertext) => (true, ciphertext),
-            NextRecord::End => return Err(self.records.damaged("the last piece is missing")),
-        };
-        let (nonce, statement) = self.cipher.next(last);
-        self.piece = Zeroizing::new(ciphertext);
+        let piece = self.records.next_piece()?;
+        let (nonce, statement) = self.cipher.next(piece.is_last);
+        self.piece = Zeroizing::new(piece.ciphertext);
         self.read = 0;
         let opened = self
             .cipher
@@ -408,13 +407,9 @@ impl<R: Read> BackupReader<R> {
             });
         };
         self.piece.truncate(length);
-        if last {
-            match self.records.next()? {
-                NextRecord::End => self.ended = true,
-                NextRecord::Piece(_) | NextRecord::Last(_) => {
-                    return Err(self.records.damaged("there is data after the last piece"));
-                }
-            }
+        if piece.is_last {
+            self.records.finish()?;
+            self.ended = true;
         }
         Ok(())
     }
@@ -428,11 +423,8 @@ impl<R: Read> Read for BackupReader<R> {
             }
             self.advance()?;
         }
-        let rest = self.piece.get(self.read..).unwrap_or_default();
-        let count = rest.len().min(buffer.len());
-        for (to, from) in buffer.iter_mut().zip(rest) {
-            *to = *from;
-        }
+        let mut rest = self.piece.get(self.read..).unwrap_or_default();
+        let count = rest.read(buffer)?;
         self.read += count;
         Ok(count)
     }

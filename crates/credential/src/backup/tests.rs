@@ -1,11 +1,4 @@
 //! Tests that every change to a backup file is detected.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test may fail loudly"
-)]
 
 use domain::audit::Head;
 use domain::primitives::id::{ClusterId, NodeId};
@@ -19,7 +12,7 @@ use crate::keys::key_file;
 
 fn keyring(seed: u64) -> Keyring {
     let text = key_file::generate(UnixMs(0), &SeededEntropy::new(seed));
-    Keyring::parse(&text).ok().unwrap()
+    Keyring::parse(&text).unwrap()
 }
 
 fn backup_at(index: u64) -> Backup {

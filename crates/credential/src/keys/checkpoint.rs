@@ -61,20 +61,11 @@ impl Trail {
             Self::Reads { cluster, node } => {
                 statement.text("reads").bytes(&cluster.0).number(node.0)
             }
-            Self::Line(LineRef {
-                cluster,
-                line,
-                epoch,
-            }) => {
-                let statement = statement.text("line").bytes(&cluster.0).number(*epoch);
-                match line {
-                    LineId::Main => statement.text("main"),
-                    LineId::Branch { session, genesis } => statement
-                        .text("branch")
-                        .text(session.as_str())
-                        .bytes(&genesis.0),
-                }
-            }
+            Self::Line(line) => statement
+                .text("line")
+                .bytes(&line.cluster.0)
+                .number(line.epoch)
+                .line(&line.line),
         }
     }
 }
@@ -137,9 +128,7 @@ impl Checkpoint {
     /// Whether `key` signed this checkpoint.
     #[must_use]
     pub fn signed_by(&self, key: &PublicKey) -> bool {
-        UnparsedPublicKey::new(&ED25519, key.0)
-            .verify(&self.seen.to_bytes(self.key), &self.signature)
-            .is_ok()
+        key.verifies(&self.seen.to_bytes(self.key), &self.signature)
     }
 }
 
@@ -202,7 +191,7 @@ impl Signer {
 
     pub(crate) fn sign(&self, key: u32, seen: CheckpointBody) -> Checkpoint {
         Checkpoint {
-            signature: self.0.sign(&seen.to_bytes(key)).as_ref().to_vec(),
+            signature: self.sign_labelled(&seen.to_bytes(key)),
             key,
             seen,
         }
@@ -210,7 +199,6 @@ impl Signer {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
 mod tests {
     use domain::Digest;
     use domain::primitives::id::{ClusterId, SessionId};
@@ -222,7 +210,7 @@ mod tests {
 
     fn keyring(seed: u64) -> Keyring {
         let file = key_file::generate(UnixMs(1_686_391_200_000), &SeededEntropy::new(seed));
-        Keyring::parse(&file).ok().unwrap()
+        Keyring::parse(&file).unwrap()
     }
 
     fn line() -> LineRef {

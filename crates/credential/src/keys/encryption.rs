@@ -117,13 +117,6 @@ impl Keyring {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test may fail loudly"
-)]
 mod tests {
     use super::*;
     use crate::entropy::SeededEntropy;
@@ -134,7 +127,7 @@ mod tests {
 
     fn keyring(seed: u64) -> Keyring {
         let text = generate(UnixMs(0), &SeededEntropy::new(seed));
-        Keyring::parse(&text).ok().unwrap()
+        Keyring::parse(&text).unwrap()
     }
 
     fn account(id: &str) -> AccountId {
@@ -228,7 +221,7 @@ mod tests {
         let entropy = SeededEntropy::new(2);
         let mut text = generate(UnixMs(0), &entropy);
         add(&mut text, 3, UnixMs(0), Purpose::Seal, &entropy);
-        let keyring = Keyring::parse(&text).ok().unwrap();
+        let keyring = Keyring::parse(&text).unwrap();
         let old = keyring.encrypt(b"secret", &row(), &entropy).unwrap();
         assert_eq!(keyring.reencrypt(&old, &row(), &entropy), Ok(None));
         keyring.use_key(3).unwrap();

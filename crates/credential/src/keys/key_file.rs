@@ -134,13 +134,10 @@ impl Row {
         if BASE64.decode_len(text.len()) != Ok(bytes.len()) {
             return Err(malformed);
         }
-        match BASE64.decode_mut(text, bytes.as_mut()) {
-            Ok(KEY_BYTES) => {}
-            Ok(_) | Err(_) => return Err(malformed),
-        }
+        let length = BASE64.decode_mut(text, bytes.as_mut()).ok();
         match bytes.split_first_chunk() {
-            Some((key, _)) => Ok(Zeroizing::new(*key)),
-            None => Err(malformed),
+            Some((key, _)) if length == Some(KEY_BYTES) => Ok(Zeroizing::new(*key)),
+            _ => Err(malformed),
         }
     }
 }
@@ -152,13 +149,6 @@ impl Drop for Row {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test may fail loudly"
-)]
 mod tests {
     use super::*;
     use crate::entropy::SeededEntropy;

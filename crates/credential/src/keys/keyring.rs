@@ -125,10 +125,7 @@ impl Keyring {
             .unwrap_or_else(PoisonError::into_inner);
         let mut keys = self.keys.write().unwrap_or_else(PoisonError::into_inner);
         let mut wrong = None;
-        let used = [
-            self.encryption_key_id(),
-            self.digesting.load(Ordering::Acquire),
-        ];
+        let used = [self.encryption_key_id(), self.digest_key_id()];
         keys.retain(|id, _| {
             let gone = !found.contains_key(id);
             let kept = needed(*id) || used.contains(id);
@@ -163,9 +160,9 @@ impl Keyring {
         now: UnixMs,
     ) -> Result<(), Error> {
         digesting.sort_unstable();
-        let current = digesting.iter().rev().find(|(from, _)| *from <= now);
-        let current = current.map(|(_, id)| *id);
-        let used = [sealing, current].into_iter().flatten();
+        let used = [sealing, scheduled_key(&digesting, now)]
+            .into_iter()
+            .flatten();
         let done = used.map(|id| self.use_key(id)).collect::<Vec<_>>();
         *self
             .schedule
@@ -204,6 +201,10 @@ impl Keyring {
     #[must_use]
     pub fn encryption_key_id(&self) -> u32 {
         self.sealing.load(Ordering::Acquire)
+    }
+
+    fn digest_key_id(&self) -> u32 {
+        self.digesting.load(Ordering::Acquire)
     }
 
     /// Returns a proof for each loaded key.
@@ -261,7 +262,7 @@ impl Keyring {
     /// password. `context` provides domain separation.
     #[must_use]
     pub fn digest(&self, context: &str, value: &[u8]) -> KeyedDigest {
-        self.digest_by(self.digesting.load(Ordering::Acquire), context, value)
+        self.digest_by(self.digest_key_id(), context, value)
     }
 
     /// Like `digest`, but uses the key that was active at time `at`. A retried call then has the
@@ -269,11 +270,7 @@ impl Keyring {
     #[must_use]
     pub fn digest_at(&self, at: UnixMs, context: &str, value: &[u8]) -> KeyedDigest {
         let schedule = self.schedule.read().unwrap_or_else(PoisonError::into_inner);
-        let then = schedule.iter().rev().find(|(from, _)| *from <= at);
-        let key = match then {
-            Some((_, key)) => *key,
-            None => self.digesting.load(Ordering::Acquire),
-        };
+        let key = scheduled_key(&schedule, at).unwrap_or_else(|| self.digest_key_id());
         drop(schedule);
         self.digest_by(key, context, value)
     }
@@ -284,7 +281,7 @@ impl Keyring {
         let schedule = self.schedule.read().unwrap_or_else(PoisonError::into_inner);
         let keys: Vec<u32> = schedule.iter().rev().map(|(_, key)| *key).collect();
         drop(schedule);
-        let in_use = self.digesting.load(Ordering::Acquire);
+        let in_use = self.digest_key_id();
         keys.into_iter()
             .filter(|key| *key != in_use)
             .map(|key| self.digest_by(key, context, value))
@@ -300,20 +297,11 @@ impl Keyring {
         KeyedDigest { key, digest }
     }
 
-    /// Whether `keyed` is the digest of `value`, compared in constant time. Works for older keys
-    /// too. Returns `None` if the key is no longer loaded.
-    #[must_use]
-    pub fn verify_digest(&self, keyed: &KeyedDigest, context: &str, value: &[u8]) -> Option<bool> {
-        let key = self.get(keyed.key)?;
-        let statement = digest_statement(context, value);
-        Some(hmac::verify(&key.digest, &statement, &keyed.digest.0).is_ok())
-    }
-
     /// Signs an audit checkpoint. Returns `None` if the active key is not loaded, which `parse` and
     /// `use_key` prevent.
     #[must_use]
     pub fn sign_checkpoint(&self, body: CheckpointBody) -> Option<Checkpoint> {
-        let id = self.digesting.load(Ordering::Acquire);
+        let id = self.digest_key_id();
         Some(self.get(id)?.signer.sign(id, body))
     }
 
@@ -326,7 +314,7 @@ impl Keyring {
 
     /// Signs the bytes of a statement that has a purpose label, with the checkpoint key.
     pub(crate) fn sign_labelled(&self, statement: &[u8]) -> Option<Vec<u8>> {
-        let key = self.get(self.digesting.load(Ordering::Acquire))?;
+        let key = self.get(self.digest_key_id())?;
         Some(key.signer.sign_labelled(statement))
     }
 
@@ -396,22 +384,19 @@ impl Key {
     }
 
     pub(crate) fn is_encryption_key(&self) -> bool {
-        match self.purpose {
-            Purpose::Seal => true,
-            Purpose::Digest => false,
-        }
+        self.purpose == Purpose::Seal
     }
 
     fn code(&self, context: &str, value: &[u8]) -> Digest {
-        digest_of(hmac::sign(&self.digest, &digest_statement(context, value)))
+        let statement = Statement::new(DIGEST_PURPOSE).text(context).bytes(value);
+        digest_of(hmac::sign(&self.digest, &statement.finish()))
     }
 }
 
-fn digest_statement(context: &str, value: &[u8]) -> Vec<u8> {
-    Statement::new(DIGEST_PURPOSE)
-        .text(context)
-        .bytes(value)
-        .finish()
+/// The key that a sorted schedule makes active at time `at`.
+fn scheduled_key(schedule: &[(UnixMs, u32)], at: UnixMs) -> Option<u32> {
+    let latest = schedule.iter().rev().find(|(from, _)| *from <= at);
+    latest.map(|(_, id)| *id)
 }
 
 fn node_statement(cluster: ClusterId, id: u32, node: NodeId, purpose: Purpose) -> Vec<u8> {
@@ -432,13 +417,6 @@ fn proof_statement(cluster: ClusterId, id: u32, key: &Key) -> Vec<u8> {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test may fail loudly"
-)]
 mod tests {
     use super::*;
     use crate::entropy::SeededEntropy;
@@ -451,7 +429,7 @@ mod tests {
     }
 
     fn keyring(text: &str) -> Keyring {
-        Keyring::parse(text).ok().unwrap()
+        Keyring::parse(text).unwrap()
     }
 
     #[test]
@@ -475,15 +453,7 @@ mod tests {
             ours.check(ClusterId([8; 16]), &proofs),
             Err(Error::Wrong { id: 1 })
         );
-        let mut rotated = file(1);
-        add(
-            &mut rotated,
-            3,
-            UnixMs(0),
-            Purpose::Seal,
-            &SeededEntropy::new(3),
-        );
-        let rotated = keyring(&rotated);
+        let rotated = keyring(&with_third(1, Purpose::Seal));
         assert_eq!(rotated.check(CLUSTER, &proofs), Ok(()));
         assert_eq!(
             ours.check(CLUSTER, &rotated.proofs(CLUSTER)),
@@ -493,15 +463,7 @@ mod tests {
 
     #[test]
     fn new_key_is_used_only_after_activation() {
-        let mut text = file(1);
-        add(
-            &mut text,
-            3,
-            UnixMs(0),
-            Purpose::Seal,
-            &SeededEntropy::new(3),
-        );
-        let keyring = keyring(&text);
+        let keyring = keyring(&with_third(1, Purpose::Seal));
         assert_eq!(keyring.encryption_key_id(), 1);
         assert_eq!(keyring.use_key(3), Ok(()));
         assert_eq!(keyring.encryption_key_id(), 3);
@@ -584,15 +546,5 @@ mod tests {
         assert_ne!(digest, ours.digest("address", b"hunter2"));
         assert_ne!(digest, ours.digest("user id", b"hunter3"));
         assert_ne!(digest, theirs.digest("user id", b"hunter2"));
-        assert_eq!(
-            ours.verify_digest(&digest, "user id", b"hunter2"),
-            Some(true)
-        );
-        assert_eq!(
-            ours.verify_digest(&digest, "user id", b"hunter3"),
-            Some(false)
-        );
-        let unknown = KeyedDigest { key: 9, ..digest };
-        assert_eq!(ours.verify_digest(&unknown, "user id", b"hunter2"), None);
     }
 }

@@ -5,8 +5,7 @@
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
-use crate::entropy::Entropy;
-use crate::entropy::below;
+use crate::entropy::{Entropy, below};
 use crate::secret::Malformed;
 use crate::typed::code_symbols;
 
@@ -57,14 +56,6 @@ impl Code {
             return Err(Malformed::Alphabet);
         }
         Ok(Self(digits))
-    }
-
-    /// Parses the output of [`Code::as_bytes`], after decryption.
-    ///
-    /// # Errors
-    /// As [`Code::parse`].
-    pub fn from_bytes(bytes: &[u8]) -> Result<Self, Malformed> {
-        Self::parse(std::str::from_utf8(bytes).map_err(|_| Malformed::Alphabet)?)
     }
 
     /// Whether both codes are equal. Takes constant time for codes of equal length.
@@ -183,13 +174,6 @@ fn typed(wire: &str) -> Result<Zeroizing<String>, Malformed> {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test may fail loudly"
-)]
 mod tests {
     use super::*;
     use crate::entropy::SeededEntropy;
@@ -217,16 +201,10 @@ mod tests {
         let (one, two) = code.text().split_at(4);
         assert!(
             Code::parse(&format!(" {one} {two}"))
-                .ok()
                 .unwrap()
                 .matches(&code)
         );
-        assert!(
-            Code::parse(&format!("{one}-{two}"))
-                .ok()
-                .unwrap()
-                .matches(&code)
-        );
+        assert!(Code::parse(&format!("{one}-{two}")).unwrap().matches(&code));
     }
 
     #[test]
@@ -258,8 +236,8 @@ mod tests {
 
     #[test]
     fn codes_of_different_length_do_not_match() {
-        let six = Code::parse("123456").ok().unwrap();
-        let eight = Code::parse("12345678").ok().unwrap();
+        let six = Code::parse("123456").unwrap();
+        let eight = Code::parse("12345678").unwrap();
         assert!(!six.matches(&eight));
     }
 
@@ -268,7 +246,7 @@ mod tests {
         let entropy = SeededEntropy::new(3);
         let (mailed, spoken) = (Half::random(&entropy), Half::random(&entropy));
         assert!(!mailed.matches(&spoken));
-        let back = Half::from_bytes(mailed.as_bytes()).ok().unwrap();
+        let back = Half::from_bytes(mailed.as_bytes()).unwrap();
         assert!(back.matches(&mailed));
         assert_eq!(mailed.text().len(), HALF_SYMBOLS + 1);
         assert_eq!(mailed.text().chars().nth(GROUP_SYMBOLS), Some('-'));
@@ -276,13 +254,12 @@ mod tests {
 
     #[test]
     fn activation_half_parsing_tolerates_case_and_lookalike_letters() {
-        let half = Half::parse("0123456789").ok().unwrap();
-        assert!(Half::parse("oI23 4-56789").ok().unwrap().matches(&half));
-        assert!(Half::parse("Ol23456789").ok().unwrap().matches(&half));
+        let half = Half::parse("0123456789").unwrap();
+        assert!(Half::parse("oI23 4-56789").unwrap().matches(&half));
+        assert!(Half::parse("Ol23456789").unwrap().matches(&half));
         let random_symbols = Half::random(&SeededEntropy::new(4));
         assert!(
             Half::parse(&random_symbols.text().to_lowercase())
-                .ok()
                 .unwrap()
                 .matches(&random_symbols)
         );

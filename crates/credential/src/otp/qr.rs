@@ -50,12 +50,6 @@ pub fn svg(content: &str) -> Result<Zeroizing<String>, InvalidQrContent> {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test may fail loudly"
-)]
 mod tests {
     use super::*;
     use crate::entropy::SeededEntropy;

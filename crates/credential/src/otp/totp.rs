@@ -3,7 +3,7 @@
 //! [`matched_step`] finds a code's time step by the server's clock (S8). `domain` prevents replay
 //! by accepting only steps above the account's last one and the TOTP floor (S5, S6).
 
-use totp_rs::{Algorithm as Hmac, Builder, Totp};
+use totp_rs::{Algorithm, Builder, Totp};
 use zeroize::Zeroizing;
 
 use domain::UnixMs;
@@ -17,37 +17,6 @@ use crate::secret::Seed;
 pub const LOOKBACK_STEPS: u64 = 1;
 /// The maximum length of an issuer or account name in a provisioning URI.
 pub const LABEL_CHARACTERS_MAX: usize = 128;
-
-/// The HMAC algorithm. Only SHA-1 is reliably supported by authenticator apps, and its collisions
-/// do not matter here (RFC 4226, B.2).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Algorithm {
-    /// HMAC-SHA-1.
-    #[default]
-    Sha1,
-    /// HMAC-SHA-256.
-    Sha256,
-    /// HMAC-SHA-512.
-    Sha512,
-}
-
-impl Algorithm {
-    fn hmac(self) -> Hmac {
-        match self {
-            Self::Sha1 => Hmac::SHA1,
-            Self::Sha256 => Hmac::SHA256,
-            Self::Sha512 => Hmac::SHA512,
-        }
-    }
-
-    fn name(self) -> &'static str {
-        match self {
-            Self::Sha1 => "SHA1",
-            Self::Sha256 => "SHA256",
-            Self::Sha512 => "SHA512",
-        }
-    }
-}
 
 /// The length of a code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -76,7 +45,8 @@ impl Digits {
 /// The TOTP parameters shared with the authenticator app. The time step is always 30 s.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Parameters {
-    /// The HMAC algorithm.
+    /// The HMAC algorithm. Only SHA-1, the default, is reliably supported by authenticator apps.
+    /// Its collisions do not matter here (RFC 4226, B.2).
     pub algorithm: Algorithm,
     /// The length of a code.
     pub digits: Digits,
@@ -155,7 +125,7 @@ pub fn uri(
     Ok(Zeroizing::new(format!(
         "otpauth://totp/{issuer}:{account}?secret={}&issuer={issuer}&algorithm={}&digits={}&period={}",
         *seed.text(),
-        parameters.algorithm.name(),
+        parameters.algorithm.as_str(),
         parameters.digits.count(),
         STEP_MS / 1_000,
     )))
@@ -181,7 +151,7 @@ fn label(what: &'static str, name: &str) -> Result<String, Error> {
 /// Builds an HOTP generator: with a one-second step, the library's time is RFC 4226's counter.
 fn hotp(seed: &Seed, parameters: Parameters) -> Result<Totp, Error> {
     Builder::new()
-        .with_algorithm(parameters.algorithm.hmac())
+        .with_algorithm(parameters.algorithm)
         .with_digits(parameters.digits.count())
         .with_step_duration(1)
         .with_secret(seed.as_bytes().to_vec())
@@ -195,47 +165,34 @@ fn code_at(hotp: &Totp, counter: u64) -> Result<Code, Error> {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test may fail loudly"
-)]
 mod tests {
     use super::*;
     use crate::entropy::SeededEntropy;
 
+    const SHA1_BYTES: usize = 20;
     const SIX: Parameters = Parameters {
-        algorithm: Algorithm::Sha1,
+        algorithm: Algorithm::SHA1,
         digits: Digits::Six,
     };
 
-    fn seed(bytes: &[u8]) -> Seed {
-        Seed::from_bytes(Zeroizing::new(bytes.to_vec()))
-            .ok()
-            .unwrap()
-    }
-
     /// The RFC's seeds: the same digits, repeated to the length of the hash.
-    fn rfc_seed(algorithm: Algorithm) -> Seed {
-        let length = match algorithm {
-            Algorithm::Sha1 => 20,
-            Algorithm::Sha256 => 32,
-            Algorithm::Sha512 => 64,
-        };
+    fn rfc_seed(length: usize) -> Seed {
         let bytes: Vec<u8> = b"1234567890".iter().copied().cycle().take(length).collect();
-        seed(&bytes)
+        Seed::from_bytes(Zeroizing::new(bytes)).unwrap()
     }
 
     fn rfc_6238(at_s: u64, expected: [&str; 3]) {
-        let algorithms = [Algorithm::Sha1, Algorithm::Sha256, Algorithm::Sha512];
-        for (algorithm, expected) in algorithms.into_iter().zip(expected) {
+        let algorithms = [
+            (Algorithm::SHA1, SHA1_BYTES),
+            (Algorithm::SHA256, 32),
+            (Algorithm::SHA512, 64),
+        ];
+        for ((algorithm, hash_bytes), expected) in algorithms.into_iter().zip(expected) {
             let parameters = Parameters {
                 algorithm,
                 digits: Digits::Eight,
             };
-            let actual = code(&rfc_seed(algorithm), parameters, at_s / 30).unwrap();
+            let actual = code(&rfc_seed(hash_bytes), parameters, at_s / 30).unwrap();
             assert_eq!(actual.text(), expected, "{algorithm:?} at {at_s}");
         }
     }
@@ -247,7 +204,7 @@ mod tests {
             "399871", "520489",
         ];
         for (counter, expected) in (0..).zip(expected) {
-            let code_at = code(&rfc_seed(Algorithm::Sha1), SIX, counter).unwrap();
+            let code_at = code(&rfc_seed(SHA1_BYTES), SIX, counter).unwrap();
             assert_eq!(code_at.text(), expected, "counter {counter}");
         }
     }
@@ -322,7 +279,7 @@ mod tests {
     #[test]
     fn provisioning_uri_contains_seed_issuer_and_account() {
         let uri = uri(
-            &rfc_seed(Algorithm::Sha1),
+            &rfc_seed(SHA1_BYTES),
             SIX,
             "Clearing House (east)",
             "C001USER1",
@@ -338,7 +295,7 @@ mod tests {
 
     #[test]
     fn a_label_that_would_break_the_uri_is_refused() {
-        let seed = rfc_seed(Algorithm::Sha1);
+        let seed = rfc_seed(SHA1_BYTES);
         for bad in ["", "a:b", &"x".repeat(LABEL_CHARACTERS_MAX + 1)] {
             assert!(uri(&seed, SIX, bad, "C001USER1").is_err(), "{bad}");
             assert!(uri(&seed, SIX, "Clearing House", bad).is_err(), "{bad}");

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use ring::digest;
 use zeroize::Zeroize;
 
+use crate::digest::copy_prefix;
 use crate::secret::Password;
 
 const HASH_BYTES: usize = 20;
@@ -76,11 +77,9 @@ impl PasswordSha1 {
     pub fn from_password(password: &Password) -> Self {
         let bytes = password.text().as_bytes();
         let hash = digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, bytes);
-        let mut wanted = [0; HASH_BYTES];
-        for (to, from) in wanted.iter_mut().zip(hash.as_ref()) {
-            *to = *from;
-        }
-        Self(wanted)
+        let mut sha1 = Self([0; HASH_BYTES]);
+        copy_prefix(&mut sha1.0, hash.as_ref());
+        sha1
     }
 }
 
@@ -254,24 +253,18 @@ fn parse_hash(line: &[u8]) -> Option<[u8; HASH_BYTES]> {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test may fail loudly"
-)]
 mod tests {
     use std::fmt::Write as _;
     use std::fs::Permissions;
 
     use super::*;
 
-    fn password(text: &str) -> Password {
-        Password::parse(text).ok().unwrap()
+    fn sha1(text: &str) -> PasswordSha1 {
+        PasswordSha1::from_password(&Password::parse(text).unwrap())
     }
 
     fn hex(text: &str) -> String {
-        data_encoding::HEXUPPER.encode(&PasswordSha1::from_password(&password(text)).0)
+        data_encoding::HEXUPPER.encode(&sha1(text).0)
     }
 
     /// Writes a temporary file that only its owner can modify.
@@ -303,9 +296,9 @@ mod tests {
         ] {
             let opened = BreachedPasswords::open(&write_file(name, &list(&hashes, end))).unwrap();
             for n in 0..3_000 {
-                let stolen = PasswordSha1::from_password(&password(&format!("stolen-{n}")));
+                let stolen = sha1(&format!("stolen-{n}"));
                 assert!(opened.contains(&stolen).unwrap(), "{name} {n}");
-                let own = PasswordSha1::from_password(&password(&format!("own-{n}")));
+                let own = sha1(&format!("own-{n}"));
                 assert!(!opened.contains(&own).unwrap(), "{name} {n}");
             }
         }
@@ -321,14 +314,10 @@ mod tests {
             let text = list(&hashes, "\n");
             let opened = BreachedPasswords::open(&write_file("some", text.trim_end())).unwrap();
             for n in 0..count {
-                let stolen = PasswordSha1::from_password(&password(&format!("p{n}")));
+                let stolen = sha1(&format!("p{n}"));
                 assert!(opened.contains(&stolen).unwrap(), "{n} of {count}");
             }
-            assert!(
-                !opened
-                    .contains(&PasswordSha1::from_password(&password("q")))
-                    .unwrap()
-            );
+            assert!(!opened.contains(&sha1("q")).unwrap());
         }
     }
 
@@ -338,18 +327,9 @@ mod tests {
         let text = "5BAA61E4C9B93F3F0682250B6CF8331B7EE68FD8:9545824\n";
         let opened = BreachedPasswords::open(&write_file("one", text)).unwrap();
         for typed in ["password", "ｐａｓｓｗｏｒｄ"] {
-            assert!(
-                opened
-                    .contains(&PasswordSha1::from_password(&password(typed)))
-                    .unwrap(),
-                "{typed}"
-            );
+            assert!(opened.contains(&sha1(typed)).unwrap(), "{typed}");
         }
-        assert!(
-            !opened
-                .contains(&PasswordSha1::from_password(&password("Password")))
-                .unwrap()
-        );
+        assert!(!opened.contains(&sha1("Password")).unwrap());
     }
 
     #[test]
@@ -404,10 +384,6 @@ mod tests {
         let path = write_file("cut", &list(&hashes, "\n"));
         let opened = BreachedPasswords::open(&path).unwrap();
         std::fs::write(&path, "no hash at all\n".repeat(400)).unwrap();
-        assert!(
-            opened
-                .contains(&PasswordSha1::from_password(&password("7")))
-                .is_err()
-        );
+        assert!(opened.contains(&sha1("7")).is_err());
     }
 }

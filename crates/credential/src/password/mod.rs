@@ -280,13 +280,6 @@ fn derive(
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test may fail loudly"
-)]
 mod tests {
     use super::*;
     use crate::entropy::SeededEntropy;
@@ -296,27 +289,26 @@ mod tests {
     }
 
     fn password(wire: &str) -> Password {
-        Password::parse(wire).ok().unwrap()
+        Password::parse(wire).unwrap()
     }
 
     fn verifier(text: &str) -> Verifier {
-        Verifier::parse(text).ok().unwrap()
+        Verifier::parse(text).unwrap()
     }
 
     #[test]
     fn s20_a_verifier_is_argon2id_with_19_mib_and_two_passes() {
-        let mut memory = Memory::new(Params::STANDARD).ok().unwrap();
+        let mut memory = Memory::new(Params::STANDARD).unwrap();
         let made = hash(
             &password("correct horse"),
             Params::STANDARD,
             &SeededEntropy::new(1),
             &mut memory,
         )
-        .ok()
         .unwrap();
         assert!(made.text.starts_with("$argon2id$v=19$m=19456,t=2,p=1$"));
         assert!(!made.needs_rehash(&Params::STANDARD));
-        let back = Verifier::from_bytes(made.as_bytes()).ok().unwrap();
+        let back = Verifier::from_bytes(made.as_bytes()).unwrap();
         let check = |wire: &str, memory: &mut Memory| verify(&password(wire), &back, memory);
         assert_eq!(check("correct horse", &mut memory), Ok(Verdict::Right));
         assert_eq!(check("correct horsf", &mut memory), Ok(Verdict::Wrong));
@@ -325,12 +317,8 @@ mod tests {
     #[test]
     fn s21_each_verifier_has_a_unique_128_bit_salt() {
         let entropy = SeededEntropy::new(1);
-        let mut memory = Memory::new(cheap()).ok().unwrap();
-        let mut made = || {
-            hash(&password("correct horse"), cheap(), &entropy, &mut memory)
-                .ok()
-                .unwrap()
-        };
+        let mut memory = Memory::new(cheap()).unwrap();
+        let mut made = || hash(&password("correct horse"), cheap(), &entropy, &mut memory).unwrap();
         let (one, two) = (made(), made());
         let [one, two] = [one, two].map(|made| NativeHash::parse(&made.text).unwrap());
         assert_eq!(one.salt.len() * 8, 128);
@@ -345,7 +333,7 @@ mod tests {
             "$argon2id$v=19$m=256,t=2,p=1$c29tZXNhbHQ$nf65EOgLrQMR/uIPnA4rEsF5h7TKyQwu9U1bMCHGi/4",
             "$argon2id$v=19$m=256,t=2,p=2$c29tZXNhbHQ$bQk8UB/VmZZF4Oo79iDXuL5/0ttZwg2f/5U52iv1cDc",
         ];
-        let mut memory = Memory::new(cheap()).ok().unwrap();
+        let mut memory = Memory::new(cheap()).unwrap();
         for text in known {
             let known = verifier(text);
             let right = verify(&password("password"), &known, &mut memory);
@@ -374,14 +362,10 @@ mod tests {
     #[test]
     fn reused_memory_gives_the_same_verdicts() {
         let entropy = SeededEntropy::new(1);
-        let mut memory = Memory::new(cheap()).ok().unwrap();
-        let small = hash(&password("one"), cheap(), &entropy, &mut memory)
-            .ok()
-            .unwrap();
+        let mut memory = Memory::new(cheap()).unwrap();
+        let small = hash(&password("one"), cheap(), &entropy, &mut memory).unwrap();
         let larger = Params::new(256, 2, 2).unwrap();
-        let large = hash(&password("two"), larger, &entropy, &mut memory)
-            .ok()
-            .unwrap();
+        let large = hash(&password("two"), larger, &entropy, &mut memory).unwrap();
         for _ in 0..3 {
             assert_eq!(
                 verify(&password("one"), &small, &mut memory),
@@ -400,23 +384,21 @@ mod tests {
 
     #[test]
     fn s16_composed_and_decomposed_unicode_forms_match_the_same_verifier() {
-        let mut memory = Memory::new(cheap()).ok().unwrap();
+        let mut memory = Memory::new(cheap()).unwrap();
         let made = hash(
             &password("caf\u{e9}"),
             cheap(),
             &SeededEntropy::new(1),
             &mut memory,
         );
-        let verdict = verify(&password("cafe\u{301}"), &made.ok().unwrap(), &mut memory);
+        let verdict = verify(&password("cafe\u{301}"), &made.unwrap(), &mut memory);
         assert_eq!(verdict, Ok(Verdict::Right));
     }
 
     #[test]
     fn s23_dummy_verifier_has_normal_cost_and_matches_no_password() {
-        let mut memory = Memory::new(cheap()).ok().unwrap();
-        let dummy = Verifier::dummy(cheap(), &SeededEntropy::new(1), &mut memory)
-            .ok()
-            .unwrap();
+        let mut memory = Memory::new(cheap()).unwrap();
+        let dummy = Verifier::dummy(cheap(), &SeededEntropy::new(1), &mut memory).unwrap();
         assert_eq!(dummy.work_kib(), cheap().work_kib());
         assert!(!dummy.needs_rehash(&cheap()));
         let verdict = verify(&password("password"), &dummy, &mut memory);

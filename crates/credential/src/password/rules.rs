@@ -119,13 +119,6 @@ fn folded(text: &str) -> Zeroizing<String> {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test may fail loudly"
-)]
 mod tests {
     use super::*;
 
@@ -136,14 +129,14 @@ mod tests {
     };
 
     fn checked(wire: &str) -> Result<(), Refusal> {
-        let password = Password::parse(wire).ok().unwrap();
+        let password = Password::parse(wire).unwrap();
         check(&password, Strength::WithSecondFactor, &PERSON)
     }
 
     #[test]
     fn s15_minimum_length_is_8_with_a_second_factor_and_15_without() {
         let alone = |wire: &str| {
-            let password = Password::parse(wire).ok().unwrap();
+            let password = Password::parse(wire).unwrap();
             check(&password, Strength::Alone, &PERSON)
         };
         assert_eq!(checked("gxv8rtk"), Err(Refusal::TooShort { min: 8 }));
@@ -197,7 +190,7 @@ mod tests {
             participant_id: "C00019",
             ..PERSON
         };
-        let password = Password::parse("hello-c00019").ok().unwrap();
+        let password = Password::parse("hello-c00019").unwrap();
         let refused = check(&password, Strength::WithSecondFactor, &long);
         assert_eq!(refused, Err(Refusal::ParticipantId));
         assert!(

@@ -172,10 +172,7 @@ impl Authority {
     /// # Errors
     /// If either cannot be read, or they do not belong together.
     pub fn load(certificate_pem: &str, key_pem: &str) -> Result<Self, Error> {
-        let certificate = certificate::from_pem(certificate_pem)?
-            .into_iter()
-            .next()
-            .ok_or(certificate::Error::Unreadable)?;
+        let certificate = certificate::first_from_pem(certificate_pem)?;
         let key = PrivateKey::from_pem(key_pem)?;
         if key.public().pin() != certificate::spki_fingerprint(&certificate)? {
             return Err(Error::KeyMismatch);
@@ -362,13 +359,6 @@ fn time(at: UnixMs) -> OffsetDateTime {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test may fail loudly"
-)]
 mod tests {
     use std::net::Ipv4Addr;
 

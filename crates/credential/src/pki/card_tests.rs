@@ -30,9 +30,7 @@ fn fixture() -> Fixture {
     let authority = Authority::create("test card CA", VALIDITY).unwrap();
     let anchors = Anchors::from_pem(authority.certificate_pem()).unwrap();
     let number = CardNumber::parse("SC-0001").unwrap();
-    let card = SoftwareCard::issue(&authority, &number, "Wong Tai", VALIDITY)
-        .ok()
-        .unwrap();
+    let card = SoftwareCard::issue(&authority, &number, "Wong Tai", VALIDITY).unwrap();
     Fixture {
         authority,
         anchors,
@@ -55,7 +53,7 @@ impl Fixture {
     }
 
     fn signed(&self, challenge: &Challenge) -> Vec<u8> {
-        self.card.sign(challenge).ok().unwrap()
+        self.card.sign(challenge).unwrap()
     }
 
     fn swap_card(&mut self, change: impl FnOnce(&mut rcgen::CertificateParams)) {
@@ -65,7 +63,7 @@ impl Fixture {
         change(&mut params);
         let issued = self.authority.issue(&params).unwrap();
         let pem = format!("{}{}", issued.certificate_pem, *issued.key_pem);
-        self.card = SoftwareCard::from_pem(&pem).ok().unwrap();
+        self.card = SoftwareCard::from_pem(&pem).unwrap();
     }
 }
 
@@ -190,9 +188,9 @@ fn card_verifies_through_intermediates_that_each_have_a_revocation_list_s36() {
     let anchors = Anchors::from_pem(root.certificate_pem()).unwrap();
     let number = CardNumber::parse("SC-0001").unwrap();
     let card = SoftwareCard::issue(&issuing, &number, "Wong Tai", VALIDITY);
-    let card = card.ok().unwrap();
+    let card = card.unwrap();
     let challenge = challenge();
-    let signature = card.sign(&challenge).ok().unwrap();
+    let signature = card.sign(&challenge).unwrap();
     let checked =
         |chain: &[CertificateDer<'_>]| verify(&anchors, chain, &challenge, &signature, NOW);
     let proved = checked(card.chain()).unwrap();
@@ -335,8 +333,8 @@ fn certificate_without_card_number_or_required_usage_is_rejected() {
 fn software_card_loaded_from_pem_signs_validly() {
     let fixture = fixture();
     let challenge = challenge();
-    let loaded = SoftwareCard::from_pem(fixture.card.pem()).ok().unwrap();
-    let signature = loaded.sign(&challenge).ok().unwrap();
+    let loaded = SoftwareCard::from_pem(fixture.card.pem()).unwrap();
+    let signature = loaded.sign(&challenge).unwrap();
     assert!(fixture.verify(&challenge, &signature).is_ok());
     assert!(matches!(SoftwareCard::from_pem("").err(), Some(Error::Key)));
 }

@@ -5,7 +5,6 @@
 use std::fmt;
 use std::str::FromStr;
 
-use ring::digest;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use x509_parser::extensions::GeneralName;
@@ -16,6 +15,8 @@ use domain::primitives::id::{
     self, BackEndId, ClusterId, FrontEndId, NodeId, OperatorId, ScriptId,
 };
 use domain::topology::cluster::KeyPin;
+
+use crate::digest::sha256;
 
 /// The maximum size of a certificate.
 pub const CERTIFICATE_BYTES_MAX: usize = 16 * 1024;
@@ -180,6 +181,11 @@ pub fn from_pem(pem: &str) -> Result<Vec<CertificateDer<'static>>, Error> {
     }
 }
 
+/// The first certificate of a PEM text. Fails like [`from_pem`].
+pub(crate) fn first_from_pem(pem: &str) -> Result<CertificateDer<'static>, Error> {
+    from_pem(pem)?.into_iter().next().ok_or(Error::Unreadable)
+}
+
 pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, Error> {
     if der.len() > CERTIFICATE_BYTES_MAX {
         return Err(Error::Unreadable);
@@ -195,18 +201,10 @@ fn pin_of(certificate: &X509Certificate<'_>) -> KeyPin {
 }
 
 pub(crate) fn pin_of_spki(der: &[u8]) -> KeyPin {
-    let hash = digest::digest(&digest::SHA256, der);
-    KeyPin(crate::digest::digest_of(hash).0)
+    KeyPin(sha256(der).0)
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test may fail loudly"
-)]
 mod tests {
     use super::*;
 

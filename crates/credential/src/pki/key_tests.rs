@@ -1,9 +1,4 @@
 //! Tests every supported key type and encoding: as a CA, in a request and in an approval.
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a test may fail loudly"
-)]
 
 use std::collections::BTreeMap;
 

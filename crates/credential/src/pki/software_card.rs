@@ -100,12 +100,5 @@ impl SoftwareCard {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test may fail loudly"
-)]
 #[path = "card_tests.rs"]
 mod tests;

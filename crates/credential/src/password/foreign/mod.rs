@@ -11,6 +11,7 @@ use ring::{digest, pbkdf2};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
+use crate::digest::copy_prefix;
 use crate::password::phc::{Params, TEXT_BYTES_MAX};
 use crate::password::{self, Memory};
 
@@ -108,8 +109,8 @@ impl ForeignHash {
             Scheme::Bcrypt { cost, prehashed } => {
                 let key = bcrypt_key(password, *prehashed);
                 let mut salt = [0; 16];
-                fill(&mut salt, &self.salt);
-                fill(&mut derived, &bcrypt::bcrypt(*cost, salt, &key));
+                copy_prefix(&mut salt, &self.salt);
+                copy_prefix(&mut derived, &bcrypt::bcrypt(*cost, salt, &key));
             }
             Scheme::Pbkdf2(algorithm, iterations) => {
                 pbkdf2::derive(*algorithm, *iterations, &self.salt, password, &mut derived);
@@ -118,7 +119,7 @@ impl ForeignHash {
                 let mut context = digest::Context::new(algorithm);
                 context.update(password);
                 context.update(&self.salt);
-                fill(&mut derived, context.finish().as_ref());
+                copy_prefix(&mut derived, context.finish().as_ref());
             }
         }
         Ok(derived.ct_eq(&self.hash).into())
@@ -135,11 +136,4 @@ fn bcrypt_key(password: &[u8], prehashed: bool) -> Zeroizing<Vec<u8>> {
     let mut key = Zeroizing::new(Vec::with_capacity(BCRYPT_KEY_BYTES));
     key.extend(password.iter().copied().chain([0]).take(BCRYPT_KEY_BYTES));
     key
-}
-
-/// Copies as many leading bytes as fit.
-fn fill(target: &mut [u8], source: &[u8]) {
-    for (to, from) in target.iter_mut().zip(source) {
-        *to = *from;
-    }
 }

@@ -1,5 +1,4 @@
 //! Tests foreign hash verification against hashes made by the original libraries.
-#![allow(clippy::unwrap_used, reason = "a test may fail loudly")]
 
 use super::HashError;
 use crate::password::phc::Params;

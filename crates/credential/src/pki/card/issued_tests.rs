@@ -6,6 +6,7 @@ use rustls_pki_types::CertificateDer;
 use domain::ClusterId;
 use domain::access::policy::Policy;
 use domain::auth::revocation::{IssuerId, List};
+use domain::line::LineId;
 
 use super::*;
 use crate::pki::revocation;

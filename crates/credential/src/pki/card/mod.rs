@@ -13,13 +13,14 @@ use x509_cert::der::asn1::ObjectIdentifier;
 use domain::auth::card::CardRejection;
 use domain::auth::portal::Portal;
 use domain::auth::revocation::Certificate;
-use domain::line::{LineId, LineRef};
+use domain::line::LineRef;
 use domain::primitives::id::CardNumber;
 use domain::{Digest, UnixMs};
 
 pub use anchors::Anchors;
 pub use identity::CardIdentity;
 
+use crate::digest::sha256;
 use crate::pki::certificate;
 use crate::pki::x509::certificate::{KeyUsage, ParsedCertificate};
 use crate::pki::x509::path::{CertificatePath, PathBuilder};
@@ -62,19 +63,13 @@ impl Challenge {
     /// `main`, or `branch` followed by the session and genesis.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
-        let statement = Statement::new(PURPOSE).bytes(&self.line.cluster.0);
-        let statement = match &self.line.line {
-            LineId::Main => statement.text("main"),
-            LineId::Branch { session, genesis } => statement
-                .text("branch")
-                .text(session.as_str())
-                .bytes(&genesis.0),
-        };
         let portal = match self.portal {
             Portal::Ccms => "ccms",
             Portal::Dms => "dms",
         };
-        statement
+        Statement::new(PURPOSE)
+            .bytes(&self.line.cluster.0)
+            .line(&self.line.line)
             .number(self.line.epoch)
             .text(portal)
             .text(&self.option)
@@ -232,10 +227,7 @@ fn validate(
     let proved = VerifiedCard {
         number,
         chain: path.for_revocation().map_err(Error::Chain)?,
-        certificate: crate::digest::digest_of(ring::digest::digest(
-            &ring::digest::SHA256,
-            der.as_ref(),
-        )),
+        certificate: sha256(der.as_ref()),
     };
     Ok((card, proved))
 }
