@@ -117,7 +117,8 @@ fn response_lost(status: &Status, reason: Option<&str>) -> bool {
         Code::Cancelled,
         Code::Unknown,
     ];
-    // A call that meets a stopping node's GOAWAY gets INTERNAL. Unlike a node's own, it has a source.
+    // tonic reports a stopping node's GOAWAY as INTERNAL, with a source error. An INTERNAL that a
+    // node sent has no source.
     let is_local = std::error::Error::source(status).is_some();
     (broken.contains(&status.code()) || (is_local && status.code() == Code::Internal))
         && !never_sent

@@ -81,8 +81,8 @@ pub fn request_as<T>(message: T, token: &str) -> Request<T> {
     request
 }
 
-/// Returns the `authorization` value for a token. Text that is not valid in a header is no token:
-/// the request goes without one, and the node rejects it.
+/// Returns the `authorization` value for a token. Returns `None` if the token is not valid in a
+/// header: the request is then sent without it, and the node rejects the request.
 pub(crate) fn bearer(token: &str) -> Option<AsciiMetadataValue> {
     let mut value: AsciiMetadataValue = format!("Bearer {token}").parse().ok()?;
     value.set_sensitive(true);

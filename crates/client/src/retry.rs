@@ -10,7 +10,7 @@
 
 use crate::error::Error;
 
-/// What to do after a failed attempt.
+/// The action to take after a failed attempt.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Decision<'a> {
     /// Return the error to the caller.

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn identifier_reads_input_method_and_clipboard_forms() {
+    fn identifier_normalises_full_width_and_pasted_characters() {
         for typed in [
             " C1-U.2\r\n",
             "Ｃ１－Ｕ．２",

@@ -8,7 +8,7 @@
 //! membership changes, and two promotion orders for one epoch.
 #![allow(
     clippy::indexing_slicing,
-    reason = "the model numbers its nodes itself: a wrong number must fail loudly"
+    reason = "the model assigns the node numbers, so an invalid one is a bug and must panic"
 )]
 
 use domain::topology::protection::Mode;
@@ -50,15 +50,17 @@ pub enum Fault {
     PromiseInMemory,
     /// In `strict` mode, too few frozen nodes count as enough.
     TooFewFrozenInStrict,
-    /// The loss is assessed from a node with more entries, frozen after the terms were set.
+    /// The loss is assessed from a node that has more entries than the promotion's terms, because
+    /// it was frozen later.
     AssessedFromLateNode,
     /// A node that was unfrozen after its log was read still accepts the promotion order.
     StaleReading,
-    /// A node drops the branch once it has applied the rollover, before that entry is protected.
+    /// A node drops the branch as soon as it applies the rollover, without waiting until the entry
+    /// is replicated as the mode requires.
     DropUnprotected,
 }
 
-/// The number of times that each kind of event may still happen.
+/// The number of times that each kind of event may still happen. This bounds the search.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Budget {
     /// Clients' changes on the main line.
@@ -182,8 +184,8 @@ impl Model for Protocol {
         };
         state.sort();
         let mut prefix = self.prefix.iter();
-        let begins = prefix.try_fold(state, |state, step| self.next_state(&state, *step));
-        begins.into_iter().collect()
+        let initial = prefix.try_fold(state, |state, step| self.next_state(&state, *step));
+        initial.into_iter().collect()
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
@@ -230,14 +232,14 @@ impl Model for Protocol {
             Action::Crash(node) => {
                 state.budget.crashes -= 1;
                 let node = &mut state.nodes[node];
-                let knew = node.leads || node.applied > node.base;
+                let loses_state = node.leads || node.applied > node.base;
                 node.leads = false;
                 node.applied = node.base;
-                let forgets = self.fault == Some(Fault::PromiseInMemory) && node.is_stopped();
-                if forgets {
+                let loses_promise = self.fault == Some(Fault::PromiseInMemory) && node.is_stopped();
+                if loses_promise {
                     (node.frozen, node.accepted) = (false, false);
                 }
-                knew || forgets
+                loses_state || loses_promise
             }
             Action::ReadBeforeFreeze(node) => self.read_before_freeze(state, node),
             Action::Freeze(node) => self.freeze(state, node),
@@ -291,7 +293,7 @@ impl Protocol {
         let budget = &state.budget;
         let mut kinds = vec![
             EntryKind::Close,
-            EntryKind::SwitchGivenUp,
+            EntryKind::SwitchAborted,
             EntryKind::SwitchDone,
             EntryKind::Members(Voters::Joint),
             EntryKind::Members(Voters::Of(Centre::East)),
@@ -370,8 +372,8 @@ impl Protocol {
         }
     }
 
-    /// Whether the node may be frozen: the secondary's nodes for an assessment, and the old
-    /// primary's once the promotion's terms exist.
+    /// Whether the node may be frozen. The secondary's nodes are frozen for an assessment, and the
+    /// old primary's nodes once the promotion's terms exist.
     fn may_freeze(&self, state: &State, number: usize) -> bool {
         let centre = state.centre(number);
         if state.waiting.is_some() {
@@ -394,7 +396,7 @@ impl Protocol {
             EntryKind::Close
             | EntryKind::RollOver(_)
             | EntryKind::Abandon
-            | EntryKind::SwitchGivenUp
+            | EntryKind::SwitchAborted
             | EntryKind::SwitchDone
             | EntryKind::Members(_)
             | EntryKind::Begin(_) => {}

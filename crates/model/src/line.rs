@@ -92,7 +92,7 @@ impl LineState {
             }
             EntryKind::Abandon => self.phase = Phase::Abandoned { finalised: false },
             EntryKind::SwitchStart => self.switching = true,
-            EntryKind::SwitchGivenUp => self.switching = false,
+            EntryKind::SwitchAborted => self.switching = false,
             EntryKind::SwitchDone => {
                 if self.switching {
                     self.switching = false;
@@ -195,10 +195,10 @@ impl Protocol {
     /// Whether the leader's committed state lets it serve clients at its centre.
     pub(crate) fn serves(&self, state: &State, leader: usize) -> bool {
         let line_state = self.line_state(&state.nodes[leader].log[..self.committed(state, leader)]);
-        self.serves_by(state, leader, &line_state)
+        self.serves_in(state, leader, &line_state)
     }
 
-    fn serves_by(&self, state: &State, leader: usize, line_state: &LineState) -> bool {
+    fn serves_in(&self, state: &State, leader: usize, line_state: &LineState) -> bool {
         let node = &state.nodes[leader];
         let here = state.centre(leader);
         line_state.primary == here
@@ -257,36 +257,38 @@ impl Protocol {
         let committed = self.committed(state, leader);
         let line_state = self.line_state(&node.log[..committed]);
         let in_log = self.line_state(&node.log);
-        let (here, whole) = (state.centre(leader), committed == node.log.len());
+        let (here, all_committed) = (state.centre(leader), committed == node.log.len());
         let persisted = self.persisted(state, leader, &line_state);
         let begun = line_state.begun == (node.epoch > 1);
         match kind {
             EntryKind::Change(change) if change > ON_BRANCH => state.branch.is_some(),
             // Changes in the second epoch are not modelled: no step could lose them.
-            EntryKind::Change(_) => node.epoch == 1 && self.serves_by(state, leader, &line_state),
+            EntryKind::Change(_) => node.epoch == 1 && self.serves_in(state, leader, &line_state),
             EntryKind::Async => begun && node.epoch == 1 && in_log.mode != Mode::Async,
             EntryKind::Sync => begun && node.epoch == 1 && in_log.mode != Mode::Sync,
             EntryKind::Strict => begun && node.epoch == 1 && in_log.mode != Mode::Strict,
             EntryKind::Degrade => {
-                let held_up = match line_state.mode {
+                let is_blocked = match line_state.mode {
                     Mode::Sync => true,
                     Mode::Async => (persisted as u64) < line_state.protection.sync_until,
                     Mode::Strict => false,
                 };
                 begun
-                    && held_up
+                    && is_blocked
                     && line_state
                         .protection
                         .may_degrade(line_state.mode, persisted as u64)
             }
-            // The secondary had caught up at the last check. One entry may have come since.
+            // The secondary had caught up at the last check. One entry may have been added since.
             EntryKind::Recover => {
                 node.epoch == 1
                     && line_state.protection.degraded_since.is_some()
                     && persisted + 1 >= node.log.len()
             }
             EntryKind::Open => {
-                self.serves_by(state, leader, &line_state) && in_log.phase == Phase::None && whole
+                self.serves_in(state, leader, &line_state)
+                    && in_log.phase == Phase::None
+                    && all_committed
             }
             EntryKind::Close => line_state.phase == Phase::Open && in_log.phase == Phase::Open,
             EntryKind::RollOver(changes) => {
@@ -297,12 +299,12 @@ impl Protocol {
                 line_state.is_paused() && in_log.is_paused() && state.majority_refused()
             }
             EntryKind::SwitchStart => {
-                self.serves_by(state, leader, &line_state)
+                self.serves_in(state, leader, &line_state)
                     && !in_log.switching
                     && !in_log.is_paused()
                     && line_state.protection.degraded_since.is_none()
             }
-            EntryKind::SwitchGivenUp => {
+            EntryKind::SwitchAborted => {
                 line_state.switching
                     && in_log.switching
                     && in_log.voters == Voters::Of(line_state.primary)
@@ -320,7 +322,7 @@ impl Protocol {
                 line_state.switching
                     && in_log.switching
                     && line_state.voters == Voters::Of(to)
-                    && whole
+                    && all_committed
             }
             EntryKind::Begin(centre) => {
                 node.epoch > 1 && node.log.len() == node.base && centre == here
@@ -334,8 +336,8 @@ impl Protocol {
         let from: Node = state.nodes[leader].clone();
         state.nodes[leader].applied = applied;
         let node = &mut state.nodes[to];
-        let takes = node.epoch == from.epoch && node.term <= from.term;
-        if !takes || (node.log == from.log && node.applied >= applied && node.term == from.term) {
+        let accepts = node.epoch == from.epoch && node.term <= from.term;
+        if !accepts || (node.log == from.log && node.applied >= applied && node.term == from.term) {
             return false;
         }
         node.term = from.term;

@@ -3,7 +3,7 @@
 //!
 //! The real `domain::topology::promotion` code computes the reported loss.
 
-use domain::topology::promotion::{self, LossEvidence as Judged};
+use domain::topology::promotion::{self, LossEvidence};
 use domain::topology::protection::Mode;
 
 use crate::state::{
@@ -109,7 +109,7 @@ impl Protocol {
             was_degraded: old
                 .iter()
                 .any(|one| one.degraded || one.degraded_count != best.degraded_count),
-            beyond: (!best.switching && !theirs.switching).then(|| {
+            extra_entries: (!best.switching && !theirs.switching).then(|| {
                 last(theirs.log)
                     .index
                     .saturating_sub(common_prefix_len(theirs.log, &best))
@@ -287,14 +287,14 @@ fn common_prefix_len(theirs: &[Entry], best: &Report<'_>) -> u64 {
 
 fn claim(found: &SigningFacts, nodes: usize) -> Loss {
     let mode = MODES.into_iter().find(|mode| mode.name() == found.mode);
-    let inputs = Judged {
+    let inputs = LossEvidence {
         nodes,
         frozen: found.frozen,
         mode: mode.unwrap_or_default(),
         degraded: found.degraded,
         stopped: found.stopped.map(|stopped| promotion::FencedPrimaryReport {
             had_degraded: stopped.was_degraded,
-            extra_entries: stopped.beyond,
+            extra_entries: stopped.extra_entries,
         }),
         contested: false,
     };

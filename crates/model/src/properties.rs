@@ -11,22 +11,22 @@ use crate::{Fault, Protocol};
 /// The names of the properties that must hold in every state.
 pub const SAFE: [&str; 8] = [
     "I1: the branch begins with the state at the boundary",
-    "I2: nothing of the branch is on the main line but its evidence",
-    "I9: a rollover is done or not, and the branch is whole until it is",
-    "I9: a promotion is done or not, and begins with what was signed",
-    "I11: nothing that was answered is lost where no loss is claimed",
-    "I12: one main line decides changes, or the fence was false",
-    "I12: what an old line answered and a new one has not is listed",
+    "I2: only the branch's evidence reaches the main line",
+    "I9: a rollover is atomic, and the branch stays intact until it commits",
+    "I9: a promotion is atomic, and starts from the signed log",
+    "I11: no more acknowledged changes are lost than the promotion reports",
+    "I12: only one main line commits changes, unless the old primary was not fenced",
+    "I12: reinstatement lists every acknowledged change that the new line lacks",
     "R18: one centre serves",
 ];
 
 /// The outcomes that must be reachable where the bounds allow, so that `SAFE` is not vacuous.
 pub const NOT_VACUOUS: [&str; 5] = [
     "a promotion loses nothing",
-    "a promotion loses what was answered, and says so",
+    "a promotion loses an acknowledged change, and reports the loss",
     "a drill is rolled over with its evidence",
-    "a promotion drops a drill, and its evidence is sealed later",
-    "the role has moved, and the other centre answers",
+    "a promotion drops a drill, and its evidence is finalised later",
+    "after a switchover, the new primary acknowledges a change",
 ];
 
 type Condition = fn(&Protocol, &State) -> bool;
@@ -34,13 +34,13 @@ type Condition = fn(&Protocol, &State) -> bool;
 pub(crate) fn all() -> Vec<Property<Protocol>> {
     let safe: [Condition; 8] = [
         begins_at_boundary,
-        isolated,
-        rolled_over_whole,
-        promoted_whole,
+        branch_is_isolated,
+        rollover_is_atomic,
+        promotion_is_atomic,
         loss_within_report,
-        one_line,
-        listed,
-        one_centre,
+        no_split_brain,
+        losses_are_listed,
+        one_centre_serves,
     ];
     let sometimes: [Condition; 5] = [
         promoted_without_loss,
@@ -63,7 +63,7 @@ fn begins_at_boundary(_: &Protocol, state: &State) -> bool {
     boundary(&branch.genesis) == Some(branch.genesis.as_slice())
 }
 
-fn isolated(_: &Protocol, state: &State) -> bool {
+fn branch_is_isolated(_: &Protocol, state: &State) -> bool {
     let mut logs = state.nodes.iter().map(|node| changes(&node.log));
     logs.all(|changes| changes.iter().all(|change| *change < ON_BRANCH))
 }
@@ -91,7 +91,7 @@ fn committed_rollover(protocol: &Protocol, state: &State) -> Option<u8> {
     })
 }
 
-fn rolled_over_whole(protocol: &Protocol, state: &State) -> bool {
+fn rollover_is_atomic(protocol: &Protocol, state: &State) -> bool {
     let Some(branch) = &state.branch else {
         return true;
     };
@@ -106,7 +106,7 @@ fn rolled_over_whole(protocol: &Protocol, state: &State) -> bool {
     may_be_lost || branch.acknowledged == 0 || state.majority_has(branch.acknowledged)
 }
 
-fn promoted_whole(_: &Protocol, state: &State) -> bool {
+fn promotion_is_atomic(_: &Protocol, state: &State) -> bool {
     let mut begun = state.nodes.iter().filter(|node| node.epoch > 1).peekable();
     if begun.peek().is_none() {
         return true;
@@ -115,8 +115,8 @@ fn promoted_whole(_: &Protocol, state: &State) -> bool {
         return false;
     };
     // A voter of the new line never takes part in the old line again.
-    let mut named = state.nodes.iter().filter(|node| node.is_new_voter);
-    named.all(|node| node.epoch > 1 || node.is_stopped())
+    let mut new_voters = state.nodes.iter().filter(|node| node.is_new_voter);
+    new_voters.all(|node| node.epoch > 1 || node.is_stopped())
         && begun.all(|node| node.log.starts_with(&order.terms.genesis))
 }
 
@@ -144,7 +144,7 @@ fn loss_within_report(_: &Protocol, state: &State) -> bool {
     }
 }
 
-fn one_line(protocol: &Protocol, state: &State) -> bool {
+fn no_split_brain(protocol: &Protocol, state: &State) -> bool {
     let mut split_brain = state.acknowledged.iter().filter(|one| one.split_brain);
     let Some((fence, _)) = fence_and_loss(state) else {
         return split_brain.next().is_none();
@@ -158,7 +158,7 @@ fn one_line(protocol: &Protocol, state: &State) -> bool {
     split_brain.all(|one| fence == Fence::None && !(one.strict && enough))
 }
 
-fn listed(protocol: &Protocol, state: &State) -> bool {
+fn losses_are_listed(protocol: &Protocol, state: &State) -> bool {
     let (Some(listed), Some(order)) = (protocol.find_tail(state), &state.order) else {
         return true;
     };
@@ -181,16 +181,16 @@ fn serving(protocol: &Protocol, state: &State, number: usize) -> bool {
         && protocol.serves(state, number)
 }
 
-fn one_centre(protocol: &Protocol, state: &State) -> bool {
+fn one_centre_serves(protocol: &Protocol, state: &State) -> bool {
     let serving = (0..state.nodes.len()).filter(|one| serving(protocol, state, *one));
     let serving: Vec<usize> = serving.collect();
-    let of_one_epoch = serving
+    let one_per_epoch = serving
         .iter()
         .all(|one| state.nodes[*one].epoch != state.nodes[serving[0]].epoch || *one == serving[0]);
     // After a promotion, the abandoned branch may serve briefly, but at the new primary's centre.
     let branch = state.branch.as_ref().filter(|_| state.order.is_none());
     let on_branch = branch.is_some_and(|branch| !branch.is_closed() && state.majority_has(0));
-    of_one_epoch && (!on_branch || serving.is_empty())
+    one_per_epoch && (!on_branch || serving.is_empty())
 }
 
 fn promoted_without_loss(protocol: &Protocol, state: &State) -> bool {

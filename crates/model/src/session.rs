@@ -88,11 +88,11 @@ impl Protocol {
         number: usize,
         entry: BranchEntry,
     ) -> bool {
-        let can = state.majority_has(0);
+        let has_majority = state.majority_has(0);
         let Some(branch) = state
             .branch
             .as_mut()
-            .filter(|branch| can && !branch.is_closed())
+            .filter(|branch| has_majority && !branch.is_closed())
         else {
             return false;
         };
@@ -141,9 +141,9 @@ impl Protocol {
     /// Copies the closed branch's audit records to a node of the primary.
     pub(crate) fn copy_audit(&self, state: &mut State, number: usize) -> bool {
         let closed = state.branch.as_ref().filter(|branch| branch.is_closed());
-        let is_there = closed.is_some_and(|branch| state.majority_has(branch.log.len()));
+        let is_available = closed.is_some_and(|branch| state.majority_has(branch.log.len()));
         let node = &mut state.nodes[number];
-        if node.copied || !is_there {
+        if node.copied || !is_available {
             return false;
         }
         node.copied = true;
@@ -168,11 +168,11 @@ impl Protocol {
         let copied = east.iter().filter(|node| node.copied).count() > east.len() / 2;
         let is_due = match line_state.phase {
             Phase::Closed => copied,
-            Phase::Abandoned { finalised: sealed } => !sealed && state.nodes[leader].epoch > 1,
+            Phase::Abandoned { finalised } => !finalised && state.nodes[leader].epoch > 1,
             Phase::None | Phase::Open | Phase::RolledOver => false,
         };
-        let is_whole = branch.is_closed() && state.majority_has(branch.log.len());
-        is_due && is_whole && changes == branch.changes()
+        let is_complete = branch.is_closed() && state.majority_has(branch.log.len());
+        is_due && is_complete && changes == branch.changes()
     }
 
     /// Makes the node promise never to start the branch.
@@ -185,14 +185,14 @@ impl Protocol {
         true
     }
 
-    /// Whether a main-line read could return the rollover. That needs a leader that still has a
-    /// quorum, and the replication that the mode requires.
+    /// Whether a main-line read could return the rollover: a leader that still has a quorum has
+    /// committed it, and it is replicated as the mode requires.
     fn rollover_is_protected(&self, state: &State, number: usize) -> bool {
         let rollover_index = |log: &[Entry]| {
             let is_rollover = |entry: &Entry| matches!(entry.kind, EntryKind::RollOver(_));
             log.iter().position(is_rollover).map(|at| at + 1)
         };
-        let shows = |leader: usize| {
+        let can_read_rollover = |leader: usize| {
             let node = &state.nodes[leader];
             let follows = |other: usize| {
                 let voter = &state.nodes[other];
@@ -210,7 +210,7 @@ impl Protocol {
                 && rollover_index(&node.log[..committed]).is_some()
                 && self.persisted(state, leader, &line_state) as u64 >= needed
         };
-        (0..state.nodes.len()).any(shows)
+        (0..state.nodes.len()).any(can_read_rollover)
     }
 
     /// Drops the branch on this node, once the node has applied the rollover and it is protected.

@@ -50,7 +50,7 @@ pub enum EntryKind {
     /// Starts a switchover, during which neither centre serves.
     SwitchStart,
     /// Aborts the switchover.
-    SwitchGivenUp,
+    SwitchAborted,
     /// Completes the switchover.
     SwitchDone,
     /// Changes the set of voters.
@@ -185,7 +185,7 @@ pub struct OldPrimaryReport {
     /// Whether they may have degraded to asynchronous replication.
     pub was_degraded: bool,
     /// An upper bound on the entries that they have and the new line lacks, if known.
-    pub beyond: Option<u64>,
+    pub extra_entries: Option<u64>,
 }
 
 /// The facts gathered when the promotion order was signed.

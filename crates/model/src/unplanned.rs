@@ -175,7 +175,8 @@ impl OpenState {
     /// Ends an attempt's phase. A missing reply is a timeout.
     fn end_phase(&mut self, index: usize) -> Option<()> {
         let mut attempt = self.attempts.remove(&index)?;
-        // Only a late accept adds behaviour: a late prepare acts like a lost request elsewhere.
+        // Keep only the accepts in flight. A late prepare adds no new behaviour: its effect is
+        // the same as a lost request elsewhere.
         self.network.retain(|(sender, _, request)| {
             *sender != index || matches!(request, Request::Accept { .. })
         });

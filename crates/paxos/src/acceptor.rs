@@ -89,8 +89,8 @@ impl<V: Clone> Acceptor<V> {
         }
     }
 
-    /// Stops acting on the chosen value, because the primary opened the session first. The vote
-    /// for it stays.
+    /// Marks the value as no longer chosen, because the primary opened the session first. The
+    /// value stays accepted.
     #[must_use]
     pub fn retract(&self) -> Self {
         Self {

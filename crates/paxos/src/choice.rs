@@ -5,8 +5,8 @@ use crate::{Ballot, NodeId, Promise, Value, is_majority};
 /// Returns the value to propose and a node that has its genesis. `nodes` is the centre's size.
 ///
 /// The value with the latest accepted ballot has priority, because it may have been chosen.
-/// Otherwise the offer with the greatest log position wins. If a majority has accepted nothing, no
-/// earlier value can be chosen, so a longer log or a reachable primary overrides it.
+/// Otherwise the offer with the greatest log position wins. If a majority has accepted nothing, the
+/// accepted value cannot have been chosen. A longer log or a reachable primary then overrides it.
 ///
 /// # Errors
 /// The node's reason, if any node can reach the primary or the best one cannot open the session.

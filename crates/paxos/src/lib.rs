@@ -37,7 +37,7 @@ pub struct Ballot {
 
 /// The value to agree on: an order to open a session from a position in the main line's log.
 pub trait Value: Clone + Eq {
-    /// A log position. A greater one has more of the main line.
+    /// A position in the main line's log. A greater position is more up to date.
     type Position: Copy + Ord + Default;
 
     /// The position that the branch starts from.

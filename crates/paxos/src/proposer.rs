@@ -1,8 +1,8 @@
 //! The proposer: one attempt to have a value chosen, in one ballot.
 //!
 //! Each phase sends requests and waits for all their replies; a timeout counts as a reply. Waiting
-//! for more than a majority finds the best log. Nothing here is durable: after a crash, a new
-//! attempt learns from the acceptors how far the last one got.
+//! for all, and not only for a majority, finds the most up-to-date log. Nothing here is durable:
+//! after a crash, a new attempt learns from the acceptors how far the last one got.
 
 use crate::{NodeId, Promise, Value, choose, is_majority};
 

@@ -10,25 +10,25 @@ use domain::{NodeId, SessionId};
 
 use crate::world::{EAST, Theme, WEST, World, all};
 
-/// The range of the pause between two faults. The next two constants apply to the other themes.
+/// The range of the pause between two faults, for each `Theme`.
 const CALM_MS: (u64, u64) = (100, 2_500);
 const CALM_BETWEEN_DISASTERS_MS: (u64, u64) = (2_000, 6_000);
 const CALM_BETWEEN_DRILLS_MS: (u64, u64) = (2_000, 12_000);
 /// The length of the primary's outage in a drill: usually long enough for the secondary to notice.
-const AWAY_MS: (u64, u64) = (5_000, 16_000);
+const PRIMARY_OUTAGE_MS: (u64, u64) = (5_000, 16_000);
 /// The number of times that a flapping link changes state, and the time between changes.
 const FLAPS: (u64, u64) = (4, 12);
 const FLAP_MS: (u64, u64) = (50, 900);
 /// The range of the maximum latency on a slow link.
 const SLOW_LINK_MS: (u64, u64) = (100, 1_500);
-/// The time allowed for a new election before the operators are alarmed.
-const ELECTED_MS: (u64, u64) = (1_500, 4_000);
+/// The time allowed for a new election before the operators get the alarm.
+const ELECTION_MS: (u64, u64) = (1_500, 4_000);
 /// The time for which links delay messages: too short for replication to degrade.
 const HELD_MS: (u64, u64) = (300, 2_000);
 /// The maximum fsync time on a slow disk, and the duration of the slowdown.
 const SLOW_MS: (u64, u64) = (100, 400);
 const SLOW_FOR_MS: u64 = 3_000;
-/// The delay between an aggravating fault and the power cut that follows it.
+/// The delay between a disk slowdown or log purge and the power cut that follows it.
 const POWER_CUT_AFTER_MS: (u64, u64) = (150, 400);
 /// The polling interval for newly opened sessions, and the odds of `FaultKind::Forgetting` after
 /// one.
@@ -52,6 +52,7 @@ pub(crate) enum FaultKind {
     /// A centre or a single node is repeatedly cut off and reconnected.
     Flapping,
     SlowLink,
+    /// All links are repaired.
     Mend,
     Disk,
     Stall,
@@ -136,13 +137,13 @@ impl CentreSlots {
     fn from_world(world: &World) -> Option<Self> {
         let state = world.shared.latest();
         let centres = state.as_ref().and_then(|state| state.centres())?;
-        let places = |centre: &Centre| -> Vec<u64> {
+        let slots = |centre: &Centre| -> Vec<u64> {
             let nodes = centre.nodes.iter();
             nodes.map(|node| node.id.slot().0).collect()
         };
         Some(Self {
-            primary: places(&centres.primary),
-            secondary: centres.secondary.as_ref().map(places).unwrap_or_default(),
+            primary: slots(&centres.primary),
+            secondary: centres.secondary.as_ref().map(slots).unwrap_or_default(),
         })
     }
 }
@@ -150,7 +151,7 @@ impl CentreSlots {
 /// Picks a node whose disk can safely be lost, so that its peers still hold every acknowledged
 /// write. Returns `None` until the cluster has fully recovered from the previous loss.
 fn expendable_node(world: &World) -> Option<u64> {
-    let is_calm = {
+    let is_idle = {
         let operators = world.shared.operators();
         operators.lost.is_empty() && !operators.promotions.is_under_way()
     };
@@ -160,7 +161,7 @@ fn expendable_node(world: &World) -> Option<u64> {
     let centres = state.centres()?;
     let primary = centres.primary.nodes.iter().map(|node| node.id);
     let primary: BTreeSet<NodeId> = primary.collect();
-    let is_healthy = is_calm
+    let is_healthy = is_idle
         && nodes.len() == all().count()
         && main.group().membership().voters == primary
         && state.secondary_nodes().count() == WEST.len()
@@ -196,7 +197,7 @@ impl Chaos {
                 false => isolate(world, &nodes),
             }
         }
-        if std::mem::take(&mut world.shared.operators().sends_primary_away) {
+        if std::mem::take(&mut world.shared.operators().wants_primary_outage) {
             self.inject(world, FaultKind::PrimaryAway);
         }
         if self.disks_recover_at_ms.take_if(|at| *at <= now).is_some() {
@@ -280,7 +281,7 @@ impl Chaos {
             FaultKind::SlowLink => {
                 world.set_inter_centre_latency(dice::between(SLOW_LINK_MS.0, SLOW_LINK_MS.1))
             }
-            FaultKind::PrimaryAway => self.send_primary_away(world),
+            FaultKind::PrimaryAway => self.start_primary_outage(world),
             FaultKind::Mend => world.repair_links(),
             FaultKind::Disk => {
                 let fault = if dice::once_in(2) {
@@ -322,11 +323,11 @@ impl Chaos {
         }
     }
 
-    fn send_primary_away(&mut self, world: &mut World) {
+    fn start_primary_outage(&mut self, world: &mut World) {
         let Some(CentreSlots { primary, .. }) = CentreSlots::from_world(world) else {
             return;
         };
-        let back = world.shared.now_ms() + dice::between(AWAY_MS.0, AWAY_MS.1);
+        let back = world.shared.now_ms() + dice::between(PRIMARY_OUTAGE_MS.0, PRIMARY_OUTAGE_MS.1);
         if dice::once_in(2) {
             isolate(world, &primary);
             self.links.insert(back, Vec::new());
@@ -440,6 +441,6 @@ fn isolate_leader(world: &World, primary: &[u64], secondary: &[u64]) -> u64 {
     world.partition(&[leader], &far, true);
     world.partition(&[one], &rest, true);
     world.shared.record().burst_at = Some(leader);
-    let (least, most) = ELECTED_MS;
+    let (least, most) = ELECTION_MS;
     dice::between(least, most)
 }

@@ -79,21 +79,21 @@ pub(crate) fn keyring() -> Result<Keyring, String> {
 /// Builds a node's edge.
 ///
 /// # Errors
-/// When the disk fails.
+/// If the disk fails.
 pub(crate) fn open(
     node: Node,
     shared: &Arc<Shared>,
     stopping: watch::Receiver<bool>,
 ) -> Result<Edge, String> {
-    let post = Arc::clone(shared);
-    let given = SimulatedEdgeParts {
+    let mailbox = Arc::clone(shared);
+    let parts = SimulatedEdgeParts {
         node,
         keyring: keyring()?,
         entropy: Arc::new(SeededEntropy::new(dice::draw())),
-        mail_sink: Arc::new(move |mail: &str| post.people().receive_mail(mail)),
+        mail_sink: Arc::new(move |mail: &str| mailbox.people().receive_mail(mail)),
         stopping,
     };
-    simulated::edge(given).map_err(text)
+    simulated::edge(parts).map_err(text)
 }
 
 /// Serves front ends and back ends for as long as the node runs.

@@ -26,12 +26,13 @@ struct MachineClock {
 
 impl Clock for MachineClock {
     fn now(&self) -> UnixMs {
-        let now = self.shared.time().minus(self.shared.passed_ms()).0;
+        let now = self.shared.time().minus(self.shared.skipped_ms()).0;
         UnixMs(now.saturating_add_signed(self.offset_ms.load(Ordering::Relaxed)))
     }
 }
 
-/// A real node's holdover clock. Skipped time is added outside it, so it does not count as a step.
+/// The node's production `HoldoverClock`. Skipped time is added to its result, so that it does not
+/// detect a skip as a clock step.
 struct HostClock {
     shared: Arc<Shared>,
     holdover: HoldoverClock<MachineClock>,
@@ -39,7 +40,7 @@ struct HostClock {
 
 impl Clock for HostClock {
     fn now(&self) -> UnixMs {
-        self.holdover.now().plus(self.shared.passed_ms())
+        self.holdover.now().plus(self.shared.skipped_ms())
     }
 
     fn accept_step(&self) {
@@ -52,7 +53,7 @@ pub(crate) async fn serve(id: u64, shared: Arc<Shared>) -> turmoil::Result {
     let why = match run_node(id, &shared).await {
         Ok(why) | Err(why) => why,
     };
-    shared.note(&format!("node {id} ends: {why}"));
+    shared.note(&format!("node {id} exits: {why}"));
     shared.end(id, why);
     Ok(())
 }
@@ -90,7 +91,7 @@ async fn run_node(id: u64, shared: &Arc<Shared>) -> Result<String, String> {
     let (_stop, stopping) = tokio::sync::watch::channel(false);
     let edge = edge::open(node.clone(), shared, stopping)?;
     shared.begin(id, node.clone());
-    shared.note(&format!("node {id} runs"));
+    shared.note(&format!("node {id} is running"));
     for _ in 0..client::CLIENTS_PER_NODE {
         tokio::spawn(client::on_main(id, node.clone(), Arc::clone(shared)));
     }
@@ -103,12 +104,12 @@ async fn run_node(id: u64, shared: &Arc<Shared>) -> Result<String, String> {
         .serve_with_incoming(incoming);
     tokio::select! {
         served = served => Err(format!("{served:?}")),
-        served = edge::serve(&edge) => Err(format!("its edge: {served:?}")),
+        served = edge::serve(&edge) => Err(format!("its edge stopped: {served:?}")),
         failed = main_line_failure(&node) => Ok(failed),
-        life = node.membership().replacement_id() => {
-            shared.operators().emptied.insert(node.id(), node.main().reference().epoch);
+        new_id = node.membership().replacement_id() => {
+            shared.operators().wiped.insert(node.id(), node.main().reference().epoch);
             shared.schedule_restart(id);
-            Ok(format!("it is node {life} now"))
+            Ok(format!("it was replaced by node {new_id}"))
         }
     }
 }

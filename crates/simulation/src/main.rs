@@ -3,11 +3,11 @@
 //! The real `server`, `consensus` and `domain` code runs on one thread. turmoil provides network
 //! and time, and `consensus::simulated` the disks. One seed determines the whole trace.
 //!
-//! Not simulated: TLS, and the edge's work other than serving requests (docs/testing.md).
+//! Not simulated: TLS, and the server's tasks other than serving requests (docs/testing.md).
 
 #![allow(
     clippy::print_stdout,
-    reason = "what a run found is this program's output"
+    reason = "the run's result is this binary's output"
 )]
 
 mod chaos;

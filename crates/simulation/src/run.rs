@@ -30,7 +30,7 @@ const EIGHT_HOURS_MS: i64 = 8 * 3_600_000;
 /// The latest time after a restore at which some nodes lose power.
 const FIRST_CUT_MS_MAX: u64 = 1_500;
 /// The deadline for initialising the cluster.
-const FOUNDED_MS_MAX: u64 = 60_000;
+const INITIALISED_MS_MAX: u64 = 60_000;
 /// The deadline for operators to finish their work after the last fault.
 const IDLE_MS_MAX: u64 = 120_000;
 /// The deadline for serving every client after the operators have finished.
@@ -94,9 +94,9 @@ pub(crate) fn main() -> ExitCode {
     }
     let (seed, planted) = (options.seed, options.planted);
     // Any panic is a bug, and ends the run.
-    let usual = std::panic::take_hook();
+    let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        usual(panic);
+        default_hook(panic);
         report(seed, planted, &panic.to_string());
         println!("seed {seed}: violated; by a panic");
         // Otherwise the runtime would continue without the panicked task.
@@ -115,7 +115,7 @@ pub(crate) fn main() -> ExitCode {
             chaos: Chaos::default(),
         },
         None => {
-            eprintln!("the world cannot be made");
+            eprintln!("cannot create the simulated cluster");
             return ExitCode::from(2);
         }
     };
@@ -205,7 +205,7 @@ impl Run {
     }
 
     fn execute(&mut self, seed: u64) -> Result<(), String> {
-        self.founded()?;
+        self.wait_until_initialised()?;
         self.run_with_faults(CHAOS_MS)?;
         let stored = one_of(&self.world.shared.operators().backups);
         match stored.filter(|_| dice::once_in(RESTORES_ONCE_IN)) {
@@ -216,7 +216,7 @@ impl Run {
     }
 
     /// All clocks run eight hours ahead for a few seconds. Running nodes must ignore that. Nodes that
-    /// start with it cannot, and an operator's repair must then restore the service.
+    /// start with the wrong time cannot detect it, so an operator must then repair the clock.
     fn clock_incident(&mut self, from_start: bool) -> Result<(), String> {
         let shared = Arc::clone(&self.world.shared);
         shared.count(&format!("fault:AllClocksAhead:from-start={from_start}"));
@@ -245,14 +245,17 @@ impl Run {
         })?;
         self.pass(dice::between(1_000, 5_000))?;
         if is_ahead(&self.world) != from_start {
-            return Err(format!("I7: the line's clock is ahead: {}", !from_start));
+            return Err(format!(
+                "I7: unexpected line clock; it is ahead: {}",
+                !from_start
+            ));
         }
         all().for_each(|id| self.world.set_offset(id, 0));
         shared.operators().clock_incident = Some(ClockIncident::Corrected);
         self.until("the clock is repaired", SERVED_MS_MAX, |world| {
             (!is_ahead(world))
                 .then_some(())
-                .ok_or_else(|| "it is ahead".to_owned())
+                .ok_or_else(|| "it is still ahead".to_owned())
         })?;
         shared.operators().clock_incident = None;
         self.world.set_quiet(false);
@@ -263,8 +266,8 @@ impl Run {
     /// Destroys the cluster, restores it from a backup, and repeats the run's faults and checks.
     fn restore(&mut self, stored: &StoredBackup) -> Result<(), String> {
         let claims = self.observations.promotions.claims(&self.world)?;
-        let stayed = |epoch| !checks::may_be_lost(&claims, epoch, stored.backup.epoch);
-        self.world.shared.people().restored(stored, stayed);
+        let survived = |epoch| !checks::may_be_lost(&claims, epoch, stored.backup.epoch);
+        self.world.shared.people().restored(stored, survived);
         self.world.restore(stored)?;
         self.observations = Observations::default();
         self.pass(dice::below(FIRST_CUT_MS_MAX))?;
@@ -272,19 +275,19 @@ impl Run {
             self.world.crash(id, true);
             self.world.boot(id);
         }
-        self.founded()?;
+        self.wait_until_initialised()?;
         checks::restored(&self.world)?;
         self.run_with_faults(CHAOS_RESTORED_MS)
     }
 
-    fn founded(&mut self) -> Result<(), String> {
-        self.until("the cluster is founded", FOUNDED_MS_MAX, |world| {
+    fn wait_until_initialised(&mut self) -> Result<(), String> {
+        self.until("the cluster is initialised", INITIALISED_MS_MAX, |world| {
             let nodes = world.shared.nodes().into_iter();
-            let founded = nodes.filter(|(_, node)| node.main().state().founding().is_some());
-            let founded: Vec<u64> = founded.map(|(id, _)| id).collect();
-            match founded.len() == all().count() {
+            let initialised = nodes.filter(|(_, node)| node.main().state().founding().is_some());
+            let initialised: Vec<u64> = initialised.map(|(id, _)| id).collect();
+            match initialised.len() == all().count() {
                 true => Ok(()),
-                false => Err(format!("nodes {founded:?} know it")),
+                false => Err(format!("only nodes {initialised:?} are initialised")),
             }
         })
     }
@@ -293,8 +296,8 @@ impl Run {
     fn run_with_faults(&mut self, (least_ms, most_ms): (u64, u64)) -> Result<(), String> {
         self.world.set_operator_mode(OperatorMode::Ending);
         self.until(
-            "people are brought in",
-            FOUNDED_MS_MAX,
+            "the people's accounts are imported",
+            INITIALISED_MS_MAX,
             people::accounts_imported,
         )?;
         people::skip_to_login_window(&self.world);
@@ -317,24 +320,24 @@ impl Run {
         let healed = shared.now_ms();
         self.world.set_operator_mode(OperatorMode::Ending);
         self.until(
-            "operators have ended what they began",
+            "operators have finished their operations",
             IDLE_MS_MAX,
             checks::idle,
         )?;
         took("until-operators-have-ended", healed);
         people::skip_to_login_window(&self.world);
-        let rested = shared.now_ms();
+        let idle_since = shared.now_ms();
         self.until(
             "clients of every primary node are served",
             SERVED_MS_MAX,
-            |world| checks::serves_since(world, rested),
+            |world| checks::serves_since(world, idle_since),
         )?;
         took("outage-after-heal", healed);
         let claims = self.observations.promotions.claims(&self.world)?;
         self.until(
             "people are served at every primary node",
             SERVED_MS_MAX,
-            |world| checks::people_since(world, rested, &claims),
+            |world| checks::people_since(world, idle_since, &claims),
         )?;
         took("until-everybody-has-logged-in", healed);
         Ok(())
@@ -344,10 +347,18 @@ impl Run {
     fn final_checks(&mut self) -> Result<(), String> {
         self.world.set_operator_mode(OperatorMode::Away);
         self.world.set_quiet(true);
-        self.until("all nodes have the same", SETTLED_MS_MAX, checks::settled)?;
+        self.until(
+            "all nodes have applied the same entry",
+            SETTLED_MS_MAX,
+            checks::settled,
+        )?;
         // Let the clients' last requests complete.
         self.pass(6_000)?;
-        self.until("all nodes have the same", SETTLED_MS_MAX, checks::settled)?;
+        self.until(
+            "all nodes have applied the same entry",
+            SETTLED_MS_MAX,
+            checks::settled,
+        )?;
         // A final read of each register reveals lost writes.
         let settled = self.world.shared.record().history.moment();
         self.until("every register is read", SETTLED_MS_MAX, move |world| {

@@ -171,7 +171,7 @@ impl Pool {
         let mut maybe_applied = false;
         let mut last_rejection = None;
         while let Some((index, endpoint)) = round.pop_front() {
-            // A frozen node ignores the request's own timeout.
+            // A hung node does not enforce the request's timeout, so enforce it here too.
             let limit = deadline.min(Instant::now() + self.timeouts.attempt);
             let error = match timeout_at(limit, attempt(endpoint.channel.clone())).await {
                 Ok(Ok(response)) => {

@@ -95,7 +95,7 @@ async fn unknown_outcome_is_retried_unless_the_call_is_at_most_once() {
 }
 
 #[tokio::test]
-async fn outcome_stays_unknown_when_the_retry_meets_another_line() {
+async fn outcome_stays_unknown_if_the_retry_is_rejected_with_line_changed() {
     for (reason, unknown) in [("LINE_CHANGED", true), ("ALREADY_DONE", false)] {
         let failures = vec![
             Status::cancelled("timeout"),
@@ -110,7 +110,7 @@ async fn outcome_stays_unknown_when_the_retry_meets_another_line() {
 }
 
 #[tokio::test]
-async fn frozen_nodes_end_the_call_at_its_deadline() {
+async fn call_to_hung_nodes_ends_at_its_deadline() {
     let pool = pool().with_timeouts(Timeouts {
         call: Duration::from_millis(50),
         ..Timeouts::default()

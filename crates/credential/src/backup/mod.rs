@@ -2,9 +2,9 @@
 //!
 //! ```text
 //! "tidemark backup 1\n"
-//! u32 length, header      what the backup is of, and a salt that was drawn for this file
-//! 'c' u32 length, piece   sealed; any number of these
-//! 'e' u32 length, piece   sealed; the last one
+//! u32 length, header      the backup's description, and this file's random salt
+//! 'c' u32 length, piece   encrypted; zero or more
+//! 'e' u32 length, piece   encrypted; the last piece
 //! 's' 32 bytes            BLAKE3 of everything before
 //! ```
 //!
@@ -40,9 +40,9 @@ pub const HEADER_BYTES_MAX: usize = 64 * 1024;
 
 const PURPOSE: &str = "tidemark backup piece v1";
 const TAG_BYTES: usize = 16;
-const PIECE: u8 = b'c';
-const LAST: u8 = b'e';
-const SUM: u8 = b's';
+const KIND_PIECE: u8 = b'c';
+const KIND_LAST: u8 = b'e';
+const KIND_CHECKSUM: u8 = b's';
 
 /// An error from reading or writing a backup.
 #[derive(Debug, thiserror::Error)]
@@ -97,19 +97,19 @@ struct Header {
 struct PieceCipher {
     key: LessSafeKey,
     /// The digest of everything before the first piece.
-    before: Digest,
+    header_digest: Digest,
     pieces: u64,
 }
 
 impl PieceCipher {
-    fn derive(keyring: &Keyring, header: &Header, before: &[u8]) -> Result<Self, Error> {
+    fn derive(keyring: &Keyring, header: &Header, header_bytes: &[u8]) -> Result<Self, Error> {
         let id = header.backup.keys.first().copied().unwrap_or_default();
         let missing = Error::Key { key: id };
         let key = keyring.get(id).filter(|key| key.is_encryption_key());
         let key = key.and_then(|key| key.backup_file_key(&header.salt));
         Ok(Self {
             key: key.ok_or(missing)?,
-            before: Digest::of("tidemark backup header", &[before]),
+            header_digest: Digest::of("tidemark backup header", &[header_bytes]),
             pieces: 0,
         })
     }
@@ -117,7 +117,7 @@ impl PieceCipher {
     /// Returns the nonce and associated data for the next piece.
     fn next(&mut self, last: bool) -> (Nonce, Vec<u8>) {
         let statement = Statement::new(PURPOSE)
-            .bytes(&self.before.0)
+            .bytes(&self.header_digest.0)
             .number(self.pieces)
             .number(u64::from(last))
             .finish();
@@ -169,7 +169,7 @@ impl BackupWriter {
     /// # Errors
     /// If `content` is longer than `PIECE_BYTES_MAX`.
     pub fn piece(&mut self, content: &[u8]) -> io::Result<Vec<u8>> {
-        self.encrypt_piece(PIECE, content)
+        self.encrypt_piece(KIND_PIECE, content)
     }
 
     /// Returns the file's last piece and checksum.
@@ -177,9 +177,9 @@ impl BackupWriter {
     /// # Errors
     /// If encryption fails, which cannot happen for the empty last piece.
     pub fn end(mut self) -> io::Result<Vec<u8>> {
-        let mut bytes = self.encrypt_piece(LAST, &[])?;
-        bytes.push(SUM);
-        self.sum.add(&[SUM]);
+        let mut bytes = self.encrypt_piece(KIND_LAST, &[])?;
+        bytes.push(KIND_CHECKSUM);
+        self.sum.add(&[KIND_CHECKSUM]);
         bytes.extend_from_slice(&self.sum.digest().0);
         Ok(bytes)
     }
@@ -188,7 +188,7 @@ impl BackupWriter {
         if content.len() > PIECE_BYTES_MAX {
             return Err(io::Error::other("a backup piece is too long"));
         }
-        let (nonce, statement) = self.cipher.next(kind == LAST);
+        let (nonce, statement) = self.cipher.next(kind == KIND_LAST);
         let mut ciphertext = Vec::with_capacity(content.len() + TAG_BYTES);
         ciphertext.extend_from_slice(content);
         self.cipher
@@ -213,7 +213,7 @@ struct RecordReader<R> {
     from: R,
     sum: Hasher,
     header: Header,
-    before: Vec<u8>,
+    header_bytes: Vec<u8>,
     pieces: u64,
 }
 
@@ -243,14 +243,14 @@ impl<R: Read> RecordReader<R> {
             return Err(damaged("the file is truncated"));
         }
         let header = encoding::decode(&content).map_err(|_| damaged("its header is invalid"))?;
-        let before = [&beginning, length_bytes.as_slice(), &content].concat();
+        let header_bytes = [&beginning, length_bytes.as_slice(), &content].concat();
         let mut sum = Hasher::default();
-        sum.add(&before);
+        sum.add(&header_bytes);
         Ok(Self {
             from,
             sum,
             header,
-            before,
+            header_bytes,
             pieces: 0,
         })
     }
@@ -289,7 +289,7 @@ impl<R: Read> RecordReader<R> {
         self.fill(&mut kind)?;
         self.sum.add(&kind);
         let [kind] = kind;
-        if kind == SUM {
+        if kind == KIND_CHECKSUM {
             let Digest(expected) = self.sum.digest();
             let mut found = [0; 32];
             self.fill(&mut found)?;
@@ -301,7 +301,7 @@ impl<R: Read> RecordReader<R> {
             }
             return Ok(None);
         }
-        if kind != PIECE && kind != LAST {
+        if kind != KIND_PIECE && kind != KIND_LAST {
             return Err(self.damaged("its type is unknown"));
         }
         let mut length_bytes = [0; 4];
@@ -317,7 +317,7 @@ impl<R: Read> RecordReader<R> {
         self.pieces += 1;
         Ok(Some(Piece {
             ciphertext,
-            is_last: kind == LAST,
+            is_last: kind == KIND_LAST,
         }))
     }
 }
@@ -367,7 +367,7 @@ impl<R: Read> BackupReader<R> {
     /// `NotABackup`, `Damaged`, `Key`, or an I/O error.
     pub fn open(keyring: &Keyring, from: R) -> Result<Self, Error> {
         let records = RecordReader::open(from)?;
-        let cipher = PieceCipher::derive(keyring, &records.header, &records.before)?;
+        let cipher = PieceCipher::derive(keyring, &records.header, &records.header_bytes)?;
         Ok(Self {
             records,
             cipher,

@@ -57,7 +57,7 @@ fn parts(keyring: &Keyring, index: u64, salt: u64) -> Vec<Vec<u8>> {
 /// Joins the parts and appends a matching checksum, as a forger would.
 fn with_checksum(parts: &[Vec<u8>]) -> Vec<u8> {
     let mut all = parts.concat();
-    all.push(SUM);
+    all.push(KIND_CHECKSUM);
     let mut sum = Hasher::default();
     sum.add(&all);
     all.extend_from_slice(&sum.digest().0);
@@ -128,26 +128,35 @@ fn tampered_pieces_are_detected_despite_a_valid_checksum() {
         let mut parts = whole.clone();
         let last = parts[at].len() - 1;
         parts[at][last] ^= 1;
-        assert!(open(&ours, &with_checksum(&parts)).is_err(), "{at} altered");
+        assert!(
+            open(&ours, &with_checksum(&parts)).is_err(),
+            "part {at} altered"
+        );
         let mut parts = whole.clone();
         parts.remove(at);
         assert!(
             open(&ours, &with_checksum(&parts)).is_err(),
-            "{at} left out"
+            "part {at} removed"
         );
         let mut parts = whole.clone();
         parts.insert(at, whole[at].clone());
-        assert!(open(&ours, &with_checksum(&parts)).is_err(), "{at} twice");
+        assert!(
+            open(&ours, &with_checksum(&parts)).is_err(),
+            "part {at} repeated"
+        );
         let mut parts = whole.clone();
         parts[at].clone_from(&another[at]);
         assert!(
             open(&ours, &with_checksum(&parts)).is_err(),
-            "{at} from another"
+            "part {at} taken from another backup"
         );
         if at > 0 {
             let mut parts = whole.clone();
             parts.swap(at - 1, at);
-            assert!(open(&ours, &with_checksum(&parts)).is_err(), "{at} moved");
+            assert!(
+                open(&ours, &with_checksum(&parts)).is_err(),
+                "part {at} moved"
+            );
         }
     }
     // Truncate after each piece, then also append the original last piece.

@@ -63,10 +63,10 @@ impl AssociatedData {
         Self::row("activation", account, half.as_bytes())
     }
 
-    /// For the encrypted value stored at `place`.
+    /// For the encrypted value stored at `location`.
     #[must_use]
-    pub fn for_place(place: &SecretLocation) -> Self {
-        match place {
+    pub fn for_place(location: &SecretLocation) -> Self {
+        match location {
             SecretLocation::Verifier { account, method } => Self::verifier(account, *method),
             SecretLocation::AskedFor { account, .. } => Self::verifier(account, Method::Smartcard),
             SecretLocation::Seed { account } | SecretLocation::ProcedureSeed { account, .. } => {

@@ -137,7 +137,7 @@ impl Checkpoint {
 pub struct PublicKey(#[serde(with = "serde_bytes")] pub [u8; PUBLIC_KEY_BYTES]);
 
 impl PublicKey {
-    /// Whether this key signed the bytes of a labelled statement.
+    /// Whether this key signed `statement`, which must start with a purpose label.
     pub(crate) fn verifies(&self, statement: &[u8], signature: &[u8]) -> bool {
         let key = UnparsedPublicKey::new(&ED25519, self.0);
         key.verify(statement, signature).is_ok()
@@ -224,7 +224,7 @@ mod tests {
         }
     }
 
-    fn seen() -> CheckpointBody {
+    fn body() -> CheckpointBody {
         CheckpointBody {
             trail: Trail::Line(line()),
             head: Head {
@@ -239,7 +239,7 @@ mod tests {
     #[test]
     fn checkpoint_verifies_only_with_its_own_key() {
         let (ours, theirs) = (keyring(1), keyring(2));
-        let checkpoint = ours.sign_checkpoint(seen()).unwrap();
+        let checkpoint = ours.sign_checkpoint(body()).unwrap();
         let (_, public) = ours.checkpoint_keys().next().unwrap();
         assert!(checkpoint.signed_by(&public));
         let (_, other) = theirs.checkpoint_keys().next().unwrap();
@@ -250,34 +250,34 @@ mod tests {
     #[test]
     fn every_field_of_a_checkpoint_is_signed() {
         let ours = keyring(1);
-        let checkpoint = ours.sign_checkpoint(seen()).unwrap();
+        let checkpoint = ours.sign_checkpoint(body()).unwrap();
         let (_, public) = ours.checkpoint_keys().next().unwrap();
         type Change = fn(&mut CheckpointBody);
         let changes: [Change; 9] = [
-            |seen| {
-                seen.trail = Trail::Line(LineRef {
+            |body| {
+                body.trail = Trail::Line(LineRef {
                     cluster: ClusterId([8; 16]),
                     ..line()
                 })
             },
-            |seen| {
-                seen.trail = Trail::Line(LineRef {
+            |body| {
+                body.trail = Trail::Line(LineRef {
                     line: LineId::Main,
                     ..line()
                 })
             },
-            |seen| seen.trail = Trail::Line(LineRef { epoch: 2, ..line() }),
-            |seen| {
-                seen.trail = Trail::Reads {
+            |body| body.trail = Trail::Line(LineRef { epoch: 2, ..line() }),
+            |body| {
+                body.trail = Trail::Reads {
                     cluster: ClusterId([7; 16]),
                     node: NodeId(1),
                 };
             },
-            |seen| seen.head.sequence = 56,
-            |seen| seen.head.hash = Digest([3; 32]),
-            |seen| seen.at = UnixMs(1),
-            |seen| seen.claim = Claim::Export { first: 0 },
-            |seen| seen.claim = Claim::Export { first: 1 },
+            |body| body.head.sequence = 56,
+            |body| body.head.hash = Digest([3; 32]),
+            |body| body.at = UnixMs(1),
+            |body| body.claim = Claim::Export { first: 0 },
+            |body| body.claim = Claim::Export { first: 1 },
         ];
         for change in changes {
             let mut changed = checkpoint.clone();

@@ -69,8 +69,8 @@ pub(crate) struct Key {
 /// The keys that this node has loaded, and which of them are active.
 pub struct Keyring {
     keys: RwLock<BTreeMap<u32, Arc<Key>>>,
-    sealing: AtomicU32,
-    digesting: AtomicU32,
+    encryption_key: AtomicU32,
+    digest_key: AtomicU32,
     /// Each digest key's activation time, oldest first. Empty until `set_active_keys` is called.
     schedule: RwLock<Vec<(UnixMs, u32)>>,
 }
@@ -106,8 +106,8 @@ impl Keyring {
                 })
         };
         Ok(Self {
-            sealing: oldest(Purpose::Seal)?,
-            digesting: oldest(Purpose::Digest)?,
+            encryption_key: oldest(Purpose::Seal)?,
+            digest_key: oldest(Purpose::Digest)?,
             schedule: RwLock::default(),
             keys: RwLock::new(keys),
         })
@@ -124,28 +124,28 @@ impl Keyring {
             .into_inner()
             .unwrap_or_else(PoisonError::into_inner);
         let mut keys = self.keys.write().unwrap_or_else(PoisonError::into_inner);
-        let mut wrong = None;
+        let mut first_error = None;
         let used = [self.encryption_key_id(), self.digest_key_id()];
         keys.retain(|id, _| {
             let gone = !found.contains_key(id);
             let kept = needed(*id) || used.contains(id);
             if gone && kept {
-                wrong.get_or_insert(Error::Missing { id: *id });
+                first_error.get_or_insert(Error::Missing { id: *id });
             }
             !gone || kept
         });
         for (id, key) in found {
             match keys.get(&id) {
-                Some(held) if held.same(&key) => {}
+                Some(loaded) if loaded.is_same_key(&key) => {}
                 Some(_) => {
-                    wrong.get_or_insert(Error::Changed { id });
+                    first_error.get_or_insert(Error::Changed { id });
                 }
                 None => {
                     keys.insert(id, key);
                 }
             }
         }
-        wrong.map_or(Ok(()), Err)
+        first_error.map_or(Ok(()), Err)
     }
 
     /// Activates the cluster's encryption key, and the digest key that its schedule gives for
@@ -155,19 +155,19 @@ impl Keyring {
     /// [`Error::Missing`] if this node lacks one of the keys. The other is still activated.
     pub fn set_active_keys(
         &self,
-        sealing: Option<u32>,
-        mut digesting: Vec<(UnixMs, u32)>,
+        encryption_key: Option<u32>,
+        mut schedule: Vec<(UnixMs, u32)>,
         now: UnixMs,
     ) -> Result<(), Error> {
-        digesting.sort_unstable();
-        let used = [sealing, scheduled_key(&digesting, now)]
+        schedule.sort_unstable();
+        let used = [encryption_key, scheduled_key(&schedule, now)]
             .into_iter()
             .flatten();
         let done = used.map(|id| self.use_key(id)).collect::<Vec<_>>();
         *self
             .schedule
             .write()
-            .unwrap_or_else(PoisonError::into_inner) = digesting;
+            .unwrap_or_else(PoisonError::into_inner) = schedule;
         done.into_iter().collect()
     }
 
@@ -178,19 +178,19 @@ impl Keyring {
     pub fn use_key(&self, id: u32) -> Result<(), Error> {
         let key = self.get(id).ok_or(Error::Missing { id })?;
         match key.purpose {
-            Purpose::Seal => self.sealing.store(id, Ordering::Release),
-            Purpose::Digest => self.digesting.store(id, Ordering::Release),
+            Purpose::Seal => self.encryption_key.store(id, Ordering::Release),
+            Purpose::Digest => self.digest_key.store(id, Ordering::Release),
         }
         Ok(())
     }
 
     /// The id, purpose and creation time of each loaded key.
     pub fn keys(&self) -> impl Iterator<Item = (u32, Purpose, UnixMs)> + use<> {
-        let held = self.held().into_iter();
-        held.map(|(id, key)| (id, key.purpose, key.created))
+        let loaded = self.loaded().into_iter();
+        loaded.map(|(id, key)| (id, key.purpose, key.created))
     }
 
-    fn held(&self) -> Vec<(u32, Arc<Key>)> {
+    fn loaded(&self) -> Vec<(u32, Arc<Key>)> {
         let keys = self.keys.read().unwrap_or_else(PoisonError::into_inner);
         keys.iter()
             .map(|(id, key)| (*id, Arc::clone(key)))
@@ -200,18 +200,18 @@ impl Keyring {
     /// The id of the key that encrypts new values.
     #[must_use]
     pub fn encryption_key_id(&self) -> u32 {
-        self.sealing.load(Ordering::Acquire)
+        self.encryption_key.load(Ordering::Acquire)
     }
 
     fn digest_key_id(&self) -> u32 {
-        self.digesting.load(Ordering::Acquire)
+        self.digest_key.load(Ordering::Acquire)
     }
 
     /// Returns a proof for each loaded key.
     #[must_use]
     pub fn proofs(&self, cluster: ClusterId) -> Vec<Proof> {
-        let held = self.held().into_iter();
-        held.map(|(id, key)| key.prove(cluster, id)).collect()
+        let loaded = self.loaded().into_iter();
+        loaded.map(|(id, key)| key.prove(cluster, id)).collect()
     }
 
     /// Returns the proof of one key, or `None` if the key is not loaded.
@@ -290,7 +290,7 @@ impl Keyring {
 
     fn digest_by(&self, key: u32, context: &str, value: &[u8]) -> KeyedDigest {
         let digest = match self.get(key) {
-            Some(found) => found.code(context, value),
+            Some(found) => found.keyed_digest(context, value),
             // Unreachable: `parse`, `use_key` and `reload` keep the active key loaded.
             None => Digest::ZERO,
         };
@@ -307,9 +307,9 @@ impl Keyring {
 
     /// The public keys that verify checkpoints, one for each loaded digest key.
     pub fn checkpoint_keys(&self) -> impl Iterator<Item = (u32, PublicKey)> + use<> {
-        let held = self.held().into_iter();
-        let digesting = held.filter(|(_, key)| !key.is_encryption_key());
-        digesting.map(|(id, key)| (id, key.signer.public()))
+        let loaded = self.loaded().into_iter();
+        let digest_keys = loaded.filter(|(_, key)| !key.is_encryption_key());
+        digest_keys.map(|(id, key)| (id, key.signer.public()))
     }
 
     /// Signs the bytes of a statement that has a purpose label, with the checkpoint key.
@@ -326,29 +326,29 @@ impl Keyring {
 
 impl Key {
     fn derive(row: &Row) -> Result<Self, Malformed> {
-        let broken = || Malformed::Secret { id: row.id };
+        let malformed = || Malformed::Secret { id: row.id };
         let secret = row.secret()?;
         // The secret is already uniformly random. HKDF only separates the subkeys.
         let root =
             hkdf::Salt::new(hkdf::HKDF_SHA256, b"tidemark key file v1").extract(secret.as_ref());
         let cipher: aead::UnboundKey = root
             .expand(&[b"seal"], &aead::AES_256_GCM)
-            .map_err(|_| broken())?
+            .map_err(|_| malformed())?
             .into();
         let mac = |use_for: &'static [u8]| -> Result<hmac::Key, Malformed> {
             Ok(root
                 .expand(&[use_for], hmac::HMAC_SHA256)
-                .map_err(|_| broken())?
+                .map_err(|_| malformed())?
                 .into())
         };
         let mut seed = Zeroizing::new([0; 32]);
         root.expand(&[b"checkpoint"], hkdf::HKDF_SHA256)
             .and_then(|okm| okm.fill(seed.as_mut()))
-            .map_err(|_| broken())?;
-        let signer = Signer::from_seed(&seed).ok_or_else(broken)?;
+            .map_err(|_| malformed())?;
+        let signer = Signer::from_seed(&seed).ok_or_else(malformed)?;
         root.expand(&[b"backup"], hkdf::HKDF_SHA256)
             .and_then(|okm| okm.fill(seed.as_mut()))
-            .map_err(|_| broken())?;
+            .map_err(|_| malformed())?;
         let backup = hkdf::Prk::new_less_safe(hkdf::HKDF_SHA256, seed.as_ref());
         Ok(Self {
             purpose: row.purpose,
@@ -368,8 +368,8 @@ impl Key {
         Some(aead::LessSafeKey::new(aead::UnboundKey::from(key)))
     }
 
-    /// Whether both derive from the same secret and purpose. Compares public keys, not secrets.
-    fn same(&self, other: &Self) -> bool {
+    /// Whether both keys have the same secret and purpose. Compares public keys, not secrets.
+    fn is_same_key(&self, other: &Self) -> bool {
         self.purpose == other.purpose && self.signer.public() == other.signer.public()
     }
 
@@ -387,7 +387,7 @@ impl Key {
         self.purpose == Purpose::Seal
     }
 
-    fn code(&self, context: &str, value: &[u8]) -> Digest {
+    fn keyed_digest(&self, context: &str, value: &[u8]) -> Digest {
         let statement = Statement::new(DIGEST_PURPOSE).text(context).bytes(value);
         digest_of(hmac::sign(&self.digest, &statement.finish()))
     }
@@ -482,13 +482,13 @@ mod tests {
         let (ours, theirs) = (keyring(&file(1)), keyring(&file(2)));
         let (one, two) = (NodeId(1), NodeId(2));
         let code = ours.node_proof(CLUSTER, 1, one).unwrap();
-        let fits =
+        let verify =
             |keyring: &Keyring, key, node| keyring.verify_node_proof(CLUSTER, key, node, &code);
-        assert_eq!(fits(&ours, 1, one), Some(true));
-        assert_eq!(fits(&ours, 1, two), Some(false));
-        assert_eq!(fits(&ours, 2, one), Some(false));
-        assert_eq!(fits(&theirs, 1, one), Some(false));
-        assert_eq!(fits(&ours, 3, one), None);
+        assert_eq!(verify(&ours, 1, one), Some(true));
+        assert_eq!(verify(&ours, 1, two), Some(false));
+        assert_eq!(verify(&ours, 2, one), Some(false));
+        assert_eq!(verify(&theirs, 1, one), Some(false));
+        assert_eq!(verify(&ours, 3, one), None);
         // The public proof in the replicated state is not valid as a node's proof.
         let public_proof = ours.proof(CLUSTER, 1).unwrap().code;
         let copied = ours.verify_node_proof(CLUSTER, 1, one, &public_proof);
@@ -498,43 +498,45 @@ mod tests {
 
     #[test]
     fn reload_adds_and_drops_keys_but_keeps_needed_ones() {
-        let held = keyring(&file(1));
+        let loaded = keyring(&file(1));
         let needed = |id| id <= 2;
-        let read = |text: &str| held.reload(keyring(text), needed);
+        let read = |text: &str| loaded.reload(keyring(text), needed);
         assert_eq!(read(&with_third(1, Purpose::Seal)), Ok(()));
-        assert_eq!(held.keys().count(), 3);
+        assert_eq!(loaded.keys().count(), 3);
         // Key 3 has left the file and is not needed, so it is dropped.
         assert_eq!(read(&file(1)), Ok(()));
-        assert_eq!(held.keys().count(), 2);
-        let before = held.proofs(CLUSTER);
+        assert_eq!(loaded.keys().count(), 2);
+        let before = loaded.proofs(CLUSTER);
         assert_eq!(read(&file(2)), Err(Error::Changed { id: 1 }));
-        assert_eq!(held.proofs(CLUSTER), before);
+        assert_eq!(loaded.proofs(CLUSTER), before);
         let without_first = with_third(1, Purpose::Seal).replacen("id = 1\n", "id = 9\n", 1);
         assert_eq!(read(&without_first), Err(Error::Missing { id: 1 }));
-        assert_eq!(held.proof(CLUSTER, 1), before.first().copied());
+        assert_eq!(loaded.proof(CLUSTER, 1), before.first().copied());
     }
 
     #[test]
     fn digest_at_uses_the_key_that_was_active_at_that_time() {
-        let held = keyring(&with_third(1, Purpose::Digest));
-        let at = |ms| held.digest_at(UnixMs(ms), "request", b"body").key;
+        let loaded = keyring(&with_third(1, Purpose::Digest));
+        let at = |ms| loaded.digest_at(UnixMs(ms), "request", b"body").key;
         assert_eq!(at(50), 2);
         let schedule = vec![(UnixMs(0), 2), (UnixMs(100), 3)];
-        held.set_active_keys(Some(1), schedule.clone(), UnixMs(99))
+        loaded
+            .set_active_keys(Some(1), schedule.clone(), UnixMs(99))
             .unwrap();
         assert_eq!((at(99), at(100)), (2, 3));
         // Key 3 is scheduled, but is not active before its time.
-        assert_eq!(held.digest("user id", b"x").key, 2);
-        held.set_active_keys(Some(1), schedule, UnixMs(100))
+        assert_eq!(loaded.digest("user id", b"x").key, 2);
+        loaded
+            .set_active_keys(Some(1), schedule, UnixMs(100))
             .unwrap();
-        assert_eq!(held.digest("user id", b"x").key, 3);
+        assert_eq!(loaded.digest("user id", b"x").key, 3);
         assert_eq!((at(99), at(100)), (2, 3));
-        let former = held.former_digests("user id", b"x");
+        let former = loaded.former_digests("user id", b"x");
         assert_eq!(
             former.iter().map(|keyed| keyed.key).collect::<Vec<_>>(),
             [2]
         );
-        let lacking = held.set_active_keys(Some(7), Vec::new(), UnixMs(0));
+        let lacking = loaded.set_active_keys(Some(7), Vec::new(), UnixMs(0));
         assert_eq!(lacking, Err(Error::Missing { id: 7 }));
     }
 

@@ -41,7 +41,7 @@ impl Code {
     /// # Errors
     /// [`Malformed`] if it is not [`CODE_DIGITS_MIN`] to [`CODE_DIGITS_MAX`] digits.
     pub fn parse(wire: &str) -> Result<Self, Malformed> {
-        let digits = typed(wire)?;
+        let digits = normalise(wire)?;
         if digits.len() > CODE_DIGITS_MAX {
             return Err(Malformed::TooLong {
                 max: CODE_DIGITS_MAX,
@@ -78,8 +78,8 @@ impl Code {
 }
 
 /// One half of an activation code; both are needed (S24). One is mailed to the registered address.
-/// The other is shown once to the issuing administrator, who passes it on by voice. Each is
-/// generated, encrypted and expires separately.
+/// The other is shown once to the issuing administrator, who passes it on by voice. Each half
+/// is generated and encrypted separately, and has its own expiry time.
 pub struct Half(Zeroizing<String>);
 
 impl Half {
@@ -94,7 +94,7 @@ impl Half {
     /// # Errors
     /// [`Malformed`] if it is not [`HALF_SYMBOLS`] symbols of Crockford's base 32.
     pub fn parse(wire: &str) -> Result<Self, Malformed> {
-        let symbols = typed(wire)?;
+        let symbols = normalise(wire)?;
         if symbols.chars().count() != HALF_SYMBOLS {
             return Err(Malformed::Alphabet);
         }
@@ -159,7 +159,7 @@ fn random_symbols(alphabet: &[u8], length: usize, entropy: &dyn Entropy) -> Zero
     text
 }
 
-fn typed(wire: &str) -> Result<Zeroizing<String>, Malformed> {
+fn normalise(wire: &str) -> Result<Zeroizing<String>, Malformed> {
     if wire.len() > WIRE_BYTES_MAX {
         return Err(Malformed::TooLong {
             max: WIRE_BYTES_MAX,

@@ -106,21 +106,28 @@ mod tests {
             let seed = Seed::random(&SeededEntropy::new(seed));
             let uri = totp::uri(&seed, Parameters::default(), "Clearing House", account);
             let uri = uri.unwrap();
-            let drawn = qr::svg(&uri).unwrap();
-            assert_eq!(read(&drawn), *uri);
-            assert!(!drawn.contains(&*seed.text()), "nothing is told in letters");
+            let rendered = qr::svg(&uri).unwrap();
+            assert_eq!(read(&rendered), *uri);
+            assert!(
+                !rendered.contains(&*seed.text()),
+                "the SVG has the seed as text"
+            );
         }
     }
 
     #[test]
     fn svg_is_size_limited_and_has_no_external_references() {
         let longest = "x".repeat(CONTENT_BYTES_MAX);
-        let drawn = svg(&longest).unwrap();
-        assert_eq!(read(&drawn), longest);
-        assert!(drawn.len() < SVG_BYTES_MAX, "{} bytes", drawn.len());
-        assert_eq!(drawn.capacity(), SVG_BYTES_MAX, "it never grew");
+        let rendered = svg(&longest).unwrap();
+        assert_eq!(read(&rendered), longest);
+        assert!(rendered.len() < SVG_BYTES_MAX, "{} bytes", rendered.len());
+        assert_eq!(
+            rendered.capacity(),
+            SVG_BYTES_MAX,
+            "the buffer was reallocated"
+        );
         for bad in ["href", "script", "url(", "<image", "<text", "<!"] {
-            assert!(!drawn.contains(bad), "{bad}");
+            assert!(!rendered.contains(bad), "{bad}");
         }
         assert_eq!(svg(&format!("{longest}x")).err(), Some(InvalidQrContent));
         assert_eq!(svg("").err(), Some(InvalidQrContent));

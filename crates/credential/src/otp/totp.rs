@@ -1,7 +1,8 @@
 //! Time-based one-time passwords (RFC 6238) over HOTP (RFC 4226).
 //!
 //! [`matched_step`] finds a code's time step by the server's clock (S8). `domain` prevents replay
-//! by accepting only steps above the account's last one and the TOTP floor (S5, S6).
+//! by accepting only steps above both the account's last used step and the cluster-wide minimum
+//! step, the TOTP floor (S5, S6).
 
 use totp_rs::{Algorithm, Builder, Totp};
 use zeroize::Zeroizing;

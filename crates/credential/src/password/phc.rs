@@ -1,7 +1,8 @@
 //! Verifiers as PHC strings: `$argon2id$v=19$m=19456,t=2,p=1$salt$hash` (S21).
 //!
-//! This is the native form: Argon2id that costs no more than our own. A cheaper check is padded to
-//! that cost, so that all checks take the same time (S23). `foreign` parses every other form.
+//! This is the native form: Argon2id that costs no more than `Params::STANDARD`. Checking a cheaper
+//! hash is padded with extra work, so that all checks take the same time (S23). `foreign` parses
+//! every other form.
 
 use std::fmt::Write as _;
 
@@ -16,7 +17,7 @@ pub const TEXT_BYTES_MAX: usize = 256;
 pub const PASSES_MAX: u32 = 5;
 /// The maximum number of lanes.
 pub const LANES_MAX: u32 = 8;
-/// The maximum work (memory times passes, in KiB): that of our own verifiers.
+/// The maximum work (memory times passes, in KiB): that of `Params::STANDARD`.
 pub const WORK_KIB_MAX: u64 = Params::STANDARD.work_kib();
 /// The length of a new salt: 128 bits (S21).
 pub const SALT_BYTES: usize = 16;
@@ -195,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn native_verifier_costs_at_most_ours_and_is_padded_s23() {
+    fn native_verifier_is_limited_and_padded_to_the_standard_cost_s23() {
         // Common library defaults, which cost more than ours.
         for costlier in ["m=19457,t=2,p=1", "m=65536,t=3,p=4", "m=47104,t=1,p=1"] {
             assert_refused(&with(costlier));

@@ -1,8 +1,8 @@
 //! Certificate authorities for a new cluster and the demo: one each for nodes, cards and each kind
 //! of caller.
 //!
-//! A site can use its own PKI instead. Validity periods are passed in, because TLS uses the real
-//! clock and cards use the cluster's. Generated keys are ECDSA P-256.
+//! A site can use its own PKI instead. Validity periods are passed in, because TLS checks them
+//! against the real clock, and card logins against the cluster's. Generated keys are ECDSA P-256.
 
 use std::net::IpAddr;
 use std::time::Duration;

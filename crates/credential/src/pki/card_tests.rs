@@ -90,10 +90,10 @@ fn challenge() -> Challenge {
 fn s36_valid_card_signature_verifies_and_gives_the_card_number() {
     let fixture = fixture();
     let challenge = challenge();
-    let proved = fixture
+    let verified_card = fixture
         .verify(&challenge, &fixture.signed(&challenge))
         .unwrap();
-    assert_eq!(proved.number.as_str(), "SC-0001");
+    assert_eq!(verified_card.number.as_str(), "SC-0001");
 }
 
 #[test]
@@ -193,17 +193,17 @@ fn card_verifies_through_intermediates_that_each_have_a_revocation_list_s36() {
     let signature = card.sign(&challenge).unwrap();
     let checked =
         |chain: &[CertificateDer<'_>]| verify(&anchors, chain, &challenge, &signature, NOW);
-    let proved = checked(card.chain()).unwrap();
-    assert_eq!(proved.number, number);
+    let verified_card = checked(card.chain()).unwrap();
+    assert_eq!(verified_card.number, number);
 
     let above = [&issuing, &middle, &root];
-    assert_eq!(proved.chain.len(), above.len());
-    for (shown, authority) in proved.chain.iter().zip(above) {
-        let revoked = [shown.serial.clone()];
+    assert_eq!(verified_card.chain.len(), above.len());
+    for (certificate, authority) in verified_card.chain.iter().zip(above) {
+        let revoked = [certificate.serial.clone()];
         let list = authority.revoke(1, &revoked, VALIDITY).unwrap();
         let file = format!("{list}{}", authority.chain_pem());
         let list = revocation::read(file.as_bytes(), root.certificate_pem()).unwrap();
-        assert_eq!(list.issuer.id, shown.issuer);
+        assert_eq!(list.issuer.id, certificate.issuer);
         assert_eq!(list.serials, revoked);
         assert!(anchors.has(list.anchor));
     }
@@ -267,16 +267,16 @@ fn card_validity_is_checked_against_cluster_time() {
 fn card_and_its_revocation_list_have_the_same_issuer_and_serial_s36() {
     let (ours, theirs) = (fixture(), fixture());
     let challenge = challenge();
-    let proved = ours.verify(&challenge, &ours.signed(&challenge)).unwrap();
-    let revoked = [proved.chain[0].serial.clone()];
+    let verified_card = ours.verify(&challenge, &ours.signed(&challenge)).unwrap();
+    let revoked = [verified_card.chain[0].serial.clone()];
     let list = ours.authority.revoke(1, &revoked, VALIDITY).unwrap();
     let list = revocation::read(list.as_bytes(), ours.authority.certificate_pem()).unwrap();
     let from_list = Certificate {
         issuer: list.issuer.id,
         serial: list.serials[0].clone(),
-        coverage: proved.chain[0].coverage.clone(),
+        coverage: verified_card.chain[0].coverage.clone(),
     };
-    assert_eq!(proved.chain, [from_list]);
+    assert_eq!(verified_card.chain, [from_list]);
     assert!(ours.anchors.has(list.issuer.id));
     // A CA with the same name but a different key is a different issuer.
     assert_eq!(theirs.anchors.issuers()[0].name, list.issuer.name);

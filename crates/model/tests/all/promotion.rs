@@ -21,7 +21,8 @@ fn nodes_lag(mode: Mode) -> Protocol {
     protocol([1, 3], mode, budget)
 }
 
-/// A leader has replicated a stronger mode to the west. The next leader may lack that entry.
+/// A leader has sent the west an entry that sets a stronger replication mode. The next leader may
+/// lack that entry.
 fn leaders_change(mode: Mode, stronger: EntryKind) -> Protocol {
     let budget = Budget {
         changes: 1,

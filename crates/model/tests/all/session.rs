@@ -60,8 +60,8 @@ fn a_promotion_during_a_drill_drops_the_branch_and_keeps_its_evidence() {
     assert_safe(running_drill_with_promotion(3), &NOT_VACUOUS[2..4]);
 }
 
-/// With two nodes, one is enough to report no loss. If only the other had the rollover and dropped
-/// the branch, the branch would lose its majority.
+/// In a centre of two nodes, one frozen node is enough for a promotion to report no loss. If only
+/// the other node had the rollover and dropped the branch, the branch would lose its majority.
 #[test]
 fn two_node_branch_is_dropped_only_after_its_rollover_is_protected_i9() {
     assert_safe(running_drill_with_promotion(2), &NOT_VACUOUS[2..4]);

@@ -19,11 +19,11 @@ pub(crate) fn backups(world: &World) -> Result<(), String> {
                 "I11: {mark:?} was acknowledged before the backup at {at}, which lacks it"
             ));
         }
-        let refused = record
+        let not_executed = record
             .on_main()
             .filter(|(.., status)| *status == MarkStatus::NotExecuted);
-        let mut never = refused.chain(record.on_branches());
-        if let Some((line, mark, status)) = never.find(|(_, mark, _)| mark.is_in(state)) {
+        let mut forbidden = not_executed.chain(record.on_branches());
+        if let Some((line, mark, status)) = forbidden.find(|(_, mark, _)| mark.is_in(state)) {
             return Err(format!(
                 "I2: the backup at {at} has {mark:?}, {status:?} on {line}"
             ));
@@ -42,16 +42,18 @@ pub(crate) fn restored(world: &World) -> Result<(), String> {
         .shared
         .founding()
         .restored
-        .ok_or("nothing was restored")?;
+        .ok_or("the cluster was not restored from a backup")?;
     for (id, node) in world.shared.nodes() {
         let state = node.main().state();
         if state.digests().account != restored.backup.digests.account {
             return Err(format!(
-                "digests: node {id} has other accounts than its backup"
+                "digests: the accounts of node {id} differ from the backup's"
             ));
         }
         if state.header().totp_floor < totp::step(restored.at) {
-            return Err(format!("I6: node {id} takes codes from before the restore"));
+            return Err(format!(
+                "I6: node {id} accepts codes from before the restore"
+            ));
         }
     }
     Ok(())

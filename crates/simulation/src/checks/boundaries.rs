@@ -6,7 +6,7 @@ use domain::schedule::session::Phase;
 use crate::world::{World, all};
 
 /// The time within which some node must have the genesis, once all nodes are running.
-const FOUND_MS_MAX: u64 = 10_000;
+const GENESIS_MISSING_MS_MAX: u64 = 10_000;
 
 /// The session whose genesis no node has, and the time at which that was first observed.
 #[derive(Default)]
@@ -25,7 +25,7 @@ impl GenesisWatch {
         };
         match &self.0 {
             Some((known, since)) if *known == session => {
-                if now > since + FOUND_MS_MAX {
+                if now > since + GENESIS_MISSING_MS_MAX {
                     return Err(format!(
                         "I9: {session} is open, and nobody has the state at its boundary"
                     ));

@@ -33,13 +33,13 @@ pub(crate) fn branches(world: &World) -> Result<BTreeMap<SessionId, u64>, String
             match (plan.phase, evidence) {
                 (Phase::RolledOver | Phase::Abandoned, Some(evidence)) => {
                     let boundary = plan.boundary;
-                    let fits = boundary.is_some_and(|boundary| {
+                    let matches_boundary = boundary.is_some_and(|boundary| {
                         boundary.at == evidence.boundary
                             && boundary.digest == Some(evidence.genesis)
                     });
-                    if !fits {
+                    if !matches_boundary {
                         return Err(format!(
-                            "I2: {} is sealed by another branch's evidence",
+                            "I2: {} was finalised with another branch's evidence",
                             plan.session.id
                         ));
                     }
@@ -72,7 +72,7 @@ pub(crate) fn branches(world: &World) -> Result<BTreeMap<SessionId, u64>, String
 }
 
 /// Checks that the main line knows every branch that acknowledged a write. An unknown branch would
-/// never get evidence or must-repeat answers (I5).
+/// never get its evidence, and no operator would review the changes to repeat (I5).
 fn check_all_branches_known(
     node: &Node,
     state: &State,
@@ -99,7 +99,7 @@ fn check_all_branches_known(
         .filter(|(.., status)| *status == MarkStatus::Done);
     match done.find(|(line, ..)| !known.contains(*line) && !is_abandoned(line)) {
         Some((line, mark, _)) => Err(format!(
-            "I5: {mark:?} was acknowledged on {line}, of which the main line knows nothing"
+            "I5: {mark:?} was acknowledged on {line}, which the main line has no record of"
         )),
         None => Ok(()),
     }
@@ -154,7 +154,7 @@ fn has_complete_trail(
     counted.count(rows.iter());
     if counted != *evidence {
         return Err(format!(
-            "I5: what was sealed of {} is not what node {id} has in its trail",
+            "I5: the evidence of {} does not match the audit trail of node {id}",
             evidence.session
         ));
     }
@@ -171,11 +171,11 @@ fn has_complete_trail(
         .flat_map(|line_marks| &line_marks.marks)
     {
         let Some(firm) = mark.firm() else { continue };
-        let is_there = match mark {
+        let is_recorded = match mark {
             Mark::Entered(_) => entered.contains(&firm),
             Mark::Suspended(_) => suspended.contains(&firm),
         };
-        match (status, is_there) {
+        match (status, is_recorded) {
             (MarkStatus::Done, false) => {
                 return Err(format!(
                     "I11: {mark:?} was acknowledged on {} and is not in its evidence",
@@ -184,7 +184,7 @@ fn has_complete_trail(
             }
             (MarkStatus::NotExecuted, true) => {
                 return Err(format!(
-                    "an answer is wrong: {mark:?} was said not to be executed on {} and is in its evidence",
+                    "wrong response: {mark:?} was reported as not executed on {}, but is in its evidence",
                     evidence.session
                 ));
             }
@@ -253,13 +253,13 @@ fn complete_trail(
     for row in &rows {
         if !head.is_some_and(|head| row.follows(&head)) {
             return Err(format!(
-                "audit: row {} of {} does not follow",
+                "audit: row {} of {} breaks the hash chain",
                 row.sequence, branch.line
             ));
         }
         head = Some(row.head());
     }
     let first = rows.first().map(|first| first.sequence);
-    let is_whole = first == Some(evidence.audit_from) && head == Some(evidence.audit);
-    Ok(is_whole.then_some(rows))
+    let is_complete = first == Some(evidence.audit_from) && head == Some(evidence.audit);
+    Ok(is_complete.then_some(rows))
 }

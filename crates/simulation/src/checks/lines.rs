@@ -42,17 +42,17 @@ impl MonotonicValues {
     }
 
     fn has_decreased_since(&self, before: &Self) -> bool {
-        let time_has_fallen = self.clock < before.clock
+        let time_decreased = self.clock < before.clock
             || self.totp_floor < before.totp_floor
             || self.day < before.day;
         self.records < before.records
             || self.generation < before.generation
-            || (time_has_fallen && self.repaired_from == before.repaired_from)
+            || (time_decreased && self.repaired_from == before.repaired_from)
     }
 
     /// Whether the generation rose without the TOTP floor, so that a used code could be replayed.
     fn allows_code_replay_since(&self, before: &Self) -> bool {
-        // After a clock repair, `before` is wrong. `people` checks for reused codes instead.
+        // After a clock repair, `before.clock` is invalid. `checks::people` still detects reuse.
         self.generation > before.generation
             && self.repaired_from == before.repaired_from
             && self.totp_floor < totp::step(before.clock)
@@ -132,16 +132,16 @@ impl Observations {
         node.last = last;
         node.compare(line, &observed.seen).map_err(|at| {
             format!(
-                "digests (equal at equal log ids): node {id} has another state of {name} at {at}"
+                "digests (equal at equal log ids): node {id} has a different state of {name} at {at}"
             )
         })?;
         let Some(last) = last.filter(|_| has_moved) else {
             return Ok(());
         };
-        let of_index = *observed.at_index.entry(last.index).or_insert(last);
-        if of_index != last {
+        let first_applied = *observed.at_index.entry(last.index).or_insert(last);
+        if first_applied != last {
             return Err(format!(
-                "digests (one log): two entries of {name} were applied as {}: {of_index} and {last}, the latter by node {id}",
+                "digests (one log): two entries of {name} were applied at index {}: {first_applied} and {last}, the latter by node {id}",
                 last.index
             ));
         }
@@ -156,15 +156,15 @@ impl Observations {
         };
         let at = last;
         match observed.latest {
-            Some((before, had)) if before <= at => {
-                if values.has_decreased_since(&had) {
+            Some((before, previous)) if before <= at => {
+                if values.has_decreased_since(&previous) {
                     return Err(format!(
-                        "I7: of {name}, {values:?} at {at} on node {id} comes after {had:?} at {before}"
+                        "I7: a value decreased on {name}: node {id} has {values:?} at {at}, after {previous:?} at {before}"
                     ));
                 }
-                if values.allows_code_replay_since(&had) {
+                if values.allows_code_replay_since(&previous) {
                     return Err(format!(
-                        "I6: of {name}, {values:?} at {at} on node {id} takes codes of the time of {had:?} at {before}"
+                        "I6: used codes can be replayed on {name}: node {id} has {values:?} at {at}, after {previous:?} at {before}"
                     ));
                 }
                 observed.latest = Some((at, values));
@@ -185,7 +185,8 @@ impl Observations {
             return Err(format!("the branch of node {id} is the main line"));
         };
         let (main, state) = (node.main(), branch.state());
-        // Before its first entry, the state may hold the primary's opening that the order replaced.
+        // Prefer the boundary of an unplanned order. Before the branch's first entry, its state may
+        // still hold the primary's plan, which that order replaced.
         let order = node
             .order_store()
             .order(session)
@@ -194,15 +195,15 @@ impl Observations {
             Some(order) => order.plan().boundary,
             None => state.plan(session).and_then(|plan| plan.boundary),
         };
-        let of_main = boundary.filter(|boundary| boundary.epoch == main.reference().epoch);
-        let Some(digests) = of_main.and_then(|boundary| main.digests_at(boundary.at)) else {
+        let in_this_epoch = boundary.filter(|boundary| boundary.epoch == main.reference().epoch);
+        let Some(digests) = in_this_epoch.and_then(|boundary| main.digests_at(boundary.at)) else {
             return Ok(());
         };
         if digests.full == *genesis {
             Ok(())
         } else {
             Err(format!(
-                "I1: {} on node {id} starts from another state than the main line had at its boundary, {}",
+                "I1: {} on node {id} does not start from the main line's state at its boundary, {}",
                 reference.line, digests.full
             ))
         }
@@ -229,7 +230,7 @@ impl Observations {
                 {
                     let found = unplanned.found;
                     return Err(format!(
-                        "I1: the main line has {seen}, and says {found:?} of {order}"
+                        "I1: the main line has {seen}, but records {found:?} for {order}"
                     ));
                 }
             }

@@ -26,13 +26,13 @@ pub(crate) fn marks(world: &World, claims: &BTreeMap<u64, Claim>) -> Result<usiz
                 match (status, mark.is_in(&state)) {
                     (MarkStatus::Done, false) => {
                         may_be_lost(world, line_marks.epoch, *mark, claims).map_err(|why| {
-                            format!("{why}: {mark:?} was acknowledged on {line} and is not there on node {id}")
+                            format!("{why}: {mark:?} was acknowledged on {line} but is missing on node {id}")
                         })?;
                         lost.entry(line_marks.epoch).or_default().insert(*mark);
                     }
                     (MarkStatus::NotExecuted, true) => {
                         return Err(format!(
-                            "an answer is wrong: {mark:?} was said not to be executed on {line} and is there on node {id}"
+                            "wrong response: {mark:?} was reported as not executed on {line}, but is present on node {id}"
                         ));
                     }
                     _ => {}
@@ -42,7 +42,7 @@ pub(crate) fn marks(world: &World, claims: &BTreeMap<u64, Claim>) -> Result<usiz
         for (line, mark, _) in record.on_branches() {
             if mark.is_in(&state) {
                 return Err(format!(
-                    "I2: {mark:?} was asked for on {line} and is on the main line of node {id}"
+                    "I2: {mark:?} was sent to {line}, but is on the main line of node {id}"
                 ));
             }
         }
@@ -52,7 +52,7 @@ pub(crate) fn marks(world: &World, claims: &BTreeMap<u64, Claim>) -> Result<usiz
             && marks.len() as u64 > most
         {
             return Err(format!(
-                "I11: {} acknowledged marks of epoch {epoch} are lost, and at most {most} entries were to be",
+                "I11: {} acknowledged marks of epoch {epoch} are lost, but the promotion reported at most {most}",
                 marks.len()
             ));
         }
@@ -78,6 +78,6 @@ fn may_be_lost(
     if dropped.is_some_and(|dropped| dropped.contains(&mark)) {
         Ok(())
     } else {
-        Err("I12, it is not on the list of what an old primary alone had")
+        Err("I12, it is not on the list of the old primary's dropped records")
     }
 }

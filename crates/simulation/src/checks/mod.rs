@@ -46,14 +46,12 @@ fn own_plans(state: &State) -> impl Iterator<Item = &Plan> {
 /// # Errors
 /// The violated invariant.
 fn processes(world: &World) -> Result<(), String> {
-    if let Some(wrong) = &world.shared.record().wrong {
-        return Err(format!("an answer is wrong: {wrong}"));
+    if let Some(violation) = &world.shared.record().violation {
+        return Err(format!("wrong response: {violation}"));
     }
     for (id, why) in world.shared.ended() {
         if !world.disk_explains_exit(id) {
-            return Err(format!(
-                "node {id} ended without a fault of its disk: {why}"
-            ));
+            return Err(format!("node {id} exited without a disk fault: {why}"));
         }
     }
     Ok(())
@@ -89,20 +87,20 @@ pub(crate) fn serves_since(world: &World, since_ms: u64) -> Result<(), String> {
         let at = record.done_at.get(&id.slot().0);
         at.is_some_and(|at| *at > since_ms)
     };
-    let state = world.shared.latest().ok_or("nobody runs")?;
+    let state = world.shared.latest().ok_or("no node is running")?;
     let primary = state.primary().into_iter().flat_map(|centre| &centre.nodes);
     let waiting: Vec<NodeId> = primary
         .map(|node| node.id)
         .filter(|id| !is_served(*id))
         .collect();
     if !waiting.is_empty() {
-        return Err(format!("not those of {waiting:?}"));
+        return Err(format!("no client was served at nodes {waiting:?}"));
     }
     let secondary: Vec<NodeId> = state.secondary_nodes().collect();
     if secondary.is_empty() || secondary.iter().any(|id| is_served(*id)) {
         return Ok(());
     }
-    Err("none at the secondary".to_owned())
+    Err("no client was served at the secondary".to_owned())
 }
 
 /// Checks that all six nodes are running and have applied the same entry of the same line.
@@ -135,22 +133,22 @@ pub(crate) fn idle(world: &World) -> Result<(), String> {
     {
         let operators = world.shared.operators();
         if operators.promotions.is_under_way() {
-            return Err("a promotion has not ended".to_owned());
+            return Err("a promotion is unfinished".to_owned());
         }
-        if operators.is_at_work() {
-            return Err("an operator is still at work".to_owned());
+        if operators.is_acting() {
+            return Err("an operator is still acting".to_owned());
         }
     }
     let nodes = world.shared.nodes();
     let down: Vec<u64> = all().filter(|id| !nodes.contains_key(id)).collect();
     if !down.is_empty() {
-        return Err(format!("nodes {down:?} do not run"));
+        return Err(format!("nodes {down:?} are not running"));
     }
     let latest = nodes.values().map(|node| node.main().reference().epoch);
     let latest = latest.max();
     for (id, node) in &nodes {
         if Some(node.main().reference().epoch) != latest {
-            return Err(format!("node {id} is in an older line"));
+            return Err(format!("node {id} is in an older epoch"));
         }
         node_idle(node).map_err(|why| format!("node {id} {why}"))?;
     }
@@ -161,7 +159,7 @@ fn node_idle(node: &Node) -> Result<(), String> {
     let main = node.main();
     main.running().map_err(|error| error.to_string())?;
     let state = main.state();
-    let centres = state.centres().ok_or("knows of no centres")?;
+    let centres = state.centres().ok_or("has no centres in its state")?;
     if let Some(switch) = &centres.switch {
         return Err(format!("waits for the switchover to {}", switch.to));
     }
@@ -170,7 +168,7 @@ fn node_idle(node: &Node) -> Result<(), String> {
         return Err("has no secondary".to_owned());
     }
     if centres.former.is_some() {
-        return Err("waits until a change of nodes is settled".to_owned());
+        return Err("waits for a membership change to finish".to_owned());
     }
     if let Some(session) = state.active_branch() {
         return Err(format!("waits for the end of {session}"));
@@ -181,7 +179,7 @@ fn node_idle(node: &Node) -> Result<(), String> {
         .into_iter()
         .map(|order| order.session.id);
     if let Some(session) = ordered.find(|session| state.plan(session).is_none()) {
-        return Err(format!("waits until the main line takes {session} over"));
+        return Err(format!("waits for the main line to record {session}"));
     }
     match node.branch().map(|branch| branch.reference()) {
         Some(branch) if !is_kept(&state, &branch) => {
@@ -228,7 +226,7 @@ pub(crate) async fn audit(node: &Node) -> Result<Option<u64>, String> {
         for row in &rows {
             if at.sequence < head.sequence {
                 if !row.follows(&at) {
-                    return Err(format!("audit: row {} does not follow", row.sequence));
+                    return Err(format!("audit: row {} breaks the hash chain", row.sequence));
                 }
                 at = row.head();
             }
@@ -238,7 +236,7 @@ pub(crate) async fn audit(node: &Node) -> Result<Option<u64>, String> {
         Ok(Some(at.sequence))
     } else {
         Err(format!(
-            "audit: the trail ends in {at:?}, the state says {head:?}"
+            "audit: the trail ends in {at:?}, but the state's head is {head:?}"
         ))
     }
 }

@@ -15,8 +15,8 @@ impl OpeningWatch {
     /// Fails if the same session has been due to open for too long.
     pub(super) fn check(&mut self, world: &World) -> Result<(), String> {
         let shared = &world.shared;
-        let is_healed = shared.operators().mode == OperatorMode::Ending;
-        let due = is_healed
+        let faults_ended = shared.operators().mode == OperatorMode::Ending;
+        let due = faults_ended
             .then(|| shared.latest())
             .flatten()
             .and_then(|state| {

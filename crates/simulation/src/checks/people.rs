@@ -11,7 +11,7 @@ use crate::world::World;
 
 type Claims = BTreeMap<u64, Claim>;
 
-/// Whether any promotion between the two epochs has a claim that fails `holds`, or has no claim.
+/// Whether any promotion between the two epochs has no recorded `Claim`, or one that fails `holds`.
 fn any_promotion_fails(
     claims: &Claims,
     (from, to): (u64, u64),
@@ -29,8 +29,8 @@ pub(crate) fn may_be_lost(claims: &Claims, from: u64, to: u64) -> bool {
 /// Whether the older of two main lines may have kept serving alongside the newer one.
 fn may_have_overlapped(claims: &Claims, one: &ServingLine, other: &ServingLine) -> bool {
     let epochs = (one.epoch.min(other.epoch), one.epoch.max(other.epoch));
-    let is_silent = |claim: &Claim| claim.acknowledged || claim.is_zero();
-    one.is_main() && other.is_main() && any_promotion_fails(claims, epochs, is_silent)
+    let old_line_stopped = |claim: &Claim| claim.acknowledged || claim.is_zero();
+    one.is_main() && other.is_main() && any_promotion_fails(claims, epochs, old_line_stopped)
 }
 
 /// Describes a single-use value that two different requests used successfully, if there is one.
@@ -59,15 +59,15 @@ fn may_log_in(before: &[Event], on: &ServingLine, with: &Secrets, claims: &Claim
         else {
             continue;
         };
-        let is_of_before = set_on.is_main() && set_on.epoch <= on.epoch;
-        if set_on != on && !is_of_before {
+        let is_inherited = set_on.is_main() && set_on.epoch <= on.epoch;
+        if set_on != on && !is_inherited {
             continue;
         }
         if secrets == with {
             return true;
         }
-        let is_there = !set_on.is_main() || !may_be_lost(claims, set_on.epoch, on.epoch);
-        if *is_known && is_there {
+        let has_survived = !set_on.is_main() || !may_be_lost(claims, set_on.epoch, on.epoch);
+        if *is_known && has_survived {
             return false;
         }
     }
@@ -92,7 +92,7 @@ pub(crate) fn people(world: &World, claims: &Claims) -> Result<(), String> {
             let before = events.get(..at).unwrap_or_default();
             if !may_log_in(before, on, secrets, claims) {
                 return Err(format!(
-                    "I5: {who} logged in on {on:?} at {at_ms} ms with what does not count there"
+                    "I5: {who} logged in on {on:?} at {at_ms} ms with secrets that are not valid there"
                 ));
             }
         }
@@ -107,7 +107,7 @@ pub(crate) fn people(world: &World, claims: &Claims) -> Result<(), String> {
 /// # Errors
 /// The node or person without a login.
 pub(crate) fn people_since(world: &World, since_ms: u64, claims: &Claims) -> Result<(), String> {
-    let state = world.shared.latest().ok_or("nobody runs")?;
+    let state = world.shared.latest().ok_or("no node is running")?;
     let people = world.shared.people();
     let is_served = |id: &NodeId| {
         let at = people.served_at.get(&id.slot().0);
@@ -132,18 +132,19 @@ pub(crate) fn people_since(world: &World, since_ms: u64, claims: &Claims) -> Res
         }
         Event::LoggedIn { .. } => false,
     };
-    let is_back = |event: &Event| match event {
+    let is_recent_login = |event: &Event| match event {
         Event::LoggedIn { on, at_ms, .. } => on.is_main() && *at_ms > since_ms,
         Event::Set { .. } => false,
     };
     let everybody = ALL.iter().map(|who| who.id).filter(|id| *id != SUSPENDED);
     let mut missing = everybody.filter(|id| {
         let events = people.events.get(id);
-        events.is_some_and(|events| events.iter().any(is_kept) && !events.iter().any(is_back))
+        events
+            .is_some_and(|events| events.iter().any(is_kept) && !events.iter().any(is_recent_login))
     });
     match missing.next() {
         Some(who) => Err(format!(
-            "I3: {who} cannot log in with what the main line acknowledged"
+            "I3: {who} cannot log in with the secrets that the main line acknowledged"
         )),
         None => Ok(()),
     }

@@ -20,21 +20,23 @@ impl ObservedPromotions {
     /// The violated invariant.
     pub(super) fn check_node(&mut self, world: &World, id: u64, node: &Node) -> Result<(), String> {
         let main = node.main();
-        if let Some(certificate) = main.state().promotion_order() {
-            let terms = &certificate.terms;
+        if let Some(order) = main.state().promotion_order() {
+            let terms = &order.terms;
             let epoch = terms.epoch;
             if *self.0.entry(epoch).or_insert_with(|| terms.clone()) != *terms {
                 return Err(format!(
-                    "I12: node {id} has another main line of epoch {epoch}"
+                    "I12: node {id} has a different main line for epoch {epoch}"
                 ));
             }
         }
         let operators = world.shared.operators();
         let stopped = operators.promotions.stopped.get(&node.id());
         match stopped {
-            Some(epoch) if main.reference().epoch < *epoch && main.running().is_ok() => Err(
-                format!("I12: node {id} said that it has stopped for epoch {epoch}, and goes on"),
-            ),
+            Some(epoch) if main.reference().epoch < *epoch && main.running().is_ok() => {
+                Err(format!(
+                    "I12: node {id} confirmed that it has stopped for epoch {epoch}, and goes on running"
+                ))
+            }
             Some(_) | None => Ok(()),
         }
     }
@@ -47,7 +49,8 @@ impl ObservedPromotions {
         let operators = world.shared.operators();
         let claims = self.0.iter().map(|(epoch, terms)| {
             let claim = operators.promotions.claims.get(&terms.line()).copied();
-            let claim = claim.ok_or_else(|| format!("I12: nobody decided on epoch {epoch}"))?;
+            let claim =
+                claim.ok_or_else(|| format!("I12: no promotion was decided for epoch {epoch}"))?;
             Ok((*epoch, claim))
         });
         claims.collect()

@@ -34,7 +34,7 @@ pub(crate) const CLIENTS_PER_NODE: u64 = 2;
 const PAUSE_MS_MAX: u64 = 800;
 /// The number of concurrent marks in a burst.
 const BURST: u64 = 300;
-/// The odds that a mark has a request id, and that a client resends an earlier request.
+/// The odds (one in N) that a mark has a request id, and that a client resends an earlier request.
 const REQUEST_ID_ONCE_IN: u64 = 3;
 const RESEND_ONCE_IN: u64 = 8;
 
@@ -75,7 +75,7 @@ impl Mark {
     }
 
     /// Whether the mark's participant exists in `state`.
-    fn is_known_to(self, state: &State) -> bool {
+    fn participant_exists_in(self, state: &State) -> bool {
         let firm = self.firm();
         firm.is_some_and(|firm| state.participant(&firm).is_some())
     }
@@ -144,7 +144,7 @@ pub(crate) struct ClientRecord {
     pub(crate) sent: Vec<SentRequest>,
     pub(crate) requests: RequestLog,
     /// The first invalid response that a client received. It fails the run.
-    pub(crate) wrong: Option<String>,
+    pub(crate) violation: Option<String>,
 }
 
 /// Returns the line's key in the record.
@@ -185,14 +185,14 @@ impl ClientRecord {
     }
 
     /// Returns the line's marks that have the given status.
-    pub(crate) fn status(&self, line: &LineRef, what: MarkStatus) -> Vec<Mark> {
+    pub(crate) fn status(&self, line: &LineRef, wanted: MarkStatus) -> Vec<Mark> {
         let marks = self
             .lines
             .get(&name_of(line))
             .into_iter()
             .flat_map(|line_marks| &line_marks.marks);
         marks
-            .filter(|(_, status)| **status == what)
+            .filter(|(_, status)| **status == wanted)
             .map(|(mark, _)| *mark)
             .collect()
     }
@@ -236,7 +236,7 @@ impl ClientRecord {
             Mark::Entered(_) | Mark::Suspended(_) => None,
         });
         // Skip participants that a promotion has lost.
-        let last = known.find(|mark| mark.is_known_to(state))?;
+        let last = known.find(|mark| mark.participant_exists_in(state))?;
         let mut lines = self.main_lines();
         let is_requested = lines.any(|(_, line_marks)| line_marks.marks.contains_key(&last));
         (!is_requested).then_some(last)
@@ -311,7 +311,7 @@ pub(crate) async fn on_branch(id: u64, node: Node, shared: Arc<Shared>) {
             let is_new = |mark: &Mark| {
                 line_marks.is_none_or(|line_marks| !line_marks.marks.contains_key(mark))
             };
-            let mut known = known.filter(|mark| is_new(mark) && mark.is_known_to(&state));
+            let mut known = known.filter(|mark| is_new(mark) && mark.participant_exists_in(&state));
             let first = known.next();
             drop(known);
             // Sometimes try a creation, which a branch must reject.
@@ -339,34 +339,35 @@ async fn send_mark(id: u64, line: &Line, mark: Mark, shared: &Shared) -> Option<
         record.sent.extend(sent);
     }
     let is_main = reference.line == LineId::Main;
-    let is_silent = is_main
+    let line_has_stopped = is_main
         && shared
             .operators()
             .promotions
-            .silent
+            .stopped_epochs
             .contains(&reference.epoch);
-    shared.note(&format!("node {id}: {mark:?} is asked for on {name}"));
-    let answer = line.propose(proposal).await;
-    if let (Ok(outcome), Some(key)) = (&answer, request) {
+    shared.note(&format!("node {id}: {mark:?} is sent to {name}"));
+    let response = line.propose(proposal).await;
+    if let (Ok(outcome), Some(key)) = (&response, request) {
         overload::note(shared, line, (caller, mark, key), outcome);
     }
-    let status = match &answer {
+    let status = match &response {
         Ok(outcome) => status(outcome, &reference, request.is_some()),
         Err(error) => Ok(status_from_error(error)),
     };
     let status = status.unwrap_or_else(|why| {
-        let wrong = format!("{mark:?} on {name}, asked for once: {why}");
-        shared.report_violation(wrong);
+        let violation = format!("{mark:?} on {name}, sent once: {why}");
+        shared.report_violation(violation);
         MarkStatus::Unknown
     });
-    if status == MarkStatus::Done && is_silent {
-        let wrong = format!("I12: {mark:?} was asked for on {name} once it had stopped, and done");
-        shared.report_violation(wrong);
+    if status == MarkStatus::Done && line_has_stopped {
+        let violation =
+            format!("I12: {mark:?} was acknowledged on {name} after that line had stopped");
+        shared.report_violation(violation);
     }
     shared.record().set(&reference, mark, status);
     let on = if is_main { "main" } else { "branch" };
     shared.count(&format!("marks-on-{on}:{}", status.name()));
-    let error = answer.err().map(|error| error.to_string());
+    let error = response.err().map(|error| error.to_string());
     shared.note(&format!(
         "node {id}: {mark:?} {status:?} {}",
         error.unwrap_or_default()
@@ -378,7 +379,7 @@ async fn send_mark(id: u64, line: &Line, mark: Mark, shared: &Shared) -> Option<
 /// describes only the last attempt.
 #[allow(
     clippy::wildcard_enum_match_arm,
-    reason = "a refusal that is not listed is one too many"
+    reason = "every rejection that is not listed is a violation"
 )]
 fn status(outcome: &Outcome, line: &LineRef, has_request_id: bool) -> Result<MarkStatus, String> {
     let refused = match &outcome.result {

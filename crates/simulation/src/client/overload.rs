@@ -15,7 +15,8 @@ use crate::chaos::one_of;
 use crate::client::{Mark, name_of};
 use crate::world::Shared;
 
-/// Four callers send request ids, so a caller with under a quarter of the total never has the most.
+/// The caller with the most records loses one first. Four callers send request ids, so a caller
+/// with under a quarter of the total keeps all of its records.
 const LOW_LIMITS: RecordLimits = RecordLimits {
     per_caller: 24,
     total: 40,

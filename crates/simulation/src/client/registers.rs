@@ -39,7 +39,7 @@ pub(crate) struct Operation {
     /// The epoch of the main line that received the request.
     pub(crate) epoch: u64,
     pub(crate) node: u64,
-    pub(crate) did: RegisterOp,
+    pub(crate) kind: RegisterOp,
     pub(crate) began: u64,
     /// `None` if the outcome is unknown.
     pub(crate) ended: Option<u64>,
@@ -79,9 +79,9 @@ impl History {
             ..Self::default()
         };
         for key in 0..KEYS {
-            let did = RegisterOp::Wrote(value(backup, key));
-            let began = history.begin(key, FIRST_EPOCH, 0, did);
-            history.end(began, did);
+            let kind = RegisterOp::Wrote(value(backup, key));
+            let began = history.begin(key, FIRST_EPOCH, 0, kind);
+            history.end(began, kind);
         }
         history
     }
@@ -91,13 +91,13 @@ impl History {
         self.values
     }
 
-    fn begin(&mut self, key: u64, epoch: u64, node: u64, did: RegisterOp) -> u64 {
+    fn begin(&mut self, key: u64, epoch: u64, node: u64, kind: RegisterOp) -> u64 {
         let began = self.moment();
         let operation = Operation {
             key,
             epoch,
             node,
-            did,
+            kind,
             began,
             ended: None,
         };
@@ -105,10 +105,10 @@ impl History {
         began
     }
 
-    fn end(&mut self, began: u64, did: RegisterOp) {
+    fn end(&mut self, began: u64, kind: RegisterOp) {
         let ended = self.moment();
         if let Some(operation) = self.operations.get_mut(&began) {
-            (operation.did, operation.ended) = (did, Some(ended));
+            (operation.kind, operation.ended) = (kind, Some(ended));
         }
     }
 

@@ -65,8 +65,8 @@ impl SentRequest {
             }
             (LineId::Main, LineId::Main) => None,
         };
-        let made = self.key.id.minted_at();
-        changed_at.is_some_and(|then| made.is_some_and(|made| made.plus(MARGIN_MS) <= then))
+        let minted = self.key.id.minted_at();
+        changed_at.is_some_and(|then| minted.is_some_and(|minted| minted.plus(MARGIN_MS) <= then))
     }
 }
 
@@ -85,15 +85,15 @@ pub(crate) async fn resend(id: u64, line: &Line, shared: &Shared) -> Option<()> 
         command: mark.command()?,
     };
     let name = name_of(&line.reference());
-    let answer = line.propose(proposal).await.ok()?;
+    let response = line.propose(proposal).await.ok()?;
     shared.note(&format!(
-        "node {id}: {mark:?}, first sent to {first}, is asked for again on {name}: {:?}",
-        answer.result
+        "node {id}: {mark:?}, first sent to {first}, is sent again to {name}: {:?}",
+        response.result
     ));
     shared.count("requests-sent-again-on-another-line");
-    if let outcome::Result::Done(_) = answer.result {
-        let wrong = format!("{mark:?} was first sent to {first}, and is done on {name}");
-        shared.report_violation(wrong);
+    if let outcome::Result::Done(_) = response.result {
+        let violation = format!("{mark:?} was first sent to {first}, but was executed on {name}");
+        shared.report_violation(violation);
     }
     Some(())
 }

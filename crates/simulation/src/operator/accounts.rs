@@ -54,7 +54,7 @@ fn rows() -> Result<(Vec<Imported>, Vec<Verifier>), ActionError> {
         let sealed = keyring.encrypt(verifier.as_bytes(), &associated, &entropy);
         let card = CardNumber::parse(&format!("K-{}", who.id)).map_err(text)?;
         rows.push(Imported {
-            participant: ParticipantId::parse(people::FIRM).map_err(text)?,
+            participant: ParticipantId::parse(people::PARTICIPANT).map_err(text)?,
             class: who.class,
             title: who.id.to_owned(),
             email: Some(who.email()),
@@ -69,7 +69,7 @@ fn rows() -> Result<(Vec<Imported>, Vec<Verifier>), ActionError> {
 /// Approves and runs the import.
 async fn import_people(node: &Node) -> ActionResult {
     let (accounts, verifiers) = rows()?;
-    let firm = ParticipantId::parse(people::FIRM).map_err(text)?;
+    let firm = ParticipantId::parse(people::PARTICIPANT).map_err(text)?;
     let firm = Participant::new(firm, "people".to_owned());
     let verifiers = verifiers_digest(verifiers.iter().map(Verifier::as_bytes));
     let firms = [(firm.id.as_str(), firm.title.as_str())];

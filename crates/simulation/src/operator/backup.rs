@@ -16,7 +16,7 @@ use crate::client::{Mark, MarkStatus};
 use crate::edge;
 use crate::world::Shared;
 
-/// A backup, with the clients' knowledge at the time it was taken.
+/// A backup, with the marks and times that the checks compare it with.
 #[derive(Clone)]
 pub(crate) struct StoredBackup {
     pub(crate) backup: Backup,
@@ -43,7 +43,7 @@ pub(super) async fn take(node: &Node, shared: &Shared) -> ActionResult {
         by: OperatorId::parse("op1").map_err(text)?,
     };
     let backup = Backup::from_state(&state, origin, edge::keyring()?.encryption_key_id());
-    let backup = backup.ok_or("no cluster was founded")?;
+    let backup = backup.ok_or("the cluster is not initialised")?;
     let header = image::Header {
         format: image::FORMAT,
         kind: image::Kind::Backup,

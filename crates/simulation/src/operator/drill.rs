@@ -13,7 +13,7 @@ use server::edge::Edge;
 use super::{ActionResult, OperatorMode, failed, propose_as, propose_as_both, request, request_id};
 use crate::world::Shared;
 
-/// The odds per turn of skipping the rest of the primary's session, in which people are logging in.
+/// The odds per turn of skipping the rest of the primary's session. Until then, people can log in.
 const SKIP_SESSION_ONCE_IN: u64 = 8;
 /// The odds that a drill runs without the primary.
 const UNPLANNED_ONCE_IN: u64 = 2;
@@ -49,7 +49,7 @@ pub(super) async fn begin(node: &Node, shared: &Shared, state: &State) -> Action
         if state.open_session(shared.time()).is_ok() && !dice::once_in(SKIP_SESSION_ONCE_IN) {
             return Ok(None);
         }
-        shared.pass_until(free);
+        shared.skip_until(free);
         return Ok(Some("waited for the session before"));
     }
     let approve = session_command(Command::Approve {
@@ -58,7 +58,7 @@ pub(super) async fn begin(node: &Node, shared: &Shared, state: &State) -> Action
     });
     propose_as_both(node, &approve).await?;
     if dice::once_in(UNPLANNED_ONCE_IN) {
-        shared.operators().sends_primary_away = true;
+        shared.operators().wants_primary_outage = true;
         if !dice::once_in(RACES_ONCE_IN) {
             return Ok(Some("approved a drill without the primary"));
         }
@@ -72,7 +72,7 @@ pub(super) async fn begin(node: &Node, shared: &Shared, state: &State) -> Action
 pub(super) fn pass(shared: &Shared, state: &State) -> Option<&'static str> {
     let primary = &state.primary()?.name;
     let session = state.calendar().next_session(shared.time(), primary)?;
-    shared.pass_until(session.opens.plus(dice::below(60_000)));
+    shared.skip_until(session.opens.plus(dice::below(60_000)));
     Some("waited for a session")
 }
 
@@ -97,7 +97,7 @@ pub(super) async fn advance(
             let Some(due) = rollover_due(plan, state) else {
                 return Ok(None);
             };
-            shared.pass_until(due);
+            shared.skip_until(due);
             Ok(Some("waited for the rollover that nobody orders"))
         }
         Phase::Closed => {
@@ -108,7 +108,7 @@ pub(super) async fn advance(
             let never_begins = confirmed.is_none() || shared.operators().refused.contains(session);
             if rolled.is_err() && (never_begins || is_lost(node, shared, plan)) {
                 if now < end {
-                    shared.pass_until(end);
+                    shared.skip_until(end);
                 }
                 return abandon(node, shared, plan, true).await;
             }
@@ -119,7 +119,7 @@ pub(super) async fn advance(
             Ok(None)
         }
         Phase::Opening | Phase::Open if mode == OperatorMode::Ending => {
-            shared.pass_until(end);
+            shared.skip_until(end);
             Ok(Some("waited for the end"))
         }
         Phase::Opening if dice::once_in(6) => abandon(node, shared, plan, false).await,
@@ -127,7 +127,7 @@ pub(super) async fn advance(
             if !dice::once_in(3) {
                 return Ok(None);
             }
-            shared.pass_until(plan.session.opens.plus(dice::below(10_000)));
+            shared.skip_until(plan.session.opens.plus(dice::below(10_000)));
             Ok(Some("waited for the opening"))
         }
         Phase::Opening | Phase::Open => match dice::below(12) {
@@ -143,7 +143,7 @@ pub(super) async fn advance(
                 Ok(Some("closed early"))
             }
             1 | 2 => {
-                shared.pass_until(plan.session.closes.plus(dice::below(OVER_MS)));
+                shared.skip_until(plan.session.closes.plus(dice::below(OVER_MS)));
                 Ok(Some("waited for the end"))
             }
             _ => Ok(None),
@@ -175,7 +175,7 @@ fn is_lost(node: &Node, shared: &Shared, plan: &Plan) -> bool {
         let (state, operators) = (branch.state(), shared.operators());
         let voters = || state.nodes_of(&plan.session.centre);
         voters()
-            .filter(|id| operators.emptied.contains_key(id))
+            .filter(|id| operators.wiped.contains_key(id))
             .count()
             > voters().count() / 2
     })

@@ -60,7 +60,7 @@ pub(crate) enum OperatorMode {
     Ending,
 }
 
-/// The knowledge that all operators share.
+/// The state that all operators share.
 #[derive(Default)]
 pub(crate) struct OperatorState {
     pub(crate) mode: OperatorMode,
@@ -71,10 +71,11 @@ pub(crate) struct OperatorState {
     pub(crate) promotions: Promotions,
     /// The nodes whose disks are lost and that are not replaced yet, by slot.
     pub(crate) lost: BTreeMap<u64, NodeId>,
-    /// Nodes whose disk was ever lost or wiped, and the epoch: a promotion may undo a replacement.
-    pub(crate) emptied: BTreeMap<NodeId, u64>,
+    /// Nodes whose disk was ever lost or wiped, with the epoch in which that happened. A later
+    /// promotion may undo their replacement.
+    pub(crate) wiped: BTreeMap<NodeId, u64>,
     /// Whether the fault injector should take the primary down for an approved drill.
-    pub(crate) sends_primary_away: bool,
+    pub(crate) wants_primary_outage: bool,
     pub(crate) backups: Vec<StoredBackup>,
     /// The current clock incident. During one, operators do nothing else.
     pub(crate) clock_incident: Option<ClockIncident>,
@@ -90,7 +91,7 @@ impl OperatorState {
     }
 
     /// Whether an operator is acting at any node.
-    pub(crate) const fn is_at_work(&self) -> bool {
+    pub(crate) const fn is_acting(&self) -> bool {
         self.at.is_some()
     }
 
@@ -150,7 +151,7 @@ pub(crate) async fn run(id: u64, edge: Edge, shared: Arc<Shared>) {
             }
             Ok(None) => {}
             Err(why) => {
-                shared.note(&format!("operators at node {id} are refused: {why}"));
+                shared.note(&format!("operator action at node {id} failed: {why}"));
             }
         }
     }
@@ -188,7 +189,7 @@ async fn turn(edge: &Edge, shared: &Shared, mode: OperatorMode) -> ActionResult 
     if state.founding().is_none() || state.header().epoch != main.reference().epoch {
         return Ok(None);
     }
-    let is_alone = state
+    let secondary_is_empty = state
         .centres()
         .and_then(|centres| centres.secondary.as_ref())
         .is_some_and(|secondary| secondary.nodes.is_empty());
@@ -204,11 +205,11 @@ async fn turn(edge: &Edge, shared: &Shared, mode: OperatorMode) -> ActionResult 
     if let Some(session) = state.active_branch() {
         return drill::advance(edge, shared, &state, session, mode).await;
     }
-    if is_alone {
+    if secondary_is_empty {
         return reinstate::reinstate(node, shared, &state).await;
     }
     let lost = shared.operators().lost.values().next().copied();
-    if let Some(lost) = lost.or_else(|| left_behind(shared, &state)) {
+    if let Some(lost) = lost.or_else(|| find_stranded_node(shared, &state)) {
         return centre::replace(node, lost).await;
     }
     if mode == OperatorMode::Ending {
@@ -228,32 +229,33 @@ async fn turn(edge: &Edge, shared: &Shared, mode: OperatorMode) -> ActionResult 
     }
 }
 
-/// Finds a member of the latest line that cannot take part until it is replaced. Either a promotion
-/// undid its replacement by the old primary, or it stopped for an abandoned promotion.
-fn left_behind(shared: &Shared, state: &State) -> Option<NodeId> {
+/// Finds a member of the latest line that cannot take part until it is replaced. Either the old
+/// primary replaced it and a promotion undid that, or it stopped for an abandoned promotion.
+fn find_stranded_node(shared: &Shared, state: &State) -> Option<NodeId> {
     let (centres, epoch) = (state.centres()?, state.header().epoch);
     let nodes = shared.nodes();
     let epochs = nodes.values().map(|node| node.main().reference().epoch);
     if epochs.max() != Some(epoch) {
         return None;
     }
-    let emptied = shared.operators().emptied.clone();
-    let waits = emptied.iter().find(|&(id, then)| {
+    let wiped = shared.operators().wiped.clone();
+    let waits = wiped.iter().find(|&(id, then)| {
         *then < epoch && centres.of_node(*id).is_some() && !nodes.contains_key(&id.slot().0)
     });
     if let Some((id, _)) = waits {
         return Some(*id);
     }
     nodes.values().find_map(|node| {
-        let here = centres.node_in_slot(node.id())?.id;
-        let has_its_id = here == node.id() && node.failover().is_fenced();
+        let member = centres.node_in_slot(node.id())?.id;
+        let is_fenced_member = member == node.id() && node.failover().is_fenced();
         let is_older = node.main().reference().epoch < epoch;
-        let was_dropped = emptied.get(&here).is_some_and(|then| *then < epoch);
+        let was_dropped = wiped.get(&member).is_some_and(|then| *then < epoch);
         let gets_no_entries = is_older || (was_dropped && node.main().applied().borrow().is_none());
-        let was_replaced = (here < node.id() && gets_no_entries) || (has_its_id && is_older);
-        let is_left =
-            was_replaced || here == node.id() && stopped_for_abandoned_promotion(node, epoch);
-        is_left.then_some(here)
+        let was_replaced =
+            (member < node.id() && gets_no_entries) || (is_fenced_member && is_older);
+        let is_stranded =
+            was_replaced || member == node.id() && stopped_for_abandoned_promotion(node, epoch);
+        is_stranded.then_some(member)
     })
 }
 
@@ -302,8 +304,8 @@ fn signed(
     let Some(act) = Act::from_command(&state, &command) else {
         return Ok(command);
     };
-    let shown = main.applied().borrow().map_or(0, |at| at.index);
-    let approval = approval(&state, node.time(), shown, operator, &act)?;
+    let index = main.applied().borrow().map_or(0, |at| at.index);
+    let approval = approval(&state, node.time(), index, operator, &act)?;
     Ok(Command::Signed(Box::new(Signed { approval, command })))
 }
 
@@ -311,18 +313,18 @@ fn signed(
 fn approval(
     state: &State,
     now: UnixMs,
-    shown: u64,
+    index: u64,
     operator: &OperatorId,
     act: &Act,
 ) -> Result<Approval, ActionError> {
-    let cluster = state.cluster().ok_or("no cluster was founded")?;
+    let cluster = state.cluster().ok_or("the cluster is not initialised")?;
     let key = OPERATORS
         .iter()
         .find(|(name, _)| *name == operator.as_str());
-    let key = key.ok_or("nobody of this name")?.1;
+    let key = key.ok_or("unknown operator")?.1;
     let expires_at = state.header().clock.max(now).plus(TTL_MS_MAX / 2);
     Ok(Approval {
-        statement: act.statement((cluster, state.header().epoch), shown, expires_at),
+        statement: act.statement((cluster, state.header().epoch), index, expires_at),
         key: KeyPin([key; 32]),
         certificate: Vec::new(),
         signature: Vec::new(),

@@ -1,7 +1,7 @@
 //! Operators promote the secondary with the shipped coordinator, following the runbook.
 //!
 //! This module only decides when to assess, approve, repeat or release, and records the claimed
-//! loss for the checks. It never signs two orders for one epoch, or declares nodes dead.
+//! loss for the checks. It never signs two orders for one epoch, and never declares nodes dead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -28,7 +28,7 @@ const NOT_FENCED_MAX: u32 = 8;
 /// The largest bound on lost entries that operators sign.
 const SIGNED_ENTRIES_MAX: u64 = 100;
 
-/// The operators' knowledge of promotions.
+/// The operators' record of promotions.
 #[derive(Default)]
 pub(crate) struct Promotions {
     /// Whether operators believe that the primary has failed.
@@ -40,12 +40,12 @@ pub(crate) struct Promotions {
     attempt: Option<Attempt>,
     /// The last attempt limited the loss and was refused, so the next one accepts any loss.
     accept_any_loss: bool,
-    /// The claimed loss, by the name of the new main line.
+    /// The claim of each promotion, by the digest that identifies its new main line.
     pub(crate) claims: BTreeMap<Digest, Claim>,
     /// Nodes that confirmed that they have stopped for good, and for which epoch.
     pub(crate) stopped: BTreeMap<NodeId, u64>,
     /// Epochs whose main line must not acknowledge any new request.
-    pub(crate) silent: BTreeSet<u64>,
+    pub(crate) stopped_epochs: BTreeSet<u64>,
     /// The marks in each old primary's dropped tail, by its epoch.
     pub(crate) dropped: BTreeMap<u64, BTreeSet<Mark>>,
 }
@@ -65,7 +65,7 @@ struct Attempt {
     not_fenced: u32,
 }
 
-/// The coordinator's claim about a promotion.
+/// The coordinator's report of a promotion's data loss and fencing. The checks verify it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Claim {
     /// The smaller of the signed loss and the reported one.
@@ -87,12 +87,20 @@ impl Claim {
 pub(super) async fn turn(edge: &Edge, shared: &Shared, mode: OperatorMode) -> Option<ActionResult> {
     track_frozen(shared);
     let (terms, is_frozen, must_release, alarmed) = {
-        let known = &mut shared.operators().promotions;
-        let is_frozen = !known.frozen.is_empty();
-        known.alarmed &= mode == OperatorMode::Busy;
-        known.must_release &= is_frozen;
-        let terms = known.attempt.as_ref().map(|attempt| attempt.terms.clone());
-        (terms, is_frozen, known.must_release, known.alarmed)
+        let promotions = &mut shared.operators().promotions;
+        let is_frozen = !promotions.frozen.is_empty();
+        promotions.alarmed &= mode == OperatorMode::Busy;
+        promotions.must_release &= is_frozen;
+        let terms = promotions
+            .attempt
+            .as_ref()
+            .map(|attempt| attempt.terms.clone());
+        (
+            terms,
+            is_frozen,
+            promotions.must_release,
+            promotions.alarmed,
+        )
     };
     let is_ending = mode == OperatorMode::Ending;
     Some(if let Some(terms) = terms {
@@ -183,7 +191,7 @@ fn loss_to_sign(shared: &Shared, assessment: &Assessment) -> Loss {
     }
 }
 
-/// Takes the `Promote` handler's steps, and records the claim before any node can act on it.
+/// Runs the `Promote` handler's steps, and records the claim before any node can act on it.
 async fn promote(edge: &Edge, shared: &Shared, terms: &Terms) -> ActionResult {
     if !terms.voters.contains_key(&edge.node().id()) {
         return Ok(None);
@@ -196,14 +204,14 @@ async fn promote(edge: &Edge, shared: &Shared, terms: &Terms) -> ActionResult {
         }
         Err(refusal) if refusal.rejection() == Some(&Rejection::AlreadySo) => {}
         Err(refusal) => {
-            reconsider(shared, &refusal);
+            abandon_if_futile(shared, &refusal);
             return Err(refused(refusal));
         }
     }
-    let known = &mut shared.operators().promotions;
-    known.frozen.clear();
-    known.must_release = true;
-    let claim = known.attempt.take().and_then(|attempt| attempt.claim);
+    let promotions = &mut shared.operators().promotions;
+    promotions.frozen.clear();
+    promotions.must_release = true;
+    let claim = promotions.attempt.take().and_then(|attempt| attempt.claim);
     Ok(claim.map(|claim| match (claim.acknowledged, claim.loss) {
         (true, Loss::None) => "promoted after fencing, nothing lost",
         (true, Loss::AtMost(_)) => "promoted after fencing, loss bounded",
@@ -246,31 +254,35 @@ fn record(shared: &Shared, terms: &Terms, decision: &Decision) {
         acknowledged: decision.fencing == Fencing::Acknowledged,
         moment: shared.record().history.moment(),
     };
-    let known = &mut shared.operators().promotions;
+    let promotions = &mut shared.operators().promotions;
     let fenced = decision.fenced.iter().map(|node| (*node, terms.epoch));
-    known.stopped.extend(fenced);
-    if let Some(attempt) = known.attempt.as_mut().filter(|one| one.claim.is_none()) {
+    promotions.stopped.extend(fenced);
+    if let Some(attempt) = promotions
+        .attempt
+        .as_mut()
+        .filter(|one| one.claim.is_none())
+    {
         attempt.claim = Some(claim);
-        known.claims.insert(terms.line(), claim);
+        promotions.claims.insert(terms.line(), claim);
         if claim.acknowledged || claim.is_zero() {
-            known.silent.insert(terms.epoch - 1);
+            promotions.stopped_epochs.insert(terms.epoch - 1);
         }
     }
 }
 
 /// Abandons the attempt if a retry cannot help.
-fn reconsider(shared: &Shared, refusal: &Refusal) {
+fn abandon_if_futile(shared: &Shared, refusal: &Refusal) {
     let nodes = shared.nodes();
     let mut operators = shared.operators();
-    let is_healed = operators.mode == OperatorMode::Ending;
-    let known = &mut operators.promotions;
-    let Some(attempt) = &mut known.attempt else {
+    let faults_ended = operators.mode == OperatorMode::Ending;
+    let promotions = &mut operators.promotions;
+    let Some(attempt) = &mut promotions.attempt else {
         return;
     };
     let epoch = attempt.terms.epoch;
-    let is_hopeless = if matches!(refusal, Refusal::NotFenced { .. }) {
+    let retry_cannot_help = if matches!(refusal, Refusal::NotFenced { .. }) {
         // An old primary that has changed this centre's membership rejects the order every time.
-        attempt.not_fenced += u32::from(is_healed);
+        attempt.not_fenced += u32::from(faults_ended);
         attempt.claim.is_none() && attempt.not_fenced >= NOT_FENCED_MAX
     } else {
         // After a decision, the terms can be dropped only if no node has accepted them.
@@ -278,16 +290,16 @@ fn reconsider(shared: &Shared, refusal: &Refusal) {
             let node = nodes.get(&voter.slot().0);
             node.is_some_and(|node| node.failover().standing().releasable().is_some())
         };
-        attempt.claim.is_none() || is_healed && attempt.terms.voters.keys().all(is_only_frozen)
+        attempt.claim.is_none() || faults_ended && attempt.terms.voters.keys().all(is_only_frozen)
     };
-    if is_hopeless {
+    if retry_cannot_help {
         if attempt.claim.is_some_and(|claim| !claim.acknowledged) {
-            known.silent.remove(&(epoch - 1));
+            promotions.stopped_epochs.remove(&(epoch - 1));
         }
-        known.accept_any_loss = attempt.terms.accepted_loss != Loss::Unknown;
-        known.alarmed |= known.accept_any_loss;
-        known.attempt = None;
-        known.must_release = true;
+        promotions.accept_any_loss = attempt.terms.accepted_loss != Loss::Unknown;
+        promotions.alarmed |= promotions.accept_any_loss;
+        promotions.attempt = None;
+        promotions.must_release = true;
     }
 }
 

@@ -41,7 +41,7 @@ pub(super) async fn reinstate(node: &Node, shared: &Shared, state: &State) -> Ac
         .dropped
         .insert(tail.epoch, marks);
     shared.note(&format!(
-        "{} records of epoch {} are kept apart, {dropped} marks",
+        "{} records of epoch {} were dropped, including {dropped} marks",
         tail.records(),
         tail.epoch
     ));

@@ -1,5 +1,5 @@
 //! Operators open sessions while the primary is unreachable (replication.md, "Opening, unplanned";
-//! R41). An operator at a cut-off primary does not know about them.
+//! R41). An operator at the isolated primary does not know about these sessions.
 
 use consensus::Node;
 use consensus::cluster::session::unplanned::OpenRequest;
@@ -9,7 +9,7 @@ use domain::{Actor, OperatorId, State};
 use super::{ActionResult, OperatorMode, drill, text};
 use crate::world::Shared;
 
-/// The odds per turn of skipping to such a session's end before the main line learns of it.
+/// The odds per turn of skipping to an unplanned session's end before the main line records it.
 const ENDS_ONCE_IN: u64 = 8;
 
 /// Opens an approved session, or advances an open one. Returns `None` unless this node is at the
@@ -20,8 +20,8 @@ pub(super) async fn turn(
     state: &State,
     mode: OperatorMode,
 ) -> Option<ActionResult> {
-    let (_, primary_answers) = node.monitor().reachable_primary_nodes();
-    if mode != OperatorMode::Busy || primary_answers || node.is_at(&state.primary()?.name) {
+    let (_, primary_is_reachable) = node.monitor().reachable_primary_nodes();
+    if mode != OperatorMode::Busy || primary_is_reachable || node.is_at(&state.primary()?.name) {
         return None;
     }
     let mut sessions = node
@@ -31,9 +31,9 @@ pub(super) async fn turn(
         .map(|order| order.session);
     if let Some(session) = sessions.find(|session| state.plan(&session.id).is_none()) {
         if shared.time() < session.opens {
-            shared.pass_until(session.opens);
+            shared.skip_until(session.opens);
         } else if dice::once_in(ENDS_ONCE_IN) {
-            shared.pass_until(session.closes);
+            shared.skip_until(session.closes);
         }
         return Some(Ok(None));
     }
@@ -45,13 +45,13 @@ pub(super) async fn turn(
         at: node.time().max(state.header().clock),
     };
     // The operator service makes the same check.
-    let may = domain::schedule::session::may_open_unplanned(
+    let allowed = domain::schedule::session::may_open_unplanned(
         &state,
         request.at,
         &request.by,
         &request.session,
     );
-    may.ok()?;
+    allowed.ok()?;
     let opened = node
         .unplanned()
         .open_unplanned(&request)

@@ -26,7 +26,7 @@ pub(crate) use record::{AcceptedValue, Event, PeopleRecord, Secrets, ServingLine
 
 /// The host that sends the people's requests.
 pub(crate) const HOST: &str = "people";
-pub(crate) const FIRM: &str = "PEOPLE";
+pub(crate) const PARTICIPANT: &str = "PEOPLE";
 pub(crate) const CARD_PASSWORD: &str = "neap tide at noon";
 /// The range of a person's pause between two actions.
 const PAUSE_MS: (u64, u64) = (300, 2_500);
@@ -113,14 +113,14 @@ fn slots(centre: &str) -> [u64; 3] {
 /// The first node that does not.
 pub(crate) fn accounts_imported(world: &World) -> Result<(), String> {
     let mut nodes = world.shared.nodes().into_iter();
-    let unaware = nodes.find(|(_, node)| node.main().state().accounts_count() == 0);
-    unaware.map_or(Ok(()), |(id, _)| Err(format!("node {id} knows nobody")))
+    let empty = nodes.find(|(_, node)| node.main().state().accounts_count() == 0);
+    empty.map_or(Ok(()), |(id, _)| Err(format!("node {id} has no accounts")))
 }
 
 /// Skips time to an unused TOTP step, and to a session at the primary that has enough time left.
 pub(crate) fn skip_to_login_window(world: &World) {
     let shared = &world.shared;
-    shared.pass_until(shared.time().plus(domain::auth::totp::STEP_MS));
+    shared.skip_until(shared.time().plus(domain::auth::totp::STEP_MS));
     let Some(state) = shared.latest() else {
         return;
     };
@@ -136,7 +136,7 @@ pub(crate) fn skip_to_login_window(world: &World) {
         return;
     };
     if let Some(session) = next_at(&state, primary, now) {
-        shared.pass_until(session.opens.plus(1_000));
+        shared.skip_until(session.opens.plus(1_000));
     }
 }
 
@@ -145,8 +145,8 @@ fn next_at(state: &State, primary: &CentreName, mut after: UnixMs) -> Option<Ses
         let session = state.calendar().next_session(after, primary)?;
         // A session abandoned as a drill does not run, even if its centre became the primary.
         let plan = state.plan(&session.id);
-        let is_held = plan.is_none_or(Plan::continues_without_branch);
-        if session.centre == *primary && is_held {
+        let takes_place = plan.is_none_or(Plan::continues_without_branch);
+        if session.centre == *primary && takes_place {
             return Some(session);
         }
         after = session.opens;

@@ -72,7 +72,7 @@ pub(crate) struct AcceptedValue {
     pub(crate) on: ServingLine,
 }
 
-/// The knowledge of all simulated people.
+/// Everything that the simulated people have observed.
 #[derive(Default)]
 pub(crate) struct PeopleRecord {
     /// Each person's events, in order.
@@ -91,9 +91,9 @@ pub(crate) struct PeopleRecord {
 
 impl PeopleRecord {
     /// Updates the record after a restore. Secrets acknowledged before the backup was requested are
-    /// still set, if `stayed` is true for their epoch. Secrets set after it was taken are lost.
+    /// still set, if `survived` is true for their epoch. Secrets set after it was taken are lost.
     /// Those in between are uncertain.
-    pub(crate) fn restored(&mut self, stored: &StoredBackup, stayed: impl Fn(u64) -> bool) {
+    pub(crate) fn restored(&mut self, stored: &StoredBackup, survived: impl Fn(u64) -> bool) {
         for events in self.events.values_mut() {
             let mut is_later = false;
             events.retain_mut(|event| match event {
@@ -107,7 +107,7 @@ impl PeopleRecord {
                     at_ms,
                     ..
                 } => {
-                    *is_known &= *at_ms < stored.requested_ms && stayed(on.epoch);
+                    *is_known &= *at_ms < stored.requested_ms && survived(on.epoch);
                     if is_later || !on.is_main() || on.epoch > stored.backup.epoch {
                         on.line = "lost with its cluster".to_owned();
                     }

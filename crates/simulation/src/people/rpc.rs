@@ -69,7 +69,7 @@ where
     F: Fn(Channel, Request<M>) -> Fut,
     Fut: Future<Output = Result<Response<T>, Status>>,
 {
-    let mut is_settled = true;
+    let mut surely_not_executed = true;
     for _ in 0..TRIES_MAX {
         let endpoint = Endpoint::from_shared(format!("http://{}:{port}", host(node)));
         let Ok(endpoint) = endpoint else { break };
@@ -80,18 +80,18 @@ where
         let channel = net::connect(&endpoint);
         let pending = call(channel, request(message.clone(), token));
         match tokio::time::timeout(ATTEMPT_TIMEOUT, pending).await {
-            Ok(Ok(answer)) => return CallResult::Responded(node, answer.into_inner()),
+            Ok(Ok(response)) => return CallResult::Responded(node, response.into_inner()),
             Ok(Err(status)) => {
                 let info = status.get_details_error_info();
                 let reason = info.map(|info| info.reason);
                 let refused = reason.filter(|reason| !RETRYABLE_REASONS.contains(&reason.as_str()));
                 match refused {
-                    Some(reason) if is_settled => return CallResult::Refused(reason),
+                    Some(reason) if surely_not_executed => return CallResult::Refused(reason),
                     Some(_) => return CallResult::Unknown,
-                    None => is_settled = false,
+                    None => surely_not_executed = false,
                 }
             }
-            Err(_) => is_settled = false,
+            Err(_) => surely_not_executed = false,
         }
         let (least, most) = PAUSE_MS;
         tokio::time::sleep(Duration::from_millis(dice::between(least, most))).await;

@@ -111,7 +111,7 @@ impl World {
             faulty: BTreeMap::new(),
             failed_disks: BTreeSet::new(),
         };
-        world.shared.note(&format!("this run is about {theme:?}"));
+        world.shared.note(&format!("theme: {theme:?}"));
         for id in all() {
             let shared = Arc::clone(&world.shared);
             world
@@ -144,8 +144,8 @@ impl World {
         Ok(())
     }
 
-    /// Starts machines whose disk was lost, once their slot has a new node id on the main line. Any
-    /// earlier, they would run under an id whose Raft promises they have forgotten.
+    /// Starts machines whose disk was lost, once their slot has a new node id on the main line. If
+    /// they started earlier, they would run under an id whose Raft promises they have forgotten.
     pub(crate) fn restart_replaced_nodes(&mut self) {
         let lost = self.shared.operators().lost.clone();
         let nodes = self.shared.nodes();
@@ -153,19 +153,19 @@ impl World {
         // running. An isolated old primary may also replace the node.
         let epochs = nodes.values().map(|node| node.main().reference().epoch);
         self.epoch = epochs.fold(self.epoch, u64::max);
-        for (place, id) in lost {
+        for (slot, id) in lost {
             if self.is_replaced(id) {
-                self.shared.operators().lost.remove(&place);
-                self.boot(place);
+                self.shared.operators().lost.remove(&slot);
+                self.boot(slot);
             }
         }
         // A node stopped for an abandoned promotion rejects this line. Wipe it once it is replaced.
         if !self.shared.operators().promotions.is_under_way() {
-            for (place, node) in nodes {
+            for (slot, node) in nodes {
                 if operator::stopped_for_abandoned_promotion(&node, self.epoch)
                     && self.is_replaced(node.id())
                 {
-                    self.lose(place);
+                    self.lose(slot);
                 }
             }
         }
@@ -226,7 +226,7 @@ impl World {
         self.shared
             .note(&format!("the disk of node {node} is lost"));
         self.shared.operators().lost.insert(id, node);
-        self.shared.operators().emptied.insert(node, self.epoch);
+        self.shared.operators().wiped.insert(node, self.epoch);
     }
 
     /// Destroys both centres with their disks, and bootstraps a new cluster from a backup.
@@ -240,10 +240,11 @@ impl World {
         }
         let (shared, backup) = (&self.shared, &stored.backup);
         shared.note(&format!(
-            "all is lost, and restored as of {} in epoch {}",
+            "both centres are lost, and restored from the backup at {} in epoch {}",
             backup.log, backup.epoch
         ));
-        let founding = restored(stored, shared.time()).ok_or("no cluster can be founded")?;
+        let founding =
+            restored(stored, shared.time()).ok_or("cannot build the bootstrap record")?;
         let line = LineRef {
             cluster: founding.cluster,
             line: LineId::Main,
@@ -332,8 +333,9 @@ impl World {
     /// Delays messages between the two groups until the links are repaired. Unlike a partition,
     /// this loses nothing.
     pub(crate) fn hold(&self, some: &[u64], others: &[u64]) {
-        self.shared
-            .note(&format!("held back between {some:?} and {others:?}"));
+        self.shared.note(&format!(
+            "messages are delayed between {some:?} and {others:?}"
+        ));
         for (one, other) in pairs(some, others) {
             self.sim.hold(host(one), host(other));
         }
@@ -351,7 +353,7 @@ impl World {
 
     /// Repairs all links between running nodes.
     pub(crate) fn repair_links(&self) {
-        self.shared.note("all links are whole");
+        self.shared.note("all links are repaired");
         self.set_inter_centre_latency(BETWEEN_MS_MAX);
         let up = self.up();
         for (one, other) in pairs(&up, &up) {

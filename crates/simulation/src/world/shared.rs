@@ -21,7 +21,7 @@ pub(crate) struct Shared {
     theme: Theme,
     pub(super) now_ms: AtomicU64,
     /// The total time skipped for all hosts.
-    passed_ms: AtomicU64,
+    skipped_ms: AtomicU64,
     pub(super) offsets_ms: BTreeMap<u64, Arc<AtomicI64>>,
     pub(super) running: Mutex<BTreeMap<u64, Node>>,
     /// The nodes whose process exited by itself, with the reason.
@@ -48,7 +48,7 @@ impl Shared {
             founding: Mutex::new(founding),
             theme,
             now_ms: AtomicU64::default(),
-            passed_ms: AtomicU64::default(),
+            skipped_ms: AtomicU64::default(),
             offsets_ms: all().map(|id| (id, Arc::default())).collect(),
             running: Mutex::default(),
             ended: Mutex::default(),
@@ -98,7 +98,7 @@ impl Shared {
 
     /// Records an invalid response. The first one fails the run.
     pub(crate) fn report_violation(&self, what: String) {
-        self.record().wrong.get_or_insert(what);
+        self.record().violation.get_or_insert(what);
     }
 
     pub(crate) fn theme(&self) -> Theme {
@@ -107,19 +107,19 @@ impl Shared {
 
     /// Returns the true simulated time, without any node's clock error.
     pub(crate) fn time(&self) -> UnixMs {
-        UnixMs(EPOCH_MS + self.now_ms() + self.passed_ms())
+        UnixMs(EPOCH_MS + self.now_ms() + self.skipped_ms())
     }
 
-    pub(crate) fn passed_ms(&self) -> u64 {
-        self.passed_ms.load(Ordering::Relaxed)
+    pub(crate) fn skipped_ms(&self) -> u64 {
+        self.skipped_ms.load(Ordering::Relaxed)
     }
 
     /// Skips all clocks forward to `then`, if it is in the future.
-    pub(crate) fn pass_until(&self, then: UnixMs) {
+    pub(crate) fn skip_until(&self, then: UnixMs) {
         let ms = then.since(self.time());
         if ms > 0 {
-            self.note(&format!("{} minutes pass", ms / 60_000));
-            self.passed_ms.fetch_add(ms, Ordering::Relaxed);
+            self.note(&format!("{} minutes are skipped", ms / 60_000));
+            self.skipped_ms.fetch_add(ms, Ordering::Relaxed);
         }
     }
 

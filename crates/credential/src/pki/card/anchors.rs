@@ -68,7 +68,7 @@ impl Anchors {
 }
 
 fn problem(anchor: &ParsedCertificate) -> Option<&'static str> {
-    // Version 1 roots have no basic constraints.
+    // X.509 version 1 root certificates have no basic constraints.
     let old_root = anchor.extension(BASIC_CONSTRAINTS).is_none() && anchor.is_self_issued();
     let signs_certificates = anchor.key_usage(KeyUsage::CertificateSigning) != Some(false);
     if !anchor.key.is_supported() {

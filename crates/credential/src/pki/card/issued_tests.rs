@@ -92,7 +92,7 @@ impl Case {
 fn each_card_is_accepted_with_its_identity_or_rejected_with_its_reason() {
     for case in fixtures().card {
         let result = match case.log_in(&case.chain(), "U1") {
-            Ok(proved) => proved.number.to_string(),
+            Ok(verified) => verified.number.to_string(),
             Err(error) => format!("{:?}", error.reason()),
         };
         assert_eq!(result, case.expect, "{}", case.title);
@@ -135,7 +135,7 @@ fn each_list_is_read_with_its_number_and_partition_or_refused_with_its_reason() 
 fn a_card_is_covered_by_the_partition_that_its_distribution_point_names() {
     let fixtures = fixtures();
     let card = titled(&fixtures.card, "critical distribution point");
-    let proved = card.log_in(&card.chain(), "U1").unwrap();
+    let verified = card.log_in(&card.chain(), "U1").unwrap();
     let policy = Policy {
         revocation_list_required: true,
         ..Policy::default()
@@ -146,7 +146,7 @@ fn a_card_is_covered_by_the_partition_that_its_distribution_point_names() {
         ("authorities only", false),
     ] {
         let lists = [titled(&fixtures.list, title).list().unwrap()];
-        let current = proved.chain[0].check_lists_current(lists.iter(), &policy, NOW);
+        let current = verified.chain[0].check_lists_current(lists.iter(), &policy, NOW);
         assert_eq!(current.is_ok(), covers, "{title}");
     }
 }

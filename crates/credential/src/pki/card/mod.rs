@@ -179,13 +179,13 @@ pub fn verify_as(
     if signature.len() > SIGNATURE_BYTES_MAX {
         return Err(Error::Signature);
     }
-    let (card, proved) = validate(identity, anchors, chain, now)?;
+    let (card, verified) = validate(identity, anchors, chain, now)?;
     let signed = card.key.verify_any(&challenge.to_bytes(), signature);
     signed.map_err(|error| match error {
         SignatureError::Unsupported => Error::Chain(CardRejection::UnsupportedAlgorithm),
         SignatureError::Invalid => Error::Signature,
     })?;
-    Ok(proved)
+    Ok(verified)
 }
 
 /// As [`verify_as`], for a card that has proved possession of its key in a TLS handshake.
@@ -198,7 +198,7 @@ pub fn verify_chain(
     chain: &[impl AsRef<[u8]>],
     now: UnixMs,
 ) -> Result<VerifiedCard, Error> {
-    validate(identity, anchors, chain, now).map(|(_, proved)| proved)
+    validate(identity, anchors, chain, now).map(|(_, verified)| verified)
 }
 
 fn validate(
@@ -224,15 +224,15 @@ fn validate(
         .map_err(Error::Chain)?;
     check_usage(&card)?;
     let number = identity.number(&card).ok_or(Error::Number)?;
-    let proved = VerifiedCard {
+    let verified = VerifiedCard {
         number,
         chain: path.for_revocation().map_err(Error::Chain)?,
         certificate: sha256(der.as_ref()),
     };
-    Ok((card, proved))
+    Ok((card, verified))
 }
 
-/// A card must state both its key usage and its extended key usage.
+/// Checks that the card is not a CA, and has a key usage and an extended key usage for logins.
 fn check_usage(card: &ParsedCertificate) -> Result<(), Error> {
     if card.key_usage(KeyUsage::DigitalSignature) != Some(true) {
         return Err(Error::KeyUsage);

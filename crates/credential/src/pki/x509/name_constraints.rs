@@ -33,7 +33,7 @@ impl IssuerConstraints {
         if all.any(|subtree| subtree.minimum != 0 || subtree.maximum.is_some()) {
             return Err(CardRejection::Malformed);
         }
-        // An empty constraint matches every name of its form. Windows authorities issue those.
+        // An empty constraint matches every name of its form. Windows CAs issue such constraints.
         let bases = permitted.iter().map(|subtree| subtree.base.clone());
         let wildcards: Vec<_> = bases.filter(is_wildcard).collect();
         permitted.retain(|subtree| !wildcards.iter().any(|any| same_form(any, &subtree.base)));

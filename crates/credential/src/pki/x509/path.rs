@@ -134,7 +134,7 @@ impl CertificatePath<'_> {
         let now = i64::try_from(now.0 / 1_000).unwrap_or(i64::MAX);
         let mut copies = Vec::new();
         for (index, certificate) in (0_u32..).zip(&self.certificates) {
-            check_alone(certificate, index == 0, now)?;
+            check_certificate(certificate, index == 0, now)?;
             copies.push(library_copy(certificate, index).ok_or(CardRejection::Malformed)?);
         }
         run_library(&copies, self.anchor, None)?;
@@ -172,7 +172,7 @@ impl CertificatePath<'_> {
 }
 
 /// Checks one certificate's dates, critical extensions and key usage.
-fn check_alone(
+fn check_certificate(
     certificate: &ParsedCertificate,
     is_target: bool,
     now: i64,

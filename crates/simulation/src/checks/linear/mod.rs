@@ -72,7 +72,7 @@ pub(crate) fn linear(history: &History, claims: &BTreeMap<u64, Claim>) -> Result
 fn must_be_linearized(operation: &Operation, claims: &BTreeMap<u64, Claim>) -> bool {
     let next = claims.get(&(operation.epoch + 1));
     let is_late = |claim: &Claim| operation.ended.is_some_and(|ended| ended > claim.moment);
-    match (operation.did, operation.ended) {
+    match (operation.kind, operation.ended) {
         (RegisterOp::Read(_), None) => false,
         (RegisterOp::Read(_), Some(_)) => {
             next.is_none_or(|claim| claim.acknowledged || !is_late(claim))
@@ -85,13 +85,13 @@ fn describe(operation: &Operation) -> String {
     let Operation {
         epoch,
         node,
-        did,
+        kind,
         began,
         ended,
         ..
     } = operation;
-    let ended = ended.map_or_else(|| "nobody knows".to_owned(), |ended| ended.to_string());
-    format!("{did:?} at node {node} in epoch {epoch} from {began} to {ended}")
+    let ended = ended.map_or_else(|| "unknown".to_owned(), |ended| ended.to_string());
+    format!("{kind:?} at node {node} in epoch {epoch} from {began} to {ended}")
 }
 
 /// Returns the shortest prefix of the history that is not linearizable.
@@ -99,7 +99,7 @@ fn failing_prefix(operations: &[Operation], first: Option<u64>) -> Result<Vec<Op
     let ends: BTreeSet<u64> = operations.iter().filter_map(|one| one.ended).collect();
     for end in ends {
         let begun = operations.iter().filter(|one| one.began < end).copied();
-        let known = begun.filter_map(|one| match (one.ended, one.did) {
+        let known = begun.filter_map(|one| match (one.ended, one.kind) {
             (Some(ended), _) if ended <= end => Some(one),
             (_, RegisterOp::Read(_)) => None,
             (_, RegisterOp::Wrote(_)) => Some(Operation { ended: None, ..one }),
@@ -115,24 +115,24 @@ fn failing_prefix(operations: &[Operation], first: Option<u64>) -> Result<Vec<Op
 /// Shrinks a failing history to a small subset that is still not linearizable.
 fn shrink(operations: Vec<Operation>, first: Option<u64>) -> Vec<Operation> {
     // Remove a write together with its reads: a read without its write would fail trivially.
-    let of_value = |one: &Operation| match one.did {
+    let by_value = |one: &Operation| match one.kind {
         RegisterOp::Wrote(value) | RegisterOp::Read(value) => Some(value),
     };
-    let of_read = |one: &Operation| match one.did {
+    let by_read = |one: &Operation| match one.kind {
         RegisterOp::Wrote(_) => None,
         RegisterOp::Read(_) => Some(one.began),
     };
-    let fewer = remove_irrelevant(operations, first, of_value);
-    remove_irrelevant(fewer, first, of_read)
+    let fewer = remove_irrelevant(operations, first, by_value);
+    remove_irrelevant(fewer, first, by_read)
 }
 
 /// Removes groups of operations that the failure does not depend on, in ever smaller chunks.
 fn remove_irrelevant(
     operations: Vec<Operation>,
     first: Option<u64>,
-    part_of: impl Fn(&Operation) -> Option<u64>,
+    group_of: impl Fn(&Operation) -> Option<u64>,
 ) -> Vec<Operation> {
-    let parts: BTreeSet<u64> = operations.iter().filter_map(&part_of).collect();
+    let parts: BTreeSet<u64> = operations.iter().filter_map(&group_of).collect();
     let parts: Vec<u64> = parts.into_iter().collect();
     let mut left = operations;
     let mut searches = 0;
@@ -143,11 +143,11 @@ fn remove_irrelevant(
                 return left;
             }
             searches += 1;
-            let stays = |one: &&Operation| {
-                let part = part_of(one);
+            let is_kept = |one: &&Operation| {
+                let part = group_of(one);
                 part.is_none_or(|part| some.binary_search(&part).is_err())
             };
-            let fewer: Vec<Operation> = left.iter().filter(stays).copied().collect();
+            let fewer: Vec<Operation> = left.iter().filter(is_kept).copied().collect();
             if fewer.len() < left.len() && is_linearizable(&fewer, first) == Ok(false) {
                 left = fewer;
             }
@@ -202,13 +202,13 @@ impl SearchState {
 fn is_linearizable(operations: &[Operation], first: Option<u64>) -> Result<bool, String> {
     let read: BTreeSet<u64> = operations
         .iter()
-        .filter_map(|one| match one.did {
+        .filter_map(|one| match one.kind {
             RegisterOp::Read(value) => Some(value),
             RegisterOp::Wrote(_) => None,
         })
         .collect();
     // A write that was neither acknowledged nor read can be treated as never executed.
-    let is_observable = |one: &&Operation| match one.did {
+    let is_observable = |one: &&Operation| match one.kind {
         RegisterOp::Wrote(value) => one.ended.is_some() || read.contains(&value),
         RegisterOp::Read(_) => true,
     };
@@ -226,7 +226,7 @@ fn is_linearizable(operations: &[Operation], first: Option<u64>) -> Result<bool,
                 continue;
             };
             is_complete &= operation.ended.is_none();
-            let after = match operation.did {
+            let after = match operation.kind {
                 RegisterOp::Wrote(value) => Some(value),
                 RegisterOp::Read(value) => {
                     reached.value.is_none_or(|at| at == value).then_some(value)
@@ -244,7 +244,7 @@ fn is_linearizable(operations: &[Operation], first: Option<u64>) -> Result<bool,
         }
         if tried.len() > SEARCH_STATES_MAX {
             return Err(format!(
-                "linearizability: more than {SEARCH_STATES_MAX} orders of {} operations",
+                "linearizability: more than {SEARCH_STATES_MAX} search states for {} operations",
                 operations.len()
             ));
         }

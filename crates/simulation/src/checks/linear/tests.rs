@@ -8,12 +8,12 @@ use consensus::simulated::dice;
 
 use super::*;
 
-fn did(did: RegisterOp, began: u64, ended: Option<u64>) -> Operation {
+fn operation(kind: RegisterOp, began: u64, ended: Option<u64>) -> Operation {
     Operation {
         key: 0,
         epoch: 1,
         node: 1,
-        did,
+        kind,
         began,
         ended,
     }
@@ -25,25 +25,28 @@ fn linearizable(operations: &[Operation]) -> bool {
 
 #[test]
 fn a_read_sees_the_last_write_that_ended_before_it() {
-    let wrote = did(RegisterOp::Wrote(1), 1, Some(2));
-    assert!(linearizable(&[wrote, did(RegisterOp::Read(1), 3, Some(4))]));
+    let wrote = operation(RegisterOp::Wrote(1), 1, Some(2));
+    assert!(linearizable(&[
+        wrote,
+        operation(RegisterOp::Read(1), 3, Some(4))
+    ]));
     assert!(!linearizable(&[
         wrote,
-        did(RegisterOp::Read(0), 3, Some(4))
+        operation(RegisterOp::Read(0), 3, Some(4))
     ]));
     // Concurrent operations may take effect in either order.
     for value in [0, 1] {
         assert!(linearizable(&[
-            did(RegisterOp::Read(value), 1, Some(3)),
-            did(RegisterOp::Wrote(1), 2, Some(4))
+            operation(RegisterOp::Read(value), 1, Some(3)),
+            operation(RegisterOp::Wrote(1), 2, Some(4))
         ]));
     }
 }
 
 #[test]
 fn unacknowledged_write_may_apply_late_or_never_but_cannot_be_undone() {
-    let wrote = did(RegisterOp::Wrote(1), 1, None);
-    let read = |value, began| did(RegisterOp::Read(value), began, Some(began + 1));
+    let wrote = operation(RegisterOp::Wrote(1), 1, None);
+    let read = |value, began| operation(RegisterOp::Read(value), began, Some(began + 1));
     assert!(linearizable(&[wrote, read(0, 2), read(0, 4)]));
     assert!(linearizable(&[wrote, read(0, 2), read(1, 4), read(1, 6)]));
     assert!(!linearizable(&[wrote, read(1, 2), read(0, 4)]));
@@ -52,13 +55,13 @@ fn unacknowledged_write_may_apply_late_or_never_but_cannot_be_undone() {
 #[test]
 fn reads_cannot_observe_concurrent_writes_in_conflicting_orders() {
     let mut operations = vec![
-        did(RegisterOp::Wrote(1), 1, Some(20)),
-        did(RegisterOp::Wrote(2), 2, Some(21)),
+        operation(RegisterOp::Wrote(1), 1, Some(20)),
+        operation(RegisterOp::Wrote(2), 2, Some(21)),
     ];
-    operations.push(did(RegisterOp::Read(1), 3, Some(4)));
-    operations.push(did(RegisterOp::Read(2), 5, Some(6)));
+    operations.push(operation(RegisterOp::Read(1), 3, Some(4)));
+    operations.push(operation(RegisterOp::Read(2), 5, Some(6)));
     assert!(linearizable(&operations));
-    operations.push(did(RegisterOp::Read(1), 7, Some(8)));
+    operations.push(operation(RegisterOp::Read(1), 7, Some(8)));
     assert!(!linearizable(&operations));
     assert_eq!(failing_prefix(&operations, Some(0)).unwrap().len(), 5);
 }
@@ -68,13 +71,16 @@ fn long_failing_history_shrinks_to_the_conflicting_operations() {
     let mut operations: Vec<Operation> = (1..=200)
         .flat_map(|value| {
             let at = 4 * value;
-            let wrote = did(RegisterOp::Wrote(value), at, Some(at + 1));
-            [wrote, did(RegisterOp::Read(value), at + 2, Some(at + 3))]
+            let wrote = operation(RegisterOp::Wrote(value), at, Some(at + 1));
+            [
+                wrote,
+                operation(RegisterOp::Read(value), at + 2, Some(at + 3)),
+            ]
         })
         .collect();
     assert!(linearizable(&operations));
     // A stale read of a value that was overwritten long ago.
-    operations.push(did(RegisterOp::Read(90), 900, Some(901)));
+    operations.push(operation(RegisterOp::Read(90), 900, Some(901)));
     let shown = shrink(operations, Some(0));
     assert!(!linearizable(&shown));
     assert_eq!(shown.len(), 3, "two writes and the read");
@@ -83,13 +89,13 @@ fn long_failing_history_shrinks_to_the_conflicting_operations() {
 #[test]
 fn first_read_fixes_an_unknown_initial_value() {
     let operations = [
-        did(RegisterOp::Read(7), 1, Some(2)),
-        did(RegisterOp::Read(7), 3, Some(4)),
+        operation(RegisterOp::Read(7), 1, Some(2)),
+        operation(RegisterOp::Read(7), 3, Some(4)),
     ];
     assert!(is_linearizable(&operations, None).unwrap());
     let operations = [
-        did(RegisterOp::Read(7), 1, Some(2)),
-        did(RegisterOp::Read(8), 3, Some(4)),
+        operation(RegisterOp::Read(7), 1, Some(2)),
+        operation(RegisterOp::Read(8), 3, Some(4)),
     ];
     assert!(!is_linearizable(&operations, None).unwrap());
 }
@@ -109,7 +115,7 @@ fn has_an_order(operations: &mut [Operation], from: usize, first: Option<u64>) -
 
 fn is_an_order(operations: &[Operation], first: Option<u64>) -> bool {
     let mut value = first;
-    let sees = operations.iter().all(|one| match one.did {
+    let sees = operations.iter().all(|one| match one.kind {
         RegisterOp::Wrote(new) => {
             value = Some(new);
             true
@@ -136,12 +142,12 @@ fn random_history() -> Vec<Operation> {
     let mut operations: Vec<Operation> = pairs
         .map(|(moments, number)| {
             let (began, ended) = (moments.iter().min(), moments.iter().max());
-            let (what, is_unknown) = match number <= writes {
+            let (kind, is_unknown) = match number <= writes {
                 true => (RegisterOp::Wrote(number), dice::once_in(4)),
                 false => (RegisterOp::Read(dice::below(writes + 1)), false),
             };
-            did(
-                what,
+            operation(
+                kind,
                 *began.unwrap(),
                 ended.copied().filter(|_| !is_unknown),
             )

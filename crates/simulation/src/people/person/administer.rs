@@ -6,14 +6,14 @@ use proto::admin::v1::SuspendAccountRequest;
 use proto::admin::v1::account_service_client::AccountServiceClient;
 
 use super::{CallResult, Person};
-use crate::people::{FIRM, SUSPENDED};
+use crate::people::{PARTICIPANT, SUSPENDED};
 
 impl Person {
     /// Suspends the designated user, whose tokens must then be invalid on this line.
     pub(super) async fn suspend(&self) -> Option<()> {
         let token = self.tokens.last()?;
         let (firm, user) = (
-            ParticipantId::parse(FIRM).ok()?,
+            ParticipantId::parse(PARTICIPANT).ok()?,
             AccountId::parse(SUSPENDED).ok()?,
         );
         let message = SuspendAccountRequest {
@@ -29,14 +29,16 @@ impl Person {
                 .await
         });
         match call.await {
-            CallResult::Responded(_, answer) => {
+            CallResult::Responded(_, response) => {
                 self.trace(&format!("has suspended {SUSPENDED} on {:?}", token.on));
-                self.check_carry_forward(&token.on, answer.carry_forward());
+                self.check_carry_forward(&token.on, response.carry_forward());
                 let mut people = self.shared.people();
                 self.shared.count("people:suspensions");
                 people.suspended.insert((SUSPENDED, token.on.clone()));
             }
-            CallResult::Refused(reason) => self.trace(&format!("suspends nobody: {reason}")),
+            CallResult::Refused(reason) => {
+                self.trace(&format!("could not suspend the user: {reason}"))
+            }
             CallResult::Unknown => {}
         }
         Some(())

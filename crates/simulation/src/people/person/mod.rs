@@ -38,10 +38,10 @@ const MAIL_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The odds that a code is sent to two nodes at once, and that a login uses invalid secrets.
 const TWICE_ONCE_IN: u64 = 4;
 const WRONG_ONCE_IN: u64 = 8;
-/// The mailed codes that a person uses per hour during faults. The rest of the rate limit is saved
-/// for the final checks, when codes are requested only on some turns.
+/// The maximum number of mailed codes per person and hour during faults. The rest of the rate limit
+/// is kept for the final checks. They request a code on only one turn in `FINAL_MAILS_ONCE_IN`.
 const MAILS_PER_HOUR: usize = MAILS_PER_HOUR_MAX as usize / 2;
-const CALM_MAILS_ONCE_IN: u64 = 3;
+const FINAL_MAILS_ONCE_IN: u64 = 3;
 const HOUR_MS: u64 = 3_600_000;
 /// The number of tokens that a person remembers, including ended ones.
 const TOKENS_MAX: usize = 6;
@@ -71,7 +71,7 @@ pub(super) struct Person {
     used: u64,
     /// The number of consecutive rejections of logins that should have worked.
     refused: usize,
-    was_calm: bool,
+    faults_had_ended: bool,
     /// The times at which codes were mailed in the last hour.
     mails: Vec<UnixMs>,
     tokens: Vec<Token>,
@@ -93,7 +93,7 @@ impl Person {
             epoch: 0,
             used: 0,
             refused: 0,
-            was_calm: false,
+            faults_had_ended: false,
             mails: Vec::new(),
             tokens: Vec::new(),
         }
@@ -112,7 +112,7 @@ impl Person {
     }
 
     /// Records an invalid response, which fails the run.
-    fn wrong(&self, what: &str) {
+    fn report_violation(&self, what: &str) {
         let wrong = format!("{}: {what}", self.who.id);
         self.shared.report_violation(wrong);
     }
@@ -142,7 +142,7 @@ impl Person {
     }
 
     /// Sends a request that consumes single-use values, and records each success. Sometimes sends
-    /// it to two nodes at once, under different request ids, and returns the better result.
+    /// it to two nodes at once, under different request ids, and prefers a successful result.
     async fn send_single_use<M, T, F, Fut>(
         &self,
         (what, on): (&[String], &ServingLine),
@@ -163,32 +163,32 @@ impl Person {
             self.shared.people().accepted.extend(accepted);
         };
         let first = self.id();
-        let message_of_first = message(first.clone());
+        let first_message = message(first.clone());
         let first_call = call_with_retry(
             &self.shared,
             (self.node, FRONT),
-            (&message_of_first, None),
+            (&first_message, None),
             &call,
         );
         if !dice::once_in(TWICE_ONCE_IN) {
-            let answer = first_call.await;
-            if let CallResult::Responded(..) = &answer {
+            let response = first_call.await;
+            if let CallResult::Responded(..) = &response {
                 note(&first);
             }
-            return answer;
+            return response;
         }
         let second = self.id();
-        let message_of_second = message(second.clone());
+        let second_message = message(second.clone());
         let other = (next(self.node), FRONT);
-        let also = call_with_retry(&self.shared, other, (&message_of_second, None), &call);
-        let answers = join(first_call, also).await;
-        if let CallResult::Responded(..) = &answers.0 {
+        let second_call = call_with_retry(&self.shared, other, (&second_message, None), &call);
+        let results = join(first_call, second_call).await;
+        if let CallResult::Responded(..) = &results.0 {
             note(&first);
         }
-        if let CallResult::Responded(..) = &answers.1 {
+        if let CallResult::Responded(..) = &results.1 {
             note(&second);
         }
-        match answers {
+        match results {
             (result @ CallResult::Responded(..), _) | (_, result @ CallResult::Responded(..)) => {
                 result
             }
@@ -238,8 +238,8 @@ impl Person {
         };
         let centre_slots = slots(&window.centre);
         // Every node must serve a login at the end. Random choice would take too long to cover all.
-        let served_at = |place: &u64| self.shared.people().served_at.get(place).copied();
-        let node = match self.is_calm() {
+        let served_at = |slot: &u64| self.shared.people().served_at.get(slot).copied();
+        let node = match self.faults_ended() {
             true => centre_slots.into_iter().min_by_key(served_at),
             false => one_of(&centre_slots),
         };
@@ -271,31 +271,31 @@ impl Person {
         }
     }
 
-    fn is_calm(&self) -> bool {
+    fn faults_ended(&self) -> bool {
         self.shared.operators().mode == OperatorMode::Ending
     }
 
     /// Chooses the secrets for a login: the latest, or older ones after rejections, since a
     /// promotion may have lost a change. Returns `None` if the person must set up 2FA.
     fn choose(&mut self, branch: Option<&str>) -> Option<LoginAttempt> {
-        let is_calm = self.is_calm();
-        if is_calm && !self.was_calm {
+        let faults_ended = self.faults_ended();
+        if faults_ended && !self.faults_had_ended {
             self.refused = 0;
         }
-        self.was_calm = is_calm;
-        let (latest, forgotten) = {
+        self.faults_had_ended = faults_ended;
+        let (latest, branch_secrets) = {
             let people = self.shared.people();
-            let forgotten = people.last_on_branch(self.who.id);
+            let branch_secrets = people.last_on_branch(self.who.id);
             let latest = people.latest(self.who.id, branch, self.epoch);
-            (latest, forgotten)
+            (latest, branch_secrets)
         };
-        if !is_calm && dice::once_in(WRONG_ONCE_IN) {
-            let forgotten = forgotten.filter(|_| branch.is_none());
+        if !faults_ended && dice::once_in(WRONG_ONCE_IN) {
+            let branch_secrets = branch_secrets.filter(|_| branch.is_none());
             let wrong = latest.first().map(|secrets| Secrets {
                 password: "a wrong password".to_owned(),
                 app: secrets.app.clone(),
             });
-            let secrets = forgotten.or(wrong)?;
+            let secrets = branch_secrets.or(wrong)?;
             return Some(LoginAttempt {
                 secrets,
                 is_wrong: true,
@@ -316,14 +316,14 @@ impl Person {
         let step = self.step();
         // Sometimes replay an accepted code, which must fail.
         let is_used = secrets.app.is_some() && step <= self.used;
-        if is_used && (self.is_calm() || !dice::once_in(WRONG_ONCE_IN)) {
+        if is_used && (self.faults_ended() || !dice::once_in(WRONG_ONCE_IN)) {
             return;
         }
         if secrets.app.is_none() {
             let now = self.shared.time();
             self.mails.retain(|mailed| now.since(*mailed) < HOUR_MS);
-            let skips_turn = match self.is_calm() {
-                true => !dice::once_in(CALM_MAILS_ONCE_IN),
+            let skips_turn = match self.faults_ended() {
+                true => !dice::once_in(FINAL_MAILS_ONCE_IN),
                 false => self.mails.len() >= MAILS_PER_HOUR,
             };
             if skips_turn {
@@ -345,7 +345,7 @@ impl Person {
         let begun = match begun.await {
             CallResult::Responded(_, begun) => begun,
             CallResult::Refused(reason) => return self.trace(&format!("may not log in: {reason}")),
-            CallResult::Unknown => return self.trace("has no answer to the password"),
+            CallResult::Unknown => return self.trace("got no response to the password"),
         };
         let line = begun.card_challenge.and_then(|challenge| challenge.line);
         let Some(on) = line.as_ref().map(ServingLine::from) else {
@@ -355,10 +355,10 @@ impl Person {
         if on.is_main() != on_main {
             return;
         }
-        let mut once = vec![format!("login {}", begun.login_id)];
+        let mut single_use = vec![format!("login {}", begun.login_id)];
         let code = match &secrets.app {
             Some(key) => {
-                once.push(format!("the code of step {step} by {key}"));
+                single_use.push(format!("the code of step {step} by {key}"));
                 app_code(key, step)
             }
             None => self.mailed("login-code").await,
@@ -375,7 +375,7 @@ impl Person {
             .generation_at(self.node, &on)
             .zip(Some(self.shared.time()));
         let result = self.send_single_use(
-            (once.as_slice(), &on),
+            (single_use.as_slice(), &on),
             message,
             |channel, request| async move {
                 AuthServiceClient::new(channel).verify_factor(request).await
@@ -386,12 +386,12 @@ impl Person {
             self.used = step;
         }
         match result {
-            CallResult::Responded(node, answer) => {
+            CallResult::Responded(node, response) => {
                 self.refused = 0;
                 self.trace(&format!("is logged in by node {node} on {on:?}"));
                 self.logged_in(node, &on, secrets);
                 self.tokens.push(Token {
-                    text: answer.access_token,
+                    text: response.access_token,
                     on,
                     has_ended: false,
                 });
@@ -436,7 +436,7 @@ impl Person {
     /// Fails the run if a response is wrong about whether a change survives rollover.
     fn check_carry_forward(&self, on: &ServingLine, carry: CarryForward) {
         if (carry == CarryForward::CarriedForward) != on.is_main() {
-            self.wrong(&format!("a change on {on:?} is said to be {carry:?}"));
+            self.report_violation(&format!("a change on {on:?} was reported as {carry:?}"));
         }
     }
 

@@ -32,7 +32,7 @@ impl Person {
         let Some(activation) = self.mailed("activation-code").await else {
             return;
         };
-        let once = [format!("activation code {activation}")];
+        let single_use = [format!("activation code {activation}")];
         let message = |request_id| BeginInitiationRequest {
             request_id,
             user_id: self.who.id.to_owned(),
@@ -46,7 +46,7 @@ impl Person {
             proof: Some(Proof::CardPassword(CARD_PASSWORD.to_owned())),
         };
         let begun = self.send_single_use(
-            (once.as_slice(), &on),
+            (single_use.as_slice(), &on),
             message,
             |channel, request| async move {
                 AuthServiceClient::new(channel)
@@ -62,10 +62,10 @@ impl Person {
 
     async fn confirm(&mut self, on: &ServingLine, id: String, app: Option<String>) {
         let step = self.step();
-        let mut once = vec![format!("initiation {id}")];
+        let mut single_use = vec![format!("initiation {id}")];
         let code = match &app {
             Some(key) => {
-                once.push(format!("the code of step {step} by {key}"));
+                single_use.push(format!("the code of step {step} by {key}"));
                 app_code(key, step)
             }
             None => self.mailed("channel-code").await,
@@ -80,7 +80,7 @@ impl Person {
             client_address: self.address.clone(),
         };
         let result = self.send_single_use(
-            (once.as_slice(), on),
+            (single_use.as_slice(), on),
             message,
             |channel, request| async move {
                 AuthServiceClient::new(channel)
@@ -94,13 +94,15 @@ impl Person {
         }
         let secrets = Secrets { password, app };
         match result {
-            CallResult::Responded(_, answer) => {
+            CallResult::Responded(_, response) => {
                 self.refused = 0;
                 self.trace(&format!("has set up a second factor on {on:?}"));
                 self.shared.count("people:initiations");
-                self.set(on, secrets, Some(answer.carry_forward()));
+                self.set(on, secrets, Some(response.carry_forward()));
             }
-            CallResult::Refused(reason) => self.trace(&format!("has set up nothing: {reason}")),
+            CallResult::Refused(reason) => {
+                self.trace(&format!("could not set up a second factor: {reason}"))
+            }
             CallResult::Unknown => self.set(on, secrets, None),
         }
     }

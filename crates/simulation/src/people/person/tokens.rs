@@ -40,16 +40,18 @@ impl Person {
                 .await
         };
         match self.send_with_token(&token.text, &message, change).await {
-            CallResult::Responded(_, answer) => {
-                self.trace(&format!("has another password on {:?}", token.on));
+            CallResult::Responded(_, response) => {
+                self.trace(&format!("changed the password on {:?}", token.on));
                 self.shared.count("people:passwords");
-                self.set(&token.on, new, Some(answer.carry_forward()));
+                self.set(&token.on, new, Some(response.carry_forward()));
                 // A retry must return the first result, without checking the old password again.
                 if let CallResult::Refused(reason) =
                     self.send_with_token(&token.text, &message, change).await
                     && reason == "CREDENTIALS_REJECTED"
                 {
-                    self.wrong("a change of the password that was sent again was tried again");
+                    self.report_violation(
+                        "a retried password change checked the old password again",
+                    );
                 }
                 // A password change ends the tokens of the person's other logins.
                 let on = token.on.clone();
@@ -57,7 +59,9 @@ impl Person {
                 let others = others.filter(|token| token.on == on);
                 others.for_each(|token| token.has_ended = true);
             }
-            CallResult::Refused(reason) => self.trace(&format!("keeps the password: {reason}")),
+            CallResult::Refused(reason) => {
+                self.trace(&format!("could not change the password: {reason}"))
+            }
             CallResult::Unknown => self.set(&token.on, new, None),
         }
     }
@@ -115,11 +119,11 @@ impl Person {
     pub(super) async fn check_new_token(&self, before: Option<(u64, UnixMs)>) -> Option<()> {
         let (token, (generation, requested_at)) = (self.tokens.last()?, before?);
         let (node, is_active) = self.introspect(token, next(self.node)).await?;
-        let must_count = self.who.id != SUSPENDED
+        let must_be_active = self.who.id != SUSPENDED
             && self.generation_at(node, &token.on) == Some(generation)
             && self.shared.time().since(requested_at) < NEW_MS_MAX;
-        if must_count && !is_active {
-            self.wrong(&format!(
+        if must_be_active && !is_active {
+            self.report_violation(&format!(
                 "a login is not linearizable: node {node} does not know its token"
             ));
         }
@@ -158,24 +162,24 @@ impl Person {
                     .await
             },
         );
-        let CallResult::Responded(node, answer) = call.await else {
+        let CallResult::Responded(node, response) = call.await else {
             return None;
         };
         self.shared.count("people:introspections");
-        let Some(found) = answer.introspection.filter(|found| found.active) else {
+        let Some(found) = response.introspection.filter(|found| found.active) else {
             return Some((node, false));
         };
         let on = found.line.as_ref().map(ServingLine::from);
         if token.has_ended || is_suspended {
             let why = if is_suspended { "account" } else { "token" };
-            self.wrong(&format!(
-                "node {node} takes a token of {:?} whose {why} had ended",
+            self.report_violation(&format!(
+                "node {node} accepts a token of {:?} although the {why} had ended",
                 token.on
             ));
         }
         if on.as_ref() != Some(&token.on) {
-            self.wrong(&format!(
-                "I6: node {node} takes a token of {:?} on {on:?}",
+            self.report_violation(&format!(
+                "I6: node {node} accepts a token of {:?} on {on:?}",
                 token.on
             ));
         }
