@@ -1,11 +1,12 @@
 //! Flags that many commands share. A command's own flags are in its module.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use server::config::input_file::InputFile;
 
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, file_failure};
 use crate::render::Output;
 
 /// Which cluster to connect to, and as whom.
@@ -78,6 +79,18 @@ pub struct Change {
     pub ok_if_done: bool,
 }
 
+impl Change {
+    /// Returns `--reason`, for a command that requires it.
+    ///
+    /// # Errors
+    /// Wrong usage if the flag is missing.
+    pub fn required_reason(&self) -> Result<String, Failure> {
+        self.reason.clone().ok_or_else(|| {
+            Failure::usage("this command needs a reason for the audit trail; add --reason TEXT")
+        })
+    }
+}
+
 /// Confirmation of an operation that cannot be undone.
 #[derive(Debug, Clone, Args)]
 pub struct Confirm {
@@ -99,6 +112,12 @@ pub fn well_if_done(
         }
         other => other,
     }
+}
+
+/// Reads a text file that the user named, within the size limit for its kind.
+pub fn read_input(kind: InputFile, path: &Path) -> Result<String, Failure> {
+    kind.read_text(path)
+        .map_err(|error| file_failure("read", path, &error))
 }
 
 /// Reads `30s`, `500ms` or `2m`.

@@ -14,40 +14,30 @@ pub const ESCALATE: &str = "change nothing, preserve the data directories, and e
 #[serde(rename_all = "kebab-case")]
 pub enum Exit {
     /// Done and verified.
-    Done,
+    Done = 0,
     /// An internal error in this binary or a node.
-    Internal,
+    Internal = 1,
     /// Wrong usage, or a confirmation is missing.
-    Usage,
+    Usage = 2,
     /// A precondition failed; nothing was changed.
-    PreCheck,
+    PreCheck = 3,
     /// Refused by policy, session or approval; nothing was changed.
-    Refused,
+    Refused = 4,
     /// The outcome is unknown: retry with the same request id.
-    Unknown,
+    Unknown = 5,
     /// Done, with loss or degraded.
-    Loss,
+    Loss = 6,
     /// Digests or records that must be equal differ: escalate.
-    Mismatch,
+    Mismatch = 7,
     /// The state is already as requested; nothing was changed.
-    Already,
+    Already = 8,
 }
 
 impl Exit {
     /// The number that the process ends with.
     #[must_use]
     pub fn code(self) -> u8 {
-        match self {
-            Self::Done => 0,
-            Self::Internal => 1,
-            Self::Usage => 2,
-            Self::PreCheck => 3,
-            Self::Refused => 4,
-            Self::Unknown => 5,
-            Self::Loss => 6,
-            Self::Mismatch => 7,
-            Self::Already => 8,
-        }
+        self as u8
     }
 }
 

@@ -11,6 +11,7 @@ use domain::{BackEndId, CentreName, ClusterId, FrontEndId, OperatorId, ScriptId}
 use serde::{Deserialize, Serialize};
 use server::config::input_file::InputFile;
 
+use crate::args::read_input;
 use crate::exit::{Failure, file_failure};
 
 /// What the file says.
@@ -232,10 +233,7 @@ impl Profile {
     /// # Errors
     /// If it cannot be read.
     pub fn text(&self, path: &Path) -> Result<String, Failure> {
-        let path = self.path(path);
-        InputFile::Pem
-            .read_text(&path)
-            .map_err(|error| file_failure("read", &path, &error))
+        read_input(InputFile::Pem, &self.path(path))
     }
 }
 

@@ -21,7 +21,7 @@ pub(super) struct MetricsRecorder {
     warm_up: Duration,
     until: Duration,
     times: Times,
-    seconds: Vec<(u64, Times)>,
+    seconds: Vec<Times>,
     failed: BTreeMap<String, u64>,
     never_began: u64,
     /// Successful responses received during the measurement.
@@ -73,10 +73,9 @@ impl MetricsRecorder {
         self.times.saturating_record(took);
         let second = usize::try_from((due - self.warm_up).as_secs()).unwrap_or(usize::MAX);
         while self.seconds.len() <= second {
-            self.seconds.push((0, times()));
+            self.seconds.push(times());
         }
-        if let Some((answered, times)) = self.seconds.get_mut(second) {
-            *answered += 1;
+        if let Some(times) = self.seconds.get_mut(second) {
             times.saturating_record(took);
         }
     }
@@ -114,8 +113,8 @@ impl MetricsRecorder {
             seconds: self
                 .seconds
                 .iter()
-                .map(|(answered, times)| Second {
-                    answered: *answered,
+                .map(|times| Second {
+                    answered: times.len(),
                     median_ms: at(times, 0.5),
                     p99_ms: at(times, 0.99),
                 })

@@ -2,7 +2,6 @@
 //!
 //! A CA whose key tidemark does not have produces certificate requests instead of certificates.
 
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
@@ -12,12 +11,13 @@ use credential::pki::certificate::{self, Holder};
 use credential::pki::key::{PrivateKey, PublicKey};
 use credential::pki::subject::Subject;
 use domain::topology::cluster::KeyPin;
-use domain::{ClusterId, NodeId, UnixMs};
+use domain::{ClusterId, UnixMs};
 use server::config::input_file::InputFile;
 use zeroize::Zeroizing;
 
-use super::{Plan, create};
-use crate::exit::{Failure, file_failure};
+use super::{Plan, PlannedNode, create};
+use crate::args::read_input;
+use crate::exit::Failure;
 
 /// How many days the certificates of a new cluster are valid.
 pub(crate) const CERTIFICATE_DAYS: u16 = 730;
@@ -142,10 +142,10 @@ pub(crate) fn certificate_path(dir: &Path, holder: &Holder) -> PathBuf {
 }
 
 /// A validity that starts now.
-pub(crate) fn valid_for(days: u16, now: UnixMs) -> Validity {
+pub(crate) fn valid_for(days: impl Into<u64>, now: UnixMs) -> Validity {
     Validity {
         not_before: now.minus(LEEWAY_MS),
-        not_after: now.plus(u64::from(days) * DAY_MS),
+        not_after: now.plus(days.into() * DAY_MS),
     }
 }
 
@@ -157,8 +157,7 @@ pub(crate) fn utc(at: UnixMs) -> String {
 }
 
 pub(crate) fn read_pem(path: &Path) -> Result<Zeroizing<String>, Failure> {
-    let text = InputFile::Pem.read_text(path).map(Zeroizing::new);
-    text.map_err(|error| file_failure("read", path, &error))
+    read_input(InputFile::Pem, path).map(Zeroizing::new)
 }
 
 /// The failure for a file with the wrong contents.
@@ -293,15 +292,17 @@ impl Ca {
     pub(crate) fn issue_node(
         &self,
         cluster: ClusterId,
-        node: NodeId,
-        names: &[&str],
-        addresses: &[IpAddr],
+        node: &PlannedNode,
+        server_name: &str,
         validity: Validity,
     ) -> Result<Issued, authority::Error> {
+        let (peer_name, host) = (server::peer_name(node.id), node.listen[0].host());
+        let mut names = vec![server_name, &peer_name];
+        names.extend(host.name());
         let subject = Subject {
-            names: names.iter().map(|name| (*name).to_owned()).collect(),
-            addresses: addresses.to_vec(),
-            ..Subject::new(Some(cluster), Holder::Node(node))
+            names: names.into_iter().map(str::to_owned).collect(),
+            addresses: host.ip().into_iter().collect(),
+            ..Subject::new(Some(cluster), Holder::Node(node.id))
         };
         self.issue(&subject, None, validity)
     }

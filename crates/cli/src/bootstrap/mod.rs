@@ -87,12 +87,6 @@ impl Plan {
     }
 }
 
-/// A caller and its certificate.
-struct Registered<I> {
-    id: I,
-    issued: Issued,
-}
-
 /// The backup that a restored cluster starts from.
 #[derive(Debug)]
 pub struct Base<'b> {
@@ -135,35 +129,29 @@ pub fn found_on(plan: &Plan, base: Option<&Base<'_>>, folder: &Path) -> Result<C
     let cluster = ClusterId(*uuid::Uuid::new_v4().as_bytes());
     let validity = valid_for(CERTIFICATE_DAYS, plan.now);
     let authorities = ClusterCas::new(plan)?;
-    let client = |ca: &Ca, holder: Holder| {
+    let mut founding = record(plan, cluster)?;
+    let mut callers = Vec::new();
+    let mut certify = |ca: &Ca, holder: Holder| -> Result<KeyPin, Failure> {
         let given = plan.sources.public_key(&holder)?;
-        let subject = Subject::new(Some(cluster), holder);
-        ca.issue(&subject, given, validity).map_err(not_made)
+        let subject = Subject::new(Some(cluster), holder.clone());
+        let issued = ca.issue(&subject, given, validity).map_err(not_made)?;
+        let key = issued.key;
+        callers.push((holder, issued));
+        Ok(key)
     };
-    let operators = plan.operators.iter().map(|id| {
-        let issued = client(&authorities.operator, Holder::Operator(id.clone()))?;
-        Ok(Registered {
-            id: id.clone(),
-            issued,
-        })
-    });
-    let operators = operators.collect::<Result<Vec<_>, Failure>>()?;
-    let front_ends = plan.front_ends.iter().map(|id| {
-        let issued = client(&authorities.front, Holder::FrontEnd(id.clone()))?;
-        Ok(Registered {
-            id: id.clone(),
-            issued,
-        })
-    });
-    let front_ends = front_ends.collect::<Result<Vec<_>, Failure>>()?;
-    let back_ends = plan.back_ends.iter().map(|id| {
-        let issued = client(&authorities.back, Holder::BackEnd(id.clone()))?;
-        Ok(Registered {
-            id: id.clone(),
-            issued,
-        })
-    });
-    let back_ends = back_ends.collect::<Result<Vec<_>, Failure>>()?;
+    for id in plan.operators.iter().cloned() {
+        let key = certify(&authorities.operator, Holder::Operator(id.clone()))?;
+        founding.operators.push(Operator { id, key });
+    }
+    for id in plan.front_ends.iter().cloned() {
+        let key = certify(&authorities.front, Holder::FrontEnd(id.clone()))?;
+        let portals = vec![Portal::Ccms, Portal::Dms];
+        founding.front_ends.push(FrontEnd { id, key, portals });
+    }
+    for id in plan.back_ends.iter().cloned() {
+        let key = certify(&authorities.back, Holder::BackEnd(id.clone()))?;
+        founding.back_ends.push(BackEnd { id, key });
+    }
 
     let keys = match base {
         Some(base) => Zeroizing::new(base.keys.to_owned()),
@@ -171,10 +159,7 @@ pub fn found_on(plan: &Plan, base: Option<&Base<'_>>, folder: &Path) -> Result<C
     };
     let keyring = Keyring::parse(&keys)
         .map_err(|error| Failure::internal(format!("cannot load the keys: {error}")))?;
-    let mut founding = Founding {
-        keys: keyring.proofs(cluster),
-        ..record(plan, cluster, &operators, &front_ends, &back_ends)?
-    };
+    founding.keys = keyring.proofs(cluster);
     match base {
         Some(base) => begin_with(&mut founding, base, plan.now)?,
         None => possible(&founding)?,
@@ -189,14 +174,8 @@ pub fn found_on(plan: &Plan, base: Option<&Base<'_>>, folder: &Path) -> Result<C
     for node in &plan.nodes {
         writer.node(node, cluster, &founding, &authorities, &keys, validity)?;
     }
-    for operator in &operators {
-        writer.identity(&Holder::Operator(operator.id.clone()), &operator.issued)?;
-    }
-    for front_end in &front_ends {
-        writer.identity(&Holder::FrontEnd(front_end.id.clone()), &front_end.issued)?;
-    }
-    for back_end in &back_ends {
-        writer.identity(&Holder::BackEnd(back_end.id.clone()), &back_end.issued)?;
+    for (holder, issued) in &callers {
+        writer.identity(holder, issued)?;
     }
     writer.profile(cluster)?;
     if let Some(base) = base {
@@ -214,7 +193,7 @@ pub fn check(plan: &Plan, base: &Base<'_>) -> Result<(), Failure> {
     for id in &plan.operators {
         plan.sources.public_key(&Holder::Operator(id.clone()))?;
     }
-    let mut founding = record(plan, base.backup.cluster, &[], &[], &[])?;
+    let mut founding = record(plan, base.backup.cluster)?;
     // Their keys will be made with the certificates, and differ.
     let operators = (0..).zip(&plan.operators);
     founding.operators = operators
@@ -272,13 +251,8 @@ fn empty(folder: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-fn record(
-    plan: &Plan,
-    cluster: ClusterId,
-    operators: &[Registered<OperatorId>],
-    front_ends: &[Registered<FrontEndId>],
-    back_ends: &[Registered<BackEndId>],
-) -> Result<Founding, Failure> {
+/// The bootstrap record, still without callers and keys.
+fn record(plan: &Plan, cluster: ClusterId) -> Result<Founding, Failure> {
     let centre = |name: &CentreName| Centre {
         name: name.clone(),
         nodes: plan
@@ -309,28 +283,9 @@ fn record(
         title: plan.title.clone(),
         primary: centre(&plan.primary),
         secondary: plan.secondary.as_ref().map(centre),
-        operators: operators
-            .iter()
-            .map(|one| Operator {
-                id: one.id.clone(),
-                key: one.issued.key,
-            })
-            .collect(),
-        front_ends: front_ends
-            .iter()
-            .map(|one| FrontEnd {
-                id: one.id.clone(),
-                key: one.issued.key,
-                portals: vec![Portal::Ccms, Portal::Dms],
-            })
-            .collect(),
-        back_ends: back_ends
-            .iter()
-            .map(|one| BackEnd {
-                id: one.id.clone(),
-                key: one.issued.key,
-            })
-            .collect(),
+        operators: Vec::new(),
+        front_ends: Vec::new(),
+        back_ends: Vec::new(),
         policy: Policy {
             institution: plan.institution.clone(),
             ..Policy::for_new_cluster()
@@ -390,13 +345,9 @@ impl Writer<'_> {
         keys: &str,
         validity: Validity,
     ) -> Result<(), Failure> {
-        let peer_name = server::peer_name(node.id);
-        let host = node.listen[0].host();
-        let mut names = vec![self.plan.server_name.as_str(), &peer_name];
-        names.extend(host.name());
         let issued = all
             .peer
-            .issue_node(cluster, node.id, &names, host.ip().as_slice(), validity)
+            .issue_node(cluster, node, &self.plan.server_name, validity)
             .map_err(not_made)?;
         let folder = format!("nodes/{}", node.id);
         let json = serde_json::to_string_pretty(founding)

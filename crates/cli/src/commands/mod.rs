@@ -7,8 +7,7 @@ pub(crate) mod interrupt;
 pub mod sessions;
 pub mod setup;
 
-pub(crate) use crate::args::well_if_done;
-use crate::args::{Change, Confirm};
+use crate::args::{Change, Confirm, well_if_done};
 use crate::exit::Failure;
 use crate::render::Output;
 

@@ -10,8 +10,7 @@ use zeroize::Zeroizing;
 
 use crate::exit::Failure;
 use crate::profile::{Identity, Profile};
-use crate::render::Output;
-use crate::render::wire;
+use crate::render::{Output, local_time, wire};
 
 /// How long an approval is valid. Below the nodes' limit, to allow for clock skew.
 const LIFE_MS: u64 = 25 * 60_000;
@@ -122,8 +121,8 @@ impl Signer {
 /// Formats an argument for display. Times are signed as numbers.
 fn display_argument(act: &Act, name: &str, value: String) -> String {
     match (act, name) {
-        (Act::Grant(terms), "from") => wire::local(Some(&wire::timestamp(terms.from))),
-        (Act::Grant(terms), "until") => wire::local(Some(&wire::timestamp(terms.until))),
+        (Act::Grant(terms), "from") => local_time::format(terms.from),
+        (Act::Grant(terms), "until") => local_time::format(terms.until),
         // This does not claim that nothing is dropped: the removed node's log was not read.
         (Act::Nodes(change), "dropped") if change.tail.is_none() => {
             "no list of an old primary's answers".to_owned()
@@ -144,7 +143,7 @@ pub fn show(act: &Act, seen: &LinePosition, output: Output) {
             display_argument(act, name, value)
         ));
     }
-    let until = wire::local(Some(&wire::timestamp(seen.now.plus(LIFE_MS))));
+    let until = local_time::format(seen.now.plus(LIFE_MS));
     text.push_str(&format!(
         "\n  {:<12}{}, epoch {}, as of entry {}, until {until}",
         "cluster", seen.cluster, seen.epoch, seen.index

@@ -470,5 +470,5 @@ pub fn told<T>(answer: Result<tonic::Response<T>, Status>) -> Result<T, Failure>
     }
     answer
         .map(tonic::Response::into_inner)
-        .map_err(|status| refusal::failure(&status, Asked::Read))
+        .map_err(refusal::read_failure)
 }

@@ -60,19 +60,13 @@ impl Output {
     /// Whether stdout gets JSON.
     #[must_use]
     pub fn json(self) -> bool {
-        match self.format {
-            Format::Json => true,
-            Format::Table | Format::Csv => false,
-        }
+        self.format == Format::Json
     }
 
     /// Whether stdout gets CSV.
     #[must_use]
     pub fn csv(self) -> bool {
-        match self.format {
-            Format::Csv => true,
-            Format::Table | Format::Json => false,
-        }
+        self.format == Format::Csv
     }
 
     /// Prints rows as CSV.
@@ -191,7 +185,7 @@ impl Output {
     /// If there is no terminal.
     pub fn ask_hidden(self, question: &str) -> Result<String, Failure> {
         let shown = || Failure::usage("cannot turn off the terminal's echo");
-        if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        if !self.can_ask() {
             return Err(Failure::usage(
                 "cannot prompt for a secret: stdin or stderr is not a terminal",
             )
@@ -224,6 +218,19 @@ impl Output {
     pub fn ask(self, question: &str) -> Option<String> {
         let typed = self.can_ask().then(|| prompt(question))??;
         Some(typed.trim().to_owned())
+    }
+}
+
+/// The text for a table's cell: a dash if it is empty.
+pub fn or_dash(text: &str) -> &str {
+    if text.is_empty() { "-" } else { text }
+}
+
+/// The cell that names an event's subject: its account, or else its participant.
+pub fn subject_cell<'a>(account: &'a str, participant: &'a str) -> &'a str {
+    match account {
+        "" => or_dash(participant),
+        account => account,
     }
 }
 

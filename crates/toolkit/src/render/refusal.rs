@@ -54,12 +54,6 @@ pub fn retry_after(status: &Status) -> Option<Duration> {
         .and_then(|info| info.retry_delay)
 }
 
-/// Whether repeating the call, with the same request id, is what the status asks for.
-#[must_use]
-pub fn passing(status: &Status) -> bool {
-    status.code() == Code::Unavailable
-}
-
 /// Converts a gRPC error to a failure.
 #[must_use]
 pub fn failure(status: &Status, asked: Asked) -> Failure {
@@ -96,6 +90,12 @@ pub fn failure(status: &Status, asked: Asked) -> Failure {
         next,
         reason,
     }
+}
+
+/// Converts the error of a read, such as a broken stream, to a failure.
+#[must_use]
+pub fn read_failure(status: Status) -> Failure {
+    failure(&status, Asked::Read)
 }
 
 /// The message and each violation, on a line of its own and once: a message may be the list of its

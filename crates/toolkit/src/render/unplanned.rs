@@ -52,8 +52,5 @@ fn finding(of: BoundaryFinding) -> &'static str {
 
 /// Whether the session used entries that are not on the main line: done, with loss.
 pub fn is_lossy(of: Option<&UnplannedOpening>) -> bool {
-    of.is_some_and(|of| match of.finding() {
-        BoundaryFinding::NotOnMainLine => true,
-        BoundaryFinding::OnMainLine | BoundaryFinding::Unspecified => false,
-    })
+    of.is_some_and(|of| of.finding() == BoundaryFinding::NotOnMainLine)
 }

@@ -45,12 +45,6 @@ pub async fn run(flags: &Canary, output: Output) -> Result<(), Failure> {
     }
 }
 
-fn reason(change: &Change) -> Result<String, Failure> {
-    change.reason.clone().ok_or_else(|| {
-        Failure::usage("this command needs a reason for the audit trail; add --reason TEXT")
-    })
-}
-
 async fn status(flags: &Connection, output: Output) -> Result<(), Failure> {
     let node = Operator::serving(flags).await?;
     let request = node.request(GetCanariesRequest {}, None);
@@ -68,7 +62,7 @@ async fn status(flags: &Connection, output: Output) -> Result<(), Failure> {
 }
 
 async fn enable(Switch { connection, change }: &Switch, output: Output) -> Result<(), Failure> {
-    let reason = reason(change)?;
+    let reason = change.required_reason()?;
     let node = Operator::connect(connection).await?;
     let act = Act::Participant(domain::access::canary::enabling());
     let seen = node.seen().await?;
@@ -88,7 +82,7 @@ async fn enable(Switch { connection, change }: &Switch, output: Output) -> Resul
 
 async fn disable(Switch { connection, change }: &Switch, output: Output) -> Result<(), Failure> {
     let message = DisableCanariesRequest {
-        reason: reason(change)?,
+        reason: change.required_reason()?,
         validate_only: change.dry_run,
         ..Default::default()
     };

@@ -11,9 +11,9 @@ use proto::operator::v1::{GetPolicyRequest, SetPolicyRequest};
 use server::config::input_file::InputFile;
 
 use super::policy::differences;
-use crate::args::{Change, Connection};
+use crate::args::{Change, Connection, read_input};
 use crate::commands::{already, approved, would};
-use crate::exit::{Exit, Failure, file_failure};
+use crate::exit::{Exit, Failure};
 use crate::operator::{Operator, send, told};
 use crate::render::Output;
 
@@ -22,18 +22,11 @@ use crate::render::Output;
 pub enum InstitutionCommand {
     /// Print the name, languages, applications, scopes and login options as TOML, ready to edit.
     #[command(after_help = "Example:\n  tidemark institution show > institution.toml")]
-    Show(Show),
+    Show(Connection),
     /// Replace them with a file. Two operators must run this. Logins through an option that is
     /// removed or changed end at once.
     #[command(after_help = "Example:\n  tidemark institution set institution.toml --as alice")]
     Set(Set),
-}
-
-/// Flags of `institution show`.
-#[derive(Debug, Clone, Args)]
-pub struct Show {
-    #[command(flatten)]
-    pub connection: Connection,
 }
 
 /// Flags of `institution set`.
@@ -60,9 +53,7 @@ pub async fn run(flags: &InstitutionCommand, output: Output) -> Result<(), Failu
 
 /// Reads and validates an institution's file.
 pub(crate) fn read(path: &Path) -> Result<Box<Institution>, Failure> {
-    let text = InputFile::Policy
-        .read_text(path)
-        .map_err(|error| file_failure("read", path, &error))?;
+    let text = read_input(InputFile::Policy, path)?;
     let invalid = |problems: &str| {
         Failure::pre_check(format!("{}:\n  {}", path.display(), problems.trim_end()))
             .next("correct the file and run the command again")
@@ -88,8 +79,8 @@ fn to_toml(value: &impl serde::Serialize) -> Result<String, Failure> {
     toml::to_string(value).map_err(|error| Failure::internal(error.to_string()))
 }
 
-async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
-    let node = Operator::connect(&flags.connection).await?;
+async fn show(connection: &Connection, output: Output) -> Result<(), Failure> {
+    let node = Operator::connect(connection).await?;
     let policy = current_policy(&node).await?;
     let text = to_toml(policy.institution())?;
     let document = serde_json::json!({

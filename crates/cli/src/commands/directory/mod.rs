@@ -10,6 +10,11 @@ pub mod token;
 
 use crate::exit::Failure;
 
+/// The parent resource of a list: one participant, or all of them.
+fn parent(participant: Option<&str>) -> String {
+    format!("participants/{}", participant.unwrap_or("-"))
+}
+
 /// Adds the way forward to a rejection that is about who may act on an account.
 fn with_next_step(failure: Failure) -> Failure {
     let next = match failure.reason.as_deref() {

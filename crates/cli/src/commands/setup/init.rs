@@ -9,10 +9,11 @@ use domain::{CentreName, NodeId, UnixMs};
 use server::config::address::Host;
 use server::config::input_file::InputFile;
 
+use crate::args::read_input;
 use crate::bootstrap::certificates::KeySources;
 use crate::bootstrap::{self, Plan, PlannedNode};
 use crate::commands::access::institution;
-use crate::exit::{Failure, file_failure};
+use crate::exit::Failure;
 use crate::render::Output;
 
 /// The distance between the ports of two nodes that share an address.
@@ -264,9 +265,7 @@ fn read_calendar_file<T>(
     path: &Path,
     parse: impl Fn(&str) -> Result<T, Vec<Problem>>,
 ) -> Result<T, Failure> {
-    let text = InputFile::Calendar
-        .read_text(path)
-        .map_err(|error| file_failure("read", path, &error))?;
+    let text = read_input(InputFile::Calendar, path)?;
     parse(&text).map_err(|problems| {
         let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();
         Failure::pre_check(format!("{}:\n  {}", path.display(), lines.join("\n  ")))

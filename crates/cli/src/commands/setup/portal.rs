@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use ::portal::{Config, ConfigError, CookieKeys, StatusPage};
 use clap::Args;
-use client::{Pool, RequestIds, Tls};
+use client::{Pool, RequestIds, Tls, rpc};
 use futures::FutureExt as _;
 use proto::operator::v1::GetClockRequest;
 use proto::operator::v1::clock_service_client::ClockServiceClient;
@@ -25,7 +25,7 @@ use super::serve::stopped;
 use crate::exit::{Failure, file_failure};
 use crate::logging;
 use crate::profile::Profile;
-use crate::render::Output;
+use crate::render::{Output, wire};
 
 const KEY_FILE: &str = "portal.key";
 const CLOCK_INTERVAL: Duration = Duration::from_millis(250);
@@ -275,15 +275,9 @@ async fn follow_clock(operators: Option<Pool>, ids: RequestIds) -> Infallible {
         return std::future::pending().await;
     };
     loop {
-        let clock = pool.send(GetClockRequest {}, |channel, request| async move {
-            ClockServiceClient::new(channel).get_clock(request).await
-        });
+        let clock = pool.send(GetClockRequest {}, rpc!(ClockServiceClient::get_clock));
         match Box::pin(clock).await {
-            Ok(clock) => {
-                let time = clock.clock_time.unwrap_or_default();
-                let ms = time.seconds.saturating_mul(1000) + i64::from(time.nanos) / 1_000_000;
-                ids.set_cluster_time(ms.unsigned_abs());
-            }
+            Ok(clock) => ids.set_cluster_time(wire::unix_ms(clock.clock_time.as_ref()).0),
             Err(error) => tracing::warn!(%error, "cannot read the cluster's clock"),
         }
         tokio::time::sleep(CLOCK_INTERVAL).await;

@@ -127,8 +127,12 @@ impl ReadError {
     }
 
     fn too_large() -> Self {
+        Self::too_many(FILE_BYTES_MAX / MIB, "MiB")
+    }
+
+    fn too_many(limit: impl std::fmt::Display, unit: &str) -> Self {
         Self::new(
-            format!("too large: the limit is {} MiB", FILE_BYTES_MAX / MIB),
+            format!("too large: the limit is {limit} {unit}"),
             "check that it is the right file, or split it into several imports",
         )
     }

@@ -256,13 +256,13 @@ impl<'a, const N: usize> TableReader<'a, N> {
         } else {
             self.data_rows += 1;
             if self.data_rows > DATA_ROWS_MAX {
-                return Err(too_many(DATA_ROWS_MAX, "rows"));
+                return Err(ReadError::too_many(DATA_ROWS_MAX, "rows"));
             }
             let record = self.record(row);
             return (self.visit)(record);
         }
         if row.line > LINES_MAX {
-            return Err(too_many(LINES_MAX, "lines"));
+            return Err(ReadError::too_many(LINES_MAX, "lines"));
         }
         Ok(())
     }
@@ -375,13 +375,6 @@ impl<'a, const N: usize> TableReader<'a, N> {
         }
         notes
     }
-}
-
-fn too_many(limit: impl std::fmt::Display, unit: &str) -> ReadError {
-    ReadError::new(
-        format!("too large: the limit is {limit} {unit}"),
-        "check that it is the right file, or split it into several imports",
-    )
 }
 
 /// The first few items, and the number of the others.

@@ -23,7 +23,7 @@ use crate::commands::interrupt::Interrupts;
 use crate::exit::{Exit, Failure};
 use crate::operator::{Operator, slot, told};
 use crate::profile::Profile;
-use crate::render::refusal::{self, Asked};
+use crate::render::refusal::read_failure;
 use crate::render::{Output, stdout};
 
 const MAIN: &str = "main";
@@ -117,7 +117,7 @@ impl Feed<'_> {
         loop {
             tokio::select! {
                 message = stream.message() => {
-                    let message = message.map_err(|status| refusal::failure(&status, Asked::Read))?;
+                    let message = message.map_err(read_failure)?;
                     let stopped = || Failure::pre_check(format!("node {} stopped", node.node()));
                     self.receive(message.ok_or_else(stopped)?)?;
                     self.failing_since = None;

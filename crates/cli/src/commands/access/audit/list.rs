@@ -6,8 +6,7 @@ use super::coverage::Coverage;
 use crate::commands::access::audit::args::{Filter, List};
 use crate::exit::Failure;
 use crate::operator::{Operator, told};
-use crate::render::wire;
-use crate::render::{LongList, Output, Table};
+use crate::render::{LongList, Output, Table, or_dash, subject_cell, wire};
 
 const PAGE: usize = 1_000;
 
@@ -43,14 +42,6 @@ pub(crate) fn document(event: &AuditEvent) -> serde_json::Value {
 pub(crate) fn cells(event: &AuditEvent) -> [String; 6] {
     let record: serde_json::Value = serde_json::from_str(&event.detail_json).unwrap_or_default();
     let detail = record.get("detail").and_then(serde_json::Value::as_str);
-    let or_none = |text: &str| match text {
-        "" => "-".to_owned(),
-        text => text.to_owned(),
-    };
-    let about = match event.account.as_str() {
-        "" => &event.participant,
-        account => account,
-    };
     [
         event.sequence.to_string(),
         wire::local(event.time.as_ref()),
@@ -58,9 +49,9 @@ pub(crate) fn cells(event: &AuditEvent) -> [String; 6] {
             "Done" => event.kind.clone(),
             verdict => format!("{} ({verdict})", event.kind),
         },
-        or_none(&event.by),
-        or_none(about),
-        or_none(detail.unwrap_or_default()),
+        or_dash(&event.by).to_owned(),
+        subject_cell(&event.account, &event.participant).to_owned(),
+        or_dash(detail.unwrap_or_default()).to_owned(),
     ]
 }
 

@@ -16,7 +16,7 @@ use crate::exit::{Failure, file_failure};
 use crate::operator::{Operator, told};
 use crate::profile::Profile;
 use crate::render::output_file::OutputFile;
-use crate::render::refusal::{self, Asked};
+use crate::render::refusal::read_failure;
 use crate::render::{Output, Table, progress};
 
 pub mod args;
@@ -294,11 +294,7 @@ async fn read<E>(
     };
     let mut coverage = None;
     let mut parts = told(node.audit().export_audit(node.request(message, None)).await)?;
-    while let Some(part) = parts
-        .message()
-        .await
-        .map_err(|status| refusal::failure(&status, Asked::Read))?
-    {
+    while let Some(part) = parts.message().await.map_err(read_failure)? {
         if let Err(refused) = take(&part.chunk) {
             return Ok(Err(refused));
         }

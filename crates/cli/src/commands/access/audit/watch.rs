@@ -9,7 +9,7 @@ use crate::commands::access::audit::args::Watch;
 use crate::exit::Failure;
 use crate::operator::{Operator, UNCONFIRMED_WARNING, told};
 use crate::render::Output;
-use crate::render::refusal::{self, Asked};
+use crate::render::refusal::read_failure;
 
 pub(super) async fn run(flags: &Watch, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
@@ -27,10 +27,7 @@ pub(super) async fn run(flags: &Watch, output: Output) -> Result<(), Failure> {
     let mut unconfirmed = false;
     let mut coverage = Coverage::default();
     while left > 0 {
-        let next = events
-            .message()
-            .await
-            .map_err(|status| refusal::failure(&status, Asked::Read))?;
+        let next = events.message().await.map_err(read_failure)?;
         let Some(answer) = next else { break };
         position = answer.position;
         let line = &answer.line;

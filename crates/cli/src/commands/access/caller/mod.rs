@@ -16,11 +16,12 @@ use proto::operator::v1::{
 };
 use server::config::input_file::InputFile;
 
+use crate::args::read_input;
 use crate::commands::access::caller::args::{
     Caller, Delete, List, Portal as Named, Register, Retire, Role, Show,
 };
-use crate::commands::{already, confirmed};
-use crate::exit::{Failure, file_failure};
+use crate::commands::{already, approved, confirmed, would};
+use crate::exit::Failure;
 use crate::operator::{Operator, send, told};
 use crate::profile::Profile;
 use crate::render::wire;
@@ -171,9 +172,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
 /// Who holds the certificate, and what of it is pinned.
 fn read(flags: &Register) -> Result<RegistrationTerms, Failure> {
     let path = &flags.certificate;
-    let text = InputFile::Pem
-        .read_text(path)
-        .map_err(|error| file_failure("read", path, &error))?;
+    let text = read_input(InputFile::Pem, path)?;
     let wrong = |error: certificate::Error| {
         Failure::pre_check(format!("{}: {error}", path.display()))
             .next("issue one: tidemark certificate issue ROLE/ID --dir FOLDER")
@@ -220,7 +219,7 @@ fn read(flags: &Register) -> Result<RegistrationTerms, Failure> {
 
 async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
     let registering = read(flags)?;
-    let reason = wanted(flags.change.reason.as_deref())?;
+    let reason = flags.change.required_reason()?;
     let node = Operator::connect(&flags.connection).await?;
     let seen = node.seen().await?;
     if matches!(registering.holder, CallerId::Operator(_)) {
@@ -287,23 +286,13 @@ async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
         }
     };
     if validate_only {
-        return crate::commands::would(
-            output,
-            &format!("approve: register {}", registering.holder),
-        );
+        return would(output, &format!("approve: register {}", registering.holder));
     }
-    crate::commands::approved(output, &registering.holder.to_string(), have, need)
-}
-
-/// Why, which the audit keeps.
-fn wanted(reason: Option<&str>) -> Result<String, Failure> {
-    reason.map(str::to_owned).ok_or_else(|| {
-        Failure::usage("this command needs a reason for the audit trail; add --reason TEXT")
-    })
+    approved(output, &registering.holder.to_string(), have, need)
 }
 
 async fn retire(flags: &Retire, output: Output) -> Result<(), Failure> {
-    let reason = wanted(flags.change.reason.as_deref())?;
+    let reason = flags.change.required_reason()?;
     let node = Operator::connect(&flags.connection).await?;
     let found = get(&node, &flags.caller).await?;
     output.note(&format!(
@@ -320,7 +309,7 @@ async fn retire(flags: &Retire, output: Output) -> Result<(), Failure> {
     };
     let answer = send!(node.registration().retire_caller(message), &flags.change)?;
     if flags.change.dry_run {
-        return crate::commands::would(output, &format!("retire {}", flags.caller));
+        return would(output, &format!("retire {}", flags.caller));
     }
     let document = serde_json::json!({
         "caller": flags.caller, "retired": true, "ended_tokens": answer.ended_token_count,
@@ -335,7 +324,7 @@ async fn retire(flags: &Retire, output: Output) -> Result<(), Failure> {
 
 async fn delete(flags: &Delete, output: Output) -> Result<(), Failure> {
     let (change, caller) = (&flags.of.change, &flags.of.caller);
-    let reason = wanted(change.reason.as_deref())?;
+    let reason = change.required_reason()?;
     let node = Operator::connect(&flags.of.connection).await?;
     let seen = node.seen().await?;
     let found = get(&node, caller).await?;
@@ -357,8 +346,8 @@ async fn delete(flags: &Delete, output: Output) -> Result<(), Failure> {
     };
     let answer = send!(node.registration().delete_caller(message), change)?;
     if change.dry_run {
-        return crate::commands::would(output, &format!("approve: delete {caller}"));
+        return would(output, &format!("approve: delete {caller}"));
     }
     let (have, need) = (answer.approval_count, answer.needed_count);
-    crate::commands::approved(output, &format!("delete {caller}"), have, need)
+    approved(output, &format!("delete {caller}"), have, need)
 }

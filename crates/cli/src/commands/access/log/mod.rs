@@ -11,6 +11,7 @@ use crate::exit::{Failure, file_failure};
 use crate::operator::{Operator, told};
 use crate::render::Output;
 use crate::render::output_file::OutputFile;
+use crate::render::refusal::read_failure;
 
 pub mod args;
 mod list;
@@ -36,9 +37,7 @@ async fn write(flags: &Export, output: Output) -> Result<(), Failure> {
     let failed = |error: std::io::Error| file_failure("write", &flags.file, &error);
     let mut to = OutputFile::create(&flags.file)?;
     let mut bytes = 0_u64;
-    while let Some(part) = chunks.message().await.map_err(|status| {
-        crate::render::refusal::failure(&status, crate::render::refusal::Asked::Read)
-    })? {
+    while let Some(part) = chunks.message().await.map_err(read_failure)? {
         bytes += u64::try_from(part.chunk.len()).unwrap_or(0);
         to.write_all(&part.chunk).map_err(failed)?;
     }

@@ -11,17 +11,10 @@ use crate::args::{Change, Connection};
 pub enum Policy {
     /// Print the current policy as TOML, ready to edit.
     #[command(after_help = "Example:\n  tidemark policy show > policy.toml")]
-    Show(Show),
+    Show(Connection),
     /// Replace the policy with a file. Two operators must run this.
     #[command(after_help = "Example:\n  tidemark policy set policy.toml --as alice")]
     Set(Set),
-}
-
-/// Flags of `policy show`.
-#[derive(Debug, Clone, Args)]
-pub struct Show {
-    #[command(flatten)]
-    pub connection: Connection,
 }
 
 /// Flags of `policy set`.

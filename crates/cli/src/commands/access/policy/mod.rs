@@ -7,9 +7,10 @@ use domain::access::approval::Act;
 use proto::operator::v1::{GetPolicyRequest, SetPolicyRequest};
 use server::config::input_file::InputFile;
 
-use crate::commands::access::policy::args::{Policy, Set, Show};
+use crate::args::{Connection, read_input};
+use crate::commands::access::policy::args::{Policy, Set};
 use crate::commands::already;
-use crate::exit::{Failure, file_failure};
+use crate::exit::Failure;
 use crate::operator::{Operator, send, told};
 use crate::render::Output;
 
@@ -24,8 +25,8 @@ pub async fn run(flags: &Policy, output: Output) -> Result<(), Failure> {
     }
 }
 
-async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
-    let node = Operator::connect(&flags.connection).await?;
+async fn show(connection: &Connection, output: Output) -> Result<(), Failure> {
+    let node = Operator::connect(connection).await?;
     let request = node.request(GetPolicyRequest {}, None);
     let answer = told(node.policy().get_policy(request).await)?;
     let document = serde_json::json!({ "policy": answer.policy_toml, "etag": answer.etag });
@@ -51,10 +52,7 @@ pub(super) fn differences(before: &str, after: &str) -> Vec<String> {
 }
 
 async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
-    let path = &flags.file;
-    let text = InputFile::Policy
-        .read_text(path)
-        .map_err(|error| file_failure("read", path, &error))?;
+    let text = read_input(InputFile::Policy, &flags.file)?;
     let node = Operator::connect(&flags.connection).await?;
     let seen = node.seen().await?;
     let request = node.request(GetPolicyRequest {}, None);

@@ -4,7 +4,6 @@ pub mod args;
 
 use std::collections::BTreeSet;
 
-use domain::UnixMs;
 use domain::access::approval::Act;
 use domain::access::script::{ScriptOperation, Terms};
 use proto::operator::v1::{
@@ -13,14 +12,13 @@ use proto::operator::v1::{
 
 use crate::args::Change;
 use crate::commands::access::script::args::{List, Named, Script};
-use crate::commands::already;
 use crate::commands::directory::method::moment;
 use crate::commands::sessions::session::entry;
+use crate::commands::{already, approved, would};
 use crate::exit::Failure;
 pub(crate) use crate::operator::queries::grants as all;
 use crate::operator::{Operator, send};
-use crate::render::wire;
-use crate::render::{Output, Table};
+use crate::render::{Output, Table, local_time, wire};
 
 /// Lists, grants, approves or withdraws.
 ///
@@ -152,7 +150,7 @@ async fn say(
 ) -> Result<(), Failure> {
     let seen = node.seen().await?;
     let act = Act::Grant(Box::new(signed(&terms)?));
-    let reason = wanted(change)?;
+    let reason = change.required_reason()?;
     let message = ApproveGrantRequest {
         terms: Some(terms),
         reason,
@@ -163,16 +161,9 @@ async fn say(
     let answer = send!(node.script().approve_grant(message), change)?;
     let what = format!("grant {}", answer.grant);
     if change.dry_run {
-        return crate::commands::would(output, &format!("approve: {what}"));
+        return would(output, &format!("approve: {what}"));
     }
-    crate::commands::approved(output, &what, answer.approval_count, answer.needed_count)
-}
-
-fn wanted(change: &Change) -> Result<String, Failure> {
-    let reason = change.reason.clone();
-    reason.ok_or_else(|| {
-        Failure::usage("this command needs a reason for the audit trail; add --reason TEXT")
-    })
+    approved(output, &what, answer.approval_count, answer.needed_count)
 }
 
 async fn grant(flags: &args::Grant, output: Output) -> Result<(), Failure> {
@@ -240,19 +231,17 @@ async fn withdraw(flags: &Named, output: Output) -> Result<(), Failure> {
         terms.script,
         acts(&terms),
         terms.session,
-        wire::local(Some(&wire::timestamp(UnixMs(
-            wire::unix_ms(terms.end_time.as_ref()).0
-        )))),
+        local_time::format(wire::unix_ms(terms.end_time.as_ref())),
     ));
     let message = WithdrawGrantRequest {
         grant: grant.grant.clone(),
-        reason: wanted(&flags.change)?,
+        reason: flags.change.required_reason()?,
         validate_only: flags.change.dry_run,
         ..Default::default()
     };
     send!(node.script().withdraw_grant(message), &flags.change)?;
     if flags.change.dry_run {
-        return crate::commands::would(output, &format!("withdraw grant {}", grant.grant));
+        return would(output, &format!("withdraw grant {}", grant.grant));
     }
     let document = serde_json::json!({ "grant": grant.grant, "withdrawn": true });
     output.data(&document, || format!("grant {} is withdrawn", grant.grant))

@@ -14,9 +14,9 @@ use super::format::listed;
 use super::key::file::KeyFile;
 use crate::commands::interrupt::Interrupts;
 use crate::exit::{Failure, file_failure};
-use crate::operator::Operator;
+use crate::operator::{Operator, send};
 use crate::render::Output;
-use crate::render::refusal::{self, Asked};
+use crate::render::refusal::read_failure;
 
 pub mod args;
 mod file;
@@ -186,17 +186,12 @@ async fn download(flags: &Take, output: Output) -> Result<(), Failure> {
     let out = &out.map_err(|error| file_failure("write", &flags.out, &error))?;
     let part = PartialFile::begin(out)?;
     let node = Operator::connect(&flags.connection).await?;
-    let id = node.request_id(&flags.change);
     let message = TakeBackupRequest {
-        request_id: id.to_string(),
         reason,
         validate_only: flags.change.dry_run,
+        ..Default::default()
     };
-    let call = |request| {
-        let node = node.clone();
-        async move { node.backup().take_backup(request).await }
-    };
-    let parts = node.change(id, &flags.change, message, call).await?;
+    let parts = send!(node.backup().take_backup(message), &flags.change)?;
     if flags.change.dry_run {
         let document = serde_json::json!({ "dry_run": true, "file": flags.out });
         return output.data(&document, || {
@@ -237,7 +232,7 @@ async fn receive(
             Failure::internal(format!("node {} stopped sending the backup", node.node()))
                 .next("run the command again with another --node")
         })?;
-        let next = next.map_err(|status| refusal::failure(&status, Asked::Read))?;
+        let next = next.map_err(read_failure)?;
         let Some(next) = next else {
             return Ok((part, bytes));
         };

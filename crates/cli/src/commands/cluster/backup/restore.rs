@@ -16,6 +16,7 @@ use super::args::Restore;
 use super::document;
 use super::file::{self, VerifiedBackup};
 use super::settings::NodeSettings;
+use crate::args::read_input;
 use crate::bootstrap::{self, Base, Plan};
 use crate::commands::cluster::key::file::KeyFile;
 use crate::commands::setup::init::{self, Init};
@@ -135,9 +136,7 @@ fn print_result(
 }
 
 fn anchors(path: &Path) -> Result<String, Failure> {
-    let text = InputFile::Pem
-        .read_text(path)
-        .map_err(|error| file_failure("read", path, &error))?;
+    let text = read_input(InputFile::Pem, path)?;
     credential::pki::card::Anchors::from_pem(&text)
         .map_err(|error| Failure::pre_check(format!("{}: {error}", path.display())))?;
     Ok(text)

@@ -6,10 +6,11 @@ use proto::operator::v1::{
 
 use self::args::{Centre, Switchover};
 use super::format::millis;
+use crate::args::well_if_done;
 use crate::commands::sessions::calendar;
-use crate::commands::{already, confirmed, well_if_done};
+use crate::commands::{already, confirmed};
 use crate::exit::{Exit, Failure};
-use crate::operator::{Operator, told};
+use crate::operator::{Operator, send, told};
 use crate::render::{Output, Table};
 
 pub mod args;
@@ -86,11 +87,8 @@ async fn switchover(flags: &Switchover, output: Output) -> Result<(), Failure> {
     let message = CheckSwitchoverRequest {
         centre: flags.to.clone(),
     };
-    let found = told(
-        node.centre()
-            .check_switchover(node.request(message, None))
-            .await,
-    )?;
+    let request = node.request(message, None);
+    let found = told(node.centre().check_switchover(request).await)?;
     let failed: Vec<&Check> = found
         .checks
         .iter()
@@ -129,14 +127,12 @@ async fn switchover(flags: &Switchover, output: Output) -> Result<(), Failure> {
         flags.to, found.primary
     );
     confirmed(&flags.confirm, &flags.to, &warning, output)?;
-    let id = node.request_id(&flags.change);
     let message = SwitchoverRequest {
-        request_id: id.to_string(),
         centre: flags.to.clone(),
         reason: flags.change.reason.clone().unwrap_or_default(),
+        ..Default::default()
     };
-    let ask = |request| async { node.centre().switchover(request).await };
-    let answer = node.change(id, &flags.change, message, ask).await?;
+    let answer = send!(node.centre().switchover(message), &flags.change)?;
     output.note(&topology(&node.status().await?));
     calendar::warn_after_role_change(&node, output).await;
     output.note(report::HINT);

@@ -27,8 +27,7 @@ use crate::exit::{Exit, Failure};
 use crate::operator::approval::LinePosition;
 use crate::operator::{Operator, acted, told};
 use crate::render::refusal::malformed;
-use crate::render::wire;
-use crate::render::{Output, Table};
+use crate::render::{Output, Table, subject_cell, wire};
 
 /// How long the prompt may keep the centre frozen. A dead SSH connection sends no hang-up.
 const PROMPT_MAX: Duration = Duration::from_secs(10 * 60);
@@ -100,17 +99,12 @@ fn evidence(found: &AssessPromotionResponse) -> String {
 fn uncommitted(found: &AssessPromotionResponse) -> String {
     let mut table = Table::new(&["ENTRY", "TIME", "EVENT", "BY", "SUBJECT"]);
     for of in &found.uncommitted {
-        let about = match (of.account.as_str(), of.participant.as_str()) {
-            ("", "") => "-",
-            ("", firm) => firm,
-            (account, _) => account,
-        };
         table.row([
             entry(of.log_id.as_ref()),
             wire::local(of.time.as_ref()),
             of.what.clone(),
             of.by.clone(),
-            about.to_owned(),
+            subject_cell(&of.account, &of.participant).to_owned(),
         ]);
     }
     table.text()

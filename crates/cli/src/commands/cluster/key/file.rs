@@ -13,6 +13,7 @@ use server::config::input_file::InputFile;
 use zeroize::Zeroizing;
 
 use super::args::{self, Add};
+use crate::args::read_input;
 use crate::exit::{Failure, file_failure};
 use crate::render::{Output, Table};
 
@@ -27,10 +28,7 @@ pub(crate) struct KeyFile {
 
 impl KeyFile {
     pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
-        let text = InputFile::Keys
-            .read_text(path)
-            .map_err(|error| file_failure("read", path, &error))?;
-        let text = Zeroizing::new(text);
+        let text = Zeroizing::new(read_input(InputFile::Keys, path)?);
         let ring = Keyring::parse(&text)
             .map_err(|wrong| Failure::pre_check(format!("{}: {wrong}", path.display())))?;
         Ok(Self { text, ring })

@@ -12,10 +12,9 @@ use super::format::listed;
 use crate::args::Connection;
 use crate::commands::{already, confirmed};
 use crate::exit::Failure;
-use crate::operator::{Operator, told};
+use crate::operator::{Operator, send, told};
 use crate::poll::Poller;
-use crate::render::wire;
-use crate::render::{Output, Table};
+use crate::render::{Output, Table, or_dash, wire};
 
 pub mod args;
 pub(super) mod file;
@@ -115,17 +114,13 @@ fn table(keys: &[KeyInfo], output: Output) -> Table {
         public_key_heading(output),
     ]);
     for key in keys {
-        let public = match key.checkpoint_key.as_str() {
-            "" => "-",
-            public => public,
-        };
         table.row([
             key.key_id.to_string(),
             purpose(key).to_owned(),
             stage(key).to_owned(),
             proved(key),
             key.sealed_count.to_string(),
-            public.to_owned(),
+            or_dash(&key.checkpoint_key).to_owned(),
         ]);
     }
     table
@@ -169,14 +164,12 @@ fn print_key(output: Output, dry_run: bool, id: u32, key: Option<&KeyInfo>) -> R
 
 async fn announce(flags: &KeyChange, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
-    let id = node.request_id(&flags.change);
     let message = AnnounceKeyRequest {
-        request_id: id.to_string(),
         key_id: flags.key,
         dry_run: flags.change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| async { node.keys().announce_key(request).await };
-    let answer = node.change(id, &flags.change, message, ask).await?;
+    let answer = send!(node.keys().announce_key(message), &flags.change)?;
     if !flags.change.dry_run {
         output.note("next: when tidemark key list shows that every node has the key, run tidemark key use ID");
     }
@@ -185,14 +178,12 @@ async fn announce(flags: &KeyChange, output: Output) -> Result<(), Failure> {
 
 async fn use_key(flags: &KeyChange, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
-    let id = node.request_id(&flags.change);
     let message = UseKeyRequest {
-        request_id: id.to_string(),
         key_id: flags.key,
         dry_run: flags.change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| async { node.keys().use_key(request).await };
-    let answer = node.change(id, &flags.change, message, ask).await?;
+    let answer = send!(node.keys().use_key(message), &flags.change)?;
     print_key(output, flags.change.dry_run, flags.key, answer.key.as_ref())
 }
 
@@ -205,14 +196,12 @@ async fn retire(flags: &Retire, output: Output) -> Result<(), Failure> {
         confirmed(&flags.confirm, &flags.key.to_string(), &question, output)?;
     }
     let node = Operator::connect(&flags.connection).await?;
-    let id = node.request_id(&flags.change);
     let message = RetireKeyRequest {
-        request_id: id.to_string(),
         key_id: flags.key,
         dry_run: flags.change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| async { node.keys().retire_key(request).await };
-    let answer = node.change(id, &flags.change, message, ask).await?;
+    let answer = send!(node.keys().retire_key(message), &flags.change)?;
     print_key(output, flags.change.dry_run, flags.key, answer.key.as_ref())
 }
 

@@ -13,7 +13,7 @@ use crate::args::{Change, Confirm, Connection};
 pub enum Node {
     /// List the current and removed nodes of both centres.
     #[command(after_help = "Example:\n  tidemark node list")]
-    List(List),
+    List(Connection),
     /// Create the configuration directory for a new node (offline; needs the CA keys).
     #[command(
         after_help = "Example:\n  tidemark node prepare --dir cluster --node 7 --centre west --host 10.0.2.7"
@@ -35,13 +35,6 @@ pub enum Node {
     /// Replace a node that lost its data with an empty one in the same slot. Needs two operators.
     #[command(after_help = "Example:\n  tidemark node replace 5 --reason \"disk failed\"")]
     Replace(Replace),
-}
-
-/// Flags of `node list`.
-#[derive(Debug, Clone, Args)]
-pub struct List {
-    #[command(flatten)]
-    pub connection: Connection,
 }
 
 /// Flags of `node prepare`.

@@ -10,7 +10,7 @@ use proto::operator::v1::{ChangeNodesRequest, DroppedTail, NodePlace, NodesChang
 
 use crate::args;
 use crate::exit::Failure;
-use crate::operator::Operator;
+use crate::operator::{Operator, send};
 use crate::render::Output;
 use crate::render::refusal::malformed;
 
@@ -70,21 +70,19 @@ pub(in crate::commands) async fn submit(
 ) -> Result<bool, Failure> {
     let seen = node.seen().await?;
     let act = Act::Nodes(Box::new(read(&wanted)?));
-    let id = node.request_id(flags);
     let approval = if flags.dry_run {
         None
     } else {
         Some(node.sign(&act, &seen, output)?)
     };
     let message = ChangeNodesRequest {
-        request_id: id.to_string(),
         change: Some(wanted),
         reason: flags.reason.clone().unwrap_or_default(),
         dry_run: flags.dry_run,
         approval,
+        ..Default::default()
     };
-    let ask = |request| async { node.nodes().change_nodes(request).await };
-    let answer = node.change(id, flags, message, ask).await?;
+    let answer = send!(node.nodes().change_nodes(message), flags)?;
     let (have, need) = (answer.approval_count, answer.needed_count);
     let done = !flags.dry_run && have >= need;
     let document = serde_json::json!({

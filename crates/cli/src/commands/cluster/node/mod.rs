@@ -3,7 +3,8 @@
 use proto::operator::v1::{ListNodesRequest, ListNodesResponse, NodePlace, NodesChange};
 use server::config::address::HostPort;
 
-use self::args::{Add, List, Move, Node, Remove, Replace};
+use self::args::{Add, Move, Node, Remove, Replace};
+use crate::args::Connection;
 use crate::commands::{already, confirmed};
 use crate::exit::Failure;
 use crate::operator::{Operator, told};
@@ -33,8 +34,8 @@ async fn fetch_nodes(node: &Operator) -> Result<ListNodesResponse, Failure> {
     told(node.nodes().list_nodes(request).await)
 }
 
-async fn list(flags: &List, output: Output) -> Result<(), Failure> {
-    let node = Operator::connect(&flags.connection).await?;
+async fn list(connection: &Connection, output: Output) -> Result<(), Failure> {
+    let node = Operator::connect(connection).await?;
     let found = fetch_nodes(&node).await?;
     let document = |of: &NodePlace| {
         serde_json::json!({

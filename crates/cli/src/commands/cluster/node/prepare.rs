@@ -4,14 +4,14 @@
 use std::fs;
 use std::path::Path;
 
-use credential::pki::authority::Validity;
 use domain::NodeId;
 use domain::primitives::id::NODE_SLOTS;
 use server::config::address::{Host, HostPort};
 use server::config::input_file::InputFile;
 
 use super::args::Prepare;
-use crate::bootstrap::certificates::Issued;
+use crate::args::read_input;
+use crate::bootstrap::certificates::{Issued, not_made, valid_for};
 use crate::bootstrap::{PlannedNode, configuration, create};
 use crate::commands::setup::certificate;
 use crate::commands::setup::init::now;
@@ -19,9 +19,6 @@ use crate::exit::{Failure, file_failure};
 use crate::profile::Profile;
 use crate::render::Output;
 
-const DAY_MS: u64 = 86_400_000;
-/// By how much clocks of machines may differ.
-const LEEWAY_MS: u64 = 3_600_000;
 /// Files that all nodes share, and whether each is secret.
 const SAME: [(&str, bool); 7] = [
     ("founding.json", false),
@@ -39,9 +36,7 @@ fn read(path: &Path) -> Result<zeroize::Zeroizing<String>, Failure> {
         Some("toml") => InputFile::Keys,
         Some(_) | None => InputFile::Pem,
     };
-    kind.read_text(path)
-        .map(zeroize::Zeroizing::new)
-        .map_err(|error| file_failure("read", path, &error))
+    read_input(kind, path).map(zeroize::Zeroizing::new)
 }
 
 /// The four listeners, one port after the other.
@@ -81,11 +76,7 @@ pub(super) fn run(flags: &Prepare, output: Output) -> Result<(), Failure> {
     })?;
     let like = flags.dir.join(format!("nodes/{}", like.id));
     let authority = certificate::node_ca(&flags.dir, flags.csr)?;
-    let now = now()?;
-    let validity = Validity {
-        not_before: now.minus(LEEWAY_MS),
-        not_after: now.plus(u64::from(flags.days).saturating_mul(DAY_MS)),
-    };
+    let validity = valid_for(flags.days, now()?);
     // The new node gets the plain HTTP listeners that the others have, at the same offsets.
     let others = server::Config::read(&like.join("node.toml")).ok();
     let others = others.as_ref().map(|config| &config.listen);
@@ -100,18 +91,9 @@ pub(super) fn run(flags: &Prepare, output: Output) -> Result<(), Failure> {
         health: like_others(others.and_then(|listen| listen.health.as_ref()), 4),
         metrics: like_others(others.and_then(|listen| listen.metrics.as_ref()), 5),
     };
-    let peer_name = server::peer_name(node.id);
-    let mut names = vec![profile.file().server_name.as_str(), &peer_name];
-    names.extend(flags.host.name());
-    let issued = authority
-        .issue_node(
-            profile.cluster(),
-            node.id,
-            &names,
-            flags.host.ip().as_slice(),
-            validity,
-        )
-        .map_err(certificate::not_made)?;
+    let server_name = &profile.file().server_name;
+    let issued = authority.issue_node(profile.cluster(), &node, server_name, validity);
+    let issued = issued.map_err(not_made)?;
     let written = fill(&folder, &like, &node, &issued);
     if written.is_err() {
         // A partial directory contains a private key, and would block the next attempt.

@@ -1,5 +1,6 @@
 //! `account`: dispatches the account commands.
 
+use crate::commands::already;
 use crate::commands::directory::account::args::Account;
 use crate::exit::Failure;
 use crate::render::Output;
@@ -19,11 +20,11 @@ pub(super) mod shown;
 /// What went wrong, with its exit code.
 pub async fn run(flags: &Account, output: Output) -> Result<(), Failure> {
     match flags {
-        Account::Import(flags) => import::run(flags, output).await,
+        Account::Import(flags) => already(&flags.change, import::run(flags, output).await, output),
         Account::Readiness(flags) => readiness::run(flags, output).await,
         Account::Remind(flags) => remind::run(flags, output).await,
         Account::Reviews(flags) => review::list(flags, output).await,
-        Account::Review(flags) => review::run(flags, output).await,
+        Account::Review(flags) => already(&flags.change, review::run(flags, output).await, output),
         Account::Person(act) => Box::pin(person::run(act, output)).await,
     }
 }

@@ -11,14 +11,14 @@ use proto::operator::v1::{RevokeFactorOnMainLineRequest, SuspendOnMainLineReques
 use server::config::input_file::InputFile;
 
 use super::shown::{find, row, show_to};
-use crate::args::{Change, Connection};
+use crate::args::{Change, Connection, read_input};
 use crate::commands::directory::account::person_args::{
     AccountChange, AccountCommand, CardSecret, ConditionalChange, Create, Delete, Method,
     RegisterCard, Rename, Replace, SetEmail, Suspend, Unlock,
 };
 use crate::commands::directory::with_next_step;
 use crate::commands::{already, confirmed};
-use crate::exit::{Failure, file_failure};
+use crate::exit::Failure;
 use crate::operator::{Operator, send};
 use crate::render::Output;
 
@@ -346,9 +346,7 @@ fn card(number: &str, secret: &CardSecret) -> Result<NewCard, Failure> {
                 .next("pass the file from the card's issuer: --card-verifier-file FILE"),
         );
     };
-    let text = InputFile::Secret
-        .read_text(file)
-        .map_err(|error| file_failure("read", file, &error))?;
+    let text = read_input(InputFile::Secret, file)?;
     Ok(NewCard {
         number: number.to_owned(),
         verifier: text.trim().to_owned(),

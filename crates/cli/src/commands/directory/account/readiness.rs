@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use super::shown::print_all;
 use crate::commands::directory::account::args::Readiness;
+use crate::commands::directory::parent;
 use crate::commands::directory::participant::state;
 use crate::exit::Failure;
 use crate::operator::{Operator, told};
@@ -80,17 +81,6 @@ impl Person {
             email: account.email,
         }
     }
-
-    fn cells(&self) -> Vec<String> {
-        let cells = [
-            self.account.as_str(),
-            &self.title,
-            self.stage,
-            self.status,
-            &self.email,
-        ];
-        cells.map(str::to_owned).to_vec()
-    }
 }
 
 /// Shows who is ready: counts by participant, or with `--accounts` each account's stage.
@@ -99,10 +89,7 @@ impl Person {
 /// What went wrong, with its exit code.
 pub(super) async fn run(flags: &Readiness, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
-    let parent = format!(
-        "participants/{}",
-        flags.participant.as_deref().unwrap_or("-")
-    );
+    let parent = parent(flags.participant.as_deref());
     if flags.accounts {
         let filter = AccountFilter::default();
         return print_all(&node, &parent, filter, output, Person::of, people_table).await;
@@ -157,7 +144,13 @@ pub(super) async fn run(flags: &Readiness, output: Output) -> Result<(), Failure
 fn people_table(people: &[Person]) -> Table {
     let mut table = Table::new(&["ACCOUNT", "NAME", "STAGE", "STATUS", "E-MAIL"]);
     for person in people {
-        table.row(person.cells());
+        table.row([
+            person.account.as_str(),
+            &person.title,
+            person.stage,
+            person.status,
+            &person.email,
+        ]);
     }
     table
 }

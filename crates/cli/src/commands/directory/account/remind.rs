@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use super::import::part_id;
 use crate::commands::directory::account::args::Remind;
+use crate::commands::directory::parent;
 use crate::exit::Failure;
 use crate::operator::Operator;
 use crate::render::{LongList, Output, Table};
@@ -89,7 +90,7 @@ impl Pages<'_> {
         } = self.flags;
         let message = SendRemindersRequest {
             request_id: part_id(self.id, page).to_string(),
-            parent: format!("participants/{}", participant.as_deref().unwrap_or("-")),
+            parent: parent(participant.as_deref()),
             page_size: 0,
             page_token,
             dry_run: change.dry_run,

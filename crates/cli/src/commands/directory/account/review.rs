@@ -2,12 +2,11 @@
 
 use proto::admin::v1::{ActReview, ActReviewState, ListActReviewsRequest, ReviewActRequest};
 
-use crate::commands::already;
 use crate::commands::directory::account::args::{Review, Reviews};
+use crate::commands::directory::parent;
 use crate::exit::Failure;
 use crate::operator::{Operator, send, told};
-use crate::render::wire;
-use crate::render::{Output, Table};
+use crate::render::{Output, Table, subject_cell, wire};
 
 /// Acts on one page.
 const PAGE: i32 = 500;
@@ -17,15 +16,6 @@ fn state(of: &ActReview) -> &'static str {
         ActReviewState::Waiting => "waiting",
         ActReviewState::Reviewed => "reviewed",
         ActReviewState::Unspecified => "-",
-    }
-}
-
-/// From whom: an account, a participant as a whole, or a caller, whom the reason names.
-fn whose(of: &ActReview) -> &str {
-    match (of.account.as_str(), of.participant.as_str()) {
-        ("", "") => "-",
-        ("", participant) => participant,
-        (account, _) => account,
     }
 }
 
@@ -44,7 +34,8 @@ fn table(acts: &[ActReview]) -> Table {
         table.row([
             wire::last(&act.name).to_owned(),
             act.kind.clone(),
-            whose(act).to_owned(),
+            // If access was removed from a caller, the reason names it.
+            subject_cell(&act.account, &act.participant).to_owned(),
             state(act).to_owned(),
             act.maker.clone(),
             wire::local(act.create_time.as_ref()),
@@ -63,7 +54,7 @@ async fn acts(
     let mut page_token = String::new();
     loop {
         let message = ListActReviewsRequest {
-            parent: format!("participants/{}", participant.unwrap_or("-")),
+            parent: parent(participant),
             state: wanted.into(),
             page_size: PAGE,
             page_token,
@@ -99,10 +90,6 @@ pub(super) async fn list(flags: &Reviews, output: Output) -> Result<(), Failure>
 /// # Errors
 /// What went wrong, with its exit code.
 pub(super) async fn run(flags: &Review, output: Output) -> Result<(), Failure> {
-    already(&flags.change, review(flags, output).await, output)
-}
-
-async fn review(flags: &Review, output: Output) -> Result<(), Failure> {
     let node = Operator::serving(&flags.connection).await?;
     let name = format!("actReviews/{}", flags.act);
     // What is reviewed is shown before it is, on stderr.

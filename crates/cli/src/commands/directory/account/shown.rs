@@ -7,10 +7,10 @@ use proto::admin::v1::{
 use serde::Serialize;
 
 use crate::commands::directory::account::person_args::{self, List, Show};
+use crate::commands::directory::parent;
 use crate::exit::Failure;
 use crate::operator::{Operator, told};
-use crate::render::wire;
-use crate::render::{LongList, Output, Table};
+use crate::render::{LongList, Output, Table, or_dash, wire};
 
 /// An account for people and scripts.
 #[derive(Serialize)]
@@ -87,20 +87,16 @@ fn table(rows: &[Row]) -> Table {
         "CARD",
         "LAST LOGIN",
     ]);
-    let or_none = |text: &str| match text {
-        "" => "-".to_owned(),
-        text => text.to_owned(),
-    };
     for row in rows {
         table.row([
             row.account.clone(),
-            or_none(&row.title),
+            or_dash(&row.title).to_owned(),
             row.status.to_owned(),
             match row.reset {
                 Some(reset) => format!("{}, {reset} reset", row.stage),
                 None => row.stage.to_owned(),
             },
-            or_none(&row.email),
+            or_dash(&row.email).to_owned(),
             row.channel.to_owned(),
             if row.has_card { "yes" } else { "no" }.to_owned(),
             row.last_login.clone(),
@@ -197,10 +193,7 @@ pub(super) async fn list(flags: &List, output: Output) -> Result<(), Failure> {
         stage: flags.stage.map(stage_of).unwrap_or_default().into(),
         ..AccountFilter::default()
     };
-    let parent = format!(
-        "participants/{}",
-        flags.participant.as_deref().unwrap_or("-")
-    );
+    let parent = parent(flags.participant.as_deref());
     let convert = |account| row(&account);
     print_all(&node, &parent, filter, output, convert, table).await
 }

@@ -7,7 +7,7 @@ mod set_up;
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
-use client::{Endpoint, Pool, RequestIds};
+use client::{Endpoint, Pool, RequestIds, rpc};
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::verify_factor_request::Factor;
 use proto::auth::v1::{BeginLoginRequest, VerifyFactorRequest, VerifyFactorResponse};
@@ -130,9 +130,7 @@ impl<'a> FrontEnd<'a> {
             password: password.to_owned(),
             client_address: CLIENT_ADDRESS.to_owned(),
         };
-        let call = |channel, request| async move {
-            AuthServiceClient::new(channel).begin_login(request).await
-        };
+        let call = rpc!(AuthServiceClient::begin_login);
         let begun = self.pool.send(message, call).await;
         let begun = begun.map_err(|error| failure(&error, &next))?;
         let code = if self.flags.set_up && self.flags.channel == Channel::App {
@@ -146,9 +144,7 @@ impl<'a> FrontEnd<'a> {
             factor: Some(Factor::Code(code.trim().to_owned())),
             client_address: CLIENT_ADDRESS.to_owned(),
         };
-        let call = |channel, request| async move {
-            AuthServiceClient::new(channel).verify_factor(request).await
-        };
+        let call = rpc!(AuthServiceClient::verify_factor);
         let verified = self.pool.at_most_once().send(message, call).await;
         verified.map_err(|error| failure(&error, &next))
     }

@@ -1,5 +1,6 @@
 //! Chooses the landing option for `login`.
 
+use client::rpc;
 use domain::auth::portal::LandingOption as PresetOption;
 use proto::account::v1::{self as account, Method};
 use proto::auth::v1::auth_service_client::AuthServiceClient;
@@ -13,11 +14,7 @@ use crate::render::local_time;
 /// Returns the first option with a one-time code that matches the flags. Also adopts the cluster's
 /// time zone, which only this response reports to a front end.
 pub(super) async fn choose(front: &FrontEnd<'_>) -> Result<LandingOption, Failure> {
-    let call = |channel, request| async move {
-        AuthServiceClient::new(channel)
-            .list_landing_options(request)
-            .await
-    };
+    let call = rpc!(AuthServiceClient::list_landing_options);
     let message = ListLandingOptionsRequest::default();
     let listed = front.pool.send(message, call).await;
     let listed = listed.map_err(|error| failure(&error, ""))?;

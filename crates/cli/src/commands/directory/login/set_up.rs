@@ -1,5 +1,6 @@
 //! `login --set-up`: sets a person's password and the channel of their one-time codes.
 
+use client::rpc;
 use proto::account::v1 as account;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::{
@@ -57,11 +58,7 @@ pub(super) async fn run(
             new_password: password.as_deref().cloned().unwrap_or_default(),
             client_address: CLIENT_ADDRESS.to_owned(),
         };
-        let call = |channel, request| async move {
-            AuthServiceClient::new(channel)
-                .confirm_initiation(request)
-                .await
-        };
+        let call = rpc!(AuthServiceClient::confirm_initiation);
         match front.pool.at_most_once().send(message, call).await {
             Ok(_) => break password,
             Err(error) if is_weak_password(&error) && attempts < PASSWORD_ATTEMPTS => {
@@ -94,11 +91,7 @@ async fn begin(
         portal: portal.into(),
         client_address: CLIENT_ADDRESS.to_owned(),
     };
-    let call = |channel, request| async move {
-        AuthServiceClient::new(channel)
-            .request_activation(request)
-            .await
-    };
+    let call = rpc!(AuthServiceClient::request_activation);
     let response = front.pool.send(message, call).await;
     let response = response.map_err(|error| failure(&error, next))?;
     front.output.note(&response.message.unwrap_or_default().en);
@@ -126,11 +119,7 @@ async fn begin(
         },
         client_address: CLIENT_ADDRESS.to_owned(),
     };
-    let call = |channel, request| async move {
-        AuthServiceClient::new(channel)
-            .begin_initiation(request)
-            .await
-    };
+    let call = rpc!(AuthServiceClient::begin_initiation);
     let begun = front.pool.at_most_once().send(message, call).await;
     begun.map_err(|error| failure(&error, next))
 }

@@ -9,7 +9,7 @@ use crate::args::{Change, Connection};
 pub enum Method {
     /// Show the login methods, the go-live date, and changes that await approval.
     #[command(after_help = "Example:\n  tidemark method show")]
-    Show(Show),
+    Show(Connection),
     /// Turn a login method on or off. Two operators must run this. For one account, off is
     /// immediate and on creates a change request.
     #[command(
@@ -21,13 +21,6 @@ pub enum Method {
     /// command.
     #[command(subcommand)]
     GoLive(GoLive),
-}
-
-/// Flags of `method show`.
-#[derive(Debug, Clone, Args)]
-pub struct Show {
-    #[command(flatten)]
-    pub connection: Connection,
 }
 
 /// A login method.

@@ -14,9 +14,9 @@ use proto::admin::v1::{
 use proto::approval::v1::Approval;
 
 use super::account::person::allow_method;
-use crate::args::Change;
+use crate::args::{Change, Connection};
 use crate::commands::directory::method::args::{
-    Approve, GoLive, Method, OnDay, Set, Show, State, Which, Withdraw,
+    Approve, GoLive, Method, OnDay, Set, State, Which, Withdraw,
 };
 use crate::exit::Failure;
 use crate::operator::{Operator, send, told};
@@ -58,8 +58,8 @@ pub(crate) fn switch(of: &account::MethodSwitch) -> String {
     }
 }
 
-async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
-    let node = Operator::connect(&flags.connection).await?;
+async fn show(connection: &Connection, output: Output) -> Result<(), Failure> {
+    let node = Operator::connect(connection).await?;
     let request = node.request(GetMigrationRequest {}, None);
     let answer = told(node.readiness().get_migration(request).await)?;
     let switches: Vec<String> = answer.method_switches.iter().map(switch).collect();
@@ -191,16 +191,16 @@ fn switched(
 
 async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     let whose = &flags.whose;
+    let method = match flags.method {
+        Which::Smartcard => account::Method::Smartcard,
+        Which::Otp => account::Method::Otp,
+    };
     if let Some(account) = &whose.account {
-        return of_account(flags, account, output).await;
+        return set_for_account(flags, account, method, output).await;
     }
     let name = match &whose.participant {
         Some(participant) => format!("participants/{participant}"),
         None => "service".to_owned(),
-    };
-    let method = match flags.method {
-        Which::Smartcard => account::Method::Smartcard,
-        Which::Otp => account::Method::Otp,
     };
     let state = match flags.state {
         State::On => account::MethodState::On,
@@ -233,11 +233,12 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
 }
 
 /// One account's method: off at once by one person, on by a change request (S34).
-async fn of_account(flags: &Set, account: &str, output: Output) -> Result<(), Failure> {
-    let method = match flags.method {
-        Which::Smartcard => account::Method::Smartcard,
-        Which::Otp => account::Method::Otp,
-    };
+async fn set_for_account(
+    flags: &Set,
+    account: &str,
+    method: account::Method,
+    output: Output,
+) -> Result<(), Failure> {
     let effective_time = flags.from.as_deref().map(moment).transpose()?;
     match (flags.state, effective_time) {
         (State::On, None) => {

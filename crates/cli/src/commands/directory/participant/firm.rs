@@ -66,14 +66,14 @@ fn wanted(flags: &Named) -> Participant {
     }
 }
 
+pub(super) async fn fetch(node: &Operator, id: &str) -> Result<Option<Participant>, Failure> {
+    let request = node.request(GetParticipantRequest { name: name(id) }, None);
+    Ok(told(node.participant().get_participant(request).await)?.participant)
+}
+
 async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
-    let message = GetParticipantRequest {
-        name: name(&flags.participant),
-    };
-    let request = node.request(message, None);
-    let answer = told(node.participant().get_participant(request).await)?;
-    shown(answer.participant, output)
+    shown(fetch(&node, &flags.participant).await?, output)
 }
 
 async fn create(flags: &Named, output: Output) -> Result<(), Failure> {

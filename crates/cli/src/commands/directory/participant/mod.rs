@@ -10,7 +10,7 @@ use super::method::switch;
 use crate::commands::directory::participant::args::{Enrol, List, Participant, State};
 use crate::exit::Failure;
 use crate::operator::{Operator, send, told};
-use crate::render::{LongList, Output, Table};
+use crate::render::{LongList, Output, Table, or_dash};
 
 /// Lists or enrols participants.
 ///
@@ -61,10 +61,6 @@ pub(crate) fn state(of: ParticipantState) -> &'static str {
 }
 
 fn table(rows: &[Row]) -> Table {
-    let or_none = |texts: &[String]| match texts.join(", ") {
-        text if text.is_empty() => "-".to_owned(),
-        text => text,
-    };
     let mut table = Table::new(&[
         "PARTICIPANT",
         "NAME",
@@ -77,8 +73,8 @@ fn table(rows: &[Row]) -> Table {
             row.participant.clone(),
             row.title.clone(),
             row.state.to_owned(),
-            or_none(&row.enrolled),
-            or_none(&row.methods),
+            or_dash(&row.enrolled.join(", ")).to_owned(),
+            or_dash(&row.methods.join(", ")).to_owned(),
         ]);
     }
     table

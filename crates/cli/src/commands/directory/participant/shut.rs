@@ -4,26 +4,17 @@
 use domain::access::approval::Act;
 use domain::directory::participant::{self, ParticipantChange};
 use proto::admin::v1::{
-    DeleteParticipantRequest, GetParticipantRequest, Participant, ResumeParticipantRequest,
-    SuspendParticipantRequest,
+    DeleteParticipantRequest, Participant, ResumeParticipantRequest, SuspendParticipantRequest,
 };
 use proto::operator::v1::SuspendParticipantOnMainLineRequest;
 
-use super::firm::name;
+use super::firm::{fetch, name};
 use super::state;
 use crate::commands::directory::participant::firm_args::{Delete, ParticipantFlags, Suspend};
 use crate::commands::{approved, confirmed};
 use crate::exit::Failure;
-use crate::operator::{Operator, send, told};
+use crate::operator::{Operator, send};
 use crate::render::Output;
-
-/// Why, which the audit keeps.
-fn wanted(flags: &ParticipantFlags) -> Result<String, Failure> {
-    let reason = flags.change.reason.clone();
-    reason.ok_or_else(|| {
-        Failure::usage("this command needs a reason for the audit trail; add --reason TEXT")
-    })
-}
 
 /// The participant, shown on stderr before anything is done to it.
 async fn before(
@@ -31,12 +22,7 @@ async fn before(
     flags: &ParticipantFlags,
     output: Output,
 ) -> Result<Participant, Failure> {
-    let message = GetParticipantRequest {
-        name: name(&flags.participant),
-    };
-    let request = node.request(message, None);
-    let found = told(node.participant().get_participant(request).await)?;
-    let found = found.participant.unwrap_or_default();
+    let found = fetch(node, &flags.participant).await?.unwrap_or_default();
     let now = state(found.state());
     output.note(&format!("{}, {}, {now}", found.name, found.title));
     Ok(found)
@@ -51,7 +37,7 @@ fn dry(flags: &ParticipantFlags, act: &str, output: Output) -> Result<(), Failur
 
 pub(super) async fn suspend(flags: &Suspend, output: Output) -> Result<(), Failure> {
     let of = &flags.of;
-    let reason = wanted(of)?;
+    let reason = of.change.required_reason()?;
     let name = name(&of.participant);
     let dry_run = of.change.dry_run;
     let notice = if flags.main_line {
@@ -101,7 +87,7 @@ fn act(
 }
 
 pub(super) async fn resume(flags: &ParticipantFlags, output: Output) -> Result<(), Failure> {
-    let reason = wanted(flags)?;
+    let reason = flags.change.required_reason()?;
     let node = Operator::connect(&flags.connection).await?;
     let found = before(&node, flags, output).await?;
     let act = Act::Participant(act(flags, &found, ParticipantChange::Resume)?);
@@ -129,7 +115,7 @@ pub(super) async fn resume(flags: &ParticipantFlags, output: Output) -> Result<(
 
 pub(super) async fn delete(flags: &Delete, output: Output) -> Result<(), Failure> {
     let of = &flags.of;
-    let reason = wanted(of)?;
+    let reason = of.change.required_reason()?;
     let node = Operator::connect(&of.connection).await?;
     let found = before(&node, of, output).await?;
     let act = Act::Participant(act(of, &found, ParticipantChange::Delete)?);

@@ -14,9 +14,10 @@ use proto::admin::v1::{
 };
 use server::config::input_file::InputFile;
 
+use crate::args::read_input;
 use crate::commands::already;
 use crate::commands::directory::request::args::{Approve, Decide, List, Request, Show};
-use crate::exit::{Failure, file_failure};
+use crate::exit::Failure;
 use crate::operator::{Operator, send, told};
 use crate::render::wire;
 use crate::render::{Output, Table};
@@ -175,10 +176,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
     let mut page_token = String::new();
     loop {
         let message = ListChangeRequestsRequest {
-            parent: format!(
-                "participants/{}",
-                flags.participant.as_deref().unwrap_or("-")
-            ),
+            parent: super::parent(flags.participant.as_deref()),
             state: wanted.into(),
             page_size: 500,
             page_token,
@@ -243,9 +241,7 @@ fn verifier(of: &ChangeRequest, file: Option<&Path>) -> Result<Option<Digest>, F
     let Some(file) = file else {
         return Ok(brought);
     };
-    let text = InputFile::Secret
-        .read_text(file)
-        .map_err(|error| file_failure("read", file, &error))?;
+    let text = read_input(InputFile::Secret, file)?;
     let given = verifier_digest(text.trim().as_bytes());
     if brought == Some(given) {
         return Ok(brought);

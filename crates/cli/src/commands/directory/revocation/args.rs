@@ -11,18 +11,11 @@ use crate::args::{Change, Connection};
 pub enum Revocation {
     /// Show each card authority's revocation list and when it expires.
     #[command(after_help = "Example:\n  tidemark revocation show")]
-    Show(Show),
+    Show(Connection),
     /// Load a newer revocation list, on the main line and on any running branch.
     #[command(after_help = "Example:\n  tidemark revocation set cards.crl")]
     #[command(visible_alias = "load")]
     Set(Set),
-}
-
-/// Flags of `revocation show`.
-#[derive(Debug, Clone, Args)]
-pub struct Show {
-    #[command(flatten)]
-    pub connection: Connection,
 }
 
 /// Flags of `revocation set`.

@@ -9,8 +9,9 @@ use proto::operator::v1::{
 };
 use server::config::input_file::InputFile;
 
+use crate::args::Connection;
 use crate::commands::already;
-use crate::commands::directory::revocation::args::{Revocation, Set, Show};
+use crate::commands::directory::revocation::args::{Revocation, Set};
 use crate::exit::{Exit, Failure, file_failure};
 use crate::operator::{Operator, told};
 use crate::render::wire;
@@ -104,8 +105,8 @@ fn table(lists: &[RevocationList], issuers_without: &[String]) -> Table {
     table
 }
 
-async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
-    let node = Operator::connect(&flags.connection).await?;
+async fn show(connection: &Connection, output: Output) -> Result<(), Failure> {
+    let node = Operator::connect(connection).await?;
     let request = node.request(GetRevocationListRequest {}, None);
     let answer = told(node.revocation_list().get_revocation_list(request).await)?;
     if output.csv() {

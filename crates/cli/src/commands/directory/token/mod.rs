@@ -16,6 +16,7 @@ use super::account::shown::find;
 use crate::commands::directory::token::args::{End, Introspect, List, Token, Watch};
 use crate::exit::Failure;
 use crate::operator::{Operator, send, told};
+use crate::render::refusal::read_failure;
 use crate::render::wire;
 use crate::render::{Output, Table};
 
@@ -94,11 +95,8 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
     let node = Operator::serving(&flags.connection).await?;
     let account = find(&node, &flags.account).await?;
     let message = ListAccountTokensRequest { name: account.name };
-    let answer = told(
-        node.account()
-            .list_account_tokens(node.request(message, None))
-            .await,
-    )?;
+    let request = node.request(message, None);
+    let answer = told(node.account().list_account_tokens(request).await)?;
     let documents: Vec<_> = answer.tokens.iter().map(document).collect();
     output.list(&serde_json::json!({ "tokens": documents }), || {
         table(&answer.tokens)
@@ -129,11 +127,8 @@ async fn introspect(flags: &Introspect, output: Output) -> Result<(), Failure> {
     };
     let node = Operator::serving(&flags.connection).await?;
     let message = GetAccountTokenRequest { token_id };
-    let answer = told(
-        node.account()
-            .get_account_token(node.request(message, None))
-            .await,
-    )?;
+    let request = node.request(message, None);
+    let answer = told(node.account().get_account_token(request).await)?;
     let token = answer.token.unwrap_or_default();
     output.data(&document(&token), || {
         table(std::slice::from_ref(&token)).text()
@@ -167,9 +162,7 @@ async fn watch(flags: &Watch, output: Output) -> Result<(), Failure> {
     let request = tonic::Request::new(message);
     let mut told_next = told(node.account().watch_account_tokens(request).await)?;
     loop {
-        let next = told_next.message().await.map_err(|status| {
-            crate::render::refusal::failure(&status, crate::render::refusal::Asked::Read)
-        })?;
+        let next = told_next.message().await.map_err(read_failure)?;
         let Some(next) = next else {
             return Ok(());
         };

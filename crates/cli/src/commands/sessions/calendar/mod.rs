@@ -10,10 +10,10 @@ use serde::Serialize;
 use server::config::input_file::InputFile;
 
 use self::args::{Calendar, Lint, Move, Set, Show};
-use crate::args::{Change, Connection};
+use crate::args::{Change, Connection, read_input};
 use crate::commands::cluster::format::counted;
-use crate::exit::{Failure, file_failure};
-use crate::operator::{Operator, told};
+use crate::exit::Failure;
+use crate::operator::{Operator, send, told};
 use crate::render::{Output, Table, local_time, wire};
 
 pub mod args;
@@ -38,9 +38,7 @@ pub async fn run(flags: &Calendar, output: Output) -> Result<(), Failure> {
 }
 
 fn read(path: &Path) -> Result<String, Failure> {
-    InputFile::Calendar
-        .read_text(path)
-        .map_err(|error| file_failure("read", path, &error))
+    read_input(InputFile::Calendar, path)
 }
 
 #[derive(Serialize)]
@@ -319,14 +317,11 @@ async fn submit(
     message: SetTimetableRequest,
     output: Output,
 ) -> Result<(), Failure> {
-    let id = node.request_id(change);
     let message = SetTimetableRequest {
-        request_id: id.to_string(),
         dry_run: change.dry_run,
         ..message
     };
-    let ask = |request| async { node.calendar().set_timetable(request).await };
-    let answer = node.change(id, change, message, ask).await?;
+    let answer = send!(node.calendar().set_timetable(message), change)?;
     local_time::set_zone(&answer.zone);
     let sessions = rows(&answer.sessions);
     let changes = ChangeList::new(&answer.changes);

@@ -23,7 +23,7 @@ pub enum Drill {
     Start(Box<Start>),
     /// List past drills and their verdicts.
     #[command(after_help = "Example:\n  tidemark drill list")]
-    List(List),
+    List(Connection),
     /// Run a drill file against a test cluster that has a simulated clock.
     #[command(
         after_help = "Example:\n  tidemark drill run annex-1.toml --profile cluster/profile.toml --report \
@@ -39,13 +39,6 @@ pub enum Drill {
              evidence.tmk --key 3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29"
     )]
     Verify(Verify),
-}
-
-/// Flags of `drill list`.
-#[derive(Debug, Clone, Args)]
-pub struct List {
-    #[command(flatten)]
-    pub connection: Connection,
 }
 
 /// Flags of `drill run`.

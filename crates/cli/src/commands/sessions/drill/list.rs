@@ -2,15 +2,15 @@
 
 use serde_json::json;
 
-use super::args::List;
+use crate::args::Connection;
 use crate::exit::Failure;
 use crate::operator::Operator;
 pub(crate) use crate::operator::queries::drills as recorded;
 use crate::render::{Output, Table, wire};
 use evidence::Verdict;
 
-pub(super) async fn run(flags: &List, output: Output) -> Result<(), Failure> {
-    let node = Operator::connect(&flags.connection).await?;
+pub(super) async fn run(connection: &Connection, output: Output) -> Result<(), Failure> {
+    let node = Operator::connect(connection).await?;
     let mut documents = Vec::new();
     let columns = [
         "ENDED", "KIND", "SESSION", "VERDICT", "BY", "BUNDLE", "DETAIL",

@@ -5,7 +5,7 @@ use proto::operator::v1::{AnswerHoldsRequest, GetEvidenceRequest, MustRepeat};
 use super::answers::{DecisionFlags, answers};
 use super::args::AnswerHolds;
 use crate::exit::{Exit, Failure};
-use crate::operator::{Operator, told};
+use crate::operator::{Operator, send, told};
 use crate::render::Output;
 use crate::render::refusal::DECIDE_ITEMS;
 use crate::render::sessions::must_repeat_table;
@@ -43,15 +43,13 @@ pub(super) async fn run(flags: &AnswerHolds, output: Output) -> Result<(), Failu
     }
     let answers = answers(&of, given)?;
     let left = held.len().saturating_sub(of.len());
-    let id = node.request_id(&flags.change);
     let message = AnswerHoldsRequest {
-        request_id: id.to_string(),
         session: flags.session.clone(),
         answers,
         validate_only: flags.change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| async { node.session().answer_holds(request).await };
-    node.change(id, &flags.change, message, ask).await?;
+    send!(node.session().answer_holds(message), &flags.change)?;
     if flags.change.dry_run {
         let act = format!(
             "decide {} items of {}, leaving {left} on hold",
@@ -74,11 +72,8 @@ async fn held(node: &Operator, session: &str) -> Result<Vec<MustRepeat>, Failure
         session: session.to_owned(),
         ..GetEvidenceRequest::default()
     };
-    let answer = told(
-        node.session()
-            .get_evidence(node.request(message, None))
-            .await,
-    )?;
+    let request = node.request(message, None);
+    let answer = told(node.session().get_evidence(request).await)?;
     let evidence = answer.evidence.unwrap_or_default();
     if evidence.rolled_over_time.is_none() {
         let what = format!("{session} has not been rolled over, so nothing is on hold");

@@ -11,8 +11,8 @@ use crate::args::Connection;
 use crate::commands::cluster::format::{listed, log_position};
 use crate::commands::{already, confirmed, would};
 use crate::exit::Failure;
-use crate::operator::Operator;
 pub(crate) use crate::operator::queries::{entries, entry};
+use crate::operator::{Operator, send};
 use crate::render::refusal::malformed;
 use crate::render::sessions::session_row;
 use crate::render::wire;
@@ -102,7 +102,6 @@ async fn approve(flags: &Approve, output: Output) -> Result<(), Failure> {
     let seen = node.seen().await?;
     let entry = entry(&node, &flags.session).await?;
     show(&entry, output);
-    let id = node.request_id(&flags.change);
     let session = flags
         .session
         .parse()
@@ -120,15 +119,14 @@ async fn approve(flags: &Approve, output: Output) -> Result<(), Failure> {
         .map_err(|_| malformed("plan digest"))?;
     let signed = domain::access::approval::Act::Session(approved, plan);
     let message = ApprovePlanRequest {
-        request_id: id.to_string(),
         session: flags.session.clone(),
         act: act.into(),
         plan_digest: entry.plan_digest.clone(),
         approval: node.sign_unless_dry(&flags.change, &signed, &seen, output)?,
         validate_only: flags.change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| async { node.session().approve_plan(request).await };
-    let answer = node.change(id, &flags.change, message, ask).await?;
+    let answer = send!(node.session().approve_plan(message), &flags.change)?;
     if flags.change.dry_run {
         return would(output, &format!("approve the plan of {}", flags.session));
     }
@@ -157,14 +155,12 @@ async fn open(flags: &Open, output: Output) -> Result<(), Failure> {
         let warning = "Opening records the boundary, logs out all users, and pauses the main line.";
         confirmed(&flags.confirm, &flags.session, warning, output)?;
     }
-    let id = node.request_id(&flags.change);
     let message = OpenSessionRequest {
-        request_id: id.to_string(),
         session: flags.session.clone(),
         validate_only: flags.change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| async { node.session().open_session(request).await };
-    let answer = node.change(id, &flags.change, message, ask).await;
+    let answer = send!(node.session().open_session(message), &flags.change);
     let answer = answer.map_err(|failure| match failure.reason.as_deref() {
         Some("NO_LEADER") => failure.next(format!(
             "if the primary cannot be restored in time: tidemark session open {} --unplanned \
@@ -212,14 +208,12 @@ async fn close(flags: &Close, output: Output) -> Result<(), Failure> {
         .map(|session| session.centre)
         .unwrap_or_default();
     let node = holder(&flags.connection, &centre).await?;
-    let id = node.request_id(&flags.change);
     let message = CloseSessionRequest {
-        request_id: id.to_string(),
         session: flags.session.clone(),
         validate_only: flags.change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| async { node.session().close_session(request).await };
-    let answer = node.change(id, &flags.change, message, ask).await?;
+    let answer = send!(node.session().close_session(message), &flags.change)?;
     if flags.change.dry_run {
         let act = format!("close {}, and log out its users", flags.session);
         return would(output, &act);
@@ -246,15 +240,13 @@ async fn abandon(flags: &Abandon, output: Output) -> Result<(), Failure> {
                  is recovered later.";
         confirmed(&flags.confirm, &flags.session, warning, output)?;
     }
-    let id = node.request_id(&flags.change);
     let message = AbandonSessionRequest {
-        request_id: id.to_string(),
         session: flags.session.clone(),
         reason,
         validate_only: flags.change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| async { node.session().abandon_session(request).await };
-    let answer = node.change(id, &flags.change, message, ask).await?;
+    let answer = send!(node.session().abandon_session(message), &flags.change)?;
     if flags.change.dry_run {
         return would(output, &format!("abandon {}", flags.session));
     }

@@ -9,7 +9,7 @@ use super::answers::{DecisionFlags, answers};
 use super::args::Rollover;
 use super::confirmed;
 use crate::exit::{Exit, Failure};
-use crate::operator::{Operator, told};
+use crate::operator::{Operator, send, told};
 use crate::render::Output;
 use crate::render::sessions::must_repeat_table;
 use crate::render::unplanned;
@@ -43,16 +43,14 @@ pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure>
         let warning = "Rollover permanently discards the changes made in this session.";
         confirmed(&flags.confirm, &flags.session, warning, output)?;
     }
-    let id = node.request_id(&flags.change);
     let message = RollOverRequest {
-        request_id: id.to_string(),
         session: flags.session.clone(),
         answers,
         accept_gap: flags.accept_gap.clone().unwrap_or_default(),
         validate_only: flags.change.dry_run,
+        ..Default::default()
     };
-    let ask = |request| async { node.session().roll_over(request).await };
-    let answer = node.change(id, &flags.change, message, ask).await?;
+    let answer = send!(node.session().roll_over(message), &flags.change)?;
     if flags.change.dry_run && !answer.already_done {
         output.note("dry run: nothing was changed");
         let (forgotten, day) = (preview.forgotten_count, &preview.next_business_day);

@@ -20,7 +20,6 @@ mod check;
 
 use check::Checked;
 
-use crate::commands::already;
 use crate::commands::directory::account::args::Import;
 use crate::exit::{Exit, Failure};
 use crate::import::spreadsheet::Source;
@@ -32,10 +31,6 @@ use crate::render::{Output, progress};
 const IN_FLIGHT: usize = 8;
 /// Parts between two progress lines.
 const PARTS_PER_LINE: usize = 10;
-
-pub(super) async fn run(flags: &Import, output: Output) -> Result<(), Failure> {
-    already(&flags.change, whole(flags, output).await, output)
-}
 
 /// Reads both files and prints the notes on them.
 fn read_files(flags: &Import, output: Output) -> Result<ImportFiles, Failure> {
@@ -73,7 +68,7 @@ fn fit_into_one_import(rows: &mut Rows, parts_max: usize) -> Result<(), Failure>
     Err(Failure::pre_check(what).next("split the files into several imports"))
 }
 
-async fn whole(flags: &Import, output: Output) -> Result<(), Failure> {
+pub(super) async fn run(flags: &Import, output: Output) -> Result<(), Failure> {
     let ImportFiles {
         mut rows,
         problems,
@@ -379,16 +374,10 @@ impl Importer<'_> {
         if done == 0 {
             return failure;
         }
-        let exit = match failure.exit {
-            Exit::Unknown => Exit::Unknown,
-            Exit::Done
-            | Exit::Internal
-            | Exit::Usage
-            | Exit::PreCheck
-            | Exit::Refused
-            | Exit::Loss
-            | Exit::Mismatch
-            | Exit::Already => Exit::Loss,
+        let exit = if failure.exit == Exit::Unknown {
+            Exit::Unknown
+        } else {
+            Exit::Loss
         };
         Failure {
             exit,
