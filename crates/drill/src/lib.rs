@@ -10,3 +10,8 @@ pub mod prober;
 pub mod report;
 pub mod scenario;
 mod statements;
+
+/// Converts a duration to whole milliseconds, as reports show them.
+fn millis(time: std::time::Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}

@@ -73,25 +73,6 @@ pub fn proofs(statements: &[Statement]) -> Vec<Proof> {
 }
 
 /// I1.
-fn branch_starts_at_boundary(digests: Values) -> Proof {
-    let claim = "each node starts the branch from the main line's state at the boundary";
-    Proof::from_values("I1", claim, digests)
-}
-
-/// The full digests, then the account digests, of the nodes at one entry.
-fn nodes_agree(full: Values, account: Values) -> [Proof; 2] {
-    [("full", full), ("account", account)].map(|(kind, digests)| {
-        let claim = format!("all nodes have the same {kind} digest at one entry of the main line");
-        Proof::from_values(&format!("nodes, {kind}"), &claim, digests)
-    })
-}
-
-/// I4. `replay` describes what was replayed, and where.
-fn replay_agrees(replay: &str, digests: Values) -> Proof {
-    let claim = format!("replaying {replay} gives every node's account digest");
-    Proof::from_values("I4", &claim, digests)
-}
-
 fn boundary(statements: &[Statement]) -> Option<Proof> {
     let (mut values, mut has_branch) = (Values::new(), None);
     for Statement { node, finding, .. } in statements {
@@ -116,7 +97,8 @@ fn boundary(statements: &[Statement]) -> Option<Proof> {
     if !has_branch? {
         values.insert("branch at start".to_owned(), "no branch".to_owned());
     }
-    Some(branch_starts_at_boundary(values))
+    let claim = "each node starts the branch from the main line's state at the boundary";
+    Some(Proof::from_values("I1", claim, values))
 }
 
 /// That the nodes agree, and that the replays agree with them.
@@ -155,11 +137,20 @@ fn agreement(statements: &[Statement]) -> Vec<Proof> {
     if heard.is_empty() {
         return Vec::new();
     }
-    let mut proofs = Vec::from(nodes_agree(fulls, accounts.clone()));
+    let mut proofs = Vec::new();
+    for (kind, digests) in [("full", fulls), ("account", accounts.clone())] {
+        let claim = format!("all nodes have the same {kind} digest at one entry of the main line");
+        proofs.push(Proof::from_values(
+            &format!("nodes, {kind}"),
+            &claim,
+            digests,
+        ));
+    }
     if !replays.is_empty() {
         replays.extend(accounts);
-        let replay = "the stored snapshot and log into a new state";
-        proofs.push(replay_agrees(replay, replays));
+        let claim = "replaying the stored snapshot and log into a new state gives every node's \
+                     account digest";
+        proofs.push(Proof::from_values("I4", claim, replays));
     }
     let absent: Vec<String> = registered.difference(&heard).map(u64::to_string).collect();
     if !absent.is_empty() {
@@ -209,7 +200,6 @@ fn discards(node: u64, found: &Discards) -> Proof {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
 mod tests {
     use credential::SeededEntropy;
     use credential::keys::key_file;

@@ -11,13 +11,13 @@ use super::journal::Outcome;
 use super::operation::change;
 use super::probing::{self, Probing};
 use super::proofs::boundary_failed;
-use super::runner::{Runner, timed_out};
+use super::runner::Runner;
 use crate::report::{Subject, publish};
-use evidence::Assessment;
-use evidence::Verdict;
+use evidence::{Assessment, Verdict};
 use toolkit::exit::{Exit, Failure, file_failure};
 use toolkit::operator::queries::fetch_evidence;
 use toolkit::operator::{Operator, acted};
+use toolkit::poll::timed_out;
 use toolkit::render::wire;
 
 /// The folder of the bundle and its reports. The work folder itself has `session report`'s files.

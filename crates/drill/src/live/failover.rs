@@ -8,9 +8,10 @@ use proto::operator::v1::{CheckSwitchoverRequest, CheckSwitchoverResponse, Verdi
 use super::operation::Operation;
 use super::probing::Probing;
 use super::proofs;
-use super::runner::{Runner, timed_out};
+use super::runner::Runner;
 use toolkit::exit::{Exit, Failure};
 use toolkit::operator::{Operator, told};
+use toolkit::poll::timed_out;
 
 /// Runs the phases that are left.
 pub(super) async fn run(

@@ -9,14 +9,12 @@ use proto::operator::v1::GetStatusResponse;
 
 use super::args::Start;
 use super::journal::{Folder, Journal};
+use crate::millis;
 use evidence::Verdict;
 use evidence::run::{RunStep, Targets};
-use toolkit::exit::ESCALATE;
-use toolkit::exit::Failure;
-use toolkit::operator::Operator;
-use toolkit::operator::queries;
+use toolkit::exit::{ESCALATE, Failure};
+use toolkit::operator::{Operator, queries};
 use toolkit::poll::Poller;
-pub(super) use toolkit::poll::timed_out;
 use toolkit::render::{Output, wire};
 
 /// One run of `drill start`.
@@ -181,8 +179,4 @@ impl<'a> Runner<'a> {
         }
         Ok(Some(status))
     }
-}
-
-pub(super) fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }

@@ -9,10 +9,12 @@ use proto::operator::v1::{BoundaryFinding, PlanStage, PreviewRolloverRequest, Se
 use super::operation::Operation;
 use super::probing::Probing;
 use super::proofs;
-use super::runner::{Runner, Step, millis, timed_out};
+use super::runner::{Runner, Step};
+use crate::millis;
 use toolkit::exit::{Exit, Failure, file_failure};
 use toolkit::operator::queries::entry;
 use toolkit::operator::{Operator, told};
+use toolkit::poll::timed_out;
 use toolkit::render::sessions::must_repeat_table;
 use toolkit::render::wire;
 

@@ -34,7 +34,7 @@ pub struct Connections {
 struct OperatorConnections {
     id: OperatorId,
     endpoints: Vec<Endpoint>,
-    pen: Signer,
+    signer: Signer,
 }
 
 impl Connections {
@@ -64,7 +64,7 @@ impl Connections {
             operators.push(OperatorConnections {
                 id: id.clone(),
                 endpoints: endpoints(identity, |node| &node.operator)?,
-                pen: Signer::read(profile, identity)?,
+                signer: Signer::read(profile, identity)?,
             });
         }
         if operators.is_empty() {
@@ -114,11 +114,11 @@ impl Connections {
 
     /// Returns the signing key of an operator, counted from 1.
     pub fn pen(&self, number: usize) -> Result<&Signer, Failure> {
-        Ok(&self.numbered(number)?.pen)
+        Ok(&self.numbered(number)?.signer)
     }
 
     /// Signs an operation as this operator, at the main line's current position.
-    pub(super) async fn sign(&self, number: usize, act: &Act) -> Result<Approval, StepError> {
+    pub async fn sign(&self, number: usize, act: &Act) -> Result<Approval, StepError> {
         let position = seen(self.operator_number(number)?).await?;
         Ok(self.pen(number)?.sign(act, &position)?)
     }

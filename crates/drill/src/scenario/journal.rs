@@ -7,7 +7,8 @@ use domain::CentreName;
 use proto::line::v1::Boundary;
 
 use super::file::{Carry, Person};
-use super::step::{StepOutput, millis};
+use super::step::StepOutput;
+use crate::millis;
 use evidence::summary::Carried;
 
 /// One cell of the completion matrix.

@@ -26,5 +26,6 @@ pub use file::Drill;
 pub use operators::import_rows;
 pub use people::read_challenge;
 pub use proofs::Replayed;
+pub use records::{find_session, sessions};
 pub use runner::{failure, play};
 pub use step::{SETTLING_REASONS, StepError};

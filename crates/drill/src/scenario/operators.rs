@@ -145,10 +145,7 @@ impl<'a> Operators<'a> {
     pub(super) async fn approve(&self, args: &Approve) -> StepResult {
         let connections = &self.context.connections;
         let nodes = pool(connections.operator_number(args.operator)?);
-        let plan = records::sessions(&nodes).await?.into_iter().find(|entry| {
-            let session = entry.session.as_ref();
-            session.is_some_and(|session| session.session == args.session.as_str())
-        });
+        let plan = records::find_session(records::sessions(&nodes).await?, args.session.as_str());
         let plan = plan.ok_or_else(|| {
             Failure::pre_check(format!("the cluster has no session {}", args.session))
         })?;

@@ -1,4 +1,7 @@
 //! Reads the cluster's own records of a drill, and converts them to report rows.
+//!
+//! Unlike `toolkit::operator::queries`, these reads move on to another node if one fails, and return
+//! the rejection itself, which a step may expect or retry.
 
 use client::{Pool, rpc};
 use proto::account::v1::{AccountClass, Method};
@@ -54,8 +57,17 @@ impl ClusterRecords {
     }
 }
 
-/// Lists the sessions.
-pub(super) async fn sessions(nodes: &Pool) -> Result<Vec<SessionEntry>, StepError> {
+/// Returns the entry of the session with this id.
+#[must_use]
+pub fn find_session(entries: Vec<SessionEntry>, id: &str) -> Option<SessionEntry> {
+    entries.into_iter().find(|entry| {
+        let session = entry.session.as_ref();
+        session.is_some_and(|session| session.session == id)
+    })
+}
+
+/// Lists the sessions. One page is enough: the cluster keeps at most 400 finished ones.
+pub async fn sessions(nodes: &Pool) -> Result<Vec<SessionEntry>, StepError> {
     let message = ListSessionsRequest {
         page_size: PAGE_SIZE,
         page_token: String::new(),

@@ -11,7 +11,8 @@ use super::operators::Operators;
 use super::people::People;
 use super::proofs::{Prover, introspect};
 use super::records::{self, ClusterRecords};
-use super::step::{self, StepError, StepResult, millis};
+use super::step::{self, StepError, StepResult};
+use crate::millis;
 use crate::report::{BUNDLE_FILE, Subject, make_room, publish};
 use domain::drill::DrillKind;
 use evidence::run::{RunRecord, RunStep};
@@ -320,11 +321,7 @@ pub fn failure(report: &Report) -> Option<Failure> {
         let ids: Vec<&str> = failed.map(|proof| proof.id.as_str()).collect();
         format!("{} of the proofs failed: {}", ids.len(), ids.join(", "))
     } else {
-        let failed = report
-            .steps
-            .iter()
-            .filter(|step| step.result == Verdict::Fail);
-        format!("{} steps failed", failed.count())
+        format!("{} steps failed", report.failed_steps().count())
     };
     Some(Failure::new(exit, text))
 }

@@ -37,7 +37,8 @@ pub enum StepError {
 
 impl StepError {
     /// Whether the step may succeed once the cluster has caught up.
-    pub(super) fn is_settling(&self) -> bool {
+    #[must_use]
+    pub fn is_settling(&self) -> bool {
         matches!(self, Self::Rejected(error) if SETTLING_REASONS.iter().any(|reason| error.is(reason)))
     }
 }
@@ -136,9 +137,4 @@ fn describe(carry: Option<Carry>) -> &'static str {
         Some(Carry::Discarded) => "discarded at rollover",
         None => "not marked as carried or discarded",
     }
-}
-
-/// Converts a duration to whole milliseconds, as reports show them.
-pub(super) fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }

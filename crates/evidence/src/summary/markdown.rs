@@ -1,29 +1,39 @@
 //! Renders a drill report as Markdown, in nine numbered sections.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
 use domain::primitives::text::is_misleading;
 
-use super::{Report, Verdict};
+use super::Report;
 use crate::markdown::markdown_text as escape;
 
 pub(super) fn render(report: &Report) -> String {
-    let mut text = String::new();
-    head(&mut text, report);
-    timeline(&mut text, report);
-    changes(&mut text, report);
-    proofs(&mut text, report);
-    people(&mut text, report);
+    let measured = report.measured_ms.iter();
+    let measured = measured.map(|(name, ms)| format!("- {}: {ms} ms\n", escape(name)));
+    let sections = [
+        ("Approved by", approvers(report)),
+        ("Timeline", timeline(report)),
+        ("Measured times", measured.collect()),
+        ("Carried forward", carried(report)),
+        ("Discarded at rollover", discarded(report)),
+        ("Proofs", proofs(report)),
+        ("Must-repeat items", must_repeat(report)),
+        ("Completion matrix", matrix(report)),
+        ("Anomalies", anomalies(report)),
+    ];
+    let mut text = format!(
+        "# Drill report {}: {}\n\n{} (source: {})\n\
+         Cluster {}. Verify with `tidemark drill verify report.json`.\n",
+        escape(&report.drill),
+        report.result.word(),
+        escape(&report.title),
+        escape(&report.source),
+        escape(&report.cluster)
+    );
+    for ((title, body), number) in sections.into_iter().zip(1_usize..) {
+        text.push_str(&format!("\n## {number} {title}\n\n{body}"));
+    }
     text
-}
-
-/// Adds a line; writing to a string cannot fail.
-macro_rules! line {
-    ($text:expr) => { $text.push('\n') };
-    ($text:expr, $($what:tt)*) => {{
-        let _infallible = writeln!($text, $($what)*);
-    }};
 }
 
 /// Prepares text for a code span, in which a backslash escapes nothing.
@@ -31,239 +41,181 @@ fn code(text: &str) -> String {
     text.replace(|letter| letter == '`' || is_misleading(letter), " ")
 }
 
-fn head(text: &mut String, report: &Report) {
-    line!(
-        text,
-        "# Drill report {}: {}",
-        escape(&report.drill),
-        report.result.word()
-    );
-    line!(text);
-    line!(
-        text,
-        "{} (source: {})",
-        escape(&report.title),
-        escape(&report.source)
-    );
-    line!(
-        text,
-        "Cluster {}. Verify with `tidemark drill verify report.json`.",
-        escape(&report.cluster)
-    );
-    line!(text);
-    line!(text, "## 1 Approved by");
-    line!(text);
-    if report.approved_by.is_empty() {
-        line!(text, "Nobody; no session was opened at the secondary.");
-    } else {
-        line!(
-            text,
-            "{} ({} people)",
-            escape(&report.approved_by.join(", ")),
-            report.approved_by.len()
-        );
+/// Formats a table, and escapes every cell.
+fn table<const N: usize>(headings: [&str; N], rows: impl Iterator<Item = [String; N]>) -> String {
+    let mut text = format!("| {} |\n|{}\n", headings.join(" | "), "---|".repeat(N));
+    for row in rows {
+        let cells = row.map(|cell| escape(&cell));
+        text.push_str(&format!("| {} |\n", cells.join(" | ")));
     }
-    line!(text);
+    text
 }
 
-fn timeline(text: &mut String, report: &Report) {
-    line!(text, "## 2 Timeline");
-    line!(text);
-    line!(
-        text,
-        "| Session | Centre | Opens | Closes | Source | Final stage |"
-    );
-    line!(text, "|---|---|---|---|---|---|");
-    for session in &report.timetable {
-        line!(
-            text,
-            "| {} | {} ({}) | {} | {} | {} | {} |",
-            escape(&session.session),
-            escape(&session.centre),
-            session.role,
-            session.opens,
-            session.closes,
-            escape(&session.source),
-            session.stage
-        );
+fn approvers(report: &Report) -> String {
+    let names = escape(&report.approved_by.join(", "));
+    match report.approved_by.len() {
+        0 => "Nobody; no session was opened at the secondary.\n".to_owned(),
+        count => format!("{names} ({count} people)\n"),
     }
-    line!(text);
+}
+
+fn timeline(report: &Report) -> String {
+    let sessions = report.timetable.iter().cloned().map(|row| {
+        let centre = format!("{} ({})", row.centre, row.role);
+        [
+            row.session,
+            centre,
+            row.opens,
+            row.closes,
+            row.source,
+            row.stage,
+        ]
+    });
+    let headings = [
+        "Session",
+        "Centre",
+        "Opens",
+        "Closes",
+        "Source",
+        "Final stage",
+    ];
+    let mut text = table(headings, sessions);
     if let Some(boundary) = &report.boundary {
-        line!(
-            text,
-            "Boundary: entry {}, epoch {}, digest `{}`.",
-            boundary.log_id,
-            boundary.epoch,
-            boundary.digest
-        );
-        line!(text);
+        text.push_str(&format!(
+            "\nBoundary: entry {}, epoch {}, digest `{}`.\n",
+            boundary.log_id, boundary.epoch, boundary.digest
+        ));
     }
-    line!(
-        text,
-        "| Part | Time | Step | Requirements | Result | Duration | Details |"
-    );
-    line!(text, "|---|---|---|---|---|---|---|");
-    for step in &report.steps {
-        line!(
-            text,
-            "| {} | {} | {} | {} | {} | {} ms | {} |",
-            step.part,
-            escape(&step.at),
-            escape(&step.title),
-            escape(&step.shows.join(" ")),
-            step.result.word(),
-            step.took_ms,
-            escape(&step.told)
-        );
-    }
-    line!(text);
-    line!(text, "## 3 Measured times");
-    line!(text);
-    for (what, ms) in &report.measured_ms {
-        line!(text, "- {}: {ms} ms", escape(what));
-    }
-    line!(text);
+    let steps = report.steps.iter().cloned().map(|step| {
+        [
+            step.part.to_string(),
+            step.at,
+            step.title,
+            step.shows.join(" "),
+            step.result.word().to_owned(),
+            format!("{} ms", step.took_ms),
+            step.told,
+        ]
+    });
+    let headings = [
+        "Part",
+        "Time",
+        "Step",
+        "Requirements",
+        "Result",
+        "Duration",
+        "Details",
+    ];
+    format!("{text}\n{}", table(headings, steps))
 }
 
-fn changes(text: &mut String, report: &Report) {
+fn carried(report: &Report) -> String {
     let found = report.carried.iter().filter(|row| row.found_after).count();
-    line!(text, "## 4 Carried forward");
-    line!(text);
-    line!(
-        text,
-        "2FA set-ups from session 1 that worked after the rollover: {found} of {}.",
+    let mut text = format!(
+        "2FA set-ups from session 1 that worked after the rollover: {found} of {}.\n\n",
         report.carried.len()
     );
-    line!(text);
     for row in &report.carried {
-        let after = if row.found_after {
-            "worked"
-        } else {
-            "NOT CONFIRMED"
+        let after = match row.found_after {
+            true => "worked",
+            false => "NOT CONFIRMED",
         };
-        line!(
-            text,
-            "- {} at {}: {after}",
-            escape(&row.account),
-            escape(&row.acknowledged)
-        );
+        let (account, at) = (escape(&row.account), escape(&row.acknowledged));
+        text.push_str(&format!("- {account} at {at}: {after}\n"));
     }
-    line!(text);
+    text
+}
 
+fn discarded(report: &Report) -> String {
     let mut kinds: BTreeMap<&str, usize> = BTreeMap::new();
     for change in &report.forgotten {
         *kinds.entry(&change.kind).or_default() += 1;
     }
-    let counts: Vec<String> = kinds
-        .iter()
-        .map(|(kind, count)| format!("{count} {kind}"))
-        .collect();
-    line!(text, "## 5 Discarded at rollover");
-    line!(text);
-    line!(
-        text,
-        "{} changes: {}.",
+    let counts = kinds.iter().map(|(kind, count)| format!("{count} {kind}"));
+    let rows = report.forgotten.iter().cloned();
+    let rows = rows.map(|change| [change.kind, change.account, change.at, change.by]);
+    format!(
+        "{} changes: {}.\n\n{}",
         report.forgotten.len(),
-        counts.join(", ")
-    );
-    line!(text);
-    line!(text, "| Change | Account | Time | Made by |");
-    line!(text, "|---|---|---|---|");
-    for change in &report.forgotten {
-        line!(
-            text,
-            "| {} | {} | {} | {} |",
-            escape(&change.kind),
-            escape(&change.account),
-            escape(&change.at),
-            escape(&change.by)
-        );
-    }
-    line!(text);
+        counts.collect::<Vec<_>>().join(", "),
+        table(["Change", "Account", "Time", "Made by"], rows)
+    )
 }
 
-fn proofs(text: &mut String, report: &Report) {
-    line!(text, "## 6 Proofs");
-    line!(text);
+fn proofs(report: &Report) -> String {
+    let mut text = String::new();
     for proof in &report.proofs {
-        line!(
-            text,
-            "- **{} {}**: {}",
-            escape(&proof.id),
-            proof.result.word(),
-            escape(&proof.what)
-        );
+        let (id, claim) = (escape(&proof.id), escape(&proof.what));
+        text.push_str(&format!("- **{id} {}**: {claim}\n", proof.result.word()));
         for (from, value) in &proof.equal {
-            line!(text, "  - {}: `{}`", escape(from), code(value));
+            text.push_str(&format!("  - {}: `{}`\n", escape(from), code(value)));
         }
     }
-    line!(text);
-    line!(text, "## 7 Must-repeat items");
-    line!(text);
+    text
+}
+
+fn must_repeat(report: &Report) -> String {
     if report.must_repeat.is_empty() {
-        line!(text, "Nothing had to be repeated.");
+        return "Nothing had to be repeated.\n".to_owned();
     }
+    let mut text = String::new();
     for item in &report.must_repeat {
-        let why = if item.reason.is_empty() {
-            String::new()
-        } else {
-            format!(" ({})", escape(&item.reason))
+        let why = match item.reason.is_empty() {
+            true => String::new(),
+            false => format!(" ({})", escape(&item.reason)),
         };
-        line!(
-            text,
-            "- item {}: {} of {} by {} at {}: **{}**{why}",
+        text.push_str(&format!(
+            "- item {}: {} of {} by {} at {}: **{}**{why}\n",
             item.item,
             escape(&item.change.kind),
             escape(&item.change.account),
             escape(&item.change.by),
             escape(&item.change.at),
             item.answer
-        );
+        ));
     }
-    line!(text);
+    text
 }
 
-fn people(text: &mut String, report: &Report) {
-    line!(text, "## 8 Completion matrix");
-    line!(text);
-    line!(text, "Built from the audit records only.");
-    line!(text);
-    line!(
-        text,
-        "| Session | Participant | Class | Account | Method | Tried | Passed | Completed |"
-    );
-    line!(text, "|---|---|---|---|---|---|---|---|");
-    for row in &report.matrix {
-        line!(
-            text,
-            "| {} | {} | {} | {} | {} | {} | {} | {} |",
-            escape(&row.session),
-            escape(&row.participant),
+fn matrix(report: &Report) -> String {
+    let rows = report.matrix.iter().cloned().map(|row| {
+        [
+            row.session,
+            row.participant,
             row.class,
-            escape(&row.account),
+            row.account,
             row.method,
-            row.tried,
-            row.passed,
-            if row.completed { "yes" } else { "no" }
-        );
-    }
-    line!(text);
-    line!(text, "## 9 Anomalies");
-    line!(text);
-    let failed = report
-        .steps
-        .iter()
-        .filter(|step| step.result == Verdict::Fail)
-        .count();
-    if failed > 0 {
-        line!(text, "- {failed} steps failed");
-    }
+            row.tried.to_string(),
+            row.passed.to_string(),
+            if row.completed { "yes" } else { "no" }.to_owned(),
+        ]
+    });
+    let headings = [
+        "Session",
+        "Participant",
+        "Class",
+        "Account",
+        "Method",
+        "Tried",
+        "Passed",
+        "Completed",
+    ];
+    format!(
+        "Built from the audit records only.\n\n{}",
+        table(headings, rows)
+    )
+}
+
+fn anomalies(report: &Report) -> String {
+    let mut text = match report.failed_steps().count() {
+        0 if report.anomalies.is_empty() => "None.\n".to_owned(),
+        0 => String::new(),
+        failed => format!("- {failed} steps failed\n"),
+    };
     for anomaly in &report.anomalies {
-        line!(text, "- {}", escape(anomaly));
+        text.push_str(&format!("- {}\n", escape(anomaly)));
     }
-    if failed == 0 && report.anomalies.is_empty() {
-        line!(text, "None.");
-    }
+    text
 }
 
 #[cfg(test)]

@@ -101,12 +101,22 @@ impl Report {
     /// Returns how seriously the drill failed, or `None` if it passed.
     #[must_use]
     pub fn severity(&self) -> Option<Severity> {
-        let failed = |result| result == Verdict::Fail;
-        if self.proofs.iter().any(|proof| failed(proof.result)) {
+        if self
+            .proofs
+            .iter()
+            .any(|proof| proof.result == Verdict::Fail)
+        {
             return Some(Severity::Mismatch);
         }
-        let stopped = self.steps.iter().any(|step| failed(step.result));
-        (stopped || failed(self.result)).then_some(Severity::Incomplete)
+        let stopped = self.failed_steps().next().is_some();
+        (stopped || self.result == Verdict::Fail).then_some(Severity::Incomplete)
+    }
+
+    /// The steps that did not have the expected result.
+    pub fn failed_steps(&self) -> impl Iterator<Item = &StepRow> {
+        self.steps
+            .iter()
+            .filter(|step| step.result == Verdict::Fail)
     }
 
     /// Renders `report.md`.
@@ -155,11 +165,7 @@ impl Report {
                 ));
             }
         }
-        for step in self
-            .steps
-            .iter()
-            .filter(|step| step.result == Verdict::Fail)
-        {
+        for step in self.failed_steps() {
             found.push(format!("step \"{}\" failed: {}", step.title, step.told));
         }
         if self.result == Verdict::Fail {

@@ -1,9 +1,4 @@
 //! Tests of verifying evidence bundles and of rendering their reports.
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a test may fail loudly"
-)]
 
 mod fixture;
 

@@ -57,13 +57,8 @@ impl HtmlReport<'_> {
     }
 
     fn basis_counts(&self) -> String {
-        let count = |basis| {
-            self.a
-                .claims
-                .iter()
-                .filter(|claim| claim.basis == basis)
-                .count()
-        };
+        let claims = &self.a.claims;
+        let count = |basis| claims.iter().filter(|claim| claim.basis == basis).count();
         format!(
             "{} recomputed from signed records, {} signed by nodes, {} observed by the runner only",
             count(Basis::Recomputed),
@@ -116,12 +111,8 @@ impl HtmlReport<'_> {
 
     fn latencies(&self) -> Vec<LatencyRow> {
         let row = |(probe, name)| {
-            let calls = self
-                .a
-                .run
-                .samples
-                .iter()
-                .filter(|sample| sample.probe == probe);
+            let samples = self.a.run.samples.iter();
+            let calls = samples.filter(|sample| sample.probe == probe);
             let good = calls.clone().filter(|sample| sample.error.is_none());
             let mut good: Vec<u64> = good.map(|sample| sample.latency_us).collect();
             good.sort_unstable();

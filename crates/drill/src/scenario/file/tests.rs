@@ -1,11 +1,4 @@
 //! Tests of drill file parsing, with the shipped drill and invalid variants of it.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test may fail loudly"
-)]
 
 use std::fs;
 

@@ -7,6 +7,7 @@ use credential::pki::authority::{Authority, Validity};
 use credential::pki::card::Challenge;
 use credential::pki::software_card::SoftwareCard;
 use credential::secret::Seed;
+use domain::auth::totp::STEP_MS;
 use domain::{LineRef, UnixMs};
 use proto::account::v1::Portal;
 use proto::auth::v1::{AuthenticatorEnrolment, CardChallenge, CardProof};
@@ -17,7 +18,6 @@ use crate::scenario::file::Person;
 use toolkit::exit::Failure;
 use toolkit::operator::mailbox::Mailbox;
 
-const TOTP_STEP_MS: u64 = 30_000;
 const YEAR_MS: u64 = 365 * 86_400_000;
 
 /// One key in a person's authenticator app.
@@ -86,7 +86,7 @@ impl<'a> Credentials<'a> {
         let app =
             app.ok_or_else(|| Failure::internal(format!("{} has no app key {key}", person.id)))?;
         self.clock
-            .until(UnixMs(app.next_step.saturating_mul(TOTP_STEP_MS)))
+            .until(UnixMs(app.next_step.saturating_mul(STEP_MS)))
             .await?;
         let step = domain::auth::totp::step(self.clock.now().await?);
         let code = totp::code(&app.seed, totp::Parameters::default(), step)

@@ -7,11 +7,12 @@ use proto::token::v1::token_service_client::TokenServiceClient;
 use proto::token::v1::{IntrospectTokenRequest, IntrospectTokenResponse};
 
 use super::CATCH_UP_TIMEOUT;
+use crate::millis;
 use crate::scenario::connections::{at, pool};
 use crate::scenario::context::DrillContext;
 use crate::scenario::file::action::Introspect;
 use crate::scenario::people::HeldToken;
-use crate::scenario::step::{POLL_INTERVAL, StepOutput, StepResult, millis};
+use crate::scenario::step::{POLL_INTERVAL, StepOutput, StepResult};
 use toolkit::exit::Failure;
 
 /// How soon every node must reject a revoked token (S32).

@@ -199,7 +199,7 @@ impl<'a> Prover<'a> {
             let name = format!("replay of {}'s log up to {entry}", source.centre);
             equal.insert(name, replayed.account);
             for endpoint in endpoints {
-                let digests = main_digests(endpoint, Some(last)).await?.digests;
+                let digests = main_digests(endpoint, last).await?.digests;
                 equal.insert(
                     format!("node {} at {entry}", endpoint.node),
                     digests.unwrap_or_default().account,
@@ -296,8 +296,9 @@ impl<'a> Prover<'a> {
         let deadline = Instant::now() + CATCH_UP_TIMEOUT;
         let mut holders = Vec::new();
         for endpoint in self.context.connections.operator(None)? {
-            let genesis = wait_for_removal(endpoint, args.session.as_str(), deadline).await?;
-            holders.extend(genesis.map(|_| endpoint.node.to_string()));
+            if !wait_for_removal(endpoint, args.session.as_str(), deadline).await? {
+                holders.push(endpoint.node.to_string());
+            }
         }
         let trial = branch_tokens::try_all(self.context, tokens, self.live_tokens.as_ref()).await?;
         let mut problems = trial.problems;
@@ -336,14 +337,11 @@ fn change_list<'c>(changes: impl Iterator<Item = (&'c str, &'c str)>) -> String 
     texts.join(", ")
 }
 
-/// Reads a node's digests of the main line, at this entry or its latest one.
-async fn main_digests(
-    endpoint: &Endpoint,
-    log_id: Option<LogId>,
-) -> Result<GetDigestsResponse, StepError> {
+/// Reads a node's digests of the main line, at this entry.
+async fn main_digests(endpoint: &Endpoint, log_id: LogId) -> Result<GetDigestsResponse, StepError> {
     let message = GetDigestsRequest {
         line: "main".to_owned(),
-        log_id,
+        log_id: Some(log_id),
         wait: true,
     };
     let node = pool(slice::from_ref(endpoint));
@@ -352,22 +350,22 @@ async fn main_digests(
         .await?)
 }
 
-/// Polls a node until it has deleted the session's branch. Returns the branch's genesis digest if
-/// the node still has it at the deadline.
+/// Polls a node until it has deleted the session's branch. Returns false if the node still has it
+/// at the deadline.
 async fn wait_for_removal(
     endpoint: &Endpoint,
     session: &str,
     deadline: Instant,
-) -> Result<Option<String>, StepError> {
+) -> Result<bool, StepError> {
     let node = pool(slice::from_ref(endpoint));
     loop {
         let status = node
             .send(GetStatusRequest {}, rpc!(ClusterServiceClient::get_status))
             .await?;
         let mut lines = status.lines.iter().filter_map(|line| line.line.as_ref());
-        let genesis = lines.find_map(|line| words::genesis(line, session));
-        if genesis.is_none() || Instant::now() >= deadline {
-            return Ok(genesis.map(str::to_owned));
+        let is_removed = lines.all(|line| words::genesis(line, session).is_none());
+        if is_removed || Instant::now() >= deadline {
+            return Ok(is_removed);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

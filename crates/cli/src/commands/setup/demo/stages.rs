@@ -9,14 +9,14 @@ use client::{Pool, rpc};
 use domain::UnixMs;
 use domain::access::approval::Act;
 use domain::access::policy::Policy;
+use domain::auth::totp::STEP_MS;
 use domain::schedule::session;
 use jiff::tz::{Offset, TimeZone};
 use proto::operator::v1::calendar_service_client::CalendarServiceClient;
 use proto::operator::v1::session_service_client::SessionServiceClient;
 use proto::operator::v1::{
-    Answer, ApprovePlanRequest, CloseSessionRequest, ListSessionsRequest, MustRepeatAnswer,
-    OpenSessionRequest, PlanAct, PlanStage, PreviewRolloverRequest, RollOverRequest, Session,
-    SessionEntry, SetTimetableRequest,
+    Answer, ApprovePlanRequest, CloseSessionRequest, MustRepeatAnswer, OpenSessionRequest, PlanAct,
+    PlanStage, PreviewRolloverRequest, RollOverRequest, Session, SessionEntry, SetTimetableRequest,
 };
 
 use super::cluster::{PRIMARY, SECONDARY};
@@ -25,12 +25,10 @@ use crate::exit::Failure;
 use crate::import::Rows;
 use crate::poll::Poller;
 use crate::profile::Profile;
-use crate::render::refusal::{self, Asked};
-use drill::scenario::{self, Clock, Connections, SETTLING_REASONS};
+use drill::scenario::{self, Clock, Connections, StepError};
 
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-const TOTP_STEP_MS: u64 = 30_000;
 
 /// Where the demo is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -141,7 +139,7 @@ impl DemoOperators {
         self.wait_until_serving(&id, centre).await?;
         // A change of line raises the TOTP floor to the latest step that could have been used.
         let floor = Policy::for_new_cluster().latest_totp_step(line_changed);
-        Ok(UnixMs((floor + 1) * TOTP_STEP_MS))
+        Ok(UnixMs((floor + 1) * STEP_MS))
     }
 
     async fn schedule(&self, id: &str, centre: &str, purpose: &str) -> Result<(), Failure> {
@@ -174,18 +172,15 @@ impl DemoOperators {
         let act = Act::Session(session::Act::Open(session), digest);
         let approved = entry.approvers.len();
         for number in approved + 1..=2 {
-            let endpoints = self.connections.operator_number(number)?;
-            let position = scenario::seen(endpoints).await;
-            let position = position.map_err(|status| refusal::failure(&status, Asked::Read))?;
             let message = ApprovePlanRequest {
-                approval: Some(self.connections.pen(number)?.sign(&act, &position)?),
+                approval: Some(self.connections.sign(number, &act).await?),
                 request_id: self.clock.request_id(),
                 session: id.to_owned(),
                 act: PlanAct::Open.into(),
                 plan_digest: entry.plan_digest.clone(),
                 validate_only: false,
             };
-            let nodes = scenario::pool(endpoints);
+            let nodes = scenario::pool(self.connections.operator_number(number)?);
             settled(|| nodes.send(message.clone(), rpc!(SessionServiceClient::approve_plan)))
                 .await?;
         }
@@ -215,7 +210,7 @@ impl DemoOperators {
                     .reason()
                     .is_some_and(|reason| reason.starts_with("ALREADY_")) =>
             {
-                Err(refusal::failure(error.status(), Asked::Read))
+                Err(StepError::from(error).into())
             }
             Ok(_) | Err(_) => Ok(()),
         }
@@ -224,16 +219,8 @@ impl DemoOperators {
     /// Repeats every must-repeat item, which is the safe answer.
     async fn roll_over(&self, id: &str) -> Result<(), Failure> {
         let nodes = self.nodes.in_centre(PRIMARY);
-        let mut poller = Poller::new(SETTLE_TIMEOUT, POLL_INTERVAL);
-        while poller.tick().await {
-            let session = self
-                .entry(id, PRIMARY)
-                .await?
-                .and_then(|entry| entry.session);
-            if session.is_some_and(|session| session.stage() == PlanStage::Closed) {
-                break;
-            }
-        }
+        self.wait_for(id, PRIMARY, |session| session.stage() == PlanStage::Closed)
+            .await?;
         let message = PreviewRolloverRequest {
             session: id.to_owned(),
             ..PreviewRolloverRequest::default()
@@ -267,16 +254,26 @@ impl DemoOperators {
         Ok(())
     }
 
-    async fn wait_until_serving(&self, id: &str, centre: &str) -> Result<(), Failure> {
+    /// Polls a session until it meets the condition. Returns false after the time limit.
+    async fn wait_for(
+        &self,
+        id: &str,
+        centre: &str,
+        condition: fn(Session) -> bool,
+    ) -> Result<bool, Failure> {
         let mut poller = Poller::new(SETTLE_TIMEOUT, POLL_INTERVAL);
         while poller.tick().await {
-            let session = self
-                .entry(id, centre)
-                .await?
-                .and_then(|entry| entry.session);
-            if session.is_some_and(|session| session.serving) {
-                return Ok(());
+            let entry = self.entry(id, centre).await?;
+            if entry.and_then(|entry| entry.session).is_some_and(condition) {
+                return Ok(true);
             }
+        }
+        Ok(false)
+    }
+
+    async fn wait_until_serving(&self, id: &str, centre: &str) -> Result<(), Failure> {
+        if self.wait_for(id, centre, |session| session.serving).await? {
+            return Ok(());
         }
         let seconds = SETTLE_TIMEOUT.as_secs();
         Err(Failure::internal(format!(
@@ -285,41 +282,29 @@ impl DemoOperators {
     }
 
     async fn entry(&self, id: &str, centre: &str) -> Result<Option<SessionEntry>, Failure> {
-        let mut entries = self.sessions(centre).await?.into_iter();
-        Ok(entries.find(|entry| {
-            entry
-                .session
-                .as_ref()
-                .is_some_and(|session| session.session == id)
-        }))
+        Ok(scenario::find_session(self.sessions(centre).await?, id))
     }
 
-    /// One page is enough: the cluster keeps at most 400 finished sessions.
     async fn sessions(&self, centre: &str) -> Result<Vec<SessionEntry>, Failure> {
-        let message = ListSessionsRequest {
-            page_size: 500,
-            page_token: String::new(),
-        };
         let nodes = self.nodes.in_centre(centre);
-        let page =
-            settled(|| nodes.send(message.clone(), rpc!(SessionServiceClient::list_sessions)));
-        Ok(page.await?.sessions)
+        settled(|| scenario::sessions(&nodes)).await
     }
 }
 
 /// Repeats a call while it is rejected only because a node has not caught up yet.
-async fn settled<T, F>(call: impl Fn() -> F) -> Result<T, Failure>
+async fn settled<T, E, F>(call: impl Fn() -> F) -> Result<T, Failure>
 where
-    F: Future<Output = Result<T, client::Error>>,
+    F: Future<Output = Result<T, E>>,
+    E: Into<StepError>,
 {
     let mut poller = Poller::new(SETTLE_TIMEOUT, POLL_INTERVAL);
     loop {
-        let error = match Box::pin(call()).await {
+        let error: StepError = match Box::pin(call()).await {
             Ok(response) => return Ok(response),
-            Err(error) => error,
+            Err(error) => error.into(),
         };
-        if !SETTLING_REASONS.iter().any(|reason| error.is(reason)) || !poller.tick().await {
-            return Err(refusal::failure(error.status(), Asked::Read));
+        if !error.is_settling() || !poller.tick().await {
+            return Err(error.into());
         }
     }
 }
