@@ -1,4 +1,4 @@
-//! Collects the nodes' signed statements, from which the proofs follow.
+//! Collects the nodes' signed statements, from which the proofs are derived.
 //!
 //! Every kind of drill gets its proofs here. A statement that shows a difference is kept like any
 //! other; only a call that failed is retried.
@@ -50,7 +50,7 @@ impl From<Vec<Signed>> for Attested {
     }
 }
 
-/// Every node of the profile, whatever `--node` says.
+/// Every node of the profile, regardless of `--node`.
 pub(crate) struct Attestors {
     /// Each node with its centre.
     nodes: Vec<(String, Operator)>,
@@ -81,11 +81,11 @@ impl Attestors {
         })
     }
 
-    /// I1, once the session's centre runs the branch.
+    /// Proves that the branch starts at the boundary (I1). Waits until the centre runs the branch.
     pub(crate) async fn boundary(&self, centre: &str) -> Result<Attested, Failure> {
         let (mut poller, began) = (self.poller(), Instant::now());
         while poller.tick().await {
-            let statements = self.each(DrillCheck::Boundary, None).await;
+            let statements = self.request_all(DrillCheck::Boundary, None).await;
             // A node that knows only its branch's digest has nothing to compare it with.
             let complete = statements.iter().filter(|signed| {
                 matches!(
@@ -101,14 +101,15 @@ impl Attestors {
         Err(timed_out(&format!("{centre} to start the branch"), None))
     }
 
-    /// I5. Before the rollover, the node can also compare the branch's states.
+    /// Proves that the discard list is exact (I5). Before the rollover, the node also compares the
+    /// branch's first and last state.
     pub(crate) async fn discards(&self, centre: &str) -> Result<Attested, Failure> {
-        self.eventually(Some(centre), DrillCheck::Discards).await
+        self.retry_any(Some(centre), DrillCheck::Discards).await
     }
 
-    /// I3.
+    /// Proves that every 2FA set-up was carried forward (I3).
     pub(crate) async fn initiations(&self) -> Result<Attested, Failure> {
-        self.eventually(None, DrillCheck::Initiations).await
+        self.retry_any(None, DrillCheck::Initiations).await
     }
 
     /// The proofs that the nodes agree with each other, and with a replay (I4).
@@ -128,7 +129,7 @@ impl Attestors {
         Poller::new(self.settle, RETRY_PAUSE)
     }
 
-    fn at<'w>(&'w self, centre: Option<&'w str>) -> impl Iterator<Item = &'w Operator> {
+    fn nodes_in<'w>(&'w self, centre: Option<&'w str>) -> impl Iterator<Item = &'w Operator> {
         let nodes = self.nodes.iter();
         let there = nodes.filter(move |(at, _)| centre.is_none_or(|centre| at == centre));
         there.map(|(_, node)| node)
@@ -165,21 +166,23 @@ impl Attestors {
         Ok(Signed { bytes, statement })
     }
 
-    /// Requests a check from all nodes at once, and returns the statements that came.
-    async fn each(&self, check: DrillCheck, entry: Option<LogId>) -> Vec<Signed> {
-        let calls = self.at(None).map(|node| self.request(node, check, entry));
+    /// Requests a check from all nodes at once, and returns the statements received.
+    async fn request_all(&self, check: DrillCheck, entry: Option<LogId>) -> Vec<Signed> {
+        let calls = self
+            .nodes_in(None)
+            .map(|node| self.request(node, check, entry));
         join_all(calls).await.into_iter().flatten().collect()
     }
 
     /// Returns the statement of the first node that can run the check.
-    async fn any(
+    async fn request_any(
         &self,
         centre: Option<&str>,
         check: DrillCheck,
         entry: Option<LogId>,
     ) -> Result<Signed, Failure> {
         let mut last = Failure::pre_check("the profile has no node in that centre");
-        for node in self.at(centre) {
+        for node in self.nodes_in(centre) {
             // A frozen node would use up the whole time for a slow check.
             let alive = tokio::time::timeout(QUICK_CHECK, node.status()).await;
             if !matches!(alive, Ok(Ok(_))) {
@@ -194,14 +197,14 @@ impl Attestors {
         Err(last)
     }
 
-    async fn eventually(
+    async fn retry_any(
         &self,
         centre: Option<&str>,
         check: DrillCheck,
     ) -> Result<Attested, Failure> {
         let (mut poller, mut last) = (self.poller(), None);
         while poller.tick().await {
-            match self.any(centre, check, None).await {
+            match self.request_any(centre, check, None).await {
                 Ok(signed) => return Ok(vec![signed].into()),
                 Err(failure) => last = Some(failure),
             }
@@ -217,17 +220,17 @@ impl Attestors {
         waited: Duration,
     ) -> bool {
         let there = statements.filter(|signed| signed.statement.centre == centre);
-        let (count, all) = (there.count(), self.at(Some(centre)).count());
+        let (count, all) = (there.count(), self.nodes_in(Some(centre)).count());
         count >= all || (count > all / 2 && waited >= STRAGGLER_WAIT.min(self.settle / 2))
     }
 
     /// Every node's digests at one entry, and a replay up to that entry in each centre.
     async fn try_agreement(&self, waited: Duration) -> Result<Vec<Signed>, Failure> {
-        let latest = self.any(None, DrillCheck::Digests, None).await?;
+        let latest = self.request_any(None, DrillCheck::Digests, None).await?;
         let Finding::Digests { entry, .. } = latest.statement.finding else {
             return Err(malformed("statement"));
         };
-        let mut statements = self.each(DrillCheck::Digests, Some(entry)).await;
+        let mut statements = self.request_all(DrillCheck::Digests, Some(entry)).await;
         let centres: BTreeSet<&str> = self.nodes.iter().map(|(at, _)| at.as_str()).collect();
         let is_short = |centre: &&&str| !self.are_enough(centre, statements.iter(), waited);
         if let Some(centre) = centres.iter().find(is_short) {
@@ -235,7 +238,7 @@ impl Attestors {
             return Err(Failure::pre_check(what));
         }
         let replays = centres.iter();
-        let replays = replays.map(|at| self.any(Some(at), DrillCheck::Replay, Some(entry)));
+        let replays = replays.map(|at| self.request_any(Some(at), DrillCheck::Replay, Some(entry)));
         for replay in join_all(replays).await {
             statements.push(replay?);
         }

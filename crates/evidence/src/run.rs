@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::proof::{Proof, Verdict};
 
-/// What a runner did and measured. The nodes cannot check it, except for `statements`.
+/// A runner's steps and measurements. The nodes cannot check it, except for `statements`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RunRecord {
@@ -46,7 +46,7 @@ pub struct Targets {
 /// One step of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunStep {
-    /// What was done.
+    /// The step's title.
     pub title: String,
     /// When it began.
     pub at: UnixMs,
@@ -99,7 +99,7 @@ pub fn gaps(samples: &[Sample]) -> Vec<(UnixMs, u64)> {
     gaps
 }
 
-/// A write that the prober made before a failover, and looked for afterwards.
+/// A write that the prober made before a failover, and checked afterwards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProbeWrite {
     /// When it was acknowledged.

@@ -72,7 +72,7 @@ pub fn proofs(statements: &[Statement]) -> Vec<Proof> {
     proofs
 }
 
-/// I1.
+/// Derives the proof that the branch starts at the boundary (I1).
 fn boundary(statements: &[Statement]) -> Option<Proof> {
     let (mut values, mut has_branch) = (Values::new(), None);
     for Statement { node, finding, .. } in statements {
@@ -101,10 +101,10 @@ fn boundary(statements: &[Statement]) -> Option<Proof> {
     Some(Proof::from_values("I1", claim, values))
 }
 
-/// That the nodes agree, and that the replays agree with them.
+/// Derives the proofs that the nodes agree with each other, and with the replays (I4).
 fn agreement(statements: &[Statement]) -> Vec<Proof> {
     let (mut fulls, mut accounts, mut replays) = (Values::new(), Values::new(), Values::new());
-    let (mut registered, mut heard) = (BTreeSet::<u64>::new(), BTreeSet::new());
+    let (mut registered, mut responded) = (BTreeSet::<u64>::new(), BTreeSet::new());
     for Statement { node, finding, .. } in statements {
         match finding {
             Finding::Digests {
@@ -117,7 +117,7 @@ fn agreement(statements: &[Statement]) -> Vec<Proof> {
                 fulls.insert(source.clone(), full.clone());
                 accounts.insert(source, account.clone());
                 registered.extend(nodes);
-                heard.insert(*node);
+                responded.insert(*node);
             }
             Finding::Replay {
                 entry,
@@ -134,7 +134,7 @@ fn agreement(statements: &[Statement]) -> Vec<Proof> {
             Finding::Boundary { .. } | Finding::Initiations(_) | Finding::Discards(_) => {}
         }
     }
-    if heard.is_empty() {
+    if responded.is_empty() {
         return Vec::new();
     }
     let mut proofs = Vec::new();
@@ -152,7 +152,10 @@ fn agreement(statements: &[Statement]) -> Vec<Proof> {
                      account digest";
         proofs.push(Proof::from_values("I4", claim, replays));
     }
-    let absent: Vec<String> = registered.difference(&heard).map(u64::to_string).collect();
+    let absent: Vec<String> = registered
+        .difference(&responded)
+        .map(u64::to_string)
+        .collect();
     if !absent.is_empty() {
         let exception = format!(" (not checked: node {})", absent.join(", "));
         for proof in &mut proofs {

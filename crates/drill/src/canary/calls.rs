@@ -156,7 +156,7 @@ fn code(account: &Credentials, step: u64) -> Result<String, Error> {
     })
 }
 
-/// The account as the line has it; all zero if the line does not have it.
+/// Finds an account in the response. Returns default values if it is missing.
 pub(crate) fn account_in(status: &GetCanariesResponse, user_id: &str) -> CanaryAccount {
     let found = status.accounts.iter().find(|it| it.user_id == user_id);
     found.cloned().unwrap_or_default()

@@ -27,7 +27,7 @@ use toolkit::exit::Failure;
 use toolkit::render::refusal::{self, Asked};
 use toolkit::render::wire;
 
-/// Added to `--timeout`: a step may have to wait out the TOTP floor twice.
+/// Added to `--timeout`: a step may have to wait twice for the next 30-second TOTP code.
 const TOTP_WAIT: Duration = Duration::from_secs(75);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// How many accounts are set up at once.
@@ -204,7 +204,7 @@ impl Canary {
         self.file.dir()
     }
 
-    /// The accounts that the checks leave to the prober.
+    /// The accounts that the prober uses. The checks use a separate one.
     pub(super) fn pool(&self) -> Result<Vec<Credentials>, Failure> {
         Ok(self.file.require()?.pool)
     }
@@ -277,7 +277,7 @@ impl Canary {
         Ok(current)
     }
 
-    /// A step whose code the line must accept from this account.
+    /// A TOTP step whose code the line must accept from this account.
     fn usable_step(&self, status: &GetCanariesResponse, user_id: &str) -> Result<u64, StepError> {
         let used = account_in(status, user_id).last_totp_step;
         self.step_above(used.max(status.totp_floor))
@@ -293,7 +293,7 @@ impl Canary {
         match self.client.log_in(account, password, step).await {
             Ok(login) => Ok(Some(login)),
             Err(error) if error.is("CREDENTIALS_REJECTED") => {
-                // A session may have closed in the meantime, which raises the floor.
+                // A session may have closed in the meantime, which invalidates the current code.
                 if self.client.status(None).await?.totp_floor >= step {
                     return Err(StepError::not_yet("the serving line keeps changing"));
                 }
@@ -395,7 +395,7 @@ fn new_password() -> String {
     Token::random(&SystemEntropy::new()).text().to_string()
 }
 
-/// Such as "on the branch at west".
+/// Describes where a call was served, such as "on the branch at west".
 fn place(status: &GetCanariesResponse) -> String {
     let served_by = status.served_by.as_ref();
     let line = match is_main(served_by) {

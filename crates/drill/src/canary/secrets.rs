@@ -86,7 +86,7 @@ impl SecretsFile {
         })
     }
 
-    /// As `load`, for the steps after the set-up.
+    /// Like `load`, but a missing file is an error.
     pub(super) fn require(&self) -> Result<Secrets, Failure> {
         self.load()?.ok_or_else(|| {
             Failure::pre_check(format!(

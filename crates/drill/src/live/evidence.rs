@@ -116,7 +116,7 @@ pub(super) async fn record(runner: &mut Runner<'_>, outcome: &Outcome) -> Result
         match send(runner, result.clone()).await {
             Ok(()) => {}
             Err(failure) if failure.exit == Exit::Already => {}
-            // The evidence stands without the record, so this does not change the exit code.
+            // The evidence is valid without the record, so this does not change the exit code.
             Err(failure) if failure.exit == Exit::Refused => {
                 runner.report(&format!("the result is not recorded: {}", failure.what));
             }
@@ -134,7 +134,7 @@ pub(super) async fn record(runner: &mut Runner<'_>, outcome: &Outcome) -> Result
     Err(timed_out("the main line to record the result", last))
 }
 
-/// The cluster records a bundle once, whatever the request id.
+/// Sends the result. A retry is safe: the cluster records each bundle once, whatever the request id.
 async fn send(runner: &Runner<'_>, result: DrillResult) -> Result<(), Failure> {
     let node = Operator::connect(&runner.flags.connection).await?;
     let message = RecordDrillRequest {

@@ -1,7 +1,7 @@
 //! A drill's work folder: its lock, and the journal from which a killed run resumes.
 //!
-//! The cluster's state decides which operation comes next. The journal holds only what the cluster
-//! does not: request ids, observations and signed statements. It holds no secret.
+//! The cluster's state decides which operation comes next. The journal holds only data that the
+//! cluster lacks: request ids, observations and signed statements. It holds no secret.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};

@@ -1,4 +1,4 @@
-//! The operations that a drill orders, each at most once.
+//! The operations that a drill requests, each at most once.
 //!
 //! A request id is saved before it is sent and kept until the outcome is known, so that a retry,
 //! even by a later run, cannot use up a second run of the grant.
@@ -77,7 +77,7 @@ impl Operation<'_> {
                 };
                 send!(node.session().close_session(message), change).map(drop)
             }
-            // Without answers: only a person decides a must-repeat item.
+            // `answers` stays empty: only a person may repeat or waive a must-repeat item.
             Self::RollOver => {
                 let message = RollOverRequest {
                     session,
@@ -114,14 +114,16 @@ impl Operation<'_> {
         runner.journal.requests.contains_key(&self.name())
     }
 
-    /// Orders the operation. Succeeds if it is done now or was done before.
+    /// Requests the operation. Succeeds if it is done now or was done before.
     pub(super) async fn perform(self, runner: &mut Runner<'_>) -> Result<(), Failure> {
         let name = self.name();
         let mut unknown = None;
         for attempt in 1..=TRIES {
             match Box::pin(self.attempt(runner, &name)).await {
-                Ok(()) => return forget(runner, &name),
-                Err(failure) if failure.exit == Exit::Already => return forget(runner, &name),
+                Ok(()) => return clear_request(runner, &name),
+                Err(failure) if failure.exit == Exit::Already => {
+                    return clear_request(runner, &name);
+                }
                 // A rejected retry does not show whether the first attempt took effect.
                 Err(failure) if failure.exit == Exit::Unknown || unknown.is_some() => {
                     runner.report(&format!(
@@ -132,7 +134,7 @@ impl Operation<'_> {
                     tokio::time::sleep(runner.flags.poll).await;
                 }
                 Err(mut failure) => {
-                    forget(runner, &name)?;
+                    clear_request(runner, &name)?;
                     failure.what = format!("{name} failed: {}", failure.what);
                     return Err(failure);
                 }
@@ -172,12 +174,12 @@ impl Operation<'_> {
     }
 }
 
-fn forget(runner: &mut Runner<'_>, name: &str) -> Result<(), Failure> {
+fn clear_request(runner: &mut Runner<'_>, name: &str) -> Result<(), Failure> {
     runner.journal.requests.remove(name);
     runner.save()
 }
 
-/// The flags of a change that the runner orders.
+/// The flags of a change that the runner requests.
 pub(super) fn change(dry_run: bool, request_id: Option<uuid::Uuid>) -> Change {
     Change {
         dry_run,

@@ -18,7 +18,7 @@ const SET_UP: &str = "Set up the canary's 2FA";
 const ON_BRANCH: &str = "Log in on the branch and change the canary's password";
 const AFTER_ROLLOVER: &str = "Try the canary's passwords and token after the rollover";
 
-/// The client's side of a drill.
+/// The canary and the prober of one drill.
 pub(super) struct Probing {
     canary: Canary,
     prober: Option<Prober>,
@@ -44,7 +44,7 @@ impl Probing {
             let step = runner.begin(SET_UP);
             let check = Box::pin(self.canary.set_up()).await?;
             runner.journal.has_canary = true;
-            keep(runner, step, &[check])?;
+            end_with_checks(runner, step, &[check])?;
         }
         self.resume(runner)?;
         if self.logs_in(runner).await {
@@ -115,7 +115,7 @@ impl Probing {
                 if let Some(prober) = &self.prober {
                     prober.wait_for_login(TOTP_PAUSE).await;
                 }
-                keep(runner, step, &[check]).map(|()| true)
+                end_with_checks(runner, step, &[check]).map(|()| true)
             }
             Err(failure) => {
                 runner.note(format!("the canary failed on the branch: {}", failure.what));
@@ -137,7 +137,7 @@ impl Probing {
         let mut is_failure = runner.flags.require_canary;
         let why = if runner.has_done(ON_BRANCH) {
             match self.canary.verify_after_rollover().await {
-                Ok(checks) => return keep(runner, step, &checks),
+                Ok(checks) => return end_with_checks(runner, step, &checks),
                 // For example, the grant ended while a must-repeat item waited for a person.
                 Err(failure) if failure.exit == Exit::Refused => failure.what,
                 Err(failure) => return Err(failure),
@@ -190,7 +190,11 @@ impl Probing {
 }
 
 /// Ends a step with the canary's checks as proofs.
-fn keep(runner: &mut Runner<'_>, step: Step, checks: &[CanaryCheck]) -> Result<(), Failure> {
+fn end_with_checks(
+    runner: &mut Runner<'_>,
+    step: Step,
+    checks: &[CanaryCheck],
+) -> Result<(), Failure> {
     let proofs = checks.iter();
     let proofs = proofs.map(|check| Proof::from_check(&check.name, &check.detail, check.passed));
     runner.journal.record.proofs.extend(proofs);

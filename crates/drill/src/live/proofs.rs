@@ -30,24 +30,25 @@ async fn prove(
     runner.end(step, holds, &verdicts.collect::<Vec<_>>().join("; "))
 }
 
-/// Whether I1 failed. The drill then stops, and leaves the session as it is.
+/// Whether the boundary proof (I1) failed. The drill then stops, and leaves the session as it is.
 pub(super) fn boundary_failed(runner: &Runner<'_>) -> bool {
     let mut steps = runner.journal.record.steps.iter();
     steps.any(|step| step.title == BOUNDARY && step.result == Verdict::Fail)
 }
 
-/// I1. Returns whether the proof holds.
+/// Proves that the branch starts at the boundary (I1). Returns whether the proof holds.
 pub(super) async fn boundary(runner: &mut Runner<'_>, centre: &str) -> Result<bool, Failure> {
     prove(runner, BOUNDARY, async |nodes| nodes.boundary(centre).await).await?;
     Ok(!boundary_failed(runner))
 }
 
-/// I5.
+/// Proves that the discard list is exact (I5).
 pub(super) async fn discards(runner: &mut Runner<'_>, centre: &str) -> Result<(), Failure> {
     prove(runner, DISCARDS, async |nodes| nodes.discards(centre).await).await
 }
 
-/// The proofs about the main line after the drill: I3, that the nodes agree, and I4.
+/// Proves that 2FA set-ups were carried forward (I3), and that the nodes agree with each other and
+/// with a replay (I4).
 pub(super) async fn main_line(runner: &mut Runner<'_>) -> Result<(), Failure> {
     prove(runner, INITIATIONS, async |nodes| nodes.initiations().await).await?;
     prove(runner, AGREEMENT, async |nodes| nodes.agreement().await).await

@@ -75,7 +75,7 @@ pub(super) async fn read(runner: &Runner<'_>, centre: Option<&str>) -> Result<Se
     Ok(session)
 }
 
-/// As `read`, but an unreachable cluster is `None`.
+/// Like `read`, but returns `None` if the cluster is unreachable.
 async fn poll(runner: &Runner<'_>, centre: &str) -> Result<Option<Session>, Failure> {
     match read(runner, Some(centre)).await {
         Ok(session) => Ok(Some(session)),
@@ -109,7 +109,7 @@ async fn doctor(runner: &mut Runner<'_>) -> Result<(), Failure> {
     Err(failure.next(format!("see {}", path.display())))
 }
 
-/// Begins the step that opens the session. Logins are not due before its opening time.
+/// Begins the step that opens the session. Failed logins before its opening time are not an outage.
 fn begin_opening(runner: &mut Runner<'_>, session: &Session, title: &str) -> Step {
     let opens = wire::unix_ms(session.open_time.as_ref());
     runner.journal.service_due = (runner.now() < opens).then_some(opens);
@@ -229,7 +229,8 @@ async fn until_closed(
     }
 }
 
-/// Does what is due while the branch serves. Returns whether it closed the session.
+/// Runs the canary's check on the branch, then the early close if it is due. Returns whether it
+/// closed the session.
 async fn serve(
     runner: &mut Runner<'_>,
     probing: &mut Probing,

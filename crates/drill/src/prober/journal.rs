@@ -14,7 +14,7 @@ use toolkit::exit::{Failure, file_failure};
 const FILE_NAME: &str = "probes.jsonl";
 /// Enough for about a day at one probe a second. The prober stops when the file has this size.
 const FILE_BYTES_MAX: u64 = 32 << 20;
-/// Most gaps that the notes list.
+/// The maximum number of gaps that the notes list.
 const GAPS_LISTED_MAX: usize = 20;
 
 /// One line of the file.
@@ -29,7 +29,8 @@ pub(super) enum Entry {
         step: u64,
         place: String,
     },
-    /// The latest step of each account, as `place` had it after all earlier writes in the file.
+    /// Each account's latest TOTP step, read at `place` (a line, epoch and centre) after all earlier
+    /// writes in the file.
     Observation {
         place: String,
         steps: BTreeMap<String, u64>,
@@ -78,14 +79,14 @@ impl Journal {
     }
 }
 
-/// What the prober measured in all runs of one drill.
+/// The prober's measurements from all runs of one drill.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Measurements {
     /// The probes, in time order. There are none for the time in which no prober ran.
     pub samples: Vec<Sample>,
-    /// The writes that were looked for after a takeover.
+    /// The writes that were checked after a takeover.
     pub writes: Vec<ProbeWrite>,
-    /// What makes the measurements incomplete.
+    /// The reasons why the measurements are incomplete.
     pub notes: Vec<String>,
 }
 

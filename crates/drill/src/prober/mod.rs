@@ -1,7 +1,7 @@
 //! Logs in and checks a token throughout a drill, as a client would, and records each result.
 //!
 //! A login is also a write: it stores the TOTP step that it used. When another line or centre takes
-//! over, the steps that it has show which acknowledged logins it lacks.
+//! over, its stored steps show which acknowledged logins were lost.
 
 mod journal;
 
@@ -93,7 +93,7 @@ struct ProbeTask {
     journal: Journal,
     /// The latest login's token. It is kept after it has ended, as a client would keep it.
     token: Option<String>,
-    /// The place of the latest observation; none if a later write came from another place.
+    /// The line, epoch and centre of the latest observation; `None` if a later write went elsewhere.
     observed_at: Option<String>,
     logged_in: watch::Sender<Option<Instant>>,
 }
@@ -208,7 +208,7 @@ impl ProbeTask {
         Ok(())
     }
 
-    /// Records the accounts' steps if there may be writes from another place to look for.
+    /// Records the accounts' steps after a takeover, so that earlier writes can be checked.
     fn observe(&mut self, status: &GetCanariesResponse) -> Result<(), Failure> {
         for (account, used) in &mut self.accounts {
             *used = account_in(status, &account.user_id)

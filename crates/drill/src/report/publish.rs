@@ -22,7 +22,7 @@ use toolkit::render::wire;
 /// The bundle's file name.
 pub const BUNDLE_FILE: &str = "evidence.tmk";
 
-/// What a bundle is about.
+/// The event or period that a bundle documents.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Subject {
     /// A session at the secondary.
@@ -62,15 +62,15 @@ pub async fn publish(
     let mut fetched = fetch(&first, &message, folder).await;
     if fetched.is_err() {
         for node in other_nodes(connection, &first).await {
-            if let Ok(whole) = fetch(&node, &message, folder).await {
-                fetched = Ok(whole);
+            if let Ok(complete) = fetch(&node, &message, folder).await {
+                fetched = Ok(complete);
                 break;
             }
         }
     }
     let (mut file, keys) = match fetched {
-        Ok(whole) => whole,
-        // The report then names the missing records.
+        Ok(complete) => complete,
+        // No node has every audit record. Accept gaps, which the report then lists.
         Err(_) => {
             message.allow_gaps = true;
             fetch(&first, &message, folder).await?
@@ -97,7 +97,7 @@ async fn other_nodes(connection: &Connection, first: &Operator) -> Vec<Operator>
     nodes
 }
 
-/// Streams the node's part into a temporary file. Also returns the cluster's public keys.
+/// Streams the node's part of the bundle into a temporary file. Also returns the cluster's public keys.
 async fn fetch(
     node: &Operator,
     message: &ExportEvidenceRequest,

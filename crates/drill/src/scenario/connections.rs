@@ -15,7 +15,8 @@ use toolkit::operator;
 use toolkit::operator::approval::{LinePosition, Signer};
 use toolkit::profile::{Identity, Node, Profile};
 
-/// A call outlasts three frozen nodes. The short pause keeps a step's measured time accurate.
+/// A call has time to try a fourth node after three that hang. The short pause keeps a step's
+/// measured time accurate.
 const TIMEOUTS: Timeouts = Timeouts {
     call: Duration::from_secs(30),
     attempt: client::ATTEMPT_TIMEOUT,

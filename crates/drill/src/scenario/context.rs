@@ -15,7 +15,7 @@ use toolkit::args::Connection;
 use toolkit::exit::{Failure, file_failure};
 use toolkit::profile::Profile;
 
-/// What a drill needs besides its file.
+/// The inputs of a drill run, apart from the drill file.
 #[derive(Debug, Clone)]
 pub struct Setting {
     /// A profile with front-end, back-end and operator identities.

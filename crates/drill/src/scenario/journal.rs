@@ -19,7 +19,7 @@ pub(super) struct LoginKey {
     pub(super) method: &'static str,
 }
 
-/// What has happened so far.
+/// The drill's progress and observations so far.
 pub(super) struct Journal {
     /// The centre that people currently connect to.
     pub(super) centre: CentreName,

@@ -255,7 +255,7 @@ impl<'a> Operators<'a> {
         )))
     }
 
-    /// Answers the must-repeat items of the people that the step names.
+    /// Repeats or waives the must-repeat items of the people that the step names.
     async fn must_repeat_answers(
         &self,
         args: &Rollover,

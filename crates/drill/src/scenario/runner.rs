@@ -84,7 +84,7 @@ impl<'a> DrillRunner<'a> {
         }
         let at = self.context.clock.now().await?;
         let began = Instant::now();
-        let (result, told) = loop {
+        let (result, detail) = loop {
             let result = Box::pin(self.perform(step)).await;
             let settling = result.as_ref().is_err_and(StepError::is_settling);
             match step::verify(step, &result) {
@@ -104,7 +104,7 @@ impl<'a> DrillRunner<'a> {
             at,
             took_ms,
             result,
-            detail: told.clone(),
+            detail: detail.clone(),
         });
         Ok(StepRow {
             part,
@@ -112,7 +112,7 @@ impl<'a> DrillRunner<'a> {
             at: zone.format(at),
             result,
             took_ms,
-            told,
+            told: detail,
             shows: step.shows.clone(),
         })
     }
@@ -237,7 +237,7 @@ impl<'a> DrillRunner<'a> {
     }
 }
 
-/// Fetches and verifies the bundle, also if nobody keeps it.
+/// Fetches and verifies the bundle, even if no folder was given to keep it in.
 async fn write_evidence(
     context: &DrillContext,
     record: Result<RunRecord, Failure>,

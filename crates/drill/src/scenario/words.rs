@@ -1,10 +1,10 @@
-//! What the API's messages mean, in the words of drills and reports.
+//! Converts API values to the forms that drill files and reports use.
 
 use proto::line::v1::{CarryForward, LineReference};
 
 use super::file::Carry;
 
-/// What becomes of a change; none if the answer does not say.
+/// Converts a response's `carry_forward` field; `None` if it is not set.
 pub(crate) fn carry(value: i32) -> Option<Carry> {
     match CarryForward::try_from(value) {
         Ok(CarryForward::CarriedForward) => Some(Carry::Carried),
@@ -13,7 +13,7 @@ pub(crate) fn carry(value: i32) -> Option<Carry> {
     }
 }
 
-/// The digest of the genesis in a branch's name; none for the main line.
+/// Returns the genesis digest from the name of this session's branch; `None` for any other line.
 pub(crate) fn genesis<'l>(line: &'l LineReference, session: &str) -> Option<&'l str> {
     line.line
         .strip_prefix("branch/")?
@@ -21,7 +21,7 @@ pub(crate) fn genesis<'l>(line: &'l LineReference, session: &str) -> Option<&'l 
         .strip_prefix('/')
 }
 
-/// A stable name without its spelling: `PasswordChanged` and `password_changed` are one.
+/// Drops case and punctuation, so that `PasswordChanged` equals `password_changed`.
 pub(crate) fn plain(kind: &str) -> String {
     kind.chars()
         .filter(char::is_ascii_alphanumeric)
@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_branch_s_name_holds_its_genesis() {
+    fn genesis_digest_is_read_from_the_branch_name() {
         let line = |name: &str| LineReference {
             cluster: String::new(),
             line: name.to_owned(),
@@ -46,7 +46,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds_are_compared_without_their_spelling() {
+    fn kinds_are_compared_without_case_or_punctuation() {
         assert_eq!(plain("PASSWORD_CHANGED"), plain("PasswordChanged"));
     }
 }

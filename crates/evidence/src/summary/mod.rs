@@ -93,7 +93,7 @@ pub struct Carried {
     pub account: String,
     /// When it was acknowledged, local.
     pub acknowledged: String,
-    /// Whether its password and channel logged in after the rollover.
+    /// Whether the person logged in with that password and channel after the rollover.
     pub found_after: bool,
 }
 

@@ -28,7 +28,7 @@ const MILESTONES: [(Kind, &str); 14] = [
 
 /// The timeline's name for an event, if it is a milestone.
 pub(crate) fn milestone(kind: Kind) -> Option<&'static str> {
-    let found = MILESTONES.iter().find(|(of, _)| *of == kind);
+    let found = MILESTONES.iter().find(|(listed, _)| *listed == kind);
     found.map(|(_, name)| *name)
 }
 
@@ -65,7 +65,7 @@ pub(crate) struct LoginCount {
     pub(crate) completed: bool,
 }
 
-/// What the claims and the report need from the audit records.
+/// The audit data that the claims and the report need.
 #[derive(Debug, Default)]
 pub(crate) struct AuditSummary {
     pub(crate) main: ChainCheck,

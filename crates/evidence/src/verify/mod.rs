@@ -40,7 +40,7 @@ pub struct Assessment {
     pub schema: &'static str,
     /// Whether every claim holds.
     pub result: Verdict,
-    /// What took place, such as `Planned drill S2-2023-06-10`.
+    /// The name of the event, such as `Planned drill S2-2023-06-10`.
     pub title: String,
     /// The cluster's uuid.
     pub cluster: String,
@@ -227,7 +227,7 @@ fn add_run_claims(
     claims
         .push(Claim::new("steps", what, Basis::Runner, steps).with_severity(Severity::Incomplete));
 
-    // Missing proofs are no finding of their own in a run that stopped early.
+    // If the run stopped early, missing proofs are expected and do not count as a mismatch.
     let stopped = |claim: &Claim| !claim.holds() && claim.severity == Severity::Incomplete;
     let if_missing = match claims.iter().any(stopped) {
         true => Severity::Incomplete,
@@ -249,7 +249,7 @@ fn add_run_claims(
     });
 }
 
-/// Rejects digests from before the drill's last operation, which say nothing about its result.
+/// Rejects digests from before the drill's last operation, which cannot show its result.
 fn require_fresh(statements: &[Vec<u8>], last_entry: u64) -> Result<(), String> {
     for bytes in statements {
         let (_, statement) = statements::parse(bytes)?;

@@ -35,7 +35,7 @@ pub(super) struct Span {
     pub(super) label: &'static str,
 }
 
-/// An event's number, which may stand beside its time to stay legible.
+/// An event's number, which may be drawn beside its true position so that numbers do not overlap.
 pub(super) struct Marker {
     pub(super) number: usize,
     pub(super) x: u64,
@@ -80,7 +80,7 @@ impl Chart {
             let mut slots = BTreeMap::new();
             for sample in samples
                 .iter()
-                .filter(|of| of.probe == probe && of.error.is_none())
+                .filter(|sample| sample.probe == probe && sample.error.is_none())
             {
                 let slowest: &mut u64 = slots.entry(slot(sample)).or_default();
                 *slowest = sample.latency_us.max(*slowest);

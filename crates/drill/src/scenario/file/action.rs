@@ -50,8 +50,8 @@ pub enum Action {
     ForgottenIsDone(SessionArgs),
     /// Records which tokens the open branch accepts, and when each would expire.
     BranchTokensLive(NoArgs),
-    /// No node holds the branch, and no RPC accepts one of its tokens (I6). After
-    /// `branch-tokens-live`, the recorded tokens are tried, and must not have expired yet.
+    /// Proves that no node holds the branch, and that no RPC accepts one of its tokens (I6). If
+    /// `branch-tokens-live` ran, the tokens that it recorded are tried, and must not have expired.
     BranchSecretsDead(SessionArgs),
     /// Proves that all nodes have the same digests at one entry of the main line.
     NodesAgree(NoArgs),

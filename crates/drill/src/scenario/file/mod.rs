@@ -287,47 +287,47 @@ impl<'d> StepValidator<'d> {
     fn step(&mut self, at: &str, action: &'d Action) {
         match action {
             Action::Login(login) => {
-                self.password(at, &login.person, &login.password);
+                self.require_password(at, &login.person, &login.password);
                 if let Some(key) = &login.key
                     && !self.keys.contains(&(login.person.as_str(), key.as_str()))
                 {
-                    self.wrong(at, &format!("{} has no app key {key} yet", login.person));
+                    self.report(at, &format!("{} has no app key {key} yet", login.person));
                 }
                 self.tokens.extend(login.token.as_deref());
             }
             Action::Initiate(initiate) => {
-                self.password(at, &initiate.person, &initiate.password);
+                self.require_password(at, &initiate.person, &initiate.password);
                 let key = initiate.key.as_deref().unwrap_or(DEFAULT_APP_KEY);
                 self.keys.insert((&initiate.person, key));
             }
-            Action::ChangePassword(change) => self.token(at, &change.token),
+            Action::ChangePassword(change) => self.require_token(at, &change.token),
             Action::ReplaceChannel(replace) => {
-                self.token(at, &replace.token);
+                self.require_token(at, &replace.token);
                 // The owner is known only at run time, so allow the key for everybody.
                 for person in &self.drill.person {
                     self.keys.insert((&person.id, &replace.new_key));
                 }
             }
-            Action::Logout(logout) => self.token(at, &logout.token),
-            Action::Introspect(introspect) => self.token(at, &introspect.token),
+            Action::Logout(logout) => self.require_token(at, &logout.token),
+            Action::Introspect(introspect) => self.require_token(at, &introspect.token),
             Action::Suspend(suspend) => {
-                self.known(at, &suspend.person);
-                self.token(at, &suspend.token);
+                self.require_person(at, &suspend.person);
+                self.require_token(at, &suspend.token);
             }
             Action::IssueHalf(issue) => {
-                self.known(at, &issue.person);
-                self.token(at, &issue.token);
+                self.require_person(at, &issue.person);
+                self.require_token(at, &issue.token);
             }
-            Action::EmergencySuspend(suspend) => self.known(at, &suspend.person),
-            Action::AskActivation(ask) => self.known(at, &ask.person),
-            Action::Unready(unready) => self.known(at, &unready.person),
+            Action::EmergencySuspend(suspend) => self.require_person(at, &suspend.person),
+            Action::AskActivation(ask) => self.require_person(at, &ask.person),
+            Action::Unready(unready) => self.require_person(at, &unready.person),
             Action::Rollover(rollover) => {
                 for person in rollover.repeat.iter().chain(&rollover.waive) {
-                    self.known(at, person);
+                    self.require_person(at, person);
                 }
             }
             Action::Approve(approve) if !(1..=2).contains(&approve.operator) => {
-                self.wrong(at, "operator must be 1 or 2");
+                self.report(at, "operator must be 1 or 2");
             }
             Action::Import(_)
             | Action::SetTimetable(_)
@@ -344,7 +344,7 @@ impl<'d> StepValidator<'d> {
         }
     }
 
-    fn wrong(&mut self, at: &str, what: &str) {
+    fn report(&mut self, at: &str, what: &str) {
         self.problems.push(format!("{at}: {what}"));
     }
 
@@ -352,25 +352,25 @@ impl<'d> StepValidator<'d> {
         self.drill.person.iter().find(|known| known.id == person)
     }
 
-    fn known(&mut self, at: &str, person: &str) {
+    fn require_person(&mut self, at: &str, person: &str) {
         if self.find(person).is_none() {
-            self.wrong(at, &format!("there is no person {person}"));
+            self.report(at, &format!("there is no person {person}"));
         }
     }
 
-    fn password(&mut self, at: &str, person: &str, password: &str) {
+    fn require_password(&mut self, at: &str, person: &str, password: &str) {
         match self.find(person) {
-            None => self.known(at, person),
+            None => self.require_person(at, person),
             Some(found) if !found.passwords.contains_key(password) => {
-                self.wrong(at, &format!("{person} has no password {password}"));
+                self.report(at, &format!("{person} has no password {password}"));
             }
             Some(_) => {}
         }
     }
 
-    fn token(&mut self, at: &str, token: &str) {
+    fn require_token(&mut self, at: &str, token: &str) {
         if !self.tokens.contains(token) {
-            self.wrong(at, &format!("no earlier login saves a token named {token}"));
+            self.report(at, &format!("no earlier login saves a token named {token}"));
         }
     }
 }

@@ -14,7 +14,7 @@ fn annex() -> PathBuf {
 }
 
 #[test]
-fn the_annex_can_be_played() {
+fn annex_drill_file_is_valid() {
     let drill = Drill::read(&annex()).unwrap();
     assert_eq!(drill.part.len(), 7);
     assert!(drill.steps().count() > 70);
@@ -22,7 +22,7 @@ fn the_annex_can_be_played() {
 }
 
 #[test]
-fn the_annex_holds_an_account_for_each_person() {
+fn annex_import_file_has_an_account_for_each_person() {
     let drill = Drill::read(&annex()).unwrap();
     let folder = annex().parent().unwrap().to_path_buf();
     let accounts = fs::read_to_string(folder.join(&drill.data.accounts)).unwrap();
@@ -40,7 +40,7 @@ fn the_annex_holds_an_account_for_each_person() {
 }
 
 #[test]
-fn the_annex_s_sessions_are_in_its_timetable() {
+fn annex_sessions_are_in_its_timetable() {
     let drill = Drill::read(&annex()).unwrap();
     let folder = annex().parent().unwrap().to_path_buf();
     let text = fs::read_to_string(folder.join(&drill.data.timetable)).unwrap();
@@ -59,7 +59,7 @@ fn the_annex_s_sessions_are_in_its_timetable() {
 }
 
 #[test]
-fn unknown_fields_acts_and_versions_are_refused() {
+fn unknown_fields_actions_and_versions_are_refused() {
     for (right, wrong) in [
         ("version = 1", "version = 2"),
         ("begins = ", "start = "),
@@ -74,7 +74,7 @@ fn unknown_fields_acts_and_versions_are_refused() {
 }
 
 #[test]
-fn names_that_nobody_has_are_all_listed() {
+fn unknown_names_and_backward_times_are_all_reported() {
     let text = ANNEX
         .replacen(
             "unready = { person = \"ho\"",

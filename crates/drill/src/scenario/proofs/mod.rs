@@ -82,7 +82,8 @@ impl<'a> Prover<'a> {
         (self.proofs, record)
     }
 
-    /// Collects the statements that no step did. The digests must be from after the rollover.
+    /// Requests the signed statements that no step collected. Digests are always requested again,
+    /// because the bundle needs them from after the rollover.
     async fn run_record(&mut self) -> Result<RunRecord, Failure> {
         let centre = self.context.centre_of(&self.context.drill.second_session)?;
         let boundary = match self.boundary.take() {
@@ -110,8 +111,8 @@ impl<'a> Prover<'a> {
         Ok(())
     }
 
-    /// Records the runner's own check of an invariant. The summary shows the nodes' proof instead
-    /// if only that one fails.
+    /// Records the runner's own check of an invariant. If it passes but the nodes' signed proof
+    /// fails, the summary shows the signed proof.
     fn observe(&mut self, own: Proof, signed: Option<Proof>) {
         let id = format!("{}, observed", own.id);
         self.observed.push(Proof { id, ..own.clone() });
@@ -142,7 +143,7 @@ impl<'a> Prover<'a> {
         Ok(StepOutput::new(text))
     }
 
-    /// I1.
+    /// Proves that the branch starts at the boundary (I1).
     pub(super) async fn branch_is_boundary(
         &mut self,
         args: &SessionArgs,
@@ -163,7 +164,8 @@ impl<'a> Prover<'a> {
         self.result(1)
     }
 
-    /// Waits until the main line has confirmed the branch. A simulated clock could outrun that.
+    /// Waits until the main line has confirmed the branch. Otherwise the next step could advance
+    /// the simulated clock before that.
     async fn wait_until_confirmed(&self, session: &str) -> Result<(), StepError> {
         let nodes = self.context.operator()?;
         let mut poller = Poller::new(CATCH_UP_TIMEOUT, POLL_INTERVAL);
@@ -184,7 +186,8 @@ impl<'a> Prover<'a> {
         self.result(2)
     }
 
-    /// I4. The runner also replays one exported log of each centre, outside the nodes.
+    /// Proves that a replay gives the nodes' account digest (I4). The runner also replays one
+    /// exported log of each centre, outside the nodes.
     pub(super) async fn replay_agrees(&mut self) -> StepResult {
         let endpoints = self.context.connections.operator(None)?;
         let (mut equal, mut centres) = (BTreeMap::new(), BTreeSet::new());
@@ -214,7 +217,7 @@ impl<'a> Prover<'a> {
         self.result(1)
     }
 
-    /// I5.
+    /// Proves that the discard list has exactly the drill's changes on the branch (I5).
     pub(super) async fn forgotten_is_done(
         &mut self,
         args: &SessionArgs,
@@ -239,7 +242,7 @@ impl<'a> Prover<'a> {
         self.result(1)
     }
 
-    /// R51.
+    /// Proves that the completion matrix has every login of the drill (R51).
     pub(super) async fn matrix_agrees(&mut self, journal: &mut Journal) -> StepResult {
         let cells = records::matrix(&self.context.operator()?).await?;
         let mut missing = Vec::new();
@@ -285,7 +288,7 @@ impl<'a> Prover<'a> {
         Ok(output)
     }
 
-    /// I6, and that every node has deleted the branch.
+    /// Proves that every node has deleted the branch, and accepts none of its tokens (I6).
     pub(super) async fn branch_secrets_dead(
         &mut self,
         args: &SessionArgs,

@@ -74,7 +74,8 @@ fn origin(address: SocketAddr) -> String {
     format!("http://localhost:{}", address.port())
 }
 
-/// The node's own certificate serves, because it names 127.0.0.1.
+/// Adds a card listener to each node's configuration. It can use the node's own certificate, which
+/// names 127.0.0.1.
 fn add_card_listeners(plan: &Plan, folder: &Path, portal: SocketAddr) -> Result<(), Failure> {
     let mut table = "\n[card_login]\nlisten = \"127.0.0.1:0\"\ncertificate = \"node.pem\"\n\
                      private_key = \"node.key\"\n\n[card_login.return_urls]\n"

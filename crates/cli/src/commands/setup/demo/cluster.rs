@@ -42,7 +42,7 @@ pub(super) fn plan(drill: &Drill, file: &Path) -> Result<Plan, Failure> {
     let beside = file.parent().unwrap_or_else(|| Path::new(""));
     let (primary, secondary) = (name(PRIMARY)?, name(SECONDARY)?);
     let mut nodes = Vec::new();
-    // All are held until all are known: no two nodes get one address.
+    // Keep each port bound until all are chosen, so that no two nodes get the same one.
     let mut held = Vec::new();
     for index in 0..2 * NODES {
         let mut free = || -> Result<server::config::address::HostPort, Failure> {

@@ -48,7 +48,7 @@ pub struct Demo {
 /// Starts six nodes, runs the drill, and writes the report.
 ///
 /// # Errors
-/// What went wrong, with its exit code; 7 if a proof failed.
+/// If the cluster cannot start or the drill fails. The exit code is 7 if a proof failed.
 pub async fn run(flags: &Demo, output: Output) -> Result<(), Failure> {
     let (folder, temporary) = match &flags.data_dir {
         Some(folder) => (folder.clone(), None),
@@ -81,7 +81,7 @@ pub async fn run(flags: &Demo, output: Output) -> Result<(), Failure> {
         Err(failure) => Err(failure),
     };
     if flags.keep && played.is_ok() {
-        output.note(&how_to_go_on(&plan, &drill, &folder));
+        output.note(&connection_help(&plan, &drill, &folder));
         serve::stopped().await?;
     }
     stop::cluster(nodes).await;
@@ -103,8 +103,8 @@ async fn play(file: &Path, folder: &Path, flags: &Demo, output: Output) -> Resul
     scenario::play(file, setting, output).await
 }
 
-/// Addresses, certificates, logins, and the commands to go on with.
-fn how_to_go_on(plan: &Plan, drill: &Drill, folder: &Path) -> String {
+/// Lists the addresses, certificates, logins and next commands for `--keep`.
+fn connection_help(plan: &Plan, drill: &Drill, folder: &Path) -> String {
     let profile = folder.join("profile.toml");
     let mut text = format!(
         "\nthe cluster keeps running until you press \

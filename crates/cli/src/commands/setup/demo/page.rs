@@ -68,7 +68,7 @@ pub(super) struct SamplePerson {
     pub(super) card_password: String,
 }
 
-/// What the page shows and controls.
+/// The data that the page shows, and the operators that its buttons use.
 pub(super) struct DemoSite {
     pub(super) operators: DemoOperators,
     pub(super) people: Vec<SamplePerson>,

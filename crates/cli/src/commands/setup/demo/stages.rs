@@ -30,7 +30,7 @@ use drill::scenario::{self, Clock, Connections, StepError};
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Where the demo is.
+/// The demo's current step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
     Primary,
