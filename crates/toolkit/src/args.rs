@@ -44,10 +44,10 @@ pub struct MaybeConnection {
 }
 
 impl MaybeConnection {
-    /// The connection, once a node is to be asked.
+    /// Returns the connection flags, for when the command needs a node.
     ///
     /// # Errors
-    /// Wrong usage when no profile was given; `instead` is how to do without.
+    /// Wrong usage if no profile was given. `instead` describes the offline alternative.
     pub fn get(&self, instead: &str) -> Result<Connection, Failure> {
         let profile = self.profile.clone().ok_or_else(|| {
             Failure::usage("no profile was given")
@@ -99,7 +99,7 @@ pub struct Confirm {
     pub confirm: Option<String>,
 }
 
-/// Like `already`, for a command without the shared change flags.
+/// Turns exit code 8 (nothing to change) into success if `ok_if_done` is set.
 pub fn well_if_done(
     ok_if_done: bool,
     done: Result<(), Failure>,

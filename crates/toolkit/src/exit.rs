@@ -62,16 +62,16 @@ impl From<Exit> for ExitCode {
 pub struct Failure {
     /// How the process ends.
     pub exit: Exit,
-    /// What is wrong.
+    /// The description of the problem.
     pub what: String,
-    /// What to do next, where that is known.
+    /// The next step, if one is known.
     pub next: Option<String>,
     /// The stable reason of a node's refusal, for scripts.
     pub reason: Option<String>,
 }
 
 impl Failure {
-    /// A failure that says nothing more than what is wrong.
+    /// A failure without a next step.
     #[must_use]
     pub fn new(exit: Exit, what: impl Into<String>) -> Self {
         Self {
@@ -88,13 +88,13 @@ impl Failure {
         Self::new(Exit::Usage, what)
     }
 
-    /// A failed check before the act.
+    /// A precondition failed, and nothing was changed.
     #[must_use]
     pub fn pre_check(what: impl Into<String>) -> Self {
         Self::new(Exit::PreCheck, what)
     }
 
-    /// A fault.
+    /// An internal error.
     #[must_use]
     pub fn internal(what: impl Into<String>) -> Self {
         Self::new(Exit::Internal, what)
@@ -106,7 +106,7 @@ impl Failure {
         Self::new(Exit::Mismatch, what)
     }
 
-    /// The same, with what to do next.
+    /// Sets the next step.
     #[must_use]
     pub fn next(mut self, next: impl Into<String>) -> Self {
         self.next = Some(next.into());

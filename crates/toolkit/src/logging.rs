@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stalled_reader_blocks_nobody_and_later_learns_how_much_it_missed() {
+    fn a_stalled_reader_does_not_block_logging_and_dropped_messages_are_counted() {
         const MESSAGES: usize = 3 * QUEUED_MESSAGES_MAX;
         let (reader, writer) = io::pipe().unwrap();
         let queue = LogQueue::start(writer).unwrap();

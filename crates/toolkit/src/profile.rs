@@ -14,7 +14,7 @@ use server::config::input_file::InputFile;
 use crate::args::read_input;
 use crate::exit::{Failure, file_failure};
 
-/// What the file says.
+/// The contents of the profile file.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct File {
@@ -27,7 +27,7 @@ pub struct File {
     /// Operators, by id; the first one is taken if none is named.
     #[serde(default)]
     pub operators: BTreeMap<OperatorId, Identity>,
-    /// Scripts, by id; one acts if it is named, or if there is no operator.
+    /// Scripts, by id. One is used if `--as` names it, or if there is no operator.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub scripts: BTreeMap<ScriptId, Identity>,
     /// Front ends, by id; for drills.
@@ -36,7 +36,7 @@ pub struct File {
     /// Back ends, by id; for drills.
     #[serde(default)]
     pub back_ends: BTreeMap<BackEndId, Identity>,
-    /// The authority of software smartcards; for drills on a cluster founded for them.
+    /// The CA of software smartcards, for drills. Only a test cluster has one.
     #[serde(default)]
     pub cards: Option<Identity>,
     /// Folders in which nodes leave the mail that they send; for drills.
@@ -164,7 +164,7 @@ impl Profile {
         self.cluster
     }
 
-    /// What the file says.
+    /// The contents of the profile file.
     #[must_use]
     pub fn file(&self) -> &File {
         &self.file
@@ -202,8 +202,8 @@ impl Profile {
         })
     }
 
-    /// Who acts at the operators' listener: the operator or script of this name, or the first
-    /// operator, or where there is none the first script.
+    /// The identity for the operators' listener: the operator or script of this name. The default
+    /// is the first operator, or else the first script.
     ///
     /// # Errors
     /// If the profile has nobody of that name.
@@ -222,7 +222,7 @@ impl Profile {
         }
     }
 
-    /// A path of the file, seen from here.
+    /// Resolves a path that is relative to the profile file.
     #[must_use]
     pub fn path(&self, path: &Path) -> PathBuf {
         self.folder.join(path)

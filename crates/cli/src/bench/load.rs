@@ -114,8 +114,8 @@ pub async fn offer<W: Workload>(work: &Arc<W>, plan: LoadPlan) -> LoadMetrics {
                 if began.elapsed() < at {
                     tokio::time::sleep_until(began + at).await;
                 }
-                let came = work.once(client).await;
-                lock(&recorder).note(at, began.elapsed(), came);
+                let result = work.once(client).await;
+                lock(&recorder).note(at, began.elapsed(), result);
             }
         });
     }
@@ -140,7 +140,7 @@ mod tests {
     const MINUTE: Duration = Duration::from_secs(60);
 
     #[test]
-    fn arrivals_come_at_the_rate_that_was_asked_for() {
+    fn arrivals_match_the_requested_rate() {
         let even = Arrivals::Constant(50.0).due(MINUTE, 0).unwrap();
         assert!((2_999..=3_001).contains(&even.len()), "{}", even.len());
         let drawn = Arrivals::Poisson(50.0).due(MINUTE, 7).unwrap();
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn whoever_would_have_asked_during_a_stall_is_counted_with_the_wait() {
+    async fn calls_due_during_a_stall_include_the_wait_in_their_latency() {
         let plan = LoadPlan {
             clients: 1,
             arrivals: Arrivals::Constant(100.0),
@@ -181,7 +181,7 @@ mod tests {
         });
         let measured = offer(&work, plan).await;
         assert_eq!(measured.answered, 400);
-        // A quarter of them fell into the stall, and waited half a second in the mean.
+        // A quarter of the calls were due during the stall, and waited half a second on average.
         assert!(measured.p90_ms > 500.0, "{measured:?}");
         assert!(measured.worst_ms >= 990.0, "{measured:?}");
         assert!(measured.median_ms < 5.0, "{measured:?}");

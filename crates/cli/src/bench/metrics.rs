@@ -56,8 +56,8 @@ impl MetricsRecorder {
     }
 
     /// Records a call. Both times are relative to the start of the run.
-    pub(super) fn note(&mut self, due: Duration, ended: Duration, came: Result<(), String>) {
-        if came.is_ok() && (self.warm_up..self.until).contains(&ended) {
+    pub(super) fn note(&mut self, due: Duration, ended: Duration, result: Result<(), String>) {
+        if result.is_ok() && (self.warm_up..self.until).contains(&ended) {
             self.within += 1;
             self.longest_gap = self.longest_gap.max(ended.saturating_sub(self.last_good));
             self.last_good = self.last_good.max(ended);
@@ -65,7 +65,7 @@ impl MetricsRecorder {
         if due < self.warm_up {
             return;
         }
-        if let Err(why) = came {
+        if let Err(why) = result {
             *self.failed.entry(why).or_default() += 1;
             return;
         }

@@ -214,18 +214,18 @@ impl Population {
     /// The first failed call.
     pub async fn add_users(&self, count: usize, output: Output) -> Result<(), Failure> {
         let ids = self.import_accounts(AccountClass::User, count).await?;
-        let mut coming = stream::iter(ids.into_iter().enumerate())
+        let mut set_ups = stream::iter(ids.into_iter().enumerate())
             .map(|(number, id)| self.initiate(number, id))
             .buffer_unordered(SETUP_CONCURRENCY);
         let failed = |why: String| {
             Failure::pre_check(format!("cannot set up 2FA for a benchmark user: {why}"))
         };
-        let mut there = 0;
-        while let Some(person) = coming.try_next().await.map_err(failed)? {
+        let mut ready = 0;
+        while let Some(person) = set_ups.try_next().await.map_err(failed)? {
             self.people.lock().await.push_back(person);
-            there += 1;
-            if there % 100 == 0 || there == count {
-                output.note(&format!("set up 2FA for {there} of {count} users"));
+            ready += 1;
+            if ready % 100 == 0 || ready == count {
+                output.note(&format!("set up 2FA for {ready} of {count} users"));
             }
         }
         Ok(())
@@ -234,14 +234,14 @@ impl Population {
     /// Sets up an app and a password, with the mailed code and the card's password.
     pub(super) async fn initiate(&self, number: usize, user_id: String) -> Result<Person, String> {
         let mut node = AuthServiceClient::new(self.front(number)?);
-        let asked = RequestActivationRequest {
+        let activation = RequestActivationRequest {
             request_id: self.clock.request_id(),
             user_id: user_id.clone(),
             portal: Portal::Ccms.into(),
             client_address: address(number),
         };
-        let asked = node.request_activation(request(asked)).await;
-        asked.map_err(failure_key)?;
+        let requested = node.request_activation(request(activation)).await;
+        requested.map_err(failure_key)?;
         let code = self.mailed(&user_id, "activation-code").await?;
         let begin = BeginInitiationRequest {
             request_id: self.clock.request_id(),
@@ -279,8 +279,8 @@ impl Population {
         while poller.tick().await {
             {
                 let mut inbox = self.inbox.lock().await;
-                let came = inbox.mailbox.codes();
-                inbox.codes.extend(came);
+                let received = inbox.mailbox.codes();
+                inbox.codes.extend(received);
                 if let Some(code) = inbox.codes.remove(&wanted) {
                     return Ok(code);
                 }

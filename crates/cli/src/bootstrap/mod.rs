@@ -54,11 +54,11 @@ pub struct Plan {
     pub institution: Option<Box<domain::auth::institution::Institution>>,
     /// The centre that is primary at first.
     pub primary: CentreName,
-    /// The other one; none in a cluster of one.
+    /// The secondary centre; `None` in a single-centre cluster.
     pub secondary: Option<CentreName>,
-    /// The nodes of both.
+    /// The nodes of both centres.
     pub nodes: Vec<PlannedNode>,
-    /// The name that clients call every node by (R19).
+    /// The TLS server name of every node (R19).
     pub server_name: String,
     /// Operators' keys and CAs that already exist.
     pub sources: KeySources,
@@ -70,14 +70,14 @@ pub struct Plan {
     pub back_ends: Vec<BackEndId>,
     /// The calendar to begin with.
     pub calendar: Calendar,
-    /// The time that it is now.
+    /// The machine's current time.
     pub now: UnixMs,
-    /// The time that a simulated clock begins with; none for the machines' own.
+    /// The start of the simulated clock; `None` for the real clock.
     pub simulated: Option<UnixMs>,
 }
 
 impl Plan {
-    /// Its centres, for people.
+    /// The centres' names, for messages.
     #[must_use]
     pub fn centres(&self) -> String {
         match &self.secondary {
@@ -96,11 +96,11 @@ pub struct Base<'b> {
     pub state: &'b State,
     /// The text of the key file that encrypts its secrets.
     pub keys: &'b str,
-    /// The anchors of people's cards (PEM), if they stay.
+    /// The trust anchors for smartcards (PEM), if existing cards stay valid.
     pub cards: Option<&'b str>,
-    /// Who restores.
+    /// The operator who restores.
     pub by: OperatorId,
-    /// Why.
+    /// The reason, for the audit trail.
     pub reason: String,
 }
 
@@ -112,7 +112,7 @@ pub fn found(plan: &Plan, folder: &Path) -> Result<ClusterId, Failure> {
     found_on(plan, None, folder)
 }
 
-/// As `found`, of a cluster that begins with a backup if one is given.
+/// Like `found`, but the cluster starts from a backup if one is given.
 ///
 /// # Errors
 /// As `found`.
@@ -125,7 +125,7 @@ pub fn found_on(plan: &Plan, base: Option<&Base<'_>>, folder: &Path) -> Result<C
             listed.join("\n  ")
         )));
     }
-    empty(folder)?;
+    ensure_empty(folder)?;
     let cluster = ClusterId(*uuid::Uuid::new_v4().as_bytes());
     let validity = valid_for(CERTIFICATE_DAYS, plan.now);
     let authorities = ClusterCas::new(plan)?;
@@ -161,8 +161,8 @@ pub fn found_on(plan: &Plan, base: Option<&Base<'_>>, folder: &Path) -> Result<C
         .map_err(|error| Failure::internal(format!("cannot load the keys: {error}")))?;
     founding.keys = keyring.proofs(cluster);
     match base {
-        Some(base) => begin_with(&mut founding, base, plan.now)?,
-        None => possible(&founding)?,
+        Some(base) => apply_backup(&mut founding, base, plan.now)?,
+        None => validate_record(&founding)?,
     }
     let cards = base.and_then(|base| base.cards);
     let writer = Writer {
@@ -187,14 +187,14 @@ pub fn found_on(plan: &Plan, base: Option<&Base<'_>>, folder: &Path) -> Result<C
 /// Checks what `found_on` checks, and writes nothing.
 ///
 /// # Errors
-/// What the cluster cannot be.
+/// If the plan or the files that it names are invalid.
 pub fn check(plan: &Plan, base: &Base<'_>) -> Result<(), Failure> {
     ClusterCas::new(plan)?;
     for id in &plan.operators {
         plan.sources.public_key(&Holder::Operator(id.clone()))?;
     }
     let mut founding = record(plan, base.backup.cluster)?;
-    // Their keys will be made with the certificates, and differ.
+    // Distinct placeholder keys: the real ones are generated with the certificates.
     let operators = (0..).zip(&plan.operators);
     founding.operators = operators
         .map(|(number, id)| Operator {
@@ -202,12 +202,12 @@ pub fn check(plan: &Plan, base: &Base<'_>) -> Result<(), Failure> {
             key: KeyPin([number; 32]),
         })
         .collect();
-    begin_with(&mut founding, base, plan.now)
+    apply_backup(&mut founding, base, plan.now)
 }
 
-/// Makes the record that of a cluster that begins with a backup: what was agreed in it stays, and
-/// its digest is pinned.
-fn begin_with(founding: &mut Founding, base: &Base<'_>, now: UnixMs) -> Result<(), Failure> {
+/// Adapts the bootstrap record to a backup: keeps the backup's policy, calendar and front ends'
+/// portals, and pins the digest of its state.
+fn apply_backup(founding: &mut Founding, base: &Base<'_>, now: UnixMs) -> Result<(), Failure> {
     founding.policy = base.state.policy().clone();
     founding.calendar = base.state.calendar().clone();
     for front_end in &mut founding.front_ends {
@@ -223,11 +223,11 @@ fn begin_with(founding: &mut Founding, base: &Base<'_>, now: UnixMs) -> Result<(
         by: base.by.clone(),
         reason: base.reason.clone(),
     }));
-    possible(founding)
+    validate_record(founding)
 }
 
 /// Rejects a founding record that a node would refuse to start with.
-fn possible(founding: &Founding) -> Result<(), Failure> {
+fn validate_record(founding: &Founding) -> Result<(), Failure> {
     let problems = founding.problems();
     if problems.is_empty() {
         return Ok(());
@@ -239,7 +239,7 @@ fn possible(founding: &Founding) -> Result<(), Failure> {
 }
 
 /// Creates the folder, or checks that it is empty.
-fn empty(folder: &Path) -> Result<(), Failure> {
+fn ensure_empty(folder: &Path) -> Result<(), Failure> {
     fs::create_dir_all(folder).map_err(|error| file_failure("create", folder, &error))?;
     let mut there = fs::read_dir(folder).map_err(|error| file_failure("read", folder, &error))?;
     if there.next().is_some() {
@@ -318,7 +318,7 @@ pub(crate) fn create(path: &Path, text: &str, mode: u32) -> Result<(), Failure> 
 struct Writer<'p> {
     folder: &'p Path,
     plan: &'p Plan,
-    /// The anchors of people's cards, where they are not the new authority's.
+    /// The trust anchors for smartcards, if they replace the new card CA.
     cards: Option<&'p str>,
 }
 
@@ -369,7 +369,7 @@ impl Writer<'_> {
         self.file(format!("{folder}/node.toml"), &configuration(node))
     }
 
-    /// What the main line begins with, in each node's folder.
+    /// Writes the main line's first state into each node's folder.
     fn base(&self, cluster: ClusterId, state: &State) -> Result<(), Failure> {
         let mut written: Option<PathBuf> = None;
         for node in &self.plan.nodes {

@@ -1,4 +1,4 @@
-//! Founded folders: whole, private, and never written over.
+//! Checks that a new cluster folder is complete, keeps its keys private, and overwrites nothing.
 #![allow(
     clippy::unwrap_used,
     clippy::indexing_slicing,
@@ -41,7 +41,7 @@ fn plan() -> Plan {
 }
 
 #[test]
-fn a_founded_folder_starts_nodes_and_serves_as_profile() {
+fn a_new_folder_has_valid_node_configurations_and_a_profile() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = found(&plan(), folder.path()).unwrap();
     let profile = profile::Profile::read(&folder.path().join("profile.toml")).unwrap();
@@ -63,13 +63,16 @@ fn a_founded_folder_starts_nodes_and_serves_as_profile() {
         );
         let keys = fs::read_to_string(&config.keys).unwrap();
         let keyring = Keyring::parse(&keys).ok().unwrap();
-        assert!(!founding.keys.is_empty(), "the record proves its keys");
+        assert!(
+            !founding.keys.is_empty(),
+            "the bootstrap record has no key proofs"
+        );
         assert_eq!(keyring.check(cluster, &founding.keys), Ok(()));
     }
 }
 
 #[test]
-fn private_keys_are_for_their_owner_alone() {
+fn private_keys_are_readable_only_by_their_owner() {
     let folder = tempfile::tempdir().unwrap();
     found(&plan(), folder.path()).unwrap();
     for secret in [
@@ -92,7 +95,7 @@ fn a_folder_with_something_in_it_is_left_alone() {
 }
 
 #[test]
-fn a_cluster_in_earnest_has_no_software_cards() {
+fn a_production_cluster_has_no_software_cards() {
     let folder = tempfile::tempdir().unwrap();
     let plan = Plan {
         simulated: None,

@@ -15,7 +15,7 @@ use crate::render::{Output, local_time, wire};
 /// How long an approval is valid. Below the nodes' limit, to allow for clock skew.
 const LIFE_MS: u64 = 25 * 60_000;
 
-/// The position on the main line at which an operator saw what they approve.
+/// The main line's position when the operator read the state that they approve.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LinePosition {
     /// The cluster.
@@ -36,7 +36,7 @@ impl LinePosition {
     pub fn from_status(status: &GetStatusResponse) -> Result<Self, Failure> {
         let main = status.lines.first();
         let line = main.and_then(|main| main.line.as_ref());
-        // A node that was restarted alone knows of no entry yet that it is committed.
+        // A node that restarted without a quorum does not know yet that any entry is committed.
         let index = main.map(|main| main.applied_log_id.unwrap_or_default().index);
         let cluster = line.and_then(|line| line.cluster.parse().ok());
         match (cluster, line, index) {
@@ -88,7 +88,7 @@ impl Signer {
         }
     }
 
-    /// Signs the act, as of what was shown.
+    /// Signs the operation for the state at `seen`.
     ///
     /// # Errors
     /// If the key or the certificate cannot be used.
@@ -131,7 +131,7 @@ fn display_argument(act: &Act, name: &str, value: String) -> String {
     }
 }
 
-/// Shows what is to be signed, on stderr.
+/// Prints the statement to be signed on stderr.
 pub fn show(act: &Act, seen: &LinePosition, output: Output) {
     let mut text = format!("signing       {}", act.name());
     for (name, value) in act.arguments() {
@@ -164,7 +164,7 @@ mod tests {
 
     fn shown(act: &Act, name: &str) -> String {
         let mut arguments = act.arguments().into_iter();
-        let (_, value) = arguments.find(|(of, _)| *of == name).unwrap();
+        let (_, value) = arguments.find(|(argument, _)| *argument == name).unwrap();
         display_argument(act, name, value)
     }
 
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn who_replaces_a_node_does_not_sign_that_nothing_is_dropped() {
+    fn node_replacement_does_not_claim_that_nothing_is_dropped() {
         let act = Act::Nodes(Box::new(Change {
             centre: CentreName::parse("west").unwrap(),
             add: Vec::new(),

@@ -89,7 +89,7 @@ pub fn was_unconfirmed() -> bool {
 }
 
 /// A successful change makes a warning about the reads before it unnecessary.
-fn note_decided<T>(answer: &Result<tonic::Response<T>, Status>) {
+fn clear_unconfirmed<T>(answer: &Result<tonic::Response<T>, Status>) {
     if answer.is_ok() {
         UNCONFIRMED.store(false, Ordering::Relaxed);
     }
@@ -112,7 +112,8 @@ pub struct Operator {
     channel: Channel,
     signer: Signer,
     node: u64,
-    /// The id that `--node` gave, if it is a later one than the profile's number for that slot.
+    /// The id from `--node`, if it is higher than the profile's id for that slot, as after a
+    /// replacement.
     expected_id: Option<u64>,
     timeout: Duration,
     /// Follows the cluster's clock, if that is simulated.
@@ -132,21 +133,21 @@ impl Operator {
 
     /// Returns the first of these nodes that responds.
     async fn first(nodes: Vec<Self>) -> Result<Self, Failure> {
-        let (mut failures, mut stalled, mut stopped) = (Vec::new(), None, None);
-        let (mut left, mut asked) = (nodes.into_iter(), JoinSet::new());
+        let (mut failures, mut stalled, mut fenced) = (Vec::new(), None, None);
+        let (mut left, mut probes) = (nodes.into_iter(), JoinSet::new());
         loop {
             if let Some(node) = left.next() {
-                asked.spawn(async move {
+                probes.spawn(async move {
                     let answer = node.probe().await;
                     (node, answer)
                 });
-            } else if asked.is_empty() {
+            } else if probes.is_empty() {
                 break;
             }
             let answer = match left.len() {
-                0 => asked.join_next().await,
+                0 => probes.join_next().await,
                 _ => {
-                    let answer = tokio::time::timeout(HEAD_START, asked.join_next()).await;
+                    let answer = tokio::time::timeout(HEAD_START, probes.join_next()).await;
                     answer.ok().flatten()
                 }
             };
@@ -154,7 +155,7 @@ impl Operator {
                 Some(Ok((node, Ok(status)))) => {
                     node.check_id(&status)?;
                     if !status.promoted_centre.is_empty() {
-                        stopped = stopped.or(Some(node));
+                        fenced = fenced.or(Some(node));
                     } else if is_stalled(&status) {
                         stalled = stalled.or(Some(node));
                     } else {
@@ -168,7 +169,7 @@ impl Operator {
                 None => {}
             }
         }
-        if let Some(node) = stalled.or(stopped) {
+        if let Some(node) = stalled.or(fenced) {
             return Ok(node);
         }
         failures.sort_unstable();
@@ -232,7 +233,7 @@ impl Operator {
         if let Ok(found) = Self::connect_at(flags, &serving.centre).await {
             return Ok(found);
         }
-        // Its rejection will name the serving centre.
+        // The first node will reject the change, and name the serving centre.
         Ok(first)
     }
 
@@ -399,7 +400,7 @@ impl Operator {
                     if !change.dry_run && answer.as_ref().is_ok_and(is_degraded) {
                         DEGRADED.store(true, Ordering::Relaxed);
                     }
-                    note_decided(&answer);
+                    clear_unconfirmed(&answer);
                     return answer
                         .map(tonic::Response::into_inner)
                         .map_err(|status| refusal::failure(&status, Asked::Change(id)));
@@ -445,12 +446,13 @@ services! {
     session: operator::session_service_client::SessionServiceClient<Channel>,
 }
 
-/// Unwraps the response to an operation without a request id. A lost one is an unknown outcome.
+/// Unwraps the response to a write without a request id. If the response is lost, the outcome is
+/// unknown.
 ///
 /// # Errors
 /// The node's refusal.
 pub fn acted<T>(answer: Result<tonic::Response<T>, Status>) -> Result<T, Failure> {
-    note_decided(&answer);
+    clear_unconfirmed(&answer);
     answer
         .map(tonic::Response::into_inner)
         .map_err(|status| refusal::failure(&status, Asked::Act))

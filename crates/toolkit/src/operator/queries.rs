@@ -8,7 +8,7 @@ use proto::operator::v1::{
 use super::{Operator, told};
 use crate::exit::Failure;
 
-/// The evidence with all pages of what was forgotten.
+/// Reads a session's evidence, with all pages of its discarded changes.
 pub async fn fetch_evidence(node: &Operator, session: &str) -> Result<Evidence, Failure> {
     let mut message = GetEvidenceRequest {
         session: session.to_owned(),

@@ -110,8 +110,7 @@ impl Output {
         Ok(())
     }
 
-    /// Prints a line of progress for people: to stdout when the data is a table (it is the
-    /// data then), and not at all otherwise.
+    /// Prints a progress line to stdout. Prints nothing for JSON and CSV output.
     pub fn progress(self, text: &str) {
         match self.format {
             Format::Table => print_line(&lines(text)),
@@ -119,7 +118,7 @@ impl Output {
         }
     }
 
-    /// Prints one of many events, each on a line of its own, JSON too.
+    /// Prints an event on one line, in JSON too.
     ///
     /// # Errors
     /// If the document cannot be written as JSON.
@@ -137,11 +136,11 @@ impl Output {
         Ok(())
     }
 
-    /// Shows a text in place of the one before it; without a terminal below it.
+    /// Replaces the screen's content with the text. Without a terminal, appends it.
     pub fn redraw(self, text: &str) {
         let text = lines(text);
         if io::stdout().is_terminal() {
-            print_line(&over(&text));
+            print_line(&overwriting(&text));
         } else {
             print_line(&text);
             print_line("");
@@ -184,7 +183,7 @@ impl Output {
     /// # Errors
     /// If there is no terminal.
     pub fn ask_hidden(self, question: &str) -> Result<String, Failure> {
-        let shown = || Failure::usage("cannot turn off the terminal's echo");
+        let echo_failure = || Failure::usage("cannot turn off the terminal's echo");
         if !self.can_ask() {
             return Err(Failure::usage(
                 "cannot prompt for a secret: stdin or stderr is not a terminal",
@@ -196,13 +195,13 @@ impl Output {
             set.is_ok_and(|status| status.success())
         };
         if !echo("-echo") {
-            return Err(shown());
+            return Err(echo_failure());
         }
         let typed = prompt(question);
         let restored = echo("echo");
         self.note("");
         if !restored {
-            return Err(shown().next("type: stty echo"));
+            return Err(echo_failure().next("type: stty echo"));
         }
         typed.ok_or_else(|| Failure::usage("nothing was typed"))
     }
@@ -252,8 +251,8 @@ pub fn read_line() -> Option<String> {
     (read > 0 && (read as u64) < LINE_BYTES_MAX).then_some(line)
 }
 
-/// The text with such characters written out.
-fn written_out(
+/// Replaces each character for which `misleads` is true with its escape.
+fn escape_where(
     text: &str,
     misleads: impl Fn(char) -> bool,
     escape: impl Fn(char) -> String,
@@ -272,30 +271,30 @@ fn written_out(
     Cow::Owned(shown)
 }
 
-/// As people read it: `\u{1b}`.
+/// Escapes a character for display, as `\u{1b}`.
 fn escaped(letter: char) -> String {
     letter.escape_default().to_string()
 }
 
-/// Lines for people, in which only their ends and tabs are control characters.
+/// Escapes control and bidirectional characters, except line ends and tabs.
 fn lines(text: &str) -> Cow<'_, str> {
     let moves = |letter| !matches!(letter, '\n' | '\t') && is_misleading(letter);
-    written_out(text, moves, escaped)
+    escape_where(text, moves, escaped)
 }
 
-/// The document with what JSON may hold as it is, and a terminal obeys, in JSON's own escapes.
+/// Escapes the characters that JSON allows unescaped, but that a terminal would interpret.
 fn json(written: serde_json::Result<String>) -> Result<String, Failure> {
     let written =
         written.map_err(|error| Failure::internal(format!("cannot write JSON: {error}")))?;
     let obeyed = |letter| letter != '\n' && is_misleading(letter);
-    // All of them are in the first plane: four digits are enough.
+    // All of them are in the Basic Multilingual Plane, so four digits are enough.
     let escape = |letter| format!("\\u{:04x}", u32::from(letter));
-    Ok(written_out(&written, obeyed, escape).into_owned())
+    Ok(escape_where(&written, obeyed, escape).into_owned())
 }
 
-/// A text that is written over what a terminal shows, from its first line on: each line clears
-/// what was there, and the last one all that is below. Nothing flickers.
-fn over(text: &str) -> String {
+/// Adds the escape codes that overwrite the screen from the top. Each line clears its own
+/// remainder, and the last clears everything below, so nothing flickers.
+fn overwriting(text: &str) -> String {
     const HOME: &str = "\u{1b}[H";
     const CLEAR_LINE: &str = "\u{1b}[K\n";
     const CLEAR_BELOW: &str = "\u{1b}[J";
@@ -316,7 +315,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobodys_name_or_reason_forges_a_row_or_moves_the_cursor() {
+    fn untrusted_text_cannot_forge_a_row_or_move_the_cursor() {
         let mut table = Table::new(&["WHAT", "REASON"]);
         table.row(["delete", "left\u{1b}[1A\rresume\n\u{202e}x\u{9b}2K"]);
         let text = table.text();
@@ -324,17 +323,19 @@ mod tests {
         let shown = "delete  left\\u{1b}[1A\\rresume\\n\\u{202e}x\\u{9b}2K";
         assert!(text.ends_with(shown), "{text}");
         assert_eq!(lines("one\ntwo\u{1b}[2J"), "one\ntwo\\u{1b}[2J");
-        let told = "\u{1b}\u{9b}\u{2066}港";
-        let document = json(serde_json::to_string(told)).ok().unwrap_or_default();
+        let untrusted = "\u{1b}\u{9b}\u{2066}港";
+        let document = json(serde_json::to_string(untrusted))
+            .ok()
+            .unwrap_or_default();
         assert_eq!(document, r#""\u001b\u009b\u2066港""#);
         let read: Result<String, _> = serde_json::from_str(&document);
-        assert_eq!(read.ok().as_deref(), Some(told));
+        assert_eq!(read.ok().as_deref(), Some(untrusted));
     }
 
     #[test]
     fn a_screen_is_written_over_line_by_line() {
         assert_eq!(
-            over("OK\nall is well\n"),
+            overwriting("OK\nall is well\n"),
             "\u{1b}[HOK\u{1b}[K\nall is well\u{1b}[K\n\u{1b}[J"
         );
     }

@@ -56,14 +56,14 @@ pub fn retry_after(status: &Status) -> Option<Duration> {
 
 /// Converts a gRPC error to a failure.
 #[must_use]
-pub fn failure(status: &Status, asked: Asked) -> Failure {
+pub fn failure(status: &Status, kind: Asked) -> Failure {
     let reason = reason(status);
     let (exit, advice) = match reason.as_deref().and_then(known) {
         Some((exit, advice)) => (exit, (!advice.is_empty()).then(|| advice.to_owned())),
-        None => by_code(status, asked),
+        None => by_code(status, kind),
     };
     let next = fact(status, "next").or(advice);
-    let next = match (exit, asked) {
+    let next = match (exit, kind) {
         (Exit::Unknown, Asked::Change(id)) => Some(format!(
             "repeat the command with --request-id {id}; the change is applied at most once"
         )),
@@ -77,9 +77,11 @@ pub fn failure(status: &Status, asked: Asked) -> Failure {
         what = format!("the request failed: {}", status.code().description());
     }
     let fields = status.get_details_bad_request();
-    let fields = fields.into_iter().flat_map(|told| told.field_violations);
+    let fields = fields
+        .into_iter()
+        .flat_map(|details| details.field_violations);
     let states = status.get_details_precondition_failure();
-    let states = states.into_iter().flat_map(|told| told.violations);
+    let states = states.into_iter().flat_map(|details| details.violations);
     let violations = fields
         .map(|violation| (violation.field, violation.description))
         .chain(states.map(|violation| (violation.subject, violation.description)));
@@ -98,17 +100,17 @@ pub fn read_failure(status: Status) -> Failure {
     failure(&status, Asked::Read)
 }
 
-/// The message and each violation, on a line of its own and once: a message may be the list of its
-/// violations.
-fn with_violations(said: String, violations: impl Iterator<Item = (String, String)>) -> String {
-    let mut what = said.clone();
-    for (at, description) in violations.filter(|(_, description)| *description != said) {
+/// Puts each violation on its own line below the message. A violation that the message already
+/// lists is not repeated.
+fn with_violations(message: String, violations: impl Iterator<Item = (String, String)>) -> String {
+    let mut what = message.clone();
+    for (at, description) in violations.filter(|(_, description)| *description != message) {
         let violation = if at.is_empty() {
             description
         } else {
             format!("{at}: {description}")
         };
-        if said.contains(&violation) {
+        if message.contains(&violation) {
             what = what.replacen(&format!("; {violation}"), &format!("\n  {violation}"), 1);
         } else {
             what.push_str(&format!("\n  {violation}"));
@@ -262,8 +264,8 @@ fn known(reason: &str) -> Option<(Exit, &'static str)> {
     })
 }
 
-/// The exit code and the advice where there is only a status code.
-fn by_code(status: &Status, asked: Asked) -> (Exit, Option<String>) {
+/// The exit code and the advice for an error without a known reason.
+fn by_code(status: &Status, kind: Asked) -> (Exit, Option<String>) {
     // The transport reports some broken connections as INTERNAL.
     let code = match client::Error::from(status).is_transient() {
         true => Code::Unavailable,
@@ -278,18 +280,19 @@ fn by_code(status: &Status, asked: Asked) -> (Exit, Option<String>) {
         | Code::ResourceExhausted => (Exit::Refused, None),
         Code::AlreadyExists => (Exit::Already, None),
         Code::DataLoss => (Exit::Mismatch, None),
-        // The call may have arrived before the connection or the time was gone.
-        Code::DeadlineExceeded | Code::Cancelled | Code::Unavailable | Code::Unknown => match asked
-        {
-            Asked::Change(_) | Asked::Act => (Exit::Unknown, None),
-            Asked::Read => (
-                Exit::PreCheck,
-                Some(
-                    "check that the node is running, or choose another with --node NUMBER"
-                        .to_owned(),
+        // The node may have received the call before the connection broke or the deadline passed.
+        Code::DeadlineExceeded | Code::Cancelled | Code::Unavailable | Code::Unknown => {
+            match kind {
+                Asked::Change(_) | Asked::Act => (Exit::Unknown, None),
+                Asked::Read => (
+                    Exit::PreCheck,
+                    Some(
+                        "check that the node is running, or choose another with --node NUMBER"
+                            .to_owned(),
+                    ),
                 ),
-            ),
-        },
+            }
+        }
         Code::Ok | Code::Unimplemented | Code::Internal => (
             Exit::Internal,
             Some("check the log of the node, and run tidemark doctor".to_owned()),
@@ -325,9 +328,14 @@ mod tests {
     #[test]
     fn a_change_whose_answer_was_lost_is_exit_5_and_names_its_request() {
         let lost = Status::deadline_exceeded("too late");
-        let told = failure(&lost, change());
-        assert_eq!(told.exit, Exit::Unknown);
-        assert!(told.next.unwrap().contains(&uuid::Uuid::nil().to_string()));
+        let reported = failure(&lost, change());
+        assert_eq!(reported.exit, Exit::Unknown);
+        assert!(
+            reported
+                .next
+                .unwrap()
+                .contains(&uuid::Uuid::nil().to_string())
+        );
         assert_eq!(failure(&lost, Asked::Read).exit, Exit::PreCheck);
     }
 
@@ -340,10 +348,10 @@ mod tests {
     }
 
     #[test]
-    fn an_act_without_a_request_id_whose_answer_was_lost_is_exit_5_too() {
-        let told = failure(&Status::deadline_exceeded("too late"), Asked::Act);
-        assert_eq!(told.exit, Exit::Unknown);
-        assert!(told.next.unwrap().contains("repeat the command"));
+    fn a_lost_response_to_a_write_without_a_request_id_is_exit_5() {
+        let reported = failure(&Status::deadline_exceeded("too late"), Asked::Act);
+        assert_eq!(reported.exit, Exit::Unknown);
+        assert!(reported.next.unwrap().contains("repeat the command"));
     }
 
     /// A refusal with this message and these violations, as a person reads it.
@@ -357,28 +365,28 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_a_value_is_told_once() {
+    fn each_violation_is_reported_once() {
         let one = [("values", "the reason is missing")];
-        let told = read("values: the reason is missing", &one);
-        assert_eq!(told, "values: the reason is missing");
+        let text = read("values: the reason is missing", &one);
+        assert_eq!(text, "values: the reason is missing");
         let two = [("line 1", "no id"), ("line 2", "no day")];
-        let told = read("line 1: no id; line 2: no day; and 7 more", &two);
-        assert_eq!(told, "line 1: no id\n  line 2: no day; and 7 more");
+        let text = read("line 1: no id; line 2: no day; and 7 more", &two);
+        assert_eq!(text, "line 1: no id\n  line 2: no day; and 7 more");
         let bare = [("", "no id"), ("password", "too short")];
-        let told = read("no id", &bare);
-        assert_eq!(told, "no id\n  password: too short");
+        let text = read("no id", &bare);
+        assert_eq!(text, "no id\n  password: too short");
     }
 
     #[test]
     fn an_unknown_reason_falls_back_to_its_code() {
-        let told = failure(&refused(Code::FailedPrecondition, "NEW_REASON"), change());
-        assert_eq!(told.exit, Exit::Refused);
-        assert_eq!(told.reason.as_deref(), Some("NEW_REASON"));
+        let reported = failure(&refused(Code::FailedPrecondition, "NEW_REASON"), change());
+        assert_eq!(reported.exit, Exit::Refused);
+        assert_eq!(reported.reason.as_deref(), Some("NEW_REASON"));
     }
 
     #[test]
-    fn what_is_so_already_is_exit_8() {
-        let told = failure(&refused(Code::FailedPrecondition, "ALREADY_SO"), change());
-        assert_eq!(told.exit, Exit::Already);
+    fn a_change_that_is_already_in_effect_is_exit_8() {
+        let reported = failure(&refused(Code::FailedPrecondition, "ALREADY_SO"), change());
+        assert_eq!(reported.exit, Exit::Already);
     }
 }

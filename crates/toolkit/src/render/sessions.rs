@@ -29,7 +29,7 @@ pub fn change(change: &proto::operator::v1::Change) -> Change {
     }
 }
 
-/// The must-repeat list with its answers.
+/// The must-repeat items with their decisions.
 pub fn answered(evidence: &Evidence) -> Vec<Answered> {
     evidence
         .answered

@@ -5,7 +5,7 @@ use std::iter::repeat_n;
 use domain::primitives::text::is_misleading;
 use unicode_width::UnicodeWidthStr as _;
 
-use super::{escaped, lines, written_out};
+use super::{escape_where, escaped, lines};
 use crate::exit::Failure;
 
 /// Spaces between two columns.
@@ -76,7 +76,7 @@ impl Columns {
         self.widths.resize(self.widths.len().max(row.len()), 1);
         let cells = row
             .iter()
-            .map(|cell| written_out(cell, is_misleading, escaped));
+            .map(|cell| escape_where(cell, is_misleading, escaped));
         let cells: Vec<_> = cells.collect();
         for (width, cell) in self.widths.iter_mut().zip(&cells) {
             *width = cell.width().max(*width);

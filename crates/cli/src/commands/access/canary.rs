@@ -36,7 +36,7 @@ pub struct Switch {
 /// Runs a `canary` command.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub async fn run(flags: &Canary, output: Output) -> Result<(), Failure> {
     match flags {
         Canary::Status(flags) => status(flags, output).await,

@@ -43,7 +43,7 @@ pub struct Set {
 /// Shows or sets.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub async fn run(flags: &InstitutionCommand, output: Output) -> Result<(), Failure> {
     match flags {
         InstitutionCommand::Show(flags) => show(flags, output).await,

@@ -15,7 +15,7 @@ fn parent(participant: Option<&str>) -> String {
     format!("participants/{}", participant.unwrap_or("-"))
 }
 
-/// Adds the way forward to a rejection that is about who may act on an account.
+/// Adds the next step to a rejection that is about who may change an account.
 fn with_next_step(failure: Failure) -> Failure {
     let next = match failure.reason.as_deref() {
         Some("LOOKED_AFTER_BY_ADMINS") => {

@@ -97,7 +97,7 @@ pub struct Init {
 /// Writes the folder of a new cluster.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub fn run(flags: &Init, output: Output) -> Result<(), Failure> {
     let plan = plan(flags)?;
     let cluster = bootstrap::found(&plan, &flags.dir)?;
@@ -137,7 +137,7 @@ fn next_steps(plan: &Plan, cluster: domain::ClusterId, flags: &Init) -> String {
     text
 }
 
-/// The plan of the flags.
+/// Converts the flags to a cluster plan.
 pub(crate) fn plan(flags: &Init) -> Result<Plan, Failure> {
     let wrong = |error: &dyn std::fmt::Display| Failure::usage(error.to_string());
     let primary: CentreName = flags.primary.parse().map_err(|error| wrong(&error))?;
@@ -181,24 +181,24 @@ pub(crate) fn plan(flags: &Init) -> Result<Plan, Failure> {
     })
 }
 
-/// The nodes of the centres. One that has an address to itself takes the same ports as every
-/// other one, so that clients need no change when the serving centre changes (R4).
+/// Plans the nodes. Nodes with their own addresses all use the same ports, so that clients need no
+/// change when the serving centre changes (R4).
 fn nodes(flags: &Init, centres: &[&CentreName]) -> Result<Vec<PlannedNode>, Failure> {
-    let of: Vec<&CentreName> = centres
+    let node_centres: Vec<&CentreName> = centres
         .iter()
         .flat_map(|centre| std::iter::repeat_n(*centre, usize::from(flags.nodes)))
         .collect();
     let hosts: Vec<(&Host, u16)> = match flags.host.as_slice() {
         [host] => (0..)
-            .zip(&of)
+            .zip(&node_centres)
             .map(|(index, _): (u16, _)| (host, index * PORTS_A_NODE))
             .collect(),
-        hosts if hosts.len() == of.len() => hosts.iter().map(|host| (host, 0)).collect(),
+        hosts if hosts.len() == node_centres.len() => hosts.iter().map(|host| (host, 0)).collect(),
         hosts => {
             return Err(Failure::usage(format!(
                 "--host: {} addresses for {} nodes",
                 hosts.len(),
-                of.len()
+                node_centres.len()
             ))
             .next(
                 "pass one address for all nodes, or one per node with the primary's nodes first",
@@ -228,7 +228,10 @@ fn nodes(flags: &Init, centres: &[&CentreName]) -> Result<Vec<PlannedNode>, Fail
             metrics: if flags.metrics { Some(port(5)?) } else { None },
         })
     };
-    (1..).zip(of.into_iter().zip(&hosts)).map(node).collect()
+    (1..)
+        .zip(node_centres.into_iter().zip(&hosts))
+        .map(node)
+        .collect()
 }
 
 fn parsed<T: std::str::FromStr<Err: std::fmt::Display>>(
@@ -321,7 +324,7 @@ mod tests {
                 node.listen.each_ref().map(|address| address.port()),
                 [7443, 7444, 7445, 7446]
             );
-            assert_eq!(node.health, None, "off unless it is asked for");
+            assert_eq!(node.health, None, "the health listener is off by default");
             shown.push((node.centre.as_str(), node.listen[0].host().to_string()));
         }
         let wanted = hosts.split(',').map(str::to_owned);
@@ -343,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_for_some_nodes_or_for_two_at_once_are_refused() {
+    fn too_few_or_duplicate_addresses_are_refused() {
         for hosts in [
             "10.1.0.1,10.2.0.1,10.2.0.2",
             "10.1.0.1,10.1.0.2,10.2.0.1,10.1.0.1",

@@ -49,9 +49,9 @@ pub async fn run(flags: &Serve, output: Output) -> Result<(), Failure> {
         let node = tokio::select! {
             // The first poll installs the signal handlers, before anything reports readiness.
             biased;
-            asked = &mut stop => {
+            signalled = &mut stop => {
                 notify(ServiceState::Stopping);
-                return asked;
+                return signalled;
             }
             node = start_service(&flags.config, patience) => node?,
         };
@@ -72,10 +72,10 @@ async fn check(path: &Path, output: Output) -> Result<(), Failure> {
     })
 }
 
-/// What follows once a node has stopped.
+/// The next step after a node has stopped.
 enum Next {
     Nothing,
-    /// It starts under its new id.
+    /// The node was replaced, and restarts under its new id.
     Again,
 }
 
@@ -99,7 +99,7 @@ async fn serve(
     ));
     notify(ServiceState::Ready);
     let ended = tokio::select! {
-        asked = stop => asked.map(|()| Next::Nothing),
+        signalled = stop => signalled.map(|()| Next::Nothing),
         () = reload_on_hangup(&node, hangups, output) => Ok(Next::Nothing),
         fault = node.failed() => match fault {
             Fault::Replaced(_) => {

@@ -150,7 +150,8 @@ impl Feed<'_> {
 
     async fn read_finished_trails(&mut self, node: &Operator) -> Result<(), Failure> {
         if self.flags.line.is_some() {
-            // There are none, but a call detects a dead connection, and the stream does not.
+            // The `reads` trail never finishes. This call only detects a dead connection, which the
+            // stream does not.
             return node.status().await.map(drop);
         }
         let request = node.request(ListAuditTrailsRequest {}, None);

@@ -10,14 +10,14 @@ use crate::render::{LongList, Output, Table, or_dash, subject_cell, wire};
 
 const PAGE: usize = 1_000;
 
-/// A filter as the API has it.
+/// Converts the filter flags for the API.
 pub(super) fn filter(flags: &Filter) -> AuditFilter {
-    let said = |text: &Option<String>| text.clone().unwrap_or_default();
+    let or_empty = |text: &Option<String>| text.clone().unwrap_or_default();
     AuditFilter {
-        account: said(&flags.account),
-        participant: said(&flags.participant),
+        account: or_empty(&flags.account),
+        participant: or_empty(&flags.participant),
         kinds: flags.kinds.clone(),
-        session: said(&flags.session),
+        session: or_empty(&flags.session),
         ..AuditFilter::default()
     }
 }
@@ -55,7 +55,7 @@ pub(crate) fn cells(event: &AuditEvent) -> [String; 6] {
     ]
 }
 
-/// Their headings.
+/// The headings of `cells`.
 pub(super) const HEADINGS: [&str; 6] = ["ROW", "TIME", "WHAT", "BY", "ABOUT", "DETAIL"];
 
 fn table(events: &[AuditEvent]) -> Table {

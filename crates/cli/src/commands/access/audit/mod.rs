@@ -34,7 +34,7 @@ const PART_BYTES: usize = 256 * 1024;
 /// Verifies, exports, lists or watches.
 ///
 /// # Errors
-/// What went wrong, with its exit code; 7 if a chain is broken.
+/// The failure, with its exit code; 7 if a chain is broken.
 pub async fn run(flags: &Audit, output: Output) -> Result<(), Failure> {
     match flags {
         Audit::Verify(flags) => verify(flags, output).await,
@@ -68,8 +68,8 @@ impl Verified {
         self.fault.clone().unwrap_or_else(|| verdict.to_owned())
     }
 
-    /// Whether both have as many records and another head. A fenced node's last records may have
-    /// been dropped, so it is not compared.
+    /// Whether both trails end at the same sequence number with different hashes. A fenced node's
+    /// last records may have been dropped, so it is not compared.
     fn contradicts(&self, other: &Self) -> bool {
         self.first + self.rows == other.first + other.rows
             && self.head != other.head
@@ -86,7 +86,7 @@ fn epochs(whole: &ExportSummary) -> String {
     }
 }
 
-/// Whether the trail ends with the row that it should end with.
+/// Checks the trail's last hash against `--head`.
 fn check_head(found: Option<&Digest>, wanted: Option<&Digest>) -> Result<(), Failure> {
     match (found, wanted) {
         (_, None) => Ok(()),
@@ -100,13 +100,14 @@ fn check_head(found: Option<&Digest>, wanted: Option<&Digest>) -> Result<(), Fai
 }
 
 /// The hash of the last row.
-fn head(of: &ExportSummary) -> String {
-    of.head
+fn head(summary: &ExportSummary) -> String {
+    summary
+        .head
         .map(|head| head.hash.to_string())
         .unwrap_or_default()
 }
 
-/// Checks an exported trail; no node is asked.
+/// Verifies an exported trail offline.
 fn verify_file(path: &Path, flags: &Verify, output: Output) -> Result<(), Failure> {
     if flags.keys.is_empty() && flags.head.is_none() {
         return Err(
@@ -180,7 +181,7 @@ async fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
     };
     let (mut found, mut unread) = (Vec::new(), Vec::new());
     for node in &nodes {
-        match one(node, &flags.line, &flags.keys).await {
+        match verify_node(node, &flags.line, &flags.keys).await {
             Ok(verified) => found.push(verified),
             Err(failure) => unread.push((node.node(), failure)),
         }
@@ -212,8 +213,8 @@ async fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
         },
     )?;
     let broken = found.iter().filter(|row| row.fault.is_some()).count();
-    // Trails are read one after another, so that a later one may be longer; of the same length
-    // they must be the same.
+    // Trails are read one after another, so a later one may be longer. Trails of equal length must
+    // be identical.
     let differ = found
         .iter()
         .any(|row| found.iter().any(|other| row.contradicts(other)));
@@ -251,7 +252,7 @@ fn first_failure(unread: Vec<(u64, Failure)>) -> Result<(), Failure> {
     }
 }
 
-async fn one(node: &Operator, line: &str, keys: &[PublicKey]) -> Result<Verified, Failure> {
+async fn verify_node(node: &Operator, line: &str, keys: &[PublicKey]) -> Result<Verified, Failure> {
     let mut chain = ExportVerifier::trusting(keys);
     let progress = progress::bytes(&format!("verifying node {}", node.node()));
     let taken = read(node, line, |part| {
@@ -282,7 +283,7 @@ async fn one(node: &Operator, line: &str, keys: &[PublicKey]) -> Result<Verified
     })
 }
 
-/// Hands each part of the trail on, until one is refused. A 0.1.0 node reports no coverage.
+/// Passes each chunk of the trail to `take`, until that fails. A 0.1.0 node reports no coverage.
 async fn read<E>(
     node: &Operator,
     line: &str,

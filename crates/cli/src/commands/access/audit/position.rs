@@ -13,7 +13,7 @@ const VERSION: u32 = 1;
 /// Enough for tens of thousands of drills.
 const BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// What a feed has printed.
+/// How far a feed has printed each trail.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct FeedPosition {
     version: u32,

@@ -1,4 +1,4 @@
-//! `audit watch`: events as they happen, a line each, JSON too.
+//! `audit watch`: prints events as they happen, one per line.
 
 use proto::audit::v1::watch_audit_events_response::What;
 use proto::audit::v1::{AuditCoverage, WatchAuditEventsRequest};

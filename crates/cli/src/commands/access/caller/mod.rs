@@ -30,7 +30,7 @@ use crate::render::{Output, Table};
 /// Lists, shows, registers, retires or deletes.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub async fn run(flags: &Caller, output: Output) -> Result<(), Failure> {
     match flags {
         Caller::List(flags) => list(flags, output).await,
@@ -41,8 +41,8 @@ pub async fn run(flags: &Caller, output: Output) -> Result<(), Failure> {
     }
 }
 
-fn role(of: Role) -> &'static str {
-    match of {
+fn role(role: Role) -> &'static str {
+    match role {
         Role::Operator => "operator",
         Role::FrontEnd => "front-end",
         Role::BackEnd => "back-end",
@@ -50,7 +50,7 @@ fn role(of: Role) -> &'static str {
     }
 }
 
-/// Those that `wanted` asks for, and those of them that wait.
+/// Returns the registrations that match the filter, and those that await approval.
 async fn all(
     node: &Operator,
     wanted: ListRegistrationsRequest,
@@ -73,26 +73,26 @@ async fn all(
     }
 }
 
-fn state(of: &Registration) -> String {
-    if of.delete_time.is_some() {
-        let when = wire::local(of.delete_time.as_ref());
-        let by = of.delete_approvers.join(", ");
-        return format!("deleted {when} by {by}: {}", of.delete_reason);
+fn state(entry: &Registration) -> String {
+    if entry.delete_time.is_some() {
+        let when = wire::local(entry.delete_time.as_ref());
+        let by = entry.delete_approvers.join(", ");
+        return format!("deleted {when} by {by}: {}", entry.delete_reason);
     }
-    match (&of.retire_time, &of.register_time) {
+    match (&entry.retire_time, &entry.register_time) {
         (Some(_), _) => format!(
             "retired {} by {}: {}",
-            wire::local(of.retire_time.as_ref()),
-            of.retired_by,
-            of.retire_reason
+            wire::local(entry.retire_time.as_ref()),
+            entry.retired_by,
+            entry.retire_reason
         ),
-        (None, Some(_)) => format!("since {}", wire::local(of.register_time.as_ref())),
+        (None, Some(_)) => format!("since {}", wire::local(entry.register_time.as_ref())),
         (None, None) => "waits for another operator".to_owned(),
     }
 }
 
-fn portals(of: &Registration) -> String {
-    let portals = of.portals().map(|portal| match portal {
+fn portals(entry: &Registration) -> String {
+    let portals = entry.portals().map(|portal| match portal {
         account::Portal::Ccms => "ccms",
         account::Portal::Dms => "dms",
         account::Portal::Unspecified => "-",
@@ -100,12 +100,12 @@ fn portals(of: &Registration) -> String {
     portals.collect::<Vec<_>>().join(",")
 }
 
-fn document(of: &Registration) -> serde_json::Value {
+fn document(entry: &Registration) -> serde_json::Value {
     serde_json::json!({
-        "caller": of.caller, "key": of.key, "portals": portals(of), "state": state(of),
-        "approved_by": of.approvers, "retired": of.retire_time.is_some(),
-        "deleted": of.delete_time.is_some(), "deletion_approved_by": of.delete_approvers,
-        "waits": of.register_time.is_none(),
+        "caller": entry.caller, "key": entry.key, "portals": portals(entry), "state": state(entry),
+        "approved_by": entry.approvers, "retired": entry.retire_time.is_some(),
+        "deleted": entry.delete_time.is_some(), "deletion_approved_by": entry.delete_approvers,
+        "waits": entry.register_time.is_none(),
     })
 }
 
@@ -152,24 +152,24 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
     };
     let (known, waiting) = all(&node, wanted).await?;
     let rows: Vec<&Registration> = waiting.iter().chain(&known).collect();
-    let document: Vec<serde_json::Value> = rows.iter().map(|of| document(of)).collect();
+    let document: Vec<serde_json::Value> = rows.iter().map(|entry| document(entry)).collect();
     output.list(&document, || {
         let mut table = Table::new(&["CALLER", "KEY", "PORTALS", "STATE", "APPROVED BY"]);
-        for of in &rows {
-            let key: String = of.key.chars().take(16).collect();
+        for entry in &rows {
+            let key: String = entry.key.chars().take(16).collect();
             table.row([
-                of.caller.clone(),
+                entry.caller.clone(),
                 key,
-                portals(of),
-                state(of),
-                of.approvers.join(", "),
+                portals(entry),
+                state(entry),
+                entry.approvers.join(", "),
             ]);
         }
         table
     })
 }
 
-/// Who holds the certificate, and what of it is pinned.
+/// Reads the caller's role, id and key from the certificate.
 fn read(flags: &Register) -> Result<RegistrationTerms, Failure> {
     let path = &flags.certificate;
     let text = read_input(InputFile::Pem, path)?;

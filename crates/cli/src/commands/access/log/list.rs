@@ -15,24 +15,24 @@ use crate::commands::access::log::args::List;
 use crate::exit::Failure;
 use crate::render::{LongList, Output, Table};
 
-/// An entry; the engine's own have nothing but their place.
+/// A log entry. Raft's own entries have only a log id.
 #[derive(Debug, Serialize)]
 struct Entry {
     entry: String,
     time: Option<String>,
     kind: Option<&'static str>,
-    /// The account, or the firm where it is about a whole one.
+    /// The account or participant that the command is about.
     about: Option<String>,
     by: Option<String>,
 }
 
 impl Entry {
-    fn of(id: LogId, envelope: Option<&Envelope>, people: &mut People) -> Self {
+    fn new(id: LogId, envelope: Option<&Envelope>, people: &mut People) -> Self {
         Self {
             entry: id.to_string(),
             time: envelope.map(|envelope| envelope.at.to_string()),
             kind: envelope.map(|envelope| envelope.command.method()),
-            about: envelope.and_then(|envelope| people.of(&envelope.command)),
+            about: envelope.and_then(|envelope| people.subject(&envelope.command)),
             by: envelope.map(|envelope| envelope.actor.to_string()),
         }
     }
@@ -46,8 +46,8 @@ pub(super) fn run(flags: &List, output: Output) -> Result<(), Failure> {
     let mut entries = LongList::new(output, &table(&[]))?;
     for read in log {
         let (id, envelope) = read.map_err(damaged)?;
-        // Those before `--from` too: they say whose a token is.
-        let entry = Entry::of(id, envelope.as_deref(), &mut people);
+        // Entries before `--from` are read too, because they link tokens to accounts.
+        let entry = Entry::new(id, envelope.as_deref(), &mut people);
         if id.index < flags.from {
             continue;
         }
@@ -85,8 +85,8 @@ fn table(entries: &[Entry]) -> Table {
     table
 }
 
-/// Whose logins, tokens and the like are, as far as the entries before have said it. One that began
-/// before the log does is nobody's here; the audit trail of the same entries has it.
+/// The account of each login, token, procedure and request in the entries so far. Those that began
+/// before the log are unknown here; the audit trail has their accounts.
 #[derive(Debug, Default)]
 struct People {
     logins: BTreeMap<LoginId, String>,
@@ -96,14 +96,14 @@ struct People {
 }
 
 impl People {
-    /// Whom the command is about.
-    fn of(&mut self, command: &Command) -> Option<String> {
+    /// The account or participant that the command is about.
+    fn subject(&mut self, command: &Command) -> Option<String> {
         match command {
-            Command::Signed(signed) => self.of(&signed.command),
-            Command::Account(command) => of_account(command),
-            Command::Login(command) => self.of_login(command),
-            Command::Initiation(command) => self.of_initiation(command),
-            Command::ChangeRequest(command) => self.of_request(command),
+            Command::Signed(signed) => self.subject(&signed.command),
+            Command::Account(command) => account_subject(command),
+            Command::Login(command) => self.login_subject(command),
+            Command::Initiation(command) => self.initiation_subject(command),
+            Command::ChangeRequest(command) => self.request_subject(command),
             Command::Change(
                 change::Command::Password { token, .. }
                 | change::Command::BeginStepUp { token, .. }
@@ -137,34 +137,36 @@ impl People {
         }
     }
 
-    fn of_login(&mut self, command: &login::Command) -> Option<String> {
+    fn login_subject(&mut self, command: &login::Command) -> Option<String> {
         match command {
             login::Command::Begin { login, subject, .. } => {
-                let of = named(subject);
-                self.logins.extend(of.clone().map(|of| (*login, of)));
-                of
+                let owner = named(subject);
+                self.logins
+                    .extend(owner.clone().map(|owner| (*login, owner)));
+                owner
             }
             login::Command::Resend { login, .. } => self.logins.get(login).cloned(),
             login::Command::Verify { login, token, .. } => {
-                let of = self.logins.get(login).cloned();
-                self.tokens.extend(of.clone().map(|of| (*token, of)));
-                of
+                let owner = self.logins.get(login).cloned();
+                self.tokens
+                    .extend(owner.clone().map(|owner| (*token, owner)));
+                owner
             }
             login::Command::Rehash { account, .. } => Some(account.to_string()),
             login::Command::Unheard { .. } => None,
         }
     }
 
-    fn of_initiation(&mut self, command: &initiation::Command) -> Option<String> {
+    fn initiation_subject(&mut self, command: &initiation::Command) -> Option<String> {
         match command {
             initiation::Command::Request { subject, .. } => named(subject),
             initiation::Command::Begin {
                 procedure, subject, ..
             } => {
-                let of = named(subject);
+                let owner = named(subject);
                 self.procedures
-                    .extend(of.clone().map(|of| (*procedure, of)));
-                of
+                    .extend(owner.clone().map(|owner| (*procedure, owner)));
+                owner
             }
             initiation::Command::Confirm { procedure, .. } => {
                 self.procedures.get(procedure).cloned()
@@ -172,7 +174,7 @@ impl People {
         }
     }
 
-    fn of_request(&mut self, command: &change_request::Command) -> Option<String> {
+    fn request_subject(&mut self, command: &change_request::Command) -> Option<String> {
         match command {
             change_request::Command::Make { id, account, .. } => {
                 self.requests.insert(*id, account.to_string());
@@ -185,7 +187,7 @@ impl People {
     }
 }
 
-fn of_account(command: &account::Command) -> Option<String> {
+fn account_subject(command: &account::Command) -> Option<String> {
     match command {
         account::Command::Suspend { account, .. }
         | account::Command::RevokeOtp { account, .. }
@@ -201,7 +203,7 @@ fn of_account(command: &account::Command) -> Option<String> {
     }
 }
 
-/// An id that no account has is in the log as a digest alone.
+/// The account's id. For an unknown user id, the log holds only a digest.
 fn named(subject: &Subject) -> Option<String> {
     match subject {
         Subject::Known(account) => Some(account.to_string()),

@@ -19,7 +19,7 @@ mod list;
 /// Exports, lists or replays.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub async fn run(flags: &Log, output: Output) -> Result<(), Failure> {
     match flags {
         Log::Export(flags) => write(flags, output).await,

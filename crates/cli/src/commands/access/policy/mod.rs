@@ -17,7 +17,7 @@ use crate::render::Output;
 /// Shows or sets.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub async fn run(flags: &Policy, output: Output) -> Result<(), Failure> {
     match flags {
         Policy::Show(flags) => show(flags, output).await,
@@ -35,7 +35,7 @@ async fn show(connection: &Connection, output: Output) -> Result<(), Failure> {
     })
 }
 
-/// What is different, line by line: the settings are one a line.
+/// Lists the removed and added lines. Each setting is on its own line.
 pub(super) fn differences(before: &str, after: &str) -> Vec<String> {
     let lines = |text: &str| -> Vec<String> {
         let all = text.lines().map(str::trim);
@@ -60,7 +60,7 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     let etag = flags.etag.as_deref().map(str::parse).transpose();
     let etag: Option<Digest> = etag
         .map_err(|_| Failure::usage("--etag is not valid; copy it from `tidemark policy show`"))?;
-    // What cannot be read is told by the node, all that is wrong with it at once.
+    // An invalid file is sent unsigned, so that the node reports all of its problems at once.
     let approval = match toml::from_str::<domain::access::policy::Policy>(&text) {
         Ok(policy) if !flags.change.dry_run => {
             output.note(&differences(&before, &text).join("\n"));
@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_policy_changes_is_shown_line_by_line() {
+    fn policy_changes_are_shown_line_by_line() {
         let found = differences("# etag 1\na = 1\nb = 2\n", "a = 1\nb = 3");
         assert_eq!(found, ["- b = 2", "+ b = 3"]);
     }

@@ -23,7 +23,7 @@ use crate::render::{Output, Table, local_time, wire};
 /// Lists, grants, approves or withdraws.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub async fn run(flags: &Script, output: Output) -> Result<(), Failure> {
     match flags {
         Script::List(flags) => list(flags, output).await,
@@ -33,10 +33,10 @@ pub async fn run(flags: &Script, output: Output) -> Result<(), Failure> {
     }
 }
 
-fn state(of: &Grant) -> &'static str {
-    match of.state() {
+fn state(grant: &Grant) -> &'static str {
+    match grant.state() {
         GrantState::Waiting => "waits for another operator",
-        GrantState::Coming | GrantState::Open if of.plan_differs => "of another plan",
+        GrantState::Coming | GrantState::Open if grant.plan_differs => "of another plan",
         GrantState::Coming => "its window has not begun",
         GrantState::Open => "open",
         GrantState::Used => "used up",
@@ -46,7 +46,7 @@ fn state(of: &Grant) -> &'static str {
     }
 }
 
-/// An act by the name that it is granted by.
+/// An operation's name, as `--act` spells it.
 pub(crate) fn word(act: ScriptAct) -> &'static str {
     match act {
         ScriptAct::Open => "open",
@@ -112,7 +112,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
     })
 }
 
-/// The terms as the service reads them: what is signed.
+/// Converts the terms to the form that operators sign.
 fn signed(terms: &GrantTerms) -> Result<Terms, Failure> {
     let wrong = |what: &str| Failure::usage(format!("{what} is not well-formed"));
     let deeds = terms.acts().map(|act| match act {
@@ -141,8 +141,8 @@ fn signed(terms: &GrantTerms) -> Result<Terms, Failure> {
     })
 }
 
-/// Signs the grant and hands the approval in.
-async fn say(
+/// Signs the grant and submits the approval.
+async fn submit_approval(
     node: &Operator,
     terms: GrantTerms,
     change: &Change,
@@ -197,11 +197,11 @@ async fn grant(flags: &args::Grant, output: Output) -> Result<(), Failure> {
         end_time,
         run_count: flags.runs.unwrap_or(each),
     };
-    say(&node, terms, &flags.change, output).await
+    submit_approval(&node, terms, &flags.change, output).await
 }
 
-/// The one grant that begins so.
-async fn found(node: &Operator, name: &str) -> Result<Grant, Failure> {
+/// Finds the only grant whose id starts with `name`.
+async fn find_grant(node: &Operator, name: &str) -> Result<Grant, Failure> {
     let mut all = all(node, None).await?;
     all.retain(|grant| grant.grant.starts_with(name));
     match (all.pop(), all.is_empty()) {
@@ -216,15 +216,15 @@ async fn found(node: &Operator, name: &str) -> Result<Grant, Failure> {
 
 async fn approve(flags: &Named, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
-    let grant = found(&node, &flags.grant).await?;
+    let grant = find_grant(&node, &flags.grant).await?;
     let terms = grant.terms.unwrap_or_default();
     crate::commands::sessions::session::show(&entry(&node, &terms.session).await?, output);
-    say(&node, terms, &flags.change, output).await
+    submit_approval(&node, terms, &flags.change, output).await
 }
 
 async fn withdraw(flags: &Named, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
-    let grant = found(&node, &flags.grant).await?;
+    let grant = find_grant(&node, &flags.grant).await?;
     let terms = grant.terms.unwrap_or_default();
     output.note(&format!(
         "{} may {} {} until {}",

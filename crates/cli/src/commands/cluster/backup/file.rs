@@ -56,7 +56,7 @@ pub(super) fn verify_checksum(path: &Path) -> Result<Backup, Failure> {
     checked(path, credential::backup::check(reader(path)?))
 }
 
-/// Opens a backup with the key file, and compares all that is in it with what it says.
+/// Decrypts a backup, and checks its contents against its header.
 pub(super) fn open(path: &Path, keys: &KeyFile) -> Result<VerifiedBackup, Failure> {
     // Checksum first, to distinguish corruption from a wrong key file.
     verify_checksum(path)?;
@@ -155,7 +155,7 @@ fn compare(path: &Path, backup: &Backup, image: &Image) -> Result<(), Failure> {
 /// Decrypts every secret, and returns their number.
 fn decrypt_all(path: &Path, state: &State, keys: &KeyFile) -> Result<u64, Failure> {
     let mut count = 0;
-    // No key has this id: these are all values.
+    // No key has this id, so every encrypted value is returned.
     for (place, sealed) in state.to_reseal(u32::MAX) {
         let opened = keys
             .ring

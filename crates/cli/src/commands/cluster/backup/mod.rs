@@ -157,7 +157,7 @@ impl PartialFile {
 impl Drop for PartialFile {
     fn drop(&mut self) {
         if !self.done {
-            // Half a backup is of no use; the disk may be full because of it.
+            // A partial backup is useless, and may have filled the disk.
             drop(fs::remove_file(&self.path));
         }
     }

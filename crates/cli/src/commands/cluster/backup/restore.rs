@@ -151,7 +151,7 @@ fn plan(
     let state = &opened.state;
     let broken = || Failure::mismatch("the backup has no cluster definition; use another backup");
     let founding = state.founding().ok_or_else(broken)?;
-    // As they are now: the primary's role may have moved since the founding.
+    // Not from the bootstrap record: the primary role may have moved since.
     let centres = state.centres().ok_or_else(broken)?;
     let nodes = match flags.host.len() {
         0 | 1 => centres.primary.nodes.len(),
@@ -168,11 +168,11 @@ fn plan(
             centres.join(" and ")
         )));
     }
-    let or = |said: &[String], known: fn(&Registration) -> Option<String>| {
-        if said.is_empty() {
+    let or = |given: &[String], known: fn(&Registration) -> Option<String>| {
+        if given.is_empty() {
             registered(state, known)
         } else {
-            said.to_vec()
+            given.to_vec()
         }
     };
     let init = Init {
@@ -226,11 +226,11 @@ fn plan(
 /// The start of the simulated clock, if the old cluster had one.
 fn simulated_start(
     simulated: bool,
-    said: Option<UnixMs>,
+    given: Option<UnixMs>,
     opened: &VerifiedBackup,
 ) -> Result<Option<UnixMs>, Failure> {
-    match (simulated, said) {
-        (true, said) => Ok(Some(said.unwrap_or(opened.backup.clock))),
+    match (simulated, given) {
+        (true, given) => Ok(Some(given.unwrap_or(opened.backup.clock))),
         (false, None) => Ok(None),
         (false, Some(_)) => Err(Failure::usage(
             "this backup is of a cluster on the real clock; remove --simulated-clock",
@@ -279,7 +279,7 @@ fn write(plan: &Plan, base: &Base<'_>, folder: &Path) -> Result<ClusterId, Failu
     name.push(UNFINISHED);
     let unfinished = PathBuf::from(name);
     let failed = |error: &io::Error| file_failure("write", &unfinished, error);
-    // What an earlier restore left that did not end: no node ever started from it.
+    // Remove the remains of an interrupted restore. No node can have started from them.
     consensus::storage::layout::remove_folder(&unfinished).map_err(|error| failed(&error))?;
     let written = bootstrap::found_on(plan, Some(base), &unfinished).and_then(|cluster| {
         sync(&unfinished).map_err(|error| failed(&error))?;
@@ -288,7 +288,7 @@ fn write(plan: &Plan, base: &Base<'_>, folder: &Path) -> Result<ClusterId, Failu
         Ok(cluster)
     });
     if written.is_err() {
-        // Half a cluster is none; the disk may be full because of it.
+        // A partial cluster is useless, and may have filled the disk.
         drop(fs::remove_dir_all(&unfinished));
     }
     written

@@ -97,7 +97,7 @@ pub struct Hashing {
     pub time: Time,
 }
 
-/// Reads calls a second.
+/// Parses a rate in requests per second.
 fn rate(text: &str) -> Result<f64, String> {
     let read = text.parse().ok();
     read.filter(|rate| (0.1..=1e6).contains(rate))

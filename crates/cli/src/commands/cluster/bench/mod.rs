@@ -16,12 +16,12 @@ use crate::exit::{Exit, Failure};
 use crate::profile::Profile;
 use crate::render::{Output, Table};
 
-/// Most people whose tokens are asked about.
+/// The maximum number of tokens that a run introspects.
 const TOKENS: usize = 64;
-/// What arrivals are drawn from.
+/// The seed for Poisson arrivals.
 const SEED: u64 = 1;
 
-/// Measures.
+/// Runs a benchmark.
 ///
 /// # Errors
 /// Exit code 6 if any request failed.
@@ -29,8 +29,8 @@ pub async fn run(flags: &Bench, output: Output) -> Result<(), Failure> {
     match flags {
         Bench::Hashing(flags) => hashing(flags, output).await,
         Bench::Change(run) => {
-            let crowd = crowd(run, 0, output).await?;
-            let work = Change::new(&crowd, run.clients).await?;
+            let population = population(run, 0, output).await?;
+            let work = Change::new(&population, run.clients).await?;
             measure("change", work, run, output).await
         }
         Bench::Introspection(flags) => {
@@ -40,26 +40,27 @@ pub async fn run(flags: &Bench, output: Output) -> Result<(), Failure> {
                 false => Freshness::Linearizable,
             };
             let people = run.clients.min(TOKENS);
-            let crowd = crowd(run, people, output).await?;
-            let work = Introspection::new(&crowd, people, freshness).await?;
+            let population = population(run, people, output).await?;
+            let work = Introspection::new(&population, people, freshness).await?;
             measure("introspection", work, run, output).await
         }
         Bench::Login(run) => {
-            let crowd = crowd(run, run.people, output).await?;
-            measure("login", Login::new(&crowd), run, output).await
+            let population = population(run, run.people, output).await?;
+            measure("login", Login::new(&population), run, output).await
         }
         Bench::Initiation(run) => {
-            let crowd = crowd(run, 0, output).await?;
-            let work = Initiation::new(&crowd, run.people).await?;
+            let population = population(run, 0, output).await?;
+            let work = Initiation::new(&population, run.people).await?;
             measure("initiation", work, run, output).await
         }
         Bench::Mixed(run) => {
-            let crowd = crowd(run, run.people, output).await?;
+            let population = population(run, run.people, output).await?;
             let tokens = run.clients.min(TOKENS).min(run.people);
             let work = Mixed {
-                introspection: Introspection::new(&crowd, tokens, Freshness::Linearizable).await?,
-                login: Login::new(&crowd),
-                change: Change::new(&crowd, run.clients).await?,
+                introspection: Introspection::new(&population, tokens, Freshness::Linearizable)
+                    .await?,
+                login: Login::new(&population),
+                change: Change::new(&population, run.clients).await?,
                 calls: AtomicUsize::new(0),
             };
             measure("mixed", work, run, output).await
@@ -67,14 +68,15 @@ pub async fn run(flags: &Bench, output: Output) -> Result<(), Failure> {
     }
 }
 
-async fn crowd(run: &Run, people: usize, output: Output) -> Result<Arc<Population>, Failure> {
-    let crowd = Arc::new(Population::connect(&Profile::read(&run.profile)?, &run.nodes).await?);
+async fn population(run: &Run, people: usize, output: Output) -> Result<Arc<Population>, Failure> {
+    let population =
+        Arc::new(Population::connect(&Profile::read(&run.profile)?, &run.nodes).await?);
     output.note(&format!(
         "creating test participant {}; it remains after the run",
-        crowd.firm()
+        population.firm()
     ));
-    crowd.add_users(people, output).await?;
-    Ok(crowd)
+    population.add_users(people, output).await?;
+    Ok(population)
 }
 
 fn cores() -> usize {
@@ -141,9 +143,9 @@ fn show(scenario: &str, runs: &[LoadMetrics], output: Output) -> Result<(), Fail
         ]);
         let ms = |time: f64| format!("{time:.1} ms");
         for run in runs {
-            let asked = run.asked_a_second;
+            let offered = run.asked_a_second;
             table.row([
-                asked.map_or_else(|| "-".to_owned(), |rate| format!("{rate}")),
+                offered.map_or_else(|| "-".to_owned(), |rate| format!("{rate}")),
                 format!("{:.1}", run.answered_a_second),
                 ms(run.median_ms),
                 ms(run.p90_ms),

@@ -23,7 +23,7 @@ const HEADINGS: [&str; 7] = [
     "DETAIL",
     "COMMITTED",
 ];
-/// Records that are asked for at once.
+/// Records per page.
 const PAGE: i32 = 1_000;
 
 fn table(records: &[AuditEvent], uncommitted_from: u64) -> String {
@@ -40,7 +40,7 @@ fn table(records: &[AuditEvent], uncommitted_from: u64) -> String {
     table.text()
 }
 
-/// The file that takes what is dropped: one JSON document, written as the records come.
+/// The `--out` file: one JSON document, written page by page.
 struct RecordFile {
     file: BufWriter<OutputFile>,
     first: bool,
@@ -103,8 +103,8 @@ fn tail(found: &AssessReinstatementResponse) -> Result<&DroppedTail, Failure> {
 /// Shows every record that is dropped, or writes them all to the file and shows the first page.
 ///
 /// # Errors
-/// If the node does not answer, the file cannot be written, or what came is not all of what was
-/// described.
+/// If the node does not respond, the file cannot be written, or the records do not match the
+/// assessed count and head.
 pub(super) async fn report(
     operator: &Operator,
     found: &AssessReinstatementResponse,
@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_record_says_what_it_is_about_or_that_it_is_about_nobody() {
+    fn each_record_shows_its_account_or_participant_or_a_dash() {
         let record = |account: &str, participant: &str| AuditEvent {
             kind: "SessionOpened".to_owned(),
             verdict: "Done".to_owned(),
@@ -177,8 +177,8 @@ mod tests {
             record("", "C00002"),
             record("", ""),
         ];
-        let told = table(&records, 9);
-        let about = told.lines().skip(1).map(|row| {
+        let text = table(&records, 9);
+        let about = text.lines().skip(1).map(|row| {
             let mut words = row.split_whitespace();
             words.find(|word| *word == "node/1").and(words.next())
         });

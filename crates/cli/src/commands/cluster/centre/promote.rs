@@ -33,8 +33,8 @@ use crate::render::{Output, Table, subject_cell, wire};
 const PROMPT_MAX: Duration = Duration::from_secs(10 * 60);
 
 /// A loss in words.
-fn loss(of: Loss, entries: u64) -> String {
-    match of {
+fn loss(kind: Loss, entries: u64) -> String {
+    match kind {
         Loss::None => "0".to_owned(),
         Loss::AtMost => format!("at most {entries} entries"),
         Loss::Unknown => "unknown".to_owned(),
@@ -42,8 +42,8 @@ fn loss(of: Loss, entries: u64) -> String {
     }
 }
 
-fn terms_loss(of: &PromotionTerms) -> String {
-    loss(of.accepted_loss(), of.accepted_loss_entries)
+fn terms_loss(terms: &PromotionTerms) -> String {
+    loss(terms.accepted_loss(), terms.accepted_loss_entries)
 }
 
 /// An entry as its leader's term, that leader, and its index.
@@ -78,8 +78,8 @@ fn evidence(found: &AssessPromotionResponse) -> String {
             "" => "yes".to_owned(),
             problem => {
                 // The row names the node.
-                let asked = format!("node {}: ", node.node_id);
-                format!("no: {}", problem.strip_prefix(&asked).unwrap_or(problem))
+                let prefix = format!("node {}: ", node.node_id);
+                format!("no: {}", problem.strip_prefix(&prefix).unwrap_or(problem))
             }
         };
         table.row([
@@ -98,13 +98,13 @@ fn evidence(found: &AssessPromotionResponse) -> String {
 /// Entries that the promotion keeps although they may not have been committed.
 fn uncommitted(found: &AssessPromotionResponse) -> String {
     let mut table = Table::new(&["ENTRY", "TIME", "EVENT", "BY", "SUBJECT"]);
-    for of in &found.uncommitted {
+    for record in &found.uncommitted {
         table.row([
-            entry(of.log_id.as_ref()),
-            wire::local(of.time.as_ref()),
-            of.what.clone(),
-            of.by.clone(),
-            subject_cell(&of.account, &of.participant).to_owned(),
+            entry(record.log_id.as_ref()),
+            wire::local(record.time.as_ref()),
+            record.what.clone(),
+            record.by.clone(),
+            subject_cell(&record.account, &record.participant).to_owned(),
         ]);
     }
     table.text()
@@ -130,7 +130,7 @@ fn accepted(
                 ),
             )
         }
-        // What the old primary has is known once it has stopped.
+        // Zero loss can be confirmed only after the old primary is fenced.
         (Some(AcceptedLoss::None), _, Loss::None) => Ok(AcceptedLoss::None),
         (Some(AcceptedLoss::None), _, _) => Err(Failure::pre_check(format!(
             "zero data loss cannot be guaranteed: {why}; nothing was promoted"
@@ -204,15 +204,15 @@ fn print_assessment(found: &AssessPromotionResponse, terms: &PromotionTerms, out
             found.primary
         )),
         [] => output.note(&format!("{} is unreachable", found.primary)),
-        heard if found.contested => output.note(&format!(
+        reachable if found.contested => output.note(&format!(
             "a competing main line for this epoch was started by node {} of {}",
-            listed(heard),
+            listed(reachable),
             found.primary
         )),
-        heard => output.note(&format!(
+        reachable => output.note(&format!(
             "node {} of {} is still reachable: try tidemark centre switchover first, which \
                  loses no data",
-            listed(heard),
+            listed(reachable),
             found.primary
         )),
     }
@@ -258,7 +258,8 @@ pub(super) async fn run(flags: &Promote, output: Output) -> Result<(), Failure> 
         }
         Err(failure) => return Err(failure),
     };
-    let message = match signed(flags, &node, &seen, &found, &mut interrupts, output).await {
+    let message = match confirm_and_sign(flags, &node, &seen, &found, &mut interrupts, output).await
+    {
         Ok(Some(message)) => message,
         ended => {
             let back = match found.was_sealed {
@@ -317,7 +318,7 @@ fn interrupted_after_approval(centre: &str, node: u64) -> Failure {
 }
 
 /// Prompts and signs; returns nothing in a dry run. An interrupt cancels.
-async fn signed(
+async fn confirm_and_sign(
     flags: &Promote,
     node: &Operator,
     seen: &LinePosition,
@@ -325,8 +326,8 @@ async fn signed(
     interrupts: &mut Interrupts,
     output: Output,
 ) -> Result<Option<PromoteRequest>, Failure> {
-    let asked = (flags.clone(), found.clone());
-    let decided = tokio::task::spawn_blocking(move || decided(&asked.0, &asked.1, output));
+    let owned = (flags.clone(), found.clone());
+    let decided = tokio::task::spawn_blocking(move || confirm_terms(&owned.0, &owned.1, output));
     let decided = tokio::select! {
         biased;
         () = interrupts.recv() => {
@@ -371,7 +372,7 @@ async fn undo_freeze(
 }
 
 /// The terms that the operator signs; none in a dry run.
-fn decided(
+fn confirm_terms(
     flags: &Promote,
     found: &AssessPromotionResponse,
     output: Output,
@@ -451,8 +452,8 @@ fn print_dry_run(
     })
 }
 
-fn fence(of: Fence) -> &'static str {
-    match of {
+fn fence(kind: Fence) -> &'static str {
+    match kind {
         Fence::Acknowledged => "acknowledged",
         Fence::Hook => "by the hook",
         Fence::None => "none",
@@ -513,10 +514,10 @@ mod tests {
     fn a_failure_to_unfreeze_does_not_hide_the_original_failure() {
         let failure = Failure::usage("the loss is unknown").next("accept it by name");
         let left = Failure::internal("node 4 does not answer");
-        let told = with_unfreeze_failure(failure, &left, "west");
-        assert_eq!(told.exit, Exit::Usage);
+        let combined = with_unfreeze_failure(failure, &left, "west");
+        assert_eq!(combined.exit, Exit::Usage);
         assert_eq!(
-            told.to_string(),
+            combined.to_string(),
             "the loss is unknown; unfreezing the nodes also failed: node 4 does not \
                  answer\n  next: tidemark centre release --centre west; then accept it by name"
         );

@@ -15,13 +15,13 @@ use crate::poll::Poller;
 use crate::render::Output;
 use crate::render::refusal::malformed;
 
-/// How long the nodes may take to be back.
+/// How long the nodes may take to catch up.
 const BACK_MAX: Duration = Duration::from_secs(120);
-/// Entries that a node may lack and count as back.
+/// A node that lags by at most this many entries has caught up.
 const LAG_MAX: u64 = 100;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Brings the nodes back.
+/// Reinstates the centre, and waits for its nodes.
 ///
 /// # Errors
 /// The failure, with its exit code.
@@ -60,7 +60,7 @@ pub(super) async fn run(flags: &Reinstate, output: Output) -> Result<(), Failure
             listed(&lost)
         ));
     }
-    let back: Vec<u64> = change.add.iter().map(|node| node.node_id).collect();
+    let rejoining: Vec<u64> = change.add.iter().map(|node| node.node_id).collect();
     if !flags.change.dry_run {
         let question = format!(
             "All data on the nodes of {} will be wiped, except their audit trails.",
@@ -70,7 +70,7 @@ pub(super) async fn run(flags: &Reinstate, output: Output) -> Result<(), Failure
     }
     let began = Instant::now();
     if node::change::submit(&operator, change, &flags.change, output).await? {
-        wait_for_catch_up(&operator, &back, began, output).await?;
+        wait_for_catch_up(&operator, &rejoining, began, output).await?;
         output.note(&super::topology(&operator.status().await?));
         output.note(super::report::HINT);
         if !lost.is_empty() {
@@ -89,40 +89,43 @@ pub(super) async fn run(flags: &Reinstate, output: Output) -> Result<(), Failure
 /// How far a node has applied its main line: the epoch, and the index.
 fn applied(node: &NodeStatus) -> Option<(u64, u64)> {
     node.lines.iter().find_map(|line| {
-        let main = line.line.as_ref().filter(|of| of.line == "main")?;
+        let main = line
+            .line
+            .as_ref()
+            .filter(|reference| reference.line == "main")?;
         Some((main.epoch, line.applied_log_id?.index))
     })
 }
 
-/// How many of these nodes answer and have what the latest main line has. A machine that is not wiped
-/// yet answers too, with the entries of its own line.
-fn following(nodes: &[NodeStatus], back: &[u64]) -> usize {
+/// Counts the given nodes that are reachable and have caught up with the newest main line. A node
+/// that is not wiped yet is reachable too, but reports its old epoch.
+fn following(nodes: &[NodeStatus], rejoining: &[u64]) -> usize {
     let last = nodes.iter().filter_map(applied).max().unwrap_or_default();
-    let asked = nodes
+    let reachable = nodes
         .iter()
-        .filter(|node| node.reachable && back.contains(&node.node_id));
-    asked
+        .filter(|node| node.reachable && rejoining.contains(&node.node_id));
+    reachable
         .filter_map(applied)
         .filter(|(epoch, index)| (*epoch, index.saturating_add(LAG_MAX)) >= last)
         .count()
 }
 
-/// Waits until all of these nodes answer and have what the main line has.
+/// Waits until all the given nodes have caught up with the main line.
 async fn wait_for_catch_up(
     operator: &Operator,
-    back: &[u64],
+    rejoining: &[u64],
     began: Instant,
     output: Output,
 ) -> Result<(), Failure> {
     let bar = crate::render::progress::items("nodes that have caught up", 0);
-    bar.set_length(back.len() as u64);
+    bar.set_length(rejoining.len() as u64);
     let mut poller = Poller::new(BACK_MAX, POLL_INTERVAL);
     while poller.tick().await {
         // The connected node may be briefly unavailable during the membership change.
         if let Ok(status) = operator.status().await {
-            let count = following(&status.nodes, back);
+            let count = following(&status.nodes, rejoining);
             bar.set_position(count as u64);
-            if count == back.len() {
+            if count == rejoining.len() {
                 bar.finish_and_clear();
                 output.note(&format!(
                     "{count} of {count} nodes are back, {:.1} s after the approval",
@@ -168,14 +171,14 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_that_still_has_the_old_line_is_not_back_however_long_that_is() {
+    fn a_node_on_the_old_epoch_has_not_caught_up_even_with_a_longer_log() {
         let nodes = [
             node(4, 2, 500),
             node(1_001, 1, 9_000),
             node(1_002, 2, 490),
             node(1_003, 2, 7),
         ];
-        let back = [1_001, 1_002, 1_003].map(|id| following(&nodes, &[id]));
-        assert_eq!(back, [0, 1, 0]);
+        let rejoining = [1_001, 1_002, 1_003].map(|id| following(&nodes, &[id]));
+        assert_eq!(rejoining, [0, 1, 0]);
     }
 }

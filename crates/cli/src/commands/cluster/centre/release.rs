@@ -37,17 +37,17 @@ async fn would_release(flags: &Release, output: Output) -> Result<(), Failure> {
         ..flags.connection.clone()
     };
     let centre = |id: u64| {
-        let of = profile.nodes().iter().find(|node| node.id == id);
-        of.is_some_and(|node| node.centre.as_str() == flags.centre)
+        let entry = profile.nodes().iter().find(|node| node.id == id);
+        entry.is_some_and(|node| node.centre.as_str() == flags.centre)
     };
     let all = Operator::each(&connection, &profile)?;
-    let asked = all.iter().filter(|node| centre(node.node()));
-    let asked = asked.map(|node| async {
+    let nodes = all.iter().filter(|node| centre(node.node()));
+    let calls = nodes.map(|node| async {
         let status = tokio::time::timeout(connection.timeout, node.status());
         (node.node(), status.await)
     });
     let (mut sealed, mut silent) = (Vec::new(), Vec::new());
-    for (node, status) in join_all(asked).await {
+    for (node, status) in join_all(calls).await {
         match status {
             Ok(Ok(status)) if status.sealed_epoch > 0 => sealed.push(node),
             Ok(Ok(_)) => {}

@@ -9,22 +9,22 @@ use proto::operator::v1::{Loss, PromotionTerms};
 use crate::exit::Failure;
 use crate::render::refusal::malformed;
 
-/// The terms as a node shows them and operators sign them.
+/// Converts a node's terms to the form that operators sign.
 ///
 /// # Errors
-/// Internal: the node answers with something else.
+/// If the terms are malformed.
 pub fn read(terms: &PromotionTerms) -> Result<Terms, Failure> {
-    let odd = || malformed("promotion terms");
-    let boundary = terms.boundary.ok_or_else(odd)?;
+    let invalid = || malformed("promotion terms");
+    let boundary = terms.boundary.ok_or_else(invalid)?;
     let voters = terms.voters.iter().map(|(node, seal)| {
-        let seal = seal.parse().map_err(|_| odd())?;
+        let seal = seal.parse().map_err(|_| invalid())?;
         Ok((NodeId(*node), seal))
     });
     Ok(Terms {
-        centre: terms.centre.parse().map_err(|_| odd())?,
+        centre: terms.centre.parse().map_err(|_| invalid())?,
         epoch: terms.epoch,
         boundary: server::convert::read_log_id(boundary),
-        genesis: terms.genesis.parse().map_err(|_| odd())?,
+        genesis: terms.genesis.parse().map_err(|_| invalid())?,
         voters: voters.collect::<Result<BTreeMap<_, _>, Failure>>()?,
         left_out: terms
             .left_out_node_ids
@@ -36,12 +36,12 @@ pub fn read(terms: &PromotionTerms) -> Result<Terms, Failure> {
             Loss::None => promotion::Loss::None,
             Loss::AtMost => promotion::Loss::AtMost(terms.accepted_loss_entries),
             Loss::Unknown => promotion::Loss::Unknown,
-            Loss::Unspecified => return Err(odd()),
+            Loss::Unspecified => return Err(invalid()),
         },
         accepts_split_brain: terms.accept_split_brain,
         old: match terms.old_line.as_str() {
             "" => None,
-            old => Some(old.parse().map_err(|_| odd())?),
+            old => Some(old.parse().map_err(|_| invalid())?),
         },
         reason: terms.reason.clone(),
     })

@@ -17,7 +17,7 @@ use crate::args::read_input;
 use crate::exit::{Failure, file_failure};
 use crate::render::{Output, Table};
 
-/// A key file is its owner's alone.
+/// Only the owner may read a key file.
 const MODE: u32 = 0o600;
 
 /// A key file's text and its parsed keys.
@@ -35,7 +35,7 @@ impl KeyFile {
     }
 }
 
-/// What a key file holds.
+/// Lists the keys in a key file.
 ///
 /// # Errors
 /// When the file cannot be read, or is no key file.
@@ -77,10 +77,10 @@ pub(super) fn list(path: &Path, output: Output) -> Result<(), Failure> {
     })
 }
 
-/// Adds a new key to a key file, whole or not at all.
+/// Adds a new key to a key file atomically.
 ///
 /// # Errors
-/// When the file is no key file, holds the id or as many keys as it may, or cannot be written.
+/// If the file is invalid, is full, already has the id, or cannot be written.
 pub(super) fn add(flags: &Add, output: Output) -> Result<(), Failure> {
     let path = &flags.file;
     let KeyFile {
@@ -145,7 +145,7 @@ fn write(path: &Path, text: &str) -> Result<(), Failure> {
         .and_then(|()| file.sync_all())
         .and_then(|()| consensus::storage::layout::rename(&partial, path));
     written.map_err(|error| {
-        // What was begun holds a key.
+        // The partial file contains key material.
         let _gone = fs::remove_file(&partial);
         failed(error)
     })

@@ -19,7 +19,7 @@ use crate::render::{Output, Table, or_dash, wire};
 pub mod args;
 pub(super) mod file;
 
-/// How often the progress is asked for.
+/// How often `key reseal` polls the progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Runs a key command.
@@ -230,7 +230,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_lacks_a_key_is_named() {
+    fn nodes_that_lack_a_key_are_named() {
         let key = KeyInfo {
             stage: KeyStage::Announced.into(),
             proved_node_ids: vec![1, 2],

@@ -41,10 +41,10 @@ fn read_node(node: &NodePlace) -> cluster::Node {
 }
 
 fn read_tail(tail: &DroppedTail) -> Result<nodes::DroppedTail, Failure> {
-    let odd = || malformed("list of dropped records");
+    let invalid = || malformed("list of dropped records");
     let entry = |log_id: Option<line::LogId>| {
         let log_id = log_id.map(server::convert::read_log_id);
-        log_id.ok_or_else(odd)
+        log_id.ok_or_else(invalid)
     };
     Ok(nodes::DroppedTail {
         epoch: tail.epoch,
@@ -55,7 +55,7 @@ fn read_tail(tail: &DroppedTail) -> Result<nodes::DroppedTail, Failure> {
         from: tail.from_sequence,
         head: Head {
             sequence: tail.end_sequence,
-            hash: tail.head_hash.parse().map_err(|_| odd())?,
+            hash: tail.head_hash.parse().map_err(|_| invalid())?,
         },
         lost: tail.lost_node_ids.iter().copied().map(NodeId).collect(),
     })

@@ -37,9 +37,9 @@ async fn fetch_nodes(node: &Operator) -> Result<ListNodesResponse, Failure> {
 async fn list(connection: &Connection, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(connection).await?;
     let found = fetch_nodes(&node).await?;
-    let document = |of: &NodePlace| {
+    let document = |entry: &NodePlace| {
         serde_json::json!({
-            "node": of.node_id, "centre": of.centre, "address": of.address, "next": of.next_node_id,
+            "node": entry.node_id, "centre": entry.centre, "address": entry.address, "next": entry.next_node_id,
         })
     };
     let document = serde_json::json!({
@@ -49,24 +49,24 @@ async fn list(connection: &Connection, output: Output) -> Result<(), Failure> {
     });
     output.list(&document, || {
         let mut table = Table::new(&["NODE", "CENTRE", "PEER ADDRESS", "STATE"]);
-        let row = |of: &NodePlace, state: &str| {
-            let (centre, address) = (of.centre.clone(), of.address.clone());
-            [of.node_id.to_string(), centre, address, state.to_owned()]
+        let row = |entry: &NodePlace, state: &str| {
+            let (centre, address) = (entry.centre.clone(), entry.address.clone());
+            [entry.node_id.to_string(), centre, address, state.to_owned()]
         };
-        for of in &found.nodes {
-            table.row(row(of, "member"));
+        for entry in &found.nodes {
+            table.row(row(entry, "member"));
         }
-        for of in &found.retired {
-            table.row(row(of, "gone"));
+        for entry in &found.retired {
+            table.row(row(entry, "gone"));
         }
         table
     })
 }
 
-/// The member of this id, or why there is none.
+/// Finds the cluster member with this id.
 async fn member(node: &Operator, id: u64) -> Result<NodePlace, Failure> {
     let found = fetch_nodes(node).await?;
-    let member = found.nodes.into_iter().find(|of| of.node_id == id);
+    let member = found.nodes.into_iter().find(|entry| entry.node_id == id);
     member.ok_or_else(|| {
         Failure::pre_check(format!(
             "node {id} is not a cluster member; nothing was changed"

@@ -124,7 +124,7 @@ fn fill(folder: &Path, like: &Path, node: &PlannedNode, issued: &Issued) -> Resu
         let mode = if is_secret { 0o600 } else { 0o644 };
         create(&folder.join(name), &read(&like.join(name))?, mode)?;
     }
-    // What a restored cluster begins with.
+    // A restored cluster's nodes also need its first state.
     let base = like.join(consensus::storage::base::FILE);
     if base.exists() {
         let copy = folder.join(consensus::storage::base::FILE);
@@ -149,7 +149,7 @@ mod tests {
     use super::shared_settings;
 
     #[test]
-    fn a_new_node_reads_cards_as_the_others_do() {
+    fn a_new_node_inherits_the_card_identity_setting() {
         let other = "node = 1\ncard_identity = 'upn'\n[listen]\nfront = 'x'";
         assert_eq!(shared_settings(other), "card_identity = \"upn\"\n");
         assert_eq!(shared_settings("node = 1"), "");

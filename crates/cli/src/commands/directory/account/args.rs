@@ -99,7 +99,7 @@ pub struct Review {
     pub change: Change,
 }
 
-/// The number of an act; its resource name will do too.
+/// Parses an item's number or resource name.
 fn act(text: &str) -> Result<u64, String> {
     text.trim_start_matches("actReviews/")
         .parse()

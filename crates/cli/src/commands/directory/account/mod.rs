@@ -14,10 +14,10 @@ mod remind;
 mod review;
 pub(super) mod shown;
 
-/// Carries out the verb.
+/// Runs an `account` command.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub async fn run(flags: &Account, output: Output) -> Result<(), Failure> {
     match flags {
         Account::Import(flags) => already(&flags.change, import::run(flags, output).await, output),

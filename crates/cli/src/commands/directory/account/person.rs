@@ -1,7 +1,7 @@
 //! The `account` commands that change one account. Removing access is immediate. Granting access
 //! creates a change request for a second person to approve (S34).
 
-use proto::account::v1::{Account, ChangeReason, Method as Way};
+use proto::account::v1::{Account, ChangeReason, Method as ApiMethod};
 use proto::admin::v1::change_act::Act as RequestedAct;
 use proto::admin::v1::{
     ChangeAct, CreateChangeRequestRequest, EndAccountTokensRequest, IssueActivationCodeRequest,
@@ -29,9 +29,10 @@ const NO_REASON: ChangeReason = ChangeReason::Unspecified;
 /// Runs the command.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub(super) async fn run(act: &AccountCommand, output: Output) -> Result<(), Failure> {
-    let plain = |flags, asked| Box::pin(ask(flags, (asked, NO_REASON), output));
+    let plain =
+        |flags, requested| Box::pin(request_for_account(flags, (requested, NO_REASON), output));
     let (change, done) = match act {
         AccountCommand::Show(flags) => return super::shown::show(flags, output).await,
         AccountCommand::List(flags) => return super::shown::list(flags, output).await,
@@ -124,7 +125,7 @@ async fn suspend(flags: &Suspend, output: Output) -> Result<(), Failure> {
 
 /// Names the account without reading it: the serving centre may be unreachable while the main
 /// line is not.
-fn of_main_line(flags: &AccountChange) -> Result<Account, Failure> {
+fn main_line_account(flags: &AccountChange) -> Result<Account, Failure> {
     if !flags.account.starts_with("participants/") {
         return Err(Failure::usage(
             "a change to the main line needs the account's full resource name: \
@@ -139,7 +140,7 @@ fn of_main_line(flags: &AccountChange) -> Result<Account, Failure> {
 
 async fn suspend_main(flags: &Suspend, output: Output) -> Result<(), Failure> {
     let change = &flags.on.change;
-    let account = of_main_line(&flags.on)?;
+    let account = main_line_account(&flags.on)?;
     let node = Operator::connect(&flags.on.connection).await?;
     let message = SuspendOnMainLineRequest {
         name: account.name.clone(),
@@ -175,7 +176,7 @@ async fn revoke_card(flags: &AccountChange, output: Output) -> Result<(), Failur
 }
 
 async fn revoke_otp(flags: &AccountChange, output: Output) -> Result<(), Failure> {
-    let account = of_main_line(flags)?;
+    let account = main_line_account(flags)?;
     let node = Operator::connect(&flags.connection).await?;
     let message = RevokeFactorOnMainLineRequest {
         name: account.name.clone(),
@@ -258,26 +259,26 @@ async fn rename(flags: &Rename, output: Output) -> Result<(), Failure> {
 }
 
 /// Creates a change request for an existing account.
-async fn ask(
+async fn request_for_account(
     flags: &ConditionalChange,
-    asked: (RequestedAct, ChangeReason),
+    requested: (RequestedAct, ChangeReason),
     output: Output,
 ) -> Result<(), Failure> {
     let on = &flags.of;
     let node = Operator::serving(&on.connection).await?;
     let account = before(&node, on, output).await?;
     let seen = (account.name.as_str(), flags.etag.as_deref());
-    request(&node, &on.change, seen, asked, output).await
+    request(&node, &on.change, seen, requested, output).await
 }
 
 /// Creates a request to replace a credential or address, marked as routine or lost.
-async fn replace(flags: &Replace, asked: RequestedAct, output: Output) -> Result<(), Failure> {
+async fn replace(flags: &Replace, requested: RequestedAct, output: Output) -> Result<(), Failure> {
     let why = if flags.lost {
         ChangeReason::LostOrCompromised
     } else {
         ChangeReason::Routine
     };
-    ask(&flags.on, (asked, why), output).await
+    request_for_account(&flags.on, (requested, why), output).await
 }
 
 /// Makes a change request, and prints its name for the checker.
@@ -285,7 +286,7 @@ async fn request(
     node: &Operator,
     change: &Change,
     (account, etag): (&str, Option<&str>),
-    (asked, change_reason): (RequestedAct, ChangeReason),
+    (requested, change_reason): (RequestedAct, ChangeReason),
     output: Output,
 ) -> Result<(), Failure> {
     let Some(reason) = change.reason.clone() else {
@@ -295,7 +296,9 @@ async fn request(
     };
     let message = CreateChangeRequestRequest {
         account: account.to_owned(),
-        act: Some(ChangeAct { act: Some(asked) }),
+        act: Some(ChangeAct {
+            act: Some(requested),
+        }),
         reason,
         etag: etag.unwrap_or_default().to_owned(),
         validate_only: change.dry_run,
@@ -327,18 +330,18 @@ async fn create(flags: &Create, output: Output) -> Result<(), Failure> {
         Some(number) => Some(card(number, &flags.secret)?),
         None => None,
     };
-    let asked = RequestedAct::Create(NewAccount {
+    let requested = RequestedAct::Create(NewAccount {
         title: flags.title.clone(),
         email: flags.email.clone().unwrap_or_default(),
         card,
     });
     let node = Operator::serving(&flags.connection).await?;
     let seen = (flags.name.as_str(), None);
-    request(&node, &flags.change, seen, (asked, NO_REASON), output).await
+    request(&node, &flags.change, seen, (requested, NO_REASON), output).await
 }
 
-/// A card with the verifier of its first password, which its issuer made: nobody here chooses or
-/// sees the password (S25).
+/// Reads the hash of a card's first password, as its issuer supplied it. Operators never choose or
+/// see the password (S25).
 fn card(number: &str, secret: &CardSecret) -> Result<NewCard, Failure> {
     let Some(file) = &secret.card_verifier_file else {
         return Err(
@@ -355,8 +358,8 @@ fn card(number: &str, secret: &CardSecret) -> Result<NewCard, Failure> {
 
 async fn register_card(flags: &RegisterCard, output: Output) -> Result<(), Failure> {
     let card = card(&flags.card, &flags.secret)?;
-    let asked = RequestedAct::RegisterCard(card);
-    ask(&flags.on, (asked, NO_REASON), output).await
+    let requested = RequestedAct::RegisterCard(card);
+    request_for_account(&flags.on, (requested, NO_REASON), output).await
 }
 
 /// Requests that a login method be turned on again for an account.
@@ -364,21 +367,21 @@ pub(in crate::commands) async fn allow_method(
     connection: &Connection,
     change: &Change,
     (account, etag): (&str, Option<&str>),
-    method: Way,
+    method: ApiMethod,
     output: Output,
 ) -> Result<(), Failure> {
     let node = Operator::serving(connection).await?;
-    let asked = (RequestedAct::AllowMethod(method.into()), NO_REASON);
-    request(&node, change, (account, etag), asked, output).await
+    let requested = (RequestedAct::AllowMethod(method.into()), NO_REASON);
+    request(&node, change, (account, etag), requested, output).await
 }
 
 async fn unlock(flags: &Unlock, output: Output) -> Result<(), Failure> {
     let method = match flags.method {
-        Method::Smartcard => Way::Smartcard,
-        Method::Otp => Way::Otp,
+        Method::Smartcard => ApiMethod::Smartcard,
+        Method::Otp => ApiMethod::Otp,
     };
-    let asked = RequestedAct::Unlock(method.into());
-    ask(&flags.on, (asked, NO_REASON), output).await
+    let requested = RequestedAct::Unlock(method.into());
+    request_for_account(&flags.on, (requested, NO_REASON), output).await
 }
 
 async fn set_email(flags: &SetEmail, output: Output) -> Result<(), Failure> {
@@ -404,6 +407,6 @@ async fn delete(flags: &Delete, output: Output) -> Result<(), Failure> {
         )?;
     }
     let seen = (account.name.as_str(), flags.on.etag.as_deref());
-    let asked = (RequestedAct::Delete(PLAIN), NO_REASON);
-    request(&node, change, seen, asked, output).await
+    let requested = (RequestedAct::Delete(PLAIN), NO_REASON);
+    request(&node, change, seen, requested, output).await
 }

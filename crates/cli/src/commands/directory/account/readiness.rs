@@ -1,5 +1,4 @@
-//! `account readiness`: how far each participant's accounts have come (R8, R10), as a table, CSV
-//! or JSON.
+//! `account readiness`: reports each participant's progress with 2FA set-up (R8, R10).
 
 use proto::account::v1::{Account, AccountStatus, Stage};
 use proto::admin::v1::{
@@ -60,7 +59,7 @@ struct Person {
 }
 
 impl Person {
-    fn of(account: Account) -> Self {
+    fn from_account(account: Account) -> Self {
         Self {
             stage: match account.stage() {
                 Stage::SmartcardOnly => "no e-mail",
@@ -86,13 +85,21 @@ impl Person {
 /// Shows who is ready: counts by participant, or with `--accounts` each account's stage.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub(super) async fn run(flags: &Readiness, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
     let parent = parent(flags.participant.as_deref());
     if flags.accounts {
         let filter = AccountFilter::default();
-        return print_all(&node, &parent, filter, output, Person::of, people_table).await;
+        return print_all(
+            &node,
+            &parent,
+            filter,
+            output,
+            Person::from_account,
+            people_table,
+        )
+        .await;
     }
     let message = GetReadinessReportRequest {
         parent: parent.clone(),
@@ -163,7 +170,7 @@ fn unready_table(rows: &[Unready]) -> Table {
     table
 }
 
-/// Every account that cannot initiate, over all pages.
+/// Lists every account that cannot set up 2FA.
 async fn unready(node: &Operator, parent: &str, output: Output) -> Result<LongList, Failure> {
     let mut list = LongList::new(output, &unready_table(&[]))?;
     let mut page_token = String::new();

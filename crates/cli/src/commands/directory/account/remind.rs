@@ -1,6 +1,6 @@
-//! `account remind`: mail to those who have yet to set up 2FA, a page an entry.
+//! `account remind`: mails people who have not set up 2FA. Each page of accounts is one log entry.
 //!
-//! Nobody is reminded twice on one day, so that a command that was cut off is simply given again.
+//! Nobody is reminded twice in one day, so an interrupted command can be run again.
 
 use std::time::Duration;
 
@@ -15,13 +15,13 @@ use crate::exit::Failure;
 use crate::operator::Operator;
 use crate::render::{LongList, Output, Table};
 
-/// How soon a page is sent again while the mail before it goes out.
+/// The pause before a page is retried while the mail queue is full.
 const ROOM_WAIT: Duration = Duration::from_secs(1);
 
-/// Reminds people, or says whom it would remind.
+/// Sends the reminders. A dry run lists their recipients.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub(super) async fn run(flags: &Remind, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
     let id = node.request_id(&flags.change);
@@ -77,7 +77,7 @@ struct Pages<'c> {
 }
 
 impl Pages<'_> {
-    /// The next page, once there is room for its mail.
+    /// Sends the next page, and waits if the mail queue is full.
     async fn next(
         &self,
         page: usize,
@@ -96,7 +96,7 @@ impl Pages<'_> {
             dry_run: change.dry_run,
             reason: change.reason.clone().unwrap_or_default(),
         };
-        let ask = |request| {
+        let call = |request| {
             let mut client = self.node.readiness();
             async move { client.send_reminders(request).await }
         };
@@ -104,7 +104,7 @@ impl Pages<'_> {
         loop {
             let answer = self
                 .node
-                .change(self.id, change, message.clone(), ask)
+                .change(self.id, change, message.clone(), call)
                 .await;
             match answer {
                 Err(failure)

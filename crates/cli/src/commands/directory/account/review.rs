@@ -8,23 +8,23 @@ use crate::exit::Failure;
 use crate::operator::{Operator, send, told};
 use crate::render::{Output, Table, subject_cell, wire};
 
-/// Acts on one page.
+/// Items per page.
 const PAGE: i32 = 500;
 
-fn state(of: &ActReview) -> &'static str {
-    match of.state() {
+fn state(review: &ActReview) -> &'static str {
+    match review.state() {
         ActReviewState::Waiting => "waiting",
         ActReviewState::Reviewed => "reviewed",
         ActReviewState::Unspecified => "-",
     }
 }
 
-fn document(of: &ActReview) -> serde_json::Value {
+fn document(review: &ActReview) -> serde_json::Value {
     serde_json::json!({
-        "act": of.name, "kind": of.kind, "account": of.account, "participant": of.participant,
-        "state": state(of), "reason": of.reason, "maker": of.maker,
-        "made": wire::local(of.create_time.as_ref()),
-        "reviewer": of.reviewer, "reviewed": wire::local(of.review_time.as_ref()),
+        "act": review.name, "kind": review.kind, "account": review.account, "participant": review.participant,
+        "state": state(review), "reason": review.reason, "maker": review.maker,
+        "made": wire::local(review.create_time.as_ref()),
+        "reviewer": review.reviewer, "reviewed": wire::local(review.review_time.as_ref()),
     })
 }
 
@@ -69,10 +69,10 @@ async fn acts(
     }
 }
 
-/// Lists the acts, those that wait for a review unless all are asked for.
+/// Lists the items that await review, or with `--all` the reviewed ones too.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub(super) async fn list(flags: &Reviews, output: Output) -> Result<(), Failure> {
     let node = Operator::serving(&flags.connection).await?;
     let wanted = if flags.all {
@@ -85,14 +85,14 @@ pub(super) async fn list(flags: &Reviews, output: Output) -> Result<(), Failure>
     output.list(&serde_json::json!({ "acts": documents }), || table(&acts))
 }
 
-/// Says that another person has looked at the act.
+/// Records the operator's review of an item.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub(super) async fn run(flags: &Review, output: Output) -> Result<(), Failure> {
     let node = Operator::serving(&flags.connection).await?;
     let name = format!("actReviews/{}", flags.act);
-    // What is reviewed is shown before it is, on stderr.
+    // Show the item on stderr first.
     let seen = acts(&node, None, ActReviewState::Unspecified).await?;
     if let Some(act) = seen.iter().find(|act| act.name == name) {
         output.note(&table(std::slice::from_ref(act)).text());

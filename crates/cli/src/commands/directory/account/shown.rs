@@ -31,48 +31,48 @@ pub(super) struct Row {
 }
 
 /// An account's fields in words.
-pub(super) fn row(of: &Account) -> Row {
+pub(super) fn row(account: &Account) -> Row {
     Row {
-        account: of.name.clone(),
-        user_id: of.user_id.clone(),
-        title: of.title.clone(),
-        class: match of.account_class() {
+        account: account.name.clone(),
+        user_id: account.user_id.clone(),
+        title: account.title.clone(),
+        class: match account.account_class() {
             AccountClass::User => "user",
             AccountClass::DelegatedAdmin => "da",
             AccountClass::Unspecified => "-",
         },
-        status: match of.status() {
+        status: match account.status() {
             AccountStatus::Active => "active",
             AccountStatus::Suspended => "suspended",
             AccountStatus::Locked => "locked",
             AccountStatus::Deleted => "deleted",
             AccountStatus::Unspecified => "-",
         },
-        stage: match of.stage() {
+        stage: match account.stage() {
             Stage::SmartcardOnly => "smartcard only",
             Stage::EmailRegistered => "e-mail registered",
             Stage::Initiated => "initiated",
             Stage::TwoFactorOnly => "2FA only",
             Stage::Unspecified => "-",
         },
-        email: of.email.clone(),
-        codes_from: of
+        email: account.email.clone(),
+        codes_from: account
             .email_codes_from_time
             .as_ref()
             .map(|at| wire::local(Some(at))),
-        channel: match of.channel() {
+        channel: match account.channel() {
             Channel::Authenticator => "authenticator",
             Channel::Email => "e-mail",
             Channel::Unspecified => "-",
         },
-        has_card: of.has_card,
-        reset: match of.reset() {
+        has_card: account.has_card,
+        reset: match account.reset() {
             Reset::Password => Some("password"),
             Reset::Channel => Some("channel"),
             Reset::Unspecified => None,
         },
-        last_login: wire::local(of.last_login_time.as_ref()),
-        etag: of.etag.clone(),
+        last_login: wire::local(account.last_login_time.as_ref()),
+        etag: account.etag.clone(),
     }
 }
 
@@ -113,7 +113,7 @@ pub(super) fn show_to(account: &Account, output: Output) {
 /// The account of this resource name, or of this user id.
 ///
 /// # Errors
-/// When there is none that an operator may see.
+/// If no such account is visible to operators.
 pub(in crate::commands) async fn find(node: &Operator, named: &str) -> Result<Account, Failure> {
     if named.contains('/') {
         let message = GetAccountRequest {
@@ -153,7 +153,7 @@ async fn page(
 /// Prints the accounts of all pages, each as `convert` makes it. Reports its progress.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub(super) async fn print_all<T: Serialize>(
     node: &Operator,
     parent: &str,
@@ -198,17 +198,17 @@ pub(super) async fn list(flags: &List, output: Output) -> Result<(), Failure> {
     print_all(&node, &parent, filter, output, convert, table).await
 }
 
-/// A class as flags say it.
-fn class_of(of: person_args::Class) -> AccountClass {
-    match of {
+/// Converts `--class` for the API.
+fn class_of(flag: person_args::Class) -> AccountClass {
+    match flag {
         person_args::Class::User => AccountClass::User,
         person_args::Class::Da => AccountClass::DelegatedAdmin,
     }
 }
 
-/// A status as flags say it.
-fn status_of(of: person_args::Status) -> AccountStatus {
-    match of {
+/// Converts `--status` for the API.
+fn status_of(flag: person_args::Status) -> AccountStatus {
+    match flag {
         person_args::Status::Active => AccountStatus::Active,
         person_args::Status::Suspended => AccountStatus::Suspended,
         person_args::Status::Locked => AccountStatus::Locked,
@@ -216,9 +216,9 @@ fn status_of(of: person_args::Status) -> AccountStatus {
     }
 }
 
-/// A stage as flags say it.
-fn stage_of(of: person_args::Stage) -> Stage {
-    match of {
+/// Converts `--stage` for the API.
+fn stage_of(flag: person_args::Stage) -> Stage {
+    match flag {
         person_args::Stage::SmartcardOnly => Stage::SmartcardOnly,
         person_args::Stage::EmailRegistered => Stage::EmailRegistered,
         person_args::Stage::Initiated => Stage::Initiated,

@@ -27,7 +27,7 @@ use crate::render::{Output, Table};
 /// Shows or changes methods and go-live.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub async fn run(flags: &Method, output: Output) -> Result<(), Failure> {
     let (change, done) = match flags {
         Method::Show(flags) => return show(flags, output).await,
@@ -41,18 +41,18 @@ pub async fn run(flags: &Method, output: Output) -> Result<(), Failure> {
 }
 
 /// A switch in words: `otp off from 2023-06-12 00:00:00+08:00`.
-pub(crate) fn switch(of: &account::MethodSwitch) -> String {
-    let method = match of.method() {
+pub(crate) fn switch(setting: &account::MethodSwitch) -> String {
+    let method = match setting.method() {
         account::Method::Smartcard => "smartcard",
         account::Method::Otp => "otp",
         account::Method::Unspecified => "-",
     };
-    let state = match of.state() {
+    let state = match setting.state() {
         account::MethodState::On => "on",
         account::MethodState::Off => "off",
         account::MethodState::Unspecified => "-",
     };
-    match &of.effective_time {
+    match &setting.effective_time {
         Some(at) => format!("{method} {state} from {}", wire::local(Some(at))),
         None => format!("{method} {state}"),
     }
@@ -115,8 +115,8 @@ async fn show(connection: &Connection, output: Output) -> Result<(), Failure> {
     })
 }
 
-/// Tells how many operators have said it, and what comes next; of a dry run what would be said.
-fn said(
+/// Reports the approval count and the next step, or the result of a dry run.
+fn report_approval(
     output: Output,
     change: &Change,
     what: &str,
@@ -141,7 +141,7 @@ fn said(
     })
 }
 
-/// A day that the node will read too; checked here, so that a slip costs no call.
+/// Parses a date locally, so that a typing error fails before any call.
 fn day(text: &str) -> Result<Day, Failure> {
     text.parse()
         .map_err(|wrong: domain::schedule::calendar::DateTimeError| {
@@ -154,7 +154,7 @@ pub(crate) fn moment(text: &str) -> Result<LocalTime, Failure> {
     text.parse().map_err(|wrong: String| Failure::usage(wrong))
 }
 
-/// The change as it is signed, by the operator's key, as of now.
+/// Signs the change at the main line's current position. A dry run only prints it.
 async fn signed(
     node: &Operator,
     flags: &Change,
@@ -165,7 +165,7 @@ async fn signed(
     node.sign_unless_dry(flags, &Act::Migration(change), &seen, output)
 }
 
-/// What the service reads of the flags.
+/// Converts the flags to the change that operators sign.
 fn switched(
     flags: &Set,
     from: Option<&prost_types::Timestamp>,
@@ -229,10 +229,10 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     };
     let answer = send!(node.readiness().set_login_methods(message), &flags.change)?;
     let count = (answer.approval_count, answer.needed_count);
-    said(output, &flags.change, &what, count)
+    report_approval(output, &flags.change, &what, count)
 }
 
-/// One account's method: off at once by one person, on by a change request (S34).
+/// Sets one account's method. Off is immediate; on needs a change request (S34).
 async fn set_for_account(
     flags: &Set,
     account: &str,
@@ -287,7 +287,7 @@ async fn schedule(flags: &OnDay, output: Output) -> Result<(), Failure> {
     };
     let answer = send!(node.readiness().schedule_go_live(message), &flags.change)?;
     let count = (answer.approval_count, answer.needed_count);
-    said(output, &flags.change, &what, count)
+    report_approval(output, &flags.change, &what, count)
 }
 
 async fn approve(flags: &Approve, output: Output) -> Result<(), Failure> {
@@ -309,7 +309,7 @@ async fn approve(flags: &Approve, output: Output) -> Result<(), Failure> {
     };
     let answer = send!(node.readiness().approve_go_live(message), &flags.change)?;
     let count = (answer.approval_count, answer.needed_count);
-    said(output, &flags.change, &what, count)
+    report_approval(output, &flags.change, &what, count)
 }
 
 async fn postpone(flags: &OnDay, output: Output) -> Result<(), Failure> {
@@ -327,7 +327,7 @@ async fn postpone(flags: &OnDay, output: Output) -> Result<(), Failure> {
     };
     let answer = send!(node.readiness().postpone_go_live(message), &flags.change)?;
     let count = (answer.approval_count, answer.needed_count);
-    said(output, &flags.change, &what, count)
+    report_approval(output, &flags.change, &what, count)
 }
 
 async fn withdraw(flags: &Withdraw, output: Output) -> Result<(), Failure> {
@@ -342,5 +342,5 @@ async fn withdraw(flags: &Withdraw, output: Output) -> Result<(), Failure> {
     };
     let answer = send!(node.readiness().withdraw_go_live(message), &flags.change)?;
     let count = (answer.approval_count, answer.needed_count);
-    said(output, &flags.change, "go-live withdrawn", count)
+    report_approval(output, &flags.change, "go-live withdrawn", count)
 }

@@ -11,10 +11,10 @@ use crate::exit::Failure;
 use crate::operator::{Operator, send, told};
 use crate::render::Output;
 
-/// Does what is asked.
+/// Runs a command for one participant.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub(super) async fn run(flags: &Firm, output: Output) -> Result<(), Failure> {
     match flags {
         Firm::Show(flags) => show(flags, output).await,
@@ -57,7 +57,7 @@ fn dry(flags: &Named, act: &str, output: Output) -> Result<(), Failure> {
     })
 }
 
-/// The participant as it is to be.
+/// The participant that the flags describe.
 fn wanted(flags: &Named) -> Participant {
     Participant {
         name: name(&flags.participant),

@@ -15,7 +15,7 @@ use crate::render::{LongList, Output, Table, or_dash};
 /// Lists or enrols participants.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub async fn run(flags: &Participant, output: Output) -> Result<(), Failure> {
     match flags {
         Participant::List(flags) => list(flags, output).await,
@@ -51,8 +51,8 @@ impl From<Firm> for Row {
 }
 
 /// Whether a participant's people may log in, in a word.
-pub(crate) fn state(of: ParticipantState) -> &'static str {
-    match of {
+pub(crate) fn state(state: ParticipantState) -> &'static str {
+    match state {
         ParticipantState::Active => "active",
         ParticipantState::Suspended => "suspended",
         ParticipantState::Deleted => "deleted",

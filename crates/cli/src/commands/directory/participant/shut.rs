@@ -36,12 +36,12 @@ fn dry(flags: &ParticipantFlags, act: &str, output: Output) -> Result<(), Failur
 }
 
 pub(super) async fn suspend(flags: &Suspend, output: Output) -> Result<(), Failure> {
-    let of = &flags.of;
-    let reason = of.change.required_reason()?;
-    let name = name(&of.participant);
-    let dry_run = of.change.dry_run;
+    let target = &flags.of;
+    let reason = target.change.required_reason()?;
+    let name = name(&target.participant);
+    let dry_run = target.change.dry_run;
     let notice = if flags.main_line {
-        let node = Operator::connect(&of.connection).await?;
+        let node = Operator::connect(&target.connection).await?;
         let message = SuspendParticipantOnMainLineRequest {
             name: name.clone(),
             reason,
@@ -50,21 +50,25 @@ pub(super) async fn suspend(flags: &Suspend, output: Output) -> Result<(), Failu
         };
         send!(
             node.emergency().suspend_participant_on_main_line(message),
-            &of.change
+            &target.change
         )?
         .notice
     } else {
-        let node = Operator::serving(&of.connection).await?;
+        let node = Operator::serving(&target.connection).await?;
         let message = SuspendParticipantRequest {
             name: name.clone(),
             reason,
             validate_only: dry_run,
             ..Default::default()
         };
-        send!(node.participant().suspend_participant(message), &of.change)?.notice
+        send!(
+            node.participant().suspend_participant(message),
+            &target.change
+        )?
+        .notice
     };
     if dry_run {
-        return dry(of, "suspend", output);
+        return dry(target, "suspend", output);
     }
     let document = serde_json::json!({
         "act": "suspended", "participant": name, "main_line": flags.main_line, "notice": notice,
@@ -72,7 +76,7 @@ pub(super) async fn suspend(flags: &Suspend, output: Output) -> Result<(), Failu
     output.data(&document, || format!("suspended {name}\n{notice}"))
 }
 
-/// What an operator says: the act that is signed, of the participant as it was shown.
+/// The operation to sign, bound to the version of the participant that was shown.
 fn act(
     flags: &ParticipantFlags,
     found: &Participant,
@@ -114,20 +118,20 @@ pub(super) async fn resume(flags: &ParticipantFlags, output: Output) -> Result<(
 }
 
 pub(super) async fn delete(flags: &Delete, output: Output) -> Result<(), Failure> {
-    let of = &flags.of;
-    let reason = of.change.required_reason()?;
-    let node = Operator::connect(&of.connection).await?;
-    let found = before(&node, of, output).await?;
-    let act = Act::Participant(act(of, &found, ParticipantChange::Delete)?);
+    let target = &flags.of;
+    let reason = target.change.required_reason()?;
+    let node = Operator::connect(&target.connection).await?;
+    let found = before(&node, target, output).await?;
+    let act = Act::Participant(act(target, &found, ParticipantChange::Delete)?);
     let seen = node.seen().await?;
-    let dry_run = of.change.dry_run;
+    let dry_run = target.change.dry_run;
     let approval = if dry_run {
         crate::operator::approval::show(&act, &seen, output);
         None
     } else {
         confirmed(
             &flags.confirm,
-            &of.participant,
+            &target.participant,
             "Deleting a participant and its accounts is permanent, and their ids cannot be reused.",
             output,
         )?;
@@ -141,9 +145,12 @@ pub(super) async fn delete(flags: &Delete, output: Output) -> Result<(), Failure
         validate_only: dry_run,
         ..Default::default()
     };
-    let answer = send!(node.participant().delete_participant(message), &of.change)?;
+    let answer = send!(
+        node.participant().delete_participant(message),
+        &target.change
+    )?;
     if dry_run {
-        return dry(of, "say: delete", output);
+        return dry(target, "say: delete", output);
     }
     let what = format!("delete {}", found.name);
     approved(output, &what, answer.approval_count, answer.needed_count)

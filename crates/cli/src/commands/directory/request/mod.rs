@@ -1,4 +1,4 @@
-//! `request`: what one person asked for and another decides.
+//! `request`: lists and decides change requests, which need a second person's approval.
 
 pub mod args;
 
@@ -25,7 +25,7 @@ use crate::render::{Output, Table};
 /// Lists, shows or decides.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub async fn run(flags: &Request, output: Output) -> Result<(), Failure> {
     match flags {
         Request::List(flags) => list(flags, output).await,
@@ -39,7 +39,7 @@ pub async fn run(flags: &Request, output: Output) -> Result<(), Failure> {
     }
 }
 
-/// The resource name, also where the id alone was given.
+/// Returns the resource name, given it or the bare id.
 fn name(text: &str) -> String {
     if text.starts_with("changeRequests/") {
         text.to_owned()
@@ -48,8 +48,8 @@ fn name(text: &str) -> String {
     }
 }
 
-fn state(of: &ChangeRequest) -> &'static str {
-    match of.state() {
+fn state(request: &ChangeRequest) -> &'static str {
+    match request.state() {
         ChangeRequestState::Open => "open",
         ChangeRequestState::Approved => "approved",
         ChangeRequestState::Rejected => "rejected",
@@ -59,13 +59,13 @@ fn state(of: &ChangeRequest) -> &'static str {
     }
 }
 
-/// What is asked for, in words: everything that the checker lets in. What the maker words comes
-/// last, so that it cannot pass for the rest.
-fn act(of: &ChangeRequest) -> String {
-    let Some(act) = of.act.as_ref().and_then(|act| act.act.as_ref()) else {
+/// Describes everything that the checker would approve. The maker's free text comes last, so that
+/// it cannot imitate the other fields.
+fn act(request: &ChangeRequest) -> String {
+    let Some(act) = request.act.as_ref().and_then(|act| act.act.as_ref()) else {
         return "-".to_owned();
     };
-    let why = match of.change_reason() {
+    let why = match request.change_reason() {
         ChangeReason::Routine => " (routine)",
         ChangeReason::LostOrCompromised => " (lost or compromised)",
         ChangeReason::Unspecified => "",
@@ -102,9 +102,9 @@ fn act(of: &ChangeRequest) -> String {
     }
 }
 
-/// The values of what is asked for, by the names that the API has for them.
-fn values(of: &ChangeRequest) -> serde_json::Value {
-    let Some(act) = of.act.as_ref().and_then(|act| act.act.as_ref()) else {
+/// The requested values, under the API's field names.
+fn values(request: &ChangeRequest) -> serde_json::Value {
+    let Some(act) = request.act.as_ref().and_then(|act| act.act.as_ref()) else {
         return serde_json::Value::Null;
     };
     let plain = |kind: &str| serde_json::json!({ "kind": kind });
@@ -112,7 +112,7 @@ fn values(of: &ChangeRequest) -> serde_json::Value {
         let method = Method::try_from(method).unwrap_or_default();
         serde_json::json!({ "kind": kind, "method": method.as_str_name() })
     };
-    let why = of.change_reason().as_str_name();
+    let why = request.change_reason().as_str_name();
     let replaced = |kind: &str| serde_json::json!({ "kind": kind, "change_reason": why });
     match act {
         Act::Create(new) => serde_json::json!({
@@ -120,7 +120,7 @@ fn values(of: &ChangeRequest) -> serde_json::Value {
             "card": new.card.as_ref().map(|card| &card.number),
         }),
         Act::Resume(_) => plain("resume"),
-        Act::Unlock(of) => method("unlock", *of),
+        Act::Unlock(value) => method("unlock", *value),
         Act::SetEmail(address) => serde_json::json!({
             "kind": "set_email", "email": address, "change_reason": why,
         }),
@@ -131,19 +131,19 @@ fn values(of: &ChangeRequest) -> serde_json::Value {
         Act::ResetChannel(_) => replaced("reset_channel"),
         Act::ResetBoth(_) => plain("reset_both"),
         Act::Delete(_) => plain("delete"),
-        Act::AllowMethod(of) => method("allow_method", *of),
+        Act::AllowMethod(value) => method("allow_method", *value),
     }
 }
 
-fn document(of: &ChangeRequest) -> serde_json::Value {
+fn document(request: &ChangeRequest) -> serde_json::Value {
     serde_json::json!({
-        "request": of.name, "account": of.account, "act": act(of), "values": values(of), "state": state(of),
-        "reason": of.reason, "maker": of.maker,
-        "made": wire::local(of.create_time.as_ref()),
-        "expires": wire::local(of.expire_time.as_ref()),
-        "decider": of.decider, "decided": wire::local(of.decide_time.as_ref()),
-        "rejection_reason": of.rejection_reason,
-        "card_verifier_digest": of.card_verifier_digest,
+        "request": request.name, "account": request.account, "act": act(request), "values": values(request), "state": state(request),
+        "reason": request.reason, "maker": request.maker,
+        "made": wire::local(request.create_time.as_ref()),
+        "expires": wire::local(request.expire_time.as_ref()),
+        "decider": request.decider, "decided": wire::local(request.decide_time.as_ref()),
+        "rejection_reason": request.rejection_reason,
+        "card_verifier_digest": request.card_verifier_digest,
     })
 }
 
@@ -212,14 +212,18 @@ async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
     })
 }
 
-/// Shows what is decided on, on stderr.
-async fn look(node: &Operator, flags: &Decide, output: Output) -> Result<ChangeRequest, Failure> {
+/// Reads the request and shows it on stderr.
+async fn get_and_show(
+    node: &Operator,
+    flags: &Decide,
+    output: Output,
+) -> Result<ChangeRequest, Failure> {
     let request = get(node, &flags.request).await?;
     output.note(&table(std::slice::from_ref(&request)).text());
     Ok(request)
 }
 
-/// What was decided, or would be, and what becomes of it.
+/// Reports the decision, or its dry run.
 fn decided(flags: &Decide, state: &str, notice: &str, output: Output) -> Result<(), Failure> {
     let name = name(&flags.request);
     if flags.change.dry_run {
@@ -231,12 +235,12 @@ fn decided(flags: &Decide, state: &str, notice: &str, output: Output) -> Result<
     output.data(&document, || format!("{name} is {state}\n{notice}"))
 }
 
-/// The digest of the card's verifier that the request brings, if it brings one; refused where it is
-/// not that of the file. What is compared is what is signed.
-fn verifier(of: &ChangeRequest, file: Option<&Path>) -> Result<Option<Digest>, Failure> {
-    let brought = match of.card_verifier_digest.as_str() {
+/// Returns the digest of the request's card password hash, if it has one. Fails if it differs from
+/// the file's. The digest that was compared is the one that is signed.
+fn verifier(request: &ChangeRequest, file: Option<&Path>) -> Result<Option<Digest>, Failure> {
+    let brought = match request.card_verifier_digest.as_str() {
         "" => None,
-        text => Some(text.parse().map_err(|_| unread())?),
+        text => Some(text.parse().map_err(|_| incomplete_response())?),
     };
     let Some(file) = file else {
         return Ok(brought);
@@ -255,7 +259,7 @@ fn verifier(of: &ChangeRequest, file: Option<&Path>) -> Result<Option<Digest>, F
     ))
 }
 
-fn unread() -> Failure {
+fn incomplete_response() -> Failure {
     Failure::internal("the node's response lacks the request's id or digest")
 }
 
@@ -264,11 +268,14 @@ async fn approve(flags: &Approve, output: Output) -> Result<(), Failure> {
     let flags = &flags.decide;
     let node = Operator::serving(&flags.connection).await?;
     let seen = node.seen().await?;
-    let request = look(&node, flags, output).await?;
-    let of = request.name.rsplit('/').next().unwrap_or_default();
+    let request = get_and_show(&node, flags, output).await?;
+    let id = request.name.rsplit('/').next().unwrap_or_default();
     let act = domain::access::approval::Act::ChangeRequest(
-        of.parse().map_err(|_| unread())?,
-        request.content_digest.parse().map_err(|_| unread())?,
+        id.parse().map_err(|_| incomplete_response())?,
+        request
+            .content_digest
+            .parse()
+            .map_err(|_| incomplete_response())?,
         verifier(&request, file)?,
     );
     let message = ApproveChangeRequestRequest {
@@ -291,7 +298,7 @@ async fn reject(flags: &Decide, output: Output) -> Result<(), Failure> {
         ));
     };
     let node = Operator::serving(&flags.connection).await?;
-    look(&node, flags, output).await?;
+    get_and_show(&node, flags, output).await?;
     let message = RejectChangeRequestRequest {
         name: name(&flags.request),
         reason,
@@ -307,7 +314,7 @@ async fn reject(flags: &Decide, output: Output) -> Result<(), Failure> {
 
 async fn withdraw(flags: &Decide, output: Output) -> Result<(), Failure> {
     let node = Operator::serving(&flags.connection).await?;
-    look(&node, flags, output).await?;
+    get_and_show(&node, flags, output).await?;
     let message = WithdrawChangeRequestRequest {
         name: name(&flags.request),
         validate_only: flags.change.dry_run,

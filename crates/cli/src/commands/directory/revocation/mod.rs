@@ -20,7 +20,7 @@ use crate::render::{Output, Table};
 /// Shows the lists, or sets one.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub async fn run(flags: &Revocation, output: Output) -> Result<(), Failure> {
     match flags {
         Revocation::Show(flags) => show(flags, output).await,
@@ -129,8 +129,8 @@ async fn show(connection: &Connection, output: Output) -> Result<(), Failure> {
     output.data(&data, || texts.join("\n\n"))
 }
 
-/// Sets the list on the main line, and on the branch of a session that is open: two commands, each
-/// told by itself, since nothing flows from line to line.
+/// Sets the list on the main line and on any open branch. Each is a separate change with its own
+/// result, because nothing replicates between lines.
 async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     let list = InputFile::RevocationList
         .read_bytes(&flags.list)
@@ -142,39 +142,39 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
         list: list.clone(),
         dry_run: flags.change.dry_run,
     };
-    let ask = |request| {
+    let call = |request| {
         let mut client = node.revocation_list();
         async move { client.set_revocation_list(request).await }
     };
-    let on_main = node.change(id, &flags.change, message, ask).await;
+    let on_main = node.change(id, &flags.change, message, call).await;
     let message = SetRevocationListOnBranchRequest {
         request_id: id.to_string(),
         list,
         dry_run: flags.change.dry_run,
     };
-    // A main line that cannot be reached, or has the list already, keeps it from no branch.
+    // The branch gets the list even if the main line is unreachable or already has it.
     let serving = Operator::serving(&flags.connection).await?;
-    let ask = |request| {
+    let call = |request| {
         let mut client = serving.revocation_list();
         async move { client.set_revocation_list_on_branch(request).await }
     };
-    let on_branch = serving.change(id, &flags.change, message, ask).await;
+    let on_branch = serving.change(id, &flags.change, message, call).await;
     if flags.change.dry_run {
         output.note("dry run: nothing was changed");
     }
     let on_branch = match on_branch {
         Err(failure) if failure.reason.as_deref() == Some("BRANCH_ONLY") => None,
-        told => Some(told),
+        result => Some(result),
     };
-    if let Some(told) = &on_branch {
-        let said = |what: &Result<(), &Failure>| match what {
+    if let Some(result) = &on_branch {
+        let describe = |what: &Result<(), &Failure>| match what {
             Ok(()) => "set".to_owned(),
             Err(failure) => failure.what.clone(),
         };
         let main = on_main.as_ref().map(|_| ());
-        let branch = told.as_ref().map(|_| ());
-        output.note(&format!("main line: {}", said(&main)));
-        output.note(&format!("branch: {}", said(&branch)));
+        let branch = result.as_ref().map(|_| ());
+        output.note(&format!("main line: {}", describe(&main)));
+        output.note(&format!("branch: {}", describe(&branch)));
     }
     let list = match (on_main, on_branch) {
         (Err(failure), Some(Ok(answer))) if failure.exit == Exit::Already => answer.revocation_list,

@@ -26,7 +26,7 @@ const TYPED_BYTES_MAX: u64 = 1_024;
 /// Lists, shows, ends or watches.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub async fn run(flags: &Token, output: Output) -> Result<(), Failure> {
     match flags {
         Token::List(flags) => list(flags, output).await,
@@ -36,16 +36,16 @@ pub async fn run(flags: &Token, output: Output) -> Result<(), Failure> {
     }
 }
 
-fn portal(of: &AccountToken) -> &'static str {
-    match of.portal() {
+fn portal(token: &AccountToken) -> &'static str {
+    match token.portal() {
         Portal::Ccms => "ccms",
         Portal::Dms => "dms",
         Portal::Unspecified => "-",
     }
 }
 
-fn method(of: &AccountToken) -> &'static str {
-    match (of.method(), of.channel()) {
+fn method(token: &AccountToken) -> &'static str {
+    match (token.method(), token.channel()) {
         (Method::Smartcard, _) => "smartcard",
         (Method::Otp, Channel::Email) => "otp by e-mail",
         (Method::Otp, Channel::Authenticator | Channel::Unspecified) => "otp",
@@ -53,13 +53,13 @@ fn method(of: &AccountToken) -> &'static str {
     }
 }
 
-fn document(of: &AccountToken) -> serde_json::Value {
+fn document(token: &AccountToken) -> serde_json::Value {
     serde_json::json!({
-        "digest": of.token_id, "account": of.account, "portal": portal(of), "method": method(of),
-        "scopes": of.scopes, "front_end": of.front_end, "client_address": of.client_address,
-        "created": wire::local(of.create_time.as_ref()),
-        "ends": wire::local(of.expire_time.as_ref()),
-        "ends_without_activity": wire::local(of.idle_expire_time.as_ref()),
+        "digest": token.token_id, "account": token.account, "portal": portal(token), "method": method(token),
+        "scopes": token.scopes, "front_end": token.front_end, "client_address": token.client_address,
+        "created": wire::local(token.create_time.as_ref()),
+        "ends": wire::local(token.expire_time.as_ref()),
+        "ends_without_activity": wire::local(token.idle_expire_time.as_ref()),
     })
 }
 
@@ -103,7 +103,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
     })
 }
 
-/// The digest of a token that is typed or piped in. The token itself goes no further than here.
+/// Reads a token from a prompt or stdin, and returns its digest. The token itself is never sent.
 async fn typed_digest(output: Output) -> Result<String, Failure> {
     let text = Zeroizing::new(if std::io::stdin().is_terminal() {
         crate::commands::interrupt::ask_hidden(output, "The token:").await?
@@ -160,9 +160,9 @@ async fn watch(flags: &Watch, output: Output) -> Result<(), Failure> {
     };
     // A watch has no deadline: it does not end by itself.
     let request = tonic::Request::new(message);
-    let mut told_next = told(node.account().watch_account_tokens(request).await)?;
+    let mut events = told(node.account().watch_account_tokens(request).await)?;
     loop {
-        let next = told_next.message().await.map_err(read_failure)?;
+        let next = events.message().await.map_err(read_failure)?;
         let Some(next) = next else {
             return Ok(());
         };

@@ -55,7 +55,7 @@ async fn lint(flags: &Lint, output: Output) -> Result<(), Failure> {
         let connection = flags
             .connection
             .get("check a file offline: --offline --timetable FILE")?;
-        ask(&connection, timetable.unwrap_or_default()).await?
+        lint_at_node(&connection, timetable.unwrap_or_default()).await?
     };
     let errors = found.iter().filter(|row| row.verdict == "ERROR").count();
     let document = serde_json::json!({ "findings": found, "changes": changes });
@@ -107,7 +107,7 @@ fn check(timetable: &str) -> Vec<LintFinding> {
         .collect()
 }
 
-async fn ask(
+async fn lint_at_node(
     connection: &Connection,
     timetable_toml: String,
 ) -> Result<(Vec<LintFinding>, ChangeList), Failure> {
@@ -257,7 +257,7 @@ fn timetable_or_template(timetable: &str) -> &str {
 
 /// Every problem in the files that can be found offline.
 fn problems(flags: &Set, timetable: Option<&str>, holidays: Option<&str>) -> Vec<String> {
-    let told = |path: &Option<PathBuf>, problems: Vec<domain::schedule::calendar::Problem>| {
+    let with_path = |path: &Option<PathBuf>, problems: Vec<domain::schedule::calendar::Problem>| {
         let path = path.as_deref().unwrap_or_else(|| Path::new("-"));
         problems
             .iter()
@@ -272,7 +272,7 @@ fn problems(flags: &Set, timetable: Option<&str>, holidays: Option<&str>) -> Vec
     let holidays = holidays.and_then(|text| parse_holidays_in(text, &zone).err());
     [(&flags.timetable, timetable), (&flags.holidays, holidays)]
         .into_iter()
-        .flat_map(|(path, problems)| told(path, problems.unwrap_or_default()))
+        .flat_map(|(path, problems)| with_path(path, problems.unwrap_or_default()))
         .collect()
 }
 
@@ -310,7 +310,7 @@ async fn move_sessions(flags: &Move, output: Output) -> Result<(), Failure> {
     submit(&node, &flags.change, message, output).await
 }
 
-/// Asks for the change, and shows the sessions as they are with it.
+/// Submits the change, and shows the resulting sessions.
 async fn submit(
     node: &Operator,
     change: &Change,

@@ -13,7 +13,7 @@ use drill::scenario::{self, Drill, Setting};
 use drill::{live, report};
 use evidence::summary::Report;
 
-/// Plays, checks or verifies.
+/// Runs a `drill` command.
 ///
 /// # Errors
 /// The failure, with its exit code.
@@ -37,7 +37,7 @@ async fn play(flags: &Run, output: Output) -> Result<(), Failure> {
     finish(&report, flags.report.as_deref(), output)
 }
 
-/// What a drill needs besides its file: everything that the profile has, and this program.
+/// Collects a drill's inputs besides its file: the profile, the folders and this binary's path.
 pub(crate) fn setting(
     profile: Profile,
     file: &Path,
@@ -53,7 +53,7 @@ pub(crate) fn setting(
     })
 }
 
-/// Writes the report, and ends as it says.
+/// Writes the report, and fails if the drill failed.
 pub(crate) fn finish(
     report: &Report,
     folder: Option<&Path>,

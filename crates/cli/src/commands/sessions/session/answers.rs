@@ -6,7 +6,7 @@ use super::reason_required;
 use crate::exit::Failure;
 use crate::render::refusal::DECIDE_ITEMS;
 
-/// The flags that answer.
+/// The flags that decide must-repeat items.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct DecisionFlags<'f> {
     pub(super) repeat: &'f [String],
@@ -14,12 +14,12 @@ pub(super) struct DecisionFlags<'f> {
     pub(super) reason: Option<&'f str>,
 }
 
-/// The answers of the flags: one for each item, and none for an item that is not there.
+/// Converts the flags to decisions. Every item needs one, and unknown items are refused.
 pub(super) fn answers(
-    of: &[MustRepeat],
+    pending: &[MustRepeat],
     flags: DecisionFlags<'_>,
 ) -> Result<Vec<MustRepeatAnswer>, Failure> {
-    let items: Vec<&str> = of.iter().map(|item| item.item.as_str()).collect();
+    let items: Vec<&str> = pending.iter().map(|item| item.item.as_str()).collect();
     for given in flags.repeat.iter().chain(flags.waive) {
         if !items.contains(&given.as_str()) {
             return Err(Failure::usage(format!(
@@ -89,13 +89,13 @@ mod tests {
         CommandLine::parse_from(given.iter().chain(more)).rollover
     }
 
-    fn answers(flags: &Rollover, of: &[MustRepeat]) -> Result<Vec<MustRepeatAnswer>, Failure> {
+    fn answers(flags: &Rollover, pending: &[MustRepeat]) -> Result<Vec<MustRepeatAnswer>, Failure> {
         let given = DecisionFlags {
             repeat: &flags.repeat,
             waive: &flags.waive,
             reason: flags.change.reason.as_deref(),
         };
-        super::answers(of, given)
+        super::answers(pending, given)
     }
 
     fn preview() -> Vec<MustRepeat> {
@@ -107,14 +107,14 @@ mod tests {
     }
 
     #[test]
-    fn each_item_wants_an_answer_or_it_is_exit_3() {
+    fn an_undecided_item_is_exit_3() {
         let refused = answers(&flags(&["--repeat", "7"]), &preview()).unwrap_err();
         assert_eq!(refused.exit, Exit::PreCheck);
         assert!(refused.what.contains("undecided items: 9"));
     }
 
     #[test]
-    fn a_waiver_wants_a_reason() {
+    fn a_waiver_requires_a_reason() {
         let waive = ["--repeat", "7", "--waive", "9"];
         let refused = answers(&flags(&waive), &preview()).unwrap_err();
         assert_eq!(refused.exit, Exit::Usage);
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_to_no_item_or_to_both_sides_is_refused() {
+    fn an_unknown_item_or_one_both_repeated_and_waived_is_refused() {
         for wrong in [
             &["--repeat", "8"][..],
             &["--repeat", "7", "--waive", "7", "--reason", "x"][..],

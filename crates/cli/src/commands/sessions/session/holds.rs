@@ -30,19 +30,19 @@ pub(super) async fn run(flags: &AnswerHolds, output: Output) -> Result<(), Failu
         reason: flags.change.reason.as_deref(),
     };
     // Items can be decided a few at a time; the others stay on hold.
-    let of: Vec<MustRepeat> = held
+    let decided: Vec<MustRepeat> = held
         .iter()
         .filter(|item| flags.repeat.contains(&item.item) || flags.waive.contains(&item.item))
         .cloned()
         .collect();
-    if of.is_empty() && flags.repeat.is_empty() && flags.waive.is_empty() {
+    if decided.is_empty() && flags.repeat.is_empty() && flags.waive.is_empty() {
         return Err(
             Failure::pre_check("no item was repeated or waived; nothing was changed")
                 .next(DECIDE_ITEMS),
         );
     }
-    let answers = answers(&of, given)?;
-    let left = held.len().saturating_sub(of.len());
+    let answers = answers(&decided, given)?;
+    let left = held.len().saturating_sub(decided.len());
     let message = AnswerHoldsRequest {
         session: flags.session.clone(),
         answers,
@@ -53,20 +53,20 @@ pub(super) async fn run(flags: &AnswerHolds, output: Output) -> Result<(), Failu
     if flags.change.dry_run {
         let act = format!(
             "decide {} items of {}, leaving {left} on hold",
-            of.len(),
+            decided.len(),
             flags.session
         );
         return super::would(output, &act);
     }
     let document = serde_json::json!({
-        "session": flags.session, "answered": of.len(), "held": left,
+        "session": flags.session, "answered": decided.len(), "held": left,
     });
     output.data(&document, || {
-        format!("{} decided, {left} still on hold", of.len())
+        format!("{} decided, {left} still on hold", decided.len())
     })
 }
 
-/// The items without an answer of a session that was rolled over.
+/// The undecided items of a session that was rolled over.
 async fn held(node: &Operator, session: &str) -> Result<Vec<MustRepeat>, Failure> {
     let message = GetEvidenceRequest {
         session: session.to_owned(),

@@ -26,7 +26,7 @@ mod rollover;
 mod show;
 mod unplanned;
 
-/// Sessions to come that a list shows.
+/// How many upcoming sessions a list shows.
 const NEXT_SHOWN: usize = 5;
 
 /// Runs a session command.

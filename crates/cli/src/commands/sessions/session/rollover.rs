@@ -97,7 +97,7 @@ fn given(flags: &Rollover) -> DecisionFlags<'_> {
     }
 }
 
-/// What the rollover would do, for whoever decides.
+/// Describes the rollover's effect for the operator.
 fn preview_text(preview: &PreviewRolloverResponse) -> String {
     let mut text = format!(
         "{} changes will be DISCARDED; next business day {}",

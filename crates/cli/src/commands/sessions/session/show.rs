@@ -27,10 +27,10 @@ pub(super) async fn run(flags: &Show, output: Output) -> Result<(), Failure> {
     output.data(&document, || text(&found))
 }
 
-fn document(of: &SessionEntry) -> serde_json::Value {
-    let session = of.session.clone().unwrap_or_default();
+fn document(entry: &SessionEntry) -> serde_json::Value {
+    let session = entry.session.clone().unwrap_or_default();
     let boundary = session.boundary.as_ref();
-    let row = session_row(of);
+    let row = session_row(entry);
     json!({
         "session": session.session,
         "centre": session.centre,
@@ -39,17 +39,17 @@ fn document(of: &SessionEntry) -> serde_json::Value {
         "closes": row.as_ref().map(|row| &row.closes),
         "stage": wire::stage(session.stage),
         "serving": session.serving,
-        "plan_digest": of.plan_digest,
-        "approvers": of.approvers,
+        "plan_digest": entry.plan_digest,
+        "approvers": entry.approvers,
         "boundary": boundary.and_then(|boundary| boundary.log_id.as_ref()).map(wire::log_id),
         "unplanned": session.unplanned.as_ref().map(unplanned::document),
         "source": session.source,
     })
 }
 
-fn text(of: &SessionEntry) -> String {
-    let session = of.session.clone().unwrap_or_default();
-    let by = match of.approvers.as_slice() {
+fn text(entry: &SessionEntry) -> String {
+    let session = entry.session.clone().unwrap_or_default();
+    let by = match entry.approvers.as_slice() {
         [] => "nobody".to_owned(),
         by => by.join(", "),
     };
@@ -61,7 +61,7 @@ fn text(of: &SessionEntry) -> String {
         wire::stage(session.stage),
         wire::local(session.open_time.as_ref()),
         wire::local(session.close_time.as_ref()),
-        of.plan_digest,
+        entry.plan_digest,
     );
     if let Some(how) = &session.unplanned {
         text.push_str(&format!("\n{}", unplanned::text(how)));

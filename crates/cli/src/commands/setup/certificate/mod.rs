@@ -28,7 +28,7 @@ use crate::render::Output;
 /// Runs a certificate command.
 ///
 /// # Errors
-/// What went wrong, with its exit code.
+/// The failure, with its exit code.
 pub fn run(flags: &Certificate, output: Output) -> Result<(), Failure> {
     match flags {
         Certificate::Issue(flags) => issue(flags, output),

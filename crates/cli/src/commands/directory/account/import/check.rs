@@ -10,18 +10,18 @@ use super::{IN_FLIGHT, Importer, Part};
 use crate::exit::Failure;
 use crate::import::{PROBLEMS_MAX, Problem, ROWS_MAX, Rows};
 
-/// What the check found.
+/// The result of the check.
 #[derive(Default)]
 pub(super) struct Checked {
     pub(super) participants: u32,
     pub(super) accounts: u32,
     pub(super) problems: Vec<Problem>,
-    /// The lines that are left out, for what they say is there already.
+    /// The lines that are skipped because their accounts already exist.
     pub(super) imported: BTreeSet<u32>,
 }
 
 impl Importer<'_> {
-    /// Everything that a node finds wrong, of all parts.
+    /// Has a node validate every part, and collects the problems.
     pub(super) async fn check(&self, rows: &Rows, parts: &[Part<'_>]) -> Result<Checked, Failure> {
         let mut checked = Checked::default();
         let mut firms = Vec::new();
@@ -41,7 +41,7 @@ impl Importer<'_> {
             checked.problems.extend(found);
         }
         let all: usize = parts.iter().map(|part| part.accounts.len()).sum();
-        let (bar, mut looked_at) = (crate::render::progress::items("checking", all), 0);
+        let (bar, mut checked_rows) = (crate::render::progress::items("checking", all), 0);
         let mut answers = stream::iter(parts)
             .map(|part| async move { (part, self.send(part, 0, self.id, true).await) })
             .buffered(IN_FLIGHT)
@@ -49,7 +49,7 @@ impl Importer<'_> {
         while let Some((index, (part, answer))) = answers.next().await {
             let answer = answer?;
             checked.accounts = checked.accounts.saturating_add(answer.account_count);
-            for found in of_accounts(part, answer.problems, &firms) {
+            for found in account_problems(part, answer.problems, &firms) {
                 if found.imported && self.flags.skip_imported {
                     checked.imported.insert(found.line);
                 } else if checked.problems.len() < PROBLEMS_MAX {
@@ -57,13 +57,13 @@ impl Importer<'_> {
                     checked.problems.push(problem);
                 }
             }
-            looked_at += part.accounts.len();
+            checked_rows += part.accounts.len();
             bar.inc(part.accounts.len() as u64);
             self.log_progress(
                 &bar,
                 index,
                 parts.len(),
-                &format!("checked {looked_at} of {all}"),
+                &format!("checked {checked_rows} of {all}"),
             );
         }
         let skipped = u32::try_from(checked.imported.len()).unwrap_or(u32::MAX);
@@ -72,24 +72,27 @@ impl Importer<'_> {
     }
 }
 
-/// What is wrong with the accounts of a part: its participants, which go with each part that names
-/// them, were told of before.
-fn of_accounts(
+/// Removes the problems of a part's participants. Those are repeated in every part that names them,
+/// and have already been reported.
+fn account_problems(
     part: &Part<'_>,
     mut found: Vec<RowProblem>,
     firms: &[RowProblem],
 ) -> Vec<RowProblem> {
     let lines: BTreeSet<u32> = part.participants.iter().map(|row| row.line).collect();
-    for told in firms.iter().filter(|told| lines.contains(&told.line)) {
-        // Once: an account on the same line of its own file may lack the same.
-        if let Some(at) = found.iter().position(|found| found == told) {
+    for reported in firms
+        .iter()
+        .filter(|reported| lines.contains(&reported.line))
+    {
+        // Remove only one: an account on the same line of the other file may have the same problem.
+        if let Some(at) = found.iter().position(|found| found == reported) {
             found.remove(at);
         }
     }
     found
 }
 
-/// What a node found, in the words of the file.
+/// Converts a node's problem to the file's column names.
 fn problem(path: &Path, found: &RowProblem) -> Problem {
     let column = match found.column.as_str() {
         "participant_id" => "participant",
@@ -114,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_that_both_files_lack_on_one_line_is_told_of_both() {
+    fn the_same_problem_on_the_same_line_of_both_files_is_reported_for_both() {
         let lacks = RowProblem {
             line: 2,
             column: "title".to_owned(),
@@ -129,14 +132,14 @@ mod tests {
             accounts: &[],
         };
         let firms = [lacks.clone()];
-        assert!(of_accounts(&part, vec![lacks.clone()], &firms).is_empty());
+        assert!(account_problems(&part, vec![lacks.clone()], &firms).is_empty());
         let both = vec![lacks.clone(), lacks.clone()];
         assert_eq!(
-            of_accounts(&part, both, &firms),
+            account_problems(&part, both, &firms),
             std::slice::from_ref(&lacks)
         );
-        // Of a part without that participant it is the account's.
-        let other = of_accounts(&Part::default(), vec![lacks.clone()], &firms);
+        // In a part without that participant, the problem belongs to the account.
+        let other = account_problems(&Part::default(), vec![lacks.clone()], &firms);
         assert_eq!(other, [lacks]);
     }
 }

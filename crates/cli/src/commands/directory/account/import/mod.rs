@@ -27,7 +27,7 @@ use crate::import::{self, ImportFiles, ROWS_MAX, Rows};
 use crate::operator::Operator;
 use crate::render::{Output, progress};
 
-/// Parts that are under way at once: while one waits for the disks, the next is read.
+/// Parts in flight at once, so that a node validates one while another waits for fsync.
 const IN_FLIGHT: usize = 8;
 /// Parts between two progress lines.
 const PARTS_PER_LINE: usize = 10;
@@ -74,13 +74,13 @@ pub(super) async fn run(flags: &Import, output: Output) -> Result<(), Failure> {
         problems,
         notes,
     } = read_files(flags, output)?;
-    // A repeated command finds its own rows there; they were checked the first time.
+    // A retry would conflict with its own imported rows. The first run has checked them.
     let checks = flags.change.dry_run || flags.change.request_id.is_none();
     if !checks && !problems.is_empty() {
         return Err(import::refused(&problems));
     }
-    // What the files tell by themselves is told where no node can say more, too.
-    let told = |failure: Failure| {
+    // Problems that were found locally are reported even if no node can check the other rows.
+    let with_local_problems = |failure: Failure| {
         if problems.is_empty() {
             return failure;
         }
@@ -90,7 +90,7 @@ pub(super) async fn run(flags: &Import, output: Output) -> Result<(), Failure> {
         import::refused(&problems)
     };
     let node = Operator::connect(&flags.connection);
-    let node = node.await.map_err(told)?;
+    let node = node.await.map_err(with_local_problems)?;
     let id = node.request_id(&flags.change);
     let mut importer = Importer {
         node: &node,
@@ -101,7 +101,7 @@ pub(super) async fn run(flags: &Import, output: Output) -> Result<(), Failure> {
     };
     if checks {
         let checked = importer.check(&rows, &parts(&rows)).await;
-        let mut checked = checked.map_err(told)?;
+        let mut checked = checked.map_err(with_local_problems)?;
         checked.problems.extend(problems);
         checked.problems.sort();
         if flags.change.dry_run || !checked.problems.is_empty() {
@@ -110,7 +110,7 @@ pub(super) async fn run(flags: &Import, output: Output) -> Result<(), Failure> {
         if !checked.imported.is_empty() {
             rows.accounts
                 .retain(|row| !checked.imported.contains(&row.line));
-            importer.skips(checked.imported.len(), rows.accounts.len());
+            importer.note_skipped(checked.imported.len(), rows.accounts.len());
             if rows.accounts.is_empty() && checked.participants == 0 {
                 return Err(Failure::new(Exit::Already, "all rows are already imported"));
             }
@@ -126,7 +126,7 @@ pub(super) async fn run(flags: &Import, output: Output) -> Result<(), Failure> {
     importer.import = terms.id().to_string();
     let approved = importer.approve(&terms).await?;
     if approved.approval_count < approved.needed_count {
-        return importer.waits(&approved);
+        return importer.report_pending(&approved);
     }
     importer.import(&parts).await
 }
@@ -139,7 +139,7 @@ struct Part<'a> {
     accounts: &'a [AccountRow],
 }
 
-/// Parts that stand by themselves, each small enough for one entry.
+/// Splits the rows into self-contained parts, each small enough for one log entry.
 fn parts(rows: &Rows) -> Vec<Part<'_>> {
     let firms: BTreeMap<&str, &ParticipantRow> = rows
         .participants
@@ -151,7 +151,7 @@ fn parts(rows: &Rows) -> Vec<Part<'_>> {
     let mut named: BTreeSet<&str> = BTreeSet::new();
     let mut ever_named: BTreeSet<&str> = BTreeSet::new();
     for (index, row) in rows.accounts.iter().enumerate() {
-        // With its participant, a row takes two places.
+        // An account may add two rows: its own and its participant's.
         if part.participants.len() + part.accounts.len() + 2 > ROWS_MAX {
             parts.push(std::mem::take(&mut part));
             named.clear();
@@ -179,8 +179,8 @@ fn parts(rows: &Rows) -> Vec<Part<'_>> {
     parts
 }
 
-/// The request id of a part: its time is the command's, the rest is made from both. The command's
-/// own is the approval's.
+/// Derives a part's request id from the command's, and keeps its timestamp. The command's own id is
+/// used for the approval.
 pub(super) fn part_id(id: Uuid, part: usize) -> Uuid {
     let number = u64::try_from(part).unwrap_or(u64::MAX).to_be_bytes();
     let digest = domain::Digest::of("tidemark import", &[id.as_bytes(), &number]);
@@ -200,12 +200,12 @@ struct Importer<'c> {
     flags: &'c Import,
     output: Output,
     id: Uuid,
-    /// Names what operators approve.
+    /// The id of the import that operators approve.
     import: String,
 }
 
 impl Importer<'_> {
-    /// Shows what is signed, signs it and says so.
+    /// Prints the statement, signs it and submits the approval.
     async fn approve(&self, terms: &Terms) -> Result<ApproveImportResponse, Failure> {
         let seen = self.node.seen().await?;
         let message = ApproveImportRequest {
@@ -215,16 +215,16 @@ impl Importer<'_> {
             part_digests: terms.parts.iter().map(|part| part.0.to_vec()).collect(),
             approval: Some(self.node.sign(&terms.act(), &seen, self.output)?),
         };
-        let ask = |request| {
+        let call = |request| {
             let mut client = self.node.import();
             async move { client.approve_import(request).await }
         };
         let change = &self.flags.change;
-        self.node.change(self.id, change, message, ask).await
+        self.node.change(self.id, change, message, call).await
     }
 
-    /// Another operator is to approve first.
-    fn waits(&self, approved: &ApproveImportResponse) -> Result<(), Failure> {
+    /// Reports that the import needs another operator's approval.
+    fn report_pending(&self, approved: &ApproveImportResponse) -> Result<(), Failure> {
         let (have, need) = (approved.approval_count, approved.needed_count);
         self.output.note(&format!(
             "{have} of {need} operators have approved; nothing is imported until another \
@@ -253,22 +253,22 @@ impl Importer<'_> {
             import_digest: self.import.clone(),
             part: u32::try_from(index).unwrap_or(u32::MAX),
         };
-        let ask = |request| {
+        let call = |request| {
             let mut client = self.node.import();
             async move { client.import_accounts(request).await }
         };
-        // Who repeats the command repeats all its parts.
+        // Errors name the command's id, because a retry repeats all parts.
         let change = &self.flags.change;
-        self.node.change(self.id, change, message, ask).await
+        self.node.change(self.id, change, message, call).await
     }
 
-    fn skips(&self, skipped: usize, left: usize) {
+    fn note_skipped(&self, skipped: usize, left: usize) {
         self.output.note(&format!(
             "{skipped} accounts already exist and are skipped; the other {left} need a new approval"
         ));
     }
 
-    /// What the check found: of a dry run, or of an import that is not begun.
+    /// Reports the check's result, for a dry run or for an import that was refused.
     fn report(&self, checked: &Checked, notes: &[String]) -> Result<(), Failure> {
         if self.flags.change.dry_run {
             let problems: Vec<String> = checked.problems.iter().map(ToString::to_string).collect();
@@ -296,7 +296,7 @@ impl Importer<'_> {
     async fn import(&self, parts: &[Part<'_>]) -> Result<(), Failure> {
         let all: usize = parts.iter().map(|part| part.accounts.len()).sum();
         if parts.len() > 1 {
-            // Told first: whoever is cut off has nothing else to go on with.
+            // Printed first: after an interruption, the operator needs this id to resume.
             self.output.note(&format!(
                 "{all} accounts in {} entries under the request id {}",
                 parts.len(),
@@ -311,7 +311,7 @@ impl Importer<'_> {
             .map(|(index, part)| {
                 let stop = &stop;
                 async move {
-                    // What is under way when one fails is waited for; nothing more is begun.
+                    // After a failure, parts in flight are awaited, but no more are sent.
                     if stop.load(Ordering::Relaxed) {
                         return None;
                     }
@@ -369,7 +369,7 @@ impl Importer<'_> {
         }
     }
 
-    /// Parts that were imported stay, so that the whole is neither done nor undone.
+    /// Reports a partial import: the parts that succeeded stay imported.
     fn cut_off(&self, failure: Failure, done: usize) -> Failure {
         if done == 0 {
             return failure;
@@ -395,7 +395,7 @@ impl Importer<'_> {
     }
 }
 
-/// Of two failures the one that says more: an unknown outcome outweighs a refusal.
+/// Keeps the first failure, unless only the second has an unknown outcome.
 fn worse(former: Option<Failure>, failure: Failure) -> Option<Failure> {
     match former {
         Some(former) if former.exit == Exit::Unknown || failure.exit != Exit::Unknown => {
@@ -434,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn every_row_is_in_one_part_and_each_part_stands_by_itself() {
+    fn every_account_is_in_one_part_together_with_its_participant() {
         let rows = rows(700, 3 * ROWS_MAX);
         let parts = parts(&rows);
         let mut ids = BTreeSet::new();
@@ -476,7 +476,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_file_is_one_entry_beside_its_approval() {
+    fn a_small_file_is_one_part_whose_request_id_differs_from_the_approvals() {
         assert_eq!(parts(&rows(3, 11)).len(), 1);
         let id = Uuid::now_v7();
         assert_ne!(part_id(id, 0), id);
