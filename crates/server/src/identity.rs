@@ -8,7 +8,7 @@ use std::fmt;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use credential::pki::certificate::{self, Holder};
-use domain::access::registration::{self, Registration};
+use domain::access::registration::{CallerId, Registration};
 use domain::auth::portal::Portal;
 use domain::primitives::id::{BackEndId, FrontEndId, NodeId, OperatorId, ScriptId};
 use domain::topology::cluster::Founding;
@@ -165,28 +165,24 @@ pub fn identify(
     let name = || peer.identity.holder.to_string();
     let unknown = || Error::NotRegistered { holder: name() };
     // A retired caller counts as not registered.
-    let known = |holder: &registration::CallerId| -> Result<&Registration, Error> {
-        state.registered(holder).ok_or_else(unknown)
-    };
-    let (caller, key) = match (listener, &peer.identity.holder) {
-        (Listener::Front, Holder::FrontEnd(id)) => {
-            let record = known(&registration::CallerId::FrontEnd(id.clone()))?;
-            (
-                Caller::FrontEnd(id.clone(), record.portals.clone()),
-                record.key,
-            )
+    let registration = |caller: CallerId| -> Result<&Registration, Error> {
+        let registration = state.registered(&caller).ok_or_else(unknown)?;
+        if registration.key != peer.key {
+            return Err(Error::OtherKey { holder: name() });
         }
+        Ok(registration)
+    };
+    match (listener, &peer.identity.holder) {
+        (Listener::Front, Holder::FrontEnd(id)) => registration(CallerId::FrontEnd(id.clone()))
+            .map(|found| Caller::FrontEnd(id.clone(), found.portals.clone())),
         (Listener::Back, Holder::BackEnd(id)) => {
-            let record = known(&registration::CallerId::BackEnd(id.clone()))?;
-            (Caller::BackEnd(id.clone()), record.key)
+            registration(CallerId::BackEnd(id.clone())).map(|_| Caller::BackEnd(id.clone()))
         }
         (Listener::Operator, Holder::Operator(id)) => {
-            let record = known(&registration::CallerId::Operator(id.clone()))?;
-            (Caller::Operator(id.clone()), record.key)
+            registration(CallerId::Operator(id.clone())).map(|_| Caller::Operator(id.clone()))
         }
         (Listener::Operator, Holder::Script(id)) => {
-            let record = known(&registration::CallerId::Script(id.clone()))?;
-            (Caller::Script(id.clone()), record.key)
+            registration(CallerId::Script(id.clone())).map(|_| Caller::Script(id.clone()))
         }
         (Listener::Peer, Holder::Node(id)) => {
             // Node keys are not pinned: their CA signs nothing else, and they are renewed without a
@@ -194,7 +190,7 @@ pub fn identify(
             if !is_known_slot(*id, founding, state) {
                 return Err(unknown());
             }
-            return Ok(Caller::Node(*id));
+            Ok(Caller::Node(*id))
         }
         (
             Listener::Front | Listener::Back | Listener::Operator | Listener::Peer,
@@ -203,17 +199,11 @@ pub fn identify(
             | Holder::Operator(_)
             | Holder::Node(_)
             | Holder::Script(_),
-        ) => {
-            return Err(Error::WrongListener {
-                holder: name(),
-                listener,
-            });
-        }
-    };
-    if key != peer.key {
-        return Err(Error::OtherKey { holder: name() });
+        ) => Err(Error::WrongListener {
+            holder: name(),
+            listener,
+        }),
     }
-    Ok(caller)
 }
 
 /// Whether a current or former node has this slot. A joining node with no state yet accepts any

@@ -71,20 +71,18 @@ fn table() -> Result<MethodTable, Error> {
 /// # Errors
 /// When the read log cannot be opened.
 pub fn edge(parts: SimulatedEdgeParts) -> Result<Edge, Error> {
-    let params = params();
     let no_cards = Anchors::from_certificates(&[]).map_err(|source| Error::Cards {
         path: PathBuf::new(),
         source,
     })?;
     Ok(Edge::new(EdgeParts {
-        pool: HashingPool::start(1, QUEUE, params, Arc::clone(&parts.entropy))?,
+        pool: HashingPool::start(1, QUEUE, params(), Arc::clone(&parts.entropy))?,
         reads: ReadLog::open(&parts.node)?,
         node: parts.node,
         keyring: parts.keyring,
         entropy: parts.entropy,
         breached: None,
         authenticator_issuer: crate::config::authenticator::AuthenticatorIssuer::default(),
-        params,
         outbox: Outbox::taken_by(parts.mail_sink)?,
         anchors: Reloadable::new(no_cards),
         anchors_pem: Reloadable::new(String::new()),

@@ -50,6 +50,11 @@ pub fn duration(ms: u64) -> Duration {
     Duration { seconds, nanos }
 }
 
+/// The text of an optional value, or the empty string that protobuf uses for an unset field.
+pub(crate) fn text_or_empty(value: Option<impl ToString>) -> String {
+    value.map(|value| value.to_string()).unwrap_or_default()
+}
+
 /// The line's name: `main`, or `branch/{session}/{genesis}`.
 #[must_use]
 pub fn line_name(line: &LineId) -> String {

@@ -98,10 +98,9 @@ pub async fn approve<B>(
         .await
     {
         // The unsigned dry run passed every check except the signature.
-        Err(Refusal::Rejected {
-            rejection: Rejection::ApprovalUnsigned,
-            ..
-        }) if unsigned => return Ok((0, state.policy().approvals)),
+        Err(refusal) if unsigned && refusal.is(&Rejection::ApprovalUnsigned) => {
+            return Ok((0, state.policy().approvals));
+        }
         applied => applied?,
     };
     let Answer::Approved { have, need } = applied.answer else {
@@ -121,10 +120,7 @@ pub fn verify_approval<B>(
     approval: Option<&wired::Approval>,
     act: &Act,
 ) -> Result<(OperatorId, Approval), Refusal> {
-    let refused = |rejection| Refusal::Rejected {
-        rejection,
-        clock: edge.now(state),
-    };
+    let refused = |rejection| Refusal::rejected(rejection, edge.now(state));
     let Caller::Operator(operator) = &call.caller else {
         return Err(refused(Rejection::NotAllowed));
     };

@@ -51,7 +51,7 @@ impl ClaimedUser {
         let normalised = fits(typed).then(|| credential::typed::identifier(typed));
         let Some(typed) = normalised.as_deref().filter(|text| fits(text)) else {
             let should_be = format!("1 to {USER_ID_BYTES_MAX} bytes");
-            return Err(Refusal::malformed(Field::UserId, &should_be));
+            return Err(Refusal::malformed(Field::Other("user_id"), &should_be));
         };
         let user_id = typed.to_uppercase();
         // Computed for known ids too, so that the timing is the same.
@@ -128,10 +128,7 @@ pub fn check_wait(
 ) -> Result<(), Refusal> {
     match account.wait_until(method, address, clock) {
         None => Ok(()),
-        Some(until) => Err(Refusal::Rejected {
-            rejection: Rejection::RateLimited { until },
-            clock,
-        }),
+        Some(until) => Err(Refusal::rejected(Rejection::RateLimited { until }, clock)),
     }
 }
 
@@ -182,7 +179,7 @@ async fn compare(
                 .keyring()
                 .decrypt(&stored.verifier, &AssociatedData::verifier(id, method))?;
             let verifier = Verifier::from_bytes(&decrypted);
-            Some(verifier.map_err(|fault| Refusal::Internal(fault.to_string()))?)
+            Some(verifier.map_err(Refusal::internal)?)
         }
     };
     let version = stored.map_or(0, |(_, stored)| stored.version);
@@ -242,7 +239,7 @@ async fn check_new(edge: &Edge, password: &Password, person: &Person<'_>) -> Res
     let sha1 = PasswordSha1::from_password(password);
     let is_breached = tokio::task::spawn_blocking(move || list.contains(&sha1))
         .await
-        .map_err(|error| Refusal::Internal(error.to_string()))?;
+        .map_err(Refusal::internal)?;
     match is_breached {
         Ok(false) => Ok(()),
         Ok(true) => Err(Refusal::Password(rules::Refusal::Breached)),
@@ -260,10 +257,7 @@ pub fn require_verifiable(edge: &Edge, state: &State, verifier: &Verifier) -> Re
     }
     state
         .require_rules(domain::apply::rules::V2)
-        .map_err(|rejection| Refusal::Rejected {
-            rejection,
-            clock: edge.now(state),
-        })
+        .map_err(|rejection| Refusal::rejected(rejection, edge.now(state)))
 }
 
 /// Encrypts a value, bound to the record that `associated` identifies.
@@ -309,15 +303,13 @@ pub fn code_proof(
     let decrypted = edge
         .keyring()
         .decrypt(seed, &AssociatedData::seed(account))?;
-    let seed = Seed::from_bytes(decrypted).map_err(|fault| Refusal::Internal(fault.to_string()))?;
+    let seed = Seed::from_bytes(decrypted).map_err(Refusal::internal)?;
     // A TOTP code is also accepted shortly before its time step begins (S8).
     let latest = now.plus(edge.node().main().state().policy().totp_early_ms);
     let lookback =
         LOOKBACK_STEPS + domain::auth::totp::step(latest) - domain::auth::totp::step(now);
     let step = totp::matched_step(&seed, Parameters::default(), &typed, latest, lookback);
-    Ok(CodeProof::Step(
-        step.map_err(|fault| Refusal::Internal(fault.to_string()))?,
-    ))
+    Ok(CodeProof::Step(step.map_err(Refusal::internal)?))
 }
 
 fn matches_encrypted_code(
@@ -401,8 +393,8 @@ pub fn enrol(
                 .authenticator_issuer
                 .or_institution(&edge.node().main().state().policy().institution().name)
                 .uri(&secret, account, line)
-                .map_err(|fault| Refusal::Internal(fault.to_string()))?;
-            let svg = qr::svg(&uri).map_err(|fault| Refusal::Internal(fault.to_string()))?;
+                .map_err(Refusal::internal)?;
+            let svg = qr::svg(&uri).map_err(Refusal::internal)?;
             Ok(Enrolment {
                 channel: NewChannel::Authenticator {
                     seed: encrypt(edge, secret.as_bytes(), &AssociatedData::seed(account))?,

@@ -12,7 +12,6 @@ use credential::Entropy;
 use credential::backup::Deployment;
 use credential::keys::keyring::Keyring;
 use credential::password::breached::BreachedPasswords;
-use credential::password::phc::Params;
 use credential::pki::card::Anchors;
 use domain::access::policy::SupportText;
 use domain::apply::outcome;
@@ -31,7 +30,7 @@ use crate::convert::status::{self, Refusal};
 use crate::edge::monitor::progress::ProgressTracker;
 use crate::edge::monitor::revocation_fetches::RevocationFetches;
 use crate::edge::monitor::tally::Tally;
-use crate::edge::read_log::{ReadLog, ReadRecord};
+use crate::edge::read_log::ReadLog;
 use crate::edge::request::RpcCall;
 use crate::failover::PendingPromotion;
 use crate::mail::{Letter, MailContext, Outbox};
@@ -65,8 +64,6 @@ pub struct EdgeParts {
     pub pool: HashingPool,
     /// The list of breached passwords, which are refused as new passwords.
     pub breached: Option<Arc<BreachedPasswords>>,
-    /// The cost parameters for new password hashes.
-    pub params: Params,
     /// The service's name in authenticator apps.
     pub authenticator_issuer: AuthenticatorIssuer,
     /// The queue of outgoing mail.
@@ -184,6 +181,15 @@ impl Edge {
 
     pub(crate) fn keys(&self) -> &KeyStatus {
         &self.inner.keys
+    }
+
+    /// Resolves once the node starts to shut down.
+    pub(crate) fn stopped(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut stopping = self.parts().stopping.clone();
+        async move {
+            // An error means that the sender was dropped, so the node has stopped too.
+            let _stopped = stopping.wait_for(|stop| *stop).await;
+        }
     }
 
     /// The source of randomness.
@@ -315,11 +321,9 @@ impl Edge {
             WriteMode::Commit => return self.propose(call, line, request, command).await,
             WriteMode::ValidateOnly => {}
         }
-        // A dry run's rejections reveal state, so it counts as a read. It uses the latest state,
-        // not this node's possibly stale copy, and is recorded in the read log.
+        // A dry run uses the latest state, not this node's possibly stale copy.
         let state = line.read_state().await?;
-        self.reads()
-            .record(call, &state, ReadRecord::new("validate only".to_owned(), 1))?;
+        self.reads().record_dry_run(call, &state)?;
         self.validate(call, (line, state), request, command)
     }
 
@@ -362,11 +366,6 @@ impl Edge {
         into_applied(domain::apply(&mut state, &id, at, &envelope).outcome)
     }
 
-    fn digest_of_request(&self, key: &Key, context: &str, value: &[u8]) -> Digest {
-        let minted = key.id.minted_at().unwrap_or_default();
-        self.keyring().digest_at(minted, context, value).digest
-    }
-
     /// Derives 16 secret bytes from a request key, so that a retry gets the same ids and nonces.
     #[must_use]
     pub fn derive_bytes(&self, context: &str, key: &Key) -> [u8; 16] {
@@ -374,7 +373,8 @@ impl Edge {
         for (byte, from) in value.iter_mut().zip(key.id.0.iter().chain(&key.body.0)) {
             *byte = *from;
         }
-        let Digest(digest) = self.digest_of_request(key, context, &value);
+        let minted = key.id.minted_at().unwrap_or_default();
+        let Digest(digest) = self.keyring().digest_at(minted, context, &value).digest;
         let mut bytes = [0; 16];
         for (byte, from) in bytes.iter_mut().zip(digest) {
             *byte = from;
@@ -407,10 +407,9 @@ impl WriteMode {
 fn into_applied(outcome: Outcome) -> Result<AppliedCommand, Refusal> {
     let Outcome { at, clock, result } = outcome;
     match result {
-        outcome::Result::FailedAttempt(Answer::Refused(rejection)) => Err(Refusal::Rejected {
-            rejection: *rejection,
-            clock,
-        }),
+        outcome::Result::FailedAttempt(Answer::Refused(rejection)) => {
+            Err(Refusal::rejected(*rejection, clock))
+        }
         outcome::Result::Done(answer) | outcome::Result::FailedAttempt(answer) => {
             Ok(AppliedCommand { answer, at, clock })
         }

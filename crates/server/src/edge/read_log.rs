@@ -11,7 +11,7 @@ use consensus::storage::audit::{self, Candidates, Selector, Trail};
 use credential::keys::checkpoint;
 use domain::audit::{Head, Kind, Row, Verdict};
 use domain::primitives::id::{AccountId, ParticipantId};
-use domain::{Actor, LogId, NodeId, State, UnixMs};
+use domain::{Actor, LogId, State, UnixMs};
 
 use crate::convert::status::Refusal;
 use crate::edge::request::RpcCall;
@@ -28,33 +28,6 @@ struct ReadLogInner {
     trail_id: checkpoint::Trail,
     /// The last record's time. It keeps the times in order if the clock steps back slightly.
     last: Mutex<UnixMs>,
-}
-
-/// Describes one read for the read log.
-#[derive(Debug)]
-pub struct ReadRecord {
-    filter: String,
-    count: usize,
-    account: Option<AccountId>,
-}
-
-impl ReadRecord {
-    /// Describes a read that returned `count` records or accounts for `filter`.
-    #[must_use]
-    pub fn new(filter: String, count: usize) -> Self {
-        Self {
-            filter,
-            count,
-            account: None,
-        }
-    }
-
-    /// Sets the account, for a read about a single account.
-    #[must_use]
-    pub fn about(mut self, account: Option<AccountId>) -> Self {
-        self.account = account;
-        self
-    }
 }
 
 /// The caller, person and RPC that a read is attributed to.
@@ -83,8 +56,7 @@ impl Reader {
         }
     }
 
-    fn row(&self, kind: Kind, about: (Option<AccountId>, String)) -> Row {
-        let (account, detail) = about;
+    fn row(&self, kind: Kind, account: Option<AccountId>, detail: &str) -> Row {
         let detail = format!("{} {}", self.rpc, detail.trim());
         Row {
             by: self.by.clone(),
@@ -138,7 +110,7 @@ impl WatchRecord {
 impl Drop for WatchRecord {
     fn drop(&mut self) {
         let detail = format!("told {}", self.count);
-        let row = self.reader.row(Kind::WatchEnded, (None, detail));
+        let row = self.reader.row(Kind::WatchEnded, None, &detail);
         if let Err(error) = self.log.append(row) {
             tracing::error!(%error, "cannot record the end of a watch in the read log; check the data disk");
         }
@@ -159,7 +131,7 @@ impl ReadLog {
             trail,
             trail_id: checkpoint::Trail::Reads {
                 cluster: node.cluster(),
-                node: NodeId(node.id().0),
+                node: node.id(),
             },
             last: Mutex::new(last.first().map_or(UnixMs(0), |row| row.at)),
         })))
@@ -213,7 +185,7 @@ impl ReadLog {
         let rows_max = usize::try_from(rows_max).unwrap_or(usize::MAX);
         tokio::task::spawn_blocking(move || trail.search(from..u64::MAX, &selector, rows_max))
             .await
-            .map_err(|error| Refusal::Internal(error.to_string()))?
+            .map_err(Refusal::internal)?
             .map_err(|error| Refusal::DataLoss {
                 reason: "LOG_DAMAGED",
                 what: error.to_string(),
@@ -235,7 +207,7 @@ impl ReadLog {
         Ok(())
     }
 
-    /// Records a read. Call it before sending the response.
+    /// Records a read that found `count` items for `filter`. Call it before sending the response.
     ///
     /// # Errors
     /// `Internal` if the record cannot be written. The data must then not be returned.
@@ -243,11 +215,33 @@ impl ReadLog {
         &self,
         call: &RpcCall<B>,
         state: &State,
-        read: ReadRecord,
+        filter: &str,
+        count: usize,
     ) -> Result<(), Refusal> {
-        let detail = format!("{}: {}", read.filter.trim(), read.count);
+        self.record_for_account(call, state, filter, count, None)
+    }
+
+    /// As `record`, and names the account if the read is about a single one.
+    pub(crate) fn record_for_account<B>(
+        &self,
+        call: &RpcCall<B>,
+        state: &State,
+        filter: &str,
+        count: usize,
+        account: Option<AccountId>,
+    ) -> Result<(), Refusal> {
+        let detail = format!("{}: {count}", filter.trim());
         let reader = Reader::from_call(call, state);
-        self.append_or_refuse(reader.row(Kind::Read, (read.account, detail)))
+        self.append_or_refuse(reader.row(Kind::Read, account, &detail))
+    }
+
+    /// Records a dry run. Its rejections reveal state, so it counts as a read.
+    pub(crate) fn record_dry_run<B>(
+        &self,
+        call: &RpcCall<B>,
+        state: &State,
+    ) -> Result<(), Refusal> {
+        self.record(call, state, "validate only", 1)
     }
 
     /// Records the start of a watch. Call it before sending the first event.
@@ -261,7 +255,7 @@ impl ReadLog {
         filter: String,
     ) -> Result<WatchRecord, Refusal> {
         let reader = Reader::from_call(call, state);
-        self.append_or_refuse(reader.row(Kind::WatchBegun, (None, filter)))?;
+        self.append_or_refuse(reader.row(Kind::WatchBegun, None, &filter))?;
         Ok(WatchRecord {
             log: self.clone(),
             reader,

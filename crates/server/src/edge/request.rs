@@ -145,7 +145,7 @@ impl<B> RpcCall<B> {
     pub(crate) fn client_address(&self, field: &str) -> Result<Option<IpAddr>, Refusal> {
         let malformed = || {
             Refusal::malformed(
-                Field::ClientAddress,
+                Field::Other("client_address"),
                 "one IP address, with or without a port",
             )
         };
@@ -201,8 +201,8 @@ impl<B: Message> RpcCall<B> {
     /// # Errors
     /// As `key`.
     pub fn key_of(&self, id: &str, body: &B, keyring: &Keyring) -> Result<Key, Refusal> {
-        let malformed =
-            || Refusal::malformed(Field::RequestId, "a UUIDv7 generated for this request");
+        let should_be = "a UUIDv7 generated for this request";
+        let malformed = || Refusal::malformed(Field::Other("request_id"), should_be);
         let id: RequestId = id.parse().map_err(|_| malformed())?;
         let minted = id.minted_at().ok_or_else(malformed)?;
         let mut bytes = zeroize::Zeroizing::new(Vec::with_capacity(

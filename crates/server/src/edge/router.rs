@@ -285,10 +285,7 @@ impl LineRouter {
     }
 
     fn rejected(&self, rejection: Rejection, state: &State) -> Refusal {
-        Refusal::Rejected {
-            rejection,
-            clock: self.now(state),
-        }
+        Refusal::rejected(rejection, self.now(state))
     }
 
     /// Admits front ends during an open session at this centre, and other callers between sessions
@@ -349,13 +346,9 @@ impl LineRouter {
     fn has_ended(&self, session: &SessionId) -> bool {
         self.node.branch().is_some_and(|branch| {
             let state = branch.state();
-            let is_same_session = match &state.header().line {
-                LineId::Branch {
-                    session: branch_session,
-                    ..
-                } => branch_session == session,
-                LineId::Main => false,
-            };
+            let line = &state.header().line;
+            let is_same_session =
+                matches!(line, LineId::Branch { session: id, .. } if id == session);
             is_same_session && state.header().ended
         })
     }

@@ -42,10 +42,7 @@ impl Throttle {
         let now = self.node.time();
         self.limiter.spend(origin, now).map_err(|until| {
             self.refused.count(address);
-            Refusal::Rejected {
-                rejection: Rejection::RateLimited { until },
-                clock: now,
-            }
+            Refusal::rejected(Rejection::RateLimited { until }, now)
         })
     }
 

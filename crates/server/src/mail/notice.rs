@@ -22,10 +22,6 @@ pub struct Notice {
 /// A text in English and in Chinese.
 type Bilingual = (String, String);
 
-fn bilingual(english: &str, chinese: &str) -> Bilingual {
-    (english.to_owned(), chinese.to_owned())
-}
-
 impl Notice {
     /// Prepares a notice from `line` for mailing.
     #[must_use]
@@ -66,32 +62,19 @@ impl Notice {
 
     pub(super) fn text(&self, support: &SupportText, zone: &Zone) -> Bilingual {
         let (english, chinese) = describe(&self.notice.kind, zone);
-        let (warning, warning_chinese) = match &self.notice.kind {
-            Kind::NotCarriedForward { .. } | Kind::Reminder => bilingual(
-                &format!("If you have any questions, contact {}.", support.english),
-                &format!("如有查詢，請聯絡：{}。", support.chinese),
+        let needs_no_warning = matches!(
+            self.notice.kind,
+            Kind::NotCarriedForward { .. } | Kind::Reminder
+        );
+        let (contact, contact_chinese) = (&support.english, &support.chinese);
+        let (warning, warning_chinese) = match needs_no_warning {
+            true => (
+                format!("If you have any questions, contact {contact}."),
+                format!("如有查詢，請聯絡：{contact_chinese}。"),
             ),
-            Kind::Initiated
-            | Kind::PasswordChanged(_)
-            | Kind::ChannelReplaced
-            | Kind::EmailChanged
-            | Kind::PasswordReset
-            | Kind::ChannelReset
-            | Kind::OtpRevoked
-            | Kind::Suspended
-            | Kind::Resumed
-            | Kind::Deleted
-            | Kind::CardRegistered
-            | Kind::CardRevoked
-            | Kind::Unlocked(_)
-            | Kind::MethodsChanged
-            | Kind::SuspiciousAttempts
-            | Kind::Locked => bilingual(
-                &format!(
-                    "If you did not expect this, contact {} immediately.",
-                    support.english
-                ),
-                &format!("如你不知悉此事，請立即聯絡：{}。", support.chinese),
+            false => (
+                format!("If you did not expect this, contact {contact} immediately."),
+                format!("如你不知悉此事，請立即聯絡：{contact_chinese}。"),
             ),
         };
         let notice::Notice {
@@ -125,85 +108,88 @@ fn message_id(notice: &notice::Notice, line: &LineRef) -> String {
 }
 
 fn describe(kind: &Kind, zone: &Zone) -> Bilingual {
-    match kind {
-        Kind::Initiated => bilingual(
+    let (english, chinese) = match kind {
+        Kind::Initiated => (
             "Two-factor authentication was set up for your account. The code that confirmed the \
              set-up cannot be used to log in: use a new code.",
             "你的帳戶已設定雙重認證。用於確認設定的驗證碼不能用作登入，請使用新的驗證碼。",
         ),
-        Kind::PasswordChanged(Method::Otp) => bilingual(
+        Kind::PasswordChanged(Method::Otp) => (
             "The password of your account was changed.",
             "你的帳戶密碼已更改。",
         ),
-        Kind::PasswordChanged(Method::Smartcard) => bilingual(
+        Kind::PasswordChanged(Method::Smartcard) => (
             "The password of your smartcard login was changed.",
             "你的智能卡登入密碼已更改。",
         ),
-        Kind::ChannelReplaced => bilingual(
+        Kind::ChannelReplaced => (
             "The delivery method for your one-time passwords was changed.",
             "你的帳戶收取一次性密碼的途徑已更改。",
         ),
-        Kind::EmailChanged => bilingual(
+        Kind::EmailChanged => (
             "The e-mail address of your account was changed.",
             "你的帳戶電郵地址已更改。",
         ),
-        Kind::PasswordReset => bilingual(
+        Kind::PasswordReset => (
             "Your password was reset and no longer works. Request an activation code on the login \
              page to set a new one.",
             "你的帳戶密碼已被重設，原有密碼已失效。請於登入頁面索取啟動碼，以設定新密碼。",
         ),
-        Kind::ChannelReset => bilingual(
+        Kind::ChannelReset => (
             "Your one-time password method was reset and no longer works. Request an activation \
              code on the login page to set it up again.",
             "你收取一次性密碼的途徑已被重設，原有途徑已失效。請於登入頁面索取啟動碼，以重新設定。",
         ),
-        Kind::OtpRevoked => bilingual(
+        Kind::OtpRevoked => (
             "Your password and one-time password method were revoked. Request an activation code \
              on the login page to set them up again.",
             "你的帳戶密碼及一次性密碼已被撤銷。請於登入頁面索取啟動碼，以重新設定。",
         ),
-        Kind::Suspended => bilingual("Your account was suspended.", "你的帳戶已被暫停使用。"),
-        Kind::Resumed => bilingual(
+        Kind::Suspended => ("Your account was suspended.", "你的帳戶已被暫停使用。"),
+        Kind::Resumed => (
             "Your account was reactivated. You can log in again.",
             "你的帳戶已恢復使用。",
         ),
-        Kind::Deleted => bilingual("Your account was deleted.", "你的帳戶已被刪除。"),
-        Kind::CardRegistered => bilingual(
+        Kind::Deleted => ("Your account was deleted.", "你的帳戶已被刪除。"),
+        Kind::CardRegistered => (
             "A smartcard was registered for your account.",
             "你的帳戶已登記智能卡。",
         ),
-        Kind::CardRevoked => bilingual(
+        Kind::CardRevoked => (
             "The smartcard of your account was revoked.",
             "你的帳戶智能卡已被撤銷。",
         ),
-        Kind::Unlocked(Method::Otp) => bilingual(
+        Kind::Unlocked(Method::Otp) => (
             "Your password was unlocked. You can use it again.",
             "你的帳戶密碼已解鎖，可再次使用。",
         ),
-        Kind::Unlocked(Method::Smartcard) => bilingual(
+        Kind::Unlocked(Method::Smartcard) => (
             "Your smartcard password was unlocked. You can use it again.",
             "你的智能卡登入密碼已解鎖，可再次使用。",
         ),
-        Kind::MethodsChanged => bilingual(
+        Kind::MethodsChanged => (
             "A login method was enabled or disabled for your account.",
             "你的帳戶登入方式已啟用或停用。",
         ),
-        Kind::SuspiciousAttempts => bilingual(
+        Kind::SuspiciousAttempts => (
             "There were several failed attempts to log in to your account.",
             "有人多次嘗試登入你的帳戶但未能成功。",
         ),
-        Kind::Locked => bilingual(
+        Kind::Locked => (
             "Your password or your one-time passwords were locked after too many failed logins. \
              Ask your administrator to unlock the password or reset the one-time passwords.",
             "由於登入失敗次數過多，你的密碼或一次性密碼已被鎖定。請聯絡管理員解鎖密碼或重設一次性密碼。",
         ),
-        Kind::NotCarriedForward { session, changes } => not_carried_forward(session, changes, zone),
-        Kind::Reminder => bilingual(
+        Kind::NotCarriedForward { session, changes } => {
+            return not_carried_forward(session, changes, zone);
+        }
+        Kind::Reminder => (
             "You have not set up two-factor authentication yet. Request an activation code on the \
              login page to start.",
             "你的帳戶尚未設定雙重認證，請於登入頁面索取啟動碼。",
         ),
-    }
+    };
+    (english.to_owned(), chinese.to_owned())
 }
 
 /// Lists the changes that a rollover discarded, one per line, earliest first.

@@ -64,9 +64,8 @@ impl CertificateReloader {
         let config = self.config.clone();
         let read =
             tokio::task::spawn_blocking(move || CertificateFiles::read(&config).map(Box::new));
-        let files = read.await.map_err(|error| Error::Read {
-            path: self.config.certificate.clone(),
-            source: std::io::Error::other(error),
+        let files = read.await.map_err(|error| {
+            Error::read(&self.config.certificate, std::io::Error::other(error))
         })??;
         let (node, credentials) = (edge.node(), files.credentials);
         credentials.check_replacement(&self.config, node.cluster())?;

@@ -1,6 +1,6 @@
 //! Errors that prevent a node from starting, and faults that stop a running one.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use consensus::replication::line;
 use consensus::runtime::tasks::TaskFailure;
@@ -108,6 +108,11 @@ pub enum Error {
 }
 
 impl Error {
+    pub(super) fn read(path: impl AsRef<Path>, source: std::io::Error) -> Self {
+        let path = path.as_ref().to_owned();
+        Self::Read { path, source }
+    }
+
     /// Whether another node, possibly one that is still stopping, holds the data folder.
     #[must_use]
     pub fn is_in_use(&self) -> bool {

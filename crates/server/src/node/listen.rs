@@ -7,7 +7,7 @@ use crate::config::Listen;
 use crate::config::address::HostPort;
 use crate::identity::Listener;
 use crate::transport::listener::BoundListener;
-use crate::transport::plain_http;
+use crate::transport::plain_http::BoundHttpListener;
 
 /// The node's sockets, before they are served.
 pub(super) struct BoundListeners {
@@ -15,8 +15,8 @@ pub(super) struct BoundListeners {
     pub(super) back: BoundListener,
     pub(super) operator: BoundListener,
     pub(super) peer: BoundListener,
-    pub(super) health: Option<plain_http::BoundHttpListener>,
-    pub(super) metrics: Option<plain_http::BoundHttpListener>,
+    pub(super) health: Option<BoundHttpListener>,
+    pub(super) metrics: Option<BoundHttpListener>,
 }
 
 pub(super) async fn bind(listen: &Listen) -> Result<BoundListeners, Error> {
@@ -35,14 +35,9 @@ async fn bind_grpc(listener: Listener, address: &HostPort) -> Result<BoundListen
     Ok(BoundListener::bind(listener, address)?)
 }
 
-async fn bind_page(
-    key: &str,
-    at: Option<&HostPort>,
-) -> Result<Option<plain_http::BoundHttpListener>, Error> {
+async fn bind_page(key: &str, at: Option<&HostPort>) -> Result<Option<BoundHttpListener>, Error> {
     match at {
-        Some(at) => Ok(Some(plain_http::BoundHttpListener::bind(
-            resolve(key, at).await?,
-        )?)),
+        Some(at) => Ok(Some(BoundHttpListener::bind(resolve(key, at).await?)?)),
         None => Ok(None),
     }
 }

@@ -1,7 +1,7 @@
 //! Starts and supervises a node: its lines, handlers, listeners and background tasks.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ use crate::transport::caller_certificates::CallerCertificates;
 use crate::transport::gate::{Gate, StateSource};
 use crate::transport::listener::{Addresses, DescriptorBudget, ListenerSet};
 use crate::transport::method_table::MethodTable;
-use crate::transport::plain_http;
+use crate::transport::plain_http::BoundHttpListener;
 use crate::transport::rpc_metrics::RpcMetrics;
 
 mod card_login;
@@ -144,14 +144,8 @@ impl Node {
             back: bound.back.address(),
             operator: bound.operator.address(),
             peer: bound.peer.address(),
-            health: bound
-                .health
-                .as_ref()
-                .map(plain_http::BoundHttpListener::address),
-            metrics: bound
-                .metrics
-                .as_ref()
-                .map(plain_http::BoundHttpListener::address),
+            health: bound.health.as_ref().map(BoundHttpListener::address),
+            metrics: bound.metrics.as_ref().map(BoundHttpListener::address),
         };
         let outbox = Outbox::open(&config.mail)?;
         let pool = HashingPool::start(
@@ -198,7 +192,6 @@ impl Node {
             entropy: environment.entropy,
             pool,
             breached,
-            params: environment.params,
             authenticator_issuer: config.authenticator_issuer.clone(),
             outbox,
             anchors: Reloadable::new(files.card_anchors),
@@ -414,20 +407,15 @@ fn is_over(node: &consensus::Node, branch: &consensus::Line) -> bool {
 async fn open_reads(node: &consensus::Node) -> Result<ReadLog, Error> {
     let node = node.clone();
     let opened = tokio::task::spawn_blocking(move || ReadLog::open(&node)).await;
-    let opened = opened.map_err(|error| Error::Read {
-        path: PathBuf::from(layout::READS),
-        source: std::io::Error::other(error),
-    })?;
+    let opened =
+        opened.map_err(|error| Error::read(layout::READS, std::io::Error::other(error)))?;
     Ok(opened?)
 }
 
 fn read(kind: InputFile, path: &Path) -> Result<Zeroizing<String>, Error> {
     kind.read_text(path)
         .map(Zeroizing::new)
-        .map_err(|source| Error::Read {
-            path: path.to_owned(),
-            source,
-        })
+        .map_err(|source| Error::read(path, source))
 }
 
 fn read_founding(path: &Path) -> Result<Founding, Error> {
@@ -441,10 +429,7 @@ fn read_founding(path: &Path) -> Result<Founding, Error> {
 async fn read_base(path: &Path, founding: &Founding) -> Result<domain::State, Error> {
     let (path, founding) = (base::path(path), founding.clone());
     let read = tokio::task::spawn_blocking(move || base::read(&path, &founding)).await;
-    let read = read.map_err(|error| Error::Read {
-        path: PathBuf::from(base::FILE),
-        source: std::io::Error::other(error),
-    })?;
+    let read = read.map_err(|error| Error::read(base::FILE, std::io::Error::other(error)))?;
     read.map_err(|error| {
         let is_later = matches!(error, consensus::storage::image::Error::NewerVersion { .. });
         if is_later {
@@ -481,10 +466,7 @@ fn check_folder(
             path: config.founding.clone(),
         });
     }
-    export::sweep(&config.data).map_err(|source| Error::Read {
-        path: config.data.clone(),
-        source,
-    })?;
+    export::sweep(&config.data).map_err(|source| Error::read(&config.data, source))?;
     let main = node.main();
     let begun = key_watcher::check_at_start(
         &config.data,
@@ -494,10 +476,7 @@ fn check_folder(
         (founding.cluster, node.time()),
     );
     begun
-        .map_err(|source| Error::Read {
-            path: config.data.clone(),
-            source,
-        })?
+        .map_err(|source| Error::read(&config.data, source))?
         .map_err(|source| Error::Keys {
             path: config.keys.clone(),
             known: config.data.clone(),
@@ -508,10 +487,8 @@ fn check_folder(
 /// Checks the key file against the proofs that the last run saved in the data folder. On the first
 /// start, uses the proofs in the bootstrap record.
 fn check_keys(config: &Config, founding: &Founding, keyring: &Keyring) -> Result<(), Error> {
-    let saved_proofs = key_watcher::saved_proofs(&config.data).map_err(|source| Error::Read {
-        path: config.data.clone(),
-        source,
-    })?;
+    let saved_proofs = key_watcher::saved_proofs(&config.data)
+        .map_err(|source| Error::read(&config.data, source))?;
     let needed = saved_proofs.as_deref().unwrap_or(&founding.keys);
     keyring
         .check(founding.cluster, needed)

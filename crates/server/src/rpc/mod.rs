@@ -3,8 +3,10 @@
 //! A handler validates the request, processes any secrets, proposes a command and builds the
 //! response.
 
+use std::pin::Pin;
 use std::sync::Arc;
 
+use futures::Stream;
 use proto::admin::v1::account_service_server::AccountServiceServer;
 use proto::admin::v1::change_request_service_server::ChangeRequestServiceServer;
 use proto::admin::v1::import_service_server::ImportServiceServer;
@@ -45,6 +47,9 @@ pub mod operator;
 mod paging;
 mod scope;
 pub(crate) mod token;
+
+/// The response of a streaming method.
+type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, tonic::Status>> + Send>>;
 
 /// Implements a gRPC service for `Edge`, with one line per method.
 ///
@@ -91,7 +96,7 @@ macro_rules! limited {
 /// # Errors
 /// If reflection cannot load the descriptors, which is a bug in the protos.
 pub fn routes(edge: &Edge, listener: Listener) -> Result<Routes, tonic_reflection::server::Error> {
-    let mut served = RouteSet::new();
+    let mut served = RouteSet::default();
     match listener {
         Listener::Front => {
             served.add(limited!(AuthServiceServer, edge));
@@ -143,19 +148,13 @@ pub fn routes(edge: &Edge, listener: Listener) -> Result<Routes, tonic_reflectio
     Ok(served.with_health(edge))
 }
 
+#[derive(Default)]
 struct RouteSet {
     routes: tonic::service::RoutesBuilder,
     names: Vec<&'static str>,
 }
 
 impl RouteSet {
-    fn new() -> Self {
-        Self {
-            routes: Routes::builder(),
-            names: Vec::new(),
-        }
-    }
-
     fn add<S>(&mut self, service: S)
     where
         S: tower::Service<

@@ -33,36 +33,25 @@ impl AdminScope {
                 let token = call.live_token(state, now)?;
                 match token.class {
                     Class::DelegatedAdmin => Ok(Self::UsersOf(token.participant.clone())),
-                    Class::User => Err(Refusal::Rejected {
-                        rejection: Rejection::NotAllowed,
-                        clock: now,
-                    }),
+                    Class::User => Err(Refusal::rejected(Rejection::NotAllowed, now)),
                 }
             }
-            Caller::BackEnd(_) | Caller::Node(_) => Err(Refusal::Rejected {
-                rejection: Rejection::NotAllowed,
-                clock: now,
-            }),
+            Caller::BackEnd(_) | Caller::Node(_) => {
+                Err(Refusal::rejected(Rejection::NotAllowed, now))
+            }
         }
     }
 
     /// Whether the account is in this scope.
     pub(crate) fn contains(&self, account: &Account) -> bool {
-        match self {
-            Self::All => true,
-            Self::UsersOf(participant) => {
-                account.participant == *participant && account.class == Class::User
-            }
-        }
+        self.covers(&account.participant, account.class)
     }
 
-    /// Whether an account with this name would be in this scope.
-    pub(crate) fn contains_name(&self, name: &convert::AccountName) -> bool {
+    /// Whether a participant's accounts of this class are in this scope.
+    pub(crate) fn covers(&self, participant: &ParticipantId, class: Class) -> bool {
         match self {
             Self::All => true,
-            Self::UsersOf(participant) => {
-                name.participant == *participant && name.class == Class::User
-            }
+            Self::UsersOf(own) => participant == own && class == Class::User,
         }
     }
 

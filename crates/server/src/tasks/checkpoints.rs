@@ -131,7 +131,6 @@ impl CheckpointFile {
 /// Signs checkpoints as they become due, until the node stops.
 pub(crate) async fn run(edge: Edge) {
     let mut files = BTreeMap::new();
-    let mut stopping = edge.parts().stopping.clone();
     loop {
         let node = edge.node();
         for line in std::iter::once(node.main()).chain(node.branch()) {
@@ -142,8 +141,7 @@ pub(crate) async fn run(edge: Edge) {
         if let Err(error) = checkpoint_reads(&edge, &mut files).await {
             tracing::warn!(%error, "cannot sign a checkpoint of the read log; will retry");
         }
-        let stopped = stopping.wait_for(|stop| *stop);
-        // A dropped sender also means that the node has stopped.
+        let stopped = edge.stopped();
         if tokio::time::timeout(POLL_INTERVAL, stopped).await.is_ok() {
             return;
         }

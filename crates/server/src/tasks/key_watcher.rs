@@ -126,14 +126,12 @@ struct WatcherState {
 /// Watches the keys until the node stops.
 pub(crate) async fn run(edge: Edge, file: PathBuf) {
     let mut watcher = WatcherState::default();
-    let mut stopping = edge.parts().stopping.clone();
     loop {
         let pause = poll(&edge, &file, &mut watcher).await;
         if edge.keys().fault().is_some() {
             return;
         }
-        let stopped = stopping.wait_for(|stop| *stop);
-        // A dropped sender also means that the node has stopped.
+        let stopped = edge.stopped();
         if tokio::time::timeout(pause, stopped).await.is_ok() {
             return;
         }

@@ -21,7 +21,6 @@ pub(crate) async fn run(
     caller_certificates: CallerCertificates,
 ) {
     let mut reloads = expiries.subscribe();
-    let mut stopping = edge.parts().stopping.clone();
     loop {
         let data = edge.node().data().to_owned();
         let hook = edge.parts().fence_hook.clone();
@@ -40,8 +39,7 @@ pub(crate) async fn run(
         tokio::select! {
             () = tokio::time::sleep(POLL_INTERVAL) => {}
             _ = reloads.changed() => {}
-            // A dropped sender also means that the node has stopped.
-            _ = stopping.wait_for(|stop| *stop) => return,
+            () = edge.stopped() => return,
         }
     }
 }

@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use consensus::Proposal;
+use domain::Actor;
 use domain::apply::outcome;
 use domain::auth::login::Command;
-use domain::{Actor, NodeId};
 use tokio::time::MissedTickBehavior;
 
 use crate::edge::Edge;
@@ -17,13 +17,12 @@ const RECORDED_EVERY: Duration = Duration::from_secs(60);
 
 /// Records the counts every minute until the node stops. Shutdown records the final counts.
 pub(crate) async fn run(edge: Edge) {
-    let mut stopping = edge.parts().stopping.clone();
     let mut every = tokio::time::interval(RECORDED_EVERY);
     every.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             _ = every.tick() => {}
-            _ = stopping.wait_for(|stop| *stop) => return,
+            () = edge.stopped() => return,
         }
         note_outside_session(&edge);
         record(&edge).await;
@@ -49,19 +48,14 @@ pub(crate) async fn record(edge: &Edge) {
         return;
     }
     let proposal = Proposal {
-        actor: Actor::Node(NodeId(edge.node().id().0)),
+        actor: Actor::Node(edge.node().id()),
         request: None,
         command: domain::Command::Login(Command::Unheard {
             counts: counts.clone(),
         }),
     };
-    match edge
-        .router()
-        .serving_line()
-        .propose(proposal)
-        .await
-        .map(|outcome| outcome.result)
-    {
+    let outcome = edge.router().serving_line().propose(proposal).await;
+    match outcome.map(|outcome| outcome.result) {
         Ok(outcome::Result::Done(_)) => {}
         Ok(outcome::Result::FailedAttempt(_) | outcome::Result::Rejected(_)) | Err(_) => {
             // Retry together with the next minute's counts.

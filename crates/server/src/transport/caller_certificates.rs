@@ -32,13 +32,9 @@ pub(crate) struct CallerCertificates(Arc<Mutex<BTreeMap<CallerId, PresentedCerti
 impl CallerCertificates {
     /// Records the expiry of a caller's certificate, at most once per `REFRESH_INTERVAL`.
     pub(crate) fn note(&self, caller: &Caller, der: &[u8]) {
-        let holder = match caller {
-            Caller::FrontEnd(id, _) => CallerId::FrontEnd(id.clone()),
-            Caller::BackEnd(id) => CallerId::BackEnd(id.clone()),
-            Caller::Operator(id) => CallerId::Operator(id.clone()),
-            Caller::Script(id) => CallerId::Script(id.clone()),
-            // Nodes report their own certificates' expiry.
-            Caller::Node(_) => return,
+        // Nodes have no `CallerId`. They report their own certificates' expiry.
+        let Some(holder) = CallerId::from_actor(&caller.actor()) else {
+            return;
         };
         let mut presented = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let fresh = |presented: &PresentedCertificate| presented.at.elapsed() < REFRESH_INTERVAL;

@@ -160,7 +160,8 @@ impl Gate {
         // Without a client address, the call cannot be rate-limited.
         if request.extensions().get::<MissingAddress>().is_some() {
             let should_be = "set by the proxy, in the header that web_address_header names";
-            return Err(refused(Refusal::malformed(Field::ClientAddress, should_be)));
+            let refusal = Refusal::malformed(Field::Other("client_address"), should_be);
+            return Err(refused(refusal));
         }
         let rpc = self.table.get(request.uri().path());
         if let (Caller::Script(_), Some(rpc)) = (&caller, &rpc)

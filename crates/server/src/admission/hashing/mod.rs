@@ -338,24 +338,27 @@ mod tests {
         stored_verifier.ok().unwrap()
     }
 
+    fn worker() -> Worker {
+        let entropy: Arc<dyn Entropy> = Arc::new(SeededEntropy::new(1));
+        let mut memory = Memory::new(ours()).unwrap();
+        let dummy = Verifier::dummy(ours(), entropy.as_ref(), &mut memory);
+        Worker {
+            waiting: Arc::new(FairQueue::new(1)),
+            hashed: Arc::default(),
+            params: ours(),
+            dummy: dummy.ok().unwrap(),
+            memory,
+            entropy,
+        }
+    }
+
     fn cheaper() -> Params {
         Params::new(96, 1, 1).unwrap_or(Params::STANDARD)
     }
 
     #[test]
     fn check_costs_the_same_with_any_verifier_or_none_s23() {
-        let entropy: Arc<dyn Entropy> = Arc::new(SeededEntropy::new(1));
-        let mut memory = Memory::new(ours()).unwrap();
-        let mut worker = Worker {
-            waiting: Arc::new(FairQueue::new(1)),
-            hashed: Arc::default(),
-            params: ours(),
-            dummy: Verifier::dummy(ours(), entropy.as_ref(), &mut memory)
-                .ok()
-                .unwrap(),
-            memory,
-            entropy,
-        };
+        let mut worker = worker();
         let salted_sha = Verifier::parse("{SSHA}nY3XciKCG/gkt6gc1cJg5fs8Uo8nxDgH").unwrap();
         for verifier in [
             None,
@@ -381,17 +384,7 @@ mod tests {
     #[cfg(not(feature = "simulation"))]
     #[test]
     fn idle_thread_frees_its_memory_and_busy_one_keeps_it() {
-        let entropy: Arc<dyn Entropy> = Arc::new(SeededEntropy::new(1));
-        let mut memory = Memory::new(ours()).unwrap();
-        let dummy = Verifier::dummy(ours(), entropy.as_ref(), &mut memory);
-        let mut worker = Worker {
-            waiting: Arc::new(FairQueue::new(1)),
-            hashed: Arc::default(),
-            params: ours(),
-            dummy: dummy.ok().unwrap(),
-            memory,
-            entropy,
-        };
+        let mut worker = worker();
         let job = Job::Hash(Box::new(password("low tide at noon")), oneshot::channel().0);
         assert!(worker.waiting.push(&lane(), job).is_ok());
         assert!(worker.next_job(KEEP_MEMORY).is_some());

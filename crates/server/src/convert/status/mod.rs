@@ -4,14 +4,14 @@
 //! (R11). Errors for end users also have a Traditional Chinese text (R12). None quotes a secret.
 //! Add each new reason to `tests/tests/all/api/reasons.txt`.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use consensus::replication::line;
 use domain::access::policy::SupportText;
-use domain::apply::outcome;
 use domain::primitives::id::{CentreName, NodeId, SessionId};
 use domain::schedule::calendar::Zone;
-use domain::{Outcome, Rejection, UnixMs};
+use domain::{Rejection, UnixMs};
 use tonic::Status;
 use tonic_types::{ErrorDetails, StatusExt};
 use uuid::Uuid;
@@ -39,36 +39,10 @@ const RETRY_LATER: Duration = Duration::from_secs(60);
 /// A request field, named as on the wire, for `MALFORMED_<FIELD>` errors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Field {
-    /// `request_id`
-    RequestId,
-    /// `user_id`
-    UserId,
-    /// `option`
-    Option,
-    /// `password`
-    Password,
-    /// `new_password`
-    NewPassword,
-    /// `client_address`
-    ClientAddress,
     /// A required enum or message field.
     Required(&'static str),
     /// Any other field.
     Other(&'static str),
-}
-
-impl Field {
-    fn name(self) -> &'static str {
-        match self {
-            Self::RequestId => "request_id",
-            Self::UserId => "user_id",
-            Self::Option => "option",
-            Self::Password => "password",
-            Self::NewPassword => "new_password",
-            Self::ClientAddress => "client_address",
-            Self::Required(name) | Self::Other(name) => name,
-        }
-    }
 }
 
 /// The reason why a request was rejected before it reached its handler.
@@ -238,9 +212,23 @@ impl Refusal {
             should_be: should_be.to_owned(),
         }
     }
-}
 
-impl Refusal {
+    /// Builds the refusal for a rejection at the line's time `clock`.
+    #[must_use]
+    pub fn rejected(rejection: Rejection, clock: UnixMs) -> Self {
+        Self::Rejected { rejection, clock }
+    }
+
+    /// Builds an internal error from its cause.
+    pub(crate) fn internal(cause: impl ToString) -> Self {
+        Self::Internal(cause.to_string())
+    }
+
+    /// Whether the state machine rejected the command for this reason.
+    pub(crate) fn is(&self, rejection: &Rejection) -> bool {
+        self.rejection() == Some(rejection)
+    }
+
     /// Returns the state machine's rejection, if this is a `Rejected` refusal.
     #[must_use]
     pub fn rejection(&self) -> Option<&Rejection> {
@@ -270,20 +258,6 @@ impl From<credential::keys::encryption::Error> for Refusal {
     }
 }
 
-/// Extracts the `Answer` from a command's outcome.
-///
-/// # Errors
-/// The rejection. A failed attempt is not an error here, because some callers continue after it.
-pub fn answer(outcome: Outcome) -> Result<outcome::Answer, Refusal> {
-    match outcome.result {
-        outcome::Result::Done(answer) | outcome::Result::FailedAttempt(answer) => Ok(answer),
-        outcome::Result::Rejected(rejection) => Err(Refusal::Rejected {
-            rejection,
-            clock: outcome.clock,
-        }),
-    }
-}
-
 /// Converts a refusal to a gRPC status that names the `support` contact.
 #[must_use]
 pub fn from_refusal(refusal: Refusal, support: &SupportText) -> Status {
@@ -304,23 +278,15 @@ pub fn from_refusal_in_zone(refusal: Refusal, support: &SupportText, zone: &Zone
     let mut spec = spec::from_refusal(refusal);
     spec.message = zone.localise(&spec.message);
     let mut details = ErrorDetails::new();
-    let mut metadata = vec![
+    let mut metadata = HashMap::from([
         ("reference".to_owned(), reference.to_string()),
         ("support".to_owned(), support.english.clone()),
         ("support_zh_hant".to_owned(), support.chinese.clone()),
-    ];
-    metadata.extend(
-        spec.metadata
-            .iter()
-            .map(|(key, value)| ((*key).to_owned(), value.clone())),
-    );
-    details.set_error_info(
-        spec.reason.clone(),
-        DOMAIN,
-        metadata
-            .into_iter()
-            .collect::<std::collections::HashMap<_, _>>(),
-    );
+    ]);
+    for (key, value) in spec.metadata {
+        metadata.insert(key.to_owned(), value);
+    }
+    details.set_error_info(spec.reason.clone(), DOMAIN, metadata);
     let built_in = || words::chinese(&spec.reason).map(str::to_owned);
     if let Some(text) = spec.chinese.clone().or_else(built_in) {
         details.set_localized_message("zh-Hant", text);

@@ -359,22 +359,13 @@ pub(super) fn from_rejection(rejection: Rejection, clock: UnixMs) -> ErrorSpec {
             "the branch's evidence does not match the session's boundary; change nothing and run \
              `tidemark doctor`",
         ),
-        R::Unanswered(items) => ErrorSpec {
-            metadata: vec![
-                ("items", joined(&items)),
-                (
-                    "next",
-                    "answer each item with --repeat or --waive".to_owned(),
-                ),
-            ],
-            ..ErrorSpec::precondition(
-                "MUST_REPEAT_UNANSWERED",
-                format!(
-                    "items {} need a decision; repeat or waive each",
-                    joined(&items)
-                ),
-            )
-        },
+        R::Unanswered(items) => {
+            let items = joined(&items);
+            let message = format!("items {items} need a decision; repeat or waive each");
+            ErrorSpec::precondition("MUST_REPEAT_UNANSWERED", message)
+                .with("items", items)
+                .with("next", "answer each item with --repeat or --waive")
+        }
         R::NotRepeated { item } => ErrorSpec::precondition(
             "NOT_REPEATED",
             format!(

@@ -7,7 +7,7 @@ use domain::primitives::id::NodeId;
 use domain::{Rejection, UnixMs};
 use tonic::Code;
 
-use super::{RETRY_SOON, Refusal, TransportRejection, rejection, words};
+use super::{Field, RETRY_SOON, Refusal, TransportRejection, rejection, words};
 use crate::admission::hashing;
 use crate::config::MESSAGE_BYTES_MAX;
 use crate::identity;
@@ -159,7 +159,7 @@ pub(super) fn from_refusal(refusal: Refusal) -> ErrorSpec {
         Refusal::Hashing(error) => from_hashing_error(error),
         Refusal::TransportRejection(why) => from_transport_rejection(why),
         Refusal::Malformed { field, should_be } => {
-            let name = field.name();
+            let (Field::Required(name) | Field::Other(name)) = field;
             let reason = format!("MALFORMED_{}", name.replace('.', "_").to_ascii_uppercase());
             ErrorSpec::invalid(&reason, name, format!("{name} must be {should_be}"))
         }

@@ -14,10 +14,7 @@ fn status(refusal: Refusal) -> Status {
 }
 
 fn rejected(rejection: Rejection) -> Status {
-    status(Refusal::Rejected {
-        rejection,
-        clock: UnixMs(1_000),
-    })
+    status(Refusal::rejected(rejection, UnixMs(1_000)))
 }
 
 fn reason(status: &Status) -> String {

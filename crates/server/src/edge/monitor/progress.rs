@@ -170,7 +170,6 @@ fn reaches_quorum(nodes: &[NodeView], led: &LineView) -> bool {
 
 /// Samples the nodes' positions until the node stops.
 pub(crate) async fn track(edge: Edge) {
-    let mut stopping = edge.parts().stopping.clone();
     loop {
         let state = edge.node().main().state();
         let open = views::current_branch_plan(&state).filter(|plan| plan.phase == Phase::Open);
@@ -178,7 +177,7 @@ pub(crate) async fn track(edge: Edge) {
         edge.progress()
             .record(&views::nodes(&edge), open, Instant::now());
         drop(state);
-        let stopped = stopping.wait_for(|stop| *stop);
+        let stopped = edge.stopped();
         if tokio::time::timeout(SAMPLE_EVERY, stopped).await.is_ok() {
             return;
         }

@@ -19,7 +19,6 @@ use crate::convert::import::verifiers;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::approvals::{self, approval_request};
 use crate::edge::factor;
-use crate::edge::read_log::ReadRecord;
 use crate::edge::request::RpcCall;
 use crate::edge::{self, Edge};
 use crate::rpc::service;
@@ -318,11 +317,7 @@ async fn import(
         let participants = participants.count();
         // The response reveals which rows already exist, so record it as a read.
         let looked_up = rows.participants.len().saturating_add(rows.accounts.len());
-        edge.reads().record(
-            &call,
-            &state,
-            ReadRecord::new("dry run".to_owned(), looked_up),
-        )?;
+        edge.reads().record(&call, &state, "dry run", looked_up)?;
         return Ok(admin::ImportAccountsResponse {
             participant_count: u32::try_from(participants).unwrap_or(u32::MAX),
             account_count: u32::try_from(rows.accounts.len()).unwrap_or(u32::MAX),
@@ -350,9 +345,8 @@ async fn import(
         accounts,
         part,
     };
-    let applied = edge
-        .propose(&call, &line, Some(key), domain::Command::Account(command))
-        .await?;
+    let command = domain::Command::Account(command);
+    let applied = edge.propose(&call, &line, Some(key), command).await?;
     let Answer::Imported {
         participants,
         accounts,

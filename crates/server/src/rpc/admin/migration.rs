@@ -11,7 +11,6 @@ use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
 use crate::edge::approvals::{self, ApprovalRequest, approval_request};
-use crate::edge::read_log::ReadRecord;
 use crate::edge::request::RpcCall;
 use crate::rpc::fields::read_optional_time;
 
@@ -74,14 +73,9 @@ pub(super) async fn set_methods(
     let of = read_subject(&body.name)?;
     let switch = read_switch(body)?;
     let change = Change::Switch { of, method, switch };
-    let (approval_count, needed_count) = approve_change(
-        edge,
-        &call,
-        approval_request!(edge, call)?,
-        change,
-        &body.reason,
-    )
-    .await?;
+    let approval_request = approval_request!(edge, call)?;
+    let (approval_count, needed_count) =
+        approve_change(edge, &call, approval_request, change, &body.reason).await?;
     Ok(admin::SetLoginMethodsResponse {
         approval_count,
         needed_count,
@@ -96,14 +90,9 @@ pub(super) async fn schedule(
     let body = &call.body;
     let date = read_day(&body.date)?;
     let change = Change::Schedule { date };
-    let (approval_count, needed_count) = approve_change(
-        edge,
-        &call,
-        approval_request!(edge, call)?,
-        change,
-        &body.reason,
-    )
-    .await?;
+    let approval_request = approval_request!(edge, call)?;
+    let (approval_count, needed_count) =
+        approve_change(edge, &call, approval_request, change, &body.reason).await?;
     Ok(admin::ScheduleGoLiveResponse {
         approval_count,
         needed_count,
@@ -120,14 +109,9 @@ pub(super) async fn approve(
         date: read_day(&body.date)?,
         reference: body.reference.clone(),
     };
-    let (approval_count, needed_count) = approve_change(
-        edge,
-        &call,
-        approval_request!(edge, call)?,
-        change,
-        &body.reason,
-    )
-    .await?;
+    let approval_request = approval_request!(edge, call)?;
+    let (approval_count, needed_count) =
+        approve_change(edge, &call, approval_request, change, &body.reason).await?;
     Ok(admin::ApproveGoLiveResponse {
         approval_count,
         needed_count,
@@ -142,14 +126,9 @@ pub(super) async fn postpone(
     let body = &call.body;
     let date = read_day(&body.date)?;
     let change = Change::Postpone { date };
-    let (approval_count, needed_count) = approve_change(
-        edge,
-        &call,
-        approval_request!(edge, call)?,
-        change,
-        &body.reason,
-    )
-    .await?;
+    let approval_request = approval_request!(edge, call)?;
+    let (approval_count, needed_count) =
+        approve_change(edge, &call, approval_request, change, &body.reason).await?;
     Ok(admin::PostponeGoLiveResponse {
         approval_count,
         needed_count,
@@ -162,10 +141,11 @@ pub(super) async fn withdraw(
 ) -> Result<admin::WithdrawGoLiveResponse, Refusal> {
     call.require_operator(OPERATORS_ONLY)?;
     let body = &call.body;
+    let approval_request = approval_request!(edge, call)?;
     let (approval_count, needed_count) = approve_change(
         edge,
         &call,
-        approval_request!(edge, call)?,
+        approval_request,
         Change::Withdraw,
         &body.reason,
     )
@@ -197,8 +177,8 @@ pub(super) async fn get(
         ..Methods::default()
     };
     let proposals: Vec<_> = state.proposals(now).map(proposal).collect();
-    let read = ReadRecord::new("proposals".to_owned(), proposals.len());
-    edge.reads().record(&call, &state, read)?;
+    edge.reads()
+        .record(&call, &state, "proposals", proposals.len())?;
     Ok(admin::GetMigrationResponse {
         go_live,
         method_switches: convert::method_switches(&service_methods),

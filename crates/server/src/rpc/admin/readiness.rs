@@ -13,7 +13,6 @@ use super::{migration, participant, remind};
 use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
-use crate::edge::read_log::ReadRecord;
 use crate::edge::request::RpcCall;
 use crate::rpc::paging;
 use crate::rpc::scope::{AdminScope, accounts};
@@ -86,11 +85,8 @@ async fn report(
             firm.suspended_count += 1;
         }
     }
-    edge.reads().record(
-        &call,
-        &state,
-        ReadRecord::new(call.body.parent.clone(), firms.len()),
-    )?;
+    edge.reads()
+        .record(&call, &state, &call.body.parent, firms.len())?;
     Ok(admin::GetReadinessReportResponse {
         participants: firms.into_values().collect(),
     })
@@ -109,11 +105,8 @@ async fn unready(
     let found = accounts(&state, &scope, participant.as_ref(), after.as_ref())
         .filter_map(|account| Some((account, unready_reason(&state, account)?)));
     let (page, next_page_token) = paging::take(found, size, |(account, _)| account.id.to_string());
-    edge.reads().record(
-        &call,
-        &state,
-        ReadRecord::new(call.body.parent.clone(), page.len()),
-    )?;
+    edge.reads()
+        .record(&call, &state, &call.body.parent, page.len())?;
     Ok(admin::ListUnreadyAccountsResponse {
         accounts: page
             .into_iter()

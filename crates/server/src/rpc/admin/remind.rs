@@ -9,7 +9,6 @@ use proto::admin::v1 as admin;
 use super::migration::OPERATORS_ONLY;
 use crate::convert;
 use crate::convert::status::Refusal;
-use crate::edge::read_log::ReadRecord;
 use crate::edge::request::RpcCall;
 use crate::edge::{self, Edge};
 use crate::rpc::paging;
@@ -68,11 +67,8 @@ pub(super) async fn send(
         last.map(ToString::to_string).unwrap_or_default()
     };
     if body.dry_run {
-        edge.reads().record(
-            &call,
-            &state,
-            ReadRecord::new(body.parent.clone(), page.len()),
-        )?;
+        edge.reads()
+            .record(&call, &state, &body.parent, page.len())?;
         return Ok(admin::SendRemindersResponse {
             reminded_count: u32::try_from(page.len()).unwrap_or(u32::MAX),
             next_page_token: token(page.last().map(|recipient| &recipient.id), more),

@@ -23,6 +23,7 @@ use crate::edge::Edge;
 use crate::edge::read_log::WatchRecord;
 use crate::edge::request::RpcCall;
 use crate::identity::Caller;
+use crate::rpc::fields::read_optional_time;
 
 /// Maximum size of one streamed chunk, in bytes.
 const CHUNK_BYTES: usize = 256 * 1024;
@@ -210,15 +211,6 @@ fn ended_epoch(change: &Row) -> Option<u64> {
     Some(change.approved.as_ref()?.by.first()?.statement.epoch)
 }
 
-fn read_time(
-    time: Option<&prost_types::Timestamp>,
-    field: &'static str,
-) -> Result<Option<UnixMs>, Refusal> {
-    let malformed = || Refusal::malformed(Field::Other(field), "a time after 1970");
-    time.map(|time| convert::read_time(time).ok_or_else(malformed))
-        .transpose()
-}
-
 fn find_plan<'a>(state: &'a State, session: &str) -> Result<&'a Plan, Refusal> {
     let id = SessionId::parse(session)
         .map_err(|_| Refusal::malformed(Field::Other("session"), "a session's id"))?;
@@ -277,8 +269,8 @@ pub(super) async fn export(
     let run_digest = convert::read_digest(&body.run_digest, "run_digest")?;
     let (line, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
-    let since = read_time(body.since_time.as_ref(), "since_time")?.unwrap_or(now);
-    let until = read_time(body.until_time.as_ref(), "until_time")?.unwrap_or(now);
+    let since = read_optional_time(body.since_time.as_ref(), "since_time")?.unwrap_or(now);
+    let until = read_optional_time(body.until_time.as_ref(), "until_time")?.unwrap_or(now);
     let mut selection = Selection {
         edge,
         state: &state,
@@ -295,10 +287,7 @@ pub(super) async fn export(
         None => selection.period(since, until).await?,
     };
     let Selection { ranges, gaps, .. } = selection;
-    let not_founded = || Refusal::Rejected {
-        rejection: Rejection::NotFounded,
-        clock: now,
-    };
+    let not_founded = || Refusal::rejected(Rejection::NotFounded, now);
     let (founding, centres) = state
         .founding()
         .zip(state.centres())

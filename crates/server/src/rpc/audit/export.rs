@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use consensus::cluster::audit::TrailCatalog;
 use consensus::storage::layout;
 use credential::keys::checkpoint::{Checkpoint, CheckpointBody, Claim, Trail};
+use domain::LineRef;
 use domain::audit::{Head, Row};
-use domain::{LineRef, UnixMs};
 use evidence::export as form;
 use futures::{StreamExt, stream};
 use proto::audit::v1::{self as wired, AuditGap, AuditGapKind};
@@ -19,7 +19,7 @@ use super::{
 use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
-use crate::edge::read_log::{ReadRecord, WatchRecord};
+use crate::edge::read_log::WatchRecord;
 use crate::edge::request::RpcCall;
 use crate::tasks::checkpoints;
 
@@ -36,7 +36,7 @@ pub(super) fn sign(
     head: Head,
     claim: Claim,
 ) -> Result<Checkpoint, Refusal> {
-    let at = now(edge);
+    let at = edge.now(&edge.node().main().state());
     let body = CheckpointBody {
         trail,
         head,
@@ -48,10 +48,6 @@ pub(super) fn sign(
             "the key file has no key for signing checkpoints; run tidemark key list".to_owned(),
         )
     })
-}
-
-fn now(edge: &Edge) -> UnixMs {
-    edge.now(&edge.node().main().state())
 }
 
 fn signed_trail(edge: &Edge, name: &str) -> Result<Trail, Refusal> {
@@ -87,9 +83,9 @@ pub(super) async fn checkpoint(
         .checkpoint_keys()
         .find(|(id, _)| *id == signed.key)
         .map(|(_, key)| key.to_string());
-    let read = ReadRecord::new(format!("line={}", call.body.line), 1);
+    let filter = format!("line={}", call.body.line);
     edge.reads()
-        .record(&call, &edge.router().serving_line().state(), read)?;
+        .record(&call, &edge.router().serving_line().state(), &filter, 1)?;
     Ok(wired::GetCheckpointResponse {
         line: match &trail {
             Trail::Line(line) => Some(convert::line_reference(line)),

@@ -10,7 +10,6 @@ use super::{ROWS_PER_READ, Source, coverage, event, operators_only, unavailable}
 use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
-use crate::edge::read_log::ReadRecord;
 use crate::edge::request::RpcCall;
 use crate::rpc::paging;
 
@@ -62,8 +61,8 @@ pub(super) async fn list(
         from = next;
     }
     let about = format!("line={} {filter}", body.line);
-    let read = ReadRecord::new(about, events.len()).about(filter.account());
-    edge.reads().record(&call, &state, read)?;
+    edge.reads()
+        .record_for_account(&call, &state, &about, events.len(), filter.account())?;
     Ok(wired::ListAuditEventsResponse {
         events,
         next_page_token: next.map(|at| at.to_string()).unwrap_or_default(),

@@ -12,7 +12,6 @@ use super::{ROWS_PER_READ, Source, branch, coverage, operators_only};
 use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
-use crate::edge::read_log::ReadRecord;
 use crate::edge::request::RpcCall;
 
 type Cell = (SessionId, ParticipantId, AccountId, Class, Method);
@@ -52,8 +51,8 @@ pub(super) async fn matrix(
             }
         }
     }
-    let read = ReadRecord::new(format!("sessions={}", wanted.join(",")), cells.len());
-    edge.reads().record(&call, &state, read)?;
+    let filter = format!("sessions={}", wanted.join(","));
+    edge.reads().record(&call, &state, &filter, cells.len())?;
     Ok(wired::GetCompletionMatrixResponse {
         completions: cells.into_values().collect(),
         coverage: Some(wired::AuditCoverage { gaps }),

@@ -1,19 +1,15 @@
 //! `AuditService`: reads the audit trails of all lines, and this node's read log.
 
-use std::pin::Pin;
-
 use consensus::cluster::audit::TrailCatalog;
 use consensus::storage::audit::{Candidates, Selector};
 use consensus::storage::layout;
 use domain::audit::{Row, Verdict};
 use domain::primitives::id::SessionId;
 use domain::{LineId, LineRef, Rejection, State};
-use futures::Stream;
 use proto::audit::v1 as wired;
 use proto::audit::v1::audit_service_server::AuditService;
-use tonic::Status;
 
-use super::service;
+use super::{ResponseStream, service};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
@@ -29,8 +25,6 @@ mod watch;
 
 /// The number of audit rows in one read.
 const ROWS_PER_READ: u32 = 4_096;
-
-type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 service! {
     impl AuditService;
@@ -182,16 +176,8 @@ pub(super) fn event(row: &Row) -> wired::AuditEvent {
         actor: row.actor.clone(),
         by: row.by.clone(),
         kind: row.kind.to_string(),
-        account: row
-            .account
-            .as_ref()
-            .map(ToString::to_string)
-            .unwrap_or_default(),
-        participant: row
-            .participant
-            .as_ref()
-            .map(ToString::to_string)
-            .unwrap_or_default(),
+        account: convert::text_or_empty(row.account.as_ref()),
+        participant: convert::text_or_empty(row.participant.as_ref()),
         verdict: match &row.verdict {
             Verdict::Done => "Done".to_owned(),
             Verdict::Failed => "Failed".to_owned(),
@@ -208,8 +194,5 @@ pub(super) fn event(row: &Row) -> wired::AuditEvent {
 
 /// The refusal for a caller who may not read the trail.
 fn not_allowed(edge: &Edge, state: &State) -> Refusal {
-    Refusal::Rejected {
-        rejection: Rejection::NotAllowed,
-        clock: edge.now(state),
-    }
+    Refusal::rejected(Rejection::NotAllowed, edge.now(state))
 }

@@ -14,7 +14,7 @@ use proto::audit::v1::{self as wired, AuditGapKind};
 use tokio::time::Instant;
 
 use super::filter::Filter;
-use super::{ResponseStream, Source, coverage, event, resolve_name, unavailable};
+use super::{ResponseStream, Source, coverage, event, unavailable};
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
 use crate::edge::read_log::WatchRecord;
@@ -176,8 +176,6 @@ pub(super) async fn watch(
         }
         cursors
     } else {
-        // Reject an unknown line name with its own error.
-        check_trail_name(edge, &body.line)?;
         vec![cursor(edge, &body.line, body.from_start)?]
     };
     let mut filter = Filter::default();
@@ -187,7 +185,6 @@ pub(super) async fn watch(
     let names: Vec<_> = cursors.iter().map(|at| at.name.as_str()).collect();
     let about = format!("line={} {filter}", names.join(","));
     let watch = edge.reads().record_watch(&call, &state, about)?;
-    let mut stopping = edge.parts().stopping.clone();
     let watching = AuditWatch {
         edge: edge.clone(),
         call: call.map(()),
@@ -210,18 +207,7 @@ pub(super) async fn watch(
         };
         Some((stream::iter(messages), watching))
     });
-    let stopped = async move {
-        // An error means that the sender was dropped, so the node has stopped too.
-        let _stopped = stopping.wait_for(|stop| *stop).await;
-    };
-    Ok(messages.flatten().take_until(stopped).boxed())
-}
-
-fn check_trail_name(edge: &Edge, name: &str) -> Result<(), Refusal> {
-    match name {
-        consensus::storage::layout::READS => Ok(()),
-        name => resolve_name(edge, name).map(drop),
-    }
+    Ok(messages.flatten().take_until(edge.stopped()).boxed())
 }
 
 impl AuditWatch {
@@ -254,10 +240,10 @@ impl AuditWatch {
                 let main = self.edge.node().main().state();
                 let holder = CallerId::from_actor(&self.call.caller.actor());
                 let is_registered = holder.is_none_or(|holder| main.registered(&holder).is_some());
-                is_registered.then_some(()).ok_or(Refusal::Rejected {
-                    rejection: Rejection::CallerRetired,
-                    clock: main.header().clock,
-                })
+                is_registered.then_some(()).ok_or(Refusal::rejected(
+                    Rejection::CallerRetired,
+                    main.header().clock,
+                ))
             }
         }
     }

@@ -76,7 +76,9 @@ pub(super) fn live_token<'a, B>(
 
 fn read_user_id(text: &str) -> Result<AccountId, Refusal> {
     let found = canary::account_ids().find(|id| id.as_str() == text);
-    found.ok_or_else(|| Refusal::malformed(Field::UserId, "a canary's id, such as _CANARY-00"))
+    found.ok_or_else(|| {
+        Refusal::malformed(Field::Other("user_id"), "a canary's id, such as _CANARY-00")
+    })
 }
 
 /// Checks the caller before any password is hashed. The main line decides, because a branch does
@@ -271,10 +273,10 @@ async fn log_in(
     let issued = Box::pin(login::verify(edge, relayed(&call, message))).await?;
     // The serving line may have changed between the admission and the first step.
     if issued.carry_forward() != convert::carry(line.reference().line.carry()) {
-        return Err(Refusal::Rejected {
-            rejection: domain::Rejection::LineChanged,
-            clock: edge.now(&state),
-        });
+        return Err(Refusal::rejected(
+            domain::Rejection::LineChanged,
+            edge.now(&state),
+        ));
     }
     Ok(operator::LogInCanaryResponse {
         access_token: issued.access_token,

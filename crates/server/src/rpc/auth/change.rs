@@ -60,9 +60,8 @@ pub(super) async fn password(
         password,
         reason,
     };
-    let applied = edge
-        .propose(&call, &line, Some(key), domain::Command::Change(command))
-        .await?;
+    let command = domain::Command::Change(command);
+    let applied = edge.propose(&call, &line, Some(key), command).await?;
     let carry = carry_forward::carry(&applied)?;
     Ok(auth::ChangePasswordResponse {
         carry_forward: convert::carry(carry).into(),
@@ -139,9 +138,8 @@ pub(super) async fn begin_step_up(
         code: encrypted.clone(),
         nonce,
     };
-    let applied = edge
-        .propose(&call, &line, Some(key), domain::Command::Change(command))
-        .await?;
+    let command = domain::Command::Change(command);
+    let applied = edge.propose(&call, &line, Some(key), command).await?;
     let ends_at = procedure_expiry(applied.answer)?;
     let after = line.state();
     let stored = after
@@ -215,9 +213,8 @@ pub(super) async fn verify_step_up(
         token: person.token.id,
         proof,
     };
-    let applied = edge
-        .propose(&call, &line, Some(key), domain::Command::Change(command))
-        .await?;
+    let command = domain::Command::Change(command);
+    let applied = edge.propose(&call, &line, Some(key), command).await?;
     let ends_at = procedure_expiry(applied.answer)?;
     Ok(auth::VerifyStepUpResponse {
         expire_time: Some(convert::time(ends_at)),
@@ -251,9 +248,8 @@ pub(super) async fn begin_replacement(
         channel: enrolment.channel,
         reason,
     };
-    let applied = edge
-        .propose(&call, &line, Some(key), domain::Command::Change(command))
-        .await?;
+    let command = domain::Command::Change(command);
+    let applied = edge.propose(&call, &line, Some(key), command).await?;
     let ends_at = procedure_expiry(applied.answer)?;
     if let (Some(code), Some(email)) = (enrolment.code, &account.email) {
         let letter = Letter::ConfirmationCode(code, ends_at);
@@ -289,9 +285,8 @@ pub(super) async fn confirm_replacement(
         token: token.id,
         proof: confirmation_proof(edge, Some(account), id, channel, &body.code, now)?,
     };
-    let applied = edge
-        .propose(&call, &line, Some(key), domain::Command::Change(command))
-        .await?;
+    let command = domain::Command::Change(command);
+    let applied = edge.propose(&call, &line, Some(key), command).await?;
     let carry = carry_forward::carry(&applied)?;
     Ok(auth::ConfirmReplaceChannelResponse {
         carry_forward: convert::carry(carry).into(),

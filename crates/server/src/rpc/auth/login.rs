@@ -36,10 +36,11 @@ type Resend = RpcCall<auth::ResendCodeRequest>;
 pub(super) async fn begin(edge: &Edge, call: Begin) -> Result<auth::BeginLoginResponse, Refusal> {
     let body = &call.body;
     let key = call.key(&body.request_id, edge.keyring())?;
-    let unknown = || Refusal::malformed(Field::Option, "an option returned by ListLandingOptions");
+    let should_be = "an option returned by ListLandingOptions";
+    let unknown = || Refusal::malformed(Field::Other("option"), should_be);
     let option = OptionId::try_from(body.option.clone()).map_err(|_| unknown())?;
     let address = call.client_address(&body.client_address)?;
-    let password = factor::parse_password(&body.password, Field::Password)?;
+    let password = factor::parse_password(&body.password, Field::Other("password"))?;
     let (line, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
     let offer = state.policy().institution().offer(option.as_str());
@@ -58,19 +59,13 @@ pub(super) async fn begin(edge: &Edge, call: Begin) -> Result<auth::BeginLoginRe
         if edge.throttle().refused.recorded_singly(address) {
             audit_refused_login(edge, &call, &line, option, &claimed, (key, address)).await?;
         }
-        return Err(Refusal::Rejected {
-            rejection,
-            clock: now,
-        });
+        return Err(Refusal::rejected(rejection, now));
     }
     edge.throttle().charge(&call, address)?;
     // Check the delay before hashing, so that a delayed attempt costs no hashing.
     if let Some(until) = wait_until(&state, &claimed.subject, method, address, now) {
         edge.throttle().refused.count(address);
-        return Err(Refusal::Rejected {
-            rejection: Rejection::RateLimited { until },
-            clock: now,
-        });
+        return Err(Refusal::rejected(Rejection::RateLimited { until }, now));
     }
     let lane = call.lane(address, &claimed.user_id);
     let (verdict, rehashed) =
@@ -90,9 +85,8 @@ pub(super) async fn begin(edge: &Edge, call: Begin) -> Result<auth::BeginLoginRe
         code: Some(encrypted.clone()),
         nonce,
     };
-    let applied = edge
-        .propose(&call, &line, Some(key), domain::Command::Login(command))
-        .await?;
+    let command = domain::Command::Login(command);
+    let applied = edge.propose(&call, &line, Some(key), command).await?;
     let Answer::LoginOpened { ends_at, send_code } = applied.answer else {
         return Err(edge::unexpected(&applied.answer));
     };
@@ -197,9 +191,8 @@ pub(super) async fn resend(edge: &Edge, call: Resend) -> Result<auth::ResendCode
         login,
         code: Some(encrypted.clone()),
     };
-    let applied = edge
-        .propose(&call, &line, Some(key), domain::Command::Login(command))
-        .await?;
+    let command = domain::Command::Login(command);
+    let applied = edge.propose(&call, &line, Some(key), command).await?;
     let Answer::LoginOpened { ends_at, send_code } = applied.answer else {
         return Err(edge::unexpected(&applied.answer));
     };
@@ -281,7 +274,7 @@ pub(super) fn belongs_to_caller(front_end: &FrontEndId, caller: &Caller) -> bool
 
 /// Maps an unknown login to `CredentialsRejected`, so that it looks like any other failure.
 fn hide_unknown_login(refusal: Refusal) -> Refusal {
-    if refusal.rejection() == Some(&Rejection::ProcedureEnded) {
+    if refusal.is(&Rejection::ProcedureEnded) {
         return Refusal::CredentialsRejected;
     }
     refusal
@@ -352,8 +345,8 @@ fn code_proof(
         }
         (Some(_) | None, None) | (None, Some(_)) => {
             // Do the same work as for an account with a channel, so that the timing is the same.
-            let decoy = credential::otp::totp::decoy(edge.entropy(), now)
-                .map_err(|fault| Refusal::Internal(fault.to_string()))?;
+            let decoy =
+                credential::otp::totp::decoy(edge.entropy(), now).map_err(Refusal::internal)?;
             let _never = Code::parse(typed).is_ok_and(|typed| typed.matches(&decoy));
             Ok(CodeProof::Step(None))
         }

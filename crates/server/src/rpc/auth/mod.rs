@@ -7,7 +7,7 @@ pub(crate) mod login;
 pub(crate) mod rehash;
 
 use credential::secret::PASSWORD_LENGTH_MAX;
-use domain::auth::factor::{ChannelKind, Method};
+use domain::auth::factor::Method;
 use domain::auth::institution::Offer;
 use domain::auth::migration;
 use domain::auth::revocation;
@@ -17,10 +17,9 @@ use domain::{Answer, LineId, State};
 use proto::auth::v1 as auth;
 use proto::auth::v1::auth_service_server::AuthService;
 
-use super::service;
+use super::{paging, service};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
-use crate::edge::read_log::ReadRecord;
 use crate::edge::request::RpcCall;
 use crate::edge::{self, Edge};
 
@@ -220,7 +219,7 @@ fn own_token(state: &State, token: &Token, current: bool) -> auth::OwnToken {
         token_id: token.id.to_string(),
         portal: convert::portal(token.option.portal()).into(),
         method: convert::method(token.method()).into(),
-        channel: convert::channel(token.channel.map(|kind: ChannelKind| kind)).into(),
+        channel: convert::channel(token.channel).into(),
         scopes: token.scopes(state).to_vec(),
         create_time: Some(convert::time(token.issued_at)),
         expire_time: Some(convert::time(token.ends_at.min(token.idle_until))),
@@ -243,23 +242,17 @@ async fn own_tokens(
     };
     let mut tokens: Vec<&Token> = state.tokens().for_account(&current.account, now).collect();
     tokens.sort_by_key(|token| token.id);
-    let mut page: Vec<auth::OwnToken> = tokens
+    let matching = tokens
         .into_iter()
         .filter(|token| after.is_none_or(|after| token.id > after))
-        .take(size.saturating_add(1))
-        .map(|token| own_token(&state, token, token.id == current_id))
-        .collect();
-    let more = page.len() > size;
-    page.truncate(size);
-    let next = page
-        .last()
-        .filter(|_| more)
-        .map(|last| last.token_id.clone());
-    let read = ReadRecord::new("own".to_owned(), page.len()).about(Some(current.account.clone()));
-    edge.reads().record(&call, &state, read)?;
+        .map(|token| own_token(&state, token, token.id == current_id));
+    let (page, next_page_token) = paging::take(matching, size, |token| token.token_id.clone());
+    let account = Some(current.account.clone());
+    edge.reads()
+        .record_for_account(&call, &state, "own", page.len(), account)?;
     Ok(auth::ListOwnTokensResponse {
         tokens: page,
-        next_page_token: next.unwrap_or_default(),
+        next_page_token,
     })
 }
 
@@ -280,9 +273,8 @@ async fn end_own_tokens(
     };
     let line = edge.router().line(&call)?;
     let command = Command::End { token, which };
-    let applied = edge
-        .propose(&call, &line, Some(key), domain::Command::Token(command))
-        .await?;
+    let command = domain::Command::Token(command);
+    let applied = edge.propose(&call, &line, Some(key), command).await?;
     let Answer::TokensEnded { count } = applied.answer else {
         return Err(edge::unexpected(&applied.answer));
     };

@@ -3,7 +3,6 @@
 //! A blocking thread encodes a cheap clone of the state, no faster than the client reads it.
 
 use std::io::{self, Write};
-use std::pin::Pin;
 use std::time::Duration;
 
 use consensus::storage::image;
@@ -11,7 +10,7 @@ use credential::backup::{BackupWriter, PIECE_BYTES_MAX};
 use domain::State;
 use domain::topology::backup::{Backup, BackupId, BackupOrigin};
 use domain::topology::cluster;
-use futures::{Stream, StreamExt, stream};
+use futures::{StreamExt, stream};
 use proto::operator::v1 as operator;
 use proto::operator::v1::backup_service_server::BackupService;
 use tokio::runtime::Handle;
@@ -22,7 +21,7 @@ use crate::convert::status::Refusal;
 use crate::edge::request::RpcCall;
 use crate::edge::{Edge, WriteMode};
 use crate::identity::Caller;
-use crate::rpc::service;
+use crate::rpc::{ResponseStream, service};
 
 /// Maximum number of chunks buffered for the client.
 const CHUNKS_BUFFERED_MAX: usize = 4;
@@ -33,8 +32,7 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 
 static BACKUP_PERMITS: Semaphore = Semaphore::const_new(CONCURRENT_MAX);
 
-type BackupStream =
-    Pin<Box<dyn Stream<Item = Result<operator::TakeBackupResponse, Status>> + Send>>;
+type BackupStream = ResponseStream<operator::TakeBackupResponse>;
 
 service! {
     impl BackupService;
@@ -58,7 +56,7 @@ async fn take(
     };
     let (line, _) = edge.router().read_latest(&call).await?;
     let permit = BACKUP_PERMITS.acquire().await;
-    let permit = permit.map_err(|closed| Refusal::Internal(closed.to_string()))?;
+    let permit = permit.map_err(Refusal::internal)?;
     let id = BackupId(edge.derive_bytes("backup", &key));
     let command = domain::Command::Cluster(cluster::Command::BackUp { id, reason });
     edge.propose_or_validate(&call, &line, (Some(key), write_mode), command)
@@ -115,7 +113,7 @@ fn write(
         buffer: Vec::with_capacity(PIECE_BYTES_MAX),
         to,
     };
-    chunks.send(beginning)?;
+    send(&chunks.to, beginning)?;
     image::write_to(&mut chunks, header, state, digests)?;
     chunks.flush()?;
     let ChunkWriter { encryptor, to, .. } = chunks;
@@ -127,12 +125,6 @@ struct ChunkWriter {
     encryptor: BackupWriter,
     buffer: Vec<u8>,
     to: mpsc::Sender<Result<Vec<u8>, Status>>,
-}
-
-impl ChunkWriter {
-    fn send(&self, bytes: Vec<u8>) -> io::Result<()> {
-        send(&self.to, bytes)
-    }
 }
 
 fn send(to: &mpsc::Sender<Result<Vec<u8>, Status>>, bytes: Vec<u8>) -> io::Result<()> {
@@ -161,7 +153,7 @@ impl Write for ChunkWriter {
         }
         let piece = self.encryptor.piece(&self.buffer)?;
         self.buffer.clear();
-        self.send(piece)
+        send(&self.to, piece)
     }
 }
 

@@ -9,8 +9,8 @@ use proto::operator::v1::calendar_service_server::CalendarService;
 
 use super::centre::read_centre;
 use super::session;
-use crate::convert::plan;
 use crate::convert::status::Refusal;
+use crate::convert::{plan, text_or_empty};
 use crate::edge::request::RpcCall;
 use crate::edge::{Edge, WriteMode};
 use crate::rpc::service;
@@ -94,11 +94,8 @@ async fn get(
         holidays: calendar.holidays.iter().map(ToString::to_string).collect(),
         timetable_toml: calendar.timetable_file(),
         sessions: sessions(edge, calendar, &state, now),
-        business_day: day.map(|day| day.to_string()).unwrap_or_default(),
-        next_business_day: day
-            .and_then(|day| calendar.next_business_day(day))
-            .map(|day| day.to_string())
-            .unwrap_or_default(),
+        business_day: text_or_empty(day),
+        next_business_day: text_or_empty(day.and_then(|day| calendar.next_business_day(day))),
     })
 }
 
@@ -130,12 +127,15 @@ fn requested_calendar(
     if let Some(text) = &request.holidays {
         let zone = &calendar.as_ref().unwrap_or(state.calendar()).zone;
         let holidays = calendar::parse_holidays_in(text, zone);
-        match (holidays, &mut calendar) {
-            (Ok(holidays), Ok(calendar)) => calendar.holidays = holidays,
-            (Ok(_), Err(_)) => {}
-            (Err(problems), found) => {
+        match holidays {
+            Ok(holidays) => {
+                if let Ok(calendar) = &mut calendar {
+                    calendar.holidays = holidays;
+                }
+            }
+            Err(problems) => {
                 // Report the timetable's and the holidays' problems together.
-                let mut all = calendar_problems(found);
+                let mut all = calendar.err().unwrap_or_default();
                 all.extend(problems.into_iter().map(|problem| calendar::Problem {
                     at: format!("holidays, {}", problem.at),
                     ..problem
@@ -162,10 +162,9 @@ fn moved(
         let is_known = state
             .centres()
             .is_some_and(|centres| centres.named(&name).is_some());
-        is_known.then_some(name).ok_or(Refusal::Rejected {
-            rejection: domain::Rejection::NoSuchCentre,
-            clock: now,
-        })
+        is_known
+            .then_some(name)
+            .ok_or(Refusal::rejected(domain::Rejection::NoSuchCentre, now))
     };
     let (from, to) = (named(&centre_move.from)?, named(&centre_move.to)?);
     let (mut moved, _) = calendar.moved(&from, &to, now, SessionsToMove::All);
@@ -177,15 +176,6 @@ fn moved(
         }
     }
     Ok(moved)
-}
-
-fn calendar_problems(
-    result: &mut Result<Calendar, Vec<calendar::Problem>>,
-) -> Vec<calendar::Problem> {
-    match result {
-        Ok(_) => Vec::new(),
-        Err(problems) => std::mem::take(problems),
-    }
 }
 
 async fn set(

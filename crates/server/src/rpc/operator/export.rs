@@ -1,11 +1,10 @@
 //! Exports a line's log as a file that a third party can replay (I4).
 
 use std::path::Path;
-use std::pin::Pin;
 
 use consensus::storage::layout;
 use consensus::{Line, Node};
-use futures::{Stream, StreamExt, stream};
+use futures::{StreamExt, stream};
 use proto::operator::v1 as operator;
 use tokio::fs::File;
 use tokio::io::AsyncReadExt;
@@ -16,13 +15,14 @@ use super::cluster::running_line;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
 use crate::edge::request::RpcCall;
+use crate::rpc::ResponseStream;
 
 /// The size of one streamed chunk, in bytes.
 const PART_BYTES: usize = 256 * 1024;
 /// The name prefix of export files in the data folder. No other file has it.
 const PREFIX: &str = "export-";
 
-type ExportStream = Pin<Box<dyn Stream<Item = Result<operator::ExportLogResponse, Status>> + Send>>;
+type ExportStream = ResponseStream<operator::ExportLogResponse>;
 
 /// Writes the log to a file, up to this node's last applied entry, and streams the file.
 pub(super) async fn log(

@@ -126,9 +126,7 @@ async fn list(
             waiting_count: waiting.try_into().unwrap_or(u64::MAX),
         }
     });
-    counted
-        .await
-        .map_err(|fault| Refusal::Internal(fault.to_string()))
+    counted.await.map_err(Refusal::internal)
 }
 
 /// Returns the key from the latest local state, as a message.
@@ -138,10 +136,7 @@ fn current_key_message(edge: &Edge, key: u32) -> Option<operator::Key> {
 }
 
 fn rejected(edge: &Edge, state: &State, rejection: Rejection) -> Refusal {
-    Refusal::Rejected {
-        rejection,
-        clock: edge.now(state),
-    }
+    Refusal::rejected(rejection, edge.now(state))
 }
 
 async fn announce(

@@ -11,7 +11,6 @@ use super::centre::read_centre;
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::approvals;
-use crate::edge::read_log::ReadRecord;
 use crate::edge::request::RpcCall;
 use crate::edge::{self, Edge};
 use crate::failover::membership;
@@ -136,10 +135,7 @@ async fn change(
     membership::check_new_address(edge.node(), &state, &change).await?;
     if body.dry_run {
         let validated = domain::topology::centre::may_change_nodes(&state, &change);
-        validated.map_err(|rejection| Refusal::Rejected {
-            rejection,
-            clock: edge.now(&state),
-        })?;
+        validated.map_err(|rejection| Refusal::rejected(rejection, edge.now(&state)))?;
         return Ok(operator::ChangeNodesResponse {
             approval_count: 0,
             needed_count: state.policy().approvals,
@@ -183,8 +179,7 @@ async fn assess(
     let add = plan.add.iter();
     let add = add.map(|node| slot_message(centres, node.id, &name, &node.address));
     let about = format!("reinstatement of {name}");
-    edge.reads()
-        .record(&call, &state, ReadRecord::new(about, records.len()))?;
+    edge.reads().record(&call, &state, &about, records.len())?;
     let next = records.last().map(|row| row.sequence.saturating_add(1));
     let next = next.filter(|next| *next < found.tail.head.sequence);
     Ok(operator::AssessReinstatementResponse {

@@ -18,7 +18,7 @@ service! {
 }
 
 fn text(policy: &Policy) -> Result<String, Refusal> {
-    toml::to_string(policy).map_err(|fault| Refusal::Internal(fault.to_string()))
+    toml::to_string(policy).map_err(Refusal::internal)
 }
 
 async fn get(

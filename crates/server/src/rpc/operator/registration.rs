@@ -15,7 +15,6 @@ use proto::operator::v1::registration_service_server::RegistrationService;
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::approvals::{self, ApprovalRequest, approval_request};
-use crate::edge::read_log::ReadRecord;
 use crate::edge::request::RpcCall;
 use crate::edge::{self, Edge, WriteMode};
 use crate::rpc::paging;
@@ -195,10 +194,7 @@ async fn get(
     let (_, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
     let stored = state.registrations().find(|stored| stored.holder == holder);
-    let stored = stored.ok_or(Refusal::Rejected {
-        rejection: Rejection::NoSuchCaller,
-        clock: now,
-    })?;
+    let stored = stored.ok_or(Refusal::rejected(Rejection::NoSuchCaller, now))?;
     let mut registration = to_message(stored);
     if stored.deleted.is_none() {
         let about = deletion_of(&holder);
@@ -207,15 +203,15 @@ async fn get(
             .map(|pending| names(&pending.by))
             .unwrap_or_default();
     }
-    edge.reads()
-        .record(&call, &state, ReadRecord::new(holder.to_string(), 1))?;
+    edge.reads().record(&call, &state, &holder.to_string(), 1)?;
     Ok(operator::GetRegistrationResponse {
         registration: Some(registration),
         needed_count: state.policy().approvals,
     })
 }
 
-fn names(by: &approval::ApprovalMap) -> Vec<String> {
+/// The names of the operators who approved.
+pub(super) fn names(by: &approval::ApprovalMap) -> Vec<String> {
     by.keys().map(ToString::to_string).collect()
 }
 
@@ -341,11 +337,8 @@ async fn list(
         .filter(|stored| after.as_ref().is_none_or(|after| stored.holder > *after))
         .filter(|stored| wanted.matches(stored));
     let (page, next_page_token) = paging::take(matching, size, |stored| stored.holder.to_string());
-    edge.reads().record(
-        &call,
-        &state,
-        ReadRecord::new(wanted.description(), page.len()),
-    )?;
+    edge.reads()
+        .record(&call, &state, &wanted.description(), page.len())?;
     Ok(operator::ListRegistrationsResponse {
         registrations: page.iter().map(|stored| to_message(stored)).collect(),
         waiting: waiting(edge, &state, &wanted),

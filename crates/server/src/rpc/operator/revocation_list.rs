@@ -66,7 +66,7 @@ async fn read(edge: &Edge, file: &[u8]) -> Result<List, Refusal> {
     let read =
         tokio::task::spawn_blocking(move || credential::pki::revocation::read(&file, &anchors))
             .await
-            .map_err(|error| Refusal::Internal(error.to_string()))?;
+            .map_err(Refusal::internal)?;
     read.map_err(|error| Refusal::Problems {
         reason: "BAD_REVOCATION_LIST",
         problems: vec![("list".to_owned(), error.to_string())],
@@ -89,10 +89,8 @@ async fn set_on<B: prost::Message>(
 ) -> Result<(operator::RevocationList, Carry), Refusal> {
     let key = call.key(fields.request_id, edge.keyring())?;
     let (line, state) = edge.router().read_latest(call).await?;
-    check_line(&state.header().line).map_err(|rejection| Refusal::Rejected {
-        rejection,
-        clock: edge.now(&state),
-    })?;
+    check_line(&state.header().line)
+        .map_err(|rejection| Refusal::rejected(rejection, edge.now(&state)))?;
     let list = read(edge, fields.list).await?;
     let response = to_message(edge, &list, &state);
     let command = domain::Command::SetRevocationList(Box::new(list));

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use domain::access::approval;
 use domain::access::approval::Act;
 use domain::access::script::{Command, Grant, ScriptOperation, Terms};
 use domain::primitives::id::{ScriptId, SessionId};
@@ -10,10 +9,10 @@ use domain::{State, UnixMs};
 use proto::operator::v1 as operator;
 use proto::operator::v1::script_service_server::ScriptService;
 
+use super::registration::names;
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::approvals::{self, approval_request};
-use crate::edge::read_log::ReadRecord;
 use crate::edge::request::RpcCall;
 use crate::edge::{Edge, WriteMode};
 use crate::rpc::paging;
@@ -40,7 +39,9 @@ fn read_terms(terms: Option<&operator::GrantTerms>) -> Result<Terms, Refusal> {
             Ok(operator::ScriptAct::SwitchOver) => Ok(ScriptOperation::SwitchOver),
             Ok(operator::ScriptAct::Canary) => Ok(ScriptOperation::Canary),
             Ok(operator::ScriptAct::Unspecified) | Err(_) => {
-                Err(malformed("acts", "SCRIPT_ACT_OPEN, _CLOSE or _ROLL_OVER"))
+                let should_be =
+                    "SCRIPT_ACT_OPEN, _CLOSE, _ROLL_OVER, _OPEN_UNPLANNED, _SWITCH_OVER or _CANARY";
+                Err(malformed("acts", should_be))
             }
         });
     let time = |at: Option<&prost_types::Timestamp>, field| {
@@ -115,10 +116,6 @@ fn terms(of: &Terms) -> operator::GrantTerms {
     }
 }
 
-fn names(by: &approval::ApprovalMap) -> Vec<String> {
-    by.keys().map(ToString::to_string).collect()
-}
-
 fn state_of(grant: &Grant, now: UnixMs) -> operator::GrantState {
     use operator::GrantState as State;
     if grant.withdrawn.is_some() {
@@ -182,23 +179,17 @@ async fn list(
         let script = grant.terms.as_ref().map(|terms| terms.script.as_str());
         body.script.is_empty() || script == Some(body.script.as_str())
     };
-    let mut page: Vec<operator::Grant> = waiting
+    let matching = waiting
         .chain(state.grants().map(|grant| to_message(grant, &state, now)))
         .filter(wanted)
-        .skip(after)
-        .take(size.saturating_add(1))
-        .collect();
-    let more = page.len() > size;
-    page.truncate(size);
-    let read = ReadRecord::new(format!("script={}", body.script), page.len());
-    edge.reads().record(&call, &state, read)?;
+        .skip(after);
+    let (page, next_page_token) =
+        paging::take(matching, size, |_| after.saturating_add(size).to_string());
+    let filter = format!("script={}", body.script);
+    edge.reads().record(&call, &state, &filter, page.len())?;
     Ok(operator::ListGrantsResponse {
         grants: page,
         needed_count: state.policy().approvals,
-        next_page_token: if more {
-            after.saturating_add(size).to_string()
-        } else {
-            String::new()
-        },
+        next_page_token,
     })
 }

@@ -161,7 +161,6 @@ pub(in crate::rpc) fn endings(
         position,
         last_heartbeat: None,
     };
-    let mut stopping = edge.parts().stopping.clone();
     let watched = stream::unfold(Some(watch), |watch| async move {
         let mut watch = watch?;
         let (watched, watch) = match watch.next().await {
@@ -170,11 +169,7 @@ pub(in crate::rpc) fn endings(
         };
         Some((stream::iter(watched), watch))
     });
-    let stopped = async move {
-        // An error means that the sender was dropped, so the node has stopped too.
-        let _stopped = stopping.wait_for(|stop| *stop).await;
-    };
-    Ok(watched.flatten().take_until(stopped))
+    Ok(watched.flatten().take_until(edge.stopped()))
 }
 
 impl RevocationWatch {

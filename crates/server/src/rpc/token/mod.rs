@@ -1,7 +1,5 @@
 //! `TokenService`: token introspection for back ends.
 
-use std::pin::Pin;
-
 use consensus::Line;
 use credential::secret;
 use domain::access::registration::CallerId;
@@ -10,14 +8,13 @@ use domain::auth::portal::Portal;
 use domain::auth::token::{ACTIVITY_MS_MIN, Command, Token};
 use domain::primitives::id::FrontEndId;
 use domain::{Rejection, State, UnixMs};
-use futures::{Stream, StreamExt};
+use futures::StreamExt;
 use proto::token::v1::token_service_server::TokenService;
 use proto::token::v1::watch_revocations_response::Event;
 use proto::token::v1::{self as wired, Freshness};
-use tonic::Status;
 
 use self::endings::{EndedTokens, endings};
-use super::service;
+use super::{ResponseStream, service};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
@@ -30,8 +27,7 @@ const BATCH_MAX: usize = 500;
 
 service! {
     impl TokenService;
-    type WatchRevocationsStream =
-        Pin<Box<dyn Stream<Item = Result<wired::WatchRevocationsResponse, Status>> + Send>>;
+    type WatchRevocationsStream = ResponseStream<wired::WatchRevocationsResponse>;
     fn introspect_token(wired::IntrospectTokenRequest)
         -> wired::IntrospectTokenResponse = introspect;
     fn batch_introspect_tokens(wired::BatchIntrospectTokensRequest)
@@ -189,26 +185,17 @@ async fn touch<B>(
     }
     let command = domain::Command::Token(Command::Touch { token: token.id });
     match edge.propose(call, line, None, command).await {
-        Ok(_)
-        | Err(Refusal::Rejected {
-            rejection: Rejection::AlreadySo,
-            ..
-        }) => Ok(true),
-        Err(Refusal::Rejected {
-            rejection: Rejection::TokenEnded,
-            ..
-        }) => Ok(false),
+        Ok(_) => Ok(true),
+        Err(refusal) if refusal.is(&Rejection::AlreadySo) => Ok(true),
+        Err(refusal) if refusal.is(&Rejection::TokenEnded) => Ok(false),
         Err(refusal) => Err(refusal),
     }
 }
 
-type RevocationStream =
-    Pin<Box<dyn Stream<Item = Result<wired::WatchRevocationsResponse, Status>> + Send>>;
-
 async fn watch(
     edge: &Edge,
     call: RpcCall<wired::WatchRevocationsRequest>,
-) -> Result<RevocationStream, Refusal> {
+) -> Result<ResponseStream<wired::WatchRevocationsResponse>, Refusal> {
     let position = call.body.position.clone();
     let watched = endings(edge, call.map(()), &position)?;
     let edge = edge.clone();

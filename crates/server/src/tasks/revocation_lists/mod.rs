@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use consensus::replication::line;
 use consensus::{Line, Proposal};
-use credential::pki::{certificate, revocation};
+use credential::pki::revocation;
 use domain::apply::{outcome, rules};
 use domain::auth::revocation::{List, check_update};
 use domain::{Actor, Command, LineId, Rejection};
@@ -20,10 +20,9 @@ use rustls_pki_types::CertificateDer;
 use tokio::sync::Semaphore;
 
 use self::download::{DownloadError, Downloader};
-use crate::config::input_file::InputFile;
 use crate::config::revocation_lists::{ListUrl, RevocationLists};
 use crate::edge::Edge;
-use crate::transport::listener;
+use crate::transport::listener::{self, read_certificates, unusable};
 
 /// The maximum number of concurrent downloads. It bounds their memory use.
 const CONCURRENT_MAX: usize = 4;
@@ -108,10 +107,9 @@ impl ListFetcher {
 
     /// Fetches every list until the node stops.
     pub(crate) async fn run(self, edge: Edge) {
-        let mut stopping = edge.parts().stopping.clone();
         tokio::select! {
             _ = join_all(self.urls.iter().map(|url| self.fetch_periodically(&edge, url))) => {}
-            _ = stopping.wait_for(|stop| *stop) => {}
+            () = edge.stopped() => {}
         }
     }
 
@@ -213,23 +211,10 @@ async fn store_on(edge: &Edge, line: &Line, list: &List) -> Result<(), FetchErro
 }
 
 fn read_pem(path: &Path, max: usize) -> Result<Vec<CertificateDer<'static>>, listener::Error> {
-    let pem = InputFile::Pem.read_text(path);
-    let pem = pem.map_err(|source| listener::Error::Read {
-        path: path.to_owned(),
-        source,
-    })?;
-    let certificates = certificate::from_pem(&pem)
-        .map_err(|_| unusable(path, "it is not a complete list of PEM certificates"))?;
+    let (_, certificates) = read_certificates(path)?;
     if certificates.len() > max {
         let problem = format!("it holds more than {max} certificates");
-        return Err(unusable(path, &problem));
+        return Err(unusable(path, problem));
     }
     Ok(certificates)
-}
-
-fn unusable(path: &Path, problem: &str) -> listener::Error {
-    listener::Error::Unusable {
-        path: path.to_owned(),
-        problem: problem.to_owned(),
-    }
 }

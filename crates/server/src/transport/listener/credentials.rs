@@ -184,14 +184,17 @@ fn read(path: &Path) -> Result<String, Error> {
         })
 }
 
-fn read_certificates(path: &Path) -> Result<(String, Vec<CertificateDer<'static>>), Error> {
+/// Reads a PEM file. Returns its text and its certificates.
+pub(crate) fn read_certificates(
+    path: &Path,
+) -> Result<(String, Vec<CertificateDer<'static>>), Error> {
     let pem = read(path)?;
     let certificates = certificate::from_pem(&pem)
         .map_err(|_| unusable(path, "it is not a complete list of PEM certificates"))?;
     Ok((pem, certificates))
 }
 
-fn unusable(path: &Path, problem: impl Display) -> Error {
+pub(crate) fn unusable(path: &Path, problem: impl Display) -> Error {
     Error::Unusable {
         path: path.to_owned(),
         problem: problem.to_string(),

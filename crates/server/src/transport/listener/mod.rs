@@ -31,7 +31,7 @@ mod handshake_log;
 mod port;
 
 use connection::TlsConnection;
-pub(crate) use credentials::Credentials;
+pub(crate) use credentials::{Credentials, read_certificates, unusable};
 pub(crate) use descriptors::DescriptorBudget;
 use handshake_log::HandshakeLog;
 pub(crate) use port::Port;

@@ -12,7 +12,6 @@ use proto::admin::v1::account_service_server::AccountService;
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::factor;
-use crate::edge::read_log::ReadRecord;
 use crate::edge::request::RpcCall;
 use crate::edge::{self, Edge, WriteMode};
 use crate::rpc::carry_forward;
@@ -75,8 +74,8 @@ async fn get(
         // Hide accounts that were deleted with their participant, even if they are not erased yet.
         .filter(|account| account.deleted() || !state.is_deleted(account))
         .ok_or_else(|| scope.not_found(now))?;
-    let read = ReadRecord::new(call.body.name.clone(), 1).about(Some(name.id));
-    edge.reads().record(&call, &state, read)?;
+    edge.reads()
+        .record_for_account(&call, &state, &call.body.name, 1, Some(name.id))?;
     Ok(admin::GetAccountResponse {
         account: Some(convert::account(account)),
     })
@@ -110,8 +109,7 @@ async fn list(
         .filter(|account| matcher.matches(account));
     let (page, next_page_token) = paging::take(matching, size, |account| account.user_id.clone());
     let about = format!("{} {}", call.body.parent, matcher.description);
-    edge.reads()
-        .record(&call, &state, ReadRecord::new(about, page.len()))?;
+    edge.reads().record(&call, &state, &about, page.len())?;
     Ok(admin::ListAccountsResponse {
         accounts: page,
         next_page_token,

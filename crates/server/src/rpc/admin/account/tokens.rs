@@ -1,26 +1,22 @@
 //! Lists and watches other people's tokens, identified by their digests only.
 
-use std::pin::Pin;
-
 use domain::auth::token::Token;
 use domain::{Rejection, State, UnixMs};
-use futures::{Stream, StreamExt};
+use futures::StreamExt;
 use proto::admin::v1 as admin;
 use proto::admin::v1::watch_account_tokens_response::Event;
-use tonic::Status;
 
 use super::find_account;
 use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
-use crate::edge::read_log::ReadRecord;
 use crate::edge::request::RpcCall;
 use crate::identity::Caller;
+use crate::rpc::ResponseStream;
 use crate::rpc::scope::AdminScope;
 use crate::rpc::token::endings::{EndedTokens, endings};
 
-pub(in crate::rpc) type TokenEventStream =
-    Pin<Box<dyn Stream<Item = Result<admin::WatchAccountTokensResponse, Status>> + Send>>;
+pub(in crate::rpc) type TokenEventStream = ResponseStream<admin::WatchAccountTokensResponse>;
 
 fn to_message(state: &State, token: &Token) -> admin::AccountToken {
     let address = token.address.map(|address| address.to_string());
@@ -52,8 +48,9 @@ pub(super) async fn list(
         .filter(|token| now < token.idle_until)
         .map(|token| to_message(&state, token))
         .collect();
-    let read = ReadRecord::new(call.body.name.clone(), tokens.len()).about(Some(account.id));
-    edge.reads().record(&call, &state, read)?;
+    let account = Some(account.id);
+    edge.reads()
+        .record_for_account(&call, &state, &call.body.name, tokens.len(), account)?;
     Ok(admin::ListAccountTokensResponse { tokens })
 }
 
@@ -75,8 +72,9 @@ pub(super) async fn get(
         .ok_or_else(|| Refusal::NotFound {
             what: format!("live token {id}"),
         })?;
-    let read = ReadRecord::new(id.to_string(), 1).about(Some(token.account.clone()));
-    edge.reads().record(&call, &state, read)?;
+    let account = Some(token.account.clone());
+    edge.reads()
+        .record_for_account(&call, &state, &id.to_string(), 1, account)?;
     Ok(admin::GetAccountTokenResponse {
         token: Some(to_message(&state, token)),
     })
@@ -96,10 +94,7 @@ pub(super) async fn watch(
     match call.caller {
         Caller::Operator(_) => {}
         Caller::FrontEnd(..) | Caller::BackEnd(_) | Caller::Node(_) | Caller::Script(_) => {
-            return Err(Refusal::Rejected {
-                rejection: Rejection::NotAllowed,
-                clock: edge.node().time(),
-            });
+            return Err(Refusal::rejected(Rejection::NotAllowed, edge.node().time()));
         }
     }
     let position = call.body.position.clone();

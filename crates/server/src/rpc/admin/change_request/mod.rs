@@ -3,9 +3,10 @@
 
 use credential::keys::associated::AssociatedData;
 use credential::password::Verifier;
+use domain::apply::request::Key;
 use domain::auth::change::Reason;
 use domain::auth::factor::{Method, Sealed};
-use domain::directory::account::{By, Class, Imported};
+use domain::directory::account::{By, Imported};
 use domain::directory::change_request::{Act, ChangeRequest, Command, Decision, verifier_digest};
 use domain::primitives::id::{CardNumber, ChangeRequestId, ParticipantId};
 use domain::{Carry, Rejection, UnixMs};
@@ -20,7 +21,6 @@ use crate::convert::{self, AccountName};
 use crate::edge::Edge;
 use crate::edge::approvals::{self, approval_request};
 use crate::edge::factor;
-use crate::edge::read_log::ReadRecord;
 use crate::edge::request::RpcCall;
 use crate::identity::Caller;
 use crate::rpc::carry_forward;
@@ -62,16 +62,14 @@ pub(crate) fn read_name(text: &str) -> Result<ChangeRequestId, Refusal> {
 }
 
 /// Proposes the caller's decision. Returns whether it survives the rollover.
-async fn decide<B: prost::Message>(
+async fn decide<B>(
     edge: &Edge,
     call: &RpcCall<B>,
-    (request_id, client_address, validate_only): (&str, &str, bool),
+    request: (Key, bool),
     command: domain::Command,
 ) -> Result<Carry, Refusal> {
-    let key = call.key(request_id, edge.keyring())?;
-    edge.admit_token_holder(call, client_address)?;
     let (line, _) = edge.router().read_latest(call).await?;
-    carry_forward::propose(edge, call, &line, (key, validate_only), command).await
+    carry_forward::propose(edge, call, &line, request, command).await
 }
 
 async fn create(
@@ -97,7 +95,8 @@ async fn create(
     let scope = AdminScope::of_caller(&call, &state, now)?;
     // Reject a mismatched or out-of-scope account name before any secret is processed.
     let existing = state.account(&name.id);
-    let fits = existing.is_none_or(|account| name.matches(account)) && scope.contains_name(&name);
+    let fits = existing.is_none_or(|account| name.matches(account))
+        && scope.covers(&name.participant, name.class);
     if !fits {
         return Err(scope.not_found(now));
     }
@@ -173,11 +172,7 @@ fn read_act(edge: &Edge, requested: &RequestedAct, name: &AccountName) -> Result
             }))
         }
         RequestedAct::Resume(_) => Act::Resume,
-        RequestedAct::Unlock(method) => {
-            Act::Unlock(convert::read_method(*method)?.ok_or_else(|| {
-                Refusal::malformed(Field::Required("unlock"), "METHOD_SMARTCARD or METHOD_OTP")
-            })?)
-        }
+        RequestedAct::Unlock(method) => Act::Unlock(convert::required_method(*method, "unlock")?),
         RequestedAct::SetEmail(address) => Act::SetEmail(read_email(address.trim())?),
         RequestedAct::RegisterCard(card) => {
             let (number, password) = read_card(edge, card, name)?;
@@ -231,12 +226,10 @@ async fn get(
         .change_requests()
         .get(&id, now)
         .filter(|request| is_visible(&scope, request))
-        .ok_or(Refusal::Rejected {
-            rejection: Rejection::NoSuchChangeRequest,
-            clock: now,
-        })?;
-    let read = ReadRecord::new(call.body.name.clone(), 1).about(Some(found.account.clone()));
-    edge.reads().record(&call, &state, read)?;
+        .ok_or(Refusal::rejected(Rejection::NoSuchChangeRequest, now))?;
+    let account = Some(found.account.clone());
+    edge.reads()
+        .record_for_account(&call, &state, &call.body.name, 1, account)?;
     Ok(admin::GetChangeRequestResponse {
         change_request: Some(to_message(found, now)),
     })
@@ -244,10 +237,7 @@ async fn get(
 
 /// Whether the caller may see the request. Delegated administrators see only their own users'.
 fn is_visible(scope: &AdminScope, request: &ChangeRequest) -> bool {
-    match scope {
-        AdminScope::All => true,
-        AdminScope::UsersOf(firm) => request.participant == *firm && request.class == Class::User,
-    }
+    scope.covers(&request.participant, request.class)
 }
 
 async fn list(
@@ -272,8 +262,7 @@ async fn list(
         });
     let (page, next_page_token) = paging::take(matching, size, |(id, _)| id.to_string());
     let about = format!("{} {}", body.parent, wanted.as_str_name());
-    edge.reads()
-        .record(&call, &state, ReadRecord::new(about, page.len()))?;
+    edge.reads().record(&call, &state, &about, page.len())?;
     Ok(admin::ListChangeRequestsResponse {
         change_requests: page.into_iter().map(|(_, message)| message).collect(),
         next_page_token,
@@ -340,10 +329,7 @@ fn to_message(request: &ChangeRequest, now: UnixMs) -> admin::ChangeRequest {
         rejection_reason: rejection_reason.to_owned(),
         content_digest: request.content().to_string(),
         change_reason: change_reason.into(),
-        card_verifier_digest: request
-            .verifier
-            .map(|verifier| verifier.to_string())
-            .unwrap_or_default(),
+        card_verifier_digest: convert::text_or_empty(request.verifier),
     }
 }
 
@@ -395,10 +381,7 @@ async fn approve(
             state
                 .change_requests()
                 .get(&id, now)
-                .ok_or(Refusal::Rejected {
-                    rejection: Rejection::NoSuchChangeRequest,
-                    clock: now,
-                })?;
+                .ok_or(Refusal::rejected(Rejection::NoSuchChangeRequest, now))?;
             match unsigned {
                 true => command,
                 false => {
@@ -410,10 +393,9 @@ async fn approve(
     let request = (key, body.validate_only);
     let carry = match carry_forward::propose(edge, &call, &line, request, command).await {
         // The unsigned dry run passed every check except the signature.
-        Err(Refusal::Rejected {
-            rejection: Rejection::ApprovalUnsigned,
-            ..
-        }) if unsigned => line.reference().line.carry(),
+        Err(refusal) if unsigned && refusal.is(&Rejection::ApprovalUnsigned) => {
+            line.reference().line.carry()
+        }
         carry => carry?,
     };
     Ok(admin::ApproveChangeRequestResponse {
@@ -432,13 +414,9 @@ async fn reject(
         reason: call.reason(&body.reason)?,
         token: call.admin_token()?,
     };
-    let fields = (
-        body.request_id.as_str(),
-        body.client_address.as_str(),
-        body.validate_only,
-    );
+    let (key, _) = edge.begin_write(&call, &body.request_id, &body.client_address)?;
     let command = domain::Command::ChangeRequest(command);
-    let carry = decide(edge, &call, fields, command).await?;
+    let carry = decide(edge, &call, (key, body.validate_only), command).await?;
     Ok(admin::RejectChangeRequestResponse {
         carry_forward: convert::carry(carry).into(),
         notice: edge.notice_text(carry),
@@ -454,13 +432,9 @@ async fn withdraw(
         id: read_name(&body.name)?,
         token: call.admin_token()?,
     };
-    let fields = (
-        body.request_id.as_str(),
-        body.client_address.as_str(),
-        body.validate_only,
-    );
+    let (key, _) = edge.begin_write(&call, &body.request_id, &body.client_address)?;
     let command = domain::Command::ChangeRequest(command);
-    let carry = decide(edge, &call, fields, command).await?;
+    let carry = decide(edge, &call, (key, body.validate_only), command).await?;
     Ok(admin::WithdrawChangeRequestResponse {
         carry_forward: convert::carry(carry).into(),
         notice: edge.notice_text(carry),

@@ -9,7 +9,6 @@ use super::{actor_name, decide};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
-use crate::edge::read_log::ReadRecord;
 use crate::edge::request::RpcCall;
 use crate::rpc::paging;
 use crate::rpc::scope::AdminScope;
@@ -52,8 +51,7 @@ pub(super) async fn list(
         });
     let (page, next_page_token) = paging::take(matching, size, |review| review.id.to_string());
     let about = format!("{} {}", body.parent, wanted.as_str_name());
-    edge.reads()
-        .record(&call, &state, ReadRecord::new(about, page.len()))?;
+    edge.reads().record(&call, &state, &about, page.len())?;
     Ok(admin::ListActReviewsResponse {
         act_reviews: page.into_iter().map(to_message).collect(),
         next_page_token,
@@ -98,12 +96,9 @@ pub(super) async fn review(
         act: read_name(&body.name)?,
         token: call.admin_token()?,
     };
-    let fields = (
-        body.request_id.as_str(),
-        body.client_address.as_str(),
-        body.validate_only,
-    );
-    let carry = decide(edge, &call, fields, domain::Command::Account(command)).await?;
+    let (key, _) = edge.begin_write(&call, &body.request_id, &body.client_address)?;
+    let command = domain::Command::Account(command);
+    let carry = decide(edge, &call, (key, body.validate_only), command).await?;
     Ok(admin::ReviewActResponse {
         carry_forward: convert::carry(carry).into(),
         notice: edge.notice_text(carry),

@@ -36,7 +36,10 @@ where
     Ok((carry, participant_message(&line.state(), &id)))
 }
 
-fn participant_message(state: &domain::State, id: &ParticipantId) -> Option<admin::Participant> {
+pub(super) fn participant_message(
+    state: &domain::State,
+    id: &ParticipantId,
+) -> Option<admin::Participant> {
     let firm = state.participant(id);
     firm.map(|firm| to_message(firm, state.terms(id)))
 }

@@ -10,7 +10,6 @@ use proto::admin::v1::participant_service_server::ParticipantService;
 
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
-use crate::edge::read_log::ReadRecord;
 use crate::edge::request::RpcCall;
 use crate::edge::{Edge, WriteMode};
 use crate::rpc::fields::{read_mask, read_title};
@@ -81,12 +80,11 @@ async fn get(
 ) -> Result<admin::GetParticipantResponse, Refusal> {
     let id = read_name(&call.body.name)?;
     let (_, state) = edge.router().read_latest(&call).await?;
-    let found = state.participant(&id).ok_or(Refusal::Rejected {
-        rejection: Rejection::OtherParticipant,
-        clock: edge.now(&state),
-    })?;
-    edge.reads()
-        .record(&call, &state, ReadRecord::new(call.body.name.clone(), 1))?;
+    let found = state.participant(&id).ok_or(Refusal::rejected(
+        Rejection::OtherParticipant,
+        edge.now(&state),
+    ))?;
+    edge.reads().record(&call, &state, &call.body.name, 1)?;
     Ok(admin::GetParticipantResponse {
         participant: Some(to_message(found, state.terms(&id))),
     })
@@ -110,8 +108,7 @@ async fn list(
         .filter(|firm| all || self::state(firm) == wanted);
     let (page, next_page_token) = paging::take(matching, size, |firm| firm.id.to_string());
     let about = if all { "all" } else { wanted.as_str_name() };
-    edge.reads()
-        .record(&call, &state, ReadRecord::new(about.to_owned(), page.len()))?;
+    edge.reads().record(&call, &state, about, page.len())?;
     Ok(admin::ListParticipantsResponse {
         participants: page
             .into_iter()
@@ -124,7 +121,7 @@ async fn list(
 async fn set<B: prost::Message>(
     edge: &Edge,
     call: &RpcCall<B>,
-    (request_id, write_mode): (&str, WriteMode),
+    (request_id, validate_only): (&str, bool),
     command: (Participant, bool, Option<Digest>),
 ) -> Result<Option<admin::Participant>, Refusal> {
     let key = call.key(request_id, edge.keyring())?;
@@ -141,7 +138,8 @@ async fn set<B: prost::Message>(
         new,
         seen,
     });
-    edge.propose_or_validate(call, &line, (Some(key), write_mode), command)
+    let request = (Some(key), WriteMode::from_flag(validate_only));
+    edge.propose_or_validate(call, &line, request, command)
         .await?;
     Ok(Some(response))
 }
@@ -151,11 +149,7 @@ async fn create(
     call: RpcCall<admin::CreateParticipantRequest>,
 ) -> Result<admin::CreateParticipantResponse, Refusal> {
     let (participant, _) = read(call.body.participant.as_ref())?;
-    let request_id = call.body.request_id.clone();
-    let request = (
-        request_id.as_str(),
-        WriteMode::from_flag(call.body.validate_only),
-    );
+    let request = (call.body.request_id.as_str(), call.body.validate_only);
     let participant = set(edge, &call, request, (participant, true, None)).await?;
     Ok(admin::CreateParticipantResponse { participant })
 }
@@ -166,11 +160,7 @@ async fn update(
 ) -> Result<admin::UpdateParticipantResponse, Refusal> {
     read_mask(call.body.update_mask.as_ref(), &["title"])?;
     let (participant, seen) = read(call.body.participant.as_ref())?;
-    let request_id = call.body.request_id.clone();
-    let request = (
-        request_id.as_str(),
-        WriteMode::from_flag(call.body.validate_only),
-    );
+    let request = (call.body.request_id.as_str(), call.body.validate_only);
     let participant = set(edge, &call, request, (participant, false, seen)).await?;
     Ok(admin::UpdateParticipantResponse { participant })
 }
@@ -185,7 +175,7 @@ fn read_session(text: &str) -> Result<SessionId, Refusal> {
 async fn set_enrolment<B: prost::Message>(
     edge: &Edge,
     call: &RpcCall<B>,
-    (request_id, write_mode): (&str, WriteMode),
+    (request_id, validate_only): (&str, bool),
     (name, session): (&str, &str),
     wanted: Enrolment,
 ) -> Result<(Option<admin::Participant>, String), Refusal> {
@@ -198,11 +188,11 @@ async fn set_enrolment<B: prost::Message>(
         session: session.clone(),
         wanted,
     });
-    edge.propose_or_validate(call, &line, (Some(key), write_mode), command)
+    let request = (Some(key), WriteMode::from_flag(validate_only));
+    edge.propose_or_validate(call, &line, request, command)
         .await?;
     let state = line.state();
-    let participant = state.participant(&id);
-    let participant = participant.map(|firm| to_message(firm, state.terms(&id)));
+    let participant = lifecycle::participant_message(&state, &id);
     let planned = state
         .primary()
         .and_then(|primary| state.calendar().session(&session, &primary.name));
@@ -216,10 +206,7 @@ async fn enrol(
 ) -> Result<admin::EnrolParticipantResponse, Refusal> {
     let body = &call.body;
     let about = (body.name.as_str(), body.session.as_str());
-    let request = (
-        body.request_id.as_str(),
-        WriteMode::from_flag(body.validate_only),
-    );
+    let request = (body.request_id.as_str(), body.validate_only);
     let set = set_enrolment(edge, &call, request, about, Enrolment::Enrolled);
     let (participant, last_day) = set.await?;
     Ok(admin::EnrolParticipantResponse {
@@ -234,10 +221,7 @@ async fn withdraw_enrolment(
 ) -> Result<admin::WithdrawEnrolmentResponse, Refusal> {
     let body = &call.body;
     let about = (body.name.as_str(), body.session.as_str());
-    let request = (
-        body.request_id.as_str(),
-        WriteMode::from_flag(body.validate_only),
-    );
+    let request = (body.request_id.as_str(), body.validate_only);
     let set = set_enrolment(edge, &call, request, about, Enrolment::Withdrawn);
     let (participant, _) = set.await?;
     Ok(admin::WithdrawEnrolmentResponse { participant })

@@ -53,14 +53,8 @@ pub(super) async fn request(
         code: portal_account.map(|_| encrypted.clone()),
         nonce,
     };
-    let applied = edge
-        .propose(
-            &call,
-            &line,
-            Some(key),
-            domain::Command::Initiation(command),
-        )
-        .await?;
+    let command = domain::Command::Initiation(command);
+    let applied = edge.propose(&call, &line, Some(key), command).await?;
     let Answer::ActivationNoted { send_code, ends_at } = applied.answer else {
         return Err(edge::unexpected(&applied.answer));
     };
@@ -171,14 +165,8 @@ pub(super) async fn begin(
         second,
         setting: begun.setting,
     };
-    let applied = edge
-        .propose(
-            &call,
-            &line,
-            Some(key),
-            domain::Command::Initiation(command),
-        )
-        .await?;
+    let command = domain::Command::Initiation(command);
+    let applied = edge.propose(&call, &line, Some(key), command).await?;
     let ends_at = procedure_expiry(applied.answer)?;
     if let Some(account) = account {
         edge.throttle().refund(&call, address, &account.id);
@@ -322,7 +310,7 @@ pub(super) async fn confirm(
         (None, _, _) | (Some(_), Some(SetUp::Channel), "") => None,
         (Some(_), Some(SetUp::Channel), _) => {
             let should_be = "omitted, because only the channel is being set up";
-            return Err(Refusal::malformed(Field::NewPassword, should_be));
+            return Err(Refusal::malformed(Field::Other("new_password"), should_be));
         }
         (Some(account), Some(SetUp::Both | SetUp::Password) | None, text) => {
             let lane = call.lane(address, account.id.as_str());
@@ -335,14 +323,8 @@ pub(super) async fn confirm(
         proof,
         password,
     };
-    let applied = edge
-        .propose(
-            &call,
-            &line,
-            Some(key),
-            domain::Command::Initiation(command),
-        )
-        .await?;
+    let command = domain::Command::Initiation(command);
+    let applied = edge.propose(&call, &line, Some(key), command).await?;
     let carry = carry_forward::carry(&applied)?;
     Ok(auth::ConfirmInitiationResponse {
         carry_forward: convert::carry(carry).into(),

@@ -18,16 +18,8 @@ pub(super) fn entry(of: &UncommittedChange) -> operator::UncommittedEntry {
     operator::UncommittedEntry {
         log_id: Some(convert::log_id(of.at)),
         what: format!("{:?}", of.kind),
-        account: of
-            .account
-            .as_ref()
-            .map(ToString::to_string)
-            .unwrap_or_default(),
-        participant: of
-            .participant
-            .as_ref()
-            .map(ToString::to_string)
-            .unwrap_or_default(),
+        account: convert::text_or_empty(of.account.as_ref()),
+        participant: convert::text_or_empty(of.participant.as_ref()),
         time: Some(convert::time(of.time)),
         by: of.by.clone(),
     }

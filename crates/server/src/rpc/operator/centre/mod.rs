@@ -1,7 +1,7 @@
 //! `CentreService`: moves the primary role between centres, by switchover or by promotion.
 
+use domain::CentreName;
 use domain::topology::centre::Command;
-use domain::{CentreName, State};
 use proto::operator::v1 as operator;
 use proto::operator::v1::Verdict;
 use proto::operator::v1::centre_service_server::CentreService;
@@ -37,13 +37,6 @@ pub(super) fn read_centre(text: &str) -> Result<CentreName, Refusal> {
         .map_err(|_| Refusal::malformed(Field::Other("centre"), "the name of a centre"))
 }
 
-fn primary(state: &State) -> String {
-    let primary = state.primary();
-    primary
-        .map(|primary| primary.name.to_string())
-        .unwrap_or_default()
-}
-
 async fn check(
     edge: &Edge,
     call: RpcCall<operator::CheckSwitchoverRequest>,
@@ -52,7 +45,7 @@ async fn check(
     let (_, state) = edge.router().read_latest(&call).await?;
     Ok(operator::CheckSwitchoverResponse {
         checks: checks::before_switchover(edge, &state, &to).await,
-        primary: primary(&state),
+        primary: convert::text_or_empty(state.primary().map(|primary| &primary.name)),
     })
 }
 

@@ -8,7 +8,6 @@ use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
 use crate::edge::approvals;
-use crate::edge::read_log::ReadRecord;
 use crate::edge::request::RpcCall;
 use crate::failover::{Coordinator, Fencing};
 
@@ -35,7 +34,7 @@ pub(super) async fn assess(
         None => format!("assessment of {}", centre.name),
     };
     edge.reads()
-        .record(&call, &edge.node().main().state(), ReadRecord::new(what, 0))?;
+        .record(&call, &edge.node().main().state(), &what, 0)?;
     let assessment = coordinator.assess(&centre).await?;
     let pending = edge.pending_promotion().read();
     let (nodes, uncommitted) = (
@@ -115,7 +114,7 @@ pub(super) async fn release(
     let reason = call.reason(&call.body.reason)?;
     let what = format!("seals of {} released: {reason}", centre.name);
     edge.reads()
-        .record(&call, &edge.node().main().state(), ReadRecord::new(what, 0))?;
+        .record(&call, &edge.node().main().state(), &what, 0)?;
     let released = coordinator.release(&centre).await;
     Ok(operator::ReleaseSealsResponse {
         node_ids: released.iter().map(|node| node.0).collect(),

@@ -8,7 +8,6 @@ use proto::operator::v1 as operator;
 
 use super::{read_session, session_message};
 use crate::convert::status::Refusal;
-use crate::edge::read_log::ReadRecord;
 use crate::edge::request::RpcCall;
 use crate::edge::{Edge, WriteMode};
 
@@ -45,11 +44,7 @@ pub(super) async fn abandon(
         Some(_) | None => Vec::new(),
     };
     if write_mode == WriteMode::ValidateOnly {
-        edge.reads().record(
-            &call,
-            &state,
-            ReadRecord::new("validate only".to_owned(), 1),
-        )?;
+        edge.reads().record_dry_run(&call, &state)?;
         edge.validate(&call, (&line, state), Some(key), command(refused))?;
         return Ok(operator::AbandonSessionResponse {
             session: session_message(edge, &session),
@@ -91,13 +86,9 @@ fn check_not_running(edge: &Edge, session: &SessionId, voters: &[NodeId]) -> Res
                 })
                 .collect()
         };
-        known.iter().any(|line| match &line.line {
-            LineId::Branch {
-                session: branch_session,
-                ..
-            } => branch_session == session,
-            LineId::Main => false,
-        })
+        known
+            .iter()
+            .any(|line| matches!(&line.line, LineId::Branch { session: id, .. } if id == session))
     };
     let running: Vec<NodeId> = voters.iter().copied().filter(|id| runs_at(*id)).collect();
     let may_refuse = voters.len().saturating_sub(running.len());

@@ -20,7 +20,6 @@ use super::read_session;
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
-use crate::edge::read_log::ReadRecord;
 use crate::edge::request::RpcCall;
 
 /// How long a call waits for this node to apply the requested entry.
@@ -51,8 +50,7 @@ pub(super) async fn attest(
     let node = edge.node();
     let state = node.main().state();
     let read = format!("{} {}", body.check().as_str_name(), body.session);
-    edge.reads()
-        .record(&call, &state, ReadRecord::new(read, 1))?;
+    edge.reads().record(&call, &state, &read, 1)?;
     let centre = node.centre().map(|centre| centre.name.to_string());
     let statement = Statement {
         cluster: node.cluster().to_string(),
@@ -62,12 +60,11 @@ pub(super) async fn attest(
         at: edge.now(&state),
         finding,
     };
-    let unwritable = |error: serde_json::Error| Refusal::Internal(error.to_string());
-    let text = serde_json::to_string(&statement).map_err(unwritable)?;
+    let text = serde_json::to_string(&statement).map_err(Refusal::internal)?;
     let signed = Attestation::sign(edge.keyring(), text);
     let signed = signed.ok_or_else(|| Refusal::Internal("the signing key is missing".into()))?;
     Ok(operator::AttestDrillResponse {
-        statement: serde_json::to_vec(&signed).map_err(unwritable)?,
+        statement: serde_json::to_vec(&signed).map_err(Refusal::internal)?,
     })
 }
 
@@ -78,10 +75,7 @@ fn unavailable(error: node::Error) -> Refusal {
 }
 
 fn no_branch(state: &State) -> Refusal {
-    Refusal::Rejected {
-        rejection: Rejection::NoSuchSession,
-        clock: state.header().clock,
-    }
+    Refusal::rejected(Rejection::NoSuchSession, state.header().clock)
 }
 
 /// Collects the digests at a session's boundary. Needs no main-line leader: the primary may be off.
@@ -245,5 +239,5 @@ async fn off_runtime<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Refusal> {
     let result = tokio::task::spawn_blocking(work).await;
-    result.map_err(|error| Refusal::Internal(error.to_string()))
+    result.map_err(Refusal::internal)
 }

@@ -9,12 +9,11 @@ use domain::schedule::session::{AccessTarget, Evidence, MustRepeat, Phase, Reply
 use proto::operator::v1 as operator;
 use tokio::time::{Duration, Instant};
 
-use super::{read_session, session_message, unplanned};
+use super::{read_page_start, read_session, session_message, unplanned};
 use crate::convert;
 use crate::convert::plan;
-use crate::convert::status::{Field, Refusal};
+use crate::convert::status::Refusal;
 use crate::edge::Edge;
-use crate::edge::read_log::ReadRecord;
 use crate::edge::request::RpcCall;
 
 /// How long a report waits for evidence that the main line does not hold yet.
@@ -31,8 +30,8 @@ pub(super) async fn evidence(
     let page = Page::read(call.body.page_size, &call.body.page_token)?;
     let (_, state) = edge.router().read_latest(&call).await?;
     let evidence = evidence_of(edge, &session, &page).await?;
-    let read = ReadRecord::new(session.to_string(), evidence.forgotten.len());
-    edge.reads().record(&call, &state, read)?;
+    edge.reads()
+        .record(&call, &state, session.as_str(), evidence.forgotten.len())?;
     Ok(operator::GetEvidenceResponse {
         evidence: Some(evidence),
     })
@@ -46,26 +45,21 @@ pub(super) async fn evidence_of(
 ) -> Result<operator::Evidence, Refusal> {
     let main = edge.node().main();
     let state = main.state();
-    let plan = state.plan(session).ok_or_else(|| Refusal::Rejected {
-        rejection: Rejection::NoSuchSession,
-        clock: state.header().clock,
-    })?;
+    let plan = state
+        .plan(session)
+        .ok_or_else(|| Refusal::rejected(Rejection::NoSuchSession, state.header().clock))?;
+    let finalised = plan.sealed.as_ref();
     let mut message = operator::Evidence {
         session: session_message(edge, session),
         boundary: plan::boundary_of(plan, &main),
-        rolled_over_time: plan.sealed.as_ref().map(|sealed| convert::time(sealed.at)),
-        gap_accepted: plan
-            .sealed
-            .as_ref()
+        rolled_over_time: finalised.map(|sealed| convert::time(sealed.at)),
+        gap_accepted: finalised
             .and_then(|sealed| sealed.gap_accepted.clone())
             .unwrap_or_default(),
         lost: unplanned::lost(plan.unplanned.as_deref()),
         ..Default::default()
     };
-    let sealed = plan
-        .sealed
-        .as_ref()
-        .and_then(|sealed| sealed.evidence.clone());
+    let sealed = finalised.and_then(|sealed| sealed.evidence.clone());
     let evidence = match (sealed, plan.phase) {
         (Some(sealed), _) => Some(sealed),
         (None, _) if plan.boundary.is_none() => None,
@@ -106,7 +100,7 @@ pub(super) async fn evidence_of(
     message.forgotten = found.changes;
     message.next_page_token = found.next_page_token;
     message.forgotten_count = count(&evidence);
-    let replies = plan.sealed.as_ref().map(|sealed| &sealed.replies);
+    let replies = finalised.map(|sealed| &sealed.replies);
     message.answered = evidence
         .must_repeat
         .iter()
@@ -211,15 +205,7 @@ impl Page {
     };
 
     pub(super) fn read(size: i32, token: &str) -> Result<Self, Refusal> {
-        let from = match token {
-            "" => 0,
-            text => text.parse().map_err(|_| {
-                Refusal::malformed(
-                    Field::Other("page_token"),
-                    "a token from an earlier response",
-                )
-            })?,
-        };
+        let from = read_page_start(token)?;
         let size = convert::page_size(size, PAGE_DEFAULT, PAGE_MAX)?;
         Ok(Self { from, size })
     }

@@ -21,7 +21,7 @@ use crate::edge::approvals::{self, approval_request};
 use crate::edge::request::RpcCall;
 use crate::edge::{Edge, WriteMode};
 use crate::identity::Caller;
-use crate::rpc::service;
+use crate::rpc::{paging, service};
 
 mod abandon;
 mod attest;
@@ -30,8 +30,6 @@ mod evidence;
 mod rollover;
 pub(super) mod unplanned;
 
-const PAGE_DEFAULT: usize = 50;
-const PAGE_MAX: usize = 500;
 /// Sessions are listed up to this far in the past and in the future, in milliseconds.
 const LISTED_MS: u64 = 35 * 24 * 3_600_000;
 
@@ -60,6 +58,17 @@ service! {
 fn read_session(text: &str) -> Result<SessionId, Refusal> {
     SessionId::parse(text)
         .map_err(|_| Refusal::malformed(Field::Other("session"), "a session id from the timetable"))
+}
+
+/// Reads a page token that is a number. An empty token means 0.
+fn read_page_start<T: std::str::FromStr + Default>(token: &str) -> Result<T, Refusal> {
+    if token.is_empty() {
+        return Ok(T::default());
+    }
+    let should_be = "a token from an earlier response";
+    token
+        .parse()
+        .map_err(|_| Refusal::malformed(Field::Other("page_token"), should_be))
 }
 
 pub(super) fn session_message(edge: &Edge, id: &SessionId) -> Option<operator::Session> {
@@ -161,7 +170,7 @@ async fn check_centre_quorum(edge: &Edge, state: &State, id: &SessionId) -> Resu
 }
 
 fn already_open(refusal: Refusal, session: &SessionId) -> Refusal {
-    if refusal.rejection() == Some(&Rejection::AlreadySo) {
+    if refusal.is(&Rejection::AlreadySo) {
         return Refusal::AlreadyOpen {
             session: session.clone(),
         };
@@ -259,16 +268,8 @@ async fn list(
     edge: &Edge,
     call: RpcCall<operator::ListSessionsRequest>,
 ) -> Result<operator::ListSessionsResponse, Refusal> {
-    let size = convert::page_size(call.body.page_size, PAGE_DEFAULT, PAGE_MAX)?;
-    let after: usize = match call.body.page_token.as_str() {
-        "" => 0,
-        text => text.parse().map_err(|_| {
-            Refusal::malformed(
-                Field::Other("page_token"),
-                "a token from an earlier response",
-            )
-        })?,
-    };
+    let size = paging::read_size(call.body.page_size)?;
+    let after: usize = read_page_start(&call.body.page_token)?;
     let state = edge.router().view_main(&call).await.state;
     let main = edge.node().main();
     let Some(primary) = state.primary() else {
@@ -283,10 +284,12 @@ async fn list(
     let opened = state.plans().map(|plan| plan.session.clone());
     sessions.extend(opened.filter(|session| !known.contains(&session.id)));
     sessions.sort_by(|a, b| (a.opens, &a.id).cmp(&(b.opens, &b.id)));
-    let more = sessions.len() > after.saturating_add(size);
-    let page = sessions.into_iter().skip(after).take(size);
+    let later = sessions.into_iter().skip(after);
+    let (page, next_page_token) =
+        paging::take(later, size, |_| after.saturating_add(size).to_string());
     Ok(operator::ListSessionsResponse {
         sessions: page
+            .into_iter()
             .map(|session| {
                 let act = Act::Open(session.id.clone());
                 let branch = branch_state(edge, &session.id);
@@ -308,10 +311,6 @@ async fn list(
                 }
             })
             .collect(),
-        next_page_token: if more {
-            after.saturating_add(size).to_string()
-        } else {
-            String::new()
-        },
+        next_page_token,
     })
 }

@@ -24,8 +24,8 @@ use super::evidence::{
 };
 use super::{read_session, session_message};
 use crate::convert::status::{Field, Refusal};
+use crate::convert::text_or_empty;
 use crate::edge::Edge;
-use crate::edge::read_log::ReadRecord;
 use crate::edge::request::{RpcCall, check_display_text};
 
 /// Longest wait for the branch's records to be durable in both centres.
@@ -50,14 +50,14 @@ pub(super) async fn preview(
     let day = state.plan(&session).map(|plan| plan.session.day);
     let next = day.and_then(|day| state.calendar().next_business_day(day));
     let found = discarded_changes(edge, &evidence, &page).await?;
-    let read = ReadRecord::new(session.to_string(), found.changes.len());
-    edge.reads().record(&call, &state, read)?;
+    edge.reads()
+        .record(&call, &state, session.as_str(), found.changes.len())?;
     Ok(operator::PreviewRolloverResponse {
         forgotten: found.changes,
         next_page_token: found.next_page_token,
         forgotten_count: count(&evidence),
         must_repeat: evidence.must_repeat.iter().map(item).collect(),
-        next_business_day: next.map(|day| day.to_string()).unwrap_or_default(),
+        next_business_day: text_or_empty(next),
         session: session_message(edge, &session),
     })
 }
@@ -70,10 +70,7 @@ fn is_finalised(plan: &Plan) -> bool {
 
 /// Requires a closed session, or an abandoned one whose evidence can still be attached.
 fn check_closed<'a>(state: &'a State, session: &SessionId) -> Result<&'a Plan, Refusal> {
-    let rejected = |rejection| Refusal::Rejected {
-        rejection,
-        clock: state.header().clock,
-    };
+    let rejected = |rejection| Refusal::rejected(rejection, state.header().clock);
     let plan = state
         .plan(session)
         .ok_or_else(|| rejected(Rejection::NoSuchSession))?;
@@ -312,10 +309,9 @@ pub(super) async fn roll_over(
     match validate_before_repeating(edge, &call, &line, key, command.clone()).await {
         Ok(()) => {}
         // Another operator's rollover, or the automatic one, came first.
-        Err(Refusal::Rejected {
-            rejection: Rejection::AlreadySo,
-            ..
-        }) => return rolled_over(edge, &session, true).await,
+        Err(refusal) if refusal.is(&Rejection::AlreadySo) => {
+            return rolled_over(edge, &session, true).await;
+        }
         Err(refusal) => return Err(refusal),
     }
     if gap.is_some_and(|gap| gap.is_empty()) {
@@ -324,20 +320,15 @@ pub(super) async fn roll_over(
         });
     }
     if body.validate_only {
-        edge.reads().record(
-            &call,
-            &state,
-            ReadRecord::new("validate only".to_owned(), 1),
-        )?;
+        edge.reads().record_dry_run(&call, &state)?;
         return Ok(operator::RollOverResponse::default());
     }
     repeat(edge, &call, (&evidence, &evidence.must_repeat), &replies).await?;
     match edge.propose(&call, &line, Some(key), command).await {
         Ok(_) => rolled_over(edge, &session, false).await,
-        Err(Refusal::Rejected {
-            rejection: Rejection::AlreadySo,
-            ..
-        }) => rolled_over(edge, &session, true).await,
+        Err(refusal) if refusal.is(&Rejection::AlreadySo) => {
+            rolled_over(edge, &session, true).await
+        }
         Err(refusal) => Err(refusal),
     }
 }
@@ -350,11 +341,7 @@ async fn rolled_over(
     let state = edge.node().main().state();
     Ok(operator::RollOverResponse {
         evidence: Some(evidence_of(edge, session, &Page::FIRST).await?),
-        business_day: state
-            .header()
-            .business_day
-            .map(|day| day.to_string())
-            .unwrap_or_default(),
+        business_day: text_or_empty(state.header().business_day),
         already_done,
     })
 }
@@ -374,11 +361,7 @@ pub(super) async fn answer_holds(
     });
     validate_before_repeating(edge, &call, &line, key, command.clone()).await?;
     if call.body.validate_only {
-        edge.reads().record(
-            &call,
-            &state,
-            ReadRecord::new("validate only".to_owned(), 1),
-        )?;
+        edge.reads().record_dry_run(&call, &state)?;
         return Ok(operator::AnswerHoldsResponse {});
     }
     if let Some((evidence, held)) = &held {

@@ -13,7 +13,6 @@ use crate::convert;
 use crate::convert::plan;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
-use crate::edge::read_log::ReadRecord;
 use crate::edge::request::RpcCall;
 use crate::identity::Caller;
 
@@ -28,10 +27,7 @@ pub(super) async fn open(
     let session = read_session(&call.body.session)?;
     let node = edge.node();
     let state = node.main().state();
-    let rejected = |rejection| Refusal::Rejected {
-        rejection,
-        clock: edge.now(&state),
-    };
+    let rejected = |rejection| Refusal::rejected(rejection, edge.now(&state));
     let by = match &call.caller {
         Caller::Operator(_) | Caller::Script(_) => call.caller.actor(),
         Caller::FrontEnd(..) | Caller::BackEnd(_) | Caller::Node(_) => {
@@ -67,11 +63,7 @@ pub(super) async fn open(
         });
     }
     if call.body.validate_only {
-        edge.reads().record(
-            &call,
-            &state,
-            ReadRecord::new("validate only".to_owned(), 1),
-        )?;
+        edge.reads().record_dry_run(&call, &state)?;
         return Ok(operator::OpenUnplannedResponse {
             session: session_message(edge, &session),
         });
