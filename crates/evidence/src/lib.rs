@@ -9,6 +9,7 @@ pub mod bundle;
 mod detail;
 pub mod export;
 pub mod markdown;
+mod plural;
 mod proof;
 pub mod rows;
 pub mod run;
@@ -20,6 +21,7 @@ pub mod view;
 #[cfg(test)]
 mod tests;
 
+pub use plural::counted;
 pub use proof::{Proof, Severity, Verdict};
 pub use verify::Assessment;
 pub use verify::claims::{Basis, Claim};

@@ -9,6 +9,7 @@ use credential::keys::checkpoint::PublicKey;
 use domain::ClusterId;
 use domain::drill::statement::{Discards, Finding, Initiations, Statement};
 
+use crate::counted;
 use crate::proof::Proof;
 
 /// Values that must be equal, keyed by their source.
@@ -168,14 +169,14 @@ fn agreement(statements: &[Statement]) -> Vec<Proof> {
 fn initiations(node: u64, found: &Initiations) -> Proof {
     let claim = "every 2FA set-up in the main line's audit trail since the previous drill is \
                  still in force, unless it was revoked";
-    let mut kept = format!("{} set-ups", found.found);
+    let mut kept = counted(found.found, "set-up");
     if !found.lost.is_empty() {
         kept.push_str(&format!("; lost: {}", found.lost.join(", ")));
     }
     let values = [
         (
             format!("node {node} audit trail"),
-            format!("{} set-ups", found.audited),
+            counted(found.audited, "set-up"),
         ),
         (format!("node {node} state"), kept),
     ];
@@ -185,12 +186,18 @@ fn initiations(node: u64, found: &Initiations) -> Proof {
 fn discards(node: u64, found: &Discards) -> Proof {
     let mut claim =
         "the discard list has exactly the changes in the branch's audit trail".to_owned();
-    let mut listed = format!("{} changes", found.listed);
-    let mut actual = format!("{} changes", found.audited);
+    let mut listed = counted(found.listed, "change");
+    let mut actual = counted(found.audited, "change");
     if let Some(accounts) = &found.accounts {
         claim.push_str(", and names every account that differs from the genesis");
-        listed.push_str(&format!(", {} changed accounts", accounts.listed));
-        actual.push_str(&format!(", {} changed accounts", accounts.changed));
+        listed.push_str(&format!(
+            ", {}",
+            counted(accounts.listed, "changed account")
+        ));
+        actual.push_str(&format!(
+            ", {}",
+            counted(accounts.changed, "changed account")
+        ));
         if !accounts.unlisted.is_empty() {
             actual.push_str(&format!("; not listed: {}", accounts.unlisted.join(", ")));
         }

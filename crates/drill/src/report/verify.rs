@@ -7,10 +7,14 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use credential::keys::checkpoint::PublicKey;
 use evidence::bundle::BEGINNING;
+use evidence::{Assessment, counted, summary};
 
-use super::{finish, publish, read_summary};
-use toolkit::exit::{Failure, file_failure};
+use super::{BUNDLE_FILE, finish, publish, read_summary};
+use toolkit::exit::{Exit, Failure, file_failure};
 use toolkit::render::Output;
+
+/// Enough of a file to hold a bundle's first line, or a report's `schema`, which is its first key.
+const HEAD_BYTES: u64 = 128;
 
 /// Flags of `drill verify`.
 #[derive(Debug, Clone, Args)]
@@ -31,14 +35,9 @@ pub struct Verify {
 /// Exit code 7 if the file was altered or a proof failed; otherwise the code of the drill itself.
 pub fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
     let path = &flags.report;
+    check_file_kind(path, !flags.keys.is_empty())?;
     // With a key, only a signed file passes: an unsigned report cannot stand in for a bundle.
     if flags.keys.is_empty() {
-        if is_bundle(path) {
-            return Err(
-                Failure::usage("cannot verify a bundle without a trusted key")
-                    .next("pass --key HEX, from `tidemark key list`"),
-            );
-        }
         return verify_report(path, output);
     }
     let file = File::open(path).map_err(|error| file_failure("read", path, &error))?;
@@ -50,39 +49,127 @@ pub fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
     finish(&assessment, output)
 }
 
-/// Looks only into regular files: a report may come through a pipe, which can be read once.
-fn is_bundle(path: &Path) -> bool {
-    let mut start = [0; BEGINNING.len()];
-    path.is_file()
-        && File::open(path)
-            .and_then(|mut file| file.read_exact(&mut start))
-            .is_ok()
-        && start.as_slice() == BEGINNING
+/// Rejects the paths that are easy to give by mistake. Two different files are named `report.json`:
+/// a drill file's summary, and the report that is generated from a bundle.
+fn check_file_kind(path: &Path, has_key: bool) -> Result<(), Failure> {
+    let name = path.display();
+    if path.is_dir() {
+        let failure = Failure::pre_check(format!("{name} is a folder; name a file in it"));
+        return Err(failure.next(bundle_advice(path)));
+    }
+    let head = read_head(path);
+    if head.starts_with(BEGINNING) {
+        return match has_key {
+            true => Ok(()),
+            false => Err(
+                Failure::usage("cannot verify a bundle without a trusted key")
+                    .next("pass --key HEX, from `tidemark key list`"),
+            ),
+        };
+    }
+    let head = String::from_utf8_lossy(&head);
+    let advice = || bundle_advice(path.parent().unwrap_or(path));
+    if head.contains(Assessment::SCHEMA) {
+        let exit = if has_key {
+            Exit::Mismatch
+        } else {
+            Exit::PreCheck
+        };
+        let what =
+            format!("{name} is generated from a bundle and is not signed; verify the bundle");
+        return Err(Failure::new(exit, what).next(advice()));
+    }
+    if has_key && head.contains(summary::SCHEMA) {
+        let what = format!("{name} is a drill file's unsigned summary, so --key cannot verify it");
+        return Err(Failure::mismatch(what).next(format!("leave out --key, or {}", advice())));
+    }
+    Ok(())
+}
+
+/// Reads only regular files: a report may come through a pipe, which can be read only once.
+/// Returns nothing after an error, which the full read then reports.
+fn read_head(path: &Path) -> Vec<u8> {
+    let mut head = Vec::new();
+    if path.is_file() {
+        let _reported_later =
+            File::open(path).and_then(|file| file.take(HEAD_BYTES).read_to_end(&mut head));
+    }
+    head
+}
+
+/// Returns the command that verifies the bundle in this folder or in its `evidence` folder.
+fn bundle_advice(folder: &Path) -> String {
+    let places = [
+        folder.join(BUNDLE_FILE),
+        folder.join("evidence").join(BUNDLE_FILE),
+    ];
+    let bundle = places.into_iter().find(|path| path.is_file());
+    let bundle = bundle.unwrap_or_else(|| PathBuf::from(BUNDLE_FILE));
+    format!("run tidemark drill verify {} --key HEX", bundle.display())
 }
 
 fn verify_report(path: &Path, output: Output) -> Result<(), Failure> {
     let hint = "for a live drill or a role change, verify its evidence.tmk with --key HEX";
     let report = read_summary(path).map_err(|failure| failure.next(hint))?;
     let found = report.contradictions();
-    let document = serde_json::json!({ "drill": report.drill, "contradictions": found });
+    let missing = report.missing_proofs();
+    let document = serde_json::json!({
+        "drill": report.drill, "contradictions": found, "missing_proofs": missing,
+    });
     output.data(&document, || {
-        if found.is_empty() {
-            format!(
-                "OK  {}: {} proofs verified; this summary is unsigned, so give auditors the bundle",
-                report.drill,
-                report.proofs.len()
-            )
-        } else {
-            format!("ERROR  {}:\n  {}", report.drill, found.join("\n  "))
+        if !found.is_empty() {
+            return format!("ERROR  {}:\n  {}", report.drill, found.join("\n  "));
         }
+        let skipped = match missing.is_empty() {
+            true => String::new(),
+            false => format!(" (the drill file skips {})", missing.join(", ")),
+        };
+        format!(
+            "OK  {}: {} verified{skipped}; this summary is unsigned, so give auditors the bundle",
+            report.drill,
+            counted(report.proofs.len(), "proof")
+        )
     })?;
     if found.is_empty() {
-        Ok(())
-    } else {
-        Err(Failure::mismatch(format!(
-            "the report failed {} checks; do not use it as evidence, and repeat tidemark \
-                 drill run",
-            found.len()
-        )))
+        return Ok(());
+    }
+    Err(Failure::mismatch(format!(
+        "the report failed {}; do not use it as evidence, and repeat tidemark drill run",
+        counted(found.len(), "check")
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn wrong_path_is_refused_with_the_command_for_the_bundle() {
+        let folder = tempfile::tempdir().unwrap();
+        let write = |name: &str, bytes: &[u8]| {
+            let path = folder.path().join(name);
+            fs::write(&path, bytes).unwrap();
+            path
+        };
+        let json = |schema: &str| format!("{{\n  \"schema\": \"{schema}\"").into_bytes();
+        fs::create_dir(folder.path().join("evidence")).unwrap();
+        let bundle = write("evidence/evidence.tmk", BEGINNING);
+        let generated = write("evidence/report.json", &json(Assessment::SCHEMA));
+        let unsigned = write("report.json", &json(summary::SCHEMA));
+        assert_eq!(check_file_kind(&bundle, true), Ok(()));
+        assert_eq!(check_file_kind(&unsigned, false), Ok(()));
+        for (path, has_key, exit) in [
+            (folder.path(), false, Exit::PreCheck),
+            (generated.as_path(), false, Exit::PreCheck),
+            (generated.as_path(), true, Exit::Mismatch),
+            (unsigned.as_path(), true, Exit::Mismatch),
+        ] {
+            let failure = check_file_kind(path, has_key).unwrap_err();
+            assert_eq!(failure.exit, exit, "{failure}");
+            let command = format!("drill verify {} --key HEX", bundle.display());
+            assert!(failure.to_string().ends_with(&command), "{failure}");
+        }
     }
 }

@@ -28,6 +28,7 @@ use super::file::action::{
 use super::journal::Journal;
 use super::records::{self, PAGE_SIZE};
 use super::step::{StepError, StepOutput, StepResult};
+use evidence::counted;
 use toolkit::exit::Failure;
 use toolkit::import::{self, Rows};
 use toolkit::render::wire;
@@ -56,8 +57,9 @@ impl<'a> Operators<'a> {
         )?;
         let response = import_rows(connections, clock, args.operator.as_ref(), rows).await?;
         Ok(StepOutput::new(format!(
-            "{} participants, {} accounts",
-            response.participant_count, response.account_count
+            "{}, {}",
+            counted(response.participant_count, "participant"),
+            counted(response.account_count, "account")
         )))
     }
 
@@ -75,10 +77,7 @@ impl<'a> Operators<'a> {
         let response = nodes
             .send(message, rpc!(CalendarServiceClient::set_timetable))
             .await?;
-        Ok(StepOutput::new(format!(
-            "{} sessions",
-            response.sessions.len()
-        )))
+        Ok(StepOutput::new(counted(response.sessions.len(), "session")))
     }
 
     pub(super) async fn find_unready(&self, args: &Unready) -> StepResult {

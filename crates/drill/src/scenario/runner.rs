@@ -17,7 +17,7 @@ use crate::report::{BUNDLE_FILE, Subject, make_room, publish};
 use domain::drill::DrillKind;
 use evidence::run::{RunRecord, RunStep};
 use evidence::summary::{Report, SCHEMA, StepRow};
-use evidence::{Assessment, Proof, Severity, Verdict};
+use evidence::{Assessment, Proof, Severity, Verdict, counted};
 use toolkit::exit::{Exit, Failure};
 use toolkit::render::Output;
 
@@ -299,12 +299,15 @@ pub async fn play(file: &Path, setting: Setting, output: Output) -> Result<Repor
             kept.display()
         ));
     }
-    let report = runner.run(output).await?;
+    let mut report = runner.run(output).await?;
+    if let Some(note) = report.declare_skipped_proofs() {
+        output.note(&format!("note: {note}"));
+    }
     output.progress(&format!(
-        "\n{}  {} steps, {} proofs",
+        "\n{}  {}, {}",
         report.result.word(),
-        report.steps.len(),
-        report.proofs.len()
+        counted(report.steps.len(), "step"),
+        counted(report.proofs.len(), "proof")
     ));
     Ok(report)
 }
@@ -321,7 +324,7 @@ pub fn failure(report: &Report) -> Option<Failure> {
         let ids: Vec<&str> = failed.map(|proof| proof.id.as_str()).collect();
         format!("{} of the proofs failed: {}", ids.len(), ids.join(", "))
     } else {
-        format!("{} steps failed", report.failed_steps().count())
+        format!("{} failed", counted(report.failed_steps().count(), "step"))
     };
     Some(Failure::new(exit, text))
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use domain::primitives::text::is_misleading;
 
 use super::Report;
+use crate::counted;
 use crate::markdown::markdown_text as escape;
 
 pub(super) fn render(report: &Report) -> String {
@@ -55,6 +56,7 @@ fn approvers(report: &Report) -> String {
     let names = escape(&report.approved_by.join(", "));
     match report.approved_by.len() {
         0 => "Nobody; no session was opened at the secondary.\n".to_owned(),
+        1 => format!("{names} (1 person)\n"),
         count => format!("{names} ({count} people)\n"),
     }
 }
@@ -135,8 +137,8 @@ fn discarded(report: &Report) -> String {
     let rows = report.forgotten.iter().cloned();
     let rows = rows.map(|change| [change.kind, change.account, change.at, change.by]);
     format!(
-        "{} changes: {}.\n\n{}",
-        report.forgotten.len(),
+        "{}: {}.\n\n{}",
+        counted(report.forgotten.len(), "change"),
         counts.collect::<Vec<_>>().join(", "),
         table(["Change", "Account", "Time", "Made by"], rows)
     )
@@ -201,7 +203,8 @@ fn matrix(report: &Report) -> String {
         "Completed",
     ];
     format!(
-        "Built from the audit records only.\n\n{}",
+        "Built from the audit records only. Completed: the account logged in by that method during \
+         a connectivity test or a drill. Logins in a business session do not count.\n\n{}",
         table(headings, rows)
     )
 }
@@ -210,7 +213,7 @@ fn anomalies(report: &Report) -> String {
     let mut text = match report.failed_steps().count() {
         0 if report.anomalies.is_empty() => "None.\n".to_owned(),
         0 => String::new(),
-        failed => format!("- {failed} steps failed\n"),
+        failed => format!("- {} failed\n", counted(failed, "step")),
     };
     for anomaly in &report.anomalies {
         text.push_str(&format!("- {}\n", escape(anomaly)));
@@ -233,9 +236,10 @@ mod tests {
             "Boundary: entry 1-1-57, epoch 1, digest `9f3c`.",
             "- opening: 210 ms",
             "worked after the rollover: 1 of 1.",
-            "1 changes: 1 AccountSuspended.",
+            "1 change: 1 AccountSuspended.",
             "- **I4 PASS**",
             "**repeated**",
+            "Completed: the account logged in",
             "| smartcard | 2 | 2 | yes |",
             "## 9 Anomalies\n\nNone.",
         ] {

@@ -13,6 +13,9 @@ use crate::rows::{Answered, Cell, Change, SessionRow};
 /// The schema that this binary writes and reads.
 pub const SCHEMA: &str = "tidemark.drill-report/1";
 
+/// The proofs that a summary must have, unless its anomalies declare them as skipped.
+const EXPECTED_PROOFS: [&str; 4] = ["I1", "I4", "I5", "I6"];
+
 /// A drill's report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -125,6 +128,26 @@ impl Report {
         markdown::render(self)
     }
 
+    /// The expected proofs that this report does not have.
+    #[must_use]
+    pub fn missing_proofs(&self) -> Vec<&'static str> {
+        let mut missing = EXPECTED_PROOFS.to_vec();
+        missing.retain(|id| self.proofs.iter().all(|proof| proof.id != *id));
+        missing
+    }
+
+    /// If the drill passed without some expected proofs, adds an anomaly that names them, and
+    /// returns its text. Only then does [`Self::contradictions`] accept their absence.
+    pub fn declare_skipped_proofs(&mut self) -> Option<String> {
+        let missing = self.missing_proofs();
+        if missing.is_empty() || self.result == Verdict::Fail {
+            return None;
+        }
+        let note = skipped_note(&missing);
+        self.anomalies.push(note.clone());
+        Some(note)
+    }
+
     /// Lists failures and inconsistencies. Recomputes each proof instead of trusting its verdict.
     #[must_use]
     pub fn contradictions(&self) -> Vec<String> {
@@ -141,12 +164,17 @@ impl Report {
                 found.push(format!("{}: failed: {}", proof.id, proof.what));
             }
         }
-        for id in ["I1", "I4", "I5", "I6"] {
-            if !self.proofs.iter().any(|proof| proof.id == id) {
-                found.push(format!("{id}: the proof is missing"));
-            }
+        let missing = self.missing_proofs();
+        let is_declared = self.anomalies.contains(&skipped_note(&missing));
+        if !is_declared {
+            found.extend(
+                missing
+                    .iter()
+                    .map(|id| format!("{id}: the proof is missing")),
+            );
         }
-        if self.forgotten.is_empty() {
+        let skips_i5 = is_declared && missing.contains(&"I5");
+        if self.forgotten.is_empty() && !skips_i5 {
             found.push(
                 "I5: the rollover discarded no changes, so the drill proves nothing".to_owned(),
             );
@@ -173,6 +201,10 @@ impl Report {
         }
         found
     }
+}
+
+fn skipped_note(ids: &[&str]) -> String {
+    format!("the drill file has no proof step for {}", ids.join(", "))
 }
 
 #[cfg(test)]

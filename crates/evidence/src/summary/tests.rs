@@ -96,6 +96,20 @@ fn forged_verdicts_are_detected_from_the_values() {
 }
 
 #[test]
+fn missing_proofs_are_accepted_only_if_the_run_declared_exactly_those() {
+    assert_eq!(report().declare_skipped_proofs(), None);
+    let mut short = report();
+    short.proofs.truncate(1);
+    short.forgotten.clear();
+    assert_eq!(short.contradictions().len(), 4);
+    let note = short.declare_skipped_proofs().unwrap();
+    assert!(note.ends_with("for I4, I5, I6"), "{note}");
+    assert!(short.contradictions().is_empty());
+    short.proofs.clear();
+    assert_eq!(short.contradictions().len(), 5);
+}
+
+#[test]
 fn failed_proof_is_more_severe_than_failed_step() {
     assert_eq!(report().severity(), None);
     let mut failed = report();

@@ -7,7 +7,7 @@ use std::io::Cursor;
 use domain::audit::Kind;
 
 use self::fixture::{Drill, keys, sample};
-use crate::run::ProbeWrite;
+use crate::run::{ProbeWrite, RunStep};
 use crate::verify::contents::Participation;
 use crate::verify::recovery::Objective;
 use crate::{Assessment, Basis, Proof, Severity, Verdict, view};
@@ -162,6 +162,33 @@ fn users_text_is_escaped_in_html_and_xml() {
         for raw in ["<script", "\"a\"", " & ", "]]>", "\u{202e}", "\u{1}"] {
             assert!(!text.contains(raw), "{raw} in {text}");
         }
+    }
+}
+
+#[test]
+fn html_times_have_dates_only_if_the_drill_spans_several_days() {
+    let html_with_step_at = |second| {
+        let mut drill = Drill::with_accounts(1);
+        drill.run.steps.push(RunStep {
+            title: "A login".to_owned(),
+            at: sample(second, true).at,
+            took_ms: 1,
+            result: Verdict::Pass,
+            detail: String::new(),
+        });
+        view::html(&drill.assess()).unwrap()
+    };
+    let html = html_with_step_at(60);
+    for part in ["· 10 June 2023 ·", ">15:01:00<"] {
+        assert!(html.contains(part), "{part} is not in {html}");
+    }
+    let html = html_with_step_at(2 * 86_400);
+    for part in [
+        "10 June 2023 to 12 June 2023",
+        ">2023-06-10 15:00:01.000<",
+        ">2023-06-12 15:00:00<",
+    ] {
+        assert!(html.contains(part), "{part} is not in {html}");
     }
 }
 

@@ -24,10 +24,7 @@ use self::recovery::Objective;
 use self::timeline::Timeline;
 use crate::proof::{Severity, Verdict};
 use crate::run::RunRecord;
-use crate::statements;
-
-/// The schema of `report.json`.
-const SCHEMA: &str = "tidemark.evidence-report/1";
+use crate::{counted, statements};
 
 /// The node-signed proofs without which a drill cannot pass.
 const SESSION_PROOFS: &[&str] = &["I1", "I3", "nodes, full", "nodes, account", "I4", "I5"];
@@ -72,6 +69,9 @@ pub struct Assessment {
 }
 
 impl Assessment {
+    /// The schema of the `report.json` that is generated from a bundle.
+    pub const SCHEMA: &str = "tidemark.evidence-report/1";
+
     /// Verifies a bundle and checks its claims. A failed claim is a result, not an error.
     ///
     /// # Errors
@@ -121,7 +121,7 @@ impl Assessment {
 
         let time = LocalTime::new(&facts.zone);
         Ok(Self {
-            schema: SCHEMA,
+            schema: Self::SCHEMA,
             result: Verdict::of(claims.iter().all(Claim::holds)),
             title: title(&facts, &run, loss_list.is_some()),
             cluster: facts.cluster.to_string(),
@@ -219,7 +219,7 @@ fn add_run_claims(
 
     let failed = run.steps.iter().find(|step| step.result == Verdict::Fail);
     let detail = failed.map_or_else(
-        || format!("{} steps", run.steps.len()),
+        || counted(run.steps.len(), "step"),
         |step| format!("{}: {}", step.title, step.detail),
     );
     let steps = found(failed.is_none(), detail);

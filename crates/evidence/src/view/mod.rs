@@ -7,10 +7,12 @@ use std::collections::BTreeMap;
 
 use crate::bundle::BundleSubject;
 use askama::Template;
+use domain::UnixMs;
 use domain::primitives::id::CANARY;
 use domain::primitives::text::is_misleading;
 
 use self::chart::Chart;
+use crate::counted;
 use crate::proof::Verdict;
 use crate::rows::Change;
 use crate::run::Probe;
@@ -48,6 +50,8 @@ struct LatencyRow {
 struct HtmlReport<'a> {
     a: &'a Assessment,
     time: LocalTime,
+    /// The dates of the first and the last event or step.
+    dates: [String; 2],
     chart: Chart,
 }
 
@@ -74,8 +78,19 @@ impl HtmlReport<'_> {
         ]
     }
 
-    fn day(&self) -> String {
-        self.time.format(self.a.timeline.start, "%-d %B %Y")
+    fn days(&self) -> String {
+        let [first, last] = &self.dates;
+        match first == last {
+            true => first.clone(),
+            false => format!("{first} to {last}"),
+        }
+    }
+
+    /// Formats a time of day, after its date if the report covers several days.
+    fn clock_time(&self, at: UnixMs, pattern: &str) -> String {
+        let [first, last] = &self.dates;
+        let date = if first == last { "" } else { "%Y-%m-%d " };
+        self.time.format(at, &format!("{date}{pattern}"))
     }
 
     /// Each event's time, name, line and actor.
@@ -83,7 +98,7 @@ impl HtmlReport<'_> {
         let milestones = self.a.timeline.milestones.iter().take(EVENTS_MAX);
         milestones
             .map(|event| {
-                let at = self.time.format(event.at, "%H:%M:%S%.3f");
+                let at = self.clock_time(event.at, "%H:%M:%S%.3f");
                 (at, event.name, event.line, event.by.as_str())
             })
             .collect()
@@ -94,10 +109,7 @@ impl HtmlReport<'_> {
         let steps = self.a.run.steps.iter();
         steps
             .map(|step| {
-                let (at, took) = (
-                    self.time.format(step.at, "%H:%M:%S"),
-                    duration(step.took_ms),
-                );
+                let (at, took) = (self.clock_time(step.at, "%H:%M:%S"), duration(step.took_ms));
                 (
                     at,
                     step.title.as_str(),
@@ -139,7 +151,7 @@ impl HtmlReport<'_> {
     }
 
     /// The most frequent errors of the failed calls, with their counts.
-    fn errors(&self) -> Vec<(&str, usize)> {
+    fn errors(&self) -> Vec<(&str, String)> {
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
         for sample in &self.a.run.samples {
             if let Some(error) = &sample.error {
@@ -148,8 +160,9 @@ impl HtmlReport<'_> {
         }
         let mut counts = Vec::from_iter(counts);
         counts.sort_by_key(|(_, count)| Reverse(*count));
-        counts.truncate(5);
-        counts
+        let top = counts.into_iter().take(5);
+        top.map(|(error, count)| (error, counted(count, "call")))
+            .collect()
     }
 
     /// The participants that tried to log in, or those that did not.
@@ -261,7 +274,16 @@ fn render(template: &impl Template) -> askama::Result<String> {
 pub fn html(a: &Assessment) -> askama::Result<String> {
     let time = LocalTime::new(&a.facts.zone);
     let chart = Chart::new(&a.timeline, &a.run.samples, &time);
-    render(&HtmlReport { a, time, chart })
+    let events = a.timeline.milestones.iter().map(|event| event.at);
+    let times = events.chain(a.run.steps.iter().map(|step| step.at));
+    let dates = [times.clone().min(), times.max()]
+        .map(|at| time.format(at.unwrap_or(a.timeline.start), "%-d %B %Y"));
+    render(&HtmlReport {
+        a,
+        time,
+        dates,
+        chart,
+    })
 }
 
 /// Renders `junit.xml`.

@@ -73,7 +73,7 @@ fn every_proof_holds_without_a_fault_and_doctor_counts_the_drill() {
     let report = report(&cluster.path(S2));
     let passed = claims(&report, "PASS");
     assert!(PROOFS.iter().all(|id| passed.contains(id)), "{output}");
-    for found in ["1 set-ups", "1 changes, 1 changed accounts"] {
+    for found in ["1 set-up", "1 change, 1 changed account"] {
         assert!(report.to_string().contains(found), "{found}: {report}");
     }
     let again = start(&cluster, &[S2, "--output", "json"]).output().unwrap();
@@ -157,6 +157,6 @@ async fn the_proofs_hold_after_every_node_has_purged_its_log() {
     let report = report(&folder).to_string();
     assert!(report.contains("from snapshot"), "{report}");
     assert!(!report.contains("from the first entry"), "{report}");
-    assert!(report.contains("1 set-ups"), "{report}");
+    assert!(report.contains("1 set-up"), "{report}");
     cluster.end().await;
 }

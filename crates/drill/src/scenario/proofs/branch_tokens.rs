@@ -26,6 +26,7 @@ use crate::scenario::connections::pool;
 use crate::scenario::context::DrillContext;
 use crate::scenario::people::{HeldToken, HeldTokens};
 use crate::scenario::step::StepError;
+use evidence::counted;
 use toolkit::exit::Failure;
 use toolkit::render::wire;
 
@@ -175,10 +176,12 @@ pub(super) async fn try_all(
         .filter(|rpc| TokenPlacement::for_rpc(rpc) == TokenPlacement::PreLogin)
         .count();
     let claim = format!(
-        "no RPC accepts a token of the branch: {} {} tokens, {} nodes, all {} RPCs except the \
+        "no RPC accepts a token of the branch: {}, {} nodes, all {} RPCs except the \
          {pre_login} that come before a login; {calls} calls",
-        tokens.len(),
-        live.map_or("possibly expired", |_| "unexpired"),
+        counted(
+            tokens.len(),
+            live.map_or("possibly expired token", |_| "unexpired token")
+        ),
         nodes.len(),
         rpcs.len(),
     );

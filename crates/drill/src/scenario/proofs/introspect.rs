@@ -13,6 +13,7 @@ use crate::scenario::context::DrillContext;
 use crate::scenario::file::action::Introspect;
 use crate::scenario::people::HeldToken;
 use crate::scenario::step::{POLL_INTERVAL, StepOutput, StepResult};
+use evidence::counted;
 use toolkit::exit::Failure;
 
 /// How soon every node must reject a revoked token (S32).
@@ -87,7 +88,9 @@ async fn rejected_everywhere(
         return Err(Failure::pre_check("no node responded to the token check").into());
     }
     Ok(StepOutput::new(format!(
-        "inactive on {inactive} nodes after {} ms; {not_serving} nodes are not serving",
-        millis(began.elapsed())
+        "inactive on {} after {} ms; {} not serving",
+        counted(inactive, "node"),
+        millis(began.elapsed()),
+        counted(not_serving, "node")
     )))
 }

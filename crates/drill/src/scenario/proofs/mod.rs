@@ -27,7 +27,7 @@ use super::step::{POLL_INTERVAL, StepError, StepOutput, StepResult};
 use super::words;
 use crate::statements::{Attested, Attestors};
 use branch_tokens::LiveTokens;
-use evidence::{Proof, Verdict, run::RunRecord};
+use evidence::{Proof, Verdict, counted, run::RunRecord};
 pub(super) use introspect::introspect;
 pub use replay::Replayed;
 use toolkit::exit::Failure;
@@ -257,7 +257,8 @@ impl<'a> Prover<'a> {
             });
             let recorded = cell.map_or(0, |cell| cell.passed);
             let text = format!(
-                "{account} by {method} in {session}: the drill counted {logins} logins, the server {recorded}"
+                "{account} by {method} in {session}: the drill counted {}, the server {recorded}",
+                counted(logins, "login")
             );
             if recorded < logins || cell.is_none_or(|cell| !cell.completed) {
                 missing.push(text);
@@ -271,8 +272,8 @@ impl<'a> Prover<'a> {
         self.observe(Proof::from_check("R51", claim, holds), None);
         if holds {
             Ok(StepOutput::new(format!(
-                "{} matrix rows match",
-                journal.logins.len()
+                "{} matched",
+                counted(journal.logins.len(), "matrix row")
             )))
         } else {
             Err(Failure::mismatch(missing.join("; ")).into())

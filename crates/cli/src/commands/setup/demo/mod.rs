@@ -6,7 +6,9 @@ mod mailbox;
 mod page;
 mod stages;
 
+use std::fs;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 
 use clap::Args;
 
@@ -73,16 +75,26 @@ pub async fn run(flags: &Demo, output: Output) -> Result<(), Failure> {
     }
     let drill = Drill::read(&file)?;
     let plan = plan(&drill, &file)?;
-    bootstrap::found(&plan, &folder)?;
-    output.note(&format!("six nodes in {}", folder.display()));
     let mut nodes = Vec::new();
-    let played = match start_all(&plan, &folder, &mut nodes).await {
-        Ok(()) => Box::pin(play(&file, &folder, flags, output)).await,
-        Err(failure) => Err(failure),
+    let demo = async {
+        bootstrap::found(&plan, &folder)?;
+        output.note(&format!("six nodes in {}", folder.display()));
+        start_all(&plan, &folder, &mut nodes).await?;
+        Box::pin(play(&file, &folder, flags, output)).await
     };
-    if flags.keep && played.is_ok() {
+    // Polled first, so that a signal during the set-up also stops the nodes and removes their folder.
+    let mut stopped = pin!(serve::stopped());
+    let played = tokio::select! {
+        biased;
+        signal = &mut stopped => signal.and(Err(Failure::internal("the demo was interrupted"))),
+        played = Box::pin(demo) => played,
+    };
+    let has_report = played.is_ok();
+    let mut result =
+        played.and_then(|report| verb::finish(&report, flags.report.as_deref(), output));
+    if flags.keep && has_report {
         output.note(&connection_help(&plan, &drill, &folder));
-        serve::stopped().await?;
+        result = result.and(stopped.await);
     }
     stop::cluster(nodes).await;
     if flags.keep
@@ -90,16 +102,26 @@ pub async fn run(flags: &Demo, output: Output) -> Result<(), Failure> {
     {
         output.note(&format!("kept: {}", temporary.keep().display()));
     }
-    verb::finish(&played?, flags.report.as_deref(), output)
+    result
+}
+
+/// The default folder for the evidence, which outlives a temporary cluster. It is removed on drop
+/// if it is empty, as after an interrupted drill.
+struct EvidenceFolder(PathBuf);
+
+impl Drop for EvidenceFolder {
+    fn drop(&mut self) {
+        let _missing_or_not_empty = fs::remove_dir(self.0.join("evidence"));
+        let _missing_or_not_empty = fs::remove_dir(&self.0);
+    }
 }
 
 async fn play(file: &Path, folder: &Path, flags: &Demo, output: Output) -> Result<Report, Failure> {
     let profile = Profile::read(&folder.join("profile.toml"))?;
-    // The evidence outlives a temporary cluster. Its folder is created with the bundle.
     let id = profile.cluster().to_string();
-    let temporary = std::env::temp_dir().join(format!("tidemark-demo-{id}"));
+    let temporary = EvidenceFolder(std::env::temp_dir().join(format!("tidemark-demo-{id}")));
     let chosen = flags.report.as_deref().or(flags.data_dir.as_deref());
-    let setting = verb::setting(profile, file, Some(chosen.unwrap_or(&temporary)))?;
+    let setting = verb::setting(profile, file, Some(chosen.unwrap_or(&temporary.0)))?;
     scenario::play(file, setting, output).await
 }
 
@@ -138,4 +160,23 @@ fn connection_help(plan: &Plan, drill: &Drill, folder: &Path) -> String {
         drill.second_session
     ));
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn evidence_folder_is_removed_only_if_it_holds_no_file() {
+        let parent = tempfile::tempdir().unwrap();
+        for has_bundle in [false, true] {
+            let path = parent.path().join("demo");
+            fs::create_dir_all(path.join("evidence")).unwrap();
+            if has_bundle {
+                fs::write(path.join("evidence/evidence.tmk"), "").unwrap();
+            }
+            drop(EvidenceFolder(path.clone()));
+            assert_eq!(path.exists(), has_bundle);
+        }
+    }
 }
