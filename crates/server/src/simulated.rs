@@ -83,7 +83,7 @@ pub fn edge(parts: SimulatedEdgeParts) -> Result<Edge, Error> {
         entropy: parts.entropy,
         breached: None,
         authenticator_issuer: crate::config::authenticator::AuthenticatorIssuer::default(),
-        outbox: Outbox::taken_by(parts.mail_sink)?,
+        outbox: Outbox::with_sink(parts.mail_sink)?,
         anchors: Reloadable::new(no_cards),
         anchors_pem: Reloadable::new(String::new()),
         table: table()?,

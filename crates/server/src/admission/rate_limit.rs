@@ -36,7 +36,7 @@ const NO_ADDRESS_LIMIT: BucketLimit = BucketLimit {
 /// mistakes and the request for an activation code.
 const BONUS_REFUND: u64 = 4;
 /// The number of free follow-up calls per login or initiation: five codes, two further mails and a
-/// few retries. Retries need this limit, because the login does not count them and each is logged.
+/// few retries. The login itself does not limit retries, and each one adds a log entry.
 const FREE_FOLLOW_UPS_MAX: u8 = 10;
 /// How long refunds and follow-up calls are remembered.
 const HOUR_MS: u64 = 3_600_000;
@@ -141,9 +141,9 @@ impl RateLimiter {
         // Always refund the login's own call, but grant the bonus only once an hour. Otherwise an
         // account holder could log in repeatedly to earn guesses at other accounts.
         let first = counts.recent.as_of(now).refunded.insert(account.clone());
-        let back = if first { 1 + BONUS_REFUND } else { 1 };
+        let refund_calls = if first { 1 + BONUS_REFUND } else { 1 };
         if let Some(spent) = counts.spent.get_mut(origin) {
-            spent.calls = spent.calls.saturating_sub(back);
+            spent.calls = spent.calls.saturating_sub(refund_calls);
         }
     }
 

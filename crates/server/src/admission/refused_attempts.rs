@@ -9,13 +9,13 @@ use std::sync::{Mutex, PoisonError};
 use domain::auth::login::UNCHECKED_ADDRESSES_MAX;
 
 /// The number of attempts per address and interval that get their own audit record.
-const SINGLY_MAX: u32 = 60;
+const INDIVIDUAL_RECORDS_MAX: u32 = 60;
 /// The maximum number of addresses tracked per interval. Further addresses share one count.
 const ADDRESSES_MAX: usize = 10_000;
 
 #[derive(Debug, Default, Clone, Copy)]
 struct Count {
-    singly: u32,
+    individual: u32,
     aggregated: u32,
 }
 
@@ -38,15 +38,15 @@ impl RefusedAttempts {
     }
 
     /// Whether this attempt gets its own audit record. If not, adds it to the aggregate count.
-    pub(crate) fn recorded_singly(&self, address: Option<IpAddr>) -> bool {
+    pub(crate) fn record_individually(&self, address: Option<IpAddr>) -> bool {
         self.with(address, |count| {
-            let singly = count.singly < SINGLY_MAX;
-            if singly {
-                count.singly += 1;
+            let individual = count.individual < INDIVIDUAL_RECORDS_MAX;
+            if individual {
+                count.individual += 1;
             } else {
                 count.aggregated = count.aggregated.saturating_add(1);
             }
-            singly
+            individual
         })
     }
 
@@ -90,11 +90,12 @@ mod tests {
     #[test]
     fn attempts_are_recorded_individually_up_to_a_limit_then_aggregated() {
         let attempts = RefusedAttempts::default();
-        let singly = (0..SINGLY_MAX + 7).filter(|_| attempts.recorded_singly(at(1)));
-        assert_eq!(singly.count(), SINGLY_MAX as usize);
+        let individual =
+            (0..INDIVIDUAL_RECORDS_MAX + 7).filter(|_| attempts.record_individually(at(1)));
+        assert_eq!(individual.count(), INDIVIDUAL_RECORDS_MAX as usize);
         assert!(
-            attempts.recorded_singly(at(2)),
-            "another address has its own"
+            attempts.record_individually(at(2)),
+            "each address has its own limit"
         );
         assert_eq!(attempts.take(), [(at(1), 7)]);
         assert!(attempts.take().is_empty());

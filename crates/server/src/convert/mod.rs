@@ -407,53 +407,53 @@ pub fn read_parent(text: &str) -> Result<Option<ParticipantId>, Refusal> {
 
 /// Converts an account to a message, without its secrets.
 #[must_use]
-pub fn account(of: &Account) -> account::Account {
-    let locked = of
+pub fn account(stored: &Account) -> account::Account {
+    let locked = stored
         .otp
         .as_deref()
         .is_some_and(domain::auth::factor::Otp::locked)
-        || of.locked(Method::Smartcard)
-        || of.locked(Method::Otp);
-    let status = match &of.status {
+        || stored.locked(Method::Smartcard)
+        || stored.locked(Method::Otp);
+    let status = match &stored.status {
         Status::Suspended { .. } => account::AccountStatus::Suspended,
         Status::Deleted { .. } => account::AccountStatus::Deleted,
         Status::Active if locked => account::AccountStatus::Locked,
         Status::Active => account::AccountStatus::Active,
     };
-    let stage = match of.stage() {
+    let stage = match stored.stage() {
         Stage::NoEmail => account::Stage::SmartcardOnly,
         Stage::EmailRegistered => account::Stage::EmailRegistered,
         Stage::Initiated => account::Stage::Initiated,
         Stage::TwoFactorOnly => account::Stage::TwoFactorOnly,
     };
     account::Account {
-        name: account_name(&of.participant, of.class, &of.id),
-        user_id: of.id.to_string(),
-        account_class: class(of.class).into(),
+        name: account_name(&stored.participant, stored.class, &stored.id),
+        user_id: stored.id.to_string(),
+        account_class: class(stored.class).into(),
         status: status.into(),
         stage: stage.into(),
-        email: of
+        email: stored
             .email
             .as_ref()
             .map(|email| email.address.clone())
             .unwrap_or_default(),
-        channel: channel(of.otp.as_ref().map(|otp| otp.channel.kind())).into(),
-        has_card: of.card.is_some(),
-        last_login_time: of.last_login.map(time),
-        etag: of.etag().to_string(),
-        title: of.title.clone(),
-        email_codes_from_time: of
+        channel: channel(stored.otp.as_ref().map(|otp| otp.channel.kind())).into(),
+        has_card: stored.card.is_some(),
+        last_login_time: stored.last_login.map(time),
+        etag: stored.etag().to_string(),
+        title: stored.title.clone(),
+        email_codes_from_time: stored
             .email
             .as_ref()
             .filter(|email| email.codes_from > email.since)
             .map(|email| time(email.codes_from)),
-        reset: match of.otp.as_ref().and_then(|otp| otp.reset) {
+        reset: match stored.otp.as_ref().and_then(|otp| otp.reset) {
             None => account::Reset::Unspecified,
             Some(Reset::Password) => account::Reset::Password,
             Some(Reset::Channel) => account::Reset::Channel,
         }
         .into(),
-        method_switches: method_switches(&of.methods),
+        method_switches: method_switches(&stored.methods),
     }
 }
 

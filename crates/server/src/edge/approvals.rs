@@ -9,7 +9,7 @@ use domain::access::registration::CallerId;
 use domain::apply::request::Key;
 use domain::primitives::id::OperatorId;
 use domain::{Answer, Command, Rejection, State};
-use proto::approval::v1 as wired;
+use proto::approval::v1 as wire;
 
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
@@ -27,7 +27,7 @@ pub fn attach_approval<B>(
     edge: &Edge,
     call: &RpcCall<B>,
     state: &State,
-    approval: Option<&wired::Approval>,
+    approval: Option<&wire::Approval>,
     command: Command,
 ) -> Result<Command, Refusal> {
     let act = Act::from_command(state, &command)
@@ -42,7 +42,7 @@ pub struct ApprovalRequest<'a> {
     /// The request's idempotency key, computed without the approval.
     pub key: Key,
     /// The operator's signed approval.
-    pub approval: Option<&'a wired::Approval>,
+    pub approval: Option<&'a wire::Approval>,
     /// Commit or dry run. A dry run may omit the approval.
     pub write_mode: WriteMode,
 }
@@ -117,7 +117,7 @@ pub fn verify_approval<B>(
     edge: &Edge,
     call: &RpcCall<B>,
     state: &State,
-    approval: Option<&wired::Approval>,
+    approval: Option<&wire::Approval>,
     act: &Act,
 ) -> Result<(OperatorId, Approval), Refusal> {
     let refused = |rejection| Refusal::rejected(rejection, edge.now(state));
@@ -165,9 +165,9 @@ pub fn verify_approval<B>(
 
 /// Converts an approval to a message that a third party can verify.
 #[must_use]
-pub fn statement(approval: &Approval) -> wired::SignedStatement {
+pub fn statement(approval: &Approval) -> wire::SignedStatement {
     let statement = &approval.statement;
-    wired::SignedStatement {
+    wire::SignedStatement {
         cluster: statement.cluster.to_string(),
         epoch: statement.epoch,
         act: statement.act.clone(),

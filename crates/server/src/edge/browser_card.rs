@@ -1,9 +1,9 @@
 //! Tickets and proofs of smartcard logins in a browser.
 //!
-//! A ticket tells the card listener which challenge a browser answers. A proof tells a handler which
-//! card completed a TLS handshake for that challenge. Both are encrypted with the cluster's key, so
-//! any node can read them and no front end can make them. A challenge names its line and is consumed
-//! when it succeeds, so a proof succeeds once, on that line.
+//! A ticket identifies, to the card listener, the challenge that a browser answers. A proof names
+//! the card that completed a TLS handshake for that challenge. Both are encrypted with the
+//! cluster's key, so any node can read them and no front end can forge them. A challenge names its
+//! line and is consumed when it succeeds, so a proof can be used only once, on that line.
 
 use std::collections::BTreeMap;
 

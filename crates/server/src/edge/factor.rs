@@ -429,14 +429,14 @@ pub fn plain(secret: &Zeroizing<String>) -> String {
 
 /// Converts a card challenge to a message.
 #[must_use]
-pub fn challenge(of: &Challenge) -> auth::CardChallenge {
+pub fn challenge(challenge: &Challenge) -> auth::CardChallenge {
     auth::CardChallenge {
-        line: Some(crate::convert::line_reference(&of.line)),
-        portal: crate::convert::portal(of.portal).into(),
-        option: of.option.clone(),
-        user_id: of.user_id.clone(),
-        nonce: of.nonce.to_vec(),
-        expire_unix_ms: of.expires_at.0,
+        line: Some(crate::convert::line_reference(&challenge.line)),
+        portal: crate::convert::portal(challenge.portal).into(),
+        option: challenge.option.clone(),
+        user_id: challenge.user_id.clone(),
+        nonce: challenge.nonce.to_vec(),
+        expire_unix_ms: challenge.expires_at.0,
         browser_url: String::new(),
     }
 }

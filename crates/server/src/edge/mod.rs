@@ -221,8 +221,8 @@ impl Edge {
 
     /// Queues the mail for a code that log entry `entry` stored. `state` must include that entry.
     pub fn mail(&self, to: &Email, letter: Letter, state: &State, entry: LogId) {
-        let about = MailContext::for_entry(state, entry);
-        self.parts().outbox.post(&to.address, letter, about);
+        let context = MailContext::for_entry(state, entry);
+        self.parts().outbox.post(&to.address, letter, context);
     }
 
     /// The support contact that refusals name (R11).
@@ -231,7 +231,7 @@ impl Edge {
         self.node().main().state().policy().support()
     }
 
-    /// States in the institution's languages whether a change survives the rollover.
+    /// The notice on whether a change survives the rollover, in the institution's languages.
     pub(crate) fn notice_text(&self, carry: domain::Carry) -> String {
         let state = self.node().main().state();
         let languages = &state.policy().institution().languages;

@@ -197,7 +197,7 @@ impl LineRouter {
     }
 
     /// Whether the line runs here and has a reachable leader. A leader must itself reach a quorum,
-    /// because its belief that it leads may be stale.
+    /// because it may have been deposed without knowing it.
     #[must_use]
     pub fn has_leader(&self, line: &Line) -> bool {
         let me = self.node.id();

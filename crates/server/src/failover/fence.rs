@@ -1,7 +1,8 @@
 //! Fences the old primary during a promotion.
 //!
-//! Its nodes are first frozen and read, which is reversible and bounds the data loss. Only if the
-//! operators accepted that loss do the nodes receive the promotion order, which stops them for good.
+//! Its nodes are first frozen and their logs are read. That is reversible, and bounds the data
+//! loss. If the operators accepted that loss, the nodes then receive the promotion order, which
+//! stops them permanently.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -43,7 +44,7 @@ pub(super) struct FenceOutcome {
     pub(super) loss_evidence: Option<LossEvidence>,
 }
 
-/// The promotion order of a rival main line in this node's epoch.
+/// The promotion order of a rival: a second main line that started in this node's epoch.
 pub(super) fn rival_order(node: &Node) -> Option<PromotionOrder> {
     let standing = node.failover().standing();
     let is_current = standing.is_contested(node.main().reference().epoch);
@@ -129,8 +130,8 @@ impl<'a> OldPrimary<'a> {
         order: &PromotionOrder,
         new: Option<(LossEvidence, FreezeReport)>,
     ) -> Result<FenceOutcome, Refusal> {
-        // The order stops a node for good, so send it only if fencing can succeed. A rival line has
-        // stopped already.
+        // The order stops a node permanently, so send it only if fencing can succeed. A rival line
+        // has stopped already.
         let has_fallback = hook.is_some() || order.terms.accepts_split_brain;
         if !has_fallback && !self.is_rival && !self.is_reachable() {
             return Err(self.not_fenced(&OrderReplies::default()));
@@ -151,7 +152,8 @@ impl<'a> OldPrimary<'a> {
         outcome
     }
 
-    /// Freezes and reads a majority, and returns the freeze ids. Without a majority, releases all.
+    /// Freezes the members and reads their logs. Returns the report and the freeze ids. If fewer
+    /// than a majority are frozen, releases them again.
     async fn freeze(
         &mut self,
         entropy: &dyn Entropy,
@@ -188,8 +190,9 @@ impl<'a> OldPrimary<'a> {
         if !is_acknowledged && hook.is_none() && !accepts_split_brain {
             return Err(self.not_fenced(&replies));
         }
-        // Any majority holds every committed entry, so the reading is valid only if a majority stayed
-        // frozen until it accepted the order. A node that an operator released meanwhile refuses it.
+        // Any majority holds every committed entry, so the logs that were read count only if a
+        // majority stayed frozen until it accepted the order. A node that an operator released
+        // meanwhile refuses the order.
         let stayed = replies.fenced.iter().filter(|id| frozen.contains_key(id));
         let is_reading_valid = self.is_majority(stayed.count());
         if let Some(loss_evidence) = &mut loss_evidence {
@@ -296,7 +299,7 @@ impl<'a> OldPrimary<'a> {
 /// The old primary's replies to a promotion order.
 #[derive(Default)]
 struct OrderReplies {
-    /// The nodes that have stopped for good.
+    /// The nodes that have stopped permanently.
     fenced: Vec<NodeId>,
     /// Whether any of them had degraded to asynchronous replication.
     degraded: bool,

@@ -11,7 +11,8 @@ use domain::topology::promotion::FreezeId;
 use super::not_promoted;
 use crate::convert::status::Refusal;
 
-/// Limits the retries after the best log reveals a different membership.
+/// The maximum number of freeze rounds. A round is repeated if the most up-to-date log has a
+/// different membership.
 const ROUNDS_MAX: usize = 3;
 
 /// Each node's report, or the reason why it could not be frozen.

@@ -42,7 +42,8 @@ fn not_reinstated(why: impl ToString) -> Refusal {
 /// Refuses a change that would leave the main line without a quorum.
 ///
 /// # Errors
-/// The state's own rejection if it has one, so that nobody retries an impossible change.
+/// `TOO_MANY`. If the change is also invalid, that rejection is returned instead, so that nobody
+/// retries it.
 pub fn check_quorum(node: &Node, state: &State, change: &Change) -> Result<(), Refusal> {
     if node.membership().keeps_quorum_during(change) {
         return Ok(());
@@ -55,13 +56,13 @@ pub fn check_quorum(node: &Node, state: &State, change: &Change) -> Result<(), R
 /// respond: a typo could cost the quorum.
 ///
 /// # Errors
-/// The cause. A move that the state rejects anyway is not tried, and gets that rejection later.
+/// `BAD_VALUES` with the cause. An invalid move is not probed; the state machine rejects it later.
 pub async fn check_new_address(node: &Node, state: &State, change: &Change) -> Result<(), Refusal> {
     let is_valid = |_: &_| domain::topology::centre::may_change_nodes(state, change).is_ok();
     let centres = centres(node, state)?;
     // A returning node keeps its address, which an earlier release may not have validated.
     let members = centres.all().flat_map(|centre| &centre.nodes);
-    let retired = centres.retired.values().map(|was| &was.address);
+    let retired = centres.retired.values().map(|former| &former.address);
     let known: BTreeSet<&String> = members.map(|one| &one.address).chain(retired).collect();
     let added = change
         .add
@@ -135,7 +136,7 @@ pub async fn assess_reinstatement(
     // Keep only the last incarnation of each node slot.
     let mut slots = BTreeSet::new();
     let retired = centres.retired.iter().rev();
-    let retired = retired.filter(|(id, was)| was.centre == *name && slots.insert(id.slot()));
+    let retired = retired.filter(|(id, former)| former.centre == *name && slots.insert(id.slot()));
     let mut retired: Vec<_> = retired.collect();
     retired.reverse();
     let members = retired.iter().map(|(id, _)| **id).collect();
@@ -165,9 +166,9 @@ pub async fn assess_reinstatement(
         .kept_tail(&found.tail, found.tail.from, records_max);
     let records = records.await.map_err(not_reinstated)?;
     let returning = retired.iter().filter(|(id, _)| !dead.contains(id));
-    let add = returning.map(|(id, was)| cluster::Node {
+    let add = returning.map(|(id, former)| cluster::Node {
         id: centres.next_id_in_slot(**id),
-        address: was.address.clone(),
+        address: former.address.clone(),
     });
     Ok(Reinstatement {
         add: add.collect(),
@@ -177,7 +178,8 @@ pub async fn assess_reinstatement(
     })
 }
 
-/// The unread members, if no majority was read. The operator must have declared each of them dead.
+/// The members whose logs could not be read, unless a majority was read. The operator must have
+/// declared each of them dead.
 fn lost_nodes(
     name: &CentreName,
     members: &BTreeSet<NodeId>,

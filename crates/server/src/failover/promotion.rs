@@ -51,7 +51,7 @@ pub struct Assessment {
     pub best: FreezeReport,
     /// Explains the loss in `terms`.
     pub loss_reason: &'static str,
-    /// The loss if the reachable old primary is fenced and never degraded.
+    /// The best-case loss: the old primary is reachable, is fenced, and had never degraded.
     pub best_loss: Loss,
     /// The centre to fence.
     pub old_primary: Option<CentreName>,

@@ -27,7 +27,7 @@ pub(super) struct OutgoingMessage<'a> {
     pub(super) from: &'a Mailbox,
     pub(super) to: Address,
     letter: &'a Letter,
-    about: &'a MailContext,
+    context: &'a MailContext,
 }
 
 impl<'a> OutgoingMessage<'a> {
@@ -35,13 +35,13 @@ impl<'a> OutgoingMessage<'a> {
         from: &'a Mailbox,
         to: &str,
         letter: &'a Letter,
-        about: &'a MailContext,
+        context: &'a MailContext,
     ) -> Result<Self, DeliveryError> {
         Ok(Self {
             from,
             to: address::wire_form(to).ok_or_else(invalid_address)?,
             letter,
-            about,
+            context,
         })
     }
 
@@ -50,7 +50,7 @@ impl<'a> OutgoingMessage<'a> {
         &self,
         encoding: BodyEncoding,
     ) -> Result<Zeroizing<Vec<u8>>, DeliveryError> {
-        let drill = match self.about.mark {
+        let drill = match self.context.mark {
             Mark::Real => "no",
             Mark::Drill => "yes",
         };
@@ -60,7 +60,7 @@ impl<'a> OutgoingMessage<'a> {
             .from(self.from.clone())
             .to(self.to.clone().into())
             .subject(self.subject())
-            .message_id(Some(self.letter.message_id(self.about)))
+            .message_id(Some(self.letter.message_id(self.context)))
             .header(MIME_VERSION_1_0)
             .header(ContentType::TEXT_PLAIN)
             .raw_header(header("Auto-Submitted", "auto-generated"))
@@ -81,12 +81,12 @@ impl<'a> OutgoingMessage<'a> {
     }
 
     fn subject(&self) -> String {
-        let (sender, (english, chinese)) = (&self.about.sender, self.letter.subject());
+        let (sender, (english, chinese)) = (&self.context.sender, self.letter.subject());
         let (drill, subject) = match sender.chinese_name {
             Some(_) => ("[DRILL / 演習] ", format!("{english} / {chinese}")),
             None => ("[DRILL] ", english.to_owned()),
         };
-        let prefix = if self.about.mark == Mark::Drill {
+        let prefix = if self.context.mark == Mark::Drill {
             drill
         } else {
             ""
@@ -99,8 +99,8 @@ impl<'a> OutgoingMessage<'a> {
 
     /// The body: one part per language, each ending with the institution's name.
     fn body(&self) -> Zeroizing<String> {
-        let (sender, (english, chinese)) = (&self.about.sender, self.letter.text(self.about));
-        let warning = match (self.about.mark, &sender.chinese_name) {
+        let (sender, (english, chinese)) = (&self.context.sender, self.letter.text(self.context));
+        let warning = match (self.context.mark, &sender.chinese_name) {
             (Mark::Real, _) => String::new(),
             (Mark::Drill, None) => format!("{DRILL_WARNING}\n"),
             (Mark::Drill, Some(_)) => format!("{DRILL_WARNING}{DRILL_WARNING_CHINESE}\n"),

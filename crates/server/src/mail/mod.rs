@@ -284,7 +284,7 @@ enum Transport {
     Folder(MailFolder),
     Smtp(Box<SmtpRelay>),
     #[cfg(feature = "simulation")]
-    Taken(MailSink),
+    Sink(MailSink),
 }
 
 /// Receives each mail of a simulated node.
@@ -327,8 +327,8 @@ impl Outbox {
     /// # Errors
     /// Never: the fixed sender address is valid.
     #[cfg(feature = "simulation")]
-    pub(crate) fn taken_by(taken: MailSink) -> Result<Self, Error> {
-        Self::new("tidemark@simulated.example", Transport::Taken(taken))
+    pub(crate) fn with_sink(sink: MailSink) -> Result<Self, Error> {
+        Self::new("tidemark@simulated.example", Transport::Sink(sink))
     }
 
     fn new(from: &str, transport: Transport) -> Result<Self, Error> {
@@ -454,9 +454,9 @@ impl Outbox {
                     relay.deliver(&message, letter.priority(), queued_at).await
                 }
                 #[cfg(feature = "simulation")]
-                Transport::Taken(taken) => {
+                Transport::Sink(sink) => {
                     let bytes = message.format(message::BodyEncoding::EightBit)?;
-                    taken(&String::from_utf8_lossy(&bytes));
+                    sink(&String::from_utf8_lossy(&bytes));
                     Ok(())
                 }
             }

@@ -223,7 +223,7 @@ fn describe_change(kind: audit::Kind) -> (&'static str, &'static str) {
     use audit::Kind as Audited;
     #[allow(
         clippy::wildcard_enum_match_arm,
-        reason = "most of what is audited changes no account; `notice::tells_of` has the list"
+        reason = "only the kinds in `notice::notifies_when_discarded` reach this function"
     )]
     match kind {
         Audited::Initiated => (

@@ -146,7 +146,7 @@ mod tests {
 
         fail("a", DeliveryStep::RcptTo);
         stats.record_sent("notice", "b");
-        assert!(reported(), "another message does not help this recipient");
+        assert!(reported(), "another delivery does not resolve this failure");
         stats.record_sent("notice", "a");
         assert!(!reported());
 

@@ -269,9 +269,9 @@ impl Node {
         let founding = Arc::new(founding);
         for (listener, bound) in all {
             let edge = self.edge.clone();
-            let register: StateSource = Arc::new(move || edge.node().main().state());
+            let state_source: StateSource = Arc::new(move || edge.node().main().state());
             let table = self.edge.parts().table.clone();
-            let gate = Gate::new(listener, table, register)
+            let gate = Gate::new(listener, table, state_source)
                 .with_caller_certificates(caller_certificates.clone())
                 .with_metrics(rpc_metrics.clone());
             let gate = match listener {
@@ -431,8 +431,9 @@ async fn read_base(path: &Path, founding: &Founding) -> Result<domain::State, Er
     let read = tokio::task::spawn_blocking(move || base::read(&path, &founding)).await;
     let read = read.map_err(|error| Error::read(base::FILE, std::io::Error::other(error)))?;
     read.map_err(|error| {
-        let is_later = matches!(error, consensus::storage::image::Error::NewerVersion { .. });
-        if is_later {
+        let is_newer_version =
+            matches!(error, consensus::storage::image::Error::NewerVersion { .. });
+        if is_newer_version {
             Error::NewerBase(error)
         } else {
             Error::Base(error)
@@ -468,14 +469,14 @@ fn check_folder(
     }
     export::sweep(&config.data).map_err(|source| Error::read(&config.data, source))?;
     let main = node.main();
-    let begun = key_watcher::check_at_start(
+    let checked = key_watcher::check_at_start(
         &config.data,
         keyring,
         &main.state(),
         &founding.keys,
         (founding.cluster, node.time()),
     );
-    begun
+    checked
         .map_err(|source| Error::read(&config.data, source))?
         .map_err(|source| Error::Keys {
             path: config.keys.clone(),

@@ -23,7 +23,7 @@ impl Node {
         self.edge.node().leave().await;
         // Replication continues: a call in flight waits until this node has applied its entry.
         self.serving.stop(CALLS_GRACE).await;
-        refused_attempts::note_outside_session(&self.edge);
+        refused_attempts::record_outside_session(&self.edge);
         self.tasks.join().await;
         // Stop the lines first: the peer listener would wait for their open replication streams.
         self.edge.node().stop().await;
@@ -52,7 +52,7 @@ impl Node {
         join_all(nodes.into_iter().map(|node| async move {
             node.serving.stop(CALLS_GRACE).await;
             node.peer_listener.stop(PEERS_GRACE).await;
-            refused_attempts::note_outside_session(&node.edge);
+            refused_attempts::record_outside_session(&node.edge);
         }))
         .await;
     }

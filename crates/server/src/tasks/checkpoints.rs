@@ -286,7 +286,7 @@ mod tests {
             approved: None,
             facts: None,
         };
-        assert!(matches_signed_head(&end, Some(&row)), "it is the first one");
+        assert!(matches_signed_head(&end, Some(&row)), "first row of a line");
         assert!(matches_signed_head(&row.head(), Some(&row)));
         assert!(!matches_signed_head(&end, None));
         let altered = Row {

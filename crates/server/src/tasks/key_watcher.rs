@@ -99,22 +99,22 @@ pub(crate) fn check_at_start(
 
 /// Activates the keys that the state names.
 fn activate_keys(keyring: &Keyring, state: &State, now: UnixMs) -> Result<(), Error> {
-    let sealing = state.key_in_use(Purpose::Seal).map(|key| key.id);
-    let digesting = state.keys().filter(|key| match key.purpose {
+    let encryption_key = state.key_in_use(Purpose::Seal).map(|key| key.id);
+    let digest_keys = state.keys().filter(|key| match key.purpose {
         Purpose::Digest => key.needed(),
         Purpose::Seal => false,
     });
-    let digesting = digesting.filter_map(|key| Some((key.used_from?, key.id)));
-    keyring.set_active_keys(sealing, digesting.collect(), now)
+    let digest_keys = digest_keys.filter_map(|key| Some((key.used_from?, key.id)));
+    keyring.set_active_keys(encryption_key, digest_keys.collect(), now)
 }
 
 /// The state that the watcher keeps between polls.
 #[derive(Default)]
 struct WatcherState {
     /// The digest of the key file that was last loaded, and the key ids needed at that time.
-    read: Option<(Digest, Vec<u32>)>,
+    loaded: Option<(Digest, Vec<u32>)>,
     /// The current problem with the key file, if any.
-    file: Option<String>,
+    file_problem: Option<String>,
     /// The proofs that were last saved for the next start.
     saved_proofs: Vec<Proof>,
     /// The digests of values that cannot be decrypted. They are left unchanged and reported.
@@ -162,7 +162,7 @@ async fn poll(edge: &Edge, file: &Path, watcher: &mut WatcherState) -> Duration 
             Err(error) => tracing::warn!(%error, "cannot write {KEY_PROOFS}; will try again"),
         }
     }
-    let mut problem = watcher.file.clone();
+    let mut problem = watcher.file_problem.clone();
     for key in state.keys().filter(|key| key.stage == Stage::Announced) {
         match prove(edge, &main, key).await {
             Ok(None) => {}
@@ -172,8 +172,8 @@ async fn poll(edge: &Edge, file: &Path, watcher: &mut WatcherState) -> Duration 
             }
         }
     }
-    let sealed = match reencrypt_batch(edge, &main, watcher).await {
-        Ok(sealed) => sealed,
+    let reencrypted = match reencrypt_batch(edge, &main, watcher).await {
+        Ok(count) => count,
         Err(error) => {
             tracing::debug!(%error, "re-encryption failed; will retry");
             0
@@ -186,7 +186,7 @@ async fn poll(edge: &Edge, file: &Path, watcher: &mut WatcherState) -> Duration 
         problem = problem.or(Some(text));
     }
     edge.keys().set_problem(problem);
-    if sealed > 0 {
+    if reencrypted > 0 {
         BATCH_PAUSE
     } else {
         POLL_INTERVAL
@@ -200,25 +200,25 @@ async fn reload_key_file(edge: &Edge, file: &Path, needed: &[Proof], watcher: &m
     let text = match read.map_err(io::Error::other).and_then(|read| read) {
         Ok(text) => Zeroizing::new(text),
         Err(error) => {
-            watcher.read = None;
-            watcher.file = Some(format!("cannot read the key file: {error}"));
+            watcher.loaded = None;
+            watcher.file_problem = Some(format!("cannot read the key file: {error}"));
             return;
         }
     };
     let ids: Vec<u32> = needed.iter().map(|proof| proof.id).collect();
-    let name = (Digest::of("key file", &[text.as_bytes()]), ids);
-    if watcher.read.as_ref() == Some(&name) {
+    let version = (Digest::of("key file", &[text.as_bytes()]), ids);
+    if watcher.loaded.as_ref() == Some(&version) {
         return;
     }
-    let renewed = Keyring::parse(&text)
-        .map_err(|wrong| wrong.to_string())
+    let reloaded = Keyring::parse(&text)
+        .map_err(|error| error.to_string())
         .and_then(|found| {
-            let (_, ids) = &name;
-            let renewed = edge.keyring().reload(found, |id| ids.contains(&id));
-            renewed.map_err(|wrong| wrong.to_string())
+            let (_, ids) = &version;
+            let reloaded = edge.keyring().reload(found, |id| ids.contains(&id));
+            reloaded.map_err(|error| error.to_string())
         });
-    watcher.file = renewed.err();
-    watcher.read = Some(name);
+    watcher.file_problem = reloaded.err();
+    watcher.loaded = Some(version);
 }
 
 /// Submits this node's proof of an announced key, once. Returns a message if the key differs.
@@ -270,14 +270,14 @@ async fn reencrypt_batch(
         watcher.clean = None;
         return Ok(0);
     };
-    let searched = watcher.clean.filter(|(by, _)| *by == key);
-    if searched.is_some_and(|(_, at)| at.elapsed() < RESCAN_INTERVAL) {
+    let last_clean_scan = watcher.clean.filter(|(by, _)| *by == key);
+    if last_clean_scan.is_some_and(|(_, at)| at.elapsed() < RESCAN_INTERVAL) {
         return Ok(0);
     }
     let (task_edge, stuck) = (edge.clone(), watcher.stuck.clone());
-    let sealing =
+    let task =
         tokio::task::spawn_blocking(move || reencrypt_values(&task_edge, &state, key, &stuck));
-    let Ok((values, stuck)) = sealing.await else {
+    let Ok((values, stuck)) = task.await else {
         return Ok(0);
     };
     for (place, digest) in stuck {

@@ -1,5 +1,5 @@
-//! Collects what this node reports to its peers: disk space, certificate expiry, and the state of
-//! its key file and fence hook.
+//! Collects the facts that this node reports to its peers: disk space, certificate expiry, and the
+//! state of its key file and fence hook.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fence_hook_that_cannot_be_run_is_found_before_it_is_needed() {
+    fn missing_or_non_executable_fence_hook_is_reported() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("hook");
         let problem = |path: &Path| match fence_hook(Some(path)) {

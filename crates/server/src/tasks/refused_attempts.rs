@@ -24,13 +24,13 @@ pub(crate) async fn run(edge: Edge) {
             _ = every.tick() => {}
             () = edge.stopped() => return,
         }
-        note_outside_session(&edge);
+        record_outside_session(&edge);
         record(&edge).await;
     }
 }
 
 /// Writes the attempts refused outside a session to this node's read log, as one record.
-pub(crate) fn note_outside_session(edge: &Edge) {
+pub(crate) fn record_outside_session(edge: &Edge) {
     let counts = edge.router().outside_session.take();
     if counts.is_empty() {
         return;

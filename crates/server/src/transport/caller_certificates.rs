@@ -31,7 +31,7 @@ pub(crate) struct CallerCertificates(Arc<Mutex<BTreeMap<CallerId, PresentedCerti
 
 impl CallerCertificates {
     /// Records the expiry of a caller's certificate, at most once per `REFRESH_INTERVAL`.
-    pub(crate) fn note(&self, caller: &Caller, der: &[u8]) {
+    pub(crate) fn record(&self, caller: &Caller, der: &[u8]) {
         // Nodes have no `CallerId`. They report their own certificates' expiry.
         let Some(holder) = CallerId::from_actor(&caller.actor()) else {
             return;

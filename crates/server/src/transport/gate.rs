@@ -155,7 +155,7 @@ impl Gate {
         })?;
         let leaf = chain.as_ref().and_then(|chain| chain.first());
         if let Some(leaf) = leaf {
-            self.caller_certificates.note(&caller, leaf);
+            self.caller_certificates.record(&caller, leaf);
         }
         // Without a client address, the call cannot be rate-limited.
         if request.extensions().get::<MissingAddress>().is_some() {
@@ -295,7 +295,7 @@ where
         let rpc = this.rpc.as_deref();
         if let Some(rpc) = rpc {
             let took = this.began.elapsed();
-            this.gate.rpc_metrics.note(rpc, response.headers(), took);
+            this.gate.rpc_metrics.record(rpc, response.headers(), took);
         }
         let read_consistency = this.read_consistency.get().copied();
         if let Some(value) = rpc.and_then(|rpc| protection_header(&state, rpc, read_consistency)) {

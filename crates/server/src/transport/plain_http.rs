@@ -166,7 +166,7 @@ mod tests {
 
     const GET: &[u8] = b"GET /serving HTTP/1.0\r\n\r\n";
 
-    fn ends_with(response: &str, status: &str, text: &str) {
+    fn assert_response(response: &str, status: &str, text: &str) {
         assert!(
             response.starts_with(&format!("HTTP/1.0 {status}")),
             "{response}"
@@ -182,9 +182,9 @@ mod tests {
         let health = listening().await;
         for status in [StatusCode::SERVICE_UNAVAILABLE, StatusCode::OK] {
             health.set_status(status);
-            ends_with(&health.response(GET).await, status.as_str(), "/serving");
+            assert_response(&health.response(GET).await, status.as_str(), "/serving");
             let options = health.response(b"OPTIONS /serving HTTP/1.0\r\n\r\n").await;
-            ends_with(&options, status.as_str(), "/serving");
+            assert_response(&options, status.as_str(), "/serving");
             assert!(options.contains("allow: GET, HEAD, OPTIONS"), "{options}");
             let head = health.response(b"HEAD /serving?x=1 HTTP/1.0\r\n\r\n").await;
             assert!(head.starts_with(&format!("HTTP/1.0 {status}")), "{head}");
@@ -221,7 +221,7 @@ mod tests {
             ),
             ("DELETE /serving HTTP/1.0\r\n\r\n", "405"),
         ] {
-            ends_with(
+            assert_response(
                 &health.response(request.as_bytes()).await,
                 status,
                 "only GET /serving",
@@ -246,7 +246,7 @@ mod tests {
             slow.push(stream);
         }
         let result = tokio::time::timeout(3 * CONNECTION_LIMIT, health.response(GET)).await;
-        ends_with(&result.unwrap(), "503", "/serving");
+        assert_response(&result.unwrap(), "503", "/serving");
         for mut stream in slow {
             let mut rest = Vec::new();
             let _reset = stream.read_to_end(&mut rest).await;

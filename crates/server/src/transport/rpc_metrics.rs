@@ -57,7 +57,7 @@ impl Default for RpcMetrics {
 
 impl RpcMetrics {
     /// Counts a response. Headers without a status mean success, or the start of a stream.
-    pub(crate) fn note(&self, rpc: &Rpc, head: &HeaderMap, took: Duration) {
+    pub(crate) fn record(&self, rpc: &Rpc, head: &HeaderMap, took: Duration) {
         let code = head
             .get(Status::GRPC_STATUS)
             .map_or(Code::Ok, |code| Code::from_bytes(code.as_bytes()));

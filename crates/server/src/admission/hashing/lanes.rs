@@ -31,7 +31,7 @@ impl Lane {
 /// The reason that a job was not queued.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum PushError {
-    /// The queue is full, and no longer lane has a job to evict.
+    /// The queue is full, and no lane is long enough to lose a job to the new one.
     Full,
     /// The queue is closed.
     Closed,
@@ -81,17 +81,17 @@ impl<J> FairQueue<J> {
             return Err((job, PushError::Closed));
         }
         let path = lane.path();
-        let mut shed = None;
+        let mut evicted = None;
         if state.queue.count >= self.capacity {
-            shed = state.queue.shed_for(&path);
-            if shed.is_none() {
+            evicted = state.queue.evict_for(&path);
+            if evicted.is_none() {
                 return Err((job, PushError::Full));
             }
         }
         state.queue.add(&path, job);
         drop(state);
         self.arrived.notify_one();
-        Ok(shed)
+        Ok(evicted)
     }
 
     /// Blocks until a job is available. Returns `None` once the queue is closed and empty.
@@ -201,33 +201,33 @@ impl<J> Queue<J> {
 
     /// Evicts a job to make room for one at `path`, from a lane that would still be longer than the
     /// new job's. Tries another caller first, then another address, then another user.
-    fn shed_for(&mut self, path: &[&str]) -> Option<J> {
+    fn evict_for(&mut self, path: &[&str]) -> Option<J> {
         let (name, rest) = path.split_first()?;
         let own = self.lane(name).map_or(0, |lane| lane.count);
         let longest = self.longest()?;
-        let shed = if longest.count > own + 1 {
-            longest.shed()
+        let evicted = if longest.count > own + 1 {
+            longest.evict_newest()
         } else {
-            self.lane(name)?.shed_for(rest)
+            self.lane(name)?.evict_for(rest)
         };
-        self.finish_eviction(shed)
+        self.finish_eviction(evicted)
     }
 
     /// Evicts the newest job of the longest lane.
-    fn shed(&mut self) -> Option<J> {
-        let shed = match self.longest() {
+    fn evict_newest(&mut self) -> Option<J> {
+        let evicted = match self.longest() {
             None => self.jobs.pop_back(),
-            Some(longest) => longest.shed(),
+            Some(longest) => longest.evict_newest(),
         };
-        self.finish_eviction(shed)
+        self.finish_eviction(evicted)
     }
 
-    fn finish_eviction(&mut self, shed: Option<J>) -> Option<J> {
-        let shed = shed?;
+    fn finish_eviction(&mut self, evicted: Option<J>) -> Option<J> {
+        let evicted = evicted?;
         self.count = self.count.saturating_sub(1);
         // Remove lanes that the eviction emptied.
         self.lanes.retain(|lane| lane.count > 0);
-        Some(shed)
+        Some(evicted)
     }
 }
 

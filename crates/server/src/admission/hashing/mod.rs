@@ -122,7 +122,7 @@ impl HashingPool {
                 dummy,
                 entropy: Arc::clone(&entropy),
             };
-            worker.begin(index)?;
+            worker.spawn(index)?;
         }
         Ok(pool)
     }
@@ -171,8 +171,8 @@ impl HashingPool {
     fn enqueue(&self, lane: &Lane, job: Job) -> Result<(), Error> {
         match self.0.waiting.push(lane, job) {
             Ok(None) => Ok(()),
-            Ok(Some(shed)) => {
-                shed.refuse(Error::QueueFull);
+            Ok(Some(evicted)) => {
+                evicted.refuse(Error::QueueFull);
                 Ok(())
             }
             Err((_, PushError::Full)) => Err(Error::QueueFull),
@@ -192,7 +192,7 @@ struct Worker {
 
 impl Worker {
     #[cfg(not(feature = "simulation"))]
-    fn begin(mut self, index: usize) -> Result<(), Error> {
+    fn spawn(mut self, index: usize) -> Result<(), Error> {
         let run = move || {
             while let Some(job) = self.next_job(KEEP_MEMORY) {
                 // A panic fails this one request. The thread keeps no state between jobs.
@@ -205,8 +205,8 @@ impl Worker {
         thread.spawn(run).map(drop).map_err(|_| Error::Stopped)
     }
 
-    /// Waits for a job, and frees the memory after `keep_memory` of idleness. The next job pays for
-    /// the new allocation regardless of its account, so the delay reveals nothing (S23).
+    /// Waits for a job, and frees the memory after `keep_memory` of idleness. Whichever job comes
+    /// next waits for the new allocation, so the delay reveals nothing (S23).
     #[cfg(not(feature = "simulation"))]
     fn next_job(&mut self, keep_memory: std::time::Duration) -> Option<Job> {
         if let Some(job) = self.waiting.pop_within(keep_memory) {
@@ -221,8 +221,8 @@ impl Worker {
 
     /// Runs as a task with a fixed delay per job, because a simulation has only one thread.
     #[cfg(feature = "simulation")]
-    #[allow(clippy::unnecessary_wraps, reason = "elsewhere a thread may not start")]
-    fn begin(mut self, _index: usize) -> Result<(), Error> {
+    #[allow(clippy::unnecessary_wraps, reason = "the threaded version can fail")]
+    fn spawn(mut self, _index: usize) -> Result<(), Error> {
         tokio::spawn(async move {
             while let Some(job) = self.waiting.next().await {
                 tokio::time::sleep(std::time::Duration::from_millis(20)).await;
@@ -246,7 +246,7 @@ impl Worker {
                     rehash,
                 } = *check;
                 let verdict = self.verify(&password, verifier.as_ref());
-                let due = match verdict {
+                let needs_rehash = match verdict {
                     Ok(Verdict::Right) => {
                         verifier.is_some_and(|verifier| verifier.needs_rehash(&self.params))
                     }
@@ -255,7 +255,7 @@ impl Worker {
                 };
                 let _gone = reply.send(verdict.map_err(Error::from));
                 // Rehash after replying, so that timing does not reveal a correct password.
-                if let (true, Some(rehash)) = (due, rehash) {
+                if let (true, Some(rehash)) = (needs_rehash, rehash) {
                     self.rehash_password(&password, rehash);
                 }
             }
@@ -321,12 +321,18 @@ mod tests {
         }
     }
 
-    fn ours() -> Params {
+    fn pool_params() -> Params {
         Params::new(256, 2, 1).unwrap_or(Params::STANDARD)
     }
 
     fn pool(threads: usize, queue: usize) -> HashingPool {
-        HashingPool::start(threads, queue, ours(), Arc::new(SeededEntropy::new(1))).unwrap()
+        HashingPool::start(
+            threads,
+            queue,
+            pool_params(),
+            Arc::new(SeededEntropy::new(1)),
+        )
+        .unwrap()
     }
 
     /// A verifier of "low tide at noon" with these parameters.
@@ -340,19 +346,19 @@ mod tests {
 
     fn worker() -> Worker {
         let entropy: Arc<dyn Entropy> = Arc::new(SeededEntropy::new(1));
-        let mut memory = Memory::new(ours()).unwrap();
-        let dummy = Verifier::dummy(ours(), entropy.as_ref(), &mut memory);
+        let mut memory = Memory::new(pool_params()).unwrap();
+        let dummy = Verifier::dummy(pool_params(), entropy.as_ref(), &mut memory);
         Worker {
             waiting: Arc::new(FairQueue::new(1)),
             hashed: Arc::default(),
-            params: ours(),
+            params: pool_params(),
             dummy: dummy.ok().unwrap(),
             memory,
             entropy,
         }
     }
 
-    fn cheaper() -> Params {
+    fn cheaper_params() -> Params {
         Params::new(96, 1, 1).unwrap_or(Params::STANDARD)
     }
 
@@ -362,8 +368,8 @@ mod tests {
         let salted_sha = Verifier::parse("{SSHA}nY3XciKCG/gkt6gc1cJg5fs8Uo8nxDgH").unwrap();
         for verifier in [
             None,
-            Some(stored_verifier(ours())),
-            Some(stored_verifier(cheaper())),
+            Some(stored_verifier(pool_params())),
+            Some(stored_verifier(cheaper_params())),
             Some(salted_sha),
         ] {
             // A password that normalisation changes is tried in both forms, for every account.
@@ -376,7 +382,7 @@ mod tests {
                 let before = worker.memory.worked_kib();
                 worker.verify(&password(text), verifier.as_ref()).unwrap();
                 let worked = worker.memory.worked_kib() - before;
-                assert_eq!(worked, forms * ours().work_kib());
+                assert_eq!(worked, forms * pool_params().work_kib());
             }
         }
     }
@@ -388,11 +394,11 @@ mod tests {
         let job = Job::Hash(Box::new(password("low tide at noon")), oneshot::channel().0);
         assert!(worker.waiting.push(&lane(), job).is_ok());
         assert!(worker.next_job(KEEP_MEMORY).is_some());
-        assert_eq!(worker.memory.worked_kib(), ours().work_kib());
+        assert_eq!(worker.memory.worked_kib(), pool_params().work_kib());
         worker.waiting.close();
         assert!(worker.next_job(KEEP_MEMORY).is_none());
         assert_eq!(worker.memory.worked_kib(), 0, "the memory was replaced");
-        let verifier = stored_verifier(ours());
+        let verifier = stored_verifier(pool_params());
         let verdict = worker.verify(&password("low tide at noon"), Some(&verifier));
         assert_eq!(verdict, Ok(Verdict::Right));
     }
@@ -402,9 +408,9 @@ mod tests {
         let lane = lane();
         let pool = pool(1, 4);
         for (text, params, expected) in [
-            ("low tide at noon", cheaper(), true),
-            ("high tide at noon", cheaper(), false),
-            ("low tide at noon", ours(), false),
+            ("low tide at noon", cheaper_params(), true),
+            ("high tide at noon", cheaper_params(), false),
+            ("low tide at noon", pool_params(), false),
         ] {
             let (sender, rehash) = oneshot::channel();
             let verdict = pool.verify(
@@ -417,7 +423,7 @@ mod tests {
             let rehash = rehash.await.ok();
             assert_eq!(rehash.is_some(), expected, "{text}");
             if let Some(rehash) = rehash {
-                assert_eq!(rehash.work_kib(), ours().work_kib());
+                assert_eq!(rehash.work_kib(), pool_params().work_kib());
                 let verdict = pool.verify(&lane, password(text), Some(rehash), None).await;
                 assert_eq!(verdict, Ok(Verdict::Right));
             }
@@ -425,7 +431,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_hashed_password_is_verified_and_another_is_not() {
+    async fn verifier_accepts_only_the_hashed_password() {
         let lane = lane();
         let pool = pool(1, 4);
         let verifier = || async { pool.hash(&lane, password("low tide at noon")).await.ok() };
@@ -457,8 +463,8 @@ mod tests {
         let second = pool.hash(&lane, password("the second one"));
         tokio::select! {
             biased;
-            _ = first => panic!("nobody answers the first"),
-            shed = second => assert_eq!(shed.err(), Some(Error::QueueFull)),
+            _ = first => panic!("the first job has no worker and cannot finish"),
+            evicted = second => assert_eq!(evicted.err(), Some(Error::QueueFull)),
         }
     }
 }

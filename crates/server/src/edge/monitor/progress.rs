@@ -36,7 +36,7 @@ pub(crate) struct Lag {
 }
 
 impl Lag {
-    /// For how long the node has applied nothing.
+    /// The time since the node last applied an entry.
     pub(crate) fn duration(&self) -> Duration {
         self.last_seen.saturating_duration_since(self.first_seen)
     }
@@ -76,15 +76,15 @@ impl ProgressTracker {
     ) {
         let mut lags = self.lags();
         let mut current = Vec::new();
-        for (leader, led) in leaders(nodes) {
+        for (leader, leader_line) in leaders(nodes) {
             for node in nodes.iter().filter(|node| node.is_reachable()) {
-                let Some(applied) = applied_index(node, led, open_session) else {
+                let Some(applied) = applied_index(node, leader_line, open_session) else {
                     continue;
                 };
                 // A leader that reaches a quorum must commit its own log.
-                let target = match node.id == leader && reaches_quorum(nodes, led) {
-                    true => led.last_index,
-                    false => led.applied_index(),
+                let target = match node.id == leader && reaches_quorum(nodes, leader_line) {
+                    true => leader_line.last_index,
+                    false => leader_line.applied_index(),
                 };
                 if applied >= target {
                     continue;
@@ -93,10 +93,11 @@ impl ProgressTracker {
                 let age = Duration::from_millis(node.last_contact_ms.unwrap_or(0));
                 let seen = now.checked_sub(age).unwrap_or(now);
                 let mut earlier = lags.iter();
-                let earlier = earlier.find(|lag| lag.is_at(node.id, &led.reference, applied));
+                let earlier =
+                    earlier.find(|lag| lag.is_at(node.id, &leader_line.reference, applied));
                 current.push(Lag {
                     node: node.id,
-                    line: led.reference.clone(),
+                    line: leader_line.reference.clone(),
                     applied,
                     entries: target - applied,
                     first_seen: earlier.map_or(now, |lag| lag.first_seen),
@@ -143,7 +144,7 @@ fn leaders(nodes: &[NodeView]) -> Vec<(NodeId, &LineView)> {
     for (node, line) in claims {
         if leaders
             .iter()
-            .all(|(_, led)| led.reference != line.reference)
+            .all(|(_, leader_line)| leader_line.reference != line.reference)
         {
             leaders.push((node, line));
         }
@@ -151,21 +152,30 @@ fn leaders(nodes: &[NodeView]) -> Vec<(NodeId, &LineView)> {
     leaders
 }
 
-/// The node's position on a line; none if it is not expected to follow that line. A line that has
-/// stopped is reported for that reason instead.
-fn applied_index(node: &NodeView, led: &LineView, open_session: Option<&SessionId>) -> Option<u64> {
-    match (node.line(&led.reference), &led.reference.line) {
+/// The node's position on a line; none if it is not expected to follow that line. A stopped line
+/// also gives none, because it is reported as stopped and not as stalled.
+fn applied_index(
+    node: &NodeView,
+    leader_line: &LineView,
+    open_session: Option<&SessionId>,
+) -> Option<u64> {
+    match (
+        node.line(&leader_line.reference),
+        &leader_line.reference.line,
+    ) {
         (Some(line), _) => line.running.then(|| line.applied_index()),
         (None, LineId::Branch { session, .. }) => {
-            (open_session == Some(session) && led.voters.contains(&node.id)).then_some(0)
+            (open_session == Some(session) && leader_line.voters.contains(&node.id)).then_some(0)
         }
         (None, LineId::Main) => None,
     }
 }
 
-fn reaches_quorum(nodes: &[NodeView], led: &LineView) -> bool {
-    let voters = nodes.iter().filter(|node| led.voters.contains(&node.id));
-    voters.filter(|node| node.is_reachable()).count() > led.voters.len() / 2
+fn reaches_quorum(nodes: &[NodeView], leader_line: &LineView) -> bool {
+    let voters = nodes
+        .iter()
+        .filter(|node| leader_line.voters.contains(&node.id));
+    voters.filter(|node| node.is_reachable()).count() > leader_line.voters.len() / 2
 }
 
 /// Samples the nodes' positions until the node stops.

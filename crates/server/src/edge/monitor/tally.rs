@@ -23,7 +23,7 @@ const FETCH_TIMEOUT: Duration = Duration::from_millis(500);
 pub(crate) struct Tally {
     line: LineRef,
     next: u64,
-    begun: bool,
+    branch_started: bool,
     changes: u64,
     accounts: BTreeSet<AccountId>,
     repeats: BTreeSet<(AccessTarget, RepeatReason, Option<Method>)>,
@@ -42,7 +42,7 @@ impl Tally {
         Self {
             line,
             next: 0,
-            begun: false,
+            branch_started: false,
             changes: 0,
             accounts: BTreeSet::new(),
             repeats: BTreeSet::new(),
@@ -54,8 +54,8 @@ impl Tally {
     fn add(&mut self, rows: &[Row]) {
         for row in rows {
             self.next = row.sequence.saturating_add(1);
-            self.begun |= row.kind == Kind::BranchStarted;
-            if !self.begun || !row.is_change() {
+            self.branch_started |= row.kind == Kind::BranchStarted;
+            if !self.branch_started || !row.is_change() {
                 continue;
             }
             self.changes = self.changes.saturating_add(1);
@@ -77,10 +77,10 @@ impl Tally {
 
 /// Updates and returns the branch's counts. `None` if no node with its audit rows is reachable.
 pub(crate) async fn count(edge: &Edge, line: &LineRef, voters: &[NodeId]) -> Option<Counts> {
-    let mut kept = edge.tally().lock().await;
-    let tally = match kept.as_mut() {
+    let mut cached = edge.tally().lock().await;
+    let tally = match cached.as_mut() {
         Some(tally) if tally.line == *line => tally,
-        Some(_) | None => kept.insert(Tally::new(line.clone())),
+        Some(_) | None => cached.insert(Tally::new(line.clone())),
     };
     for _ in 0..PAGES_MAX {
         let rows = rows(edge, line, tally.next, voters).await?;

@@ -157,8 +157,8 @@ fn certificate(one: &facts::CertificateExpiry) -> operator::NodeCertificate {
     }
 }
 
-/// Polls the peers now, so that a status shows what the previous command did. The regular poll
-/// runs only once a second. Peers that have gone silent are not waited for.
+/// Polls the peers now, so that a status shows the effect of the previous command. The regular
+/// poll runs only once a second. Peers that have gone silent are not waited for.
 pub(crate) async fn refresh(edge: &Edge) {
     let (node, began) = (edge.node(), Instant::now());
     let responded_within = |peer: NodeId, limit: Duration| {

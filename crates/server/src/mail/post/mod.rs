@@ -135,8 +135,8 @@ impl NoticeSender {
         for (line, key) in lines.iter().zip(keys) {
             let state = line.state();
             // Before its first entry, a branch still shows the main line's outbox.
-            let begun = state.header().line == line.reference().line;
-            if !begun || !line.is_leader() || state.outbox().is_empty() {
+            let has_started = state.header().line == line.reference().line;
+            if !has_started || !line.is_leader() || state.outbox().is_empty() {
                 continue;
             }
             // A notice reports a change, so it must wait for replication, just as a response does.
@@ -159,9 +159,9 @@ impl NoticeSender {
         let now = self.node.time().max(state.header().clock);
         for notice in progress.take_due(state.outbox(), room) {
             let letter = Letter::Notice(Notice::for_line(notice, &line.reference()));
-            let about = MailContext::for_entry(state, notice.id.entry);
+            let context = MailContext::for_entry(state, notice.id.entry);
             let (outbox, to) = (self.outbox.clone(), notice.address.clone());
-            let send = async move { outbox.send(&to, &letter, &about).await };
+            let send = async move { outbox.send(&to, &letter, &context).await };
             let attempt = NoticeAttempt {
                 line: line_key(line),
                 notice: notice.clone(),

@@ -22,7 +22,7 @@ const EXTRA_MAX: usize = 16;
 /// How long one attempt waits for a slot.
 const WAIT_MAX: Duration = Duration::from_secs(15);
 
-/// The right to use one connection.
+/// A permit for one connection.
 pub(super) struct SlotPermit<'a> {
     _slot: SemaphorePermit<'a>,
     _background: Option<SemaphorePermit<'a>>,

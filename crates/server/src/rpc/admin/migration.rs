@@ -187,11 +187,11 @@ pub(super) async fn get(
     })
 }
 
-fn proposal(of: &Proposal) -> admin::MigrationProposal {
+fn proposal(pending: &Proposal) -> admin::MigrationProposal {
     admin::MigrationProposal {
-        change: describe_change(&of.change, &of.topic),
-        operators: of.by.keys().map(ToString::to_string).collect(),
-        expire_time: Some(convert::time(of.ends_at)),
+        change: describe_change(&pending.change, &pending.topic),
+        operators: pending.by.keys().map(ToString::to_string).collect(),
+        expire_time: Some(convert::time(pending.ends_at)),
     }
 }
 

@@ -6,7 +6,7 @@ use consensus::cluster::audit::{SealedTrail, StoredTrail, TrailCatalog};
 use consensus::storage::audit::MainHistory;
 use consensus::storage::layout;
 use domain::audit::Kind;
-use proto::audit::v1::{self as wired, AuditGap, AuditGapKind};
+use proto::audit::v1::{self as wire, AuditGap, AuditGapKind};
 
 use super::{Source, operators_only, unavailable};
 use crate::convert::status::Refusal;
@@ -170,12 +170,12 @@ async fn ends_properly(edge: &Edge, stored: &StoredTrail) -> bool {
 /// Handles `ListAuditTrails`. The response names no person, so the read is not recorded.
 pub(super) async fn list_trails(
     edge: &Edge,
-    call: RpcCall<wired::ListAuditTrailsRequest>,
-) -> Result<wired::ListAuditTrailsResponse, Refusal> {
+    call: RpcCall<wire::ListAuditTrailsRequest>,
+) -> Result<wire::ListAuditTrailsResponse, Refusal> {
     operators_only(&call)?;
     let catalog = TrailCatalog::new(edge.node().audit());
     let history = catalog.main_history().await.map_err(unavailable)?;
-    let mut trails = vec![wired::AuditTrail {
+    let mut trails = vec![wire::AuditTrail {
         name: MAIN.to_owned(),
         line: MAIN.to_owned(),
         event_count: history.stored_count(),
@@ -200,7 +200,7 @@ pub(super) async fn list_trails(
             true => stored_gaps(edge, &stored, sealed.map(SealedTrail::rows), &line).await,
             false => Vec::new(),
         };
-        trails.push(wired::AuditTrail {
+        trails.push(wire::AuditTrail {
             event_count: stored.count(),
             gap_accepted: sealed.is_some_and(|sealed| sealed.gap_accepted),
             name: stored.name,
@@ -208,5 +208,5 @@ pub(super) async fn list_trails(
             gaps,
         });
     }
-    Ok(wired::ListAuditTrailsResponse { trails })
+    Ok(wire::ListAuditTrailsResponse { trails })
 }

@@ -14,7 +14,7 @@ use domain::{ParticipantId, Rejection, SessionId, State, UnixMs};
 use evidence::bundle::{BundleSubject, BundleWriter, ClusterFacts, Extract};
 use futures::{StreamExt, stream};
 use proto::audit::v1::export_evidence_request::Subject;
-use proto::audit::v1::{self as wired, AuditGapKind};
+use proto::audit::v1::{self as wire, AuditGapKind};
 
 use super::{ROWS_PER_READ, ResponseStream, Source, branch, coverage, operators_only, unavailable};
 use crate::convert;
@@ -262,8 +262,8 @@ fn participants(state: &State, subject: &BundleSubject) -> BTreeMap<ParticipantI
 
 pub(super) async fn export(
     edge: &Edge,
-    call: RpcCall<wired::ExportEvidenceRequest>,
-) -> Result<ResponseStream<wired::ExportEvidenceResponse>, Refusal> {
+    call: RpcCall<wire::ExportEvidenceRequest>,
+) -> Result<ResponseStream<wire::ExportEvidenceResponse>, Refusal> {
     operators_only(&call)?;
     let body = &call.body;
     let run_digest = convert::read_digest(&body.run_digest, "run_digest")?;
@@ -332,12 +332,12 @@ pub(super) async fn export(
     };
     let keyring = edge.keyring();
     let keys = keyring.checkpoint_keys().map(|(_, key)| key.to_string());
-    let opening = wired::ExportEvidenceResponse {
+    let opening = wire::ExportEvidenceResponse {
         chunk: Vec::new(),
         public_keys: keys.collect(),
     };
     let parts = stream::unfold(export, |mut export| async move {
-        let message = |chunk: &[u8]| wired::ExportEvidenceResponse {
+        let message = |chunk: &[u8]| wire::ExportEvidenceResponse {
             chunk: chunk.to_vec(),
             public_keys: Vec::new(),
         };

@@ -10,7 +10,7 @@ use domain::LineRef;
 use domain::audit::{Head, Row};
 use evidence::export as form;
 use futures::{StreamExt, stream};
-use proto::audit::v1::{self as wired, AuditGap, AuditGapKind};
+use proto::audit::v1::{self as wire, AuditGap, AuditGapKind};
 
 use super::{
     ROWS_PER_READ, ResponseStream, Source, coverage, operators_only, page, resolve_name,
@@ -72,8 +72,8 @@ async fn durable_head(edge: &Edge, trail: &Trail) -> Result<Head, Refusal> {
 /// Handles `GetCheckpoint`: returns the signed head of this node's copy of a trail.
 pub(super) async fn checkpoint(
     edge: &Edge,
-    call: RpcCall<wired::GetCheckpointRequest>,
-) -> Result<wired::GetCheckpointResponse, Refusal> {
+    call: RpcCall<wire::GetCheckpointRequest>,
+) -> Result<wire::GetCheckpointResponse, Refusal> {
     operators_only(&call)?;
     let trail = signed_trail(edge, &call.body.line)?;
     let head = durable_head(edge, &trail).await?;
@@ -86,7 +86,7 @@ pub(super) async fn checkpoint(
     let filter = format!("line={}", call.body.line);
     edge.reads()
         .record(&call, &edge.router().serving_line().state(), &filter, 1)?;
-    Ok(wired::GetCheckpointResponse {
+    Ok(wire::GetCheckpointResponse {
         line: match &trail {
             Trail::Line(line) => Some(convert::line_reference(line)),
             Trail::Reads { .. } => None,
@@ -165,7 +165,7 @@ struct ExportPlan {
 }
 
 impl ExportPlan {
-    async fn new(edge: &Edge, call: &RpcCall<wired::ExportAuditRequest>) -> Result<Self, Refusal> {
+    async fn new(edge: &Edge, call: &RpcCall<wire::ExportAuditRequest>) -> Result<Self, Refusal> {
         let name = &call.body.line;
         let source = Source::resolve_name(edge, name)?;
         if source.is_main() {
@@ -192,7 +192,7 @@ impl ExportPlan {
 
     async fn main_line(
         edge: &Edge,
-        call: &RpcCall<wired::ExportAuditRequest>,
+        call: &RpcCall<wire::ExportAuditRequest>,
     ) -> Result<Self, Refusal> {
         let history = TrailCatalog::new(edge.node().audit()).main_history().await;
         let mut history = history.map_err(unavailable)?;
@@ -242,16 +242,16 @@ struct Export {
 /// Handles `ExportAudit`: streams this node's copy of a trail, then a signature over its head.
 pub(super) async fn export(
     edge: &Edge,
-    call: RpcCall<wired::ExportAuditRequest>,
-) -> Result<ResponseStream<wired::ExportAuditResponse>, Refusal> {
+    call: RpcCall<wire::ExportAuditRequest>,
+) -> Result<ResponseStream<wire::ExportAuditResponse>, Refusal> {
     operators_only(&call)?;
     let mut plan = ExportPlan::new(edge, &call).await?;
-    let opening = wired::ExportAuditResponse {
+    let opening = wire::ExportAuditResponse {
         chunk: match plan.sections.len() {
             1 => form::BEGINNING.to_vec(),
             _ => form::BEGINNING_WITH_EPOCHS.to_vec(),
         },
-        coverage: Some(wired::AuditCoverage { gaps: plan.gaps }),
+        coverage: Some(wire::AuditCoverage { gaps: plan.gaps }),
     };
     let section = plan.sections.pop_front();
     let state = edge.router().serving_line().state();
@@ -272,7 +272,7 @@ pub(super) async fn export(
         if export.done {
             return None;
         }
-        let message = |chunk| wired::ExportAuditResponse {
+        let message = |chunk| wire::ExportAuditResponse {
             chunk,
             coverage: None,
         };

@@ -7,7 +7,7 @@ use credential::typed::identifier;
 use domain::audit::{Kind, Row};
 use domain::primitives::id::{AccountId, ParticipantId, SessionId};
 use domain::{State, UnixMs};
-use proto::audit::v1 as wired;
+use proto::audit::v1 as wire;
 
 use super::{Source, not_allowed};
 use crate::convert::status::{Field, Refusal};
@@ -39,7 +39,7 @@ impl Filter {
         call: &RpcCall<B>,
         state: &State,
         source: &Source,
-        requested: Option<&wired::AuditFilter>,
+        requested: Option<&wire::AuditFilter>,
     ) -> Result<Self, Refusal> {
         let own = match AdminScope::of_caller(call, state, edge.now(state))? {
             AdminScope::All => None,
@@ -48,7 +48,7 @@ impl Filter {
             }
             AdminScope::UsersOf(participant) => Some(participant),
         };
-        let none = wired::AuditFilter::default();
+        let none = wire::AuditFilter::default();
         let requested = requested.unwrap_or(&none);
         if requested.kinds.len() > KINDS_MAX {
             let should_be = format!("at most {KINDS_MAX}");

@@ -3,7 +3,7 @@
 use consensus::cluster::audit::TrailCatalog;
 use consensus::storage::layout;
 use domain::SessionId;
-use proto::audit::v1 as wired;
+use proto::audit::v1 as wire;
 
 use super::filter::Filter;
 use super::{ROWS_PER_READ, Source, coverage, event, operators_only, unavailable};
@@ -21,8 +21,8 @@ const SCANS_MAX: usize = 16;
 /// Returns a page of matching events. The page may be short if few rows match.
 pub(super) async fn list(
     edge: &Edge,
-    call: RpcCall<wired::ListAuditEventsRequest>,
-) -> Result<wired::ListAuditEventsResponse, Refusal> {
+    call: RpcCall<wire::ListAuditEventsRequest>,
+) -> Result<wire::ListAuditEventsResponse, Refusal> {
     let body = &call.body;
     let size = convert::page_size(body.page_size, PAGE_DEFAULT, PAGE_MAX)?;
     let mut from: u64 = paging::read_token(&body.page_token)?.unwrap_or(0);
@@ -38,18 +38,18 @@ pub(super) async fn list(
     gaps.retain(|gap| gap.end_sequence.is_none_or(|end| end > from));
     let mut events = Vec::new();
     let mut next = None;
-    'looking: for _ in 0..SCANS_MAX {
+    'scan: for _ in 0..SCANS_MAX {
         let found = source.search(edge, from, filter.selector(), ROWS_PER_READ);
         let found = found.await?;
         next = None;
         for row in &found.rows {
             if row.sequence >= records {
-                break 'looking;
+                break 'scan;
             }
             if filter.matches(row) {
                 if events.len() >= size {
                     next = Some(row.sequence);
-                    break 'looking;
+                    break 'scan;
                 }
                 events.push(event(row));
             }
@@ -63,17 +63,17 @@ pub(super) async fn list(
     let about = format!("line={} {filter}", body.line);
     edge.reads()
         .record_for_account(&call, &state, &about, events.len(), filter.account())?;
-    Ok(wired::ListAuditEventsResponse {
+    Ok(wire::ListAuditEventsResponse {
         events,
         next_page_token: next.map(|at| at.to_string()).unwrap_or_default(),
-        coverage: Some(wired::AuditCoverage { gaps }),
+        coverage: Some(wire::AuditCoverage { gaps }),
     })
 }
 
 /// The trail that the request names. Lists also reach trails that no line in the state refers to.
 async fn source(
     edge: &Edge,
-    call: &RpcCall<wired::ListAuditEventsRequest>,
+    call: &RpcCall<wire::ListAuditEventsRequest>,
 ) -> Result<Source, Refusal> {
     let name = &call.body.line;
     if layout::is_dropped(name) {

@@ -6,7 +6,7 @@ use domain::audit::{Kind, Row, Verdict};
 use domain::auth::factor::Method;
 use domain::directory::account::Class;
 use domain::primitives::id::{AccountId, ParticipantId, SessionId};
-use proto::audit::v1 as wired;
+use proto::audit::v1 as wire;
 
 use super::{ROWS_PER_READ, Source, branch, coverage, operators_only};
 use crate::convert;
@@ -19,8 +19,8 @@ type Cell = (SessionId, ParticipantId, AccountId, Class, Method);
 /// Handles `GetCompletionMatrix`: returns the cells that have an attempt or a completion.
 pub(super) async fn matrix(
     edge: &Edge,
-    call: RpcCall<wired::GetCompletionMatrixRequest>,
-) -> Result<wired::GetCompletionMatrixResponse, Refusal> {
+    call: RpcCall<wire::GetCompletionMatrixRequest>,
+) -> Result<wire::GetCompletionMatrixResponse, Refusal> {
     operators_only(&call)?;
     let view = edge.router().view_main(&call).await;
     let (records, state) = (view.records(), view.state);
@@ -32,7 +32,7 @@ pub(super) async fn matrix(
         let line = branch(edge, &state, session);
         lines.extend(line.map(|line| (session.to_string(), Source::Line(line))));
     }
-    let mut cells: BTreeMap<Cell, wired::Completion> = BTreeMap::new();
+    let mut cells: BTreeMap<Cell, wire::Completion> = BTreeMap::new();
     let mut gaps = Vec::new();
     for (name, source) in &lines {
         gaps.extend(coverage::gaps(edge, source, name).await?);
@@ -53,13 +53,13 @@ pub(super) async fn matrix(
     }
     let filter = format!("sessions={}", wanted.join(","));
     edge.reads().record(&call, &state, &filter, cells.len())?;
-    Ok(wired::GetCompletionMatrixResponse {
+    Ok(wire::GetCompletionMatrixResponse {
         completions: cells.into_values().collect(),
-        coverage: Some(wired::AuditCoverage { gaps }),
+        coverage: Some(wire::AuditCoverage { gaps }),
     })
 }
 
-fn count(cells: &mut BTreeMap<Cell, wired::Completion>, row: &Row, wanted: &[String]) {
+fn count(cells: &mut BTreeMap<Cell, wire::Completion>, row: &Row, wanted: &[String]) {
     let (Some(session), Some(participant), Some(account), Some(class), Some(method)) = (
         &row.session,
         &row.participant,
@@ -83,7 +83,7 @@ fn count(cells: &mut BTreeMap<Cell, wired::Completion>, row: &Row, wanted: &[Str
         class,
         method,
     );
-    let cell = cells.entry(key).or_insert_with(|| wired::Completion {
+    let cell = cells.entry(key).or_insert_with(|| wire::Completion {
         session: session.to_string(),
         participant: convert::participant_name(participant),
         account: convert::account_name(participant, class, account),

@@ -6,7 +6,7 @@ use consensus::storage::layout;
 use domain::audit::{Row, Verdict};
 use domain::primitives::id::SessionId;
 use domain::{LineId, LineRef, Rejection, State};
-use proto::audit::v1 as wired;
+use proto::audit::v1 as wire;
 use proto::audit::v1::audit_service_server::AuditService;
 
 use super::{ResponseStream, service};
@@ -28,22 +28,22 @@ const ROWS_PER_READ: u32 = 4_096;
 
 service! {
     impl AuditService;
-    type ExportAuditStream = ResponseStream<wired::ExportAuditResponse>;
-    type ExportEvidenceStream = ResponseStream<wired::ExportEvidenceResponse>;
-    type WatchAuditEventsStream = ResponseStream<wired::WatchAuditEventsResponse>;
-    fn list_audit_events(wired::ListAuditEventsRequest)
-        -> wired::ListAuditEventsResponse = list::list;
-    fn watch_audit_events(wired::WatchAuditEventsRequest)
+    type ExportAuditStream = ResponseStream<wire::ExportAuditResponse>;
+    type ExportEvidenceStream = ResponseStream<wire::ExportEvidenceResponse>;
+    type WatchAuditEventsStream = ResponseStream<wire::WatchAuditEventsResponse>;
+    fn list_audit_events(wire::ListAuditEventsRequest)
+        -> wire::ListAuditEventsResponse = list::list;
+    fn watch_audit_events(wire::WatchAuditEventsRequest)
         -> Self::WatchAuditEventsStream = watch::watch;
-    fn get_checkpoint(wired::GetCheckpointRequest)
-        -> wired::GetCheckpointResponse = export::checkpoint;
-    fn export_audit(wired::ExportAuditRequest) -> Self::ExportAuditStream = export::export;
-    fn export_evidence(wired::ExportEvidenceRequest)
+    fn get_checkpoint(wire::GetCheckpointRequest)
+        -> wire::GetCheckpointResponse = export::checkpoint;
+    fn export_audit(wire::ExportAuditRequest) -> Self::ExportAuditStream = export::export;
+    fn export_evidence(wire::ExportEvidenceRequest)
         -> Self::ExportEvidenceStream = evidence::export;
-    fn list_audit_trails(wired::ListAuditTrailsRequest)
-        -> wired::ListAuditTrailsResponse = coverage::list_trails;
-    fn get_completion_matrix(wired::GetCompletionMatrixRequest)
-        -> wired::GetCompletionMatrixResponse = matrix::matrix;
+    fn list_audit_trails(wire::ListAuditTrailsRequest)
+        -> wire::ListAuditTrailsResponse = coverage::list_trails;
+    fn get_completion_matrix(wire::GetCompletionMatrixRequest)
+        -> wire::GetCompletionMatrixResponse = matrix::matrix;
 }
 
 /// An audit trail to read from.
@@ -168,8 +168,8 @@ pub(super) fn branch(edge: &Edge, state: &State, session: &SessionId) -> Option<
     Some(edge.node().branches().branch_reference(session, genesis))
 }
 
-pub(super) fn event(row: &Row) -> wired::AuditEvent {
-    wired::AuditEvent {
+pub(super) fn event(row: &Row) -> wire::AuditEvent {
+    wire::AuditEvent {
         sequence: row.sequence,
         time: Some(convert::time(row.at)),
         log_id: Some(convert::log_id(row.log)),

@@ -10,7 +10,7 @@ use domain::primitives::id::SessionId;
 use domain::{LineId, LineRef, Rejection, State};
 use futures::{StreamExt, stream};
 use proto::audit::v1::watch_audit_events_response::What;
-use proto::audit::v1::{self as wired, AuditGapKind};
+use proto::audit::v1::{self as wire, AuditGapKind};
 use tokio::time::Instant;
 
 use super::filter::Filter;
@@ -67,7 +67,7 @@ enum Progress {
     Fenced,
 }
 
-type Messages = Vec<wired::WatchAuditEventsResponse>;
+type Messages = Vec<wire::WatchAuditEventsResponse>;
 
 struct AuditWatch {
     edge: Edge,
@@ -110,8 +110,8 @@ fn read_position(edge: &Edge, text: &str) -> Result<Vec<Cursor>, Refusal> {
     parts
         .into_iter()
         .map(|part| {
-            let (name, place) = part.split_once('@').ok_or_else(malformed)?;
-            let (epoch, next) = place.split_once(':').ok_or_else(malformed)?;
+            let (name, offset) = part.split_once('@').ok_or_else(malformed)?;
+            let (epoch, next) = offset.split_once(':').ok_or_else(malformed)?;
             let source = Source::resolve_name(edge, name).map_err(|_| malformed())?;
             let epoch: u64 = epoch.parse().map_err(|_| malformed())?;
             let next = next.parse().map_err(|_| malformed())?;
@@ -161,8 +161,8 @@ fn cursor(edge: &Edge, name: &str, from_start: bool) -> Result<Cursor, Refusal> 
 
 pub(super) async fn watch(
     edge: &Edge,
-    call: RpcCall<wired::WatchAuditEventsRequest>,
-) -> Result<ResponseStream<wired::WatchAuditEventsResponse>, Refusal> {
+    call: RpcCall<wire::WatchAuditEventsRequest>,
+) -> Result<ResponseStream<wire::WatchAuditEventsResponse>, Refusal> {
     let body = &call.body;
     let state = edge.router().serving_line().state();
     let all = body.line.is_empty();
@@ -212,7 +212,7 @@ pub(super) async fn watch(
 
 impl AuditWatch {
     /// Waits for the next messages to send.
-    async fn next(&mut self) -> Result<Vec<wired::WatchAuditEventsResponse>, Refusal> {
+    async fn next(&mut self) -> Result<Vec<wire::WatchAuditEventsResponse>, Refusal> {
         loop {
             let line = self.edge.router().serving_line();
             let mut applied = line.applied();
@@ -248,8 +248,8 @@ impl AuditWatch {
         }
     }
 
-    fn message(&self, name: &str, what: What) -> wired::WatchAuditEventsResponse {
-        wired::WatchAuditEventsResponse {
+    fn message(&self, name: &str, what: What) -> wire::WatchAuditEventsResponse {
+        wire::WatchAuditEventsResponse {
             position: position(&self.cursors),
             line: name.to_owned(),
             unconfirmed: false,
@@ -270,11 +270,11 @@ impl AuditWatch {
         for (index, mut cursor) in self.cursors.clone().into_iter().enumerate() {
             self.follow_promotion(index, &mut cursor, &mut messages)
                 .await?;
-            let made = self.advance(index, &mut cursor, &mut messages).await?;
+            let result = self.advance(index, &mut cursor, &mut messages).await?;
             self.update(index, &cursor);
-            progress.push((cursor.name, made));
+            progress.push((cursor.name, result));
         }
-        let any = |wanted| progress.iter().any(|(_, made)| *made == wanted);
+        let any = |wanted| progress.iter().any(|(_, result)| *result == wanted);
         let more = any(Progress::More);
         let caught_up = !more && !any(Progress::Blocked);
         if caught_up && any(Progress::Fenced) {
@@ -290,11 +290,14 @@ impl AuditWatch {
         {
             let name = session.to_string();
             self.cursors.push(Cursor::new(name.clone(), source, 0));
-            messages.push(self.message(&name, What::LineBegan(wired::LineBegan {})));
+            messages.push(self.message(&name, What::LineBegan(wire::LineBegan {})));
         }
-        for (name, _) in progress.iter().filter(|(_, made)| *made == Progress::Ended) {
+        for (name, _) in progress
+            .iter()
+            .filter(|(_, result)| *result == Progress::Ended)
+        {
             self.cursors.retain(|at| at.name != *name);
-            messages.push(self.message(name, What::LineEnded(wired::LineEnded {})));
+            messages.push(self.message(name, What::LineEnded(wire::LineEnded {})));
             self.ended = self.cursors.is_empty();
         }
         Ok((messages, more))
@@ -382,7 +385,7 @@ impl AuditWatch {
             cursor.next = row.sequence.saturating_add(1);
             if self.filter.matches(row) {
                 self.update(index, cursor);
-                messages.push(wired::WatchAuditEventsResponse {
+                messages.push(wire::WatchAuditEventsResponse {
                     unconfirmed,
                     ..self.message(&cursor.name, What::Event(event(row)))
                 });
@@ -403,7 +406,7 @@ impl AuditWatch {
         messages: &mut Messages,
     ) -> Result<Option<Progress>, Refusal> {
         let gaps = coverage::gaps(&self.edge, &cursor.source, &cursor.name).await?;
-        let is_next = |gap: &wired::AuditGap| {
+        let is_next = |gap: &wire::AuditGap| {
             gap.kind() != AuditGapKind::AfterFencing
                 && gap.end_sequence.is_none_or(|end| end > cursor.next)
                 && first_stored.is_none_or(|first| gap.first_sequence < first)

@@ -227,10 +227,10 @@ async fn begin_initiation(
         channel: account::Channel::Authenticator.into(),
         ..Default::default()
     };
-    let begun = Box::pin(initiation::begin(edge, relayed(&call, message))).await?;
+    let started = Box::pin(initiation::begin(edge, relayed(&call, message))).await?;
     Ok(operator::BeginCanaryInitiationResponse {
-        initiation_id: begun.initiation_id,
-        secret_base32: begun.authenticator.unwrap_or_default().secret_base32,
+        initiation_id: started.initiation_id,
+        secret_base32: started.authenticator.unwrap_or_default().secret_base32,
     })
 }
 
@@ -263,10 +263,10 @@ async fn log_in(
         password: body.password.clone(),
         ..Default::default()
     };
-    let begun = Box::pin(login::begin(edge, relayed(&call, message))).await?;
+    let started = Box::pin(login::begin(edge, relayed(&call, message))).await?;
     let message = auth::VerifyFactorRequest {
         request_id: body.request_id.clone(),
-        login_id: begun.login_id,
+        login_id: started.login_id,
         factor: Some(auth::verify_factor_request::Factor::Code(body.code.clone())),
         ..Default::default()
     };

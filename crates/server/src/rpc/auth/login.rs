@@ -56,7 +56,7 @@ pub(super) async fn begin(edge: &Edge, call: Begin) -> Result<auth::BeginLoginRe
     if let Err(rejection) = migration::admit(&state, method, now)
         && !is_canary
     {
-        if edge.throttle().refused.recorded_singly(address) {
+        if edge.throttle().refused.record_individually(address) {
             audit_refused_login(edge, &call, &line, option, &claimed, (key, address)).await?;
         }
         return Err(Refusal::rejected(rejection, now));
@@ -176,11 +176,16 @@ pub(super) async fn resend(edge: &Edge, call: Resend) -> Result<auth::ResendCode
     let key = call.key(&call.body.request_id, edge.keyring())?;
     let address = call.client_address(&call.body.client_address)?;
     let (line, state) = edge.router().read_latest(&call).await?;
-    let read = read_login_id(&call.body.login_id);
-    let found = login_in_progress(&state, read.as_ref().ok(), &call.caller, edge.now(&state));
+    let parsed_id = read_login_id(&call.body.login_id);
+    let found = login_in_progress(
+        &state,
+        parsed_id.as_ref().ok(),
+        &call.caller,
+        edge.now(&state),
+    );
     edge.throttle()
         .charge_step(&call, address, found.map(|login| login.id.0))?;
-    let login = read?;
+    let login = parsed_id?;
     let binding_id = found
         .and_then(|login| login.subject.account().cloned())
         .unwrap_or_else(|| factor::binding_id(None));
@@ -218,11 +223,11 @@ pub(super) async fn verify(
     let address = call.client_address(&call.body.client_address)?;
     let (line, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
-    let read = read_login_id(&call.body.login_id);
-    let login = login_in_progress(&state, read.as_ref().ok(), &call.caller, now);
+    let parsed_id = read_login_id(&call.body.login_id);
+    let login = login_in_progress(&state, parsed_id.as_ref().ok(), &call.caller, now);
     edge.throttle()
         .charge_step(&call, address, login.map(|login| login.id.0))?;
-    let id = read?;
+    let id = parsed_id?;
     // Propose even if the login is not found, so that a retry gets the first call's result.
     let proof = match login {
         Some(login) => prove(edge, &state, login, call.body.factor.as_ref(), &line, now)?,

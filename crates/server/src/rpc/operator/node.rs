@@ -52,7 +52,8 @@ async fn list(
         nodes.map(|node| slot_message(centres, node.id, &centre.name, &node.address))
     });
     let retired = centres.retired.iter();
-    let retired = retired.map(|(id, was)| slot_message(centres, *id, &was.centre, &was.address));
+    let retired =
+        retired.map(|(id, former)| slot_message(centres, *id, &former.centre, &former.address));
     Ok(operator::ListNodesResponse {
         nodes: nodes.collect(),
         retired: retired.collect(),

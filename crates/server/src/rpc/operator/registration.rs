@@ -215,9 +215,9 @@ pub(super) fn names(by: &approval::ApprovalMap) -> Vec<String> {
     by.keys().map(ToString::to_string).collect()
 }
 
-fn portals(of: &[Portal]) -> Vec<i32> {
-    let portals = of.iter();
+fn portals(portals: &[Portal]) -> Vec<i32> {
     portals
+        .iter()
         .map(|portal| convert::portal(*portal).into())
         .collect()
 }

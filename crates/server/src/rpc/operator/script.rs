@@ -96,8 +96,8 @@ async fn withdraw(
     Ok(operator::WithdrawGrantResponse {})
 }
 
-fn terms(of: &Terms) -> operator::GrantTerms {
-    let acts = of.deeds.iter().map(|deed| match deed {
+fn terms(terms: &Terms) -> operator::GrantTerms {
+    let acts = terms.deeds.iter().map(|deed| match deed {
         ScriptOperation::Open => operator::ScriptAct::Open,
         ScriptOperation::Close => operator::ScriptAct::Close,
         ScriptOperation::RollOver => operator::ScriptAct::RollOver,
@@ -106,13 +106,13 @@ fn terms(of: &Terms) -> operator::GrantTerms {
         ScriptOperation::Canary => operator::ScriptAct::Canary,
     });
     operator::GrantTerms {
-        script: of.script.to_string(),
-        session: of.session.to_string(),
-        plan_digest: of.plan.to_string(),
+        script: terms.script.to_string(),
+        session: terms.session.to_string(),
+        plan_digest: terms.plan.to_string(),
         acts: acts.map(Into::into).collect(),
-        start_time: Some(convert::time(of.from)),
-        end_time: Some(convert::time(of.until)),
-        run_count: of.runs,
+        start_time: Some(convert::time(terms.from)),
+        end_time: Some(convert::time(terms.until)),
+        run_count: terms.runs,
     }
 }
 
@@ -133,16 +133,16 @@ fn state_of(grant: &Grant, now: UnixMs) -> operator::GrantState {
     }
 }
 
-fn to_message(of: &Grant, state: &State, now: UnixMs) -> operator::Grant {
-    let withdrawn_by = of.withdrawn.as_ref().map(|(by, _)| by.to_string());
+fn to_message(grant: &Grant, state: &State, now: UnixMs) -> operator::Grant {
+    let withdrawn_by = grant.withdrawn.as_ref().map(|(by, _)| by.to_string());
     operator::Grant {
-        grant: of.terms.id().to_string(),
-        terms: Some(terms(&of.terms)),
-        state: state_of(of, now).into(),
-        approvers: names(&of.approvals),
-        used_count: of.used,
+        grant: grant.terms.id().to_string(),
+        terms: Some(terms(&grant.terms)),
+        state: state_of(grant, now).into(),
+        approvers: names(&grant.approvals),
+        used_count: grant.used,
         withdrawn_by: withdrawn_by.unwrap_or_default(),
-        plan_differs: !domain::access::script::is_planned_as(state, &of.terms),
+        plan_differs: !domain::access::script::is_planned_as(state, &grant.terms),
     }
 }
 

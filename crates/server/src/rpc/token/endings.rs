@@ -104,11 +104,11 @@ impl FreshnessCheck {
             line: position.line.clone(),
             confirmed: false,
             since: Instant::now(),
-            confirmation: Self::call(line.clone(), Duration::ZERO),
+            confirmation: Self::confirm_after(line.clone(), Duration::ZERO),
         }
     }
 
-    fn call(
+    fn confirm_after(
         line: Line,
         after: Duration,
     ) -> Pin<Box<dyn Future<Output = Result<Instant, line::Error>> + Send>> {
@@ -208,7 +208,7 @@ impl RevocationWatch {
                         self.fresh.confirmed = true;
                         pause = pause.saturating_sub(requested_at.elapsed());
                     }
-                    self.fresh.confirmation = FreshnessCheck::call(line, pause);
+                    self.fresh.confirmation = FreshnessCheck::confirm_after(line, pause);
                 }
                 // Wake when an entry is applied, or to check whether the serving line has changed.
                 _either = tokio::time::timeout(POLL_INTERVAL, applied.changed()) => {}

@@ -11,7 +11,7 @@ use domain::{Rejection, State, UnixMs};
 use futures::StreamExt;
 use proto::token::v1::token_service_server::TokenService;
 use proto::token::v1::watch_revocations_response::Event;
-use proto::token::v1::{self as wired, Freshness};
+use proto::token::v1::{self as wire, Freshness};
 
 use self::endings::{EndedTokens, endings};
 use super::{ResponseStream, service};
@@ -27,35 +27,35 @@ const BATCH_MAX: usize = 500;
 
 service! {
     impl TokenService;
-    type WatchRevocationsStream = ResponseStream<wired::WatchRevocationsResponse>;
-    fn introspect_token(wired::IntrospectTokenRequest)
-        -> wired::IntrospectTokenResponse = introspect;
-    fn batch_introspect_tokens(wired::BatchIntrospectTokensRequest)
-        -> wired::BatchIntrospectTokensResponse = introspect_batch;
-    fn watch_revocations(wired::WatchRevocationsRequest) -> Self::WatchRevocationsStream = watch;
+    type WatchRevocationsStream = ResponseStream<wire::WatchRevocationsResponse>;
+    fn introspect_token(wire::IntrospectTokenRequest)
+        -> wire::IntrospectTokenResponse = introspect;
+    fn batch_introspect_tokens(wire::BatchIntrospectTokensRequest)
+        -> wire::BatchIntrospectTokensResponse = introspect_batch;
+    fn watch_revocations(wire::WatchRevocationsRequest) -> Self::WatchRevocationsStream = watch;
 }
 
 async fn introspect(
     edge: &Edge,
-    call: RpcCall<wired::IntrospectTokenRequest>,
-) -> Result<wired::IntrospectTokenResponse, Refusal> {
+    call: RpcCall<wire::IntrospectTokenRequest>,
+) -> Result<wire::IntrospectTokenResponse, Refusal> {
     let requests = std::slice::from_ref(&call.body);
     let introspections = introspections(edge, &call, requests, call.body.freshness).await?;
-    Ok(wired::IntrospectTokenResponse {
+    Ok(wire::IntrospectTokenResponse {
         introspection: introspections.into_iter().next(),
     })
 }
 
 async fn introspect_batch(
     edge: &Edge,
-    call: RpcCall<wired::BatchIntrospectTokensRequest>,
-) -> Result<wired::BatchIntrospectTokensResponse, Refusal> {
+    call: RpcCall<wire::BatchIntrospectTokensRequest>,
+) -> Result<wire::BatchIntrospectTokensResponse, Refusal> {
     if call.body.requests.len() > BATCH_MAX {
         let should_be = format!("at most {BATCH_MAX}");
         return Err(Refusal::malformed(Field::Other("requests"), &should_be));
     }
     let introspections = introspections(edge, &call, &call.body.requests, call.body.freshness);
-    Ok(wired::BatchIntrospectTokensResponse {
+    Ok(wire::BatchIntrospectTokensResponse {
         introspections: introspections.await?,
     })
 }
@@ -64,9 +64,9 @@ async fn introspect_batch(
 async fn introspections<B>(
     edge: &Edge,
     call: &RpcCall<B>,
-    requests: &[wired::IntrospectTokenRequest],
+    requests: &[wire::IntrospectTokenRequest],
     freshness: i32,
-) -> Result<Vec<wired::Introspection>, Refusal> {
+) -> Result<Vec<wire::Introspection>, Refusal> {
     let local = is_local(freshness)?;
     let (line, state) = match local {
         true => edge.router().read_recent(call, endings::AGE_MAX).await?,
@@ -105,8 +105,8 @@ async fn introspection<B>(
     call: &RpcCall<B>,
     line: &Line,
     state: &State,
-    request: &wired::IntrospectTokenRequest,
-) -> Result<wired::Introspection, Refusal> {
+    request: &wire::IntrospectTokenRequest,
+) -> Result<wire::Introspection, Refusal> {
     let portal = convert::required_portal(request.portal)?;
     let (scope, policy) = (&request.scope, state.policy());
     // Where operators can remove scopes, an unknown scope must not fail the rest of the batch.
@@ -128,17 +128,17 @@ async fn introspection<B>(
         .filter(|token| registered(edge, &token.front_end))
         .filter(|token| token.option.portal() == portal && token.scopes(state).contains(scope));
     let Some(token) = token else {
-        return Ok(wired::Introspection::default());
+        return Ok(wire::Introspection::default());
     };
     if request.activity && !touch(edge, call, line, state, token, now).await? {
-        return Ok(wired::Introspection::default());
+        return Ok(wire::Introspection::default());
     }
     // The timetable may have changed since the login, even to a session with another id.
     let current = state.header().current.as_ref();
     let plan = state.plan(current.unwrap_or(&token.session));
     let ends_at = plan.map_or(token.ends_at, |plan| token.ends_at.min(plan.session.closes));
     if ends_at <= now {
-        return Ok(wired::Introspection::default());
+        return Ok(wire::Introspection::default());
     }
     let functions = match (
         plan.map(|plan| plan.session.business_functions_open),
@@ -149,7 +149,7 @@ async fn introspection<B>(
         (Some(true) | None, Portal::Ccms | Portal::Dms) => BusinessFunctions::Open,
     };
     let reference = line.reference();
-    Ok(wired::Introspection {
+    Ok(wire::Introspection {
         active: true,
         account: convert::account_name(&token.participant, token.class, &token.account),
         user_id: token.account.to_string(),
@@ -194,8 +194,8 @@ async fn touch<B>(
 
 async fn watch(
     edge: &Edge,
-    call: RpcCall<wired::WatchRevocationsRequest>,
-) -> Result<ResponseStream<wired::WatchRevocationsResponse>, Refusal> {
+    call: RpcCall<wire::WatchRevocationsRequest>,
+) -> Result<ResponseStream<wire::WatchRevocationsResponse>, Refusal> {
     let position = call.body.position.clone();
     let watched = endings(edge, call.map(()), &position)?;
     let edge = edge.clone();
@@ -203,17 +203,17 @@ async fn watch(
         .map(move |watched| {
             let (position, ended) = watched.map_err(|refusal| edge.status(refusal))?;
             let event = ended.map(|ended| match ended {
-                EndedTokens::One(id) => Event::TokenEnded(wired::TokenEnded {
+                EndedTokens::One(id) => Event::TokenEnded(wire::TokenEnded {
                     token_digest: id.to_string(),
                 }),
-                EndedTokens::Participant(id) => Event::ParticipantEnded(wired::ParticipantEnded {
+                EndedTokens::Participant(id) => Event::ParticipantEnded(wire::ParticipantEnded {
                     participant: convert::participant_name(&id),
                 }),
-                EndedTokens::All(line) => Event::AllEnded(wired::AllEnded {
+                EndedTokens::All(line) => Event::AllEnded(wire::AllEnded {
                     line: Some(convert::line_reference(&line)),
                 }),
             });
-            Ok(wired::WatchRevocationsResponse { position, event })
+            Ok(wire::WatchRevocationsResponse { position, event })
         })
         .boxed())
 }

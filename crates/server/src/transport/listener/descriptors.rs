@@ -13,7 +13,7 @@ const LIMIT_WANTED: u64 = 65_536;
 const LIMIT_RECOMMENDED: u64 = 4_096;
 /// The minimum number of descriptors reserved for storage, mail and outgoing connections.
 const RESERVE_MIN: u64 = 128;
-/// The unreserved descriptors form this many shares: 14 for gRPC, one each for health and metrics.
+/// The other descriptors are split into shares: 14 for gRPC, and one each for health and metrics.
 const SHARES: u64 = 16;
 const SHARE_MIN: u64 = 4;
 const SHARE_MAX: u64 = 1_024;

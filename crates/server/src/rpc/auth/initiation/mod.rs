@@ -155,7 +155,7 @@ pub(super) async fn begin(
         }
     };
     let procedure = ProcedureId(edge.derive_bytes("procedure id", &key));
-    let begun = setting(edge, &line, account, &claimed.binding_id(), procedure, kind)?;
+    let pending = prepare_set_up(edge, &line, account, &claimed.binding_id(), procedure, kind)?;
     let command = Command::Begin {
         procedure,
         subject: claimed.subject.clone(),
@@ -163,7 +163,7 @@ pub(super) async fn begin(
         serial: activation.map_or(0, |activation| activation.serial),
         code_matched,
         second,
-        setting: begun.setting,
+        setting: pending.setting,
     };
     let command = domain::Command::Initiation(command);
     let applied = edge.propose(&call, &line, Some(key), command).await?;
@@ -172,7 +172,7 @@ pub(super) async fn begin(
         edge.throttle().refund(&call, address, &account.id);
     }
     if let (Some(code), Some(email)) = (
-        begun.code,
+        pending.code,
         account.and_then(|account| account.email.as_ref()),
     ) {
         let letter = Letter::ConfirmationCode(code, ends_at);
@@ -182,8 +182,8 @@ pub(super) async fn begin(
     Ok(auth::BeginInitiationResponse {
         initiation_id: procedure.to_string(),
         expire_time: Some(convert::time(ends_at)),
-        authenticator: begun.authenticator,
-        set_up: convert::set_up(begun.set_up).into(),
+        authenticator: pending.authenticator,
+        set_up: convert::set_up(pending.set_up).into(),
         carry_forward: convert::carry(carry).into(),
         notice: edge.notice_text(carry),
     })
@@ -199,7 +199,7 @@ struct PendingSetUp {
 
 /// Prepares the set-up of the chosen channel. After a password reset, the existing channel is kept
 /// instead, and authenticates the person (S26).
-fn setting(
+fn prepare_set_up(
     edge: &Edge,
     line: &consensus::Line,
     account: Option<&Account>,

@@ -14,14 +14,14 @@ use crate::convert::status::{Field, Refusal};
 use crate::edge::request::check_display_text;
 
 /// Describes an uncommitted entry, without its secrets.
-pub(super) fn entry(of: &UncommittedChange) -> operator::UncommittedEntry {
+pub(super) fn entry(change: &UncommittedChange) -> operator::UncommittedEntry {
     operator::UncommittedEntry {
-        log_id: Some(convert::log_id(of.at)),
-        what: format!("{:?}", of.kind),
-        account: convert::text_or_empty(of.account.as_ref()),
-        participant: convert::text_or_empty(of.participant.as_ref()),
-        time: Some(convert::time(of.time)),
-        by: of.by.clone(),
+        log_id: Some(convert::log_id(change.at)),
+        what: format!("{:?}", change.kind),
+        account: convert::text_or_empty(change.account.as_ref()),
+        participant: convert::text_or_empty(change.participant.as_ref()),
+        time: Some(convert::time(change.time)),
+        by: change.by.clone(),
     }
 }
 
@@ -75,8 +75,8 @@ pub(super) fn read_dead_nodes(terms: &operator::PromotionTerms) -> BTreeSet<Node
     ids.iter().copied().map(NodeId).collect()
 }
 
-pub(super) fn loss(of: Loss) -> operator::Loss {
-    match of {
+pub(super) fn loss(loss: Loss) -> operator::Loss {
+    match loss {
         Loss::None => operator::Loss::None,
         Loss::AtMost(_) => operator::Loss::AtMost,
         Loss::Unknown => operator::Loss::Unknown,

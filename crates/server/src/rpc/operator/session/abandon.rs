@@ -70,7 +70,8 @@ fn voters(edge: &Edge, plan: &Plan) -> Vec<NodeId> {
     state.nodes_of(&plan.session.centre).collect()
 }
 
-/// Fails if so many voters run the branch that no majority can refuse it. Close it instead.
+/// Fails if so many voters run the branch that no majority can refuse to start it. Such a session
+/// must be closed instead.
 fn check_not_running(edge: &Edge, session: &SessionId, voters: &[NodeId]) -> Result<(), Refusal> {
     let runs_at = |node: NodeId| {
         let runs_here = || edge.node().branch().map(|branch| branch.reference());

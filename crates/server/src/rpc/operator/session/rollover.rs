@@ -373,10 +373,10 @@ pub(super) async fn answer_holds(
 
 /// The items that are still on hold. The others were answered, and must not be repeated again.
 fn held(plan: &Plan) -> Option<(Evidence, Vec<MustRepeat>)> {
-    let sealing = plan.sealed.as_ref()?;
-    let evidence = sealing.evidence.clone()?;
+    let finalised = plan.sealed.as_ref()?;
+    let evidence = finalised.evidence.clone()?;
     let items = evidence.must_repeat.iter();
-    let held = items.filter(|item| sealing.held.contains(&item.sequence));
+    let held = items.filter(|item| finalised.held.contains(&item.sequence));
     let held = held.cloned().collect();
     Some((evidence, held))
 }

@@ -87,9 +87,9 @@ pub(super) async fn open(
 /// Waits until the branch has started on this node, or until the timeout.
 async fn wait_until_started(edge: &Edge, session: &SessionId) {
     let deadline = Instant::now() + START_TIMEOUT;
-    let has_begun =
+    let has_started =
         || super::branch_state(edge, session).is_some_and(|state| state.plan(session).is_some());
-    while !has_begun() && Instant::now() < deadline {
+    while !has_started() && Instant::now() < deadline {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
