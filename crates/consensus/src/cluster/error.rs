@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use domain::NodeId;
+use domain::primitives::encoding;
+use serde::de::DeserializeOwned;
 use tonic::Status;
 
 use crate::cluster::membership::rollback::RolledBack;
@@ -66,6 +68,16 @@ where
     F: FnOnce() -> Result<T, Error> + Send + 'static,
 {
     crate::runtime::blocking::run(work).await?
+}
+
+/// Decodes a field of a peer's response. `to_error` wraps a failure.
+pub(crate) fn decode_response<T: DeserializeOwned>(
+    node: NodeId,
+    bytes: &[u8],
+    to_error: fn(String) -> Error,
+) -> Result<T, Error> {
+    let why = |error| format!("cannot decode the response of node {node}: {error}");
+    encoding::decode(bytes).map_err(|error| to_error(why(error)))
 }
 
 /// Awaits a peer's response for at most `limit`. `to_error` wraps a failure or a timeout.

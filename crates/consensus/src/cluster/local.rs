@@ -1,13 +1,13 @@
 //! The base that all components share: a node's identity, storage, clock and running lines.
 
 use std::path::Path;
-use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
+use std::sync::{Arc, RwLock, RwLockWriteGuard};
 
 use domain::apply::planted::{self, Fault};
 use domain::state::State;
 use domain::topology::centre::Centres;
 use domain::topology::cluster::{Centre, Founding};
-use domain::{CentreName, ClusterId, Digest, LineId, LineRef, NodeId, UnixMs};
+use domain::{CentreName, ClusterId, Digest, LineId, LineRef, NodeId, SessionId, UnixMs};
 use tokio::sync::{Semaphore, watch};
 
 use crate::cluster::Error;
@@ -15,10 +15,12 @@ use crate::cluster::failover::promotion;
 use crate::cluster::failover::standing::EpochStanding;
 use crate::cluster::membership::join;
 use crate::cluster::session::boundary;
+use crate::cluster::session::branches::is_branch_of;
 use crate::cluster::startup::open_main;
 use crate::replication::transport::versions::Versions;
 use crate::replication::{Line, Machine, Peers, Shared, line};
 use crate::runtime::clock::{Clock, ClockVerdict, LastGoodReading};
+use crate::runtime::locks::{read_lock, write_lock};
 use crate::storage::FIRST_EPOCH;
 use crate::storage::audit::Trails;
 use crate::storage::store::{Disk, Log};
@@ -141,7 +143,7 @@ impl LocalNode {
         let shared = machine.shared();
         let named = promotion::main_line_digest(&shared.state(), &standing(), reference.epoch);
         let start = self.line_start(reference, log, machine);
-        let line = Line::start_with_digest(start, named).await?;
+        let line = Line::start(start, named).await?;
         self.clock.follow(shared);
         self.main.send_replace(line);
         Ok(())
@@ -150,10 +152,13 @@ impl LocalNode {
     /// The branch, if one runs here.
     #[must_use]
     pub fn branch(&self) -> Option<Line> {
-        self.branch
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        read_lock(&self.branch).clone()
+    }
+
+    /// The session's branch, if it runs here.
+    pub(crate) fn branch_of(&self, session: &SessionId) -> Option<Line> {
+        self.branch()
+            .filter(|branch| is_branch_of(&branch.reference(), session))
     }
 
     /// Returns the local line that `named` refers to.
@@ -271,7 +276,7 @@ impl LocalNode {
 
     /// Write access to the running branch. Only `Branches` uses it, under its change lock.
     pub(crate) fn branch_slot(&self) -> RwLockWriteGuard<'_, Option<Line>> {
-        self.branch.write().unwrap_or_else(PoisonError::into_inner)
+        write_lock(&self.branch)
     }
 
     /// The main line, then the branch if one is running.
@@ -306,13 +311,13 @@ impl NodeClock {
 
     /// Takes the offset from this main line's state from here on.
     pub(crate) fn follow(&self, main: Arc<Shared>) {
-        *self.main.write().unwrap_or_else(PoisonError::into_inner) = Some(main);
+        *write_lock(&self.main) = Some(main);
     }
 }
 
 impl Clock for NodeClock {
     fn now(&self) -> UnixMs {
-        let main = self.main.read().unwrap_or_else(PoisonError::into_inner);
+        let main = read_lock(&self.main);
         let state = main.as_ref().map(|shared| shared.state());
         let offset_ms = state
             .filter(|state| state.founding().is_some())

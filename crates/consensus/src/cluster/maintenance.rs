@@ -137,10 +137,9 @@ fn initial_voters(node: &Node, main: &Line) -> Option<BTreeSet<NodeId>> {
 /// Whether another node already has a log. If so, this node has lost its data folder, and must not
 /// initialise a second Raft group for the same line.
 fn peer_has_log(node: &Node) -> bool {
-    let others = node.peers().others().into_iter();
-    others
-        .filter_map(|other| node.monitor().statuses().latest(other.node))
-        .flat_map(|(_, status)| status.lines)
+    let reports = node.monitor().reports().into_iter();
+    reports
+        .flat_map(|status| status.lines)
         .any(|line| line.term > 0 || line.applied.is_some())
 }
 

@@ -17,7 +17,7 @@ pub mod session;
 mod startup;
 
 use self::audit::AuditTrails;
-use self::error::{Error, await_response, blocking};
+use self::error::{Error, await_response, blocking, decode_response};
 use self::failover::promotion::Failover;
 use self::local::LocalNode;
 use self::monitor::PeerMonitor;

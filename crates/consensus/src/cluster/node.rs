@@ -124,11 +124,6 @@ impl Node {
     /// When the folder is in use, damaged, or belongs to another node.
     #[crate::boxed]
     pub async fn open(config: Config) -> Result<Self, Error> {
-        // Boxed, because the future holds large states across awaits.
-        Box::pin(Self::open_inner(config)).await
-    }
-
-    async fn open_inner(config: Config) -> Result<Self, Error> {
         let founding = config.founding;
         if config.node.slot() != config.node || config.node == NodeId(0) {
             return Err(Error::InvalidSlot(config.node));
@@ -182,7 +177,7 @@ impl Node {
             machine,
             builders: Arc::clone(&builders),
         };
-        let main = Line::start_with_digest(start, named).await?;
+        let main = Line::start(start, named).await?;
         if must_stay_stopped {
             // Stop before any peer can make contact, so that the stored promises hold from the
             // start.

@@ -1,5 +1,6 @@
-//! Runtime support for all layers: clocks, supervised tasks and blocking work.
+//! Runtime support for all layers: clocks, supervised tasks, locks and blocking work.
 
 pub(crate) mod blocking;
 pub mod clock;
+pub(crate) mod locks;
 pub mod tasks;

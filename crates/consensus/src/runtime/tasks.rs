@@ -5,12 +5,14 @@
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, resume_unwind};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
 use tokio::task::JoinHandle;
+
+use crate::runtime::locks::lock;
 
 /// The failure of a background task: a panic or an unexpected exit.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -50,7 +52,7 @@ impl TaskSet {
                 resume_unwind(panic);
             }
         });
-        self.tasks().push((name, handle));
+        lock(&self.tasks).push((name, handle));
     }
 
     /// The first task that panicked.
@@ -62,7 +64,7 @@ impl TaskSet {
     /// As [`Self::failure`], for a set whose tasks must not return either.
     #[must_use]
     pub fn failure_or_exit(&self) -> Option<TaskFailure> {
-        let exited = self.tasks().iter().find_map(|(task, handle)| {
+        let exited = lock(&self.tasks).iter().find_map(|(task, handle)| {
             handle.is_finished().then(|| TaskFailure {
                 task,
                 cause: "it ended unexpectedly".to_owned(),
@@ -73,7 +75,7 @@ impl TaskSet {
 
     /// Cancels all tasks. Each runs on until its next await; [`Self::join`] waits for that.
     pub fn abort(&self) {
-        for (_, handle) in self.tasks().iter() {
+        for (_, handle) in lock(&self.tasks).iter() {
             handle.abort();
         }
     }
@@ -81,7 +83,7 @@ impl TaskSet {
     /// Waits until all tasks have ended.
     #[crate::boxed]
     pub async fn join(&self) {
-        let tasks = std::mem::take(&mut *self.tasks());
+        let tasks = std::mem::take(&mut *lock(&self.tasks));
         join_all(tasks.into_iter().map(|(_, handle)| handle)).await;
     }
 
@@ -89,7 +91,7 @@ impl TaskSet {
     #[crate::boxed]
     pub async fn join_within(&self, grace: Duration) {
         let deadline = tokio::time::Instant::now() + grace;
-        let tasks = std::mem::take(&mut *self.tasks());
+        let tasks = std::mem::take(&mut *lock(&self.tasks));
         for (task, mut handle) in tasks {
             let joined = tokio::time::timeout_at(deadline, &mut handle).await;
             if joined.is_err() {
@@ -98,10 +100,6 @@ impl TaskSet {
                 let _cancelled = handle.await;
             }
         }
-    }
-
-    fn tasks(&self) -> MutexGuard<'_, Vec<NamedTask>> {
-        self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -112,7 +110,6 @@ fn panic_message(panic: &(dyn Any + Send)) -> String {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail loudly")]
 mod tests {
     use super::*;
 

@@ -12,7 +12,6 @@ use domain::{Digest, LineId, LineRef};
 use crate::storage::FIRST_EPOCH;
 use crate::storage::files;
 use crate::storage::image::{self, Error, Header, Kind};
-use crate::storage::raft::Members;
 
 /// The file name of the restored state.
 pub const FILE: &str = "restored.image";
@@ -31,18 +30,12 @@ pub fn path(founding: &Path) -> PathBuf {
 /// # Errors
 /// If a file system operation fails.
 pub fn write(path: &Path, cluster: domain::ClusterId, backup: &State) -> Result<Digest, Error> {
-    let header = Header {
-        format: image::FORMAT,
-        kind: Kind::Base,
-        reference: LineRef {
-            cluster,
-            line: LineId::Main,
-            epoch: FIRST_EPOCH,
-        },
-        last: None,
-        members: Members::default(),
-        members_at: None,
+    let reference = LineRef {
+        cluster,
+        line: LineId::Main,
+        epoch: FIRST_EPOCH,
     };
+    let header = Header::new(Kind::Base, reference, None);
     let written = image::write(path, &header, &backup::base(backup))?;
     Ok(written.full)
 }
@@ -56,10 +49,7 @@ pub fn read(path: &Path, founding: &Founding) -> Result<State, Error> {
     let Some(restored) = &founding.restored else {
         return Ok(State::unfounded());
     };
-    let mismatch = |why: String| Error::Mismatch {
-        file: path.to_owned(),
-        why,
-    };
+    let mismatch = |why: String| Error::mismatch(path, why);
     if image::at(path, is_unfinished(path))? {
         return Err(mismatch(
             "the restore that writes it has not ended".to_owned(),

@@ -49,10 +49,7 @@ fn context(record: u64) -> [u8; 15] {
 /// If the log does not hold `last`, or a file system operation fails.
 pub fn write_log(log: &Log, last: LogId, path: &Path) -> Result<Header, Error> {
     let (first, end) = log.range();
-    let mismatch = |why: String| Error::Mismatch {
-        file: path.to_owned(),
-        why,
-    };
+    let mismatch = |why: String| Error::mismatch(path, why);
     if last.index < first || last.index >= end {
         return Err(mismatch(format!(
             "entry {last} was requested, but the log covers {first} up to {end}"
@@ -123,10 +120,6 @@ impl Writer {
 /// An exported entry: its id and envelope. Blank and membership entries have no envelope.
 pub type ExportedEntry = (LogId, Option<Arc<Envelope>>);
 
-fn cut_short() -> Unreadable {
-    Unreadable::Damaged("the file is cut short".to_owned())
-}
-
 /// The entries of an exported log, in order.
 #[derive(Debug)]
 pub struct Reader {
@@ -145,11 +138,8 @@ pub struct Reader {
 pub fn read_log(path: &Path) -> Result<Reader, Error> {
     let mut from = BufReader::new(at(path, File::open(path))?);
     let unreadable = |why: Unreadable| Error::unreadable(path, 0, why);
-    let payload = match at(path, frame::read(&mut from, &context(0)))? {
-        Next::Payload(payload) => payload,
-        Next::End | Next::Torn => return Err(unreadable(cut_short())),
-        Next::Unreadable(why) => return Err(unreadable(why)),
-    };
+    let next = at(path, frame::read(&mut from, &context(0)))?;
+    let payload = next.into_payload().map_err(unreadable)?;
     let header: Header = frame::decode(&payload).map_err(unreadable)?;
     if header.format != FORMAT {
         let why = format!("format {}, but this version reads {FORMAT}", header.format);
@@ -175,12 +165,11 @@ impl Reader {
         let index = self.header.first + self.record - 1;
         let unreadable = |why: Unreadable| Error::unreadable(&self.path, self.record, why);
         let next = frame::read(&mut self.from, &context(self.record));
-        let payload = match at(&self.path, next)? {
-            Next::Payload(payload) => payload,
-            Next::End if index > self.header.last.index => return Ok(None),
-            Next::End | Next::Torn => return Err(unreadable(cut_short())),
-            Next::Unreadable(why) => return Err(unreadable(why)),
-        };
+        let next = at(&self.path, next)?;
+        if matches!(next, Next::End) && index > self.header.last.index {
+            return Ok(None);
+        }
+        let payload = next.into_payload().map_err(unreadable)?;
         let entry = record::decode_entry(&payload).map_err(unreadable)?;
         let id = raft::log_id(&entry.log_id);
         let is_last = index == self.header.last.index;
@@ -241,10 +230,7 @@ pub struct ReplayResult {
 pub fn replay(log: &Path, snapshot: Option<&Path>) -> Result<ReplayResult, Error> {
     let reader = read_log(log)?;
     let header = reader.header().clone();
-    let mismatch = |why: String| Error::Mismatch {
-        file: log.to_owned(),
-        why,
-    };
+    let mismatch = |why: String| Error::mismatch(log, why);
     let (mut state, start) = match snapshot {
         None => (State::unfounded(), Start::FirstEntry),
         Some(path) => {

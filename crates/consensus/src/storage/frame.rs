@@ -130,6 +130,17 @@ pub enum Next {
     Unreadable(Unreadable),
 }
 
+impl Next {
+    /// Returns the payload of a record that must be present.
+    pub(crate) fn into_payload(self) -> Result<Vec<u8>, Unreadable> {
+        match self {
+            Self::Payload(payload) => Ok(payload),
+            Self::End | Self::Torn => Err(Unreadable::Damaged("the file is cut short".to_owned())),
+            Self::Unreadable(why) => Err(why),
+        }
+    }
+}
+
 /// Reads the next framed payload.
 ///
 /// # Errors
@@ -194,12 +205,6 @@ fn fill(from: &mut impl Read, buffer: &mut [u8]) -> io::Result<usize> {
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test may fail loudly"
-)]
 mod tests {
     use super::*;
 

@@ -1,14 +1,13 @@
 //! Genesis files: the state at a session's boundary, from which its branch starts. They are stored
 //! apart from the snapshots, and removed only together with the branch.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use domain::state::{Digests, State};
 use domain::{Digest, LineRef, LogId, SessionId};
 
 use crate::storage::image::{self, Error, Header, Image, Kind};
 use crate::storage::layout;
-use crate::storage::raft::Members;
 
 /// Identifies a genesis that this node has verified. A session can have several boundaries, because
 /// an opening can be interrupted, or dropped by a promotion.
@@ -18,12 +17,6 @@ pub struct VerifiedGenesis {
     pub boundary: LogId,
     /// The state's full digest.
     pub digest: Digest,
-}
-
-/// Returns the path of the genesis file for a session's branch.
-#[must_use]
-pub fn path(data: &Path, session: &SessionId) -> PathBuf {
-    layout::genesis(data, session)
 }
 
 /// Durably writes the parent line's state at the boundary. The boundary must stay pinned until this
@@ -37,14 +30,7 @@ pub fn write(
     boundary: LogId,
     state: &State,
 ) -> Result<Digests, Error> {
-    let header = Header {
-        format: image::FORMAT,
-        kind: Kind::Genesis,
-        reference: parent.clone(),
-        last: Some(boundary),
-        members: Members::default(),
-        members_at: None,
-    };
+    let header = Header::new(Kind::Genesis, parent.clone(), Some(boundary));
     image::write(path, &header, state)
 }
 
@@ -56,10 +42,9 @@ pub fn read(path: &Path) -> Result<Image, Error> {
     let image = image::read(path)?;
     match image.header.kind {
         Kind::Genesis => Ok(image),
-        kind @ (Kind::Snapshot | Kind::Base | Kind::Backup) => Err(Error::Mismatch {
-            file: path.to_owned(),
-            why: format!("it is {}", kind.name()),
-        }),
+        kind @ (Kind::Snapshot | Kind::Base | Kind::Backup) => {
+            Err(Error::mismatch(path, format!("it is {}", kind.name())))
+        }
     }
 }
 
@@ -69,10 +54,7 @@ pub fn read(path: &Path) -> Result<Image, Error> {
 /// As `read`; `Mismatch` if the digest or the boundary differs.
 pub fn verify(path: &Path, boundary: LogId, full: &Digest) -> Result<Image, Error> {
     let image = read(path)?;
-    let mismatch = |why: String| Error::Mismatch {
-        file: path.to_owned(),
-        why,
-    };
+    let mismatch = |why: String| Error::mismatch(path, why);
     if image.digests.full != *full {
         let found = image.digests.full;
         return Err(mismatch(format!("its digest is {found}, expected {full}")));
@@ -91,6 +73,6 @@ pub fn verify(path: &Path, boundary: LogId, full: &Digest) -> Result<Image, Erro
 /// # Errors
 /// If a file system operation fails.
 pub fn remove(data: &Path, session: &SessionId) -> Result<(), Error> {
-    let path = path(data, session);
+    let path = layout::genesis(data, session);
     image::at(&path, layout::remove_file(&path))
 }

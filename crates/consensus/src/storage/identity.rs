@@ -166,7 +166,6 @@ pub(crate) fn write_record<T: Serialize>(
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
 mod tests {
     use super::*;
     use crate::storage::sample;

@@ -69,6 +69,21 @@ pub struct Header {
     pub members_at: Option<LogId>,
 }
 
+impl Header {
+    /// Creates a header in the current format, without a Raft membership.
+    #[must_use]
+    pub fn new(kind: Kind, reference: LineRef, last: Option<LogId>) -> Self {
+        Self {
+            format: FORMAT,
+            kind,
+            reference,
+            last,
+            members: Members::default(),
+            members_at: None,
+        }
+    }
+}
+
 /// The last record of an image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Footer {
@@ -141,6 +156,12 @@ pub enum Error {
 }
 
 impl Error {
+    /// Builds the error for an intact `file` that is not the expected one.
+    pub(crate) fn mismatch(file: &Path, why: String) -> Self {
+        let file = file.to_owned();
+        Self::Mismatch { file, why }
+    }
+
     /// Builds the error for an unreadable record of `file`.
     pub(crate) fn unreadable(file: &Path, record: u64, why: Unreadable) -> Self {
         let file = file.to_owned();
@@ -193,7 +214,7 @@ pub fn write(path: &Path, header: &Header, state: &State) -> Result<Digests, Err
     let digests = state.digests();
     let written = File::create(&unfinished).and_then(|file| {
         let mut to = BufWriter::with_capacity(1 << 18, file);
-        write_pieces(&mut to, header, state, digests)?;
+        write_to(&mut to, header, state, digests)?;
         to.into_inner()
             .map_err(io::IntoInnerError::into_error)?
             .sync_all()
@@ -212,15 +233,6 @@ pub fn write(path: &Path, header: &Header, state: &State) -> Result<Digests, Err
 /// # Errors
 /// If the writer fails.
 pub fn write_to(
-    to: &mut impl Write,
-    header: &Header,
-    state: &State,
-    digests: Digests,
-) -> io::Result<()> {
-    write_pieces(to, header, state, digests)
-}
-
-fn write_pieces(
     to: &mut impl Write,
     header: &Header,
     state: &State,
@@ -360,15 +372,9 @@ impl<'a, R: Read> RecordReader<'a, R> {
     }
 
     fn piece(&mut self) -> Result<Piece, Error> {
-        let next = at(
-            self.path,
-            frame::read(&mut self.from, &context(self.record)),
-        )?;
-        let payload = match next {
-            Next::Payload(payload) => payload,
-            Next::End | Next::Torn => return Err(self.damaged("the file is cut short".to_owned())),
-            Next::Unreadable(why) => return Err(self.unreadable(why)),
-        };
+        let next = frame::read(&mut self.from, &context(self.record));
+        let payload = at(self.path, next)?.into_payload();
+        let payload = payload.map_err(|why| self.unreadable(why))?;
         let piece = frame::decode(&payload).map_err(|why| self.unreadable(why))?;
         self.record += 1;
         Ok(piece)
@@ -417,20 +423,13 @@ impl<R: Read> Iterator for &mut RecordReader<'_, R> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
 mod tests {
     use super::*;
     use crate::storage::sample;
 
     fn written(format: u32, state: &State) -> Vec<u8> {
-        let header = Header {
-            format,
-            kind: Kind::Snapshot,
-            reference: sample::main_line(),
-            last: Some(sample::at(1)),
-            members: Members::default(),
-            members_at: None,
-        };
+        let mut header = Header::new(Kind::Snapshot, sample::main_line(), Some(sample::at(1)));
+        header.format = format;
         let mut bytes = Vec::new();
         write_to(&mut bytes, &header, state, state.digests()).unwrap();
         bytes

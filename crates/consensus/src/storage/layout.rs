@@ -287,7 +287,6 @@ pub(crate) fn create_parent(file: &Path) -> io::Result<()> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
 mod tests {
     use std::io::Write as _;
 

@@ -1,13 +1,5 @@
 //! Entries and lines for this crate's tests.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test may fail loudly"
-)]
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use domain::access::policy::Policy;

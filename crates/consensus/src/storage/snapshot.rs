@@ -5,11 +5,12 @@
 use std::io::{self, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use domain::state::State;
 use domain::{LineRef, LogId};
 
+use crate::runtime::locks::lock;
 use crate::storage::files::{self, FileExt as _};
 use crate::storage::image::{self, Error, Header, Image, Kind, at};
 use crate::storage::layout;
@@ -172,13 +173,6 @@ impl Folder {
         })))
     }
 
-    fn snapshots(&self) -> MutexGuard<'_, Vec<(Option<LogId>, PathBuf)>> {
-        self.0
-            .snapshots
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn file_name(&self, last: Option<LogId>) -> PathBuf {
         let name = last.map_or_else(
             || "empty".to_owned(),
@@ -192,7 +186,7 @@ impl Folder {
     /// # Errors
     /// `Damaged` if its header is corrupt.
     pub fn current(&self) -> Result<Option<(SnapshotMeta, File)>, Error> {
-        let snapshots = self.snapshots();
+        let snapshots = lock(&self.0.snapshots);
         let Some((_, path)) = snapshots.last() else {
             return Ok(None);
         };
@@ -205,7 +199,7 @@ impl Folder {
     /// The newest snapshot at or before the entry.
     #[must_use]
     pub fn at_or_before(&self, boundary: LogId) -> Option<LogId> {
-        let snapshots = self.snapshots();
+        let snapshots = lock(&self.0.snapshots);
         let before = |(last, _): &&(Option<LogId>, PathBuf)| last.is_some_and(|l| l <= boundary);
         snapshots
             .iter()
@@ -248,7 +242,7 @@ impl Folder {
     }
 
     fn add(&self, last: Option<LogId>, path: &Path) {
-        let mut snapshots = self.snapshots();
+        let mut snapshots = lock(&self.0.snapshots);
         snapshots.retain(|(found, _)| *found != last);
         snapshots.push((last, path.to_owned()));
         snapshots.sort();
@@ -281,10 +275,8 @@ impl Folder {
         let image = file.load()?;
         check(file.path(), &image.header, &self.0.reference)?;
         if meta(file.path(), &image.header)? != *announced {
-            return Err(Error::Mismatch {
-                file: file.path().to_owned(),
-                why: format!("it was announced as {announced}"),
-            });
+            let why = format!("it was announced as {announced}");
+            return Err(Error::mismatch(file.path(), why));
         }
         let path = self.file_name(image.header.last);
         if file.path() != path {
@@ -311,7 +303,7 @@ impl Folder {
     /// # Errors
     /// Never: a failed removal is logged, and retried by the next call.
     pub fn sweep(&self, pinned: &[Option<LogId>]) -> Result<(), Error> {
-        let mut snapshots = self.snapshots();
+        let mut snapshots = lock(&self.0.snapshots);
         let Some(current) = snapshots.last().map(|(last, _)| *last) else {
             return Ok(());
         };
@@ -338,10 +330,7 @@ fn check(file: &Path, header: &Header, reference: &LineRef) -> Result<(), Error>
         }
         Kind::Snapshot => return Ok(()),
     };
-    Err(Error::Mismatch {
-        file: file.to_owned(),
-        why,
-    })
+    Err(Error::mismatch(file, why))
 }
 
 /// A snapshot that is being received. Dropping it deletes the file.

@@ -1,7 +1,7 @@
 //! Nodes and genesis files that a promotion makes obsolete, and those that only appear obsolete
 //! (replication.md, "Promotion", "Reinstate").
 
-use consensus::storage::genesis;
+use consensus::storage::layout;
 use domain::NodeId;
 use domain::topology::centre::nodes::Change;
 use domain::topology::promotion::{FreezeId, PromotionOrder};
@@ -266,7 +266,7 @@ async fn unplanned_open_accepted_while_cleanup_is_queued_keeps_its_genesis_i9() 
     let end = drill.cluster.assert_nodes_agree().await;
     let node = drill.cluster.node(5).clone();
     // Writing a refusal into a FIFO blocks all other branch changes until the test reads the FIFO.
-    let pipe = genesis::path(node.data(), &id("S8")).with_extension("refused");
+    let pipe = layout::genesis(node.data(), &id("S8")).with_extension("refused");
     std::fs::create_dir_all(pipe.parent().unwrap()).unwrap();
     let made = std::process::Command::new("mkfifo").arg(&pipe).status();
     assert!(made.unwrap().success());

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use crate::harness::fault::RpcFault;
 use crate::harness::{Cluster, last_mark, mark_proposal, operator_proposal, until};
+use crate::promotion::six;
 use consensus::Proposal;
 use consensus::replication::line::Error;
 use domain::access::policy::Policy;
@@ -14,23 +15,6 @@ use domain::{Command, Digest, Outcome, Rejection, RequestId};
 
 /// Shorter than the timeout after which a line degrades.
 const AT_ONCE: Duration = Duration::from_millis(900);
-
-/// Starts six nodes in this mode, and waits until replication is not degraded.
-async fn six(mode: Mode) -> Cluster {
-    let mut cluster = Cluster::six().await;
-    cluster.founding.policy.protection = mode;
-    cluster.founding.policy.degrade_after_ms = 1_000;
-    for id in 1..=6 {
-        cluster.start(id).await;
-    }
-    cluster.wait_bootstrapped().await;
-    until("the secondary is relied on", async || {
-        cluster.main(1).read_index().await.is_ok()
-            && protection_state(&cluster, 1).degraded_since.is_none()
-    })
-    .await;
-    cluster
-}
 
 /// Sets the replication mode, with both operators' approvals.
 async fn set_mode(cluster: &Cluster, mode: Mode) -> Result<Outcome, Error> {

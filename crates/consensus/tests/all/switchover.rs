@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::harness::{Cluster, mark_proposal, operator_proposal, until};
+use crate::harness::{mark_proposal, operator_proposal, until};
+use crate::promotion::six;
 use consensus::Line;
 use domain::apply::outcome::Result as ApplyResult;
 use domain::topology::centre::Command;
@@ -36,22 +37,6 @@ pub(crate) fn has_primary(line: &Line, name: &str, voters: &[u64]) -> bool {
         .centres()
         .filter(|_| !members.joint && members.voters == wanted);
     centres.is_some_and(|centres| centres.switch.is_none() && centres.primary.name == centre(name))
-}
-
-async fn six(mode: Mode) -> Cluster {
-    let mut cluster = Cluster::six().await;
-    cluster.founding.policy.protection = mode;
-    cluster.founding.policy.degrade_after_ms = 1_000;
-    for id in 1..=6 {
-        cluster.start(id).await;
-    }
-    cluster.wait_bootstrapped().await;
-    until("the secondary is relied on", async || {
-        let main = cluster.main(1);
-        main.read_index().await.is_ok() && main.state().header().protection.degraded_since.is_none()
-    })
-    .await;
-    cluster
 }
 
 /// A client that writes marks through all nodes in turn. It records the acknowledged marks, and the

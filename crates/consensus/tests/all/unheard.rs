@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use consensus::storage::genesis;
+use consensus::storage::layout;
 use domain::schedule::calendar::{Calendar, Timetable};
 use domain::schedule::session::unplanned::BoundaryOutcome;
 use domain::schedule::session::{Command, Phase};
@@ -197,7 +197,7 @@ async fn unconfirmed_branch_is_finalised_even_if_only_one_node_has_its_genesis()
         snapshot_and_purge(&main, applied.index).await;
         drop(main);
         drill.cluster.stop(node).await;
-        std::fs::remove_file(genesis::path(drill.cluster.data(node), &id("S2"))).unwrap();
+        std::fs::remove_file(layout::genesis(drill.cluster.data(node), &id("S2"))).unwrap();
     }
     unmute(&drill);
     for node in [5, 6] {

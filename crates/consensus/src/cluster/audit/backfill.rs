@@ -40,7 +40,7 @@ impl PassTrigger {
         let (epoch, state) = (main.reference().epoch, main.state());
         let has_begun = state.founding().is_some() && state.header().epoch == epoch;
         let sealed = state.plans().filter_map(|plan| plan.sealed.as_ref());
-        let peers = node.peers().others().into_iter().map(|peer| peer.node);
+        let peers = node.peers().other_ids();
         (has_begun && main.running().is_ok()).then(|| Self {
             epoch,
             sealed: sealed.map(|sealed| sealed.log.index).collect(),
@@ -223,7 +223,6 @@ fn chain_ending_at(mut rows: Vec<Row>, mut head: Head) -> Vec<Row> {
 }
 
 #[cfg(test)]
-#[allow(clippy::indexing_slicing, reason = "a test may fail loudly")]
 mod tests {
     use super::*;
     use crate::storage::audit::tests::rows;

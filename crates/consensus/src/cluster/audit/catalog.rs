@@ -265,11 +265,8 @@ impl<'n> TrailCatalog<'n> {
         let Some(session) = layout::branch_session(name) else {
             return layout::is_dropped(name);
         };
-        let running = self
-            .audit
-            .local
-            .branch()
-            .filter(|at| !at.state().header().ended);
+        let branch = self.audit.local.branch();
+        let running = branch.filter(|branch| !branch.state().header().ended);
         if running.is_some_and(|branch| layout::line_name(&branch.reference()) == name) {
             return false;
         }

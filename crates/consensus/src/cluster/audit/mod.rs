@@ -104,12 +104,7 @@ impl AuditTrails {
         if let Some(rows) = local.ok().and_then(contiguous) {
             return Ok(rows);
         }
-        let peers = self
-            .local
-            .peers()
-            .others()
-            .into_iter()
-            .map(|peer| peer.node);
+        let peers = self.local.peers().other_ids();
         for peer in peers.filter(|peer| self.monitor.is_reachable(*peer)) {
             let fetch = self.fetch_audit(branch, from, PAGE, peer);
             if let Ok(Ok(rows)) = tokio::time::timeout(DEFAULT_TIMEOUT, fetch).await
@@ -210,12 +205,8 @@ impl AuditTrails {
         rows_max: usize,
     ) -> Result<Vec<Row>, Error> {
         let trail = self.existing_trail(line).await?;
-        blocking(move || {
-            trail
-                .rows(from_sequence..u64::MAX, rows_max)
-                .map_err(audit_error)
-        })
-        .await
+        let read = move || trail.rows(from_sequence..u64::MAX, rows_max);
+        blocking(move || read().map_err(audit_error)).await
     }
 
     /// Searches a line's trail from a sequence number on; see [`Trail::search`].
@@ -376,11 +367,8 @@ impl AuditTrails {
     pub async fn fetch_evidence(&self, branch: &LineRef, from: NodeId) -> Result<Evidence, Error> {
         let failed =
             |why: &str| Error::Branch(format!("cannot fetch evidence from node {from}: {why}"));
-        let mut client = self
-            .local
-            .peers()
-            .file_client(from)
-            .ok_or_else(|| failed("the node's address is unknown"))?;
+        let client = self.local.peers().file_client(from);
+        let mut client = client.ok_or_else(|| failed("the node's address is unknown"))?;
         let request = peer::GetBranchEvidenceRequest {
             line: Some(wire::line_ref(branch)),
         };

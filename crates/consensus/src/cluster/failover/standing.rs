@@ -41,8 +41,20 @@ impl EpochStanding {
     #[must_use]
     pub fn epoch(&self) -> u64 {
         let sealed = self.sealed.map_or(0, |seal| seal.epoch);
-        let accepted = self.accepted.as_ref();
-        sealed.max(accepted.map_or(0, |order| order.terms.epoch))
+        sealed.max(self.accepted_epoch())
+    }
+
+    /// The epoch of the accepted promotion order; 0 if there is none.
+    pub(super) fn accepted_epoch(&self) -> u64 {
+        self.accepted.as_ref().map_or(0, |order| order.terms.epoch)
+    }
+
+    /// The freeze that can still be released. There is none after a promotion order was accepted,
+    /// because the old main line must then never resume.
+    #[must_use]
+    pub fn releasable(&self) -> Option<Freeze> {
+        self.sealed
+            .filter(|freeze| self.accepted_epoch() < freeze.epoch)
     }
 
     /// Whether this node must keep a main line of `epoch` stopped.

@@ -93,13 +93,9 @@ pub(crate) async fn resolve_id(
     if let Some(rolled_back) = rolled_back {
         wipe_if_replaced(&data, rolled_back, &connect()?).await?;
     }
-    let owner = {
+    let (owner, former) = {
         let data = data.clone();
-        blocking(move || Ok(identity::owner(&data)?)).await?
-    };
-    let former = {
-        let data = data.clone();
-        blocking(move || Ok(layout::former_node_ids(&data)?)).await?
+        blocking(move || Ok((identity::owner(&data)?, layout::former_node_ids(&data)?))).await?
     };
     // A wiped node has lost its promises, so it must not reuse a former id or bootstrap.
     let is_first = former.is_empty() && bootstrap_node(founding) == Some(place);
@@ -317,11 +313,8 @@ impl Membership {
     /// The id that has replaced this node's, as reported by a peer that runs a main line of this
     /// node's epoch or a later one.
     pub(crate) fn reported_replacement(&self) -> Option<NodeId> {
-        let epoch = self
-            .failover
-            .standing()
-            .epoch()
-            .max(self.local.main().reference().epoch);
+        let promised = self.failover.standing().epoch();
+        let epoch = promised.max(self.local.main().reference().epoch);
         let lives = self.monitor.reported_slot_ids(epoch).into_iter();
         lives.filter(|node| *node > self.local.id()).max()
     }
@@ -329,15 +322,8 @@ impl Membership {
     /// Marks the data folder for wiping. The next process that opens the folder wipes it, and
     /// rejoins under the new id.
     pub(crate) async fn begin_wipe(&self) -> Result<(), Error> {
-        let (data, own) = (self.local.data().to_owned(), self.local.id());
-        blocking(move || {
-            Ok(identity::write_record(
-                &data.join(WIPING),
-                WIPING_CONTEXT,
-                &own,
-            )?)
-        })
-        .await
+        let (marker, own) = (self.local.data().join(WIPING), self.local.id());
+        blocking(move || Ok(identity::write_record(&marker, WIPING_CONTEXT, &own)?)).await
     }
 }
 

@@ -15,7 +15,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use domain::NodeId;
@@ -27,6 +27,7 @@ use tonic::Status;
 
 use crate::cluster::{Error, Node, blocking};
 use crate::replication::{Line, Peers, wire};
+use crate::runtime::locks::lock;
 use crate::storage::identity;
 use crate::storage::raft::Vote;
 use crate::storage::store::Disk;
@@ -75,10 +76,6 @@ struct RollbackCheck {
     /// The peers whose reports were compared with this folder since the start.
     compared: BTreeSet<NodeId>,
     found: Option<RolledBack>,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl RollbackGuard {
@@ -158,13 +155,7 @@ pub(crate) async fn admit(node: &Node, vote: &Vote) -> Result<(), Status> {
 /// Compares the peers' latest reports with this node's folder.
 pub(crate) fn detect(node: &Node) -> Option<RolledBack> {
     let found = node.rollback().found();
-    found.or_else(|| compare(node, &reports(node)))
-}
-
-fn reports(node: &Node) -> Vec<peer::GetNodeStatusResponse> {
-    let peers = node.peers().others().into_iter();
-    let statuses = peers.filter_map(|peer| node.monitor().statuses().latest(peer.node));
-    statuses.map(|(_, report)| report).collect()
+    found.or_else(|| compare(node, &node.monitor().reports()))
 }
 
 fn compare(node: &Node, reports: &[peer::GetNodeStatusResponse]) -> Option<RolledBack> {
@@ -217,7 +208,7 @@ pub(crate) async fn watch(node: Node) {
     let (mut unsaved, mut save_at) = (false, Instant::now());
     let found = loop {
         status_changes.mark_unchanged();
-        let reports = reports(&node);
+        let reports = node.monitor().reports();
         if let Some(found) = compare(&node, &reports) {
             break found;
         }

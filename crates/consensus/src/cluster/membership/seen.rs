@@ -5,12 +5,13 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use domain::NodeId;
 
 use crate::cluster::membership::Membership;
 use crate::cluster::{Error, blocking};
+use crate::runtime::locks::lock;
 use crate::storage::identity;
 
 const FILE: &str = "seen";
@@ -37,10 +38,6 @@ impl SeenNodes {
             nodes: Mutex::new(nodes),
         })
     }
-
-    fn nodes(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
-        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Membership {
@@ -48,7 +45,7 @@ impl Membership {
     /// replication.
     #[must_use]
     pub fn has_seen(&self, node: NodeId) -> bool {
-        self.seen.nodes().contains(&node) || self.replicated_nodes().any(|peer| peer == node)
+        lock(&self.seen.nodes).contains(&node) || self.replicated_nodes().any(|peer| peer == node)
     }
 
     /// The nodes that have acknowledged main-line entries to this node as the leader.
@@ -62,16 +59,10 @@ impl Membership {
     /// # Errors
     /// Disk errors. The set is then unchanged.
     pub(crate) async fn record_seen(&self) -> Result<(), Error> {
-        let mut nodes = self.seen.nodes().clone();
+        let mut nodes = lock(&self.seen.nodes).clone();
         let known = nodes.len();
-        let peers = self.local.peers().others().into_iter();
-        nodes.extend(peers.map(|peer| peer.node).filter(|node| {
-            let status = self
-                .monitor
-                .statuses()
-                .latest(*node)
-                .map(|(_, status)| status);
-            status.is_some_and(|status| {
+        nodes.extend(self.local.peers().other_ids().filter(|node| {
+            self.monitor.report(*node).is_some_and(|status| {
                 let mut lines = status.lines.iter();
                 status.node == node.0 && lines.any(|line| line.applied.is_some())
             })
@@ -82,7 +73,7 @@ impl Membership {
         }
         let (file, kept) = (self.seen.file.clone(), nodes.clone());
         blocking(move || Ok(identity::write_record(&file, CONTEXT, &kept)?)).await?;
-        *self.seen.nodes() = nodes;
+        *lock(&self.seen.nodes) = nodes;
         Ok(())
     }
 }

@@ -1,10 +1,9 @@
 //! Raises the rules version once every node supports it.
 
+use domain::Command;
 use domain::topology::cluster;
-use domain::{Command, NodeId};
 
 use crate::cluster::Node;
-use crate::cluster::monitor::clock_check::STATUS_AGE_MAX;
 use crate::replication::line::Error;
 use crate::replication::{Line, Proposal};
 
@@ -20,7 +19,7 @@ pub(crate) async fn raise(node: &Node, main: &Line) -> Result<(), Error> {
     let others = others.map(|member| member.id).filter(|id| *id != node.id());
     // A node with no recent status may not have been upgraded.
     let known = others
-        .map(|id| rules_of(node, id))
+        .map(|id| Some(node.monitor().recent_report(id)?.rules))
         .collect::<Option<Vec<u32>>>();
     let Some(to) = known.map(|known| known.into_iter().fold(own, u32::min)) else {
         return Ok(());
@@ -39,9 +38,4 @@ pub(crate) async fn raise(node: &Node, main: &Line) -> Result<(), Error> {
     ))
     .await?;
     Ok(())
-}
-
-fn rules_of(node: &Node, id: NodeId) -> Option<u32> {
-    let (ago, status) = node.monitor().statuses().latest(id)?;
-    (ago <= STATUS_AGE_MAX).then_some(status.rules)
 }

@@ -5,7 +5,6 @@
 //! persisted that index. One canary per node is in flight, and no log entries are written for it.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use domain::{LogId, NodeId};
@@ -15,6 +14,7 @@ use tokio::time::Instant;
 
 use crate::cluster::PeerMonitor;
 use crate::replication::Line;
+use crate::runtime::locks::lock;
 use crate::storage::raft;
 
 /// A send time, with the leader's applied index at that time.
@@ -64,19 +64,10 @@ impl CanaryTracker {
 
 /// The main line's canaries, tracked by its leader.
 #[derive(Debug, Default)]
-pub(crate) struct Canaries(Mutex<LeaderCanaries>);
-
-#[derive(Debug, Default)]
-struct LeaderCanaries {
+pub(super) struct LeaderCanaries {
     /// The epoch and term of this node's leadership. `None` if it is not the leader.
     since: Option<(u64, u64)>,
     trackers: BTreeMap<NodeId, CanaryTracker>,
-}
-
-impl Canaries {
-    fn led(&self) -> MutexGuard<'_, LeaderCanaries> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// Each member's latest acknowledgement. Empty unless this node is the leader.
@@ -102,11 +93,11 @@ impl PeerMonitor {
     pub(crate) fn update_canaries(&self) {
         let main = self.local.main();
         if !main.is_leader() {
-            *self.canaries.led() = LeaderCanaries::default();
+            *lock(&self.canaries) = LeaderCanaries::default();
             return;
         }
         let since = Some((main.reference().epoch, main.term()));
-        if self.canaries.led().since != since {
+        if lock(&self.canaries).since != since {
             // Inherit the previous leader's ages, so that an absent node's lag is not reset.
             let trackers = self.canaries_from_peers().into_iter().map(|(node, age)| {
                 let tracker = CanaryTracker {
@@ -116,7 +107,7 @@ impl PeerMonitor {
                 (node, tracker)
             });
             let trackers = trackers.collect();
-            *self.canaries.led() = LeaderCanaries { since, trackers };
+            *lock(&self.canaries) = LeaderCanaries { since, trackers };
         }
         // Read the time first, so that the index covers every write acknowledged before that time.
         let (at, left) = (Instant::now(), raft::now());
@@ -127,7 +118,7 @@ impl PeerMonitor {
             index: applied.map_or(0, |at| at.index),
         };
         let acknowledged = acknowledged(&main);
-        let mut led = self.canaries.led();
+        let mut led = lock(&self.canaries);
         let trackers = acknowledged.into_iter().map(|(node, acknowledged)| {
             let tracker = led.trackers.get(&node).copied().unwrap_or_default();
             (node, tracker.advance(acknowledged, next))
@@ -159,7 +150,7 @@ impl PeerMonitor {
     }
 
     fn own_canaries(&self) -> BTreeMap<NodeId, Duration> {
-        let led = self.canaries.led();
+        let led = lock(&self.canaries);
         if led.since.is_none() {
             return BTreeMap::new();
         }

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::iter::repeat_n;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 use domain::NodeId;
@@ -20,6 +20,7 @@ use tonic::{Code, Status};
 use crate::cluster::failover::standing::EpochStanding;
 use crate::replication::Peers;
 use crate::runtime::clock::{Clock, ClockVerdict, LastGoodReading, Reading, signed};
+use crate::runtime::locks::{read_lock, write_lock};
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
 /// The poll interval until the first result, short for a quick start.
@@ -44,25 +45,21 @@ impl PeerStatuses {
     /// A node's latest status and its age. `None` if the node has never responded.
     #[must_use]
     pub fn latest(&self, node: NodeId) -> Option<(Duration, GetNodeStatusResponse)> {
-        self.latest
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&node)
-            .map(|(at, status)| (at.elapsed(), status.clone()))
+        let latest = read_lock(&self.latest);
+        let (at, status) = latest.get(&node)?;
+        Some((at.elapsed(), status.clone()))
     }
 
     /// The round trip to a node: the shortest of the recent status calls, because a call can also
     /// include connecting or waiting for a busy core.
     #[must_use]
     pub fn round_trip(&self, node: NodeId) -> Option<Duration> {
-        let all = self.round_trips.read();
-        let all = all.unwrap_or_else(PoisonError::into_inner);
+        let all = read_lock(&self.round_trips);
         all.get(&node)?.iter().min().copied()
     }
 
     fn record_round_trip(&self, node: NodeId, took: Duration) {
-        let all = self.round_trips.write();
-        let mut all = all.unwrap_or_else(PoisonError::into_inner);
+        let mut all = write_lock(&self.round_trips);
         let recent = all.entry(node).or_default();
         recent.push_front(took);
         recent.truncate(ROUND_TRIPS_KEPT);
@@ -71,18 +68,11 @@ impl PeerStatuses {
     /// The latest reason that a reachable node gave for rejecting this node's requests.
     #[must_use]
     pub fn refusal(&self, node: NodeId) -> Option<String> {
-        self.refusals
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&node)
-            .cloned()
+        read_lock(&self.refusals).get(&node).cloned()
     }
 
     fn record_refusal(&self, node: NodeId, refused: &Status) {
-        let mut refusals = self
-            .refusals
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut refusals = write_lock(&self.refusals);
         if refused.code() != Code::FailedPrecondition {
             // The peer is unreachable, starting or stopping.
             refusals.remove(&node);
@@ -96,14 +86,8 @@ impl PeerStatuses {
     }
 
     fn record(&self, node: NodeId, status: GetNodeStatusResponse) {
-        self.refusals
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
-            .remove(&node);
-        self.latest
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(node, (Instant::now(), status));
+        write_lock(&self.refusals).remove(&node);
+        write_lock(&self.latest).insert(node, (Instant::now(), status));
         self.count
             .send_modify(|count| *count = count.wrapping_add(1));
     }

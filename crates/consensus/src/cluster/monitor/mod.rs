@@ -6,20 +6,18 @@ pub mod facts;
 pub(crate) mod status;
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
 use domain::{ClusterId, Digest, LineId, NodeId};
 use proto::peer::v1 as peer;
 
-use self::canary::Canaries;
+use self::canary::LeaderCanaries;
 use self::clock_check::{PeerStatuses, STATUS_AGE_MAX};
 use self::facts::HostFacts;
 use crate::cluster::LocalNode;
 use crate::replication::wire;
-
-/// A node of the primary is reachable if its status is at most this old. Polls run every second.
-const PRIMARY_STATUS_AGE_MAX: Duration = Duration::from_secs(5);
+use crate::runtime::locks::{read_lock, write_lock};
 
 /// A main line from a peer's recent status report.
 pub(crate) struct MainLineStatus {
@@ -33,7 +31,7 @@ pub struct PeerMonitor {
     local: Arc<LocalNode>,
     statuses: PeerStatuses,
     facts: RwLock<HostFacts>,
-    canaries: Canaries,
+    canaries: Mutex<LeaderCanaries>,
 }
 
 impl PeerMonitor {
@@ -42,7 +40,7 @@ impl PeerMonitor {
             local: Arc::clone(local),
             statuses: PeerStatuses::default(),
             facts: RwLock::default(),
-            canaries: Canaries::default(),
+            canaries: Mutex::default(),
         }
     }
 
@@ -60,11 +58,27 @@ impl PeerMonitor {
         &self.statuses
     }
 
+    /// A peer's latest status report, of any age.
+    pub(crate) fn report(&self, node: NodeId) -> Option<peer::GetNodeStatusResponse> {
+        self.statuses.latest(node).map(|(_, status)| status)
+    }
+
+    /// A peer's latest status report, unless it is older than `STATUS_AGE_MAX`.
+    pub(crate) fn recent_report(&self, node: NodeId) -> Option<peer::GetNodeStatusResponse> {
+        let (ago, status) = self.statuses.latest(node)?;
+        (ago <= STATUS_AGE_MAX).then_some(status)
+    }
+
+    /// The latest status report of every peer that has sent one.
+    pub(crate) fn reports(&self) -> Vec<peer::GetNodeStatusResponse> {
+        let peers = self.local.peers().other_ids();
+        peers.filter_map(|peer| self.report(peer)).collect()
+    }
+
     /// Whether `node` is this node, or has recently reported its status.
     #[must_use]
     pub fn is_reachable(&self, node: NodeId) -> bool {
-        let statuses = self.statuses().latest(node);
-        node == self.local.id() || statuses.is_some_and(|(ago, _)| ago <= STATUS_AGE_MAX)
+        node == self.local.id() || self.recent_report(node).is_some()
     }
 
     /// The longest round trip to a reachable peer. Timeouts of calls that may cross to the other
@@ -79,25 +93,22 @@ impl PeerMonitor {
 
     /// Sets the host facts that this node reports.
     pub fn set_facts(&self, facts: HostFacts) {
-        let noted = self.facts.write();
-        *noted.unwrap_or_else(PoisonError::into_inner) = facts;
+        *write_lock(&self.facts) = facts;
     }
 
     /// The host facts that this node reports. Empty until `set_facts` is called.
     #[must_use]
     pub fn facts(&self) -> HostFacts {
-        let noted = self.facts.read();
-        noted.unwrap_or_else(PoisonError::into_inner).clone()
+        read_lock(&self.facts).clone()
     }
 
     /// The ids in this node's slot, as reported by peers that run a main line of `epoch` or later.
     pub(crate) fn reported_slot_ids(&self, epoch: u64) -> BTreeSet<NodeId> {
-        let others = self.local.peers().others().into_iter();
-        let reports = others.filter_map(|peer| self.statuses().latest(peer.node));
-        reports
-            .filter(|(ago, _)| *ago <= STATUS_AGE_MAX)
-            .filter(|(_, status)| reports_epoch(status, self.local.cluster(), epoch))
-            .flat_map(|(_, status)| status.registered)
+        let peers = self.local.peers().other_ids();
+        peers
+            .filter_map(|peer| self.recent_report(peer))
+            .filter(|status| reports_epoch(status, self.local.cluster(), epoch))
+            .flat_map(|status| status.registered)
             .map(NodeId)
             .filter(|node| node.slot() == self.local.id().slot())
             .collect()
@@ -107,33 +118,22 @@ impl PeerMonitor {
     #[must_use]
     pub fn reachable_primary_nodes(&self) -> (Vec<NodeId>, bool) {
         let primary = self.local.centres().primary;
-        let reachable: Vec<NodeId> = primary
-            .nodes
-            .iter()
-            .map(|node| node.id)
-            .filter(|node| {
-                let reachable = self.statuses().latest(*node);
-                reachable.is_some_and(|(ago, _)| ago <= PRIMARY_STATUS_AGE_MAX)
-            })
-            .collect();
+        let mut reachable: Vec<NodeId> = primary.nodes.iter().map(|node| node.id).collect();
+        reachable.retain(|node| self.recent_report(*node).is_some());
         let is_majority = reachable.len() > primary.nodes.len() / 2;
         (reachable, is_majority)
     }
 
     /// Whether a peer runs a main line of this epoch or later.
     pub(crate) fn peer_runs_epoch(&self, epoch: u64) -> bool {
-        let others = self.local.peers().others();
-        let mut lines = others
-            .iter()
-            .flat_map(|peer| self.main_lines(peer.node))
-            .filter(|status| status.runs);
-        lines.any(|status| status.epoch >= epoch)
+        let peers = self.local.peers().other_ids();
+        let mut lines = peers.flat_map(|peer| self.main_lines(peer));
+        lines.any(|status| status.runs && status.epoch >= epoch)
     }
 
     pub(crate) fn main_lines(&self, peer: NodeId) -> impl Iterator<Item = MainLineStatus> + use<> {
-        let statuses = self.statuses().latest(peer);
-        let status = statuses.filter(|(ago, _)| *ago <= STATUS_AGE_MAX);
-        let lines = status.into_iter().flat_map(|(_, status)| status.lines);
+        let report = self.recent_report(peer);
+        let lines = report.into_iter().flat_map(|status| status.lines);
         lines.filter_map(|line| {
             let named = line.line?;
             let beginning = wire::beginning(&named);
@@ -150,10 +150,8 @@ impl PeerMonitor {
 /// Whether the peer reports a running main line of this epoch or later.
 fn reports_epoch(status: &peer::GetNodeStatusResponse, cluster: ClusterId, epoch: u64) -> bool {
     status.lines.iter().any(|line| {
-        let reference = line.line.clone();
-        let reference = reference.and_then(|reference| wire::read_line_ref(Some(reference)).ok());
         line.running
-            && reference.is_some_and(|reference| {
+            && wire::read_line_ref(line.line.clone()).is_ok_and(|reference| {
                 reference.line == LineId::Main
                     && reference.cluster == cluster
                     && reference.epoch >= epoch

@@ -41,7 +41,7 @@ pub(crate) fn build(node: &Node) -> peer::GetNodeStatusResponse {
         copied: node
             .evidence()
             .copied()
-            .all()
+            .latest()
             .into_iter()
             .map(|evidence| peer::CopiedTrail {
                 session: evidence.session.as_str().to_owned(),

@@ -1,6 +1,6 @@
 //! Connects a peer's stream of append requests to the Raft engine.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use domain::primitives::encoding;
 use futures::stream::{self, StreamExt};
@@ -10,6 +10,7 @@ use tonic::{Status, Streaming};
 use super::convert::{decoded, stopped};
 use crate::replication::Line;
 use crate::replication::transport::network::is_contiguous;
+use crate::runtime::locks::lock;
 
 /// Feeds a stream of append requests to Raft, and returns its responses in order.
 pub(super) fn append(
@@ -42,7 +43,7 @@ pub(super) fn append(
         .scan((), move |(), request| {
             let request = request
                 .inspect_err(|status| {
-                    *refused.lock().unwrap_or_else(PoisonError::into_inner) = Some(status.clone());
+                    *lock(&refused) = Some(status.clone());
                 })
                 .ok();
             async { request }
@@ -57,13 +58,8 @@ pub(super) fn append(
             }),
             Err(fatal) => Err(stopped(fatal)),
         });
-    let final_error = stream::once(async move {
-        refusal
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take()
-    })
-    .filter_map(|status| async { status.map(Err) });
+    let final_error = stream::once(async move { lock(&refusal).take() })
+        .filter_map(|status| async { status.map(Err) });
     let line = line.clone();
     responses
         .take_until(line.stopped())

@@ -1,12 +1,13 @@
 //! Decodes the fields of peer requests, and maps errors to gRPC statuses.
 
+use std::fmt::Display;
+
 use domain::primitives::encoding;
 use domain::topology::promotion::FreezeId;
 use openraft::errors::Fatal;
 use serde::de::DeserializeOwned;
 use tonic::Status;
 
-use crate::cluster::node;
 use crate::replication::line::Error;
 use crate::storage::raft::TypeConfig;
 
@@ -26,6 +27,6 @@ pub(super) fn seal_id(bytes: &[u8]) -> Result<FreezeId, Status> {
         .map_err(|_| Status::invalid_argument("a freeze id must have 16 bytes"))
 }
 
-pub(super) fn precondition_failed(error: &node::Error) -> Status {
+pub(super) fn precondition_failed(error: impl Display) -> Status {
     Status::failed_precondition(error.to_string())
 }

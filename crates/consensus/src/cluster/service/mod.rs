@@ -81,10 +81,7 @@ impl Service {
         }
         let beginning = named.as_ref().and_then(wire::beginning);
         let named = wire::read_line_ref(named)?;
-        let line = self
-            .node
-            .line(&named)
-            .map_err(|error| Status::failed_precondition(error.to_string()))?;
+        let line = self.node.line(&named).map_err(precondition_failed)?;
         if named.line == LineId::Main && self.node.is_empty_bootstrap_node() {
             return Err(Status::failed_precondition(join::lost_disk_message(
                 self.node.id(),
@@ -320,12 +317,8 @@ impl PeerService for Service {
         request: Request<peer::GetBranchEvidenceRequest>,
     ) -> Result<Response<peer::GetBranchEvidenceResponse>, Status> {
         let line = self.line(request.into_inner().line)?;
-        let evidence = self
-            .node
-            .audit()
-            .branch_evidence(&line)
-            .await
-            .map_err(|error| Status::failed_precondition(error.to_string()))?;
+        let evidence = self.node.audit().branch_evidence(&line).await;
+        let evidence = evidence.map_err(precondition_failed)?;
         Ok(Response::new(peer::GetBranchEvidenceResponse {
             log_id: Some(wire::log_id(evidence.closed)),
             evidence: encoding::encode(&evidence).into(),
@@ -340,11 +333,8 @@ impl PeerService for Service {
         self.check_cluster(&request.cluster)?;
         let session = SessionId::parse(&request.session)
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
-        self.node
-            .branches()
-            .refuse_branch(&session)
-            .await
-            .map_err(|error| Status::failed_precondition(error.to_string()))?;
+        let refused = self.node.branches().refuse_branch(&session).await;
+        refused.map_err(precondition_failed)?;
         Ok(Response::new(peer::RefuseBranchResponse {}))
     }
 
@@ -355,11 +345,9 @@ impl PeerService for Service {
         let request = request.into_inner();
         self.check_cluster(&request.cluster)?;
         let line = wire::read_digest(&request.beginning).ok();
-        let sealed = self
-            .node
-            .failover()
-            .freeze(request.epoch, seal_id(&request.seal)?, line);
-        let report = sealed.await.map_err(|error| precondition_failed(&error))?;
+        let id = seal_id(&request.seal)?;
+        let report = self.node.failover().freeze(request.epoch, id, line).await;
+        let report = report.map_err(precondition_failed)?;
         Ok(Response::new(peer::SealResponse {
             report: encoding::encode(&report).into(),
         }))
@@ -378,7 +366,7 @@ impl PeerService for Service {
                 released.map(|()| true)
             }
         };
-        let released = released.map_err(|error| precondition_failed(&error))?;
+        let released = released.map_err(precondition_failed)?;
         Ok(Response::new(peer::ReleaseSealResponse { released }))
     }
 
@@ -393,12 +381,9 @@ impl PeerService for Service {
             true => None,
             false => Some(seal_id(&request.read_seal)?),
         };
-        let received = self
-            .node
-            .failover()
-            .receive_order(order, request.has_begun, read);
-        let response = received.await;
-        let response = match response.map_err(|error| precondition_failed(&error))? {
+        let failover = self.node.failover();
+        let response = failover.receive_order(order, request.has_begun, read).await;
+        let response = match response.map_err(precondition_failed)? {
             OrderResponse::Accepted(accepted) => peer::ShowCertificateResponse {
                 fenced: accepted.fenced,
                 degraded: accepted.degraded,
@@ -434,7 +419,7 @@ impl PeerService for Service {
     ) -> Result<Response<peer::GetTailResponse>, Status> {
         self.check_cluster(&request.into_inner().cluster)?;
         let tail = self.node.dropped_tails().own_tail().await;
-        let tail = tail.map_err(|error| precondition_failed(&error))?;
+        let tail = tail.map_err(precondition_failed)?;
         Ok(Response::new(tail))
     }
 
@@ -444,11 +429,9 @@ impl PeerService for Service {
     ) -> Result<Response<Self::FetchTailLogStream>, Status> {
         let request = request.into_inner();
         self.check_cluster(&request.cluster)?;
-        let log = self
-            .node
-            .dropped_tails()
-            .tail_log(request.epoch, request.from_index);
-        let log = log.map_err(|error| precondition_failed(&error))?;
+        let tails = self.node.dropped_tails();
+        let log = tails.tail_log(request.epoch, request.from_index);
+        let log = log.map_err(precondition_failed)?;
         let parts = log.map_err(|error| Status::internal(error.to_string()));
         Ok(Response::new(Box::pin(parts)))
     }
@@ -459,12 +442,9 @@ impl PeerService for Service {
     ) -> Result<Response<peer::KeepTailResponse>, Status> {
         let request = request.into_inner();
         self.check_cluster(&request.cluster)?;
-        let kept = self
-            .node
-            .dropped_tails()
-            .keep_tail(&decoded(&request.tail)?)
-            .await;
-        kept.map_err(|error| precondition_failed(&error))?;
+        let tail = decoded(&request.tail)?;
+        let kept = self.node.dropped_tails().keep_tail(&tail).await;
+        kept.map_err(precondition_failed)?;
         Ok(Response::new(peer::KeepTailResponse {}))
     }
 
@@ -474,14 +454,9 @@ impl PeerService for Service {
     ) -> Result<Response<peer::PromiseUnplannedResponse>, Status> {
         let request = request.into_inner();
         self.check_cluster(&request.cluster)?;
-        let wanted = decoded(&request.wanted)?;
-        let promised = self
-            .node
-            .unplanned()
-            .promise_unplanned(&wanted, decoded(&request.ballot)?);
-        let promise = promised
-            .await
-            .map_err(|error| precondition_failed(&error))?;
+        let (wanted, ballot) = (decoded(&request.wanted)?, decoded(&request.ballot)?);
+        let promised = self.node.unplanned().promise_unplanned(&wanted, ballot);
+        let promise = promised.await.map_err(precondition_failed)?;
         Ok(Response::new(peer::PromiseUnplannedResponse {
             promise: encoding::encode(&promise).into(),
         }))
@@ -493,15 +468,13 @@ impl PeerService for Service {
     ) -> Result<Response<peer::AcceptUnplannedResponse>, Status> {
         let request = request.into_inner();
         self.check_cluster(&request.cluster)?;
-        let order = decoded(&request.order)?;
+        let (order, ballot) = (decoded(&request.order)?, decoded(&request.ballot)?);
         let source = NodeId(request.source);
-        let accepted =
-            self.node
-                .unplanned()
-                .accept_unplanned(order, decoded(&request.ballot)?, source);
-        accepted
-            .await
-            .map_err(|error| precondition_failed(&error))?;
+        let accepted = self
+            .node
+            .unplanned()
+            .accept_unplanned(order, ballot, source);
+        accepted.await.map_err(precondition_failed)?;
         Ok(Response::new(peer::AcceptUnplannedResponse {}))
     }
 
@@ -511,11 +484,9 @@ impl PeerService for Service {
     ) -> Result<Response<peer::DecideUnplannedResponse>, Status> {
         let request = request.into_inner();
         self.check_cluster(&request.cluster)?;
-        let decided = self
-            .node
-            .unplanned()
-            .decide_unplanned(decoded(&request.order)?);
-        decided.await.map_err(|error| precondition_failed(&error))?;
+        let order = decoded(&request.order)?;
+        let decided = self.node.unplanned().decide_unplanned(order);
+        decided.await.map_err(precondition_failed)?;
         Ok(Response::new(peer::DecideUnplannedResponse {}))
     }
 }

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use domain::state::State;
 use domain::{Digest, LineId, LineRef, LogId, NodeId, SessionId};
@@ -13,6 +13,7 @@ use crate::cluster::audit::audit_error;
 use crate::cluster::{Error, LocalNode, OrderStore, blocking, events};
 use crate::replication::{Line, Machine, machine};
 use crate::runtime::blocking::run_to_completion;
+use crate::runtime::locks::lock;
 use crate::storage::genesis::{self, VerifiedGenesis};
 use crate::storage::{files, layout};
 
@@ -81,35 +82,24 @@ impl Branches {
     /// The verified genesis files on this node, with their full digests.
     #[must_use]
     pub fn geneses(&self) -> Vec<(SessionId, Digest)> {
-        self.genesis_files()
+        lock(&self.geneses)
             .iter()
             .map(|(id, file)| (id.clone(), file.digest))
             .collect()
-    }
-
-    fn genesis_files(&self) -> MutexGuard<'_, BTreeMap<SessionId, VerifiedGenesis>> {
-        let known = &self.geneses;
-        known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Keeps a boundary's state in memory, so that the branch can start without waiting for the
     /// disk. After a crash, the pinned log rebuilds it (replication.md, Opening).
     pub(crate) fn cache_boundary_state(&self, session: &SessionId, at: LogId, state: State) {
         let digest = state.digests().full;
-        let mut forks = self.forks();
-        forks.insert(session.clone(), BoundaryState { at, state, digest });
-    }
-
-    fn forks(&self) -> MutexGuard<'_, BTreeMap<SessionId, BoundaryState>> {
-        let forks = &self.forks;
-        forks.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.forks).insert(session.clone(), BoundaryState { at, state, digest });
     }
 
     /// The sessions whose genesis this node has verified, in memory or on disk.
     #[must_use]
     pub fn verified(&self) -> BTreeMap<SessionId, VerifiedGenesis> {
-        let mut verified = self.genesis_files().clone();
-        for (session, fork) in self.forks().iter() {
+        let mut verified = lock(&self.geneses).clone();
+        for (session, fork) in lock(&self.forks).iter() {
             let (boundary, digest) = (fork.at, fork.digest);
             verified.insert(session.clone(), VerifiedGenesis { boundary, digest });
         }
@@ -125,15 +115,14 @@ impl Branches {
 
     /// Whether this node has the session's genesis file for this boundary.
     pub(crate) fn has_written(&self, session: &SessionId, boundary: LogId) -> bool {
-        let files = self.genesis_files();
+        let files = lock(&self.geneses);
         files
             .get(session)
             .is_some_and(|file| file.boundary == boundary)
     }
 
     pub(crate) fn record_genesis(&self, session: &SessionId, boundary: LogId, digest: Digest) {
-        self.genesis_files()
-            .insert(session.clone(), VerifiedGenesis { boundary, digest });
+        lock(&self.geneses).insert(session.clone(), VerifiedGenesis { boundary, digest });
     }
 
     /// Durably writes a boundary's state as the session's genesis, and returns its full digest. An
@@ -149,7 +138,7 @@ impl Branches {
         state: &State,
     ) -> Result<Digest, Error> {
         let full = state.digests().full;
-        let path = genesis::path(self.local.data(), session);
+        let path = layout::genesis(self.local.data(), session);
         let parent = self.local.main().reference();
         let state = state.clone();
         blocking(move || {
@@ -174,11 +163,11 @@ impl Branches {
         &self,
         session: &SessionId,
     ) -> Result<Option<(State, LogId, Digest)>, Error> {
-        let fork = self.forks().get(session).cloned();
+        let fork = lock(&self.forks).get(session).cloned();
         if let Some(BoundaryState { at, state, digest }) = fork {
             return Ok(Some((state, at, digest)));
         }
-        let path = genesis::path(self.local.data(), session);
+        let path = layout::genesis(self.local.data(), session);
         let image = blocking(move || {
             if !files::exists(&path) {
                 return Ok(None);
@@ -269,7 +258,7 @@ impl Branches {
             Ok((log, machine))
         })
         .await?;
-        let line = Line::start(self.local.line_start(reference, log, machine)).await?;
+        let line = Line::start(self.local.line_start(reference, log, machine), None).await?;
         // Initialising starts an election, so a node whose clock is off leaves that to the others,
         // or to a later round.
         if line.clock_is_ok() && !voters.is_empty() {
@@ -334,8 +323,8 @@ impl Branches {
             Ok(())
         })
         .await?;
-        self.genesis_files().remove(session);
-        self.forks().remove(session);
+        lock(&self.geneses).remove(session);
+        lock(&self.forks).remove(session);
         genesis::remove(self.local.data(), session)?;
         self.orders.forget_order(session).await?;
         Ok(true)
@@ -363,8 +352,7 @@ impl Branches {
         let path = self.refusal(session);
         blocking(move || {
             layout::create_parent(&path)?;
-            let file = files::File::create(&path)?;
-            file.sync_all()?;
+            files::File::create(&path)?.sync_all()?;
             if let Some(folder) = path.parent() {
                 layout::sync_folder(folder)?;
             }
@@ -380,7 +368,7 @@ impl Branches {
     }
 
     fn refusal(&self, session: &SessionId) -> PathBuf {
-        genesis::path(self.local.data(), session).with_extension(REFUSED)
+        layout::genesis(self.local.data(), session).with_extension(REFUSED)
     }
 
     /// Fsyncs a line's audit trail, if this node has one.
@@ -397,7 +385,7 @@ impl Branches {
     }
 }
 
-pub(super) fn is_branch_of(line: &LineRef, session: &SessionId) -> bool {
+pub(crate) fn is_branch_of(line: &LineRef, session: &SessionId) -> bool {
     match &line.line {
         LineId::Main => false,
         LineId::Branch { session: id, .. } => id == session,

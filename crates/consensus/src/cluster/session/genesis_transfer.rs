@@ -36,7 +36,7 @@ impl Branches {
         full: Digest,
         from: NodeId,
     ) -> Result<State, Error> {
-        let path = genesis::path(self.local.data(), session);
+        let path = layout::genesis(self.local.data(), session);
         layout::create_parent(&path)?;
         let fetched = path.with_extension(format!("fetched-{from}"));
         let reference = self.branch_reference(session, full);
@@ -83,7 +83,7 @@ impl Branches {
                 branch.line
             )));
         }
-        open_with_length(&genesis::path(self.local.data(), session))
+        open_with_length(&layout::genesis(self.local.data(), session))
     }
 
     fn open_initial_state(&self, main: &LineRef) -> Result<(Arc<files::File>, u64), Status> {
@@ -112,16 +112,9 @@ async fn within<T>(
 }
 
 /// Appends a chunk to the file on a blocking thread, and returns the file.
-async fn append(file: Option<files::File>, chunk: Vec<u8>) -> io::Result<Option<files::File>> {
+async fn append(mut file: files::File, chunk: Vec<u8>) -> io::Result<files::File> {
     debug_assert!(chunk.len() <= CHUNK_BYTES, "peers send parts of this size");
-    crate::runtime::blocking::run(move || {
-        let mut file = file;
-        if let Some(file) = &mut file {
-            file.write_all(&chunk)?;
-        }
-        Ok(file)
-    })
-    .await?
+    crate::runtime::blocking::run(move || file.write_all(&chunk).map(|()| file)).await?
 }
 
 /// Fetches the initial state of a promoted main line, and stores it only if it matches the
@@ -168,7 +161,7 @@ async fn receive_file(
     let request = peer::FetchGenesisRequest {
         line: Some(wire::line_ref(reference)),
     };
-    let mut file = Some(files::File::create(into)?);
+    let file = files::File::create(into)?;
     let begin = async {
         let mut parts = client.fetch_genesis(request).await?.into_inner();
         let first = parts.message().await?;
@@ -185,10 +178,10 @@ async fn receive_file(
     }
     let receive = async {
         let mut count = LengthCheck::new(length);
-        let mut next = Some(first);
+        let (mut file, mut next) = (file, Some(first));
         while let Some(part) = next {
             count.add(&part.chunk)?;
-            file = append(file.take(), part.chunk.to_vec()).await?;
+            file = append(file, part.chunk.to_vec()).await?;
             next = parts.message().await?;
         }
         Ok::<_, Status>(count.finish()?)

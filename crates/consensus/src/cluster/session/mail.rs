@@ -4,15 +4,15 @@
 //! the sending.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use domain::schedule::session::Plan;
 use domain::{NodeId, SessionId, UnixMs};
 use tokio::time::Instant;
 
-use crate::cluster::monitor::clock_check::STATUS_AGE_MAX;
 use crate::cluster::{LocalNode, PeerMonitor};
+use crate::runtime::locks::lock;
 
 /// How long an ended branch is kept for its notices, by the main line's clock. It matches a mail
 /// server's retry period (RFC 5321 §4.5.4.1).
@@ -47,7 +47,7 @@ impl MailProgress {
     }
 
     fn known(&self) -> MutexGuard<'_, MailState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// Records `is_alone`, and returns whether it has been true for at least `ALONE_MAX`.
@@ -110,8 +110,8 @@ impl BranchMail {
             return true;
         }
         let reports_mailed = |node: &NodeId| {
-            let report = self.monitor.statuses().latest(*node);
-            let mut mailed = report.into_iter().flat_map(|(_, status)| status.mailed);
+            let report = self.monitor.report(*node);
+            let mut mailed = report.into_iter().flat_map(|status| status.mailed);
             mailed.any(|entry| entry == session.as_str())
         };
         if voters.iter().any(reports_mailed) {
@@ -134,10 +134,9 @@ impl BranchMail {
     /// Whether so many other voters lack the session's branch that it cannot elect a leader.
     fn is_alone(&self, session: &SessionId, voters: &BTreeSet<NodeId>) -> bool {
         let has_none = |node: &&NodeId| {
-            let report = self.monitor.statuses().latest(**node);
-            report.is_some_and(|(age, status)| {
+            self.monitor.recent_report(**node).is_some_and(|status| {
                 let mut geneses = status.geneses.iter();
-                age <= STATUS_AGE_MAX && !geneses.any(|entry| entry.session == session.as_str())
+                !geneses.any(|entry| entry.session == session.as_str())
             })
         };
         let others = voters.iter().filter(|node| **node != self.local.id());
@@ -146,7 +145,6 @@ impl BranchMail {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
 mod tests {
     use super::*;
 

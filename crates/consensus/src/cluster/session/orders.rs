@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use domain::schedule::session::unplanned::Order;
 use domain::{LineId, SessionId};
 
 use crate::cluster::{Error, LocalNode, blocking};
-use crate::storage::{files, genesis, identity, layout};
+use crate::runtime::locks::lock;
+use crate::storage::{files, identity, layout};
 
 const CONTEXT: &[u8] = b"unplanned";
 
@@ -34,27 +35,24 @@ impl OrderStore {
         }
     }
 
-    fn records(&self) -> MutexGuard<'_, BTreeMap<SessionId, Record>> {
-        let records = &self.records;
-        records.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The decided order that opened the session without the primary, if any.
     #[must_use]
     pub fn order(&self, session: &SessionId) -> Option<Order> {
-        self.records().get(session)?.decided().cloned()
+        lock(&self.records).get(session)?.decided().cloned()
     }
 
     pub(crate) fn acceptor(&self, session: &SessionId) -> Record {
-        let records = self.records();
-        records.get(session).cloned().unwrap_or_default()
+        lock(&self.records)
+            .get(session)
+            .cloned()
+            .unwrap_or_default()
     }
 
     /// Whether a decided or accepted order needs this node's genesis of the session. An order
     /// accepted in this epoch may be decided without this node's knowledge.
     pub(crate) fn may_be_ordered(&self, session: &SessionId) -> bool {
         let epoch = self.local.main().reference().epoch;
-        self.records().get(session).is_some_and(|record| {
+        lock(&self.records).get(session).is_some_and(|record| {
             let accepted = record.accepted();
             record.decided().is_some() || accepted.is_some_and(|(_, order)| order.epoch == epoch)
         })
@@ -63,7 +61,7 @@ impl OrderStore {
     /// All decided orders for unplanned opens.
     #[must_use]
     pub fn orders(&self) -> Vec<Order> {
-        let records = self.records();
+        let records = lock(&self.records);
         records
             .values()
             .filter_map(Record::decided)
@@ -78,7 +76,7 @@ impl OrderStore {
     ) -> Result<(), Error> {
         let (path, written) = (path(self.local.data(), session), record.clone());
         blocking(move || Ok(identity::write_record(&path, CONTEXT, &written)?)).await?;
-        self.records().insert(session.clone(), record);
+        lock(&self.records).insert(session.clone(), record);
         Ok(())
     }
 
@@ -86,7 +84,7 @@ impl OrderStore {
     pub(crate) async fn forget_order(&self, session: &SessionId) -> Result<(), Error> {
         let path = path(self.local.data(), session);
         blocking(move || Ok(layout::remove_file(&path)?)).await?;
-        self.records().remove(session);
+        lock(&self.records).remove(session);
         Ok(())
     }
 
@@ -111,7 +109,7 @@ impl OrderStore {
 }
 
 fn path(data: &Path, session: &SessionId) -> PathBuf {
-    genesis::path(data, session).with_extension(EXTENSION)
+    layout::genesis(data, session).with_extension(EXTENSION)
 }
 
 /// Reads all Paxos records from disk. Blocks.

@@ -150,14 +150,6 @@ pub struct LineConfig {
     pub builders: Arc<Semaphore>,
 }
 
-impl fmt::Debug for LineConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Start")
-            .field("reference", &self.reference)
-            .finish_non_exhaustive()
-    }
-}
-
 /// A line on this node. Clones are handles to the same line.
 #[derive(Clone)]
 pub struct Line {
@@ -194,25 +186,13 @@ impl fmt::Debug for Line {
 }
 
 impl Line {
-    /// Starts this node's Raft member from its files on disk.
+    /// Starts this node's Raft member from its files on disk. `beginning` is the digest that
+    /// identifies a promoted main line.
     ///
     /// # Errors
     /// `Storage` when the disk cannot be read.
     #[crate::boxed]
-    pub async fn start(start: LineConfig) -> Result<Self, Error> {
-        Self::start_with_digest(start, None).await
-    }
-
-    /// Like `start`, with the digest that identifies a promoted main line.
-    pub(crate) async fn start_with_digest(
-        start: LineConfig,
-        beginning: Option<Digest>,
-    ) -> Result<Self, Error> {
-        // Boxed, because the future holds a state machine across awaits.
-        Box::pin(Self::start_inner(start, beginning)).await
-    }
-
-    async fn start_inner(start: LineConfig, beginning: Option<Digest>) -> Result<Self, Error> {
+    pub async fn start(start: LineConfig, beginning: Option<Digest>) -> Result<Self, Error> {
         let config = config(&start.reference, start.clock_is_ok)?;
         let shared = start.machine.shared();
         let stopped = watch::Sender::new(false);
@@ -264,8 +244,7 @@ impl Line {
         tasks.spawn("forwarding", forward::run(line.clone(), to_forward));
         tasks.spawn("read rounds", read::rounds(line.clone(), waiting));
         tasks.spawn("read index", read::confirmations(line.clone(), to_confirm));
-        let snapshots =
-            crate::replication::line::snapshot_policy::snapshots(line.clone(), start.builders);
+        let snapshots = snapshot_policy::snapshots(line.clone(), start.builders);
         tasks.spawn("snapshots", snapshots);
         if line.inner.reference.line == LineId::Main {
             let watched = protection::watch_secondary(line.clone(), persisted);

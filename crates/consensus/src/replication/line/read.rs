@@ -5,7 +5,7 @@
 //! nodes in the same way, so one quorum check serves them all. The next round does not wait for a
 //! slow one, or each of these queues would add a round trip between the centres.
 
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use domain::apply::planted::{self, Fault};
@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use super::protection;
 use crate::replication::line::{DEFAULT_TIMEOUT, Error, Line};
 use crate::replication::transport::wire;
+use crate::runtime::locks::lock;
 use crate::storage::raft;
 
 /// The maximum number of callers that wait for a round.
@@ -134,8 +135,7 @@ impl Line {
     }
 
     fn recent(&self) -> MutexGuard<'_, Option<CachedRead>> {
-        let recent = &self.inner.recent;
-        recent.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner.recent)
     }
 
     /// Returns the log id that a read must wait for, once a quorum has confirmed this node as the

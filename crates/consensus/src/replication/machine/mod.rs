@@ -4,7 +4,7 @@
 pub(crate) mod digests;
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, RwLock};
 
 use domain::apply::planted::{self, Fault};
 use domain::state::{Digests, RULES_VERSION, State};
@@ -16,6 +16,7 @@ use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use tokio::sync::watch;
 
 use crate::replication::machine::digests::DigestRing;
+use crate::runtime::locks::{lock, read_lock, write_lock};
 use crate::storage::audit::Trail;
 use crate::storage::image;
 use crate::storage::raft::{
@@ -85,18 +86,6 @@ pub struct Shared {
     state: RwLock<Arc<State>>,
     applied: watch::Sender<Option<LogId>>,
     digests: Mutex<DigestRing>,
-}
-
-impl std::fmt::Debug for Machine {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Machine({:?} at {:?})", self.shared.log, self.last)
-    }
-}
-
-impl std::fmt::Debug for Shared {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Shared({:?})", self.log)
-    }
 }
 
 impl Machine {
@@ -174,13 +163,7 @@ impl Machine {
     }
 
     fn publish(&self) {
-        let mut state = self
-            .shared
-            .state
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
-        *state = Arc::new(self.state.clone());
-        drop(state);
+        *write_lock(&self.shared.state) = Arc::new(self.state.clone());
         self.shared.applied.send_replace(self.last);
     }
 }
@@ -190,10 +173,7 @@ impl Shared {
     /// itself updates about a hundred reference counts.
     #[must_use]
     pub fn state(&self) -> Arc<State> {
-        self.state
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        read_lock(&self.state).clone()
     }
 
     /// Watches the log id of the last applied entry.
@@ -214,7 +194,7 @@ impl Shared {
     }
 
     fn ring(&self) -> std::sync::MutexGuard<'_, DigestRing> {
-        self.digests.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.digests)
     }
 
     /// The line's audit trail.
@@ -263,12 +243,8 @@ impl Shared {
     /// # Errors
     /// `NotKept` when the log no longer has the entries. Otherwise, a damaged snapshot or log.
     pub fn rebuild(&self, boundary: LogId) -> Result<State, Error> {
-        let pinned = self
-            .log
-            .pins()
-            .into_iter()
-            .find(|pin| pin.boundary == boundary);
-        let from = match pinned {
+        let mut pins = self.log.pins().into_iter();
+        let from = match pins.find(|pin| pin.boundary == boundary) {
             Some(pin) => pin.from,
             None => self.snapshots.at_or_before(boundary),
         };

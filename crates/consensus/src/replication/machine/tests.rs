@@ -1,10 +1,4 @@
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test may fail loudly"
-)]
+//! Tests of the state machine: replay, snapshots, pins, genesis files and exported logs.
 
 use std::io::Read;
 use std::path::Path;
@@ -286,7 +280,7 @@ async fn a_pinned_boundary_is_rebuilt_after_newer_snapshots_purge_and_restart() 
 async fn genesis_verifies_only_with_its_own_boundary_and_digest() {
     let folder = tempfile::tempdir().unwrap();
     let session = SessionId::parse("2023-06-10-2").unwrap();
-    let path = genesis::path(folder.path(), &session);
+    let path = layout::genesis(folder.path(), &session);
     let state = state_after(10);
     let digests = genesis::write(&path, &sample::main_line(), sample::at(9), &state).unwrap();
     assert_eq!(digests, state.digests());

@@ -482,7 +482,6 @@ impl<'s> AppendResponses<'s> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail loudly")]
 mod tests {
     use openraft::storage::RaftLogStorage;
     use tempfile::TempDir;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::error::Error as _;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
 use domain::{CentreName, ClusterId, NodeId};
@@ -13,6 +13,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
 
 use crate::replication::transport::versions::{ProtocolHeader, Versions};
+use crate::runtime::locks::{lock, read_lock, write_lock};
 
 /// The largest message that a node accepts from another, in bytes. It is several times the largest
 /// envelope, because an append may hold more than one.
@@ -230,20 +231,20 @@ impl Peers {
     /// # Errors
     /// `BadAddress` when the address is unusable. The directory is then unchanged.
     pub fn register(&self, peer: Peer) -> Result<(), BadAddress> {
-        let dialer = self.dialer();
+        let dialer = lock(&self.inner.dialer);
         let connected = PeerChannels::new(&dialer, peer, true)?;
-        self.write(|directory| directory.insert(connected.peer.node, connected));
+        write_lock(&self.inner.connected).insert(connected.peer.node, connected);
         Ok(())
     }
 
     /// Replaces the directory with these members and retired nodes. Keeps the channels of unchanged
     /// nodes, and skips any node whose address is unusable.
     pub(crate) fn replace_all(&self, members: Vec<Peer>, retired: Vec<Peer>) {
-        let dialer = self.dialer();
+        let dialer = lock(&self.inner.dialer);
         let mut wanted = BTreeMap::new();
         let retired = retired.into_iter().map(|peer| (peer, false));
         for (peer, member) in retired.chain(members.into_iter().map(|peer| (peer, true))) {
-            let known = self.read(|directory| directory.get(&peer.node).cloned());
+            let known = read_lock(&self.inner.connected).get(&peer.node).cloned();
             let connected = match known.filter(|known| known.peer == peer) {
                 Some(known) => Ok(PeerChannels { member, ..known }),
                 None => PeerChannels::new(&dialer, peer, member),
@@ -253,7 +254,7 @@ impl Peers {
                 Err(error) => tracing::error!(%error, "a node cannot be reached"),
             }
         }
-        self.write(|directory| *directory = wanted);
+        *write_lock(&self.inner.connected) = wanted;
     }
 
     /// Uses a new certificate and new trust anchors for later calls. Calls in progress continue on
@@ -262,16 +263,16 @@ impl Peers {
     /// # Errors
     /// `BadAddress` when the settings are unusable; nothing is changed.
     pub fn replace_tls(&self, tls: ClientTlsConfig) -> Result<(), BadAddress> {
-        let mut dialer = self.dialer();
+        let mut dialer = lock(&self.inner.dialer);
         let mut next = dialer.clone();
         if let Security::Tls { config, .. } = &mut next.security {
             **config = tls;
         }
-        let mut renewed = self.read(BTreeMap::clone);
+        let mut renewed = read_lock(&self.inner.connected).clone();
         for known in renewed.values_mut() {
             *known = PeerChannels::new(&next, known.peer.clone(), known.member)?;
         }
-        self.write(|directory| *directory = renewed);
+        *write_lock(&self.inner.connected) = renewed;
         *dialer = next;
         Ok(())
     }
@@ -282,7 +283,9 @@ impl Peers {
     /// The cause, for an operator.
     #[crate::boxed]
     pub async fn probe(&self, peer: &Peer) -> Result<(), String> {
-        let dialer = self.dialer().clone().with_overrides(BTreeMap::new());
+        let dialer = lock(&self.inner.dialer)
+            .clone()
+            .with_overrides(BTreeMap::new());
         let channel = dialer.channel(peer).map_err(|error| error.to_string())?;
         let mut client = self.limited(channel);
         // `Join` only reads. TLS proves which node responds, and the call proves the listener.
@@ -301,11 +304,6 @@ impl Peers {
         }
     }
 
-    fn dialer(&self) -> MutexGuard<'_, Dialer> {
-        let dialer = self.inner.dialer.lock();
-        dialer.unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The cluster's id.
     #[must_use]
     pub fn cluster(&self) -> ClusterId {
@@ -321,20 +319,23 @@ impl Peers {
     /// The nodes of both centres, this one included, in the order of their ids.
     #[must_use]
     pub fn all(&self) -> Vec<Peer> {
-        self.read(|connected| {
-            let members = connected.values().filter(|entry| entry.member);
-            members.map(|entry| entry.peer.clone()).collect()
-        })
+        let connected = read_lock(&self.inner.connected);
+        let members = connected.values().filter(|entry| entry.member);
+        members.map(|entry| entry.peer.clone()).collect()
     }
 
     /// Every other known node, including retired ones, in the order of their ids.
     #[must_use]
     pub fn others(&self) -> Vec<Peer> {
-        self.read(|connected| {
-            let others = connected.values().map(|entry| &entry.peer);
-            let others = others.filter(|peer| peer.node != self.inner.me);
-            others.cloned().collect()
-        })
+        let connected = read_lock(&self.inner.connected);
+        let others = connected.values().map(|entry| &entry.peer);
+        let others = others.filter(|peer| peer.node != self.inner.me);
+        others.cloned().collect()
+    }
+
+    /// The ids of [`Self::others`].
+    pub(crate) fn other_ids(&self) -> impl Iterator<Item = NodeId> + use<> {
+        self.others().into_iter().map(|peer| peer.node)
     }
 
     /// The nodes of a centre, in the order of their ids.
@@ -350,47 +351,27 @@ impl Peers {
     /// A node's directory entry.
     #[must_use]
     pub fn get(&self, node: NodeId) -> Option<Peer> {
-        self.read(|connected| connected.get(&node).map(|entry| entry.peer.clone()))
+        let connected = read_lock(&self.inner.connected);
+        Some(connected.get(&node)?.peer.clone())
     }
 
     /// A client for messages to a node; none if the node is unknown.
     #[must_use]
     pub fn client(&self, node: NodeId) -> Option<Client> {
-        self.read(|connected| {
-            connected
-                .get(&node)
-                .map(|entry| self.limited(entry.messages.clone()))
-        })
+        let connected = read_lock(&self.inner.connected);
+        Some(self.limited(connected.get(&node)?.messages.clone()))
     }
 
     /// A client for long transfers to or from a node; none if the node is unknown.
     #[must_use]
     pub fn file_client(&self, node: NodeId) -> Option<Client> {
-        self.read(|connected| {
-            connected
-                .get(&node)
-                .map(|entry| self.limited(entry.files.clone()))
-        })
+        let connected = read_lock(&self.inner.connected);
+        Some(self.limited(connected.get(&node)?.files.clone()))
     }
 
     fn limited(&self, channel: Channel) -> Client {
         PeerServiceClient::with_interceptor(channel, self.inner.version_header.clone())
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX)
-    }
-
-    fn write<T>(&self, change: impl FnOnce(&mut BTreeMap<NodeId, PeerChannels>) -> T) -> T {
-        let connected = self.inner.connected.write();
-        change(&mut connected.unwrap_or_else(PoisonError::into_inner))
-    }
-
-    fn read<T>(&self, take: impl FnOnce(&BTreeMap<NodeId, PeerChannels>) -> T) -> T {
-        take(
-            &self
-                .inner
-                .connected
-                .read()
-                .unwrap_or_else(PoisonError::into_inner),
-        )
     }
 }

@@ -94,7 +94,6 @@ impl Interceptor for ProtocolCheck {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
 mod tests {
     use super::*;
 

@@ -4,7 +4,7 @@
 //! wrong. The monotonic clock can. One entry with such a time would stop all logins until an
 //! operator repairs the line, so the node keeps its own time for a while.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use domain::UnixMs;
@@ -12,6 +12,7 @@ use domain::schedule::clock_repair::TOLERANCE_MS;
 use tokio::time::Instant;
 
 use super::Clock;
+use crate::runtime::locks::lock;
 
 /// How long a step must last before it is accepted as the right time.
 pub const HOLD: Duration = Duration::from_secs(5 * 60);
@@ -45,17 +46,11 @@ impl<C> HoldoverClock<C> {
             reference: Mutex::new(None),
         }
     }
-
-    fn reference(&self) -> MutexGuard<'_, Option<Reference>> {
-        self.reference
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl<C: Clock> Clock for HoldoverClock<C> {
     fn now(&self) -> UnixMs {
-        let mut reference = self.reference();
+        let mut reference = lock(&self.reference);
         let (time, read_at) = (self.machine.now(), Instant::now());
         if let Some(last) = reference.as_mut() {
             let elapsed = read_at.duration_since(last.read_at).as_millis();
@@ -84,13 +79,13 @@ impl<C: Clock> Clock for HoldoverClock<C> {
     }
 
     fn held_step_ms(&self) -> Option<u64> {
-        self.reference()
+        lock(&self.reference)
             .and_then(|last| last.held)
             .map(|held| held.ms)
     }
 
     fn accept_step(&self) {
-        self.reference().take_if(|last| last.held.is_some());
+        lock(&self.reference).take_if(|last| last.held.is_some());
     }
 }
 

@@ -1,12 +1,13 @@
 //! The result of a clock check, and detection of clock steps since the last good one.
 
 use std::fmt;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, RwLock};
 
 use domain::UnixMs;
 use tokio::time::Instant;
 
 use crate::runtime::clock::Clock;
+use crate::runtime::locks::{read_lock, write_lock};
 
 /// The largest allowed difference between a clock and its peers'.
 pub const AHEAD_MS_MAX: u64 = 2_000;
@@ -88,7 +89,7 @@ impl LastGoodReading {
 
     /// How far the clock has stepped ahead since its last good reading.
     pub(crate) fn ahead_ms(&self) -> Option<i64> {
-        let last = *self.reading.read().unwrap_or_else(PoisonError::into_inner);
+        let last = *read_lock(&self.reading);
         let last = last?;
         let elapsed_ms = u64::try_from(last.at.elapsed().as_millis()).unwrap_or(u64::MAX);
         let expected = last.shown.plus(elapsed_ms);
@@ -103,7 +104,7 @@ impl LastGoodReading {
     }
 
     pub(crate) fn record(&self, reading: Reading) {
-        *self.reading.write().unwrap_or_else(PoisonError::into_inner) = Some(reading);
+        *write_lock(&self.reading) = Some(reading);
     }
 }
 

@@ -2,9 +2,10 @@
 
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use super::{Change, Disks, Inode, TryLockError, disks};
+use crate::runtime::locks::lock;
 
 /// An open file or folder.
 #[derive(Debug)]
@@ -205,7 +206,7 @@ impl File {
             Inode::File { locked, .. } if !*locked => *locked = true,
             Inode::File { .. } | Inode::Folder { .. } => return Err(TryLockError::WouldBlock),
         }
-        *self.lock_held() = true;
+        *lock(&self.holds_lock) = true;
         Ok(())
     }
 
@@ -214,7 +215,7 @@ impl File {
     /// # Errors
     /// Never.
     pub fn unlock(&self) -> io::Result<()> {
-        if std::mem::take(&mut *self.lock_held())
+        if std::mem::take(&mut *lock(&self.holds_lock))
             && let Inode::File { locked, .. } = disks().inode(self.inode)?
         {
             *locked = false;
@@ -222,18 +223,12 @@ impl File {
         Ok(())
     }
 
-    fn lock_held(&self) -> MutexGuard<'_, bool> {
-        self.holds_lock
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn position(&self) -> u64 {
-        *self.at.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.at)
     }
 
     fn move_to(&self, at: u64) {
-        *self.at.lock().unwrap_or_else(PoisonError::into_inner) = at;
+        *lock(&self.at) = at;
     }
 
     fn read_from(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {

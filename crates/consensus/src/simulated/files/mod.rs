@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
 use std::io;
 use std::path::{Component, Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use super::dice;
+use crate::runtime::locks::lock;
 
 mod file;
 
@@ -62,7 +63,7 @@ static DISKS: Mutex<Disks> = Mutex::new(Disks {
 const ROOT: usize = 0;
 
 fn disks() -> MutexGuard<'static, Disks> {
-    let mut disks = DISKS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut disks = lock(&DISKS);
     if disks.inodes.is_empty() {
         disks.inodes.push(folder());
     }

@@ -191,11 +191,6 @@ pub(crate) fn store_earlier(trails: &Trails, line: &LineRef, rows: &[Row]) -> Re
 }
 
 #[cfg(test)]
-#[allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a test may fail loudly"
-)]
 mod tests {
     use super::*;
     use crate::storage::audit::tests::rows;

@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use domain::audit::{Head, Row};
 use domain::{LineRef, UnixMs};
@@ -39,6 +39,7 @@ use self::backlog::Backlog;
 use self::index::Index;
 use self::segment::Segment;
 use self::summary::{Inventory, Summaries, Verification};
+use crate::runtime::locks::lock;
 use crate::storage::files::File;
 use crate::storage::frame::NewerVersion;
 use crate::storage::layout;
@@ -213,7 +214,7 @@ impl Trail {
     }
 
     fn inner(&self) -> MutexGuard<'_, TrailState> {
-        self.0.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.inner)
     }
 
     fn path(&self, first: u64) -> PathBuf {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use domain::LineRef;
 use tokio::sync::Notify;
@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 use super::index::Index;
 use super::summary::Verification;
 use super::{Error, Trail};
+use crate::runtime::locks::lock;
 use crate::storage::{files, layout};
 
 /// A node's audit trails, shared between clones. Trails stay open: each session adds only one.
@@ -57,7 +58,7 @@ impl Trails {
     /// As `Trail::open_in`.
     pub(crate) fn in_folder(&self, folder: PathBuf, name: String) -> Result<Trail, Error> {
         let slot = self.slot(&folder);
-        let mut slot = slot.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slot = lock(&slot);
         if let Some(trail) = &*slot {
             return trail.damage().map_or_else(|| Ok(trail.clone()), Err);
         }
@@ -65,18 +66,14 @@ impl Trails {
         let is_own = folder.parent() == Some(&layout::audit_root(&self.0.data));
         let (index, wake) = (is_own.then(|| self.index()), self.wake());
         let trail = Trail::open_with(folder.clone(), name, Verification::Deferred, index, wake)?;
-        self.ready().insert(folder, trail.clone());
+        lock(&self.0.ready).insert(folder, trail.clone());
         wake.notify_one();
         Ok(slot.insert(trail).clone())
     }
 
-    fn ready(&self) -> MutexGuard<'_, BTreeMap<PathBuf, Trail>> {
-        self.0.ready.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The open trails without known damage.
     pub(super) fn intact(&self) -> Vec<Trail> {
-        let ready = self.ready();
+        let ready = lock(&self.0.ready);
         let intact = ready.values().filter(|trail| trail.damage().is_none());
         intact.cloned().collect()
     }
@@ -105,15 +102,15 @@ impl Trails {
         let folder = layout::audit(&self.0.data, line);
         let aside = folder.with_file_name(format!("diverged.{}.{head}", layout::line_name(line)));
         let slot = self.slot(&folder);
-        let mut slot = slot.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slot = lock(&slot);
         *slot = None;
-        self.ready().remove(&folder);
+        lock(&self.0.ready).remove(&folder);
         layout::rename(&folder, &aside).map_err(|source| Error::file(&folder, source))?;
         Ok(aside)
     }
 
     fn slot(&self, folder: &Path) -> Arc<Mutex<Option<Trail>>> {
-        let mut opened = self.0.opened.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut opened = lock(&self.0.opened);
         Arc::clone(opened.entry(folder.to_owned()).or_default())
     }
 

@@ -1,10 +1,4 @@
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test may fail loudly"
-)]
+//! Tests of audit trails: restarts, torn and damaged rows, gaps and copies.
 
 use std::io::Write;
 
@@ -78,7 +72,7 @@ fn torn_tail_is_truncated_and_rewritten_by_replay() {
     // Four torn tails: one byte short, almost empty, the last row zeroed, and everything after the
     // first sector zeroed.
     let mut ends = vec![whole[..whole.len() - 1].to_vec(), whole[..2].to_vec()];
-    let last_row = crate::storage::audit::segment::encode("main.e1", &rows[5..]).unwrap();
+    let last_row = segment::encode("main.e1", &rows[5..]).unwrap();
     let mut zeros = whole[..whole.len() - last_row.len()].to_vec();
     zeros.resize(whole.len(), 0);
     ends.push(zeros);
@@ -106,7 +100,7 @@ fn segment_without_a_complete_row_leaves_previous_segment_open() {
     trail.close_segment();
     trail.append(&rows[4..5]).unwrap();
     drop(trail);
-    let row = crate::storage::audit::segment::encode("main.e1", &rows[4..5]).unwrap();
+    let row = segment::encode("main.e1", &rows[4..5]).unwrap();
     let file = files.join("00000000000000000004.audit");
     std::fs::write(file, &row[..row.len() / 2]).unwrap();
     // New rows go to the first file again, and a second power cut tears the last of them.
@@ -130,7 +124,7 @@ fn reader_does_not_truncate_a_row_that_is_being_written() {
     let path = layout::audit(folder.path(), &line).join("00000000000000000000.audit");
     let trails = Trails::new(folder.path());
     trails.for_line(&line).unwrap().append(&rows[..5]).unwrap();
-    let row = crate::storage::audit::segment::encode("main.e1", &rows[5..]).unwrap();
+    let row = segment::encode("main.e1", &rows[5..]).unwrap();
     let (begin, end) = row.split_at(row.len() / 2);
     let mut file = std::fs::File::options().append(true).open(&path).unwrap();
     file.write_all(begin).unwrap();

@@ -1,12 +1,5 @@
 //! Tests of the fast start, the background verification and the index.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test may fail loudly"
-)]
-
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;

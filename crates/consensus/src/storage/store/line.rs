@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use domain::LogId;
 
 use super::Error;
 use super::pin::{Pin, PinnedRanges};
 use super::wal::LineWal;
+use crate::runtime::locks::lock;
 use crate::storage::frame::Unreadable;
 use crate::storage::raft::{self, Entry, Vote};
 
@@ -88,7 +89,7 @@ impl LineStore {
     }
 
     pub(super) fn index(&self) -> MutexGuard<'_, Index> {
-        self.index.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.index)
     }
 
     /// Returns the log's entries in `from..to`. Stops after the entry that reaches `bytes_max`, if

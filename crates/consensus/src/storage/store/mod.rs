@@ -37,6 +37,7 @@ use self::queue::{Completion, Queue, QueuedTask, Task};
 use self::wal::{LineWal, RecoveredWal};
 use self::witness::AcknowledgedFile;
 use self::writer::{Writer, WriterHandle};
+use crate::runtime::locks::lock;
 use crate::storage::files::{File, TryLockError};
 use crate::storage::layout;
 
@@ -141,7 +142,7 @@ impl Disk {
     }
 
     fn open_lines(&self) -> MutexGuard<'_, BTreeMap<String, Arc<LineStore>>> {
-        self.0.lines.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.lines)
     }
 
     /// The lines that have a log in this store.

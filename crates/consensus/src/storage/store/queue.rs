@@ -4,7 +4,9 @@
 use std::collections::VecDeque;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+#[cfg(not(feature = "simulation"))]
+use std::sync::PoisonError;
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -13,6 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::line::LineStore;
 use super::wal::{Change, Item};
+use crate::runtime::locks::lock;
 use crate::storage::raft::{TypeConfig, Vote};
 
 /// The size of entries at which a batch takes no more tasks.
@@ -125,7 +128,7 @@ pub(super) struct Queue {
 
 impl Queue {
     pub(super) fn push(&self, work: QueuedTask) {
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = lock(&self.waiting);
         if waiting.closed {
             drop(waiting);
             work.done.notify(&Err(writer_stopped()));
@@ -138,7 +141,7 @@ impl Queue {
 
     /// Schedules writing the line's commit mark when the writer is idle, which may never happen.
     pub(super) fn commit_later(&self, line: &Arc<LineStore>) {
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = lock(&self.waiting);
         if waiting
             .pending_commits
             .iter()
@@ -152,22 +155,19 @@ impl Queue {
     }
 
     pub(super) fn close(&self) {
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-        waiting.closed = true;
-        drop(waiting);
+        lock(&self.waiting).closed = true;
         self.arrived.notify_one();
     }
 
     /// Whether a task is queued, or the queue is closed.
     pub(super) fn is_ready(&self) -> bool {
-        let waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-        waiting.is_ready()
+        lock(&self.waiting).is_ready()
     }
 
     /// Waits for the next batch; empty once the queue is closed and drained. Single consumer.
     #[cfg(not(feature = "simulation"))]
     pub(super) fn take(&self) -> Vec<QueuedTask> {
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = lock(&self.waiting);
         loop {
             if waiting.is_ready() {
                 return waiting.batch();
@@ -192,7 +192,7 @@ impl Queue {
     pub(super) async fn take(&self) -> Vec<QueuedTask> {
         loop {
             let has_pending_commits = {
-                let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut waiting = lock(&self.waiting);
                 if waiting.is_ready() {
                     return waiting.batch();
                 }
@@ -202,7 +202,7 @@ impl Queue {
             if !has_pending_commits {
                 arrived.await;
             } else if tokio::time::timeout(IDLE, arrived).await.is_err() {
-                let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut waiting = lock(&self.waiting);
                 return waiting.commits();
             }
         }

@@ -1,10 +1,4 @@
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test may fail loudly"
-)]
+//! Tests of the log store: durability, purges, pins and group commit.
 
 use std::collections::BTreeMap;
 use std::io;

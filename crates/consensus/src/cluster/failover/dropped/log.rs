@@ -12,7 +12,8 @@ use tonic::Status;
 use super::failed;
 use crate::cluster::failover::dropped::DroppedTails;
 use crate::cluster::failover::promotion::PROMOTION_RPC_TIMEOUT;
-use crate::cluster::{Error, await_response, blocking};
+use crate::cluster::failover::promotion::client::await_promotion_response;
+use crate::cluster::{Error, blocking};
 use crate::storage::export::{self, FORMAT, Header, Writer};
 use crate::storage::store::record;
 use crate::storage::{files, image, layout};
@@ -79,13 +80,7 @@ impl DroppedTails {
         let client = self.local.peers().file_client(node);
         let mut client =
             client.ok_or_else(|| failed(format!("the address of node {node} is unknown")))?;
-        let entries = await_response(
-            node,
-            PROMOTION_RPC_TIMEOUT,
-            client.fetch_tail_log(request),
-            Error::Promotion,
-        )
-        .await?;
+        let entries = await_promotion_response(node, client.fetch_tail_log(request)).await?;
         let mut pages = entries.ready_chunks(PAGE);
         let mut writer = None;
         let timed_out = || failed(format!("node {node} took too long to respond"));

@@ -17,6 +17,7 @@ use proto::peer::v1 as peer;
 use tokio::time::Instant;
 use tonic::Status;
 
+use crate::cluster::failover::promotion::client::await_promotion_response;
 use crate::cluster::failover::promotion::{FailoverClient, PROMOTION_RPC_TIMEOUT};
 use crate::cluster::{AuditTrails, Error, Failover, LocalNode, await_response, blocking};
 use crate::replication::{Line, wire};
@@ -101,12 +102,7 @@ impl DroppedTails {
     /// Returns the local main line, or an error unless a promotion order has ended it.
     fn fenced(&self) -> Result<Line, Error> {
         let main = self.local.main();
-        let accepted = self
-            .failover
-            .standing()
-            .accepted
-            .map_or(0, |order| order.terms.epoch);
-        if accepted <= main.reference().epoch {
+        if self.failover.standing().accepted_epoch() <= main.reference().epoch {
             return Err(failed(format!(
                 "node {} has not received the promotion order, so its main line may still be running",
                 self.local.id()
@@ -195,13 +191,7 @@ impl DroppedTails {
         let request = peer::GetTailRequest {
             cluster: self.local.cluster().0.to_vec().into(),
         };
-        let response = await_response(
-            node,
-            PROMOTION_RPC_TIMEOUT,
-            client.get_tail(request),
-            Error::Promotion,
-        )
-        .await?;
+        let response = await_promotion_response(node, client.get_tail(request)).await?;
         read(response).map_err(|status| failed(format!("node {node}: {}", status.message())))
     }
 
@@ -282,13 +272,8 @@ impl DroppedTails {
             cluster: self.local.cluster().0.to_vec().into(),
             tail: encoding::encode(tail).into(),
         };
-        await_response(
-            node,
-            KEEP_TIMEOUT,
-            client.keep_tail(request),
-            Error::Promotion,
-        )
-        .await?;
+        let response = client.keep_tail(request);
+        await_response(node, KEEP_TIMEOUT, response, Error::Promotion).await?;
         Ok(())
     }
 

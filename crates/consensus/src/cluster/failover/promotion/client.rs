@@ -1,7 +1,7 @@
 //! Sends freeze, release and promotion order requests to other nodes.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use domain::NodeId;
@@ -11,10 +11,12 @@ use futures::future::join_all;
 use proto::peer::v1 as peer;
 
 use super::{FreezeReport, OrderAcceptance, OrderResponse, best, refused};
-use crate::cluster::monitor::clock_check::STATUS_AGE_MAX;
-use crate::cluster::{Error, Failover, LocalNode, Node, PeerMonitor, await_response};
+use crate::cluster::{
+    Error, Failover, LocalNode, Node, PeerMonitor, await_response, decode_response,
+};
 use crate::replication::Line;
 use crate::replication::transport::peers::Client;
+use crate::runtime::locks::lock;
 
 /// The timeout for a node to freeze, or to accept an order. It may first replay a long log tail.
 pub const PROMOTION_RPC_TIMEOUT: Duration = Duration::from_secs(5);
@@ -23,6 +25,14 @@ pub const PROMOTION_RPC_TIMEOUT: Duration = Duration::from_secs(5);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The probe timeout for a node with no recent contact. Short, because users wait for the failover.
 pub const SILENT_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Awaits a peer's response to a promotion request, for at most `PROMOTION_RPC_TIMEOUT`.
+pub(crate) fn await_promotion_response<T>(
+    node: NodeId,
+    response: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
+) -> impl Future<Output = Result<T, Error>> {
+    await_response(node, PROMOTION_RPC_TIMEOUT, response, Error::Promotion)
+}
 
 /// Sends the requests of a promotion to other nodes, or to this one.
 pub struct FailoverClient {
@@ -88,24 +98,13 @@ impl FailoverClient {
         let probe = peer::GetNodeStatusRequest {
             cluster: self.local.cluster().0.to_vec().into(),
         };
-        let last_status = self.monitor.statuses().latest(node);
-        let limit = match last_status.is_some_and(|(ago, _)| ago <= STATUS_AGE_MAX) {
+        let limit = match self.monitor.is_reachable(node) {
             true => PROBE_TIMEOUT,
             false => SILENT_PROBE_TIMEOUT,
         };
         await_response(node, limit, client.get_node_status(probe), Error::Promotion).await?;
-        let response = await_response(
-            node,
-            PROMOTION_RPC_TIMEOUT,
-            client.seal(request),
-            Error::Promotion,
-        )
-        .await?;
-        encoding::decode(&response.report).map_err(|error| {
-            refused(format!(
-                "cannot decode the response of node {node}: {error}"
-            ))
-        })
+        let response = await_promotion_response(node, client.seal(request)).await?;
+        decode_response(node, &response.report, Error::Promotion)
     }
 
     /// Releases a node's freeze with this id.
@@ -140,13 +139,7 @@ impl FailoverClient {
             seal: seal.into(),
         };
         let mut client = self.peer_client(node)?;
-        let response = await_response(
-            node,
-            PROMOTION_RPC_TIMEOUT,
-            client.release_seal(request),
-            Error::Promotion,
-        )
-        .await?;
+        let response = await_promotion_response(node, client.release_seal(request)).await?;
         Ok(response.released)
     }
 
@@ -205,25 +198,14 @@ impl FailoverClient {
                 .unwrap_or_default(),
         };
         let mut client = self.peer_client(node)?;
-        let response = await_response(
-            node,
-            PROMOTION_RPC_TIMEOUT,
-            client.show_certificate(request),
-            Error::Promotion,
-        )
-        .await?;
+        let response = await_promotion_response(node, client.show_certificate(request)).await?;
         if response.another.is_empty() {
             return Ok(OrderResponse::Accepted(OrderAcceptance {
                 fenced: response.fenced,
                 degraded: response.degraded,
             }));
         }
-        let another = encoding::decode(&response.another);
-        let another = another.map_err(|error| {
-            refused(format!(
-                "cannot decode the response of node {node}: {error}"
-            ))
-        })?;
+        let another = decode_response(node, &response.another, Error::Promotion)?;
         Ok(OrderResponse::Conflict(Box::new(another)))
     }
 
@@ -236,16 +218,12 @@ impl FailoverClient {
         client.ok_or_else(|| refused(format!("the address of node {node} is unknown")))
     }
 
-    fn accepted(&self) -> std::sync::MutexGuard<'_, BTreeSet<(NodeId, u64)>> {
-        self.accepted.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn has_accepted(&self, node: NodeId, epoch: u64) -> bool {
-        self.accepted().contains(&(node, epoch))
+        lock(&self.accepted).contains(&(node, epoch))
     }
 
     pub(super) fn note_accepted(&self, node: NodeId, epoch: u64) {
-        self.accepted().insert((node, epoch));
+        lock(&self.accepted).insert((node, epoch));
     }
 }
 

@@ -10,17 +10,16 @@ use std::time::Duration;
 
 use domain::state::State;
 use domain::topology::promotion::{Begin, PromotionOrder, Terms};
-use domain::{Command, LineRef, LogId, NodeId};
+use domain::{Command, LineRef, NodeId};
 use tokio::sync::{MutexGuard, watch};
 use tokio::time::Instant;
 
-use crate::cluster::failover::standing::{EpochStanding, Freeze};
+use crate::cluster::failover::standing::EpochStanding;
 use crate::cluster::session::genesis_transfer::receive_initial_state;
 use crate::cluster::{Error, LocalNode, Node, PeerMonitor, blocking};
 use crate::replication::line::{self, propose};
 use crate::replication::{DEFAULT_TIMEOUT, Line, Proposal};
 use crate::storage::image::{self, Header, Kind};
-use crate::storage::raft::Members;
 use crate::storage::{FIRST_EPOCH, layout};
 use client::forward_order;
 use tail::write_rows;
@@ -116,7 +115,8 @@ impl Failover {
         let genesis = if let Some(tail) = own {
             write_rows(&old, tail.rows.clone()).await?;
             let path = layout::epoch_genesis(self.local.data(), &reference);
-            let (header, state) = (header(&old.reference(), terms.boundary), tail.state.clone());
+            let header = Header::new(Kind::Base, old.reference(), Some(terms.boundary));
+            let state = tail.state.clone();
             blocking(move || {
                 layout::create_parent(&path)?;
                 image::write(&path, &header, &state)?;
@@ -148,17 +148,9 @@ impl Failover {
         terms: &Terms,
     ) -> Result<State, Error> {
         let mut last = refused("no node of the new main line is reachable");
-        let others = self
-            .local
-            .peers()
-            .others()
-            .into_iter()
-            .map(|peer| peer.node);
-        let others = others.filter(|other| {
-            let has_it = self
-                .monitor
-                .main_lines(*other)
-                .any(|status| status.epoch >= terms.epoch);
+        let others = self.local.peers().other_ids().filter(|other| {
+            let mut lines = self.monitor.main_lines(*other);
+            let has_it = lines.any(|status| status.epoch >= terms.epoch);
             has_it && !terms.voters.contains_key(other)
         });
         let from = terms.voters.keys().copied().chain(others);
@@ -188,32 +180,6 @@ impl Failover {
     /// Waits for the change in progress, and prevents further changes.
     pub(crate) async fn end(&self) {
         *self.change.lock().await = true;
-    }
-}
-
-impl EpochStanding {
-    /// The freeze that can still be released. There is none after a promotion order was accepted,
-    /// because the old main line must then never resume.
-    #[must_use]
-    pub fn releasable(&self) -> Option<Freeze> {
-        let sealed = self.sealed;
-        sealed.filter(|seal| self.accepted_epoch() < seal.epoch)
-    }
-
-    fn accepted_epoch(&self) -> u64 {
-        let accepted = self.accepted.as_ref();
-        accepted.map_or(0, |order| order.terms.epoch)
-    }
-}
-
-fn header(line: &LineRef, last: LogId) -> Header {
-    Header {
-        format: image::FORMAT,
-        kind: Kind::Base,
-        reference: line.clone(),
-        last: Some(last),
-        members: Members::default(),
-        members_at: None,
     }
 }
 

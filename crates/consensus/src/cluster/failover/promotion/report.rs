@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use domain::apply::planted::{self, Fault};
-use domain::schedule::session::unplanned::{UNCOMMITTED_LISTED_MAX, UncommittedChange};
+use domain::schedule::session::unplanned::UncommittedChange;
 use domain::state::State;
 use domain::topology::promotion::FencedPrimaryReport;
 use domain::topology::protection::Mode;
@@ -107,12 +107,7 @@ impl FreezeReport {
             degraded: tail.state.header().protection.degraded_since.is_some(),
             degraded_count: tail.state.header().protection.degraded_count,
             switching: tail.state.centres().is_some_and(|one| one.switch.is_some()),
-            uncommitted: tail
-                .rows
-                .iter()
-                .take(UNCOMMITTED_LISTED_MAX)
-                .map(UncommittedChange::from)
-                .collect(),
+            uncommitted: tail.uncommitted_changes(),
             uncommitted_count: tail.rows.len() as u64,
         }
     }

@@ -1,8 +1,9 @@
 //! Replays a stopped main line's log, including uncommitted entries, on a copy of the state.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use domain::apply::planted::{self, Fault};
+use domain::schedule::session::unplanned::{UNCOMMITTED_LISTED_MAX, UncommittedChange};
 use domain::state::State;
 use domain::topology::protection::Mode;
 use domain::{Digest, LineId, LineRef, LogId, audit};
@@ -10,7 +11,8 @@ use openraft::EntryPayload;
 
 use super::refused;
 use crate::cluster::{Error, Failover, blocking};
-use crate::replication::{Line, Shared};
+use crate::replication::{Line, Shared, machine};
+use crate::runtime::locks::lock;
 use crate::storage::raft::{self, Proposed};
 use crate::storage::{image, layout};
 
@@ -29,6 +31,14 @@ pub(crate) struct ReplayedLog {
     pub(crate) mode: Mode,
 }
 
+impl ReplayedLog {
+    /// Summarises the oldest changes that are not known to be committed.
+    pub(crate) fn uncommitted_changes(&self) -> Vec<UncommittedChange> {
+        let listed = self.rows.iter().take(UNCOMMITTED_LISTED_MAX);
+        listed.map(UncommittedChange::from).collect()
+    }
+}
+
 /// The end of a fenced main line's log and audit chain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FencedLogEnd {
@@ -44,8 +54,7 @@ pub(crate) struct FencedLogEnd {
 
 impl Failover {
     pub(super) fn cached_tail(&self) -> std::sync::MutexGuard<'_, Option<ReplayedLog>> {
-        let tail = &self.tail;
-        tail.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.tail)
     }
 
     /// Replays the stopped line's whole log, and caches the result.
@@ -53,10 +62,7 @@ impl Failover {
         if let Some(tail) = self.cached_tail().clone() {
             return Ok(tail);
         }
-        let shared = Arc::clone(&main.inner.shared);
-        let epoch = main.reference().epoch;
-        shared.log().barrier().await?;
-        let tail = blocking(move || replay(&shared, epoch)).await?;
+        let tail = replay_line(main).await?;
         *self.cached_tail() = Some(tail.clone());
         Ok(tail)
     }
@@ -66,21 +72,15 @@ impl Failover {
     /// yet.
     pub(super) async fn validation_state(&self, main: &Line) -> Result<Arc<State>, Error> {
         let epoch = main.reference().epoch;
-        if self
-            .standing()
-            .sealed
-            .is_some_and(|seal| seal.epoch > epoch)
-        {
+        let freeze = self.standing().sealed;
+        if freeze.is_some_and(|freeze| freeze.epoch > epoch) {
             return Ok(Arc::new(self.tail(main).await?.state));
         }
         let state = main.state();
         if has_begun(&state, epoch) {
             return Ok(state);
         }
-        let shared = Arc::clone(&main.inner.shared);
-        shared.log().barrier().await?;
-        let tail = blocking(move || replay(&shared, epoch)).await?;
-        Ok(Arc::new(tail.state))
+        Ok(Arc::new(replay_line(main).await?.state))
     }
 
     /// Whether this node has received nothing of the main line yet, as just after joining. It then
@@ -142,15 +142,18 @@ fn has_begun(state: &State, epoch: u64) -> bool {
 pub(super) async fn write_rows(main: &Line, rows: Vec<audit::Row>) -> Result<audit::Head, Error> {
     let trail = main.inner.shared.audit().clone();
     blocking(move || {
-        trail
-            .append(&rows)
-            .map_err(crate::replication::machine::Error::from)?;
-        trail
-            .sync()
-            .map_err(crate::replication::machine::Error::from)?;
+        trail.append(&rows).map_err(machine::Error::from)?;
+        trail.sync().map_err(machine::Error::from)?;
         Ok(trail.head())
     })
     .await
+}
+
+/// Calls `replay` on a blocking thread, once all appended entries are on disk.
+async fn replay_line(main: &Line) -> Result<ReplayedLog, Error> {
+    let (shared, epoch) = (Arc::clone(&main.inner.shared), main.reference().epoch);
+    shared.log().barrier().await?;
+    blocking(move || replay(&shared, epoch)).await
 }
 
 /// Replays the entries after the last applied one on a copy of the state. Blocks. Call
@@ -178,6 +181,7 @@ fn replay_any(shared: &Shared) -> Result<ReplayedLog, Error> {
         true => applied,
         false => last,
     };
+    let missing = |index: u64| refused(format!("log entry {index} is missing from the disk"));
     let line = LineId::Main;
     let mut rows = Vec::new();
     // Keep the weakest mode: a later leader may have overwritten an entry that strengthened it.
@@ -189,9 +193,7 @@ fn replay_any(shared: &Shared) -> Result<ReplayedLog, Error> {
         for entry in &entries {
             let at = raft::log_id(&entry.log_id);
             if at.index != next {
-                return Err(refused(format!(
-                    "log entry {next} is missing from the disk"
-                )));
+                return Err(missing(next));
             }
             if let EntryPayload::Normal(Proposed(envelope)) = &entry.payload {
                 rows.extend(domain::apply(&mut state, &line, at, envelope).audit);
@@ -200,9 +202,7 @@ fn replay_any(shared: &Shared) -> Result<ReplayedLog, Error> {
             next = next.saturating_add(1);
         }
         if next <= upto {
-            return Err(refused(format!(
-                "log entry {next} is missing from the disk"
-            )));
+            return Err(missing(next));
         }
     }
     Ok(ReplayedLog {

@@ -161,12 +161,8 @@ fn stored_sessions(node: &Node) -> Vec<SessionId> {
     let mut here: BTreeSet<SessionId> = node.branches().verified().into_keys().collect();
     // Include the logs, because a power cut may have lost a branch's genesis.
     here.extend(logged(node).into_keys());
-    here.extend(
-        node.order_store()
-            .orders()
-            .into_iter()
-            .map(|order| order.session.id),
-    );
+    let orders = node.order_store().orders();
+    here.extend(orders.into_iter().map(|order| order.session.id));
     let mut here: Vec<SessionId> = here.into_iter().collect();
     let running = node.branch();
     here.sort_by_key(|session| {
@@ -186,9 +182,7 @@ fn end_not_protected(error: line::Error) -> Error {
 /// Whether the branch's notices were sent, or need not be waited for.
 async fn is_mail_done(node: &Node, plan: &Plan) -> Result<bool, Error> {
     let session = &plan.session.id;
-    let running = node
-        .branch()
-        .filter(|branch| is_branch_of(&branch.reference(), session));
+    let running = node.branch_of(session);
     let is_closed = plan
         .sealed
         .as_ref()
@@ -203,10 +197,8 @@ async fn is_mail_done(node: &Node, plan: &Plan) -> Result<bool, Error> {
         }
         return Ok(true);
     }
-    if node
-        .branch_mail()
-        .needs_no_mail(plan, &plans::voters(node, plan))
-    {
+    let voters = plans::voters(node, plan);
+    if node.branch_mail().needs_no_mail(plan, &voters) {
         return Ok(true);
     }
     Ok(running.is_none() && !was_started(node, plan))
@@ -252,11 +244,8 @@ async fn start(node: &Node, plan: &Plan) -> Result<Option<Line>, Error> {
     if planted::is(Fault::SkipBoundaryWait) {
         let voters = plans::voters(node, plan);
         let early = State::clone(&node.main().state());
-        return node
-            .branches()
-            .start_branch(session, early, &voters)
-            .await
-            .map(Some);
+        let started = node.branches().start_branch(session, early, &voters);
+        return started.await.map(Some);
     }
     let main = node.main();
     let is_of_main = boundary.epoch == main.reference().epoch;

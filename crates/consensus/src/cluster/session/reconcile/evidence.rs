@@ -1,6 +1,5 @@
 //! Collects a closed branch's evidence, and copies its audit records to both centres.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +12,6 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::{main_line, plans};
-use crate::cluster::session::branches::is_branch_of;
 use crate::cluster::{AuditTrails, Branches, Error, LocalNode, Node, PeerMonitor};
 
 /// The timeout for a node to refuse a branch.
@@ -146,11 +144,8 @@ impl EvidenceCollector {
             return self.branches.refuse_branch(session).await;
         }
         let failed = |why: &str| Error::Branch(format!("node {voter}: {why}"));
-        let mut client = self
-            .local
-            .peers()
-            .client(voter)
-            .ok_or_else(|| failed("the node's address is unknown"))?;
+        let client = self.local.peers().client(voter);
+        let mut client = client.ok_or_else(|| failed("the node's address is unknown"))?;
         let request = peer::RefuseBranchRequest {
             cluster: self.local.cluster().0.to_vec().into(),
             session: session.as_str().to_owned(),
@@ -222,16 +217,13 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
 
 /// Records the local closed branch's evidence, so that the status reports its rows as durable.
 async fn record_local_evidence(node: &Node, plan: &Plan) -> Result<(), Error> {
-    let own = node
-        .branch()
-        .filter(|branch| is_branch_of(&branch.reference(), &plan.session.id));
+    let own = node.branch_of(&plan.session.id);
     let closed = own.filter(|branch| branch.state().header().ended);
     if let Some(branch) = closed
         && node.evidence().copied().of(&plan.session.id).is_none()
     {
-        node.evidence()
-            .copied()
-            .record(node.audit().branch_evidence(&branch).await?);
+        let evidence = node.audit().branch_evidence(&branch).await?;
+        node.evidence().copied().record(evidence);
     }
     Ok(())
 }
@@ -260,8 +252,8 @@ fn reports_copy(node: &Node, reporter: NodeId, plan: &Plan) -> bool {
     if reporter == node.id() {
         return node.evidence().copied().of(session).is_some();
     }
-    let report = node.monitor().statuses().latest(reporter);
-    let mut copied = report.into_iter().flat_map(|(_, status)| status.copied);
+    let report = node.monitor().report(reporter);
+    let mut copied = report.into_iter().flat_map(|status| status.copied);
     copied.any(|trail| trail.session == session.as_str())
 }
 
@@ -285,12 +277,8 @@ pub(super) async fn complete(node: &Node, plan: &Plan) -> Result<(), Error> {
         return Ok(());
     }
     let mut last = no_node_reachable(plan);
-    for peer in node.peers().others() {
-        match node
-            .audit()
-            .copy_audit(&branch, from, head, peer.node)
-            .await
-        {
+    for peer in node.peers().other_ids() {
+        match node.audit().copy_audit(&branch, from, head, peer).await {
             Ok(()) => return Ok(()),
             Err(error) => last = error,
         }
@@ -311,11 +299,7 @@ async fn copy(node: &Node, branch: &LineRef, from: NodeId) -> Result<Evidence, E
 /// Gets the evidence from the local branch, or else from one of the branch's voters.
 async fn fetch(collector: &EvidenceCollector, plan: &Plan) -> Result<Evidence, Error> {
     let mut last = no_node_reachable(plan);
-    let own = collector
-        .local
-        .branch()
-        .filter(|branch| is_branch_of(&branch.reference(), &plan.session.id));
-    let branch = match own {
+    let branch = match collector.local.branch_of(&plan.session.id) {
         Some(own) => {
             match collector.audit.branch_evidence(&own).await {
                 Ok(evidence) => return Ok(evidence),
@@ -359,38 +343,39 @@ fn has_copied(collector: &EvidenceCollector, reporter: NodeId, evidence: &Eviden
     if reporter == collector.local.id() {
         return collector.copied().of(&evidence.session).as_ref() == Some(evidence);
     }
-    let report = collector.monitor.statuses().latest(reporter);
-    report
-        .into_iter()
-        .flat_map(|(_, status)| status.copied)
-        .any(|trail| {
-            trail.session == evidence.session.as_str()
-                && trail.sequence == evidence.audit.sequence
-                && trail.hash.as_ref() == evidence.audit.hash.0
-        })
+    let report = collector.monitor.report(reporter);
+    let mut copied = report.into_iter().flat_map(|status| status.copied);
+    copied.any(|trail| {
+        trail.session == evidence.session.as_str()
+            && trail.sequence == evidence.audit.sequence
+            && trail.hash.as_ref() == evidence.audit.hash.0
+    })
 }
 
 /// The evidence of the latest closed branch whose audit rows this node stores durably.
 #[derive(Debug, Default)]
-pub(crate) struct CopiedEvidence(watch::Sender<BTreeMap<SessionId, Evidence>>);
+pub(crate) struct CopiedEvidence(watch::Sender<Option<Evidence>>);
 
 impl CopiedEvidence {
     pub(crate) fn of(&self, session: &SessionId) -> Option<Evidence> {
-        self.0.borrow().get(session).cloned()
+        let latest = self.0.borrow();
+        latest
+            .as_ref()
+            .filter(|evidence| evidence.session == *session)
+            .cloned()
     }
 
-    pub(crate) fn all(&self) -> Vec<Evidence> {
-        self.0.borrow().values().cloned().collect()
+    pub(crate) fn latest(&self) -> Option<Evidence> {
+        self.0.borrow().clone()
     }
 
     /// Returns a receiver that changes whenever evidence is recorded.
-    fn watch(&self) -> watch::Receiver<BTreeMap<SessionId, Evidence>> {
+    fn watch(&self) -> watch::Receiver<Option<Evidence>> {
         self.0.subscribe()
     }
 
     fn record(&self, evidence: Evidence) {
         // Sessions run one after another, so all earlier evidence is already finalised.
-        let latest = BTreeMap::from([(evidence.session.clone(), evidence)]);
-        self.0.send_replace(latest);
+        self.0.send_replace(Some(evidence));
     }
 }

@@ -52,7 +52,7 @@ pub(super) fn verified_by(node: &Node, plan: &Plan, by: NodeId) -> Option<Digest
     if by == node.id() {
         return node.branches().verified_at(session, boundary);
     }
-    let (_, status) = node.monitor().statuses().latest(by)?;
+    let status = node.monitor().report(by)?;
     let genesis = status.geneses.into_iter().find(|genesis| {
         // An older version reports no boundary (decision 18).
         let named = genesis.boundary.map(wire::read_log_id);

@@ -20,24 +20,13 @@ const PAGE: u64 = 256;
 /// Each decided order that a node reports, with the nodes that report it.
 fn reported_orders(unplanned: &UnplannedOpen) -> Vec<(Order, BTreeSet<NodeId>)> {
     let mut found: BTreeMap<SessionId, Vec<(Order, BTreeSet<NodeId>)>> = BTreeMap::new();
-    let own = unplanned
-        .orders
-        .orders()
-        .into_iter()
-        .map(|order| (unplanned.local.id(), order));
-    let others = unplanned
-        .local
-        .peers()
-        .others()
-        .into_iter()
-        .flat_map(|peer| {
-            let report = unplanned.monitor.statuses().latest(peer.node);
-            let orders = report.into_iter().flat_map(|(_, status)| status.unplanned);
-            orders
-                .filter_map(|order| encoding::decode::<Order>(&order).ok())
-                .map(|order| (peer.node, order))
-                .collect::<Vec<_>>()
-        });
+    let own = unplanned.orders.orders().into_iter();
+    let own = own.map(|order| (unplanned.local.id(), order));
+    let others = unplanned.local.peers().other_ids().flat_map(|peer| {
+        let report = unplanned.monitor.report(peer);
+        let orders = report.into_iter().flat_map(|status| status.unplanned);
+        orders.filter_map(move |order| Some((peer, encoding::decode::<Order>(&order).ok()?)))
+    });
     for (from, order) in own.chain(others) {
         let same = found.entry(order.session.id.clone()).or_default();
         match same.iter_mut().find(|(known, _)| *known == order) {

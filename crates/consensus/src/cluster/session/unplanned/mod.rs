@@ -9,9 +9,9 @@
 //! If the primary also opened the session, the main line either confirms its own opening or adopts
 //! this one.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
-use domain::schedule::session::unplanned::{Order, UNCOMMITTED_LISTED_MAX, UncommittedChange};
+use domain::schedule::session::unplanned::Order;
 use domain::{Actor, LineId, LogId, NodeId, SessionId, UnixMs};
 use paxos::Refusal;
 use serde::{Deserialize, Serialize};
@@ -21,7 +21,8 @@ use crate::cluster::session::branches::BoundaryState;
 use crate::cluster::session::reconcile;
 use crate::cluster::{Branches, Error, Failover, LocalNode, OrderStore, PeerMonitor, blocking};
 use crate::runtime::blocking::run_to_completion;
-use crate::storage::{genesis, raft};
+use crate::runtime::locks::lock;
+use crate::storage::{genesis, layout, raft};
 
 mod adopt;
 pub(crate) mod proposer;
@@ -164,8 +165,7 @@ impl UnplannedOpen {
             Ok(order) => order,
             Err(error) => return Ok(Promise::Unable(tail.last, error.to_string())),
         };
-        let kept = &self.tail;
-        *kept.lock().unwrap_or_else(PoisonError::into_inner) = Some(BoundaryState {
+        *lock(&self.tail) = Some(BoundaryState {
             at: tail.last,
             state: tail.state,
             digest: tail.digest,
@@ -225,12 +225,7 @@ impl UnplannedOpen {
             genesis: tail.digest,
             clock: header.clock,
             committed: tail.applied,
-            used: tail
-                .rows
-                .iter()
-                .take(UNCOMMITTED_LISTED_MAX)
-                .map(UncommittedChange::from)
-                .collect(),
+            used: tail.uncommitted_changes(),
             used_count: tail.rows.len() as u64,
             degraded_since: header.protection.degraded_since,
             approved_by,
@@ -272,11 +267,7 @@ impl UnplannedOpen {
                 accepted.map_err(|_| self.stale_ballot(&session))?
             }
         };
-        let kept = {
-            let tail = &self.tail;
-            let tail = tail.lock().unwrap_or_else(PoisonError::into_inner);
-            tail.clone()
-        };
+        let kept = lock(&self.tail).clone();
         let kept = kept.filter(|tail| tail.at == order.boundary && tail.digest == order.genesis);
         match kept {
             Some(BoundaryState { at, state, .. }) => {
@@ -293,7 +284,7 @@ impl UnplannedOpen {
     }
 
     async fn has_genesis(&self, order: &Order) -> Result<bool, Error> {
-        let path = genesis::path(self.local.data(), &order.session.id);
+        let path = layout::genesis(self.local.data(), &order.session.id);
         let (boundary, digest) = (order.boundary, order.genesis);
         let is_here =
             blocking(move || Ok(genesis::verify(&path, boundary, &digest).is_ok())).await?;
@@ -336,7 +327,7 @@ impl UnplannedOpen {
                 self.local.id()
             )));
         }
-        *self.tail.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *lock(&self.tail) = None;
         tracing::warn!(%session, boundary = %order.boundary, "session opened without the primary");
         Ok(())
     }

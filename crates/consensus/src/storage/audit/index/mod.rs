@@ -8,13 +8,14 @@ mod entry;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 pub(super) use self::entry::{Block, Entry};
 
 use self::entry::Slot;
 use super::Selector;
 use super::segment::Segment;
+use crate::runtime::locks::lock;
 use crate::storage::{frame, layout};
 
 /// Enough for the values that one search reads from ten million records.
@@ -72,12 +73,8 @@ impl Index {
         &self.folder
     }
 
-    fn database(&self) -> MutexGuard<'_, Option<Arc<Database>>> {
-        self.database.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn call<T>(&self, call: impl FnOnce(&sled::Db) -> sled::Result<T>) -> Result<T, IndexError> {
-        let database = self.database().clone();
+        let database = lock(&self.database).clone();
         let db = database.as_ref().and_then(|database| database.0.as_ref());
         let db = db.ok_or(IndexError::Closed)?;
         catch_panic(|| call(db))
@@ -85,13 +82,13 @@ impl Index {
 
     /// Opens or creates the database, unless it is open. Blocks.
     pub(super) fn open(&self) -> Result<(), IndexError> {
-        if self.database().is_none() {
+        if lock(&self.database).is_none() {
             let config = sled::Config::new()
                 .path(&self.folder)
                 .flush_every_ms(None)
                 .cache_capacity(CACHE_BYTES);
             let database = Arc::new(Database(Some(catch_panic(|| config.open())?)));
-            self.database().get_or_insert(database);
+            lock(&self.database).get_or_insert(database);
         }
         Ok(())
     }
@@ -99,7 +96,7 @@ impl Index {
     /// Closes the database and deletes its folder. Blocks.
     pub(super) fn discard(&self) -> Result<(), IndexError> {
         // Closed last, because closing a damaged database may hang.
-        let _database = self.database().take();
+        let _database = lock(&self.database).take();
         layout::remove_folder(&self.folder).or_else(|_| layout::remove_file(&self.folder))?;
         Ok(())
     }

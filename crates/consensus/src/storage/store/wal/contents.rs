@@ -4,12 +4,13 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use domain::{LineRef, LogId};
 
 use super::format::{self, Change, ParsedItem};
 use super::segment::{RECORD_HEAD_BYTES, SegmentFolder};
+use crate::runtime::locks::lock;
 use crate::storage::files::{File, FileExt as _};
 use crate::storage::frame::Unreadable;
 use crate::storage::layout;
@@ -99,26 +100,22 @@ impl LineWal {
         }
     }
 
-    fn contents(&self) -> MutexGuard<'_, Contents> {
-        self.contents.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn metadata(&self) -> Metadata {
-        self.contents().metadata.clone()
+        lock(&self.contents).metadata.clone()
     }
 
     pub(super) fn last_index(&self) -> Option<u64> {
-        self.contents().entries.keys().next_back().copied()
+        lock(&self.contents).entries.keys().next_back().copied()
     }
 
     /// The oldest segment that holds a needed entry.
     pub(super) fn oldest_needed(&self) -> Option<u64> {
-        Some(self.contents().entries.values().next()?.segment)
+        Some(lock(&self.contents).entries.values().next()?.segment)
     }
 
     /// Forgets all entries, before the files are removed.
     pub(super) fn clear(&self) {
-        self.contents().entries.clear();
+        lock(&self.contents).entries.clear();
     }
 
     /// Applies the record that starts at this position.
@@ -133,7 +130,7 @@ impl LineWal {
             batch,
             ..RecordLinks::default()
         };
-        let mut contents = self.contents();
+        let mut contents = lock(&self.contents);
         for item in items {
             let change = match item {
                 ParsedItem::Change(change) => change,
@@ -183,7 +180,7 @@ impl LineWal {
     ) -> Result<Vec<(Entry, usize)>, Error> {
         let (mut entries, mut next, mut bytes) = (Vec::new(), from, 0);
         while next < to && bytes < bytes_max {
-            let contents = self.contents();
+            let contents = lock(&self.contents);
             let mut run: Vec<(u64, Location)> = Vec::new();
             for (index, location) in contents.entries.range(next..to) {
                 let follows = |(_, last): &(u64, Location)| {

@@ -12,7 +12,7 @@ use proto::peer::v1 as peer;
 
 use super::{Ballot, OpenRequest, Promise, refused};
 use crate::cluster::session::unplanned::UnplannedOpen;
-use crate::cluster::{Error, await_response};
+use crate::cluster::{Error, await_response, decode_response};
 use crate::replication::transport::peers::Client;
 
 /// The timeout for a node to replay the main line's tail, or to record a decision.
@@ -128,18 +128,9 @@ impl UnplannedOpen {
             ballot: encoding::encode(&ballot).into(),
         };
         let mut client = self.client_of(node)?;
-        let response = await_response(
-            node,
-            RESPONSE_TIMEOUT,
-            client.promise_unplanned(request),
-            Error::Branch,
-        )
-        .await?;
-        encoding::decode(&response.promise).map_err(|error| {
-            refused(format!(
-                "cannot decode the response of node {node}: {error}"
-            ))
-        })
+        let response = client.promise_unplanned(request);
+        let response = await_response(node, RESPONSE_TIMEOUT, response, Error::Branch).await?;
+        decode_response(node, &response.promise, Error::Branch)
     }
 
     async fn send_accept(
@@ -159,13 +150,8 @@ impl UnplannedOpen {
             source: source.0,
         };
         let mut client = self.client_of(node)?;
-        await_response(
-            node,
-            ACCEPT_TIMEOUT,
-            client.accept_unplanned(request),
-            Error::Branch,
-        )
-        .await?;
+        let response = client.accept_unplanned(request);
+        await_response(node, ACCEPT_TIMEOUT, response, Error::Branch).await?;
         Ok(())
     }
 
@@ -178,13 +164,8 @@ impl UnplannedOpen {
             order: encoding::encode(order).into(),
         };
         let mut client = self.client_of(node)?;
-        await_response(
-            node,
-            RESPONSE_TIMEOUT,
-            client.decide_unplanned(request),
-            Error::Branch,
-        )
-        .await?;
+        let response = client.decide_unplanned(request);
+        await_response(node, RESPONSE_TIMEOUT, response, Error::Branch).await?;
         Ok(())
     }
 

@@ -1,7 +1,5 @@
 //! Tests which node's log and which order an unplanned open chooses.
 
-#![allow(clippy::unwrap_used, reason = "a test may fail loudly")]
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use domain::schedule::calendar::{Calendar, Timetable};
