@@ -44,11 +44,11 @@ pub(crate) async fn maintain_membership(node: Node) {
         if let Err(error) = node.membership().record_seen().await {
             tracing::warn!(%error, "cannot save the list of nodes that have held log entries");
         }
-        if let Some(life) = node.membership().reported_replacement() {
-            tracing::warn!(own = %node.id(), new_id = %life, "this node was replaced; wiping its data to rejoin under the new id");
+        if let Some(new_id) = node.membership().reported_replacement() {
+            tracing::warn!(own = %node.id(), %new_id, "this node was replaced; wiping its data to rejoin under the new id");
             match node.membership().begin_wipe().await {
                 Ok(()) => {
-                    node.membership().replacement_id.send_replace(Some(life));
+                    node.membership().replacement_id.send_replace(Some(new_id));
                     return;
                 }
                 Err(error) => tracing::error!(%error, "cannot mark the data folder for wiping"),

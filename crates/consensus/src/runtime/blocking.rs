@@ -22,7 +22,10 @@ where
 /// # Errors
 /// Never.
 #[cfg(feature = "simulation")]
-#[allow(clippy::unused_async, reason = "elsewhere it waits for a thread")]
+#[allow(
+    clippy::unused_async,
+    reason = "outside a simulation, it awaits a thread"
+)]
 pub(crate) async fn run<T, F>(work: F) -> io::Result<T>
 where
     T: Send + 'static,

@@ -47,13 +47,13 @@ async fn node_added_after_a_drill_and_a_promotion_gets_both_trails() {
     submit_change(cluster, 4, &change("west", &[(7, address)], &[])).await;
     cluster.start(7).await;
     assert_eq!(cluster.node(7).id(), NodeId(7));
-    until("it has both epochs", async || {
+    until("node 7 has the trails of both epochs", async || {
         has_whole_history(cluster, 7).await
     })
     .await;
     let catalog = TrailCatalog::new(cluster.node(7).audit());
     let finalised = catalog.sealed().pop().unwrap();
-    until("it has the drill's trail", async || {
+    until("node 7 has the drill's trail", async || {
         let stored = catalog.stored(&layout::line_name(&finalised.line)).await;
         stored.unwrap().head == Some(finalised.head)
     })

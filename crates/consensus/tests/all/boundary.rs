@@ -190,7 +190,7 @@ async fn all_nodes_rebuild_genesis_after_snapshot_purge_and_restart_i9() {
 }
 
 #[test]
-#[ignore = "its process is of no use after it: scripts/check runs it"]
+#[ignore = "plants a fault in the whole process; scripts/check runs it"]
 fn planted_fault_skipping_genesis_pin_is_detected() {
     let fault = domain::apply::planted::Fault::SkipGenesisPin;
     assert!(crate::harness::is_detected(

@@ -172,7 +172,7 @@ async fn a_late_node_gets_a_snapshot_and_the_audit_rows_before_it() {
     cluster.assert_nodes_agree().await;
     let late = cluster.main(6);
     assert_eq!(last_mark(&late), "mark 19");
-    until("the audit trail is whole", async || {
+    until("the audit trail is complete", async || {
         let head = late.state().header().audit;
         let rows = cluster
             .node(6)
@@ -202,7 +202,10 @@ async fn genesis_fetch_from_stalled_peer_times_out_and_leaves_no_file() {
         .branches()
         .fetch_genesis(&session, boundary, full, NodeId(4));
     let fetched = tokio::time::timeout(Duration::from_secs(30), fetching).await;
-    let refused = fetched.expect("in time").unwrap_err().to_string();
+    let refused = fetched
+        .expect("the fetch times out by itself")
+        .unwrap_err()
+        .to_string();
     assert!(refused.contains("took too long"), "{refused}");
     let left = fs::read_dir(cluster.node(5).data().join("genesis")).unwrap();
     assert_eq!(left.count(), 0);

@@ -167,16 +167,21 @@ async fn a_folder_of_another_cluster_is_refused() {
     let mut config = cluster.config(1);
     config.founding.cluster = ClusterId([8; 16]);
     let mut refused = String::new();
-    until("the folder is free, and refused", async || {
-        match Node::open(config.clone()).await {
-            Err(consensus::cluster::node::Error::Identity(error)) => refused = error.to_string(),
-            Err(consensus::cluster::node::Error::Store(
-                consensus::storage::store::Error::InUse { .. },
-            )) => {}
-            other => panic!("{other:?}"),
-        }
-        !refused.is_empty()
-    })
+    until(
+        "the folder is unlocked, and opening it is rejected",
+        async || {
+            match Node::open(config.clone()).await {
+                Err(consensus::cluster::node::Error::Identity(error)) => {
+                    refused = error.to_string()
+                }
+                Err(consensus::cluster::node::Error::Store(
+                    consensus::storage::store::Error::InUse { .. },
+                )) => {}
+                other => panic!("{other:?}"),
+            }
+            !refused.is_empty()
+        },
+    )
     .await;
     assert!(refused.contains("belongs to node 1"), "{refused}");
 }
@@ -189,7 +194,7 @@ async fn node_with_clock_a_year_ahead_neither_leads_nor_proposes() {
         cluster.start(id).await;
     }
     cluster.wait_bootstrapped().await;
-    until("node 2 knows", async || {
+    until("node 2 detects its wrong clock", async || {
         matches!(cluster.node(2).clock_verdict(), ClockVerdict::Off { ahead_ms } if ahead_ms > YEAR_MS / 2)
     })
     .await;
@@ -278,7 +283,7 @@ async fn writes_and_reads_fail_without_a_quorum() {
     for id in &followers {
         cluster.start(*id).await;
     }
-    until("proposals go on", async || {
+    until("proposals succeed again", async || {
         cluster.main(6).propose(mark_proposal(3)).await.is_ok()
     })
     .await;
@@ -295,7 +300,7 @@ async fn line_accepts_proposals_after_an_idle_hour() {
     }
     let mut after = None;
     // Retry, because nodes may have compared their clocks while the test was setting them.
-    until("a proposal is answered", async || {
+    until("a proposal is acknowledged", async || {
         after = cluster.main(5).propose(mark_proposal(2)).await.ok();
         after.is_some()
     })
@@ -329,7 +334,7 @@ async fn leader_backs_off_from_a_node_that_refuses_connections() {
         }
     };
     let _a_second = tokio::time::timeout(Duration::from_secs(1), refuse).await;
-    assert!(refused > 0, "nobody asked");
+    assert!(refused > 0, "no node tried to connect");
     assert!(refused < 200, "{refused} connections in a second");
 }
 
@@ -351,7 +356,7 @@ async fn canary_age_grows_for_node_without_replication_on_an_idle_line() {
     // Restart node 6 to close its existing stream. It still serves all other RPCs.
     cluster.stop(6).await;
     cluster.start(6).await;
-    until("the canary of node 6 alone is old", async || {
+    until("only node 6 has an old canary", async || {
         is_old(&cluster, 6) == Some(true) && is_old(&cluster, 5) == Some(false)
     })
     .await;
@@ -364,7 +369,7 @@ async fn canary_age_grows_for_node_without_replication_on_an_idle_line() {
             .is_some()
     );
     cluster.clear_faults(6);
-    until("a canary arrives there again", async || {
+    until("a canary arrives at node 6 again", async || {
         is_old(&cluster, 6) == Some(false)
     })
     .await;

@@ -8,12 +8,8 @@ use domain::access::approval::Act;
 use domain::apply::outcome::Result as ApplyResult;
 use domain::topology::protection::Mode;
 
-async fn write_mark(cluster: &Cluster, at: u64, write_mark: u64) {
-    let done = cluster
-        .main(at)
-        .propose(mark_proposal(write_mark))
-        .await
-        .unwrap();
+async fn write_mark(cluster: &Cluster, at: u64, mark: u64) {
+    let done = cluster.main(at).propose(mark_proposal(mark)).await.unwrap();
     assert!(matches!(done.result, ApplyResult::Done(_)), "{done:?}");
 }
 
@@ -22,16 +18,16 @@ async fn write_mark(cluster: &Cluster, at: u64, write_mark: u64) {
 async fn healed_split_brain() -> Cluster {
     let mut cluster = six(Mode::Sync).await;
     write_mark(&cluster, 1, 1).await;
-    until("the west has it", async || {
+    until("the west has the write", async || {
         (4..=6).all(|id| has_mark(&cluster, id, 1))
     })
     .await;
     for id in [1, 2, 3, 5, 6] {
         cluster.stop(id).await;
     }
-    let found = freeze_west(&cluster, 4).await;
-    assert_eq!(found.len(), 1);
-    let alone = signed_order(&cluster, 4, &found);
+    let reports = freeze_west(&cluster, 4).await;
+    assert_eq!(reports.len(), 1);
+    let alone = signed_order(&cluster, 4, &reports);
     send_order(&cluster, 4, &alone).await;
     wait_for_epoch(&cluster, &[4], 2).await;
     write_mark(&cluster, 4, 40).await;
@@ -39,10 +35,13 @@ async fn healed_split_brain() -> Cluster {
     for id in 5..=6 {
         cluster.start(id).await;
     }
-    let found = freeze_west(&cluster, 5).await;
-    assert_eq!(found.len(), 2);
-    let both = signed_order(&cluster, 5, &found);
-    assert_eq!(both.terms.genesis, alone.terms.genesis, "of one state");
+    let reports = freeze_west(&cluster, 5).await;
+    assert_eq!(reports.len(), 2);
+    let both = signed_order(&cluster, 5, &reports);
+    assert_eq!(
+        both.terms.genesis, alone.terms.genesis,
+        "same initial state"
+    );
     send_order(&cluster, 5, &both).await;
     wait_for_epoch(&cluster, &[5, 6], 2).await;
     write_mark(&cluster, 6, 50).await;
@@ -51,7 +50,7 @@ async fn healed_split_brain() -> Cluster {
 }
 
 async fn wait_until_both_lines_stop(cluster: &Cluster) {
-    until("both lines have stopped, and say so", async || {
+    until("both lines have stopped on the conflict", async || {
         (4..=6).all(|id| {
             let standing = cluster.node(id).failover().standing();
             standing.conflicting.is_some() && cluster.main(id).running().is_err()
@@ -108,31 +107,34 @@ async fn chosen_half_continues_and_the_other_half_rejoins_wiped() {
     let mut cluster = healed_split_brain().await;
     wait_until_both_lines_stop(&cluster).await;
     // A new promotion order resolves the conflict. It excludes node 4, which has the other line.
-    let found = freeze_west(&cluster, 5).await;
-    let nodes: Vec<u64> = found.keys().map(|node| node.0).collect();
+    let reports = freeze_west(&cluster, 5).await;
+    let nodes: Vec<u64> = reports.keys().map(|node| node.0).collect();
     assert_eq!(nodes, [5, 6]);
-    let next = signed_order(&cluster, 5, &found);
+    let next = signed_order(&cluster, 5, &reports);
     assert_eq!(next.terms.epoch, 3);
     send_order(&cluster, 5, &next).await;
     wait_for_epoch(&cluster, &[5, 6], 3).await;
     assert!((5..=6).all(|id| cluster.node(id).failover().standing().conflicting.is_none()));
     write_mark(&cluster, 5, 51).await;
-    until("the other half is told", async || {
+    until("the other half receives the order", async || {
         cluster.node(4).failover().standing().apart == 3
     })
     .await;
     assert!(cluster.main(4).running().is_err());
-    assert!(has_mark(&cluster, 4, 40), "what it answered can be read");
+    assert!(has_mark(&cluster, 4, 40), "its writes stay readable");
     cluster.stop(4).await;
     cluster.start(4).await;
-    assert!(cluster.main(4).running().is_err(), "a restart keeps it so");
+    assert!(cluster.main(4).running().is_err(), "unchanged by a restart");
     let address = address_of(&cluster, 5, 4);
     submit_change(&cluster, 5, &change("west", &[(1_004, address)], &[4])).await;
     cluster.restart_as_replacement(4).await;
     assert_eq!(cluster.node(4).id(), NodeId(1_004));
-    assert!(cluster.data(4).join("audit.4").is_dir(), "its audit stays");
+    assert!(
+        cluster.data(4).join("audit.4").is_dir(),
+        "audit trails are kept"
+    );
     wait_for_members(&cluster, &[5, 6, 1_004], &[]).await;
-    until("it has what they have", async || {
+    until("node 4 has the other half's writes", async || {
         has_mark(&cluster, 4, 51) && has_mark(&cluster, 4, 50)
     })
     .await;
@@ -161,10 +163,10 @@ async fn minority_half_can_be_chosen_and_the_majority_rejoins_wiped() {
         .failover_client()
         .freeze_nodes(vec![NodeId(4)], epoch, id)
         .await;
-    let found = results
+    let reports = results
         .into_iter()
         .map(|(node, report)| (node, report.unwrap()));
-    let mut next = signed_order(&cluster, 4, &found.collect());
+    let mut next = signed_order(&cluster, 4, &reports.collect());
     next.terms.left_out.clear();
     let main = cluster.main(4);
     let act = Act::Promotion(Box::new(next.terms.clone()));
@@ -174,7 +176,7 @@ async fn minority_half_can_be_chosen_and_the_majority_rejoins_wiped() {
     send_order(&cluster, 4, &next).await;
     wait_for_epoch(&cluster, &[4], 3).await;
     write_mark(&cluster, 4, 41).await;
-    until("the other half is told", async || {
+    until("the other half receives the order", async || {
         (5..=6).all(|id| cluster.node(id).failover().standing().apart == 3)
     })
     .await;
@@ -182,7 +184,7 @@ async fn minority_half_can_be_chosen_and_the_majority_rejoins_wiped() {
         let address = address_of(&cluster, 4, id);
         submit_change(&cluster, 4, &change("west", &[(1_000 + id, address)], &[])).await;
         cluster.restart_as_replacement(id).await;
-        until("it has what the other has", async || {
+        until("the node has node 4's writes", async || {
             has_mark(&cluster, id, 40) && has_mark(&cluster, id, 41)
         })
         .await;
@@ -197,8 +199,8 @@ async fn second_promotion_order_for_the_same_voters_is_rejected() {
     for id in 1..=3 {
         cluster.stop(id).await;
     }
-    let found = freeze_west(&cluster, 4).await;
-    let order = signed_order(&cluster, 4, &found);
+    let reports = freeze_west(&cluster, 4).await;
+    let order = signed_order(&cluster, 4, &reports);
     let mut other = order.clone();
     other.terms.reason = "another one".to_owned();
     let act = Act::Promotion(Box::new(other.terms.clone()));
@@ -210,12 +212,12 @@ async fn second_promotion_order_for_the_same_voters_is_rejected() {
     // Before the line has begun, and after.
     for _ in 0..2 {
         for id in 4..=6 {
-            let shown = cluster
+            let response = cluster
                 .node(4)
                 .failover_client()
                 .send_order(NodeId(id), &other)
                 .await;
-            let error = shown.unwrap_err().to_string();
+            let error = response.unwrap_err().to_string();
             assert!(error.contains("has accepted another"), "{error}");
             let standing = cluster.node(id).failover().standing();
             assert_eq!(standing.accepted.as_ref(), Some(&order));

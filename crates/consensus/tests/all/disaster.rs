@@ -20,8 +20,8 @@ pub(crate) async fn stop_primary(drill: &mut Drill) {
 
 /// Promotes the west through node 4, with two operators' approvals.
 pub(crate) async fn promote(drill: &Drill) {
-    let found = freeze_west(&drill.cluster, 4).await;
-    let promotion_order = signed_order(&drill.cluster, 4, &found);
+    let reports = freeze_west(&drill.cluster, 4).await;
+    let promotion_order = signed_order(&drill.cluster, 4, &reports);
     send_order(&drill.cluster, 4, &promotion_order).await;
 }
 
@@ -37,7 +37,7 @@ fn current(drill: &Drill, node: u64) -> Option<SessionId> {
 
 /// Waits until `expected` is the current session of the main line on every running node.
 async fn wait_for_current_session(drill: &Drill, expected: Option<SessionId>) {
-    until("session 2 is where the timetable says", async || {
+    until("the current session is the expected one", async || {
         let mut running = drill.cluster.running.keys();
         running.all(|node| current(drill, *node) == expected)
     })
@@ -51,7 +51,7 @@ pub(crate) async fn finalised(drill: &Drill) -> Evidence {
         let finalised = state.plan(&id("S2")).and_then(|plan| plan.sealed.clone());
         finalised.and_then(|finalised| finalised.evidence)
     };
-    until("the branch's evidence is sealed", async || {
+    until("the branch's evidence is finalised", async || {
         let mut running = drill.cluster.running.keys();
         running.all(|node| evidence_at(node).is_some())
     })
@@ -90,7 +90,7 @@ async fn assert_branch_dropped(drill: &Drill, evidence: &Evidence) {
         assert_eq!(branch.epoch, 1);
         let (from, head) = (evidence.audit_from, evidence.audit);
         until(
-            &format!("the trail is whole at node {number}"),
+            &format!("the trail is complete at node {number}"),
             async || node.audit().has_audit(&branch, from, &head).await.unwrap(),
         )
         .await;
@@ -112,10 +112,10 @@ async fn promotion_during_session_finalises_branch_evidence_and_session_continue
     drill.serve_session_2().await;
     drill.suspend_on_branch(1).await;
     stop_primary(&mut drill).await;
-    let found = freeze_west(&drill.cluster, 4).await;
+    let reports = freeze_west(&drill.cluster, 4).await;
     // The drill continues until the promotion order is delivered.
     drill.suspend_on_branch(2).await;
-    let promotion_order = signed_order(&drill.cluster, 4, &found);
+    let promotion_order = signed_order(&drill.cluster, 4, &reports);
     send_order(&drill.cluster, 4, &promotion_order).await;
     // A node that restarts during the promotion resumes its branch.
     drill.cluster.stop(5).await;
@@ -145,13 +145,13 @@ async fn branch_serves_and_closes_on_time_while_its_nodes_are_frozen() {
     drill.open_session_2().await;
     stop_primary(&mut drill).await;
     // The session opens at 22:00 and closes at 23:00, while the order awaits its second signature.
-    let found = freeze_west(&drill.cluster, 4).await;
-    assert_eq!(found.len(), 3);
+    let reports = freeze_west(&drill.cluster, 4).await;
+    assert_eq!(reports.len(), 3);
     drill.serve_session_2().await;
     drill.suspend_on_branch(1).await;
     drill.set_clocks(at(5));
     drill.wait_for_branch_end().await;
-    let promotion_order = signed_order(&drill.cluster, 4, &found);
+    let promotion_order = signed_order(&drill.cluster, 4, &reports);
     send_order(&drill.cluster, 4, &promotion_order).await;
     wait_for_epoch(&drill.cluster, &[4, 5, 6], 2).await;
     let evidence = finalised(&drill).await;
@@ -200,8 +200,8 @@ async fn node_drops_a_branch_that_the_old_primary_opened_after_promotion() {
     for node in 1..=4 {
         drill.cluster.stop(node).await;
     }
-    let found = freeze_west(&drill.cluster, 5).await;
-    let promotion_order = signed_order(&drill.cluster, 5, &found);
+    let reports = freeze_west(&drill.cluster, 5).await;
+    let promotion_order = signed_order(&drill.cluster, 5, &reports);
     send_order(&drill.cluster, 5, &promotion_order).await;
     wait_for_epoch(&drill.cluster, &[5, 6], 2).await;
     for node in 5..=6 {
@@ -211,7 +211,7 @@ async fn node_drops_a_branch_that_the_old_primary_opened_after_promotion() {
     for node in 1..=4 {
         drill.cluster.start(node).await;
     }
-    until("clocks are compared", async || {
+    until("all nodes pass the clock check", async || {
         let mut running = drill.cluster.running.values();
         running.all(|running| running.node.clock_verdict().is_good())
     })
@@ -257,17 +257,17 @@ async fn node_without_genesis_completes_the_branch_trail_before_dropping_the_bra
     drill.serve_session_2().await;
     stop_primary(&mut drill).await;
     // Node 6 is frozen, so it does not apply the boundary again after its restart.
-    let found = freeze_west(&drill.cluster, 4).await;
-    assert_eq!(found.len(), 3);
+    let reports = freeze_west(&drill.cluster, 4).await;
+    assert_eq!(reports.len(), 3);
     drill.cluster.stop(6).await;
     drill.suspend_on_branch(1).await;
-    let promotion_order = signed_order(&drill.cluster, 4, &found);
+    let promotion_order = signed_order(&drill.cluster, 4, &reports);
     for voter in [4, 5] {
-        let shown = drill.cluster.node(4);
-        let shown = shown
+        let response = drill.cluster.node(4);
+        let response = response
             .failover_client()
             .send_order(NodeId(voter), &promotion_order);
-        shown.await.unwrap();
+        response.await.unwrap();
     }
     wait_for_epoch(&drill.cluster, &[4, 5], 2).await;
     let evidence = finalised(&drill).await;
@@ -289,13 +289,13 @@ async fn sole_survivor_records_an_evidence_gap_instead_of_empty_evidence() {
     stop_primary(&mut drill).await;
     drill.cluster.stop(5).await;
     drill.cluster.stop(6).await;
-    let mut found = freeze_west(&drill.cluster, 4).await;
-    until("the others answer no more", async || {
-        found = freeze_west(&drill.cluster, 4).await;
-        found.len() == 1
+    let mut reports = freeze_west(&drill.cluster, 4).await;
+    until("only node 4 responds", async || {
+        reports = freeze_west(&drill.cluster, 4).await;
+        reports.len() == 1
     })
     .await;
-    let promotion_order = signed_order(&drill.cluster, 4, &found);
+    let promotion_order = signed_order(&drill.cluster, 4, &reports);
     send_order(&drill.cluster, 4, &promotion_order).await;
     wait_for_epoch(&drill.cluster, &[4], 2).await;
     wait_for_current_session(&drill, Some(id("S2"))).await;

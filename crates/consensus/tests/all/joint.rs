@@ -28,7 +28,7 @@ async fn in_the_joint_phase() -> Cluster {
         .await;
     assert!(matches!(begun.unwrap().result, ApplyResult::Done(_)));
     drop(main);
-    until("both centres must agree", async || {
+    until("the membership is joint", async || {
         (1..=4).all(|id| cluster.main(id).group().membership().joint)
     })
     .await;
@@ -45,9 +45,9 @@ async fn assert_promotion_works(centre: &str, here: [u64; 3], there: [u64; 3]) {
         cluster.start(id).await;
     }
     let knows = |id: &u64| cluster.main(*id).group().membership().joint;
-    assert!(here.iter().any(knows), "a restart keeps it so");
+    assert!(here.iter().any(knows), "unchanged by a restart");
     let done = cluster.main(here[0]).propose(mark_proposal(4)).await;
-    assert!(done.is_err(), "half of the voters decide nothing");
+    assert!(done.is_err(), "one centre alone cannot commit");
     let nodes = here.map(NodeId).to_vec();
     let found = freeze_nodes(&cluster, here[0], nodes.clone()).await;
     assert_eq!(found.len(), 3);

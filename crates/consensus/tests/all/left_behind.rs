@@ -46,7 +46,7 @@ async fn node_replaced_only_on_old_line_joins_after_new_line_replaces_it() {
     let promotion_order = signed_order_for(&cluster, 4, "west", &west, &found);
     send_order(&cluster, 4, &promotion_order).await;
     wait_for_epoch(&cluster, &[4, 5], 2).await;
-    until("it says who it is", async || {
+    until("node 6 reports its new id", async || {
         let response = cluster.node(4).monitor().statuses().latest(NodeId(6));
         response.is_some_and(|(_, response)| response.node == 1_006)
     })
@@ -76,7 +76,7 @@ async fn old_primary_stops_even_after_replacing_a_node_of_promoted_centre_i9() {
     }
     let address = address_of(&cluster, 1, 6);
     submit_change(&cluster, 1, &change("west", &[(1_006, address)], &[6])).await;
-    until("all of the east know", async || {
+    until("the east has applied the replacement", async || {
         (1..=3).all(|id| {
             let state = cluster.main(id).state();
             state.secondary_nodes().any(|id| id == NodeId(1_006))
@@ -110,7 +110,7 @@ async fn node_reinstated_under_its_current_id_reports_fenced_until_replaced() {
     let next = [(1_003, address_of(&cluster, 1, 3))];
     submit_change(&cluster, 1, &change("east", &next, &[3])).await;
     cluster.restart_as_replacement(3).await;
-    until("it has the old line", async || {
+    until("node 3 has the old main line", async || {
         cluster.node(3).centre().is_some()
     })
     .await;
@@ -122,7 +122,7 @@ async fn node_reinstated_under_its_current_id_reports_fenced_until_replaced() {
     for id in 1..=2 {
         cluster.restart_as_replacement(id).await;
     }
-    until("it says that it has stopped for good", async || {
+    until("the node reports that it is fenced", async || {
         let response = cluster.node(4).monitor().statuses().latest(NodeId(1_003));
         response.is_some_and(|(_, response)| response.node == 1_003 && response.fenced)
     })
@@ -145,7 +145,7 @@ async fn replaced_and_not_wiped(cluster: &mut Cluster, knowing: &[u64]) {
     }
     let next = [(1_006, address_of(cluster, 1, 6))];
     submit_change(cluster, 1, &change("west", &next, &[6])).await;
-    until("they have the entry", async || {
+    until("the nodes have applied the replacement", async || {
         knowing.iter().all(|id| {
             let state = cluster.main(*id).state();
             state.secondary_nodes().any(|id| id == NodeId(1_006))
@@ -160,7 +160,7 @@ async fn replaced_and_not_wiped(cluster: &mut Cluster, knowing: &[u64]) {
 /// Promotes the west with nodes 4 and 5, and checks that its node `third` cannot be frozen.
 async fn promote_without(cluster: &Cluster, third: u64) {
     let west = [4, 5, third].map(NodeId);
-    until("its machine answers", async || {
+    until("the excluded node responds", async || {
         let response = cluster.node(4).failover_client().freeze_nodes(
             vec![NodeId(third)],
             2,
@@ -217,13 +217,13 @@ async fn in_the_second_epoch() -> Drill {
     for node in 1..=3 {
         drill.cluster.restart_as_replacement(node).await;
     }
-    until("the east protects again", async || {
+    until("replication to the east is synchronous", async || {
         let state = drill.cluster.main(4).state();
         state.header().protection.degraded_since.is_none()
     })
     .await;
     drill.operator("op1", switchover_command("east")).await;
-    until("the role has moved", async || {
+    until("the switchover has completed", async || {
         let east = [1_001, 1_002, 1_003];
         let leads = drill.cluster.leader().is_some_and(|node| node <= 3);
         leads && (1..=6).all(|node| has_primary(&drill.cluster.main(node), "east", &east))
@@ -248,11 +248,11 @@ async fn cleanup_after_promotion_keeps_genesis_of_an_undecided_unplanned_open_i9
         .await
         .unwrap();
     primary_on(&mut drill, last).await;
-    until("what was left behind is dropped", async || {
+    until("the unwanted genesis is deleted", async || {
         node.branches()
             .geneses()
             .iter()
-            .all(|(of, _)| *of != id("S9"))
+            .all(|(session, _)| *session != id("S9"))
     })
     .await;
     assert_eq!(node.branches().geneses(), ordered);
@@ -296,11 +296,11 @@ async fn unplanned_open_accepted_while_cleanup_is_queued_keeps_its_genesis_i9() 
     wait_until_primary_unreachable(&drill).await;
     let opened = order(&drill, 4).await;
     std::fs::read(&pipe).unwrap();
-    until("what was left behind is dropped", async || {
+    until("the unwanted genesis is deleted", async || {
         node.branches()
             .geneses()
             .iter()
-            .all(|(target, _)| *target != id("S9"))
+            .all(|(session, _)| *session != id("S9"))
     })
     .await;
     assert_eq!(

@@ -56,7 +56,7 @@ async fn all_run(drill: &Drill, session: &str) {
 fn all_keep(drill: &Drill, session: &str) -> bool {
     (4..=6).all(|node| {
         let kept = drill.cluster.node(node).branches().verified();
-        kept.iter().any(|(of, _)| *of == id(session))
+        kept.iter().any(|(stored, _)| *stored == id(session))
     })
 }
 
@@ -82,14 +82,14 @@ async fn unsent_branch_mail_survives_the_next_session_without_delaying_it() {
     drill.plan(rollover).await;
     // The branch of session 2 runs again, with its unsent notice.
     all_run(&drill, "S2").await;
-    until("the notice waits at all nodes", async || {
+    until("the notice is in every node's outbox", async || {
         (4..=6).all(|node| {
             let branch = drill.cluster.node(node).branch();
             branch.is_some_and(|branch| branch.state().outbox().len() == 1)
         })
     })
     .await;
-    assert!(!all_keep(&drill, "S3"), "that one had nothing to mail");
+    assert!(!all_keep(&drill, "S3"), "S3 had no notices to mail");
     drill.cluster.node(5).branch_mail().mark_mailed(&id("S2"));
     drill.wait_for_branch_removal().await;
 }

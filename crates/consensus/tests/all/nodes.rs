@@ -60,7 +60,7 @@ pub(crate) async fn submit_change(cluster: &Cluster, at: u64, change: &Change) {
         })
     };
     for name in ["op1", "op2"] {
-        until("an operator's word is taken", async || {
+        until("the operator's command is accepted", async || {
             let main = cluster.main(at);
             let done = main
                 .propose(operator_proposal(&main, name, command()))
@@ -100,19 +100,19 @@ async fn voter_that_lost_its_disk_rejoins_under_a_new_id() {
     cluster.start(2).await;
     assert_eq!(cluster.node(2).id(), NodeId(1_002));
     wait_for_members(&cluster, &[1, 3, 1_002], &[4, 5, 6]).await;
-    until("it has all of it", async || {
+    until("the replacement has both writes", async || {
         has_mark(&cluster, 2, 1) && has_mark(&cluster, 2, 2)
     })
     .await;
     // The replacement votes: with node 3 down, it forms a quorum with node 1.
     cluster.stop(3).await;
-    until("two of three go on", async || {
+    until("two of three voters commit a write", async || {
         cluster.main(1).propose(mark_proposal(3)).await.is_ok()
     })
     .await;
     cluster.stop(2).await;
     cluster.start(2).await;
-    assert_eq!(cluster.node(2).id(), NodeId(1_002), "a restart keeps it");
+    assert_eq!(cluster.node(2).id(), NodeId(1_002), "id survives a restart");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -137,18 +137,18 @@ async fn second_voter_cannot_be_replaced_until_the_first_replacement_completes()
     );
     assert!(
         cluster.node(1).membership().keeps_quorum_during(&fifth),
-        "it does not vote"
+        "node 5 is not a voter"
     );
     cluster.start(2).await;
     wait_for_members(&cluster, &[1, 3, 1_002], &[4, 5, 6]).await;
-    until("the third may go", async || {
+    until("node 3 can be replaced", async || {
         cluster.node(1).membership().keeps_quorum_during(&third)
     })
     .await;
     let gone = change("east", &[], &[3]);
     assert!(
         cluster.node(1).membership().keeps_quorum_during(&gone),
-        "nobody is waited for"
+        "no new voter has to catch up"
     );
     // A removed node may be switched off, yet it remains a voter until its successor becomes one.
     let address = cluster.add_machine(7).await;
@@ -163,7 +163,7 @@ async fn node_that_lost_its_disk_during_full_outage_cannot_reuse_its_id() {
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     let others = [1, 2, 3, 4, 6];
-    until("all have seen it", async || {
+    until("all peers have seen node 5 hold entries", async || {
         let mut others = others.iter();
         others.all(|at| cluster.node(*at).membership().has_seen(NodeId(5)))
     })
@@ -177,7 +177,7 @@ async fn node_that_lost_its_disk_during_full_outage_cannot_reuse_its_id() {
     }
     cluster.main(1).propose(mark_proposal(2)).await.unwrap();
     let started = tokio::time::timeout(Duration::from_secs(3), cluster.start(5)).await;
-    assert!(started.is_err(), "nobody that runs now has heard it");
+    assert!(started.is_err(), "node 5 must not start under its old id");
     let address = address_of(&cluster, 1, 5);
     submit_change(&cluster, 1, &change("west", &[(1_005, address)], &[5])).await;
     cluster.start(5).await;
@@ -196,7 +196,7 @@ async fn node_with_empty_disk_does_not_start_while_peers_are_unreachable_i11() {
         cluster.inject_fault(id, "Join", RpcFault::Stalls);
     }
     let started = tokio::time::timeout(Duration::from_secs(3), cluster.start(2)).await;
-    assert!(started.is_err(), "nobody told it who it is");
+    assert!(started.is_err(), "the node must wait for its id");
     for id in others {
         cluster.clear_faults(id);
     }
@@ -223,7 +223,7 @@ async fn first_node_does_not_vote_after_losing_its_disk_i11() {
         line: Some(wire::line_ref(&cluster.main(2).reference())),
         ..VoteRequest::default()
     };
-    until("it says why it does not vote", async || {
+    until("node 1 refuses to vote, and gives the reason", async || {
         let mut client = cluster.node(2).peers().client(NodeId(1)).unwrap();
         let refused = client.vote(vote.clone()).await.unwrap_err();
         refused.message().contains("tidemark node replace 1")
@@ -252,7 +252,7 @@ async fn node_replaced_while_running_wipes_everything_except_its_audit() {
     // In `strict` mode with node 6 down, a write needs the replacement's acknowledgement.
     cluster.stop(6).await;
     cluster.main(1).propose(mark_proposal(2)).await.unwrap();
-    until("it has it", async || has_mark(&cluster, 5, 2)).await;
+    until("node 5 has the write", async || has_mark(&cluster, 5, 2)).await;
     cluster.assert_nodes_agree().await;
 }
 
@@ -280,7 +280,7 @@ async fn replace_node_6(cluster: &mut Cluster) {
     cluster.lose_disk(6);
     let address = address_of(cluster, 1, 6);
     submit_change(cluster, 1, &change("west", &[(1_006, address)], &[6])).await;
-    until("the west knows", async || {
+    until("the west knows of the replacement", async || {
         let states = [4, 5].map(|id| cluster.main(id).state());
         let nodes = states.map(|state| state.secondary_nodes().any(|id| id == NodeId(1_006)));
         // The peer directory lags the state by up to half a second.
@@ -298,9 +298,9 @@ async fn promote_west(cluster: &mut Cluster, frozen: usize) {
     }
     let west = [4, 5, 1_006].map(NodeId);
     let found = freeze_nodes(cluster, 4, west.to_vec()).await;
-    assert_eq!(found.len(), frozen, "nobody goes on from nothing");
-    let certificate = signed_order_for(cluster, 4, "west", &west, &found);
-    send_order(cluster, 4, &certificate).await;
+    assert_eq!(found.len(), frozen, "a node without state is not frozen");
+    let order = signed_order_for(cluster, 4, "west", &west, &found);
+    send_order(cluster, 4, &order).await;
     wait_for_epoch(cluster, &[4, 5], 2).await;
     cluster.clear_faults(6);
     wait_for_epoch(cluster, &[6], 2).await;
@@ -331,7 +331,7 @@ async fn node_missing_from_its_own_snapshot_joins_new_line_after_promotion() {
     replace_node_6(&mut cluster).await;
     cluster.inject_fault(6, "InstallSnapshot", RpcFault::ThenStallsAppend);
     cluster.start(6).await;
-    until("a snapshot has come", async || {
+    until("a snapshot has arrived", async || {
         cluster.main(6).state().founding().is_some()
     })
     .await;
@@ -343,13 +343,16 @@ async fn node_missing_from_its_own_snapshot_joins_new_line_after_promotion() {
 pub(crate) async fn dropped_tail(cluster: &Cluster, at: u64) -> DroppedTail {
     let east = cluster.founding.primary.nodes.iter().map(|node| node.id);
     let mut tail = None;
-    until("the old primary says what it has", async || {
-        let east: Vec<NodeId> = east.clone().collect();
-        let all = east.len();
-        let found = cluster.node(at).dropped_tails().find_tail(east);
-        tail = found.await.ok().map(|found| found.tail);
-        tail.as_ref().is_some_and(|tail| tail.read.len() == all)
-    })
+    until(
+        "all nodes of the old primary report their logs",
+        async || {
+            let east: Vec<NodeId> = east.clone().collect();
+            let all = east.len();
+            let found = cluster.node(at).dropped_tails().find_tail(east);
+            tail = found.await.ok().map(|found| found.tail);
+            tail.as_ref().is_some_and(|tail| tail.read.len() == all)
+        },
+    )
     .await;
     tail.unwrap()
 }
@@ -381,8 +384,8 @@ async fn old_primary_is_reinstated_with_its_dropped_writes_archived_and_reported
         let alone = cluster.main(1).propose(mark_proposal(mark)).await;
         assert!(alone.is_ok(), "{alone:?}");
     }
-    let certificate = signed_order(&cluster, 4, &found);
-    send_order(&cluster, 4, &certificate).await;
+    let order = signed_order(&cluster, 4, &found);
+    send_order(&cluster, 4, &order).await;
     wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
     cluster.main(5).propose(mark_proposal(5)).await.unwrap();
     until("the old primary has stopped", async || {
@@ -428,7 +431,7 @@ async fn old_primary_is_reinstated_with_its_dropped_writes_archived_and_reported
             .keep_tail(&other)
             .await
             .is_ok(),
-        "a part of it is kept for itself"
+        "a prefix of the tail is stored as a separate trail"
     );
 
     let back = [1_001, 1_002, 1_003].map(|id| (id, address_of(&cluster, 4, id - 1_000)));
@@ -448,13 +451,13 @@ async fn old_primary_is_reinstated_with_its_dropped_writes_archived_and_reported
         );
     }
     wait_for_members(&cluster, &[4, 5, 6], &[1_001, 1_002, 1_003]).await;
-    until("the east protects again", async || {
+    until("replication to the east is synchronous", async || {
         let state = cluster.main(4).state();
         state.header().protection.degraded_since.is_none()
     })
     .await;
     assert!(has_mark(&cluster, 1, 1) && has_mark(&cluster, 1, 5));
-    assert!(!has_mark(&cluster, 1, 2), "what was dropped is nowhere");
+    assert!(!has_mark(&cluster, 1, 2), "the dropped write is gone");
     cluster.assert_nodes_agree().await;
 
     // Switch the primary back to the east.

@@ -28,7 +28,7 @@ pub(crate) async fn running(east: u64, west: u64, mode: Mode) -> Cluster {
         cluster.start(id).await;
     }
     cluster.wait_bootstrapped().await;
-    until("the secondary is relied on", async || {
+    until("replication is not degraded", async || {
         let main = cluster.main(1);
         main.read_index().await.is_ok() && main.state().header().protection.degraded_since.is_none()
     })
@@ -165,7 +165,7 @@ async fn protected_writes_survive_promotion_after_the_primary_is_lost() {
     assert_eq!(state.primary().unwrap().name.as_str(), "west");
     assert!(
         state.header().generation > generation,
-        "what is short-lived has ended"
+        "a promotion starts a new generation"
     );
     assert_eq!(state.promotion_order(), Some(&order));
     assert!(state.header().protection.degraded_since.is_some());
@@ -174,7 +174,7 @@ async fn protected_writes_survive_promotion_after_the_primary_is_lost() {
     // A restarted node continues in the new epoch.
     cluster.stop(6).await;
     cluster.start(6).await;
-    until("the restarted node has it", async || {
+    until("the restarted node has the write", async || {
         has_mark(&cluster, 6, 21)
     })
     .await;
@@ -200,13 +200,13 @@ async fn old_primary_stops_permanently_after_receiving_the_promotion_order() {
     assert!(cluster.main(1).propose(mark_proposal(3)).await.is_err());
     assert!(
         !has_mark(&cluster, 4, 2),
-        "what it did alone is not of the new line"
+        "the old primary's last write is not on the new line"
     );
     cluster.stop(1).await;
     cluster.start(1).await;
     assert!(
         cluster.main(1).running().is_err(),
-        "a restart does not bring it back"
+        "the old primary stays stopped after a restart"
     );
     assert!(cluster.main(5).propose(mark_proposal(4)).await.is_ok());
 }
@@ -226,7 +226,7 @@ async fn releasing_a_freeze_resumes_the_line_and_invalidates_the_promotion_order
     }
     let done = cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     assert!(matches!(done.result, ApplyResult::Done(_)));
-    until("the west follows again", async || {
+    until("the west replicates again", async || {
         (4..=6).all(|id| has_mark(&cluster, id, 1))
     })
     .await;
@@ -236,7 +236,7 @@ async fn releasing_a_freeze_resumes_the_line_and_invalidates_the_promotion_order
             .failover_client()
             .send_order(NodeId(node), &order)
             .await;
-        assert!(response.is_err(), "what was answered since would be lost");
+        assert!(response.is_err(), "the order would lose a later write");
     }
     assert_eq!(cluster.main(4).reference().epoch, 1);
 }
@@ -259,7 +259,7 @@ async fn promotion_keeps_the_latest_write_and_a_lagging_node_joins_later() {
     assert!(has_mark(&cluster, 4, 2));
     cluster.start(6).await;
     wait_for_epoch(&cluster, &[6], 2).await;
-    until("it votes", async || {
+    until("node 6 is a voter", async || {
         cluster
             .main(4)
             .group()
@@ -323,7 +323,7 @@ async fn freeze_report_lists_entries_not_known_to_be_committed() {
     let before = cluster.main(leader).last_log_index().unwrap();
     let alone = cluster.main(leader).propose(mark_proposal(2)).await;
     assert!(alone.is_err(), "{alone:?}");
-    until("the west has it in its logs", async || {
+    until("the west's logs have the entry", async || {
         (4..=6).all(|id| cluster.main(id).last_log_index() > Some(before))
     })
     .await;
@@ -367,7 +367,7 @@ async fn freeze_report_ignores_an_uncommitted_change_to_a_stricter_mode_i11() {
     let alone = main.propose(operator_proposal(&main, "op2", strict)).await;
     assert!(alone.is_err(), "{alone:?}");
     drop(main);
-    until("the west has it in its logs", async || {
+    until("the west's logs have the entry", async || {
         (4..=6).all(|id| cluster.main(id).last_log_index() > Some(before))
     })
     .await;
@@ -381,7 +381,7 @@ async fn freeze_report_ignores_an_uncommitted_change_to_a_stricter_mode_i11() {
     for id in &rest {
         cluster.start(*id).await;
     }
-    until("a change is answered", async || {
+    until("a write is acknowledged", async || {
         cluster
             .main(rest[0])
             .propose(mark_proposal(1))
@@ -406,7 +406,7 @@ async fn promotion_prefers_a_higher_term_to_a_longer_log() {
     let line = cluster.main(old);
     let alone = (100..140).map(|mark| line.propose(mark_proposal(mark)));
     let written = async {
-        until("node 4 has it in its log", async || {
+        until("node 4's log has the entries", async || {
             cluster.main(4).last_log_index() >= Some(before + 40)
         })
         .await;
@@ -420,7 +420,7 @@ async fn promotion_prefers_a_higher_term_to_a_longer_log() {
     for id in [rest[0], rest[1], 5, 6] {
         cluster.start(id).await;
     }
-    until("a change is answered", async || {
+    until("a write is acknowledged", async || {
         cluster.main(5).propose(mark_proposal(2)).await.is_ok()
     })
     .await;
@@ -443,7 +443,7 @@ async fn promotion_prefers_a_higher_term_to_a_longer_log() {
     );
     send_order(&cluster, 6, &signed_order(&cluster, 6, &reports)).await;
     wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
-    until("a change is answered", async || {
+    until("a write is acknowledged", async || {
         cluster.main(4).propose(mark_proposal(3)).await.is_ok()
     })
     .await;
@@ -476,7 +476,7 @@ async fn line_can_be_promoted_after_an_idle_hour() {
     send_order(&cluster, 4, &order).await;
     wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
     assert!(cluster.main(5).propose(mark_proposal(2)).await.is_ok());
-    until("node 4 has both", async || {
+    until("node 4 has both writes", async || {
         has_mark(&cluster, 4, 1) && has_mark(&cluster, 4, 2)
     })
     .await;
@@ -500,7 +500,7 @@ async fn frozen_node_installs_no_snapshot_from_the_old_line() {
     cluster.start(6).await;
     let reported = async |cluster: &Cluster| {
         let mut reported = None;
-        until("node 6 says what it has", async || {
+        until("node 6 reports its log", async || {
             let reports = freeze_nodes(cluster, 4, vec![NodeId(6)]).await;
             reported = reports.into_values().next();
             reported.is_some()
@@ -514,7 +514,7 @@ async fn frozen_node_installs_no_snapshot_from_the_old_line() {
     assert!(before.1 < upto);
     cluster.clear_faults(6);
     cluster.inject_fault(6, "InstallSnapshot", RpcFault::StallsAfter(2));
-    until("the leader has sent it twice", async || {
+    until("the leader has sent a snapshot twice", async || {
         let faults = cluster.faults[&6].lock().unwrap();
         matches!(faults["InstallSnapshot"], RpcFault::StallsAfter(0))
     })
@@ -531,7 +531,7 @@ async fn frozen_node_installs_no_snapshot_from_the_old_line() {
         .request_release_any(NodeId(6))
         .await;
     assert!(released.unwrap());
-    until("it has what it lacked", async || has_mark(&cluster, 6, 3)).await;
+    until("node 6 has caught up", async || has_mark(&cluster, 6, 3)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

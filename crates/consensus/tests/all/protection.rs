@@ -58,11 +58,7 @@ async fn strict_mode_acknowledges_nothing_that_the_secondary_has_not_persisted()
         assert_eq!(alone.unwrap_err(), Error::OutcomeUnknown);
     }
     let leader = cluster.wait_leader().await;
-    assert_eq!(
-        last_mark(&cluster.main(leader)),
-        "mark 2",
-        "it is committed"
-    );
+    assert_eq!(last_mark(&cluster.main(leader)), "mark 2", "committed");
     // A read would reveal the unprotected write, so reads fail through every node.
     for node in 1..=3 {
         let read = cluster.main(node).read_index().await;
@@ -70,7 +66,7 @@ async fn strict_mode_acknowledges_nothing_that_the_secondary_has_not_persisted()
     }
     assert_eq!(protection_state(&cluster, leader).degraded_count, 0);
     cluster.start(5).await;
-    until("answers go out again", async || {
+    until("reads succeed again", async || {
         cluster.main(3).read_index().await.is_ok()
     })
     .await;
@@ -86,7 +82,7 @@ async fn losing_leadership_while_waiting_for_the_secondary_returns_outcome_unkno
     let proposer = main.clone();
     // The proposal has no request id, so it cannot be retried at the next leader.
     let response = tokio::spawn(async move { proposer.propose(mark_proposal(1)).await });
-    until("it is committed", async || last_mark(&main) == "mark 1").await;
+    until("committed", async || last_mark(&main) == "mark 1").await;
     assert!(!response.is_finished(), "it waits for the secondary");
     main.group().leave().await;
     assert!(!main.is_leader());
@@ -94,7 +90,7 @@ async fn losing_leadership_while_waiting_for_the_secondary_returns_outcome_unkno
     let result = result.expect("the write returns without delay").unwrap();
     assert_eq!(result.unwrap_err(), Error::OutcomeUnknown);
     bring_back(&mut cluster).await;
-    until("the change stands", async || {
+    until("the write has survived", async || {
         cluster.main(4).read_index().await.is_ok() && last_mark(&cluster.main(4)) == "mark 1"
     })
     .await;
@@ -125,14 +121,17 @@ async fn strict_mode_rejects_reads_while_an_up_to_date_secondary_is_unreachable_
     let written = cluster.main(2).propose(mark_proposal(1)).await;
     assert!(matches!(written.unwrap().result, ApplyResult::Done(_)));
     cluster.stop(6).await;
-    assert!(cluster.main(3).read_index().await.is_ok(), "two are enough");
+    assert!(
+        cluster.main(3).read_index().await.is_ok(),
+        "two are a quorum"
+    );
     cluster.stop(5).await;
     for node in 1..=3 {
         let read = cluster.main(node).read_index().await;
         assert_eq!(read.unwrap_err(), Error::SecondaryUnreachable, "{node}");
     }
     cluster.start(5).await;
-    until("reads are answered again", async || {
+    until("reads succeed again", async || {
         cluster.main(3).read_index().await.is_ok()
     })
     .await;
@@ -149,7 +148,7 @@ async fn duplicate_rejection_waits_until_the_first_write_is_protected() {
     let second = cluster.main(2).propose(mark_proposal(1)).await;
     assert_eq!(second.unwrap_err(), Error::OutcomeUnknown);
     bring_back(&mut cluster).await;
-    until("the rejection goes out", async || {
+    until("the rejection is returned", async || {
         let third = cluster.main(2).propose(mark_proposal(1)).await;
         third.is_ok_and(|outcome| outcome.result == ApplyResult::Rejected(Rejection::AlreadySo))
     })
@@ -177,11 +176,7 @@ async fn retried_request_waits_until_its_stored_response_is_protected() {
     let first = call(&cluster, 1).await;
     assert_eq!(first.unwrap_err(), Error::OutcomeUnknown);
     let leader = cluster.wait_leader().await;
-    assert_eq!(
-        last_mark(&cluster.main(leader)),
-        "mark 1",
-        "it is committed"
-    );
+    assert_eq!(last_mark(&cluster.main(leader)), "mark 1", "committed");
     // The stored response is part of the state, so it can be lost together with the write.
     let other = (1..=3).find(|node| *node != leader).unwrap();
     for node in [leader, other] {
@@ -191,7 +186,7 @@ async fn retried_request_waits_until_its_stored_response_is_protected() {
     bring_back(&mut cluster).await;
     let mut responses = Vec::new();
     for node in [leader, other] {
-        until("the stored answer goes out", async || {
+        until("the stored response is returned", async || {
             let again = call(&cluster, node).await;
             let again = again.ok();
             responses.extend(again.clone());
@@ -248,7 +243,7 @@ async fn sync_mode_degrades_before_responding_without_the_secondary_and_recovers
     cluster.start(first).await;
 
     bring_back(&mut cluster).await;
-    until("the secondary is relied on again", async || {
+    until("replication has recovered", async || {
         (1..=6).all(|node| protection_state(&cluster, node).degraded_since.is_none())
     })
     .await;
@@ -269,7 +264,7 @@ async fn losing_one_secondary_node_does_not_degrade_replication() {
             .await
             .unwrap()
             .at;
-        until("two of three have it, and are relied on", async || {
+        until("two secondary nodes protect the write", async || {
             let leader = cluster.wait_leader().await;
             let persisted = cluster.main(leader).persisted_by_secondary();
             persisted.is_some_and(|persisted| persisted >= at.index)
@@ -298,14 +293,14 @@ async fn leaving_strict_mode_takes_effect_only_after_the_secondary_persists_it()
     assert_eq!(lowered.unwrap_err(), Error::OutcomeUnknown);
     let leader = cluster.wait_leader().await;
     let state = cluster.main(leader).state();
-    assert_eq!(state.policy().protection, Mode::Async, "it is committed");
+    assert_eq!(state.policy().protection, Mode::Async, "committed");
     let standing = protection_state(&cluster, leader);
     assert_eq!(
         standing.degraded_count, 0,
-        "the secondary believes in strict"
+        "the secondary still has the strict policy"
     );
     bring_back(&mut cluster).await;
-    until("answers go out again", async || {
+    until("reads succeed again", async || {
         cluster.main(3).read_index().await.is_ok()
     })
     .await;

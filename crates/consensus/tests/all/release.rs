@@ -17,8 +17,8 @@ async fn promotion_after_a_released_attempt_reports_known_loss_and_no_conflict()
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     let east: Vec<NodeId> = (1..=3).map(NodeId).collect();
-    let found = freeze_west(&cluster, 4).await;
-    let first = signed_order(&cluster, 4, &found);
+    let reports = freeze_west(&cluster, 4).await;
+    let first = signed_order(&cluster, 4, &reports);
     for node in &east {
         let response = cluster
             .node(4)
@@ -27,7 +27,7 @@ async fn promotion_after_a_released_attempt_reports_known_loss_and_no_conflict()
             .await;
         assert!(response.unwrap().fenced);
     }
-    for (node, report) in &found {
+    for (node, report) in &reports {
         let released = cluster
             .node(5)
             .failover_client()
@@ -39,18 +39,18 @@ async fn promotion_after_a_released_attempt_reports_known_loss_and_no_conflict()
         .failover_client()
         .send_order(NodeId(4), &first)
         .await;
-    assert!(response.is_err(), "its promises were taken back");
+    assert!(response.is_err(), "the order's freezes were released");
 
     // Node 3 is down, and receives the second promotion order late.
     cluster.stop(3).await;
     let again = freeze_west(&cluster, 5).await;
     assert_eq!(again.len(), 3);
     let old = freeze_nodes(&cluster, 5, east.clone()).await;
-    assert_eq!(old.len(), 2, "what has stopped says what it has");
+    assert_eq!(old.len(), 2, "fenced nodes report their logs");
     let old: Vec<_> = old.values().collect();
     let new = best(again.values()).unwrap();
     let lost = stopped(&old, best(old.iter().copied()).unwrap(), new);
-    assert!(lost.extra_entries.is_some(), "what could be lost is known");
+    assert!(lost.extra_entries.is_some(), "the possible loss is known");
     let second = signed_order(&cluster, 5, &again);
     for node in &east[..2] {
         let response = cluster
@@ -60,14 +60,14 @@ async fn promotion_after_a_released_attempt_reports_known_loss_and_no_conflict()
             .await;
         assert!(
             response.unwrap().fenced,
-            "node {node} has stopped for it too"
+            "node {node} is fenced by the second order too"
         );
     }
     send_order(&cluster, 5, &second).await;
     wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
     cluster.main(6).propose(mark_proposal(2)).await.unwrap();
     cluster.start(3).await;
-    until("the late one knows the line that began", async || {
+    until("node 3 has accepted the second order", async || {
         cluster.node(3).failover().standing().accepted.as_ref() == Some(&second)
     })
     .await;
@@ -85,8 +85,8 @@ async fn old_primary_released_after_its_assessment_rejects_the_promotion_order_i
     let cluster = six(Mode::Sync).await;
     cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     let east: Vec<NodeId> = (1..=3).map(NodeId).collect();
-    let found = freeze_west(&cluster, 4).await;
-    let order = signed_order(&cluster, 4, &found);
+    let reports = freeze_west(&cluster, 4).await;
+    let order = signed_order(&cluster, 4, &reports);
     let read = freeze_nodes(&cluster, 4, east.clone()).await;
     assert_eq!(read.len(), 3);
     for node in &east {
@@ -99,16 +99,16 @@ async fn old_primary_released_after_its_assessment_rejects_the_promotion_order_i
                 .unwrap()
         );
     }
-    until("it answers again, alone", async || {
+    until("the east accepts writes without the west", async || {
         cluster.main(1).propose(mark_proposal(2)).await.is_ok()
     })
     .await;
     let coordinator = cluster.node(4);
     for (node, report) in &read {
-        let seal = Some(report.seal.id);
+        let freeze = Some(report.seal.id);
         let response = coordinator
             .failover_client()
-            .send_order_if_frozen(*node, &order, seal);
+            .send_order_if_frozen(*node, &order, freeze);
         let why = response.await.unwrap_err().to_string();
         assert!(why.contains("resumed since it was assessed"), "{why}");
     }
@@ -117,18 +117,18 @@ async fn old_primary_released_after_its_assessment_rejects_the_promotion_order_i
     // Frozen again, the old primary reports its writes since the release, and accepts the order.
     let again = freeze_nodes(&cluster, 5, east).await;
     let old: Vec<_> = again.values().collect();
-    let new = best(found.values()).unwrap();
+    let new = best(reports.values()).unwrap();
     let lost = stopped(&old, best(old.iter().copied()).unwrap(), new);
     assert!(
         lost.had_degraded && lost.extra_entries > Some(0),
         "{lost:?}"
     );
     for (node, report) in &again {
-        assert_ne!(report.seal, read[node].seal, "it is another promise");
-        let seal = Some(report.seal.id);
+        assert_ne!(report.seal, read[node].seal, "a new freeze");
+        let freeze = Some(report.seal.id);
         let response = coordinator
             .failover_client()
-            .send_order_if_frozen(*node, &order, seal);
+            .send_order_if_frozen(*node, &order, freeze);
         assert!(response.await.unwrap().fenced, "node {node}");
     }
 }
@@ -139,13 +139,16 @@ async fn freeze_and_release_complete_even_if_the_caller_cancels() {
     let node = cluster.node(4);
     let id = FreezeId([7; 16]);
     let cancelled = node.failover().freeze(2, id, None).now_or_never();
-    assert!(cancelled.is_none(), "it waits for the disk");
-    until("it stands still", async || {
+    assert!(cancelled.is_none(), "the call waits for the disk");
+    until("the main line has stopped", async || {
         cluster.main(4).running().is_err()
     })
     .await;
     let cancelled = node.failover().release(id).now_or_never();
-    assert!(cancelled.is_none(), "it waits for the disk");
-    until("it goes on", async || cluster.main(4).running().is_ok()).await;
+    assert!(cancelled.is_none(), "the call waits for the disk");
+    until("the main line runs again", async || {
+        cluster.main(4).running().is_ok()
+    })
+    .await;
     assert!(!node.failover().standing().stops(1));
 }

@@ -28,7 +28,7 @@ fn copy_folder(from: &Path, to: &Path) {
 /// Stops a node, and waits until it has unlocked its data folder.
 async fn stop(cluster: &mut Cluster, id: u64) {
     cluster.stop(id).await;
-    until("the folder is free", async || {
+    until("the folder is unlocked", async || {
         consensus::storage::store::Disk::open(cluster.data(id)).is_ok()
     })
     .await;
@@ -45,7 +45,10 @@ async fn snapshot_then_write(cluster: &mut Cluster, id: u64) -> TempDir {
             cluster.main(id).propose(mark_proposal(mark)).await.is_ok()
         })
         .await;
-        until("the node has it", async || has_mark(cluster, id, mark)).await;
+        until("the node has the mark", async || {
+            has_mark(cluster, id, mark)
+        })
+        .await;
     }
     snapshot
 }
@@ -86,7 +89,7 @@ async fn voter_and_learner_on_an_older_copy_stop_until_they_are_replaced() {
         .await;
         cluster.start(id).await;
         assert_eq!(cluster.node(id).id(), NodeId(id + 1_000));
-        until("it catches up", async || has_mark(&cluster, id, 20)).await;
+        until("the node catches up", async || has_mark(&cluster, id, 20)).await;
         let learners = [4, if id == 5 { 1_005 } else { 5 }, 6];
         wait_for_members(&cluster, &[1, 3, 1_002], &learners).await;
     }

@@ -99,7 +99,7 @@ async fn node_that_was_down_completes_its_branch_trail() {
     drill.wait_for_branch_removal().await;
     drill.cluster.start(away).await;
     let node = drill.cluster.node(away);
-    until("the node has the whole trail", async || {
+    until("the node has the complete trail", async || {
         let state = node.main().state();
         let sealed = state.plan(&id("S2")).and_then(|plan| plan.sealed.clone());
         let Some(evidence) = sealed.and_then(|sealed| sealed.evidence) else {
@@ -170,7 +170,7 @@ async fn a_node_whose_branch_has_failed_still_follows_the_plan() {
     until("the branch runs on node 4", runs).await;
     let failed = drill.cluster.node(4).branch().unwrap();
     failed.stop().await;
-    until("node 4 says so to its peers", async || {
+    until("node 4 reports the stopped branch", async || {
         let (_, status) = drill
             .cluster
             .node(1)
@@ -184,7 +184,7 @@ async fn a_node_whose_branch_has_failed_still_follows_the_plan() {
     drop(failed);
     drill.cluster.start(5).await;
     drill.cluster.start(6).await;
-    until("the others serve", async || {
+    until("the branch has begun on the other nodes", async || {
         let branch = drill.cluster.node(6).branch();
         branch.is_some_and(|branch| branch.state().header().line == branch.reference().line)
     })
@@ -264,7 +264,10 @@ async fn a_branch_stays_until_its_rollover_is_protected_i9() {
     drill.wait_for_phase("S2", Phase::RolledOver).await;
     let read = drill.cluster.main(6).read_index().await;
     assert_eq!(read.unwrap_err(), line::Error::SecondaryUnreachable);
-    assert!(drill.cluster.node(6).branch().is_some(), "it stays");
+    assert!(
+        drill.cluster.node(6).branch().is_some(),
+        "the branch is kept"
+    );
     drill.cluster.start(4).await;
     drill.wait_for_branch_removal().await;
     drill.cluster.start(5).await;
@@ -322,7 +325,7 @@ mod faults {
     use super::*;
 
     #[test]
-    #[ignore = "its process is of no use after it: scripts/check runs it"]
+    #[ignore = "plants a fault in the whole process; scripts/check runs it"]
     fn planted_fault_skipping_boundary_wait_is_detected() {
         let fault = Fault::SkipBoundaryWait;
         assert!(crate::harness::is_detected(
@@ -332,7 +335,7 @@ mod faults {
     }
 
     #[test]
-    #[ignore = "its process is of no use after it: scripts/check runs it"]
+    #[ignore = "plants a fault in the whole process; scripts/check runs it"]
     fn planted_fault_skipping_discard_is_detected() {
         assert!(crate::harness::is_detected(
             Fault::SkipDiscard,

@@ -53,18 +53,18 @@ async fn two_node_cluster_switches_over_in_both_directions() {
 async fn two_node_cluster_in_strict_mode_requires_the_secondary_node() {
     let mut cluster = running(1, 1, Mode::Strict).await;
     mark(&cluster, 1, 1).await;
-    until("the other one has it", async || has_mark(&cluster, 2, 1)).await;
+    until("node 2 has the write", async || has_mark(&cluster, 2, 1)).await;
     cluster.stop(2).await;
     let alone = cluster.main(1).propose(mark_proposal(2)).await;
     assert_eq!(alone.unwrap_err(), Error::OutcomeUnknown);
     let read = cluster.main(1).read_index().await;
     assert_eq!(read.unwrap_err(), Error::SecondaryUnreachable);
     cluster.start(2).await;
-    until("answers go out again", async || {
+    until("reads succeed again", async || {
         cluster.main(2).read_index().await.is_ok()
     })
     .await;
-    until("the other one has it", async || has_mark(&cluster, 2, 2)).await;
+    until("node 2 has the write", async || has_mark(&cluster, 2, 2)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -74,7 +74,7 @@ async fn two_node_cluster_degrades_without_the_secondary_and_recovers() {
     mark(&cluster, 1, 1).await;
     assert!(degraded(&cluster, 1));
     cluster.start(2).await;
-    until("it is relied on again", async || {
+    until("replication has recovered", async || {
         !degraded(&cluster, 1) && !degraded(&cluster, 2)
     })
     .await;
@@ -109,7 +109,10 @@ async fn two_node_cluster_promotes_the_secondary_and_reinstates_the_old_primary(
     submit_change(&cluster, 2, &back).await;
     cluster.restart_as_replacement(1).await;
     wait_for_members(&cluster, &[2], &[1_001]).await;
-    until("it is relied on", async || !degraded(&cluster, 2)).await;
+    until("replication is synchronous", async || {
+        !degraded(&cluster, 2)
+    })
+    .await;
     switches_to(&cluster, 2, "east").await;
     assert_converges(&cluster, "east", &[1_001], &[1, 2]).await;
 }
@@ -141,7 +144,7 @@ async fn single_centre_of_three_survives_losing_a_node_and_replaces_it() {
     cluster.stop(leader).await;
     cluster.lose_disk(leader);
     let other = leader % 3 + 1;
-    until("two of three go on", async || {
+    until("two of three voters commit a write", async || {
         cluster.main(other).propose(mark_proposal(2)).await.is_ok()
     })
     .await;

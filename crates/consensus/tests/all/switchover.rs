@@ -87,7 +87,7 @@ async fn switchover_in_both_directions_loses_no_acknowledged_write() {
         ("west", [4, 5, 6]),
     ] {
         let main = cluster.main(2);
-        until("the secondary is relied on", async || {
+        until("replication is not degraded", async || {
             main.state().header().protection.degraded_since.is_none()
         })
         .await;
@@ -99,18 +99,18 @@ async fn switchover_in_both_directions_loses_no_acknowledged_write() {
             matches!(outcome.result, ApplyResult::Done(_)),
             "{outcome:?}"
         );
-        until("the role has moved on every node", async || {
+        until("the switchover has completed on every node", async || {
             (1..=6).all(|id| has_primary(&cluster.main(id), to, &voters))
         })
         .await;
-        until("it is led from there", async || {
+        until("the leader is in the new primary", async || {
             cluster
                 .leader()
                 .is_some_and(|leader| voters.contains(&leader))
         })
         .await;
         // From here on, the former primary protects the writes.
-        until("a change is answered", async || {
+        until("a write is acknowledged", async || {
             main.propose(mark_proposal(9_000)).await.is_ok()
         })
         .await;
@@ -137,12 +137,12 @@ async fn next_leader_completes_a_switchover_after_the_leader_stops() {
     // A `Line` handle keeps the data folder locked.
     drop(main);
     cluster.stop(leader).await;
-    until("the role has moved", async || {
+    until("the switchover has completed", async || {
         (4..=6).all(|id| has_primary(&cluster.main(id), "west", &[4, 5, 6]))
     })
     .await;
     cluster.start(leader).await;
-    until("who was away knows it too", async || {
+    until("the restarted node knows the new primary", async || {
         has_primary(&cluster.main(leader), "west", &[4, 5, 6])
     })
     .await;
@@ -164,7 +164,7 @@ async fn switchover_to_a_lagging_centre_is_cancelled() {
         .await;
     assert!(matches!(outcome.unwrap().result, ApplyResult::Done(_)));
     assert!(main.state().centres().unwrap().switch.is_some());
-    until("it is given up", async || {
+    until("the switchover is cancelled", async || {
         (1..=3).all(|id| has_primary(&cluster.main(id), "east", &[1, 2, 3]))
     })
     .await;
@@ -182,7 +182,7 @@ async fn switchover_completes_after_an_outage_during_the_joint_phase() {
     let mut cluster = six(Mode::Async).await;
     let main = cluster.main(2);
     main.propose(mark_proposal(1)).await.unwrap();
-    until("the other centre has it all", async || {
+    until("the west has applied every entry", async || {
         (4..=6).all(|id| {
             cluster
                 .main(id)
@@ -199,7 +199,7 @@ async fn switchover_completes_after_an_outage_during_the_joint_phase() {
         .propose(operator_proposal(&main, "op1", switchover_command("west")))
         .await;
     assert!(matches!(outcome.unwrap().result, ApplyResult::Done(_)));
-    until("both centres must agree", async || {
+    until("the membership is joint", async || {
         cluster
             .leader()
             .is_some_and(|leader| cluster.main(leader).group().membership().joint)
@@ -208,7 +208,7 @@ async fn switchover_completes_after_an_outage_during_the_joint_phase() {
     for id in 4..=6 {
         cluster.start(id).await;
     }
-    until("the role has moved", async || {
+    until("the switchover has completed", async || {
         (1..=6).all(|id| has_primary(&cluster.main(id), "west", &[4, 5, 6]))
     })
     .await;

@@ -24,7 +24,7 @@ async fn peers_reject_a_node_whose_certificate_names_another_node() {
     for id in 1..=4 {
         cluster.start(id).await;
     }
-    until("the others have met", async || {
+    until("nodes 1 and 4 have reached node 3", async || {
         cluster
             .node(1)
             .monitor()

@@ -65,7 +65,7 @@ async fn open_order_without_a_majority_is_superseded_by_later_main_line_writes_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rebuilt_genesis_replaces_that_of_an_interrupted_unplanned_open_i9() {
+async fn rebuilt_genesis_replaces_genesis_of_interrupted_unplanned_open_i9() {
     let mut drill = approved().await;
     let last = interrupt_unplanned_open(&mut drill, RpcFault::LosesResponse).await;
     // A file blocks the `genesis` folder's path, so node 4 cannot write the next genesis.
@@ -99,9 +99,10 @@ async fn leader_without_the_boundary_digest_confirms_no_stale_genesis_i1() {
     let last = primary_off(&mut drill).await;
     primary_on(&mut drill, last).await;
     let leader = drill.cluster.node(drill.cluster.wait_leader().await);
-    until("the leader has heard what the secondary has", async || {
-        (4..=6).all(|node| leader.monitor().statuses().latest(NodeId(node)).is_some())
-    })
+    until(
+        "the leader has the secondary's status reports",
+        async || (4..=6).all(|node| leader.monitor().statuses().latest(NodeId(node)).is_some()),
+    )
     .await;
     (4..=6).for_each(|node| drill.cluster.clear_faults(node));
     drill.wait_for_phase("S2", Phase::Open).await;

@@ -104,7 +104,7 @@ async fn switchover_during_unreported_unplanned_session_drops_its_branch_and_mon
     open_unknown_to_primary(&mut drill).await;
     drill.operator("op1", switchover_command("west")).await;
     unmute(&drill);
-    until("the role has moved", async || {
+    until("the switchover has completed", async || {
         has_primary(&drill.cluster.main(4), "west", &[4, 5, 6])
     })
     .await;
@@ -146,7 +146,7 @@ async fn unplanned_boundary_is_found_on_the_main_line_even_after_a_purge() {
     assert!(order.committed < order.boundary);
     mute(&drill);
     primary_on(&mut drill, leader).await;
-    until("the main line goes on", async || {
+    until("the main line accepts writes", async || {
         drill
             .cluster
             .main(leader)
@@ -186,7 +186,7 @@ async fn branch_abandoned_before_confirmation_is_kept_until_its_evidence_is_atta
 #[tokio::test(flavor = "multi_thread")]
 async fn unconfirmed_branch_is_finalised_even_if_only_one_node_has_its_genesis() {
     let mut drill = unconfirmed_drill().await;
-    until("the genesis is in files", async || {
+    until("the genesis files are written", async || {
         (4..=6).all(|node| !drill.cluster.node(node).branches().geneses().is_empty())
     })
     .await;
@@ -242,7 +242,7 @@ async fn node_replaced_during_unplanned_open_does_not_recreate_branch_group_i11(
                 .voters,
         )
     };
-    until("who was away forms the group", async || {
+    until("node 5 initialises the Raft group", async || {
         voters(5).is_some_and(|voters| !voters.is_empty())
     })
     .await;

@@ -16,7 +16,7 @@ async fn order_by(name: &str, drill: &Drill, node: u64) -> Result<Order, String>
     let request = OpenRequest {
         session: id("S2"),
         by: Actor::Operator(OperatorId::parse(name).unwrap()),
-        reason: "the primary is dark".to_owned(),
+        reason: "the primary is down".to_owned(),
         at: target.time(),
     };
     let opened = Box::pin(target.unplanned().open_unplanned(&request)).await;
@@ -37,8 +37,8 @@ async fn order_at_once(drill: &Drill, nodes: [u64; 2]) -> Order {
     );
     let results = [first, second];
     let mut winner = None;
-    for results in &results {
-        match results {
+    for result in &results {
+        match result {
             Ok(order) => assert_eq!(*winner.get_or_insert(order), order, "one order"),
             Err(error) => {
                 let is_expected = error.contains("try again") || error.contains("is open already");
@@ -46,9 +46,9 @@ async fn order_at_once(drill: &Drill, nodes: [u64; 2]) -> Order {
             }
         }
     }
-    let winner = winner.unwrap_or_else(|| panic!("one of them: {results:?}"));
+    let winner = winner.unwrap_or_else(|| panic!("one request must succeed: {results:?}"));
     for node in nodes {
-        assert_eq!(order(drill, node).await.as_ref(), Ok(winner), "asked again");
+        assert_eq!(order(drill, node).await.as_ref(), Ok(winner), "a retry");
     }
     winner.clone()
 }
@@ -83,7 +83,7 @@ pub(crate) async fn leader_leaves_a_tail(drill: &mut Drill) -> u64 {
     let main = drill.cluster.main(leader);
     let last = main.last_log_index();
     let proposing = tokio::spawn(async move { main.propose(mark_proposal(7)).await });
-    until("the secondary has what is not committed", async || {
+    until("the secondary has the uncommitted entry", async || {
         (4..=6).all(|node| drill.cluster.main(node).last_log_index() > last)
     })
     .await;
@@ -104,7 +104,7 @@ pub(crate) async fn primary_on(drill: &mut Drill, last: u64) {
 }
 
 pub(crate) async fn wait_until_primary_unreachable(drill: &Drill) {
-    until("the primary is heard no more", async || {
+    until("the primary is unreachable", async || {
         (4..=6).all(|node| {
             let running = drill.cluster.running.get(&node);
             running.is_none_or(|running| !running.node.monitor().reachable_primary_nodes().1)
@@ -114,7 +114,7 @@ pub(crate) async fn wait_until_primary_unreachable(drill: &Drill) {
 }
 
 pub(crate) async fn adopted(drill: &Drill) -> Unplanned {
-    until("the main line has taken it over", async || {
+    until("the main line has adopted the session", async || {
         drill.cluster.running.values().all(|running| {
             let state = running.node.main().state();
             let plan = state.plan(&id("S2"));
@@ -145,7 +145,7 @@ async fn r41_session_opened_without_primary_is_adopted_and_rolled_over_later() {
     assert_eq!(boundary.at, order.boundary);
     assert_eq!(plan.unplanned.unwrap().order, order);
     let again = self::order(&drill, 6).await.unwrap();
-    assert_eq!(again, order, "asked again, it is the same opening");
+    assert_eq!(again, order, "a repeated request returns the same order");
     for node in 4..=6 {
         let state = drill.cluster.main(node).state();
         assert!(
@@ -172,7 +172,10 @@ async fn r41_session_opened_without_primary_is_adopted_and_rolled_over_later() {
     let evidence = plan.sealed.clone().unwrap().evidence.unwrap();
     assert_eq!(evidence.must_repeat.len(), 1, "I5");
     assert_eq!(evidence.boundary, order.boundary);
-    assert!(plan.unplanned.is_some(), "the evidence says how it opened");
+    assert!(
+        plan.unplanned.is_some(),
+        "the plan records the unplanned open"
+    );
     drill.wait_for_branch_removal().await;
     drill.monday().await;
 }
@@ -214,14 +217,14 @@ async fn unplanned_open_is_rejected_if_primary_reachable_unapproved_or_node_froz
     let late = order(&drill, 6).await.unwrap_err();
     assert!(late.contains("OutsideSession"), "{late}");
     let nodes = (4..=5).map(domain::NodeId).collect();
-    let sealed = drill
+    let frozen = drill
         .cluster
         .node(4)
         .failover_client()
         .freeze_nodes(nodes, 2, FreezeId([1; 16]));
-    assert!(sealed.await.iter().all(|(_, result)| result.is_ok()));
-    let sealed = order(&drill, 6).await.unwrap_err();
-    assert!(sealed.contains("frozen"), "{sealed}");
+    assert!(frozen.await.iter().all(|(_, result)| result.is_ok()));
+    let frozen = order(&drill, 6).await.unwrap_err();
+    assert!(frozen.contains("frozen"), "{frozen}");
     assert!((4..=6).all(|node| drill.cluster.node(node).order_store().orders().is_empty()));
     assert!((4..=6).all(|node| drill.cluster.node(node).branch().is_none()));
 }
@@ -235,8 +238,8 @@ async fn i9_interrupted_unplanned_open_resumes_with_the_original_order() {
             .cluster
             .inject_fault(node, "AcceptUnplanned", RpcFault::Refuses);
     }
-    let cut = order(&drill, 4).await.unwrap_err();
-    assert!(cut.contains("a majority is needed"), "{cut}");
+    let error = order(&drill, 4).await.unwrap_err();
+    assert!(error.contains("a majority is needed"), "{error}");
     assert!((4..=6).all(|node| drill.cluster.node(node).branch().is_none()));
     // Node 4's accepted order survives its restart.
     drill.cluster.stop(4).await;
@@ -252,13 +255,13 @@ async fn i9_interrupted_unplanned_open_resumes_with_the_original_order() {
     let first = drill.cluster.node(6).time();
     drill.set_clocks(at(3));
     let mut opened = Err(String::new());
-    until("the node is heard again", async || {
+    until("the retry succeeds", async || {
         opened = order(&drill, 5).await;
         opened.is_ok()
     })
     .await;
     let opened = opened.unwrap();
-    assert!(opened.at <= first, "it is the order that was begun");
+    assert!(opened.at <= first, "the original order is resumed");
     // Nodes that missed the decision learn it from a peer.
     assert_eq!(drill.wait_for_branch().await, opened.genesis);
     assert!((4..=6).all(|node| {

@@ -53,7 +53,7 @@ async fn rolling_upgrade_raises_the_rules_version_after_the_last_node_r55() {
         cluster.stop(node).await;
         cluster.versions.insert(node, newer_version());
         cluster.start(node).await;
-        until("changes are answered, and the node follows", async || {
+        until("writes succeed, and the node replicates them", async || {
             let mark = done.load(Ordering::SeqCst);
             mark > before + 5 && has_mark(&cluster, node, before + 1)
         })
@@ -61,7 +61,7 @@ async fn rolling_upgrade_raises_the_rules_version_after_the_last_node_r55() {
         assert_eq!(
             rules(&cluster, node),
             RULES_VERSION,
-            "one node is not ready"
+            "node 6 is not upgraded yet"
         );
     }
     ended.store(true, Ordering::SeqCst);
@@ -74,13 +74,13 @@ async fn rolling_upgrade_raises_the_rules_version_after_the_last_node_r55() {
     })
     .await;
     let all = (1..=last).all(|mark| (1..=6).all(|node| has_mark(&cluster, node, mark)));
-    assert!(all, "every change that was answered is there");
+    assert!(all, "every acknowledged write is present");
     cluster.assert_nodes_agree().await;
 
     // A downgrade is rejected with a clear message, and the other nodes continue.
     cluster.stop(5).await;
     cluster.versions.remove(&5);
-    until("the earlier program says what to do", async || {
+    until("the older version advises a restart", async || {
         let refused = Node::open(cluster.config(5)).await.unwrap_err();
         refused.to_string().contains("restart with that version")
     })
@@ -92,7 +92,7 @@ async fn rolling_upgrade_raises_the_rules_version_after_the_last_node_r55() {
         .unwrap();
     cluster.versions.insert(5, newer_version());
     cluster.start(5).await;
-    until("the later program has it all", async || {
+    until("the newer version catches up", async || {
         has_mark(&cluster, 5, last + 10)
     })
     .await;
@@ -120,7 +120,7 @@ async fn node_without_a_common_protocol_is_rejected_while_the_others_continue() 
         assert_eq!(refused.code(), Code::FailedPrecondition, "{refused}");
         assert!(refused.message().contains("peer protocols"), "{refused}");
     }
-    until("the nodes know why they do not talk", async || {
+    until("node 1 records why node 5 rejects it", async || {
         let why = cluster
             .node(1)
             .monitor()
@@ -134,8 +134,8 @@ async fn node_without_a_common_protocol_is_rejected_while_the_others_continue() 
     cluster.stop(5).await;
     cluster.versions.remove(&5);
     cluster.start(5).await;
-    until("it has what it missed", async || has_mark(&cluster, 5, 1)).await;
-    until("and nothing is in the way", async || {
+    until("node 5 has caught up", async || has_mark(&cluster, 5, 1)).await;
+    until("the recorded rejection is cleared", async || {
         cluster
             .node(1)
             .monitor()
@@ -154,7 +154,7 @@ async fn leader_transfers_leadership_before_it_stops() {
     cluster.node(leader).leave().await;
     assert!(
         !cluster.main(leader).is_leader(),
-        "it waits for a successor"
+        "leave waits for a successor"
     );
     cluster
         .main(leader)
@@ -166,6 +166,6 @@ async fn leader_transfers_leadership_before_it_stops() {
     assert_eq!(
         cluster.main(successor).term(),
         term + 1,
-        "and nobody else stood"
+        "exactly one election"
     );
 }

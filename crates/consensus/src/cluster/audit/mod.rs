@@ -157,8 +157,8 @@ impl AuditTrails {
                     continue;
                 };
                 let trail = trail.clone();
-                let whole = rows.len() == usize::try_from(wanted).unwrap_or(usize::MAX);
-                if whole
+                let is_complete = rows.len() == usize::try_from(wanted).unwrap_or(usize::MAX);
+                if is_complete
                     && blocking(move || trail.fill(&rows).map_err(audit_error))
                         .await
                         .is_ok()
@@ -301,7 +301,7 @@ impl AuditTrails {
             }
         })
         .await?;
-        let began = rows
+        let first = rows
             .first()
             .ok_or_else(|| missing("this node lacks the branch's first audit record"))?;
         let closes = |row: &Row| row.kind == Kind::SessionClosed && row.verdict == Verdict::Done;
@@ -325,7 +325,7 @@ impl AuditTrails {
             closed: closed.log,
             closed_at: closed.at,
             audit: closed.head(),
-            audit_from: began.sequence,
+            audit_from: first.sequence,
             account: digests.account,
             full: digests.full,
             forgotten: BTreeMap::new(),

@@ -40,8 +40,8 @@ impl EpochStanding {
     /// The lowest epoch in which this node may take part.
     #[must_use]
     pub fn epoch(&self) -> u64 {
-        let sealed = self.sealed.map_or(0, |seal| seal.epoch);
-        sealed.max(self.accepted_epoch())
+        let frozen = self.sealed.map_or(0, |freeze| freeze.epoch);
+        frozen.max(self.accepted_epoch())
     }
 
     /// The epoch of the accepted promotion order; 0 if there is none.

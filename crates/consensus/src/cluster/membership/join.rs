@@ -1,6 +1,6 @@
 //! Determines a node's id when it starts, and handles other nodes' join requests.
 //!
-//! A node's slot (`place`) is configured; its id comes from the main line. A node with an empty
+//! A node's slot is configured; its id comes from the main line. A node with an empty
 //! disk requests its id from its peers before it takes part. A node that learns it was replaced
 //! wipes everything except its audit trails, and rejoins under the new id.
 
@@ -68,7 +68,7 @@ fn peers_of(centres: &Centres) -> Vec<Peer> {
 /// start.
 pub(crate) async fn resolve_id(
     data: &Path,
-    place: NodeId,
+    slot: NodeId,
     founding: &Founding,
     dialer: &Dialer,
     versions: &Versions,
@@ -79,8 +79,8 @@ pub(crate) async fn resolve_id(
     directory.extend(others);
     let connect = || {
         let peers = directory.clone().into_iter();
-        let peers = peers.filter(|peer| peer.node.slot() != place);
-        Peers::new(founding.cluster, place, dialer.clone(), versions, peers)
+        let peers = peers.filter(|peer| peer.node.slot() != slot);
+        Peers::new(founding.cluster, slot, dialer.clone(), versions, peers)
     };
     let rolled_back = {
         let data = data.clone();
@@ -98,17 +98,17 @@ pub(crate) async fn resolve_id(
         blocking(move || Ok((identity::owner(&data)?, layout::former_node_ids(&data)?))).await?
     };
     // A wiped node has lost its promises, so it must not reuse a former id or bootstrap.
-    let is_first = former.is_empty() && bootstrap_node(founding) == Some(place);
+    let is_first = former.is_empty() && bootstrap_node(founding) == Some(slot);
     if let Some(owner) = owner {
         // A folder of another cluster or slot is rejected later, when it is claimed.
-        let same_place = owner.slot() == place;
-        return Ok((if same_place { owner } else { place }, directory));
+        let same_slot = owner.slot() == slot;
+        return Ok((if same_slot { owner } else { slot }, directory));
     }
     let peers = connect()?;
     let mut pace = tokio::time::interval(RETRY_EVERY);
     loop {
         pace.tick().await;
-        let mut reply = request_join(&peers, place).await;
+        let mut reply = request_join(&peers, slot).await;
         let named = reply.iter().filter_map(|reply| reply.node).max();
         if let Some(node) = named.filter(|node| former.contains(node)) {
             // A promotion may have dropped the entry that replaced this node.
@@ -129,18 +129,18 @@ pub(crate) async fn resolve_id(
         let node = reply.as_ref().and_then(|reply| reply.node);
         match (reply, node) {
             (Some(reply), Some(node)) => {
-                if reply.epoch > FIRST_EPOCH || node != place {
+                if reply.epoch > FIRST_EPOCH || node != slot {
                     store_reply(&data, &reply).await?;
                 }
                 return Ok((node, reply.nodes));
             }
-            // Either the cluster is new, or this disk was lost. `service` detects the second case.
-            (None, _) if is_first => return Ok((place, directory)),
+            // The cluster is new, or this disk was lost. The peer service detects a lost disk.
+            (None, _) if is_first => return Ok((slot, directory)),
             (None, _) => {
-                tracing::warn!(slot = %place, "waiting for a peer to report this node's id; if the original nodes have moved, list current ones under [[peer]] in node.toml");
+                tracing::warn!(%slot, "waiting for a peer to report this node's id; if the original nodes have moved, list current ones under [[peer]] in node.toml");
             }
             (Some(_), None) => {
-                tracing::warn!(slot = %place, "this node is not a member of any centre: register it with tidemark node add");
+                tracing::warn!(%slot, "this node is not a member of any centre: register it with tidemark node add");
             }
         }
     }
@@ -201,12 +201,12 @@ async fn store_reply(data: &Path, reply: &JoinReply) -> Result<(), Error> {
 }
 
 /// Sends a join request to every peer, and returns the responses.
-async fn request_join(peers: &Peers, place: NodeId) -> Vec<JoinReply> {
+async fn request_join(peers: &Peers, slot: NodeId) -> Vec<JoinReply> {
     let requests = peers.others().into_iter().map(|peer| async move {
         let mut client = peers.client(peer.node)?;
         let request = peer::JoinRequest {
             cluster: peers.cluster().0.to_vec().into(),
-            place: place.0,
+            place: slot.0,
         };
         let response = tokio::time::timeout(JOIN_TIMEOUT, client.join(request)).await;
         let response = match response.ok()? {
@@ -251,7 +251,7 @@ fn read(response: peer::JoinResponse) -> Result<JoinReply, Status> {
 
 impl Membership {
     /// Builds the response to a join request for this slot.
-    pub(crate) fn join_response(&self, place: NodeId) -> Result<peer::JoinResponse, Status> {
+    pub(crate) fn join_response(&self, slot: NodeId) -> Result<peer::JoinResponse, Status> {
         let main = self.local.main();
         let state = main.state();
         let epoch = main.reference().epoch;
@@ -263,9 +263,9 @@ impl Membership {
         let (Some(centres), false) = (centres, self.failover.is_stopped_for_promotion()) else {
             return Err(Status::unavailable("this node has no running main line"));
         };
-        let certificate = self.failover.standing().accepted;
-        let certificate = certificate.filter(|one| one.terms.epoch == epoch);
-        if certificate.is_none() && epoch > FIRST_EPOCH {
+        let order = self.failover.standing().accepted;
+        let order = order.filter(|order| order.terms.epoch == epoch);
+        if order.is_none() && epoch > FIRST_EPOCH {
             return Err(Status::unavailable(
                 "this node has no promotion order for its epoch",
             ));
@@ -275,13 +275,13 @@ impl Membership {
             centre: node.centre.to_string(),
             address: node.address,
         });
-        let node = centres.node_in_slot(place).map(|node| node.id);
+        let node = centres.node_in_slot(slot).map(|node| node.id);
         Ok(peer::JoinResponse {
             node: node.map_or(0, |node| node.0),
             had_log: node.is_some_and(|node| self.has_seen(node)),
             // Report 0 before bootstrap, so that the response of a bootstrapped peer wins.
             epoch: state.centres().map_or(0, |_| epoch),
-            certificate: certificate
+            certificate: order
                 .map(|order| encoding::encode(&order).into())
                 .unwrap_or_default(),
             nodes: nodes.collect(),
@@ -315,8 +315,8 @@ impl Membership {
     pub(crate) fn reported_replacement(&self) -> Option<NodeId> {
         let promised = self.failover.standing().epoch();
         let epoch = promised.max(self.local.main().reference().epoch);
-        let lives = self.monitor.reported_slot_ids(epoch).into_iter();
-        lives.filter(|node| *node > self.local.id()).max()
+        let ids = self.monitor.reported_slot_ids(epoch).into_iter();
+        ids.filter(|node| *node > self.local.id()).max()
     }
 
     /// Marks the data folder for wiping. The next process that opens the folder wipes it, and

@@ -97,18 +97,21 @@ impl RollbackGuard {
     pub(crate) fn peer_progress(&self, peers: &Peers) -> Vec<peer::StoreProgress> {
         let members = peers.all();
         let progress = lock(&self.progress);
-        let of_member = |node: NodeId| {
+        let progress_of = |node: NodeId| {
             Some(peer::StoreProgress {
                 node: node.0,
                 batches: *progress.get(&node)?,
             })
         };
-        members.iter().filter_map(|at| of_member(at.node)).collect()
+        members
+            .iter()
+            .filter_map(|at| progress_of(at.node))
+            .collect()
     }
 
     /// Records a peer's progress, and returns whether it rose.
     fn record(&self, report: &peer::GetNodeStatusResponse) -> bool {
-        // As in `seen`: a node that has applied nothing may still rejoin with an empty disk.
+        // Skip a node that has applied nothing, because it may still rejoin with an empty disk.
         if report.lines.iter().all(|line| line.applied.is_none()) {
             return false;
         }
@@ -161,7 +164,7 @@ pub(crate) fn detect(node: &Node) -> Option<RolledBack> {
 fn compare(node: &Node, reports: &[peer::GetNodeStatusResponse]) -> Option<RolledBack> {
     let (_, last) = node.main().inner.shared.log().bounds();
     if last.is_none() && node.is_empty_bootstrap_node() {
-        // An empty first node refuses Raft messages anyway, and waits to be replaced (`join`).
+        // An empty bootstrap node refuses Raft messages anyway, and waits to be replaced (`join`).
         return None;
     }
     let witness = reports.iter().find(|report| {
@@ -183,7 +186,7 @@ fn lacks_acknowledged_entry(line: &Line, me: NodeId, report: &peer::GetNodeStatu
     let named = Some(line.wire_ref());
     let statuses = report.lines.iter().filter(|status| status.line == named);
     let mut acknowledged = statuses.flat_map(|status| &status.acknowledged);
-    let own = acknowledged.find(|of| of.node == me.0);
+    let own = acknowledged.find(|member| member.node == me.0);
     let Some(entry) = own.and_then(|own| own.entry).map(wire::read_log_id) else {
         return false;
     };

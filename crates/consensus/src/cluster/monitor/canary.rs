@@ -118,13 +118,13 @@ impl PeerMonitor {
             index: applied.map_or(0, |at| at.index),
         };
         let acknowledged = acknowledged(&main);
-        let mut led = lock(&self.canaries);
+        let mut canaries = lock(&self.canaries);
         let trackers = acknowledged.into_iter().map(|(node, acknowledged)| {
-            let tracker = led.trackers.get(&node).copied().unwrap_or_default();
+            let tracker = canaries.trackers.get(&node).copied().unwrap_or_default();
             (node, tracker.advance(acknowledged, next))
         });
         let trackers = trackers.collect();
-        led.trackers = trackers;
+        canaries.trackers = trackers;
     }
 
     /// The age of each node's latest arrived canary, as measured by the most recently known leader.
@@ -150,11 +150,11 @@ impl PeerMonitor {
     }
 
     fn own_canaries(&self) -> BTreeMap<NodeId, Duration> {
-        let led = lock(&self.canaries);
-        if led.since.is_none() {
+        let canaries = lock(&self.canaries);
+        if canaries.since.is_none() {
             return BTreeMap::new();
         }
-        let others = led
+        let others = canaries
             .trackers
             .iter()
             .filter(|(node, _)| **node != self.local.id());
@@ -214,6 +214,6 @@ mod tests {
         let behind = away.advance(acknowledged(500, 6), canary(600, 9));
         assert_eq!(behind.arrived, None);
         let there = behind.advance(acknowledged(700, 7), canary(800, 9));
-        assert_eq!(there.arrived, Some(at(0)), "the one that left first");
+        assert_eq!(there.arrived, Some(at(0)), "the canary that was sent first");
     }
 }

@@ -78,10 +78,10 @@ impl PeerStatuses {
             refusals.remove(&node);
             return;
         }
-        let said = refused.message();
-        let former = refusals.insert(node, said.to_owned());
-        if former.as_deref() != Some(said) {
-            tracing::error!(%node, reason = %said, "a peer rejects this node's requests");
+        let reason = refused.message();
+        let former = refusals.insert(node, reason.to_owned());
+        if former.as_deref() != Some(reason) {
+            tracing::error!(%node, %reason, "a peer rejects this node's requests");
         }
     }
 
@@ -129,7 +129,8 @@ pub(crate) async fn watch(
             let own = last_good.ahead_ms().map(ClockVerdict::from_offset);
             own.unwrap_or(*verdict.borrow())
         };
-        // Peers ahead of the held time: this machine was paused, or they have accepted the step.
+        // The peers are ahead of this clock, so stop ignoring a forward step: this machine was
+        // paused, or they have accepted the step.
         if matches!(found, ClockVerdict::Off { ahead_ms } if ahead_ms < 0) {
             last_good.base.accept_step();
         }
@@ -238,9 +239,9 @@ fn derive_verdict(
     // Clocks that stepped together look like a majority when one other node is silent. So move the
     // baseline only if most of the cluster agrees, or this clock has not stepped. For a first
     // baseline, it is also enough that all responders agree.
-    let are_most = near >= nodes / 2;
+    let most_agree = near >= nodes / 2;
     let begins = baseline.ahead_ms().is_none() && near == ahead.len();
-    if are_most || begins || baseline.is_steady() {
+    if most_agree || begins || baseline.is_steady() {
         baseline.record(reading);
     }
     found
@@ -274,7 +275,7 @@ fn compare_with_median(ahead: impl Iterator<Item = i64>, is_steady: bool) -> Clo
 fn middles(ahead: impl Iterator<Item = i64>) -> [i64; 2] {
     let mut all: Vec<i64> = ahead.chain([0]).collect();
     all.sort_unstable();
-    let at = |place: usize| all.get(place).copied().unwrap_or(0);
+    let at = |index: usize| all.get(index).copied().unwrap_or(0);
     let mut middles = [at(all.len().saturating_sub(1) / 2), at(all.len() / 2)];
     middles.sort_by_key(|ahead| ahead.unsigned_abs());
     middles
@@ -300,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_differing_clocks_only_one_that_has_not_stepped_is_good() {
+    fn when_two_clocks_differ_only_a_clock_that_has_not_stepped_is_good() {
         for ahead in [YEAR, -YEAR] {
             assert!(!is_good(&[ahead], false));
             assert!(is_good(&[ahead], true));
@@ -340,9 +341,9 @@ mod tests {
         clock.set_offset_ms(30_000);
         let halves = [1, -2, 30_000, 30_001, 30_002];
         assert!(!found_good(&halves));
-        assert!(!found_good(&[1, -2, 30_000, 30_001]), "one is silent");
-        assert!(!found_good(&[1, -2, 30_000]), "two are");
-        assert!(found_good(&[1, -2]), "a centre that is cut off goes on");
+        assert!(!found_good(&[1, -2, 30_000, 30_001]), "one node is silent");
+        assert!(!found_good(&[1, -2, 30_000]), "two nodes are silent");
+        assert!(found_good(&[1, -2]), "an isolated centre continues");
         assert!(!found_good(&halves));
         // This clock is corrected, and then the other three step.
         clock.set_offset_ms(0);
@@ -376,14 +377,17 @@ mod tests {
                 derive_verdict(&ahead, 6, reading, &last_good, &baseline, &statuses).is_good()
             };
             let is_good = check();
-            assert_eq!(check(), is_good, "and stays so");
+            assert_eq!(check(), is_good, "the verdict is stable");
             assert_eq!(last_good.is_steady(), is_good);
             is_good
         };
         assert!(found_good(&[2, 3]));
-        assert!(!found_good(&[4, 5, 6]), "it is of those that stepped");
-        assert!(!found_good(&[]), "nobody knows");
-        assert!(!found_good(&[2, 3, 4]), "both say so");
+        assert!(
+            !found_good(&[4, 5, 6]),
+            "this clock is in the half that stepped"
+        );
+        assert!(!found_good(&[]), "no peer reports a good clock");
+        assert!(!found_good(&[2, 3, 4]), "both halves report good clocks");
     }
 
     #[test]

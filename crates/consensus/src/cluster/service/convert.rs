@@ -20,7 +20,7 @@ pub(super) fn decoded<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Status> {
     encoding::decode(bytes).map_err(|error| Status::invalid_argument(error.to_string()))
 }
 
-pub(super) fn seal_id(bytes: &[u8]) -> Result<FreezeId, Status> {
+pub(super) fn freeze_id(bytes: &[u8]) -> Result<FreezeId, Status> {
     let bytes = <[u8; 16]>::try_from(bytes);
     bytes
         .map(FreezeId)

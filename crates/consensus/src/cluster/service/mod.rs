@@ -19,7 +19,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status, Streaming};
 
 use self::append::append;
-use self::convert::{decoded, precondition_failed, seal_id, stopped};
+use self::convert::{decoded, freeze_id, precondition_failed, stopped};
 use crate::cluster::failover::promotion::OrderResponse;
 use crate::cluster::membership::{join, rollback};
 use crate::cluster::monitor::status;
@@ -345,7 +345,7 @@ impl PeerService for Service {
         let request = request.into_inner();
         self.check_cluster(&request.cluster)?;
         let line = wire::read_digest(&request.beginning).ok();
-        let id = seal_id(&request.seal)?;
+        let id = freeze_id(&request.seal)?;
         let report = self.node.failover().freeze(request.epoch, id, line).await;
         let report = report.map_err(precondition_failed)?;
         Ok(Response::new(peer::SealResponse {
@@ -362,7 +362,11 @@ impl PeerService for Service {
         let released = match request.seal.is_empty() {
             true => self.node.failover().release_if_frozen(None).await,
             false => {
-                let released = self.node.failover().release(seal_id(&request.seal)?).await;
+                let released = self
+                    .node
+                    .failover()
+                    .release(freeze_id(&request.seal)?)
+                    .await;
                 released.map(|()| true)
             }
         };
@@ -377,12 +381,14 @@ impl PeerService for Service {
         let request = request.into_inner();
         self.check_cluster(&request.cluster)?;
         let order = decoded(&request.certificate)?;
-        let read = match request.read_seal.is_empty() {
+        let assessed_freeze = match request.read_seal.is_empty() {
             true => None,
-            false => Some(seal_id(&request.read_seal)?),
+            false => Some(freeze_id(&request.read_seal)?),
         };
         let failover = self.node.failover();
-        let response = failover.receive_order(order, request.has_begun, read).await;
+        let response = failover
+            .receive_order(order, request.has_begun, assessed_freeze)
+            .await;
         let response = match response.map_err(precondition_failed)? {
             OrderResponse::Accepted(accepted) => peer::ShowCertificateResponse {
                 fenced: accepted.fenced,
@@ -404,13 +410,13 @@ impl PeerService for Service {
         let caller = request.extensions().get::<Caller>().copied();
         let request = request.into_inner();
         self.check_cluster(&request.cluster)?;
-        let place = NodeId(request.place).slot();
-        if caller.is_some_and(|Caller(caller)| caller.slot() != place) {
+        let slot = NodeId(request.place).slot();
+        if caller.is_some_and(|Caller(caller)| caller.slot() != slot) {
             return Err(Status::permission_denied(
                 "a node may only join in its own slot",
             ));
         }
-        Ok(Response::new(self.node.membership().join_response(place)?))
+        Ok(Response::new(self.node.membership().join_response(slot)?))
     }
 
     async fn get_tail(

@@ -85,8 +85,8 @@ pub(crate) async fn run_genesis_writer(
                 boundary.at,
                 boundary.state.clone(),
             );
-            // Write after the opening. The branch starts from memory, and the pin protects the
-            // state.
+            // Write the file after the session has opened. Until then, the branch starts from the
+            // state in memory, and the pin keeps that state recoverable.
             wait_for_the_branch(&node, &boundary.session).await;
         }
         if let Err(error) = write(&node, &boundary).await {

@@ -113,7 +113,7 @@ async fn within<T>(
 
 /// Appends a chunk to the file on a blocking thread, and returns the file.
 async fn append(mut file: files::File, chunk: Vec<u8>) -> io::Result<files::File> {
-    debug_assert!(chunk.len() <= CHUNK_BYTES, "peers send parts of this size");
+    debug_assert!(chunk.len() <= CHUNK_BYTES, "a chunk exceeds the size limit");
     crate::runtime::blocking::run(move || file.write_all(&chunk).map(|()| file)).await?
 }
 

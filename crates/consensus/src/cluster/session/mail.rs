@@ -17,8 +17,8 @@ use crate::runtime::locks::lock;
 /// How long an ended branch is kept for its notices, by the main line's clock. It matches a mail
 /// server's retry period (RFC 5321 §4.5.4.1).
 pub const KEPT_FOR_MS_MAX: u64 = 5 * 24 * 3_600_000;
-/// How long at least half of a branch's voters must report no genesis before this node trusts that,
-/// in real time. A node that has just started has not read its files yet.
+/// A branch counts as dropped once at least half of its voters have reported no genesis for this
+/// long, in real time. The wait covers a node that has just started and not read its files yet.
 pub const ALONE_MAX: Duration = Duration::from_secs(10);
 /// The maximum number of remembered sessions. The first by name is evicted; its branch is long
 /// gone.

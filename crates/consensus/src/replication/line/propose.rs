@@ -137,8 +137,8 @@ impl Line {
         if !self.clock_is_ok() {
             return Attempt::Retry;
         }
-        // Timestamps never go back, even across leaders. But do not copy a line clock that awaits
-        // repair, or an entry queued behind the repair would move it ahead again.
+        // Timestamps never go back, even across leaders. The exception is a line clock that is too
+        // far ahead: an entry with that time, queued behind the clock repair, would undo the repair.
         let at = {
             let state = self.state();
             let is_ahead = state.clock_ahead_ms(now).is_some();

@@ -32,7 +32,7 @@ const PROBE_AFTER: Duration = Duration::from_millis(10);
 /// How far the secondary has persisted the log, as the leader of a term knows it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Persisted {
-    /// The leader's term. Progress from an earlier term says nothing about this term's log.
+    /// The leader's term. Progress from an earlier term does not apply to this term's log.
     pub(crate) term: u64,
     /// The last index that a majority of the secondary has persisted.
     pub(crate) index: u64,
@@ -177,8 +177,8 @@ async fn heartbeats_since(
     }
 }
 
-/// Spaces out the heartbeats that no read waits for: those of the main line to the secondary centre,
-/// unless the policy is `strict` (see `followed_since`).
+/// Limits the rate of the main line's heartbeats to the secondary centre, because no read waits for
+/// them. Under `strict` reads do wait for them (see `followed_since`), so there is no limit.
 pub(crate) fn heartbeat_pacing(line: &LineId, shared: Arc<Shared>) -> Pacing {
     let is_main = *line == LineId::Main;
     Pacing::new(move |target| {

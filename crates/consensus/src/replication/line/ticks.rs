@@ -3,8 +3,8 @@
 //! openraft has one setting for the heartbeat interval and the heartbeat timeout. It holds the
 //! timeout, which is the longer one, so the heartbeats are triggered here.
 //!
-//! openraft ticks five times per that setting, and each tick wakes an idle node. A
-//! follower uses the ticks only to notice its election timeout, so it needs none until the shortest
+//! openraft ticks five times within that timeout, and each tick wakes an idle node. A follower uses
+//! the ticks only to notice its election timeout, so it needs none until the shortest election
 //! timeout has passed since the leader's last message.
 
 use std::time::Duration;

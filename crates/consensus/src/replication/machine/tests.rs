@@ -208,14 +208,14 @@ async fn flipped_byte_anywhere_in_a_snapshot_is_detected() {
     let path = node.snapshot().await.snapshot.path().to_owned();
     let whole = std::fs::read(&path).unwrap();
     image::read(&path).unwrap();
-    for place in (0..whole.len()).step_by(7) {
+    for offset in (0..whole.len()).step_by(7) {
         let mut damaged = whole.clone();
-        damaged[place] ^= 0x10;
+        damaged[offset] ^= 0x10;
         std::fs::write(&path, damaged).unwrap();
         let error = image::read(&path).unwrap_err();
         assert!(
             matches!(error, image::Error::Damaged { .. }),
-            "byte {place}: {error}"
+            "byte {offset}: {error}"
         );
     }
     std::fs::write(&path, &whole[..whole.len() - 1]).unwrap();

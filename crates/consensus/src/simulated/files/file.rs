@@ -234,8 +234,7 @@ impl File {
     fn read_from(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
         self.on_disk(Change::Nothing, |disks| {
             let offset = usize::try_from(offset).unwrap_or(usize::MAX);
-            let contents = disks.bytes(self.inode)?.get(offset..).unwrap_or_default();
-            let mut contents = contents;
+            let mut contents = disks.bytes(self.inode)?.get(offset..).unwrap_or_default();
             contents.read(buffer)
         })
     }

@@ -228,8 +228,8 @@ impl Trail {
         }
     }
 
-    /// Adds a segment, which closes the previously newest segment. A segment that fills a gap is
-    /// closed itself instead. The closed segment must already be durable.
+    /// Adds a segment. Of that segment and the newest existing one, the older is closed and must
+    /// already be durable. The added segment is the older one when it fills a gap.
     fn add_segment(&self, inner: &mut TrailState, segment: Segment) {
         if let Some((_, newest)) = inner.segments.last_key_value() {
             let closed = std::cmp::min_by_key(newest, &segment, |segment| segment.first);

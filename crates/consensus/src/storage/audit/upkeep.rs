@@ -28,9 +28,9 @@ pub(crate) async fn run(trails: Trails) {
         return std::future::pending().await;
     }
     let mut upkeep = Upkeep::new(trails);
-    // Operators wait for the log line after every start, also if there is nothing to verify.
+    // Log the end of the first pass even if it had no work, because operators wait for that line.
     let (mut pause, mut catching_up) = (PAUSE_MIN, true);
-    // The node opens its remaining trails meanwhile.
+    // Give the node time to open its remaining trails.
     tokio::time::sleep(pause).await;
     loop {
         let pass = upkeep.pass().await;

@@ -226,7 +226,7 @@ async fn restart_keeps_the_index_and_scans_unindexed_segments() {
 }
 
 #[tokio::test]
-async fn index_of_a_trail_that_was_set_aside_is_not_used_for_its_successor() {
+async fn index_of_a_diverged_trail_is_not_used_for_its_replacement() {
     let mut fixture = Fixture::new();
     fixture.pass().await;
     fixture.trails.set_aside(&sample::main_line()).unwrap();
@@ -286,7 +286,7 @@ async fn index_that_panics_on_opening_is_rebuilt() {
 }
 
 #[tokio::test]
-async fn lost_or_altered_index_value_is_noticed_at_a_start() {
+async fn lost_or_altered_index_value_is_detected_at_start_up() {
     for lose in [true, false] {
         let mut fixture = Fixture::indexed().await;
         let db = sled::open(fixture.index()).unwrap();

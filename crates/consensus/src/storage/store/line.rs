@@ -13,7 +13,7 @@ use crate::runtime::locks::lock;
 use crate::storage::frame::Unreadable;
 use crate::storage::raft::{self, Entry, Vote};
 
-/// How many bytes of entries a start verifies at a time.
+/// How many bytes of entries are verified at a time during start-up.
 const VERIFY_BYTES: usize = 1 << 20;
 /// The maximum size of the cache of entries that are already written.
 const TAIL_BYTES_MAX: usize = 16 << 20;
@@ -34,7 +34,7 @@ pub(super) struct Index {
     /// The vote that is durable on disk.
     pub(super) vote: Option<Vote>,
     pub(super) committed: Option<LogId>,
-    /// Whether the next batch still has to write `committed`.
+    /// Whether the next batch still has to write `committed` (the commit mark).
     commit_pending: bool,
     pub(super) pins: BTreeMap<LogId, Pin>,
     /// The latest entries: all unwritten entries, and some written entries as a cache.
@@ -60,7 +60,8 @@ impl LineStore {
             purged: stored.purged,
             last: stored.purged,
             vote: stored.vote.map(Vote::from),
-            // Raised below if the log has the entry. Too low is safe: the leader resends it.
+            // Raised below if the log has the committed entry. A low value is safe, because the
+            // leader sends its commit mark again.
             committed: stored.purged,
             pins: stored.pins,
             ..Index::default()

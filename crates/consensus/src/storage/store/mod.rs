@@ -70,7 +70,7 @@ impl Drop for Inner {
     fn drop(&mut self) {
         let lines = self.lines.get_mut().unwrap_or_else(PoisonError::into_inner);
         for line in std::mem::take(lines).into_values() {
-            // Best effort: a saved commit mark spares the next start a wait for the leader.
+            // Best effort: with the commit mark saved, the next start need not wait for the leader.
             let task = Task::change(&line, None);
             let done = Completion::Silent;
             self.queue.push(QueuedTask { task, done });

@@ -31,7 +31,7 @@ pub(super) enum Task {
     Write {
         line: Arc<LineStore>,
         items: Vec<Item>,
-        /// The ticket of the entries among the items; 0 without any.
+        /// The number that `Index::append` gave these entries; 0 if the items have no entries.
         ticket: u64,
     },
     /// Adds an empty line.
@@ -81,7 +81,7 @@ pub(super) struct QueuedTask {
 
 /// Resolves when a queued write is durable. Dropping the future does not cancel the write.
 #[derive(Debug)]
-#[must_use = "what was asked is durable only once this has resolved"]
+#[must_use = "the write is durable only once this future has resolved"]
 pub struct Durable(oneshot::Receiver<io::Result<()>>);
 
 impl Durable {

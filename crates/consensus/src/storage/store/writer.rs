@@ -124,7 +124,7 @@ impl Writer {
                     items,
                     ticket,
                 } => (line, items, ticket),
-                // Flush earlier writes first: they are the reason for adding or removing the line.
+                // Flush earlier writes first: one of them caused the line to be added or removed.
                 Task::Create { line } => {
                     self.flush(&mut pending).await?;
                     self.wal.add_line(Arc::clone(&line.wal))?;
@@ -137,7 +137,10 @@ impl Writer {
                 }
                 Task::Barrier => continue,
             };
-            match pending.iter_mut().find(|of| Arc::ptr_eq(&of.line, &line)) {
+            match pending
+                .iter_mut()
+                .find(|other| Arc::ptr_eq(&other.line, &line))
+            {
                 Some(writes) => {
                     writes.items.extend(items);
                     writes.ticket = ticket.max(writes.ticket);

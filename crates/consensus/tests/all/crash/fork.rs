@@ -27,7 +27,7 @@ async fn started_at_4(drill: &Drill) {
     .await;
     let branch = drill.cluster.node(4).branch().unwrap();
     let line = branch.state().header().line.clone();
-    assert_eq!(line, LineId::Main, "it has begun");
+    assert_eq!(line, LineId::Main, "the branch has no first entry yet");
 }
 
 /// Asserts that the main line has the boundary, but no confirmed genesis digest.
@@ -69,7 +69,7 @@ async fn next_leader_confirms_the_opening_after_a_leader_crash() {
     let (mut drill, genesis) = forked_on_one_node().await;
     let leader = drill.cluster.wait_leader().await;
     drill.cluster.stop(leader).await;
-    until("another one leads", async || {
+    until("another node leads", async || {
         drill.cluster.leader().is_some()
     })
     .await;

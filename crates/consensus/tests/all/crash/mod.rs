@@ -25,7 +25,7 @@ pub(crate) async fn assert_converges(
         nodes.all(|running| has_primary(&running.node.main(), primary, voters))
     })
     .await;
-    until("a change is answered", async || {
+    until("a write is acknowledged", async || {
         let last = *cluster.running.keys().next_back().unwrap();
         cluster
             .main(last)
@@ -40,7 +40,7 @@ pub(crate) async fn assert_converges(
             assert!(has_mark(cluster, *id, *mark), "mark {mark} at node {id}");
         }
     }
-    until("one node leads, and it is the primary's", async || {
+    until("exactly one node of the primary leads", async || {
         let leading = cluster.running.values().map(|running| &running.node);
         let leading: Vec<u64> = leading
             .filter(|node| node.main().is_leader())

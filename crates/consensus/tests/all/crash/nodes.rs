@@ -54,7 +54,7 @@ async fn stop_at_wipe_marker(cluster: &mut Cluster, id: u64) {
     let replaced = cluster.node(id).membership().replacement_id();
     tokio::time::timeout(Duration::from_secs(30), replaced)
         .await
-        .expect("the node hears of its other life");
+        .expect("the node learns its new id");
     cluster.stop(id).await;
 }
 
@@ -67,7 +67,7 @@ async fn node_replaced_while_down_rejoins_under_its_new_id() {
     cluster.stop(5).await;
     replace(&cluster, 1, "west", 5).await;
     cluster.start(5).await;
-    assert_eq!(cluster.node(5).id(), NodeId(5), "as its disk has it");
+    assert_eq!(cluster.node(5).id(), NodeId(5), "id from its disk");
     cluster.restart_as_replacement(5).await;
     assert_eq!(cluster.node(5).id(), NodeId(1_005));
     wait_for_members(&cluster, &[1, 2, 3], &[4, 6, 1_005]).await;
@@ -171,19 +171,19 @@ async fn copy_of_dropped_tail_resumes_after_a_crash() {
     let keeper = cluster.node(5).clone();
     let requested = tail.clone();
     let keeping = tokio::spawn(async move { keeper.dropped_tails().keep_tail(&requested).await });
-    until("a page is kept", async || kept(&cluster).await > 0).await;
+    until("one page is stored", async || kept(&cluster).await > 0).await;
     assert_eq!(kept(&cluster).await, PAGE);
-    assert!(!keeping.is_finished(), "it waits for the rest");
+    assert!(!keeping.is_finished(), "the copy waits for the second page");
     keeping.abort();
     let _lost = keeping.await;
     cluster.stop(5).await;
     cluster.start(5).await;
-    assert_eq!(kept(&cluster).await, PAGE, "it is on its disk");
+    assert_eq!(kept(&cluster).await, PAGE, "the page survives the restart");
     // Allow only one more page. That is enough only if the copy resumes.
     cluster.inject_fault(source, "FetchAudit", RpcFault::StallsAfter(1));
     let again = cluster.node(5).dropped_tails().keep_tail(&tail);
     let again = tokio::time::timeout(Duration::from_secs(30), again).await;
-    again.expect("it began anew").unwrap();
+    again.expect("the copy resumes").unwrap();
     assert_eq!(kept(&cluster).await, tail.records());
 }
 
@@ -199,7 +199,7 @@ async fn wiped_node_retries_join_after_crashing_without_an_id() {
     }
     // The node wipes its folder. No peer responds to `Join`, so it must wait for its new id.
     let started = tokio::time::timeout(Duration::from_secs(2), cluster.start(5)).await;
-    assert!(started.is_err(), "nobody told it who it is");
+    assert!(started.is_err(), "the node must wait for its id");
     let data = cluster.data(5);
     assert!(!data.join("wal").exists() && !data.join("wiping").exists());
     assert!(data.join("audit.5/main.e1").is_dir());
@@ -229,7 +229,7 @@ async fn joining_node_keeps_its_id_after_crashing_before_first_snapshot() {
     assert_eq!(cluster.node(5).id(), NodeId(1_005));
     assert!(cluster.main(5).applied().borrow().is_none());
     super::crash(&mut cluster, 5).await;
-    assert_eq!(cluster.node(5).id(), NodeId(1_005), "as its disk has it");
+    assert_eq!(cluster.node(5).id(), NodeId(1_005), "id from its disk");
     wait_for_members(&cluster, &[1, 2, 3], &[4, 6, 1_005]).await;
     assert_converges(&cluster, "east", &[1, 2, 3], &[1, 2, 3, 4, 5]).await;
 }

@@ -39,8 +39,8 @@ async fn session_opens_once_if_nodes_crash_after_paxos_promises() {
     let mut drill = approved().await;
     primary_off(&mut drill).await;
     inject_faults(&drill, &[5, 6], "PromiseUnplanned", RpcFault::LosesResponse);
-    let cut = order(&drill, 4).await.unwrap_err();
-    assert!(cut.contains("a majority is needed"), "{cut}");
+    let error = order(&drill, 4).await.unwrap_err();
+    assert!(error.contains("a majority is needed"), "{error}");
     crash_secondary(&mut drill).await;
     assert!((4..=6).all(|node| drill.cluster.node(node).branch().is_none()));
     let opened = open_with_retries(&drill, 5).await;
@@ -55,15 +55,15 @@ async fn order_accepted_by_majority_survives_a_crash_before_the_decision() {
     // A majority stores the order durably, but the responses are lost.
     inject_faults(&drill, &[5, 6], "AcceptUnplanned", RpcFault::LosesResponse);
     let first = drill.cluster.node(4).time();
-    let cut = order(&drill, 4).await.unwrap_err();
-    assert!(cut.contains("repeat it"), "{cut}");
+    let error = order(&drill, 4).await.unwrap_err();
+    assert!(error.contains("repeat it"), "{error}");
     let last = drill.cluster.node(4).time();
     crash_secondary(&mut drill).await;
     assert!((4..=6).all(|node| drill.cluster.node(node).order_store().orders().is_empty()));
     let opened = open_with_retries(&drill, 6).await;
     assert!(
         (first..=last).contains(&opened.at),
-        "it is the order that a majority had"
+        "the order that a majority accepted must win"
     );
     assert_eq!(drill.wait_for_branch().await, opened.genesis, "I1");
 }
@@ -76,7 +76,7 @@ async fn decision_known_to_one_node_reaches_all_after_a_crash() {
     let opened = order(&drill, 4).await.unwrap();
     crash_secondary(&mut drill).await;
     assert_eq!(drill.wait_for_branch().await, opened.genesis, "I1");
-    until("all know the order", async || {
+    until("all nodes know the order", async || {
         (4..=6).all(|node| drill.cluster.node(node).order_store().orders() == [opened.clone()])
     })
     .await;

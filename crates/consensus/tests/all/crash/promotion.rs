@@ -41,27 +41,27 @@ async fn node_stays_frozen_after_crashing_before_its_response() {
     let mut cluster = cluster_with_marks().await;
     cluster.inject_fault(5, "Seal", RpcFault::LosesResponse);
     let first = freeze_west(&cluster, 4).await;
-    assert!(!first.contains_key(&NodeId(5)), "it was not heard");
+    assert!(!first.contains_key(&NodeId(5)), "the response was lost");
     crash(&mut cluster, 5).await;
     let promised = cluster
         .node(5)
         .failover()
         .standing()
         .sealed
-        .expect("it is sealed");
+        .expect("the node is frozen");
     // The primary still runs, but frozen nodes acknowledge none of its entries.
     let alone = cluster.main(1).propose(mark_proposal(4)).await;
     assert_eq!(alone.unwrap_err(), Error::OutcomeUnknown);
-    let found = freeze_west(&cluster, 4).await;
-    assert_eq!(found.len(), 3);
+    let reports = freeze_west(&cluster, 4).await;
+    assert_eq!(reports.len(), 3);
     assert_eq!(
-        found[&NodeId(5)].seal,
+        reports[&NodeId(5)].seal,
         promised,
-        "asked again, it is the same"
+        "a repeated request returns the same freeze"
     );
     assert!((4..=6).all(|id| !has_mark(&cluster, id, 4)));
     stop_primary(&mut cluster).await;
-    send_order(&cluster, 4, &signed_order(&cluster, 4, &found)).await;
+    send_order(&cluster, 4, &signed_order(&cluster, 4, &reports)).await;
     wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
     assert_converges(&cluster, "west", &[4, 5, 6], &MARKS).await;
 }
@@ -70,8 +70,8 @@ async fn node_stays_frozen_after_crashing_before_its_response() {
 async fn frozen_nodes_report_the_same_log_end_after_a_crash() {
     let mut cluster = cluster_with_marks().await;
     stop_primary(&mut cluster).await;
-    let found = freeze_west(&cluster, 6).await;
-    let order = signed_order(&cluster, 6, &found);
+    let reports = freeze_west(&cluster, 6).await;
+    let order = signed_order(&cluster, 6, &reports);
     for id in 4..=6 {
         cluster.stop(id).await;
     }
@@ -79,22 +79,22 @@ async fn frozen_nodes_report_the_same_log_end_after_a_crash() {
     for id in 1..=6 {
         cluster.start(id).await;
     }
-    until("its clock is as the others'", async || {
+    until("node 1 passes its clock check", async || {
         cluster.node(1).clock_verdict().is_good()
     })
     .await;
     let alone = cluster.main(1).propose(mark_proposal(4)).await;
     assert_eq!(alone.unwrap_err(), Error::OutcomeUnknown);
     let again = freeze_west(&cluster, 5).await;
-    let summary = |found: &std::collections::BTreeMap<
+    let summary = |reports: &std::collections::BTreeMap<
         NodeId,
         consensus::cluster::failover::promotion::FreezeReport,
     >| {
-        let reports = found.values();
+        let reports = reports.values();
         let summary = reports.map(|one| (one.node, one.seal, one.last, one.digest));
         summary.collect::<Vec<_>>()
     };
-    assert_eq!(summary(&again), summary(&found));
+    assert_eq!(summary(&again), summary(&reports));
     stop_primary(&mut cluster).await;
     send_order(&cluster, 5, &order).await;
     wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
@@ -105,15 +105,15 @@ async fn frozen_nodes_report_the_same_log_end_after_a_crash() {
 async fn node_keeps_accepted_order_after_crashing_before_its_response() {
     let mut cluster = cluster_with_marks().await;
     stop_primary(&mut cluster).await;
-    let found = freeze_west(&cluster, 4).await;
-    let order = signed_order(&cluster, 4, &found);
+    let reports = freeze_west(&cluster, 4).await;
+    let order = signed_order(&cluster, 4, &reports);
     cluster.inject_fault(6, "ShowCertificate", RpcFault::LosesResponse);
     let response = cluster
         .node(4)
         .failover_client()
         .send_order(NodeId(6), &order)
         .await;
-    assert!(response.is_err(), "it was not heard");
+    assert!(response.is_err(), "the response was lost");
     cluster.stop(6).await;
     cluster.clear_faults(6);
     // Only node 6 has the order, so the new line cannot have begun.
@@ -133,8 +133,8 @@ async fn node_keeps_accepted_order_after_crashing_before_its_response() {
 async fn only_node_in_the_new_epoch_stays_there_after_a_crash() {
     let mut cluster = cluster_with_marks().await;
     stop_primary(&mut cluster).await;
-    let found = freeze_west(&cluster, 4).await;
-    let order = signed_order(&cluster, 4, &found);
+    let reports = freeze_west(&cluster, 4).await;
+    let order = signed_order(&cluster, 4, &reports);
     reject_orders(&cluster, &[5, 6]);
     let response = cluster
         .node(5)
@@ -142,21 +142,21 @@ async fn only_node_in_the_new_epoch_stays_there_after_a_crash() {
         .send_order(NodeId(4), &order)
         .await;
     assert!(response.is_ok(), "{response:?}");
-    until("the new main line runs there", async || {
+    until("node 4 runs the new main line", async || {
         cluster.main(4).reference().epoch == 2
     })
     .await;
     crash(&mut cluster, 4).await;
-    assert_eq!(cluster.main(4).reference().epoch, 2, "from its disk");
-    assert_eq!(cluster.main(4).state().header().epoch, 1, "nobody began it");
+    assert_eq!(cluster.main(4).reference().epoch, 2, "epoch from its disk");
+    assert_eq!(cluster.main(4).state().header().epoch, 1, "no first entry");
     // Epoch 2 has not begun here, so the node refuses to freeze for epoch 3.
     let line = cluster.node(4).main_line_digest();
-    let sealed = cluster
+    let frozen = cluster
         .node(4)
         .failover()
         .freeze(3, FreezeId([9; 16]), line)
         .await;
-    let why = sealed.map(drop).unwrap_err().to_string();
+    let why = frozen.map(drop).unwrap_err().to_string();
     assert!(why.contains("has not begun here"), "{why}");
     assert!(!cluster.node(4).failover().standing().stops(2));
     for id in 5..=6 {
@@ -174,10 +174,10 @@ async fn sole_survivor_completes_its_promotion_after_a_crash() {
     for id in 5..=6 {
         cluster.stop(id).await;
     }
-    let found = freeze_west(&cluster, 4).await;
-    let alone: Vec<NodeId> = found.keys().copied().collect();
+    let reports = freeze_west(&cluster, 4).await;
+    let alone: Vec<NodeId> = reports.keys().copied().collect();
     assert_eq!(alone, [NodeId(4)]);
-    send_order(&cluster, 4, &signed_order(&cluster, 4, &found)).await;
+    send_order(&cluster, 4, &signed_order(&cluster, 4, &reports)).await;
     crash(&mut cluster, 4).await;
     wait_for_epoch(&cluster, &[4], 2).await;
     assert_converges(&cluster, "west", &[4], &MARKS).await;
@@ -189,8 +189,8 @@ async fn sole_survivor_completes_its_promotion_after_a_crash() {
 async fn promotion_order_spreads_between_peers_after_the_coordinator_crashes() {
     let mut cluster = cluster_with_marks().await;
     stop_primary(&mut cluster).await;
-    let found = freeze_west(&cluster, 4).await;
-    let order = signed_order(&cluster, 4, &found);
+    let reports = freeze_west(&cluster, 4).await;
+    let order = signed_order(&cluster, 4, &reports);
     reject_orders(&cluster, &[6]);
     let response = cluster
         .node(4)
@@ -216,11 +216,11 @@ async fn node_whose_freeze_response_was_lost_joins_the_new_line() {
     let mut cluster = cluster_with_marks().await;
     stop_primary(&mut cluster).await;
     cluster.inject_fault(5, "Seal", RpcFault::LosesResponse);
-    let found = freeze_west(&cluster, 4).await;
-    assert_eq!(found.len(), 2);
+    let reports = freeze_west(&cluster, 4).await;
+    assert_eq!(reports.len(), 2);
     cluster.stop(5).await;
     cluster.clear_faults(5);
-    send_order(&cluster, 4, &signed_order(&cluster, 4, &found)).await;
+    send_order(&cluster, 4, &signed_order(&cluster, 4, &reports)).await;
     wait_for_epoch(&cluster, &[4, 6], 2).await;
     cluster.start(5).await;
     wait_for_epoch(&cluster, &[5], 2).await;
@@ -231,8 +231,8 @@ async fn node_whose_freeze_response_was_lost_joins_the_new_line() {
 async fn freeze_cannot_be_released_after_accepting_a_promotion_order() {
     let mut cluster = cluster_with_marks().await;
     stop_primary(&mut cluster).await;
-    let found = freeze_west(&cluster, 4).await;
-    let order = signed_order(&cluster, 4, &found);
+    let reports = freeze_west(&cluster, 4).await;
+    let order = signed_order(&cluster, 4, &reports);
     reject_orders(&cluster, &[4, 5]);
     let response = cluster.node(6).failover().accept(order.clone()).await;
     assert!(response.is_ok(), "{response:?}");
@@ -252,8 +252,8 @@ async fn freeze_cannot_be_released_after_accepting_a_promotion_order() {
 async fn new_line_begins_once_if_all_nodes_crash_during_promotion() {
     let mut cluster = cluster_with_marks().await;
     stop_primary(&mut cluster).await;
-    let found = freeze_west(&cluster, 4).await;
-    let order = signed_order(&cluster, 4, &found);
+    let reports = freeze_west(&cluster, 4).await;
+    let order = signed_order(&cluster, 4, &reports);
     send_order(&cluster, 4, &order).await;
     for id in 4..=6 {
         cluster.stop(id).await;
@@ -274,14 +274,14 @@ async fn node_with_a_conflicting_order_stops_instead_of_joining_the_new_line() {
     cluster.stop(5).await;
     cluster.stop(6).await;
     cluster.main(1).propose(mark_proposal(1)).await.unwrap();
-    until("node 4 has it", async || has_mark(&cluster, 4, 1)).await;
+    until("node 4 has the write", async || has_mark(&cluster, 4, 1)).await;
     stop_primary(&mut cluster).await;
     cluster.start(5).await;
     cluster.start(6).await;
     // Node 4 accepts a promotion order that no other node receives, and then crashes.
-    let found = freeze_west(&cluster, 4).await;
-    assert_eq!(found.len(), 3);
-    let alone = signed_order(&cluster, 4, &found);
+    let reports = freeze_west(&cluster, 4).await;
+    assert_eq!(reports.len(), 3);
+    let alone = signed_order(&cluster, 4, &reports);
     reject_orders(&cluster, &[5, 6]);
     let response = cluster
         .node(4)
@@ -293,9 +293,9 @@ async fn node_with_a_conflicting_order_stops_instead_of_joining_the_new_line() {
     // Nodes 5 and 6 are promoted without node 4 and its last write.
     cluster.clear_faults(5);
     cluster.clear_faults(6);
-    let found = freeze_west(&cluster, 5).await;
-    assert_eq!(found.len(), 2);
-    let other = signed_order(&cluster, 5, &found);
+    let reports = freeze_west(&cluster, 5).await;
+    assert_eq!(reports.len(), 2);
+    let other = signed_order(&cluster, 5, &reports);
     assert_ne!(other.terms.genesis, alone.terms.genesis);
     send_order(&cluster, 5, &other).await;
     wait_for_epoch(&cluster, &[5, 6], 2).await;
@@ -321,10 +321,10 @@ fn east() -> Vec<NodeId> {
 #[tokio::test(flavor = "multi_thread")]
 async fn frozen_old_primary_keeps_its_freeze_and_report_after_a_crash() {
     let mut cluster = cluster_with_marks().await;
-    let found = freeze_west(&cluster, 4).await;
+    let reports = freeze_west(&cluster, 4).await;
     cluster.inject_fault(2, "Seal", RpcFault::LosesResponse);
     let read = freeze_nodes(&cluster, 4, east()).await;
-    assert!(!read.contains_key(&NodeId(2)), "it was not heard");
+    assert!(!read.contains_key(&NodeId(2)), "the response was lost");
     for id in 1..=3 {
         crash(&mut cluster, id).await;
     }
@@ -333,11 +333,11 @@ async fn frozen_old_primary_keeps_its_freeze_and_report_after_a_crash() {
         .failover()
         .standing()
         .sealed
-        .expect("it is sealed");
+        .expect("the node is frozen");
     // The coordinator crashes too, and node 5 takes over.
     cluster.stop(4).await;
     let mut again = std::collections::BTreeMap::new();
-    until("all of the old primary are heard", async || {
+    until("all nodes of the old primary respond", async || {
         again = freeze_nodes(&cluster, 5, east()).await;
         again.len() == 3
     })
@@ -347,13 +347,13 @@ async fn frozen_old_primary_keeps_its_freeze_and_report_after_a_crash() {
         let now = &again[node];
         assert_eq!((now.seal, now.last), (before.seal, before.last));
     }
-    let order = signed_order(&cluster, 5, &found);
+    let order = signed_order(&cluster, 5, &reports);
     for (node, report) in &again {
-        let seal = Some(report.seal.id);
+        let freeze = Some(report.seal.id);
         let response = cluster.node(5);
         let response = response
             .failover_client()
-            .send_order_if_frozen(*node, &order, seal)
+            .send_order_if_frozen(*node, &order, freeze)
             .await;
         assert!(response.unwrap().fenced, "node {node}");
     }
@@ -368,20 +368,24 @@ async fn frozen_old_primary_keeps_its_freeze_and_report_after_a_crash() {
 #[tokio::test(flavor = "multi_thread")]
 async fn old_primary_stays_fenced_after_crashing_while_receiving_the_order() {
     let mut cluster = cluster_with_marks().await;
-    let found = freeze_west(&cluster, 4).await;
+    let reports = freeze_west(&cluster, 4).await;
     let read = freeze_nodes(&cluster, 4, east()).await;
-    let order = signed_order(&cluster, 4, &found);
+    let order = signed_order(&cluster, 4, &reports);
     cluster.inject_fault(2, "ShowCertificate", RpcFault::LosesResponse);
     let send_to_east = async |cluster: &Cluster, node: NodeId| {
-        let (response, seal) = (cluster.node(4), Some(read[&node].seal.id));
+        let (response, freeze) = (cluster.node(4), Some(read[&node].seal.id));
         let response = response
             .failover_client()
-            .send_order_if_frozen(node, &order, seal)
+            .send_order_if_frozen(node, &order, freeze)
             .await;
         response.map(|accepted| accepted.fenced).ok()
     };
     assert_eq!(send_to_east(&cluster, NodeId(1)).await, Some(true));
-    assert_eq!(send_to_east(&cluster, NodeId(2)).await, None, "not heard");
+    assert_eq!(
+        send_to_east(&cluster, NodeId(2)).await,
+        None,
+        "response lost"
+    );
     for id in 1..=3 {
         crash(&mut cluster, id).await;
     }
@@ -393,7 +397,7 @@ async fn old_primary_stays_fenced_after_crashing_while_receiving_the_order() {
     }
     assert!((1..=3).all(|id| cluster.main(id).running().is_err()));
     for node in east() {
-        until("it says so again", async || {
+        until("the node confirms that it is fenced", async || {
             send_to_east(&cluster, node).await == Some(true)
         })
         .await;

@@ -71,7 +71,7 @@ async fn assert_rolled_over(drill: &Drill, evidence: &Evidence) {
         assert_eq!(sealed.evidence.as_ref(), Some(evidence), "I5");
     }
     let mut whole = Vec::new();
-    until("the trail is whole in both centres", async || {
+    until("the trail is complete in both centres", async || {
         whole.clear();
         for (number, running) in &drill.cluster.running {
             let node = &running.node;
@@ -111,9 +111,9 @@ async fn committed_rollover_completes_if_leader_crashes_before_responding() {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_copy_of_evidence_at_the_primary_survives_a_crash() {
     let mut drill = serving_drill().await;
-    let all = |drill: &Drill, hindered: bool| {
+    let block_audit_fetch = |drill: &Drill, is_blocked: bool| {
         for node in 4..=6 {
-            match hindered {
+            match is_blocked {
                 true => drill
                     .cluster
                     .inject_fault(node, "FetchAudit", RpcFault::Refuses),
@@ -121,12 +121,12 @@ async fn only_copy_of_evidence_at_the_primary_survives_a_crash() {
             }
         }
     };
-    all(&drill, true);
+    block_audit_fetch(&drill, true);
     close_session(&drill).await;
     for node in [2, 3] {
         drill.cluster.stop(node).await;
     }
-    all(&drill, false);
+    block_audit_fetch(&drill, false);
     let copied = async |drill: &Drill| {
         let gathered = drill
             .cluster
@@ -144,14 +144,15 @@ async fn only_copy_of_evidence_at_the_primary_survives_a_crash() {
     })
     .await;
     let found = found.unwrap();
-    assert!(!found.in_both_centres, "one of three");
-    all(&drill, true);
+    assert!(!found.in_both_centres, "one node is not a majority");
+    block_audit_fetch(&drill, true);
     crash(&mut drill.cluster, 1).await;
-    until("node 1 says so again, without another copy", async || {
-        copied(&drill).await.is_some()
-    })
+    until(
+        "node 1 reports the evidence without a new copy",
+        async || copied(&drill).await.is_some(),
+    )
     .await;
-    all(&drill, false);
+    block_audit_fetch(&drill, false);
     for node in [2, 3] {
         drill.cluster.start(node).await;
     }
@@ -165,7 +166,7 @@ async fn only_copy_of_evidence_at_the_primary_survives_a_crash() {
 async fn drop_branch_partly(drill: &Drill, node: u64, snapshots: bool) {
     let data = drill.cluster.data(node);
     let mut disk = None;
-    until("the folder is free", async || {
+    until("the folder is unlocked", async || {
         disk = Disk::open(data).ok();
         disk.is_some()
     })
@@ -173,7 +174,7 @@ async fn drop_branch_partly(drill: &Drill, node: u64, snapshots: bool) {
     let disk = disk.unwrap();
     let lines = disk.lines();
     let branch = lines.iter().find(|line| line.line != LineId::Main);
-    let branch = branch.expect("it is there still").clone();
+    let branch = branch.expect("the branch's log still exists").clone();
     let folder = consensus::storage::layout::snapshots(data, &branch);
     disk.remove_line(&branch).await.unwrap();
     assert!(!folder.exists());
@@ -208,7 +209,7 @@ async fn voters_finish_dropping_the_branch_after_a_crash() {
         let left: Vec<_> = left.map(|one| one.file_name()).collect();
         assert!(left.is_empty(), "node {node}: {left:?}");
         let mut lines = None;
-        until("the folder is free", async || {
+        until("the folder is unlocked", async || {
             let disk = Disk::open(drill.cluster.data(node));
             lines = disk.ok().map(|disk| disk.lines());
             lines.is_some()

@@ -62,7 +62,7 @@ async fn leader_crash_before_voter_change_completes_or_cancels_the_switchover() 
         _ => return assert_converges(&cluster, "west", &[4, 5, 6], &marks).await,
     }
     // The switchover was cancelled, and can be repeated.
-    until("it begins again", async || {
+    until("the switchover begins again", async || {
         let main = cluster.main(known);
         let begun = main
             .propose(operator_proposal(&main, "op1", switchover_command("west")))
@@ -90,7 +90,7 @@ async fn next_leader_completes_switchover_after_a_crash_in_the_joint_phase() {
         cluster.stop(id).await;
     }
     begin(&cluster).await;
-    until("both centres must agree", async || {
+    until("the membership is joint", async || {
         let leader = cluster.leader();
         leader.is_some_and(|leader| cluster.main(leader).group().membership().joint)
     })
@@ -116,7 +116,7 @@ async fn next_leader_completes_switchover_after_a_crash_following_the_voter_chan
     }
     let leader = cluster.wait_leader().await;
     begin(&cluster).await;
-    until("the west votes, and the role has not moved", async || {
+    until("the west votes, but is not yet the primary", async || {
         (4..=6).all(|id| {
             let main = cluster.main(id);
             let members = main.group().membership();

@@ -70,8 +70,8 @@ impl FailoverClient {
             .into_iter()
             .map(|node| async move { (node, self.request_freeze(node, epoch, id).await) });
         let mut reports = join_all(requests).await;
-        while let Some((node, seal)) = exclude_unusable_report(&mut reports) {
-            if let Err(error) = self.request_release(node, seal).await {
+        while let Some((node, freeze)) = exclude_unusable_report(&mut reports) {
+            if let Err(error) = self.request_release(node, freeze).await {
                 tracing::warn!(%node, %error, "cannot unfreeze a node that is excluded from the promotion");
             }
         }
@@ -133,10 +133,10 @@ impl FailoverClient {
         self.send_release(node, Vec::new()).await
     }
 
-    async fn send_release(&self, node: NodeId, seal: Vec<u8>) -> Result<bool, Error> {
+    async fn send_release(&self, node: NodeId, freeze: Vec<u8>) -> Result<bool, Error> {
         let request = peer::ReleaseSealRequest {
             cluster: self.local.cluster().0.to_vec().into(),
-            seal: seal.into(),
+            seal: freeze.into(),
         };
         let mut client = self.peer_client(node)?;
         let response = await_promotion_response(node, client.release_seal(request)).await?;
@@ -194,7 +194,7 @@ impl FailoverClient {
             certificate: encoding::encode(order).into(),
             has_begun,
             read_seal: assessed_freeze
-                .map(|seal| seal.0.to_vec().into())
+                .map(|freeze| freeze.0.to_vec().into())
                 .unwrap_or_default(),
         };
         let mut client = self.peer_client(node)?;
@@ -236,7 +236,7 @@ fn exclude_unusable_report(
     let best = best(reports.iter().flat_map(|(_, report)| report))?.node;
     reports.iter_mut().find_map(|(target, response)| {
         let report = response.as_ref().ok()?;
-        let (node, seal, last) = (report.node, report.seal.id, report.last);
+        let (node, freeze, last) = (report.node, report.seal.id, report.last);
         let why = if node != *target {
             format!("its host is running as node {node}")
         } else if node == best && !report.nodes.contains(&node) {
@@ -247,7 +247,7 @@ fn exclude_unusable_report(
         *response = Err(refused(format!(
             "node {target}: {why}, with entries to {last}"
         )));
-        Some((*target, seal))
+        Some((*target, freeze))
     })
 }
 
@@ -260,7 +260,7 @@ pub(super) async fn forward_order(node: &Node, order: &PromotionOrder) {
         return;
     }
     let others = terms.voters.keys().filter(|voter| **voter != node.id());
-    let waiting = others.filter(|voter| late(node, **voter, terms.epoch).is_some());
+    let waiting = others.filter(|voter| old_epoch_line(node, **voter, terms.epoch).is_some());
     let delivery = waiting.map(|voter| async move {
         match node
             .failover_client()
@@ -279,11 +279,11 @@ pub(super) async fn forward_order(node: &Node, order: &PromotionOrder) {
 pub(crate) async fn send_order_to_late_nodes(node: &Node, main: &Line) {
     let epoch = main.reference().epoch;
     let order = node.failover().standing().accepted;
-    let Some(order) = order.filter(|one| one.terms.epoch == epoch) else {
+    let Some(order) = order.filter(|order| order.terms.epoch == epoch) else {
         return;
     };
     for peer in node.peers().others() {
-        let is_due = late(node, peer.node, epoch).is_some_and(|late| match late {
+        let is_due = old_epoch_line(node, peer.node, epoch).is_some_and(|line| match line {
             OldEpochLine::Running => true,
             // A fenced node stays in its old epoch after accepting, so do not resend.
             OldEpochLine::Stopped => !node.failover_client().has_accepted(peer.node, epoch),
@@ -313,7 +313,7 @@ enum OldEpochLine {
 }
 
 /// Returns `Some` if the peer recently reported a main line older than `epoch`.
-fn late(node: &Node, peer: NodeId, epoch: u64) -> Option<OldEpochLine> {
+fn old_epoch_line(node: &Node, peer: NodeId, epoch: u64) -> Option<OldEpochLine> {
     let old_line = node
         .monitor()
         .main_lines(peer)

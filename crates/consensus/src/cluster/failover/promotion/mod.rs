@@ -183,11 +183,11 @@ impl Failover {
     }
 }
 
-/// Returns a main line's initial state: `founded` in the first epoch, otherwise the state that was
+/// Returns a main line's initial state: `initial` in the first epoch, otherwise the state that was
 /// saved for the promotion.
-pub(crate) async fn base(data: &Path, reference: &LineRef, founded: State) -> Result<State, Error> {
+pub(crate) async fn base(data: &Path, reference: &LineRef, initial: State) -> Result<State, Error> {
     if reference.epoch == FIRST_EPOCH {
-        return Ok(founded);
+        return Ok(initial);
     }
     let path = layout::epoch_genesis(data, reference);
     blocking(move || Ok(image::read(&path)?.state)).await
@@ -232,7 +232,7 @@ pub(crate) async fn propose_first_entry(node: &Node, main: &Line) -> Result<(), 
     main.lead_and_apply(Instant::now() + DEFAULT_TIMEOUT)
         .await?;
     let order = node.failover().standing().accepted;
-    let order = order.filter(|one| one.terms.epoch == reference.epoch);
+    let order = order.filter(|order| order.terms.epoch == reference.epoch);
     let (Some(order), true) = (order, main.state().header().epoch != reference.epoch) else {
         return Ok(());
     };

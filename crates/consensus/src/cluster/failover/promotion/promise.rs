@@ -17,10 +17,7 @@ use crate::replication::Line;
 use crate::runtime::blocking::run_to_completion;
 use crate::storage::FIRST_EPOCH;
 
-#[allow(
-    clippy::needless_pass_by_value,
-    reason = "it is what an error is turned into"
-)]
+#[allow(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]
 fn invalid_order(rejection: Rejection) -> Error {
     refused(format!("the promotion order is invalid: {rejection:?}"))
 }
@@ -129,10 +126,10 @@ impl Failover {
     async fn release_inner(&self, id: Option<FreezeId>) -> Result<bool, Error> {
         let _one_at_a_time = self.change().await?;
         let mut standing = self.standing();
-        let sealed = standing
+        let releasable = standing
             .releasable()
             .filter(|freeze| id.is_none_or(|id| id == freeze.id));
-        let Some(Freeze { id, .. }) = sealed else {
+        let Some(Freeze { id, .. }) = releasable else {
             return Ok(false);
         };
         standing.sealed = None;
@@ -205,7 +202,8 @@ impl Failover {
         let mut standing = self.standing();
         let known = standing.accepted.clone();
         let known = known.filter(|known| known.terms.epoch == epoch);
-        // The new order may replace one that can never start a line. The node stays fenced.
+        // The new order may replace an accepted order that can never start a line. The node stays
+        // fenced.
         let is_replaced = known.as_ref().is_some_and(|known| {
             self.is_fenced_for_epoch(epoch, &standing)
                 && self.is_fenced_by(terms, &standing)
@@ -239,8 +237,8 @@ impl Failover {
                         .await?;
                 }
                 // The assessed log bounds the data loss only if this node has stayed frozen since.
-                let sealed = standing.sealed.map(|freeze| freeze.id);
-                if !is_replaced && assessed_freeze.is_some() && assessed_freeze != sealed {
+                let freeze_id = standing.sealed.map(|freeze| freeze.id);
+                if !is_replaced && assessed_freeze.is_some() && assessed_freeze != freeze_id {
                     return Err(refused(format!(
                         "node {} has resumed since it was assessed: its freeze was released",
                         self.local.id()
@@ -276,9 +274,9 @@ impl Failover {
         }
         let state = self.validation_state(main).await?;
         self.validate_terms(&state, order, standing, has_begun)?;
-        let sealed = standing.sealed.map(|freeze| freeze.id);
+        let freeze_id = standing.sealed.map(|freeze| freeze.id);
         // Once a majority has started the line, a voter may catch up without its freeze.
-        if !has_begun && named.is_some_and(|freeze| Some(*freeze) != sealed) {
+        if !has_begun && named.is_some_and(|freeze| Some(*freeze) != freeze_id) {
             return Err(refused(format!(
                 "node {} is not frozen as the promotion order states",
                 self.local.id()
@@ -335,8 +333,8 @@ impl Failover {
     }
 
     pub(super) fn verify_order(&self, state: &State, order: &PromotionOrder) -> Result<(), Error> {
-        let certified = domain::topology::promotion::check_order(state, order);
-        certified.map_err(invalid_order)?;
+        let checked = domain::topology::promotion::check_order(state, order);
+        checked.map_err(invalid_order)?;
         (self.verifier)(state, order).map_err(Error::Promotion)
     }
 
@@ -350,8 +348,8 @@ impl Failover {
         let is_later = order.terms.epoch > state.header().epoch.saturating_add(1);
         if is_later && self.is_fenced_by(&order.terms, standing) {
             // This node cannot know the members of the epochs that it missed. It only has to stop.
-            let overtaken = domain::topology::promotion::check_order_from_later_epoch(state, order);
-            overtaken.map_err(invalid_order)?;
+            let checked = domain::topology::promotion::check_order_from_later_epoch(state, order);
+            checked.map_err(invalid_order)?;
             return (self.verifier)(state, order).map_err(Error::Promotion);
         }
         self.verify_order(state, order)?;
@@ -359,13 +357,13 @@ impl Failover {
         if self.is_fenced_by(&order.terms, standing) && !is_apart && !has_begun {
             // The old primary knows which nodes protected its writes, so it checks the node list.
             // It skips this for a line that has begun, which may lack later membership changes.
-            let whole = domain::topology::promotion::may_promote(state, &order.terms);
-            whole.map_err(invalid_order)?;
+            let checked = domain::topology::promotion::may_promote(state, &order.terms);
+            checked.map_err(invalid_order)?;
         }
         // A late node accepts an expired order if a peer already runs the new epoch.
         let is_voter = order.terms.voters.contains_key(&self.local.id());
-        let is_over = ends_at(order) <= self.local.time();
-        if is_voter && is_over && !self.monitor.peer_runs_epoch(order.terms.epoch) {
+        let has_expired = ends_at(order) <= self.local.time();
+        if is_voter && has_expired && !self.monitor.peer_runs_epoch(order.terms.epoch) {
             return Err(refused("the promotion order has expired: sign it again"));
         }
         Ok(())
@@ -407,14 +405,14 @@ impl Failover {
             return Ok(());
         }
         let main = self.local.main();
-        let is_on = main.reference().epoch >= epoch;
+        let is_in_epoch = main.reference().epoch >= epoch;
         // Validate against the same state as for the first order.
-        let state = match is_on {
+        let state = match is_in_epoch {
             true => Arc::new(main.inner.shared.base().clone()),
             false => self.validation_state(&main).await?,
         };
         self.verify_order(&state, &other)?;
-        let stops = if is_on && main.state().header().epoch == epoch {
+        let stops = if is_in_epoch && main.state().header().epoch == epoch {
             !known.terms.excludes(&other.terms)
         } else {
             // The local line has acknowledged nothing yet, so it stops only if the other has begun.

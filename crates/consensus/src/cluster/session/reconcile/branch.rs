@@ -30,7 +30,8 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
         && session != plan.session.id
         && (has_ended(&state, &session) || plan.is_unplanned_and_unfinished())
     {
-        // Stop it to make room. `drop_ended` decides when it can be deleted.
+        // A node runs one branch at a time, so stop this one.
+        // `drop_ended` decides when it can be deleted.
         node.branches().stop_branch(&session).await;
     }
     let branch = match node.branch() {
@@ -106,8 +107,7 @@ pub(super) async fn drop_ended(node: &Node) -> Result<(), Error> {
         if node.main().reference() != main.reference() {
             return Ok(());
         }
-        // Stop the branch first: while it catches up, it writes to the trail that is completed
-        // next.
+        // Stop the branch first: it may still write to the trail that the next step completes.
         node.branches().stop_branch(&session).await;
         if let Some(plan) = state.plan(&session)
             && let Err(error) = evidence::complete(node, plan).await
@@ -147,8 +147,13 @@ pub(super) async fn drop_left_behind(node: &Node) -> Result<(), Error> {
     // Catch up first: the entry that opened one of these sessions may not be applied yet.
     main.read_index().await.map_err(end_not_protected)?;
     for session in sessions {
-        let still = || node.main().reference() == main.reference() && is_left_behind(&session);
-        if node.branches().drop_branch_if(&session, still).await? {
+        let is_unwanted =
+            || node.main().reference() == main.reference() && is_left_behind(&session);
+        if node
+            .branches()
+            .drop_branch_if(&session, is_unwanted)
+            .await?
+        {
             tracing::warn!(%session, "dropped a branch whose opening was lost in a promotion");
         }
     }
@@ -158,19 +163,19 @@ pub(super) async fn drop_left_behind(node: &Node) -> Result<(), Error> {
 /// The sessions that have branch data on this node. The running branch comes first, so that it is
 /// checked for unsent mail before another branch replaces it.
 fn stored_sessions(node: &Node) -> Vec<SessionId> {
-    let mut here: BTreeSet<SessionId> = node.branches().verified().into_keys().collect();
+    let mut sessions: BTreeSet<SessionId> = node.branches().verified().into_keys().collect();
     // Include the logs, because a power cut may have lost a branch's genesis.
-    here.extend(logged(node).into_keys());
+    sessions.extend(logged(node).into_keys());
     let orders = node.order_store().orders();
-    here.extend(orders.into_iter().map(|order| order.session.id));
-    let mut here: Vec<SessionId> = here.into_iter().collect();
+    sessions.extend(orders.into_iter().map(|order| order.session.id));
+    let mut sessions: Vec<SessionId> = sessions.into_iter().collect();
     let running = node.branch();
-    here.sort_by_key(|session| {
+    sessions.sort_by_key(|session| {
         !running
             .as_ref()
             .is_some_and(|branch| is_branch_of(&branch.reference(), session))
     });
-    here
+    sessions
 }
 
 fn end_not_protected(error: line::Error) -> Error {
@@ -212,12 +217,12 @@ async fn run_for_mail(
     unmailed: &BTreeSet<SessionId>,
 ) -> Result<(), Error> {
     for plan in unmailed.iter().filter_map(|session| state.plan(session)) {
-        let is_here = node.branches().verified().contains_key(&plan.session.id);
+        let has_genesis = node.branches().verified().contains_key(&plan.session.id);
         match node.branch() {
             Some(branch) if is_branch_of(&branch.reference(), &plan.session.id) => return Ok(()),
             Some(branch) => match branch.reference().line {
                 // Do not stop the running branch for one whose genesis may be unavailable.
-                LineId::Branch { session, .. } if has_ended(state, &session) && !is_here => {
+                LineId::Branch { session, .. } if has_ended(state, &session) && !has_genesis => {
                     continue;
                 }
                 LineId::Branch { session, .. } if has_ended(state, &session) => {
@@ -250,7 +255,7 @@ async fn start(node: &Node, plan: &Plan) -> Result<Option<Line>, Error> {
     let main = node.main();
     let is_of_main = boundary.epoch == main.reference().epoch;
     let own = is_of_main.then(|| main.digests_at(boundary.at)).flatten();
-    // Without a confirmation, the local log's name has the digest that this node once verified.
+    // If the genesis is unconfirmed, use the digest under which this node started the branch.
     let begun = logged(node).remove(session);
     let expected = boundary
         .digest

@@ -198,7 +198,7 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
         record_local_evidence(node, plan).await?;
         return finalise_dropped(node, plan).await;
     }
-    if is_voter || node.evidence().copied().of(&plan.session.id).is_some() {
+    if is_voter || node.evidence().copied().get(&plan.session.id).is_some() {
         return Ok(());
     }
     let branch = confirmed(node.branches(), plan)?;
@@ -220,7 +220,7 @@ async fn record_local_evidence(node: &Node, plan: &Plan) -> Result<(), Error> {
     let own = node.branch_of(&plan.session.id);
     let closed = own.filter(|branch| branch.state().header().ended);
     if let Some(branch) = closed
-        && node.evidence().copied().of(&plan.session.id).is_none()
+        && node.evidence().copied().get(&plan.session.id).is_none()
     {
         let evidence = node.audit().branch_evidence(&branch).await?;
         node.evidence().copied().record(evidence);
@@ -250,7 +250,7 @@ async fn finalise_dropped(node: &Node, plan: &Plan) -> Result<(), Error> {
 fn reports_copy(node: &Node, reporter: NodeId, plan: &Plan) -> bool {
     let session = &plan.session.id;
     if reporter == node.id() {
-        return node.evidence().copied().of(session).is_some();
+        return node.evidence().copied().get(session).is_some();
     }
     let report = node.monitor().report(reporter);
     let mut copied = report.into_iter().flat_map(|status| status.copied);
@@ -341,7 +341,7 @@ fn confirmed(branches: &Branches, plan: &Plan) -> Result<LineRef, Error> {
 /// Whether `reporter` reports that it durably stores the audit rows of this evidence.
 fn has_copied(collector: &EvidenceCollector, reporter: NodeId, evidence: &Evidence) -> bool {
     if reporter == collector.local.id() {
-        return collector.copied().of(&evidence.session).as_ref() == Some(evidence);
+        return collector.copied().get(&evidence.session).as_ref() == Some(evidence);
     }
     let report = collector.monitor.report(reporter);
     let mut copied = report.into_iter().flat_map(|status| status.copied);
@@ -357,7 +357,7 @@ fn has_copied(collector: &EvidenceCollector, reporter: NodeId, evidence: &Eviden
 pub(crate) struct CopiedEvidence(watch::Sender<Option<Evidence>>);
 
 impl CopiedEvidence {
-    pub(crate) fn of(&self, session: &SessionId) -> Option<Evidence> {
+    pub(crate) fn get(&self, session: &SessionId) -> Option<Evidence> {
         let latest = self.0.borrow();
         latest
             .as_ref()

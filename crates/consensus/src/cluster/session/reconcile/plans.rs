@@ -27,7 +27,8 @@ pub(super) fn current_plan(node: &Node, state: &State) -> Option<Plan> {
     }
     let plans = state.plans().filter(|plan| plan.boundary.is_some());
     let last = plans.max_by_key(|plan| plan.opened_at)?;
-    // If one promotion dropped two plans, take the earlier: it served, and the later only waited.
+    // If one promotion dropped two plans, take the earlier. Its branch served requests, while the
+    // later one never started.
     let end = |plan: &Plan| plan.sealed.as_ref().map(|sealed| (sealed.log, sealed.at));
     let ended = state
         .plans()

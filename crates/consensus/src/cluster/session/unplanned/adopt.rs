@@ -59,13 +59,13 @@ pub(crate) async fn learn(node: &Node) -> Result<(), Error> {
             .nodes_of(&order.session.centre)
             .any(|voter| voter == node.id());
         // If the primary also opened the session, the main line decides which opening wins.
-        let stands = state.plan(session).is_none_or(|plan| {
+        let is_valid = state.plan(session).is_none_or(|plan| {
             let unplanned = plan.unplanned.as_ref();
             plan.is_unplanned_and_unfinished()
                 && unplanned.is_some_and(|unplanned| unplanned.order == order)
         });
         if is_voter
-            && stands
+            && is_valid
             && order.epoch == main.reference().epoch
             && node.order_store().order(session).is_none()
         {
@@ -81,7 +81,7 @@ pub(crate) async fn adopt(node: &Node, main: &Line, state: &State) -> Result<boo
     for (order, nodes) in reported_orders(node.unplanned()) {
         let wanted = match state.plan(&order.session.id) {
             None => true,
-            // If a majority follows the order, no majority can have the planned genesis.
+            // If a majority has decided the order, no majority can have the planned genesis.
             Some(plan) if plan.is_replaceable_by_order() => {
                 let voters: Vec<NodeId> = state.nodes_of(&order.session.centre).collect();
                 let follow = voters.iter().filter(|voter| nodes.contains(voter));
@@ -107,21 +107,20 @@ pub(crate) async fn adopt(node: &Node, main: &Line, state: &State) -> Result<boo
 /// Like `check_boundary`, for an order from before a promotion. The new line has the old line's
 /// entries up to the signed boundary.
 fn check_boundary_after_promotion(state: &State, order: &Order) -> BoundaryOutcome {
-    let certificate = state.promotion_order();
-    let next =
-        certificate.filter(|promotion| promotion.terms.epoch == order.epoch.saturating_add(1));
+    let promoted = state.promotion_order();
+    let next = promoted.filter(|promotion| promotion.terms.epoch == order.epoch.saturating_add(1));
     let end = next.map_or(LogId::default(), |promotion| promotion.terms.boundary);
     // An entry is known to be present only if it was committed, or if the leader that wrote the
     // promotion's boundary also wrote it.
-    let is_there = |at: &LogId| {
+    let is_present = |at: &LogId| {
         let is_of_one_leader = (at.term, at.node) == (end.term, end.node);
         *at <= end && (*at <= order.committed || is_of_one_leader)
     };
-    if is_there(&order.boundary) {
+    if is_present(&order.boundary) {
         return BoundaryOutcome::OnMainLine;
     }
-    let gone = order.used.iter().map(|used| &used.at);
-    let first = gone.filter(|at| !is_there(at)).map(|at| at.index).min();
+    let listed = order.used.iter().map(|used| &used.at);
+    let first = listed.filter(|at| !is_present(at)).map(|at| at.index).min();
     BoundaryOutcome::NotOnMainLine {
         from: first.unwrap_or(order.boundary.index),
     }
@@ -142,12 +141,12 @@ async fn check_boundary(main: &Line, order: &Order) -> Result<BoundaryOutcome, E
     blocking(move || {
         let entries = entries_after(&shared, order.committed.index, order.boundary.index)?;
         // A log that has one entry of a leader also has that leader's earlier entries.
-        let is_there = |at: &LogId| {
+        let is_present = |at: &LogId| {
             let next = entries.range(at..).next();
             *at <= order.committed
                 || next.is_some_and(|next| (next.term, next.node) == (at.term, at.node))
         };
-        if is_there(&order.boundary) {
+        if is_present(&order.boundary) {
             // Recompute the digest, because the boundary may be older than the cached digests.
             let same = shared
                 .rebuild(order.boundary)
@@ -156,8 +155,8 @@ async fn check_boundary(main: &Line, order: &Order) -> Result<BoundaryOutcome, E
                 return Ok(BoundaryOutcome::OnMainLine);
             }
         }
-        let gone = order.used.iter().map(|used| &used.at);
-        let first = gone.filter(|at| !is_there(at)).map(|at| at.index).min();
+        let listed = order.used.iter().map(|used| &used.at);
+        let first = listed.filter(|at| !is_present(at)).map(|at| at.index).min();
         Ok(BoundaryOutcome::NotOnMainLine {
             from: first.unwrap_or(order.boundary.index),
         })

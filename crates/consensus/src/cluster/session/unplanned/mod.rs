@@ -182,15 +182,16 @@ impl UnplannedOpen {
         let shared = Arc::clone(&main.inner.shared);
         let term = main.term();
         shared.log().barrier().await?;
-        let (tail, still) = blocking(move || {
+        let (tail, is_present) = blocking(move || {
             let tail = promotion::replay(&shared, epoch)?;
-            let (at, still) = (tail.last, tail.last == tail.applied);
+            let (at, is_present) = (tail.last, tail.last == tail.applied);
             let last = shared.log().entries(at.index, at.index)?;
-            let still = still || last.iter().any(|entry| raft::log_id(&entry.log_id) == at);
-            Ok((tail, still))
+            let is_present =
+                is_present || last.iter().any(|entry| raft::log_id(&entry.log_id) == at);
+            Ok((tail, is_present))
         })
         .await?;
-        if !still || main.term() != term {
+        if !is_present || main.term() != term {
             return Err(refused(format!(
                 "node {}: the main line changed while it was being read: try again",
                 self.local.id()
@@ -316,11 +317,11 @@ impl UnplannedOpen {
         // plan is applied, so at least one of the two sees the other.
         let state = self.local.main().state();
         let plan = state.plan(&session);
-        let is_taken_over = plan.is_none_or(|plan| {
+        let is_order_valid = plan.is_none_or(|plan| {
             let unplanned = plan.unplanned.as_ref();
             unplanned.is_some_and(|unplanned| unplanned.order == order)
         });
-        if !is_taken_over {
+        if !is_order_valid {
             self.orders.store_record(&session, record.retract()).await?;
             return Err(refused(format!(
                 "node {}: the main line has opened {session}",

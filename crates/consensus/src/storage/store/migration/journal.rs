@@ -15,9 +15,9 @@ use crate::storage::store::error::{Error, at};
 
 pub(super) const FILE: &str = "journal";
 
-/// How every payload continues after its first byte: a map whose first key is `line`.
+/// The bytes that follow the first byte of every payload: a map whose first key is `line`.
 const SIGNATURE: &[u8] = b"\x83\xa4line";
-/// The search for a later batch tries this many records, and for each this many numbers.
+/// The search for a later batch tries this many records, each with `SEARCHED_NUMBERS` batch numbers.
 const SEARCHED_RECORDS: usize = 16;
 const SEARCHED_NUMBERS: u64 = 1024;
 

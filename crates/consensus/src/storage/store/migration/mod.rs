@@ -1,13 +1,13 @@
 //! Moves the log of releases 0.1.0 and 0.2.0 from sled into the write-ahead log, at the first start.
 //!
-//! sled writes when it opens a database, and not safely, so it only gets a copy. The steps are:
+//! Opening a sled database writes to it, and is not crash-safe, so only a copy is opened. The steps:
 //!
 //! 1. Copy `store/` to `migration/sled/`, convert that to `migration/wal/`, and verify the result.
 //! 2. Rewrite `identity`, so that earlier releases refuse the folder.
 //! 3. Move `store/` into `migration/`. This is the commit point.
 //! 4. Move `migration/wal/` to `wal/`, and delete `migration/`.
 //!
-//! After a power cut, the next start begins again before step 3, and finishes the rest after it.
+//! If a power cut comes before step 3, the next start begins again. After step 3, it finishes step 4.
 
 mod journal;
 mod rows;

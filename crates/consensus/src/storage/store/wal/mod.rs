@@ -2,7 +2,7 @@
 //!
 //! Each line has a folder of append-only segments, and a manifest lists the lines. A purge deletes
 //! a line's oldest segments, and discarding a branch deletes its folder. No record is ever moved or
-//! overwritten, so neither can harm a record that is still needed (docs/decisions/003).
+//! overwritten, so neither deletion can harm a record that is still needed (docs/decisions/003).
 
 mod contents;
 mod format;

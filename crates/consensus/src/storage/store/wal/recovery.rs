@@ -1,4 +1,4 @@
-//! Reads the log at a start, and distinguishes a torn last record from damage.
+//! Reads the log at start-up, and distinguishes a torn last record from damage.
 //!
 //! A record is written only after the one before it was synced, across all lines. So only the very
 //! last record can be torn. Any evidence of a later write proves that an unreadable record had been

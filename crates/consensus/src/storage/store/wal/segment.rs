@@ -21,7 +21,7 @@ pub(crate) const SEGMENT_BYTES: u64 = if cfg!(feature = "simulation") {
 /// How far a segment is filled with zeros ahead of its records. Overwriting them does not change
 /// the file's size or extents, which halves the cost of an `fdatasync`.
 const GROWTH_BYTES: u64 = SEGMENT_BYTES / 16;
-/// More than any segment holds. It bounds what a start reads from a damaged file.
+/// More than any segment holds. It limits how much of a damaged file is read at start-up.
 const FILE_BYTES_MAX: u64 = 2 * SEGMENT_BYTES + frame::FRAME_BYTES_MAX as u64;
 /// The bytes of a record before its payload: its length and the frame's head.
 pub(super) const RECORD_HEAD_BYTES: usize = 4 + frame::HEAD_BYTES;

@@ -63,7 +63,7 @@ fn order(committed: LogId, beyond: &[LogId]) -> Order {
         degraded_since: None,
         approved_by: BTreeMap::new(),
         by: Actor::Operator("op1".parse().unwrap()),
-        reason: "the primary is dark".to_owned(),
+        reason: "the primary is down".to_owned(),
         at: UnixMs(0),
     }
 }
@@ -145,7 +145,7 @@ fn possibly_chosen_order_wins_over_newer_log_and_reachable_primary() {
         (NodeId(5), primary_reachable()),
     ];
     let (node, _) = chosen(two, 3).unwrap();
-    assert_eq!(node, NodeId(4), "a majority may have had it");
+    assert_eq!(node, NodeId(4), "a majority may have accepted the order");
     let refused = chosen_of([
         free(entry(2, 10), &[]),
         primary_reachable(),
