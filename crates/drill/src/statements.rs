@@ -16,7 +16,7 @@ use evidence::Proof;
 use evidence::statements::{parse, proofs};
 use toolkit::args::Connection;
 use toolkit::exit::Failure;
-use toolkit::operator::{Operator, told};
+use toolkit::operator::{Operator, read_response};
 use toolkit::poll::{Poller, timed_out};
 use toolkit::profile::Profile;
 use toolkit::render::refusal::malformed;
@@ -154,14 +154,14 @@ impl Attestors {
         let limit = if is_quick {
             QUICK_CHECK
         } else {
-            node.patience()
+            node.timeout()
         };
         let mut client = node.session();
         let call = client.attest_drill(node.request(message, None));
         let response = tokio::time::timeout(limit, call).await.map_err(|_| {
             Failure::pre_check(format!("node {} did not respond in time", node.node()))
         })?;
-        let bytes = told(response)?.statement;
+        let bytes = read_response(response)?.statement;
         let (_, statement) = parse(&bytes).map_err(|_| malformed("statement"))?;
         Ok(Signed { bytes, statement })
     }

@@ -100,7 +100,7 @@ pub struct Confirm {
 }
 
 /// Turns exit code 8 (nothing to change) into success if `ok_if_done` is set.
-pub fn well_if_done(
+pub fn accept_if_done(
     ok_if_done: bool,
     done: Result<(), Failure>,
     output: Output,

@@ -111,7 +111,7 @@ impl Population {
         let status = pool(operators)
             .send(GetStatusRequest {}, rpc!(ClusterServiceClient::get_status))
             .await
-            .map_err(|error| refusal::failure(error.status(), refusal::Asked::Read))?;
+            .map_err(|error| refusal::failure(error.status(), refusal::RequestKind::Read))?;
         let serving = status.centres.iter().find(|centre| centre.serving);
         let centre = serving.and_then(|centre| CentreName::parse(&centre.centre).ok());
         let centre = centre.ok_or_else(|| {

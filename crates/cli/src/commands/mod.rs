@@ -7,7 +7,7 @@ pub(crate) mod interrupt;
 pub mod sessions;
 pub mod setup;
 
-use crate::args::{Change, Confirm, well_if_done};
+use crate::args::{Change, Confirm, accept_if_done};
 use crate::exit::Failure;
 use crate::render::Output;
 
@@ -42,7 +42,7 @@ pub(crate) fn already(
     done: Result<(), Failure>,
     output: Output,
 ) -> Result<(), Failure> {
-    well_if_done(change.ok_if_done, done, output)
+    accept_if_done(change.ok_if_done, done, output)
 }
 
 /// Requires the target's id as confirmation, from `--confirm` or from a prompt at a terminal.

@@ -198,6 +198,7 @@ impl Command {
                 | Self::Calendar(calendar::args::Calendar::Lint(_))
                 | Self::Caller(caller::args::Caller::List(_))
                 | Self::Doctor(_)
+                | Self::Drill(drill::args::Drill::List(_))
                 | Self::Key(key::args::Key::List(_))
                 | Self::Log(log::args::Log::List(_))
                 | Self::Node(node::args::Node::List(_))

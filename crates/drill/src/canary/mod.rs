@@ -24,7 +24,7 @@ use self::calls::{CanaryClient, account_in, is_main};
 use self::secrets::{Credentials, Secrets, SecretsFile};
 use toolkit::args::Connection;
 use toolkit::exit::Failure;
-use toolkit::render::refusal::{self, Asked};
+use toolkit::render::refusal::{self, RequestKind};
 use toolkit::render::wire;
 
 /// Added to `--timeout`: a step may have to wait twice for the next 30-second TOTP code.
@@ -80,7 +80,7 @@ impl From<Failure> for StepError {
 
 impl From<client::Error> for StepError {
     fn from(error: client::Error) -> Self {
-        let failure = refusal::failure(error.status(), Asked::Act);
+        let failure = refusal::failure(error.status(), RequestKind::Act);
         match error.is_transient() || TEMPORARY_REASONS.iter().any(|it| error.is(it)) {
             true => Self::Retry(failure),
             false => Self::Fatal(failure),
@@ -115,7 +115,7 @@ impl Canary {
     /// If not, or if no line serves.
     pub async fn pre_check(&self) -> Result<(), Failure> {
         let status = self.client.status(None).await;
-        let status = status.map_err(|error| refusal::failure(error.status(), Asked::Read))?;
+        let status = status.map_err(|error| refusal::failure(error.status(), RequestKind::Read))?;
         if !status.enabled {
             return Err(Failure::pre_check("canary accounts are disabled")
                 .next("two operators run: tidemark canary enable --reason TEXT"));

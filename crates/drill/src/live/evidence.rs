@@ -16,7 +16,7 @@ use crate::report::{Subject, publish};
 use evidence::{Assessment, Verdict};
 use toolkit::exit::{Exit, Failure, file_failure};
 use toolkit::operator::queries::fetch_evidence;
-use toolkit::operator::{Operator, acted};
+use toolkit::operator::{Operator, write_response};
 use toolkit::poll::timed_out;
 use toolkit::render::wire;
 
@@ -143,7 +143,7 @@ async fn send(runner: &Runner<'_>, result: DrillResult) -> Result<(), Failure> {
         validate_only: false,
     };
     let request = node.request(message, None);
-    acted(node.session().record_drill(request).await).map(drop)
+    write_response(node.session().record_drill(request).await).map(drop)
 }
 
 /// Prints the result of a drill whose evidence an earlier run wrote.

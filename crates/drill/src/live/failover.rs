@@ -10,7 +10,7 @@ use super::probing::Probing;
 use super::proofs;
 use super::runner::Runner;
 use toolkit::exit::{Exit, Failure};
-use toolkit::operator::{Operator, told};
+use toolkit::operator::{Operator, read_response};
 use toolkit::poll::timed_out;
 
 /// Runs the phases that are left.
@@ -72,7 +72,7 @@ async fn check(runner: &Runner<'_>, to: &str) -> Result<CheckSwitchoverResponse,
         centre: to.to_owned(),
     };
     let request = node.request(message, None);
-    let found = told(node.centre().check_switchover(request).await);
+    let found = read_response(node.centre().check_switchover(request).await);
     found.map_err(|failure| Failure {
         exit: Exit::PreCheck,
         ..failure

@@ -24,7 +24,7 @@ use self::journal::Folder;
 use self::probing::Probing;
 use self::runner::Runner;
 use crate::report;
-use toolkit::args::well_if_done;
+use toolkit::args::accept_if_done;
 use toolkit::exit::{Exit, Failure};
 use toolkit::operator::Operator;
 use toolkit::operator::queries::{entry, fetch_evidence, grants};
@@ -49,7 +49,7 @@ pub async fn run(flags: &Start, output: Output) -> Result<(), Failure> {
     let junit = flags.junit.as_deref().map_or(Ok(()), |path| {
         evidence::write_junit(path, evidence.as_deref(), failure)
     });
-    well_if_done(flags.ok_if_done, result, output).and(junit)
+    accept_if_done(flags.ok_if_done, result, output).and(junit)
 }
 
 async fn prepare(flags: &Start, output: Output) -> Result<Runner<'_>, Failure> {

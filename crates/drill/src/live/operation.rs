@@ -11,7 +11,7 @@ use proto::operator::v1::{
 use super::runner::Runner;
 use toolkit::args::{Change, Connection};
 use toolkit::exit::{Exit, Failure};
-use toolkit::operator::{self, Operator, acted, send};
+use toolkit::operator::{self, Operator, send, write_response};
 
 /// How often an operation with an unknown outcome is sent before the run stops.
 const TRIES: u32 = 3;
@@ -67,7 +67,7 @@ impl Operation<'_> {
                     validate_only,
                 };
                 let request = node.request(message, None);
-                acted(node.session().open_unplanned(request).await).map(drop)
+                write_response(node.session().open_unplanned(request).await).map(drop)
             }
             Self::Close { .. } => {
                 let message = CloseSessionRequest {

@@ -13,7 +13,7 @@ use super::runner::{Runner, Step};
 use crate::millis;
 use toolkit::exit::{Exit, Failure, file_failure};
 use toolkit::operator::queries::entry;
-use toolkit::operator::{Operator, told};
+use toolkit::operator::{Operator, read_response};
 use toolkit::poll::timed_out;
 use toolkit::render::sessions::must_repeat_table;
 use toolkit::render::wire;
@@ -283,7 +283,7 @@ async fn must_repeat(runner: &Runner<'_>) -> Result<Option<String>, Failure> {
         page_token: String::new(),
     };
     let request = node.request(message, None);
-    let items = told(node.session().preview_rollover(request).await)?.must_repeat;
+    let items = read_response(node.session().preview_rollover(request).await)?.must_repeat;
     if !items.is_empty() {
         return Ok(Some(must_repeat_table(&items)));
     }

@@ -13,10 +13,10 @@ use evidence::run::RunRecord;
 use evidence::{Assessment, view};
 use toolkit::args::Connection;
 use toolkit::exit::{Failure, file_failure};
-use toolkit::operator::{Operator, slot, told};
+use toolkit::operator::{Operator, read_response, slot};
 use toolkit::profile::Profile;
 use toolkit::render::output_file::{persist, temporary};
-use toolkit::render::refusal::{self, Asked};
+use toolkit::render::refusal::{self, RequestKind};
 use toolkit::render::wire;
 
 /// The bundle's file name.
@@ -106,14 +106,15 @@ async fn fetch(
     let failed = |error: std::io::Error| file_failure("write to", folder, &error);
     let mut file = temporary(folder).map_err(failed)?;
     let request = node.request(message.clone(), None);
-    let mut parts = told(node.audit().export_evidence(request).await)?;
+    let mut parts = read_response(node.audit().export_evidence(request).await)?;
     let mut keys = Vec::new();
     loop {
-        let part = tokio::time::timeout(node.patience(), parts.message()).await;
+        let part = tokio::time::timeout(node.timeout(), parts.message()).await;
         let part = part.map_err(|_| {
             Failure::pre_check(format!("node {} stopped sending the evidence", node.node()))
         })?;
-        let Some(part) = part.map_err(|status| refusal::failure(&status, Asked::Read))? else {
+        let Some(part) = part.map_err(|status| refusal::failure(&status, RequestKind::Read))?
+        else {
             return Ok((file, keys));
         };
         keys.extend(

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::file::{Carry, Step};
 use super::words;
 use toolkit::exit::Failure;
-use toolkit::render::refusal::{self, Asked};
+use toolkit::render::refusal::{self, RequestKind};
 
 /// The pause between two checks while a step waits for a node.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -64,7 +64,7 @@ impl From<Failure> for StepError {
 impl From<StepError> for Failure {
     fn from(error: StepError) -> Self {
         match error {
-            StepError::Rejected(error) => refusal::failure(error.status(), Asked::Read),
+            StepError::Rejected(error) => refusal::failure(error.status(), RequestKind::Read),
             StepError::Failed(failure) => failure,
         }
     }
@@ -115,7 +115,7 @@ pub(super) fn verify(step: &Step, result: &StepResult) -> Result<String, String>
             output.text
         )),
         (Err(StepError::Rejected(error)), expected) => {
-            let text = refusal::failure(error.status(), Asked::Read).what;
+            let text = refusal::failure(error.status(), RequestKind::Read).what;
             let code = format!("{:?}", error.code());
             let reason = error.reason().unwrap_or(&code);
             if expected.as_deref() == Some(reason) && text.contains(wanted) {

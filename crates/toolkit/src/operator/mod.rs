@@ -23,7 +23,7 @@ use crate::exit::{Exit, Failure};
 use crate::operator::approval::{LinePosition, Signer};
 use crate::profile::{Identity, Profile};
 use crate::render::Output;
-use crate::render::refusal::{self, Asked};
+use crate::render::refusal::{self, RequestKind};
 use crate::render::{local_time, wire};
 
 /// How long a node may take to respond to the first status request.
@@ -310,7 +310,7 @@ impl Operator {
     /// If the node does not answer.
     pub async fn status(&self) -> Result<GetStatusResponse, Failure> {
         let request = self.request(GetStatusRequest {}, None);
-        told(self.cluster().get_status(request).await)
+        read_response(self.cluster().get_status(request).await)
     }
 
     /// Prints the statement and signs it with the operator's key.
@@ -348,7 +348,7 @@ impl Operator {
 
     /// Returns `--timeout`.
     #[must_use]
-    pub fn patience(&self) -> Duration {
+    pub fn timeout(&self) -> Duration {
         self.timeout
     }
 
@@ -403,7 +403,7 @@ impl Operator {
                     clear_unconfirmed(&answer);
                     return answer
                         .map(tonic::Response::into_inner)
-                        .map_err(|status| refusal::failure(&status, Asked::Change(id)));
+                        .map_err(|status| refusal::failure(&status, RequestKind::Change(id)));
                 }
             }
         }
@@ -451,18 +451,18 @@ services! {
 ///
 /// # Errors
 /// The node's refusal.
-pub fn acted<T>(answer: Result<tonic::Response<T>, Status>) -> Result<T, Failure> {
+pub fn write_response<T>(answer: Result<tonic::Response<T>, Status>) -> Result<T, Failure> {
     clear_unconfirmed(&answer);
     answer
         .map(tonic::Response::into_inner)
-        .map_err(|status| refusal::failure(&status, Asked::Act))
+        .map_err(|status| refusal::failure(&status, RequestKind::Act))
 }
 
 /// Unwraps the response to a read, and records whether it was unconfirmed.
 ///
 /// # Errors
 /// The node's refusal.
-pub fn told<T>(answer: Result<tonic::Response<T>, Status>) -> Result<T, Failure> {
+pub fn read_response<T>(answer: Result<tonic::Response<T>, Status>) -> Result<T, Failure> {
     let protection = answer
         .as_ref()
         .ok()

@@ -5,7 +5,7 @@ use proto::operator::v1::{
     ListSessionsRequest, SessionEntry,
 };
 
-use super::{Operator, told};
+use super::{Operator, read_response};
 use crate::exit::Failure;
 
 /// Reads a session's evidence, with all pages of its discarded changes.
@@ -17,7 +17,7 @@ pub async fn fetch_evidence(node: &Operator, session: &str) -> Result<Evidence, 
     let mut forgotten = Vec::new();
     loop {
         let request = node.request(message.clone(), None);
-        let answer = told(node.session().get_evidence(request).await)?;
+        let answer = read_response(node.session().get_evidence(request).await)?;
         let mut evidence = answer
             .evidence
             .ok_or_else(|| Failure::pre_check(format!("{session} has no evidence yet; check its stage with tidemark session show {session}")))?;
@@ -40,7 +40,7 @@ pub async fn entries(node: &Operator) -> Result<Vec<SessionEntry>, Failure> {
             page_token,
         };
         let request = node.request(message, None);
-        let answer = told(node.session().list_sessions(request).await)?;
+        let answer = read_response(node.session().list_sessions(request).await)?;
         entries.extend(answer.sessions);
         if answer.next_page_token.is_empty() {
             return Ok(entries);
@@ -71,7 +71,7 @@ pub async fn grants(node: &Operator, script: Option<&str>) -> Result<Vec<Grant>,
             page_token,
         };
         let request = node.request(message, None);
-        let answer = told(node.script().list_grants(request).await)?;
+        let answer = read_response(node.script().list_grants(request).await)?;
         grants.extend(answer.grants);
         if answer.next_page_token.is_empty() {
             return Ok(grants);
@@ -87,5 +87,5 @@ pub async fn drills(node: &Operator) -> Result<ListDrillsResponse, Failure> {
         page_token: String::new(),
     };
     let request = node.request(message, None);
-    told(node.session().list_drills(request).await)
+    read_response(node.session().list_drills(request).await)
 }

@@ -10,7 +10,7 @@ use crate::exit::{Exit, Failure};
 
 /// The kind of request, which decides whether a lost response leaves the outcome unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Asked {
+pub enum RequestKind {
     /// A read.
     Read,
     /// A write with this request id.
@@ -56,7 +56,7 @@ pub fn retry_after(status: &Status) -> Option<Duration> {
 
 /// Converts a gRPC error to a failure.
 #[must_use]
-pub fn failure(status: &Status, kind: Asked) -> Failure {
+pub fn failure(status: &Status, kind: RequestKind) -> Failure {
     let reason = reason(status);
     let (exit, advice) = match reason.as_deref().and_then(known) {
         Some((exit, advice)) => (exit, (!advice.is_empty()).then(|| advice.to_owned())),
@@ -64,10 +64,10 @@ pub fn failure(status: &Status, kind: Asked) -> Failure {
     };
     let next = fact(status, "next").or(advice);
     let next = match (exit, kind) {
-        (Exit::Unknown, Asked::Change(id)) => Some(format!(
+        (Exit::Unknown, RequestKind::Change(id)) => Some(format!(
             "repeat the command with --request-id {id}; the change is applied at most once"
         )),
-        (Exit::Unknown, Asked::Act) => {
+        (Exit::Unknown, RequestKind::Act) => {
             Some("repeat the command; it resumes where it stopped".to_owned())
         }
         _ => next,
@@ -97,7 +97,7 @@ pub fn failure(status: &Status, kind: Asked) -> Failure {
 /// Converts the error of a read, such as a broken stream, to a failure.
 #[must_use]
 pub fn read_failure(status: Status) -> Failure {
-    failure(&status, Asked::Read)
+    failure(&status, RequestKind::Read)
 }
 
 /// Puts each violation on its own line below the message. A violation that the message already
@@ -265,7 +265,7 @@ fn known(reason: &str) -> Option<(Exit, &'static str)> {
 }
 
 /// The exit code and the advice for an error without a known reason.
-fn by_code(status: &Status, kind: Asked) -> (Exit, Option<String>) {
+fn by_code(status: &Status, kind: RequestKind) -> (Exit, Option<String>) {
     // The transport reports some broken connections as INTERNAL.
     let code = match client::Error::from(status).is_transient() {
         true => Code::Unavailable,
@@ -283,8 +283,8 @@ fn by_code(status: &Status, kind: Asked) -> (Exit, Option<String>) {
         // The node may have received the call before the connection broke or the deadline passed.
         Code::DeadlineExceeded | Code::Cancelled | Code::Unavailable | Code::Unknown => {
             match kind {
-                Asked::Change(_) | Asked::Act => (Exit::Unknown, None),
-                Asked::Read => (
+                RequestKind::Change(_) | RequestKind::Act => (Exit::Unknown, None),
+                RequestKind::Read => (
                     Exit::PreCheck,
                     Some(
                         "check that the node is running, or choose another with --node NUMBER"
@@ -314,8 +314,8 @@ mod tests {
         Status::with_error_details(code, "no", details)
     }
 
-    fn change() -> Asked {
-        Asked::Change(uuid::Uuid::nil())
+    fn change() -> RequestKind {
+        RequestKind::Change(uuid::Uuid::nil())
     }
 
     #[test]
@@ -336,7 +336,7 @@ mod tests {
                 .unwrap()
                 .contains(&uuid::Uuid::nil().to_string())
         );
-        assert_eq!(failure(&lost, Asked::Read).exit, Exit::PreCheck);
+        assert_eq!(failure(&lost, RequestKind::Read).exit, Exit::PreCheck);
     }
 
     #[test]
@@ -349,7 +349,7 @@ mod tests {
 
     #[test]
     fn a_lost_response_to_a_write_without_a_request_id_is_exit_5() {
-        let reported = failure(&Status::deadline_exceeded("too late"), Asked::Act);
+        let reported = failure(&Status::deadline_exceeded("too late"), RequestKind::Act);
         assert_eq!(reported.exit, Exit::Unknown);
         assert!(reported.next.unwrap().contains("repeat the command"));
     }

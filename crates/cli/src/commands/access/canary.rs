@@ -7,7 +7,7 @@ use proto::operator::v1::{DisableCanariesRequest, EnableCanariesRequest, GetCana
 use crate::args::{Change, Connection};
 use crate::commands::{already, approved, would};
 use crate::exit::Failure;
-use crate::operator::{Operator, send, told};
+use crate::operator::{Operator, read_response, send};
 use crate::render::Output;
 
 /// Commands for canary accounts.
@@ -48,7 +48,7 @@ pub async fn run(flags: &Canary, output: Output) -> Result<(), Failure> {
 async fn status(flags: &Connection, output: Output) -> Result<(), Failure> {
     let node = Operator::serving(flags).await?;
     let request = node.request(GetCanariesRequest {}, None);
-    let status = told(node.canary().get_canaries(request).await)?;
+    let status = read_response(node.canary().get_canaries(request).await)?;
     let count = status.accounts.len();
     let document = serde_json::json!({ "enabled": status.enabled, "accounts": count });
     let state = if status.enabled {

@@ -14,7 +14,7 @@ use super::policy::differences;
 use crate::args::{Change, Connection, read_input};
 use crate::commands::{already, approved, would};
 use crate::exit::{Exit, Failure};
-use crate::operator::{Operator, send, told};
+use crate::operator::{Operator, read_response, send};
 use crate::render::Output;
 
 /// Commands for the institution's name, languages and applications.
@@ -68,7 +68,7 @@ pub(crate) fn read(path: &Path) -> Result<Box<Institution>, Failure> {
 
 async fn current_policy(node: &Operator) -> Result<Policy, Failure> {
     let request = node.request(GetPolicyRequest {}, None);
-    let text = told(node.policy().get_policy(request).await)?.policy_toml;
+    let text = read_response(node.policy().get_policy(request).await)?.policy_toml;
     toml::from_str(&text).map_err(|_| {
         Failure::pre_check("the cluster's policy has settings that this version does not know")
             .next("use the tidemark version that the nodes run")

@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+pub(crate) use evidence::counted;
 use jiff::{Span, SpanRound, Unit};
 use proto::operator::v1::{ProtectionMode, ProtectionStatus};
 
@@ -12,12 +13,6 @@ pub(crate) use crate::render::wire::log_position;
 pub(crate) fn listed(items: impl IntoIterator<Item = impl Display>) -> String {
     let items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
     items.join(", ")
-}
-
-/// `1 change`, `2 changes`.
-pub(crate) fn counted<N: Display + PartialEq + From<u8>>(count: N, noun: &str) -> String {
-    let plural = if count == N::from(1) { "" } else { "s" };
-    format!("{count} {noun}{plural}")
 }
 
 /// `640ms`, `2h 30m`, `3d`. From ten seconds up, milliseconds are dropped.

@@ -6,7 +6,7 @@ use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 
 use crate::exit::{Exit, Failure};
-use crate::operator::{Operator, told};
+use crate::operator::{Operator, read_response};
 use crate::render::Output;
 
 /// The gaps of a result. In JSON it is the keys `partial` and `gaps`.
@@ -90,7 +90,7 @@ impl Coverage {
             ..ListAuditEventsRequest::default()
         };
         let request = node.request(message, None);
-        let page = told(node.audit().list_audit_events(request).await)?;
+        let page = read_response(node.audit().list_audit_events(request).await)?;
         Ok(page.events.first().map_or_else(Self::default, |first| {
             Self::starting_at(first.sequence, first.kind == "Restored")
         }))

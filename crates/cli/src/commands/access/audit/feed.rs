@@ -21,7 +21,7 @@ use super::list;
 use super::position::FeedPosition;
 use crate::commands::interrupt::Interrupts;
 use crate::exit::{Exit, Failure};
-use crate::operator::{Operator, slot, told};
+use crate::operator::{Operator, read_response, slot};
 use crate::profile::Profile;
 use crate::render::refusal::read_failure;
 use crate::render::{Output, stdout};
@@ -109,7 +109,7 @@ impl Feed<'_> {
             from_start: true,
             filter: None,
         });
-        let mut stream = told(node.audit().watch_audit_events(request).await)?;
+        let mut stream = read_response(node.audit().watch_audit_events(request).await)?;
         self.output.note(&format!("watching node {}", node.node()));
         let mut saves = interval(SAVE_INTERVAL);
         saves.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -155,7 +155,7 @@ impl Feed<'_> {
             return node.status().await.map(drop);
         }
         let request = node.request(ListAuditTrailsRequest {}, None);
-        let trails = told(node.audit().list_audit_trails(request).await)?.trails;
+        let trails = read_response(node.audit().list_audit_trails(request).await)?.trails;
         for trail in trails.iter().filter(|trail| trail.name != MAIN) {
             if self.printed.finished.get(&trail.name) >= Some(&trail.event_count) {
                 continue;
@@ -184,7 +184,7 @@ impl Feed<'_> {
                 filter: None,
             };
             let request = node.request(message, None);
-            let page = told(node.audit().list_audit_events(request).await)?;
+            let page = read_response(node.audit().list_audit_events(request).await)?;
             for event in &page.events {
                 self.print_once(&trail.line, event)?;
             }

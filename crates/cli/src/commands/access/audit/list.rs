@@ -5,7 +5,7 @@ use proto::audit::v1::{AuditEvent, AuditFilter, ListAuditEventsRequest};
 use super::coverage::Coverage;
 use crate::commands::access::audit::args::{Filter, List};
 use crate::exit::Failure;
-use crate::operator::{Operator, told};
+use crate::operator::{Operator, read_response};
 use crate::render::{LongList, Output, Table, or_dash, subject_cell, wire};
 
 const PAGE: usize = 1_000;
@@ -86,7 +86,7 @@ pub(super) async fn run(flags: &List, output: Output) -> Result<(), Failure> {
             filter: Some(filter.clone()),
         };
         let request = node.request(message, None);
-        let answer = told(node.audit().list_audit_events(request).await)?;
+        let answer = read_response(node.audit().list_audit_events(request).await)?;
         events.extend(answer.events.iter().map(document), || table(&answer.events))?;
         match answer.coverage {
             Some(reported) => coverage.merge(reported.into()),

@@ -13,7 +13,7 @@ use serde::Serialize;
 use self::coverage::Coverage;
 use crate::commands::access::audit::args::{Audit, Export, Verify};
 use crate::exit::{Failure, file_failure};
-use crate::operator::{Operator, told};
+use crate::operator::{Operator, read_response};
 use crate::profile::Profile;
 use crate::render::output_file::OutputFile;
 use crate::render::refusal::read_failure;
@@ -294,7 +294,7 @@ async fn read<E>(
         all_epochs: true,
     };
     let mut coverage = None;
-    let mut parts = told(node.audit().export_audit(node.request(message, None)).await)?;
+    let mut parts = read_response(node.audit().export_audit(node.request(message, None)).await)?;
     while let Some(part) = parts.message().await.map_err(read_failure)? {
         if let Err(refused) = take(&part.chunk) {
             return Ok(Err(refused));

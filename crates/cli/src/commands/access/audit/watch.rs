@@ -7,7 +7,7 @@ use super::coverage::Coverage;
 use super::list;
 use crate::commands::access::audit::args::Watch;
 use crate::exit::Failure;
-use crate::operator::{Operator, UNCONFIRMED_WARNING, told};
+use crate::operator::{Operator, UNCONFIRMED_WARNING, read_response};
 use crate::render::Output;
 use crate::render::refusal::read_failure;
 
@@ -21,7 +21,7 @@ pub(super) async fn run(flags: &Watch, output: Output) -> Result<(), Failure> {
     };
     // Without the deadline of other calls: a watch does not end by itself.
     let request = tonic::Request::new(message);
-    let mut events = told(node.audit().watch_audit_events(request).await)?;
+    let mut events = read_response(node.audit().watch_audit_events(request).await)?;
     let mut left = flags.count.unwrap_or(usize::MAX);
     let mut position = String::new();
     let mut unconfirmed = false;

@@ -22,7 +22,7 @@ use crate::commands::access::caller::args::{
 };
 use crate::commands::{already, approved, confirmed, would};
 use crate::exit::Failure;
-use crate::operator::{Operator, send, told};
+use crate::operator::{Operator, read_response, send};
 use crate::profile::Profile;
 use crate::render::wire;
 use crate::render::{Output, Table};
@@ -64,7 +64,7 @@ async fn all(
             ..wanted.clone()
         };
         let request = node.request(message, None);
-        let answer = told(node.registration().list_registrations(request).await)?;
+        let answer = read_response(node.registration().list_registrations(request).await)?;
         known.extend(answer.registrations);
         if answer.next_page_token.is_empty() {
             return Ok((known, answer.waiting));
@@ -114,7 +114,7 @@ async fn get(node: &Operator, caller: &str) -> Result<Registration, Failure> {
         caller: caller.to_owned(),
     };
     let request = node.request(message, None);
-    let answer = told(node.registration().get_registration(request).await)?;
+    let answer = read_response(node.registration().get_registration(request).await)?;
     Ok(answer.registration.unwrap_or_default())
 }
 

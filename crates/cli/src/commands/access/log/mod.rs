@@ -8,7 +8,7 @@ use proto::operator::v1::ExportLogRequest;
 
 use crate::commands::access::log::args::{Export, Log, Replay};
 use crate::exit::{Failure, file_failure};
-use crate::operator::{Operator, told};
+use crate::operator::{Operator, read_response};
 use crate::render::Output;
 use crate::render::output_file::OutputFile;
 use crate::render::refusal::read_failure;
@@ -33,7 +33,7 @@ async fn write(flags: &Export, output: Output) -> Result<(), Failure> {
     let message = ExportLogRequest {
         line: flags.line.clone(),
     };
-    let mut chunks = told(node.cluster().export_log(node.request(message, None)).await)?;
+    let mut chunks = read_response(node.cluster().export_log(node.request(message, None)).await)?;
     let failed = |error: std::io::Error| file_failure("write", &flags.file, &error);
     let mut to = OutputFile::create(&flags.file)?;
     let mut bytes = 0_u64;

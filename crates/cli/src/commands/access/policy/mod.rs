@@ -11,7 +11,7 @@ use crate::args::{Connection, read_input};
 use crate::commands::access::policy::args::{Policy, Set};
 use crate::commands::already;
 use crate::exit::Failure;
-use crate::operator::{Operator, send, told};
+use crate::operator::{Operator, read_response, send};
 use crate::render::Output;
 
 /// Shows or sets.
@@ -28,7 +28,7 @@ pub async fn run(flags: &Policy, output: Output) -> Result<(), Failure> {
 async fn show(connection: &Connection, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(connection).await?;
     let request = node.request(GetPolicyRequest {}, None);
-    let answer = told(node.policy().get_policy(request).await)?;
+    let answer = read_response(node.policy().get_policy(request).await)?;
     let document = serde_json::json!({ "policy": answer.policy_toml, "etag": answer.etag });
     output.data(&document, || {
         format!("# etag {}\n{}", answer.etag, answer.policy_toml)
@@ -56,7 +56,7 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
     let seen = node.seen().await?;
     let request = node.request(GetPolicyRequest {}, None);
-    let before = told(node.policy().get_policy(request).await)?.policy_toml;
+    let before = read_response(node.policy().get_policy(request).await)?.policy_toml;
     let etag = flags.etag.as_deref().map(str::parse).transpose();
     let etag: Option<Digest> = etag
         .map_err(|_| Failure::usage("--etag is not valid; copy it from `tidemark policy show`"))?;

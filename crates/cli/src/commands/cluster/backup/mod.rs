@@ -227,7 +227,7 @@ async fn receive(
     let bar = crate::render::progress::bytes("received");
     let mut bytes = 0_u64;
     loop {
-        let next = tokio::time::timeout(node.patience(), parts.message()).await;
+        let next = tokio::time::timeout(node.timeout(), parts.message()).await;
         let next = next.map_err(|_| {
             Failure::internal(format!("node {} stopped sending the backup", node.node()))
                 .next("run the command again with another --node")

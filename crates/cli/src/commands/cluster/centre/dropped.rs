@@ -9,7 +9,7 @@ use proto::operator::v1::{AssessReinstatementResponse, DroppedTail};
 
 use crate::commands::access::audit::list::{cells, document};
 use crate::exit::{Failure, file_failure};
-use crate::operator::{Operator, told};
+use crate::operator::{Operator, read_response};
 use crate::render::output_file::OutputFile;
 use crate::render::refusal::malformed;
 use crate::render::{Output, Table};
@@ -137,7 +137,7 @@ pub(super) async fn report(
             filter: None,
         };
         let request = operator.request(message, None);
-        let answer = told(operator.audit().list_audit_events(request).await)?;
+        let answer = read_response(operator.audit().list_audit_events(request).await)?;
         (records, page_token) = (answer.events, answer.next_page_token);
     }
     let described = &tail(found)?.head_hash;

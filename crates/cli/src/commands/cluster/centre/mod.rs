@@ -6,11 +6,11 @@ use proto::operator::v1::{
 
 use self::args::{Centre, Switchover};
 use super::format::millis;
-use crate::args::well_if_done;
+use crate::args::accept_if_done;
 use crate::commands::sessions::calendar;
 use crate::commands::{already, confirmed};
 use crate::exit::{Exit, Failure};
-use crate::operator::{Operator, send, told};
+use crate::operator::{Operator, read_response, send};
 use crate::render::{Output, Table};
 
 pub mod args;
@@ -32,7 +32,7 @@ pub async fn run(flags: &Centre, output: Output) -> Result<(), Failure> {
             already(&flags.change, switchover(flags, output).await, output)
         }
         Centre::Promote(flags) => {
-            well_if_done(flags.ok_if_done, promote::run(flags, output).await, output)
+            accept_if_done(flags.ok_if_done, promote::run(flags, output).await, output)
         }
         Centre::Report(flags) => report::run(flags, output).await,
         Centre::Release(flags) => release::run(flags, output).await,
@@ -88,7 +88,7 @@ async fn switchover(flags: &Switchover, output: Output) -> Result<(), Failure> {
         centre: flags.to.clone(),
     };
     let request = node.request(message, None);
-    let found = told(node.centre().check_switchover(request).await)?;
+    let found = read_response(node.centre().check_switchover(request).await)?;
     let failed: Vec<&Check> = found
         .checks
         .iter()

@@ -25,7 +25,7 @@ use crate::commands::interrupt::Interrupts;
 use crate::commands::sessions::calendar;
 use crate::exit::{Exit, Failure};
 use crate::operator::approval::LinePosition;
-use crate::operator::{Operator, acted, told};
+use crate::operator::{Operator, read_response, write_response};
 use crate::render::refusal::malformed;
 use crate::render::{Output, Table, subject_cell, wire};
 
@@ -243,7 +243,7 @@ pub(super) async fn run(flags: &Promote, output: Output) -> Result<(), Failure> 
         .centre()
         .assess_promotion(node.request(AssessPromotionRequest {}, Some(&flags.reason)))
         .await;
-    let found = match acted(assessed) {
+    let found = match write_response(assessed) {
         Ok(found) => found,
         Err(failure) if failure.exit == Exit::Already => {
             let found = former_primary::already_primary(&flags.connection, &status, &flags.to);
@@ -280,7 +280,7 @@ pub(super) async fn run(flags: &Promote, output: Output) -> Result<(), Failure> 
     let mut client = node.centre();
     let promoted = client.promote(node.request(message, None));
     let answer = tokio::select! {
-        answer = promoted => acted(answer)?,
+        answer = promoted => write_response(answer)?,
         // The request was sent, and may still complete.
         () = interrupts.recv() => return Err(interrupted_after_approval(&flags.to, node.node())),
     };
@@ -355,7 +355,7 @@ async fn undo_freeze(
     flags: &Promote,
     found: &AssessPromotionResponse,
 ) -> Result<String, Failure> {
-    let answer = told(unfreeze(node, &flags.reason).await)?;
+    let answer = read_response(unfreeze(node, &flags.reason).await)?;
     let sealed = found.nodes.iter().filter(|node| node.problem.is_empty());
     let left: Vec<u64> = sealed
         .map(|node| node.node_id)

@@ -10,7 +10,7 @@ use crate::commands::cluster::format::listed;
 use crate::commands::cluster::node;
 use crate::commands::confirmed;
 use crate::exit::{Exit, Failure};
-use crate::operator::{Operator, told};
+use crate::operator::{Operator, read_response};
 use crate::poll::Poller;
 use crate::render::Output;
 use crate::render::refusal::malformed;
@@ -32,7 +32,7 @@ pub(super) async fn run(flags: &Reinstate, output: Output) -> Result<(), Failure
         centre: flags.centre.clone(),
         dead_node_ids: flags.name_dead.clone(),
     };
-    let found = told(
+    let found = read_response(
         operator
             .nodes()
             .assess_reinstatement(operator.request(message, flags.change.reason.as_deref()))

@@ -7,7 +7,7 @@ use super::args::Release;
 use crate::args::Connection;
 use crate::commands::cluster::format::listed;
 use crate::exit::Failure;
-use crate::operator::{Operator, told};
+use crate::operator::{Operator, read_response};
 use crate::profile::Profile;
 use crate::render::Output;
 
@@ -21,7 +21,7 @@ pub(super) async fn run(flags: &Release, output: Output) -> Result<(), Failure> 
     if flags.dry_run {
         return would_release(flags, output).await;
     }
-    let answer = told(unfreeze(&node, &flags.reason).await)?;
+    let answer = read_response(unfreeze(&node, &flags.reason).await)?;
     let document = serde_json::json!({ "released": answer.node_ids });
     output.data(&document, || match answer.node_ids.as_slice() {
         [] => "no node was frozen".to_owned(),

@@ -6,7 +6,7 @@ use proto::operator::v1::{ClockRepair, RepairClockRequest};
 
 use self::args::Clock;
 use crate::exit::{Exit, Failure};
-use crate::operator::{Operator, told};
+use crate::operator::{Operator, read_response};
 use crate::render::Output;
 use crate::render::wire;
 
@@ -21,7 +21,8 @@ pub async fn run(Clock::Repair(flags): &Clock, output: Output) -> Result<(), Fai
         reason: flags.reason.clone(),
         dry_run: flags.dry_run,
     };
-    let repairs = told(node.clock().repair_clock(node.request(message, None)).await)?.repairs;
+    let repairs =
+        read_response(node.clock().repair_clock(node.request(message, None)).await)?.repairs;
     if repairs.is_empty() && !flags.ok_if_done {
         let what = "the cluster's clock is not ahead of the machines'; nothing was changed";
         return Err(Failure::new(Exit::Already, what).next("tidemark doctor"));

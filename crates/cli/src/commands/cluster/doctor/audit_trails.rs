@@ -9,7 +9,7 @@ use tonic::Code;
 
 use super::{Check, Level, NodeProbe, counted};
 use crate::commands::cluster::format::listed;
-use crate::operator::told;
+use crate::operator::read_response;
 
 const NAME: &str = "audit-trails";
 /// Most trails that the check names.
@@ -36,7 +36,7 @@ pub(super) async fn check(found: &[NodeProbe<'_>]) -> Check {
             too_old.push(node);
             continue;
         }
-        match told(response) {
+        match read_response(response) {
             Ok(response) => drop(inventories.insert(node, response.trails)),
             Err(failure) => return Check::not_run(NAME, &failure),
         }

@@ -78,7 +78,7 @@ fn is_due(
         return false;
     }
     let Some(session) = session else {
-        // The timetable has it no more; when it would have been is told by the window alone.
+        // The session is no longer in the timetable, so only the window gives its time.
         return between(terms.start_time.as_ref(), terms.end_time.as_ref());
     };
     let stage = session.stage();
@@ -188,17 +188,17 @@ mod tests {
             plan_differs: true,
             ..good.clone()
         };
-        let (level, told) = found(vec![of_another_plan.clone()], planned);
+        let (level, text) = found(vec![of_another_plan.clone()], planned);
         assert_eq!(level, Level::Warning);
-        assert!(told.contains("open of S2 by saturday: the plan"), "{told}");
+        assert!(text.contains("open of S2 by saturday: the plan"), "{text}");
         for (state, why) in [
             (GrantState::Waiting, "another operator"),
             (GrantState::Used, "used up"),
             (GrantState::Over, "has expired"),
         ] {
-            let (level, told) = found(vec![grant(state)], planned);
+            let (level, text) = found(vec![grant(state)], planned);
             assert_eq!(level, Level::Warning);
-            assert!(told.contains(why), "{told}");
+            assert!(text.contains(why), "{text}");
         }
         // Granted anew, or taken back: that is seen to.
         let anew = vec![of_another_plan.clone(), good];
@@ -213,11 +213,11 @@ mod tests {
     fn what_is_done_or_another_evenings_is_not_told_of() {
         let used = || vec![grant(GrantState::Used)];
         assert_eq!(found(used(), PlanStage::RolledOver).0, Level::Ok);
-        let (level, told) = found(used(), PlanStage::Closed);
+        let (level, text) = found(used(), PlanStage::Closed);
         assert_eq!(level, Level::Warning);
         assert!(
-            told.contains("rollover") && !told.contains("open"),
-            "{told}"
+            text.contains("rollover") && !text.contains("open"),
+            "{text}"
         );
         let week = UnixMs(NOW.0 - 7 * TONIGHT_MS);
         let check = of(&used(), &[session(PlanStage::Unspecified)], week);
@@ -230,11 +230,11 @@ mod tests {
         if let Some(terms) = &mut short.terms {
             terms.end_time = after(5);
         }
-        let (level, told) = found(vec![short], PlanStage::Unspecified);
+        let (level, text) = found(vec![short], PlanStage::Unspecified);
         assert_eq!(level, Level::Warning);
         assert!(
-            told.contains("rollover") && !told.contains("open"),
-            "{told}"
+            text.contains("rollover") && !text.contains("open"),
+            "{text}"
         );
     }
 }

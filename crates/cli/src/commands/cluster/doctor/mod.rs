@@ -15,7 +15,7 @@ use self::args::Doctor;
 use super::format::{ESCALATE, counted};
 use crate::args::Connection;
 use crate::exit::{Exit, Failure};
-use crate::operator::{Operator, is_stalled, told};
+use crate::operator::{Operator, is_stalled, read_response};
 use crate::profile::Profile;
 use crate::render::{Output, Table};
 
@@ -203,7 +203,7 @@ async fn probe_nodes<'p>(
                 let mut client = operator.cluster();
                 let answer = tokio::time::timeout(ANSWER_MAX, client.get_status(request)).await;
                 let silent = |_| Err(Status::deadline_exceeded("timed out"));
-                let answer = told(answer.unwrap_or_else(silent));
+                let answer = read_response(answer.unwrap_or_else(silent));
                 NodeProbe {
                     node,
                     client: operator,

@@ -18,7 +18,7 @@ use crate::args::Connection;
 use crate::commands::cluster::format::listed;
 use crate::commands::directory::revocation;
 use crate::exit::Failure;
-use crate::operator::{Operator, told};
+use crate::operator::{Operator, read_response};
 use crate::render::wire;
 
 const DAY_MS: u64 = 86_400_000;
@@ -58,7 +58,7 @@ pub(super) async fn of(
 async fn keys(node: &Operator) -> Result<Vec<Check>, Failure> {
     const NAME: &str = "keys";
     let request = node.request(ListKeysRequest {}, None);
-    let answer = told(node.keys().list_keys(request).await)?;
+    let answer = read_response(node.keys().list_keys(request).await)?;
     let mut checks = Vec::new();
     for key in &answer.keys {
         let missing = listed(&key.missing_node_ids);
@@ -96,7 +96,7 @@ async fn keys(node: &Operator) -> Result<Vec<Check>, Failure> {
 async fn revocations(node: &Operator, now: UnixMs) -> Result<Vec<Check>, Failure> {
     const NAME: &str = "revocations";
     let request = node.request(GetRevocationListRequest {}, None);
-    let answer = told(node.revocation_list().get_revocation_list(request).await)?;
+    let answer = read_response(node.revocation_list().get_revocation_list(request).await)?;
     let set = "load a newer list: tidemark revocation set";
     let mut checks = Vec::new();
     // Lists of issuers that are no longer trusted do not matter.
@@ -141,10 +141,10 @@ async fn revocations(node: &Operator, now: UnixMs) -> Result<Vec<Check>, Failure
 async fn calendar(node: &Operator, now: UnixMs) -> Result<Vec<Check>, Failure> {
     const NAME: &str = "timetable";
     let request = node.request(GetCalendarRequest {}, None);
-    let calendar = told(node.calendar().get_calendar(request).await)?;
+    let calendar = read_response(node.calendar().get_calendar(request).await)?;
     let mut checks = vec![holidays(&calendar, now)];
     let request = node.request(LintCalendarRequest::default(), None);
-    let found = told(node.calendar().lint_calendar(request).await)?.findings;
+    let found = read_response(node.calendar().lint_calendar(request).await)?.findings;
     checks.extend(found.iter().map(|finding| {
         let level = finding.verdict().into();
         Check::problem(level, NAME, finding.text.clone(), "tidemark calendar set")
@@ -188,7 +188,7 @@ async fn requests(connection: &Connection, now: UnixMs) -> Result<Vec<Check>, Fa
         page_token: String::new(),
     };
     let request = node.request(message, None);
-    let answer = told(node.change_request().list_change_requests(request).await)?;
+    let answer = read_response(node.change_request().list_change_requests(request).await)?;
     let more = if answer.next_page_token.is_empty() {
         ""
     } else {
@@ -223,7 +223,7 @@ async fn reviews(connection: &Connection, now: UnixMs) -> Result<Vec<Check>, Fai
         page_token: String::new(),
     };
     let request = node.request(message, None);
-    let answer = told(node.change_request().list_act_reviews(request).await)?;
+    let answer = read_response(node.change_request().list_act_reviews(request).await)?;
     let made = answer.act_reviews.iter();
     let made: Vec<UnixMs> = made
         .map(|act| wire::unix_ms(act.create_time.as_ref()))
@@ -265,7 +265,7 @@ pub(super) async fn audit(found: &[NodeProbe<'_>]) -> Check {
             line: "main".to_owned(),
         };
         let request = found.client.request(message, None);
-        match told(found.client.audit().get_checkpoint(request).await) {
+        match read_response(found.client.audit().get_checkpoint(request).await) {
             Ok(signed) => {
                 let at = heads.entry(signed.event_count).or_default();
                 at.entry(signed.hash).or_default().push(found.node.id);

@@ -12,7 +12,7 @@ use super::format::listed;
 use crate::args::Connection;
 use crate::commands::{already, confirmed};
 use crate::exit::Failure;
-use crate::operator::{Operator, send, told};
+use crate::operator::{Operator, read_response, send};
 use crate::poll::Poller;
 use crate::render::{Output, Table, or_dash, wire};
 
@@ -129,7 +129,7 @@ fn table(keys: &[KeyInfo], output: Output) -> Table {
 async fn fetch_keys(connection: &Connection) -> Result<ListKeysResponse, Failure> {
     let node = Operator::connect(connection).await?;
     let request = node.request(ListKeysRequest {}, None);
-    told(node.keys().list_keys(request).await)
+    read_response(node.keys().list_keys(request).await)
 }
 
 async fn list(flags: &List, output: Output) -> Result<(), Failure> {

@@ -7,7 +7,7 @@ use self::args::{Add, Move, Node, Remove, Replace};
 use crate::args::Connection;
 use crate::commands::{already, confirmed};
 use crate::exit::Failure;
-use crate::operator::{Operator, told};
+use crate::operator::{Operator, read_response};
 use crate::render::{Output, Table};
 
 pub mod args;
@@ -31,7 +31,7 @@ pub async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
 
 async fn fetch_nodes(node: &Operator) -> Result<ListNodesResponse, Failure> {
     let request = node.request(ListNodesRequest {}, None);
-    told(node.nodes().list_nodes(request).await)
+    read_response(node.nodes().list_nodes(request).await)
 }
 
 async fn list(connection: &Connection, output: Output) -> Result<(), Failure> {

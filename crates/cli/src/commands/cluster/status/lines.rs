@@ -382,11 +382,11 @@ mod tests {
             ..Default::default()
         };
         let row = |status: &GetStatusResponse, protection: &_| {
-            let told = GetStatusResponse {
+            let status = GetStatusResponse {
                 protection: Some(Clone::clone(protection)),
                 ..status.clone()
             };
-            let text = shown(&told);
+            let text = shown(&status);
             let words = |line: &str| {
                 line.split_whitespace()
                     .map(str::to_owned)

@@ -14,7 +14,7 @@ use crate::args::Connection;
 use crate::commands::cluster::round_trip;
 use crate::commands::sessions::calendar::verdict;
 use crate::exit::{Exit, Failure};
-use crate::operator::{Operator, told};
+use crate::operator::{Operator, read_response};
 use crate::render::Output;
 use crate::render::wire;
 
@@ -49,7 +49,7 @@ impl StatusReport {
         let node = Operator::connect(connection).await?;
         let request = node.request(GetStatusRequest {}, None);
         let asked = Instant::now();
-        let status = told(node.cluster().get_status(request).await)?;
+        let status = read_response(node.cluster().get_status(request).await)?;
         let rows = lines::rows(&status);
         Ok(Self {
             status,

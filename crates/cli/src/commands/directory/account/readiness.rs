@@ -11,7 +11,7 @@ use crate::commands::directory::account::args::Readiness;
 use crate::commands::directory::parent;
 use crate::commands::directory::participant::state;
 use crate::exit::Failure;
-use crate::operator::{Operator, told};
+use crate::operator::{Operator, read_response};
 use crate::render::{LongList, Output, Table};
 
 #[derive(Serialize)]
@@ -105,7 +105,7 @@ pub(super) async fn run(flags: &Readiness, output: Output) -> Result<(), Failure
         parent: parent.clone(),
     };
     let report = node.request(message, None);
-    let report = told(node.readiness().get_readiness_report(report).await)?;
+    let report = read_response(node.readiness().get_readiness_report(report).await)?;
     let rows: Vec<Row> = report
         .participants
         .into_iter()
@@ -181,7 +181,7 @@ async fn unready(node: &Operator, parent: &str, output: Output) -> Result<LongLi
             page_token,
         };
         let request = node.request(message, None);
-        let answer = told(node.readiness().list_unready_accounts(request).await)?;
+        let answer = read_response(node.readiness().list_unready_accounts(request).await)?;
         let rows = Vec::from_iter(answer.accounts.into_iter().map(|row| Unready {
             reason: match row.reason() {
                 UnreadyReason::NoEmail => "no e-mail is registered",

@@ -5,7 +5,7 @@ use proto::admin::v1::{ActReview, ActReviewState, ListActReviewsRequest, ReviewA
 use crate::commands::directory::account::args::{Review, Reviews};
 use crate::commands::directory::parent;
 use crate::exit::Failure;
-use crate::operator::{Operator, send, told};
+use crate::operator::{Operator, read_response, send};
 use crate::render::{Output, Table, subject_cell, wire};
 
 /// Items per page.
@@ -60,7 +60,7 @@ async fn acts(
             page_token,
         };
         let request = node.request(message, None);
-        let answer = told(node.change_request().list_act_reviews(request).await)?;
+        let answer = read_response(node.change_request().list_act_reviews(request).await)?;
         acts.extend(answer.act_reviews);
         if answer.next_page_token.is_empty() {
             return Ok(acts);

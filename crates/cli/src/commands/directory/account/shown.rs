@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::commands::directory::account::person_args::{self, List, Show};
 use crate::commands::directory::parent;
 use crate::exit::Failure;
-use crate::operator::{Operator, told};
+use crate::operator::{Operator, read_response};
 use crate::render::{LongList, Output, Table, or_dash, wire};
 
 /// An account for people and scripts.
@@ -120,7 +120,7 @@ pub(in crate::commands) async fn find(node: &Operator, named: &str) -> Result<Ac
             name: named.to_owned(),
         };
         let request = node.request(message, None);
-        let answer = told(node.account().get_account(request).await)?;
+        let answer = read_response(node.account().get_account(request).await)?;
         return Ok(answer.account.unwrap_or_default());
     }
     let filter = AccountFilter {
@@ -147,7 +147,7 @@ async fn page(
         filter: Some(filter),
     };
     let request = node.request(message, None);
-    told(node.account().list_accounts(request).await)
+    read_response(node.account().list_accounts(request).await)
 }
 
 /// Prints the accounts of all pages, each as `convert` makes it. Reports its progress.

@@ -21,7 +21,7 @@ use crate::exit::Failure;
 use crate::operator::mailbox::Mailbox;
 use crate::operator::{self, Operator};
 use crate::profile::Profile;
-use crate::render::refusal::{self, Asked};
+use crate::render::refusal::{self, RequestKind};
 use crate::render::wire;
 use crate::render::{self, Output};
 
@@ -189,7 +189,7 @@ impl<'a> FrontEnd<'a> {
 /// Converts an error. The cluster never reveals which credential was wrong, so `if_rejected` lists
 /// what to check.
 fn failure(error: &client::Error, if_rejected: &str) -> Failure {
-    let failure = refusal::failure(error.status(), Asked::Read);
+    let failure = refusal::failure(error.status(), RequestKind::Read);
     if error.is("CREDENTIALS_REJECTED") || error.is("PROCEDURE_ENDED") {
         failure.next(if_rejected)
     } else if error.is_transient() {

@@ -19,7 +19,7 @@ use crate::commands::directory::method::args::{
     Approve, GoLive, Method, OnDay, Set, State, Which, Withdraw,
 };
 use crate::exit::Failure;
-use crate::operator::{Operator, send, told};
+use crate::operator::{Operator, read_response, send};
 use crate::render::local_time::LocalTime;
 use crate::render::wire;
 use crate::render::{Output, Table};
@@ -61,7 +61,7 @@ pub(crate) fn switch(setting: &account::MethodSwitch) -> String {
 async fn show(connection: &Connection, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(connection).await?;
     let request = node.request(GetMigrationRequest {}, None);
-    let answer = told(node.readiness().get_migration(request).await)?;
+    let answer = read_response(node.readiness().get_migration(request).await)?;
     let switches: Vec<String> = answer.method_switches.iter().map(switch).collect();
     let waiting: Vec<(String, String, String)> = answer
         .proposals

@@ -8,7 +8,7 @@ use super::{Row, shut, table};
 use crate::commands::already;
 use crate::commands::directory::participant::firm_args::{Firm, Named, Show};
 use crate::exit::Failure;
-use crate::operator::{Operator, send, told};
+use crate::operator::{Operator, read_response, send};
 use crate::render::Output;
 
 /// Runs a command for one participant.
@@ -68,7 +68,7 @@ fn wanted(flags: &Named) -> Participant {
 
 pub(super) async fn fetch(node: &Operator, id: &str) -> Result<Option<Participant>, Failure> {
     let request = node.request(GetParticipantRequest { name: name(id) }, None);
-    Ok(told(node.participant().get_participant(request).await)?.participant)
+    Ok(read_response(node.participant().get_participant(request).await)?.participant)
 }
 
 async fn show(flags: &Show, output: Output) -> Result<(), Failure> {

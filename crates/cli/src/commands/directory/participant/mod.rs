@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::method::switch;
 use crate::commands::directory::participant::args::{Enrol, List, Participant, State};
 use crate::exit::Failure;
-use crate::operator::{Operator, send, told};
+use crate::operator::{Operator, read_response, send};
 use crate::render::{LongList, Output, Table, or_dash};
 
 /// Lists or enrols participants.
@@ -96,7 +96,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
             state: wanted.unwrap_or_default().into(),
         };
         let request = node.request(message, None);
-        let answer = told(node.participant().list_participants(request).await)?;
+        let answer = read_response(node.participant().list_participants(request).await)?;
         let rows: Vec<Row> = answer.participants.into_iter().map(Row::from).collect();
         list.extend(rows.iter(), || table(&rows))?;
         if answer.next_page_token.is_empty() {

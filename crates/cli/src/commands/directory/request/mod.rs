@@ -18,7 +18,7 @@ use crate::args::read_input;
 use crate::commands::already;
 use crate::commands::directory::request::args::{Approve, Decide, List, Request, Show};
 use crate::exit::Failure;
-use crate::operator::{Operator, send, told};
+use crate::operator::{Operator, read_response, send};
 use crate::render::wire;
 use crate::render::{Output, Table};
 
@@ -182,7 +182,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
             page_token,
         };
         let request = node.request(message, None);
-        let answer = told(node.change_request().list_change_requests(request).await)?;
+        let answer = read_response(node.change_request().list_change_requests(request).await)?;
         requests.extend(answer.change_requests);
         if answer.next_page_token.is_empty() {
             break;
@@ -200,7 +200,7 @@ async fn get(node: &Operator, request: &str) -> Result<ChangeRequest, Failure> {
         name: name(request),
     };
     let request = node.request(message, None);
-    let answer = told(node.change_request().get_change_request(request).await)?;
+    let answer = read_response(node.change_request().get_change_request(request).await)?;
     Ok(answer.change_request.unwrap_or_default())
 }
 

@@ -13,7 +13,7 @@ use crate::args::Connection;
 use crate::commands::already;
 use crate::commands::directory::revocation::args::{Revocation, Set};
 use crate::exit::{Exit, Failure, file_failure};
-use crate::operator::{Operator, told};
+use crate::operator::{Operator, read_response};
 use crate::render::wire;
 use crate::render::{Output, Table};
 
@@ -108,7 +108,7 @@ fn table(lists: &[RevocationList], issuers_without: &[String]) -> Table {
 async fn show(connection: &Connection, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(connection).await?;
     let request = node.request(GetRevocationListRequest {}, None);
-    let answer = told(node.revocation_list().get_revocation_list(request).await)?;
+    let answer = read_response(node.revocation_list().get_revocation_list(request).await)?;
     if output.csv() {
         return output.rows(&table(&answer.revocation_lists, &answer.issuers_without));
     }

@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 use super::account::shown::find;
 use crate::commands::directory::token::args::{End, Introspect, List, Token, Watch};
 use crate::exit::Failure;
-use crate::operator::{Operator, send, told};
+use crate::operator::{Operator, read_response, send};
 use crate::render::refusal::read_failure;
 use crate::render::wire;
 use crate::render::{Output, Table};
@@ -96,7 +96,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
     let account = find(&node, &flags.account).await?;
     let message = ListAccountTokensRequest { name: account.name };
     let request = node.request(message, None);
-    let answer = told(node.account().list_account_tokens(request).await)?;
+    let answer = read_response(node.account().list_account_tokens(request).await)?;
     let documents: Vec<_> = answer.tokens.iter().map(document).collect();
     output.list(&serde_json::json!({ "tokens": documents }), || {
         table(&answer.tokens)
@@ -128,7 +128,7 @@ async fn introspect(flags: &Introspect, output: Output) -> Result<(), Failure> {
     let node = Operator::serving(&flags.connection).await?;
     let message = GetAccountTokenRequest { token_id };
     let request = node.request(message, None);
-    let answer = told(node.account().get_account_token(request).await)?;
+    let answer = read_response(node.account().get_account_token(request).await)?;
     let token = answer.token.unwrap_or_default();
     output.data(&document(&token), || {
         table(std::slice::from_ref(&token)).text()
@@ -160,7 +160,7 @@ async fn watch(flags: &Watch, output: Output) -> Result<(), Failure> {
     };
     // A watch has no deadline: it does not end by itself.
     let request = tonic::Request::new(message);
-    let mut events = told(node.account().watch_account_tokens(request).await)?;
+    let mut events = read_response(node.account().watch_account_tokens(request).await)?;
     loop {
         let next = events.message().await.map_err(read_failure)?;
         let Some(next) = next else {

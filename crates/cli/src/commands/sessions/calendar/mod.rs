@@ -13,7 +13,7 @@ use self::args::{Calendar, Lint, Move, Set, Show};
 use crate::args::{Change, Connection, read_input};
 use crate::commands::cluster::format::counted;
 use crate::exit::Failure;
-use crate::operator::{Operator, send, told};
+use crate::operator::{Operator, read_response, send};
 use crate::render::{Output, Table, local_time, wire};
 
 pub mod args;
@@ -113,7 +113,7 @@ async fn lint_at_node(
 ) -> Result<(Vec<LintFinding>, ChangeList), Failure> {
     let node = Operator::connect(connection).await?;
     let request = node.request(LintCalendarRequest { timetable_toml }, None);
-    let answer = told(node.calendar().lint_calendar(request).await)?;
+    let answer = read_response(node.calendar().lint_calendar(request).await)?;
     let found = answer.findings.into_iter().map(|finding| LintFinding {
         verdict: verdict(finding.verdict()),
         text: finding.text,
@@ -124,7 +124,7 @@ async fn lint_at_node(
 /// Prints the calendar's lint findings after the primary has changed.
 pub(crate) async fn warn_after_role_change(node: &Operator, output: Output) {
     let request = node.request(LintCalendarRequest::default(), None);
-    match told(node.calendar().lint_calendar(request).await) {
+    match read_response(node.calendar().lint_calendar(request).await) {
         Ok(answer) => {
             for finding in answer.findings {
                 let verdict = verdict(finding.verdict());
@@ -211,7 +211,7 @@ fn table(rows: &[CalendarRow]) -> Table {
 async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
     let request = node.request(GetCalendarRequest {}, None);
-    let calendar = told(node.calendar().get_calendar(request).await)?;
+    let calendar = read_response(node.calendar().get_calendar(request).await)?;
     let sessions = rows(&calendar.sessions);
     if output.csv() {
         return output.rows(&table(&sessions));

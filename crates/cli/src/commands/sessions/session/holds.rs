@@ -5,7 +5,7 @@ use proto::operator::v1::{AnswerHoldsRequest, GetEvidenceRequest, MustRepeat};
 use super::answers::{DecisionFlags, answers};
 use super::args::AnswerHolds;
 use crate::exit::{Exit, Failure};
-use crate::operator::{Operator, send, told};
+use crate::operator::{Operator, read_response, send};
 use crate::render::Output;
 use crate::render::refusal::DECIDE_ITEMS;
 use crate::render::sessions::must_repeat_table;
@@ -73,7 +73,7 @@ async fn held(node: &Operator, session: &str) -> Result<Vec<MustRepeat>, Failure
         ..GetEvidenceRequest::default()
     };
     let request = node.request(message, None);
-    let answer = told(node.session().get_evidence(request).await)?;
+    let answer = read_response(node.session().get_evidence(request).await)?;
     let evidence = answer.evidence.unwrap_or_default();
     if evidence.rolled_over_time.is_none() {
         let what = format!("{session} has not been rolled over, so nothing is on hold");

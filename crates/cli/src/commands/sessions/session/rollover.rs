@@ -9,7 +9,7 @@ use super::answers::{DecisionFlags, answers};
 use super::args::Rollover;
 use super::confirmed;
 use crate::exit::{Exit, Failure};
-use crate::operator::{Operator, send, told};
+use crate::operator::{Operator, read_response, send};
 use crate::render::Output;
 use crate::render::sessions::must_repeat_table;
 use crate::render::unplanned;
@@ -36,7 +36,7 @@ pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure>
         ..PreviewRolloverRequest::default()
     };
     let request = node.request(message, None);
-    let preview = told(node.session().preview_rollover(request).await)?;
+    let preview = read_response(node.session().preview_rollover(request).await)?;
     output.note(&preview_text(&preview));
     let answers = answers(&preview.must_repeat, given(flags))?;
     if !flags.change.dry_run {

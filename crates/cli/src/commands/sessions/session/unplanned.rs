@@ -6,7 +6,7 @@ use super::args::Open;
 use super::{confirmed, entry, holder, show, would};
 use crate::commands::cluster::format::log_position;
 use crate::exit::Failure;
-use crate::operator::{Operator, acted};
+use crate::operator::{Operator, write_response};
 use crate::render::Output;
 use crate::render::unplanned::{document, text};
 
@@ -33,7 +33,7 @@ pub(super) async fn open(flags: &Open, output: Output) -> Result<(), Failure> {
         validate_only: flags.change.dry_run,
     };
     let request = node.request(message, None);
-    let answer = acted(node.session().open_unplanned(request).await)?;
+    let answer = write_response(node.session().open_unplanned(request).await)?;
     if flags.change.dry_run {
         let act =
             format!("start the branch at {centre} from the most up-to-date node's last entry");
