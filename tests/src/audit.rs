@@ -1,8 +1,7 @@
 //! Verifies every audit trail that a test's nodes wrote, when the test's folder is dropped.
 //!
 //! The trails are read from the data folders, so that stopped and killed nodes count too. Their
-//! rows go through `Chain`, the verifier of `tidemark audit verify`. The server's tests include this
-//! file by its path.
+//! rows go through `Chain`, the verifier of `tidemark audit verify`.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,6 +1,6 @@
-//! The cluster test harness: six complete nodes in this process, with real sockets and disks, a
-//! simulated clock and cheap password hashing. The helpers use the gRPC API, except to read a
-//! node's status, such as whether it leads.
+//! The cluster test harness: complete nodes in this process, with real sockets and disks. By
+//! default there are six, with a simulated clock and cheap password hashing. The helpers use the
+//! gRPC API, except to read a node's status, such as whether it leads.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

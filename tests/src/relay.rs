@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use crate::cast::{self, Authenticators};
-use crate::cluster::{Cluster, TIMETABLE, cheap, found, local};
+use crate::cluster::{BEGINS, Cluster, TIMETABLE, cheap, found};
 
 /// The maximum number of chunks that one direction of a connection buffers.
 const CHUNKS_MAX: usize = 4_096;
@@ -94,8 +94,8 @@ pub async fn distant_cluster() -> (Cluster, Relay) {
         let file = std::fs::File::options().append(true).open(config(node.id));
         file.unwrap().write_all(table.as_bytes()).unwrap();
     }
-    let pockets = Authenticators::with_cards(&profile, local("2023-06-10 17:55"));
-    let cluster = Box::pin(Cluster::in_folder(folder, pockets)).await;
+    let authenticators = Authenticators::with_cards(&profile, BEGINS);
+    let cluster = Box::pin(Cluster::in_folder(folder, authenticators)).await;
     cluster.now().await;
     let (participants, accounts) = cast::rows(cheap());
     cluster.imports(participants, accounts).await;

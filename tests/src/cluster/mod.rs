@@ -1,34 +1,34 @@
-//! A cluster of six nodes in this process, each of which can be stopped and started again.
+//! A cluster of nodes in this process, each of which can be stopped and started again.
 
+mod bootstrap;
+mod small;
 mod wait;
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
 
 use client::{Endpoint, request};
+use consensus::runtime::clock::OffsetClock;
 use credential::password::phc::Params;
+use credential::pki::authority::Authority;
 use domain::access::approval::Act;
-use domain::schedule::calendar::{Calendar, Day, Timetable};
-use domain::{CentreName, NodeId, UnixMs};
+use domain::schedule::calendar::Day;
+use domain::{CentreName, UnixMs};
 use drill::scenario::{Clock, Connections, at, seen};
 use proto::approval::v1::Approval;
 use proto::auth::v1::auth_service_server;
-use server::mail::post::RetryPace;
-use server::node::{Environment, Node};
-use tidemark::bootstrap::{self, Plan, PlannedNode};
+use server::node::Node;
 use tidemark::operator::approval::Signer;
 use tidemark::operator::mailbox::Mailbox;
-use tidemark::profile::Profile;
-use tokio::time::Instant;
+use tidemark::profile::{self, Identity, Profile};
 use tonic::transport::Channel;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
-use self::wait::POLL_INTERVAL;
+pub use self::bootstrap::{balancer, cheap, found, start_all};
+pub use self::small::Shape;
 pub use self::wait::{WAIT_TIMEOUT, refused, settled, until, until_ok};
 use crate::audit::AuditedFolder;
 use crate::cast::{self, Authenticators};
@@ -43,23 +43,19 @@ pub const S1: &str = "S1-2023-06-10";
 pub const S2: &str = "S2-2023-06-10";
 /// The demo timetable: the annex's test sessions and ordinary business days.
 pub const TIMETABLE: &str = include_str!("../../../deploy/demo/timetable.toml");
-const HOLIDAYS: &str = include_str!("../../../deploy/demo/holidays.txt");
+/// The name that clients expect in every node's certificate.
+pub const SERVER_NAME: &str = "www.ccass.com";
+/// The start of the simulated clock: 17:55 on Saturday 10 June 2023 in Hong Kong.
+pub const BEGINS: UnixMs = UnixMs(1_686_390_900_000);
 
-/// The retry delays for failed mail.
-const MAIL_PACE: RetryPace = RetryPace {
-    first: Duration::from_millis(50),
-    max: Duration::from_millis(500),
-};
-/// The first port, below the operating system's ephemeral range.
-const PORT_BASE: u16 = 10_000;
-
-static CLUSTERS: AtomicU16 = AtomicU16::new(0);
-
-/// Six nodes, 1 to 3 in the east and 4 to 6 in the west, and their clients.
+/// Nodes and their clients. Unless it has a small [`Shape`], nodes 1 to 3 are in the east, and 4 to
+/// 6 in the west.
 pub struct Cluster {
     params: Params,
     profile: Profile,
     nodes: Vec<Option<Node>>,
+    /// Empty unless the cluster is small.
+    machine_clocks: BTreeMap<u64, OffsetClock>,
     connections: Connections,
     clock: Clock,
     centre: Mutex<CentreName>,
@@ -75,108 +71,6 @@ pub fn local(text: &str) -> UnixMs {
     let (day, time) = text.split_once(' ').unwrap();
     let day: Day = day.parse().unwrap();
     day.at(time.parse().unwrap()).unwrap()
-}
-
-/// A loopback address per process and centre, so that no other test takes a stopped node's ports.
-/// Both centres use the same ports, as in production (R4).
-fn loopback(centre: &str) -> IpAddr {
-    let [_, high, middle, low] = std::process::id().to_be_bytes();
-    let group = if centre == EAST { 64 } else { 128 };
-    IpAddr::V4(Ipv4Addr::new(127, group + high % 64, middle, low))
-}
-
-/// A free address for the centre's load balancer.
-#[must_use]
-pub fn balancer(centre: &str) -> SocketAddr {
-    SocketAddr::new(loopback(centre), PORT_BASE + 99)
-}
-
-fn plan(timetable: &str) -> Plan {
-    let cluster = CLUSTERS.fetch_add(1, Ordering::Relaxed);
-    let name = |text: &str| CentreName::parse(text).unwrap();
-    let node = |id, centre, first: u16| PlannedNode {
-        id: NodeId(id),
-        centre: name(centre),
-        listen: [0, 1, 2, 3].map(|kind| SocketAddr::new(loopback(centre), first + kind).into()),
-        health: Some(SocketAddr::new(loopback(centre), first + 4).into()),
-        metrics: Some(SocketAddr::new(loopback(centre), first + 5).into()),
-    };
-    let ports = (PORT_BASE + 100 * cluster..).step_by(6);
-    let east = (1..=3).zip(ports.clone());
-    let west = (4..=6).zip(ports);
-    let nodes = east
-        .map(|(id, first)| node(id, EAST, first))
-        .chain(west.map(|(id, first)| node(id, WEST, first)))
-        .collect();
-    let holidays = domain::schedule::calendar::parse_holidays(HOLIDAYS).unwrap();
-    let calendar = Calendar::new(Timetable::parse(timetable).unwrap(), holidays);
-    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
-    Plan {
-        title: "test".to_owned(),
-        institution: None,
-        primary: name(EAST),
-        secondary: Some(name(WEST)),
-        nodes,
-        server_name: "www.ccass.com".to_owned(),
-        sources: Default::default(),
-        operators: ["alice", "bob", "carol"]
-            .map(|id| id.parse().unwrap())
-            .to_vec(),
-        front_ends: vec!["web-1".parse().unwrap(), "web-2".parse().unwrap()],
-        back_ends: vec!["ccms-1".parse().unwrap()],
-        calendar,
-        now: UnixMs(u64::try_from(now).unwrap()),
-        simulated: Some(local("2023-06-10 17:55")),
-    }
-}
-
-/// Bootstraps a cluster's files in a folder, without starting any node.
-///
-/// # Panics
-/// If bootstrapping fails.
-#[must_use]
-pub fn found(folder: &Path, timetable: &str) -> Profile {
-    bootstrap::found(&plan(timetable), folder).unwrap();
-    Profile::read(&folder.join("profile.toml")).unwrap()
-}
-
-/// Minimal password-hashing parameters, for tests that are not about hashing cost.
-///
-/// # Panics
-/// Never: the values are valid.
-#[must_use]
-pub fn cheap() -> Params {
-    Params::new(64, 1, 1).unwrap()
-}
-
-async fn node(folder: &Path, id: u64, params: Params) -> Node {
-    let path = folder.join(format!("nodes/{id}/node.toml"));
-    let config = server::Config::read(&path).unwrap();
-    let deadline = Instant::now() + WAIT_TIMEOUT;
-    loop {
-        let environment = Environment {
-            params,
-            mail_pace: MAIL_PACE,
-            ..Environment::default()
-        };
-        match Box::pin(Node::start_in(config.clone(), environment)).await {
-            Ok(node) => return node,
-            // The stopped node's remaining tasks may hold the folder's lock for a moment.
-            Err(server::Error::Node(_)) if Instant::now() < deadline => {
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-            Err(error) => panic!("node {id} does not start: {error:?}"),
-        }
-    }
-}
-
-/// Starts the six nodes of a cluster folder.
-pub async fn start_all(folder: &Path, params: Params) -> Vec<Node> {
-    let mut nodes = Vec::new();
-    for id in 1..=6 {
-        nodes.push(node(folder, id, params).await);
-    }
-    nodes
 }
 
 impl Cluster {
@@ -195,7 +89,7 @@ impl Cluster {
         let folder = tempfile::tempdir().unwrap();
         let profile = found(folder.path(), timetable);
         let nodes = start_all(folder.path(), params).await;
-        let authenticators = Authenticators::with_cards(&profile, local("2023-06-10 17:55"));
+        let authenticators = Authenticators::with_cards(&profile, BEGINS);
         let cluster = Self::from_parts(nodes, (folder, profile), authenticators, params);
         cluster.clock.now().await.unwrap();
         let (participants, accounts) = cast::rows(params);
@@ -212,6 +106,7 @@ impl Cluster {
         let connections = Connections::from_profile(&profile).unwrap();
         Self {
             nodes: nodes.into_iter().map(Some).collect(),
+            machine_clocks: BTreeMap::new(),
             clock: Clock::new(connections.operator(None).unwrap().to_vec()),
             centre: Mutex::new(CentreName::parse(EAST).unwrap()),
             mailbox: tokio::sync::Mutex::new(Mailbox::open(&profile)),
@@ -258,7 +153,7 @@ impl Cluster {
     /// If the folder's cluster does not respond.
     pub async fn attach(folder: &Path) -> Self {
         let profile = Profile::read(&folder.join("profile.toml")).unwrap();
-        let authenticators = Authenticators::with_cards(&profile, local("2023-06-10 17:55"));
+        let authenticators = Authenticators::with_cards(&profile, BEGINS);
         let own = (tempfile::tempdir().unwrap(), profile);
         let cluster = Self::from_parts(Vec::new(), own, authenticators, cheap());
         cluster.clock.now().await.unwrap();
@@ -304,13 +199,34 @@ impl Cluster {
         &self.profile
     }
 
-    /// A new request id.
+    /// Loads the cluster's CA with this name in `ca/`, such as `peer`.
+    ///
+    /// # Panics
+    /// If its files cannot be read.
     #[must_use]
-    pub fn id(&self) -> String {
-        self.clock.request_id()
+    pub fn authority(&self, name: &str) -> Authority {
+        let read = |kind| {
+            self.profile
+                .text(format!("ca/{name}.{kind}").as_ref())
+                .unwrap()
+        };
+        Authority::load(&read("pem"), &read("key")).unwrap()
     }
 
-    /// The running node with this id, from 1 to 6.
+    /// A new request id. In a small cluster it has the exact time of the first running node,
+    /// because a test may move that node's clock in either direction.
+    #[must_use]
+    pub fn id(&self) -> String {
+        if self.machine_clocks.is_empty() {
+            return self.clock.request_id();
+        }
+        let now = self.node(self.running().next().unwrap()).lines().time().0;
+        let nanos = u32::try_from(now % 1_000 * 1_000_000).unwrap();
+        let time = uuid::Timestamp::from_unix(uuid::NoContext, now / 1_000, nanos);
+        uuid::Uuid::new_v7(time).to_string()
+    }
+
+    /// The running node with this id.
     ///
     /// # Panics
     /// If the node is stopped.
@@ -331,10 +247,26 @@ impl Cluster {
         here.chain(external.filter(|_| self.nodes.is_empty()))
     }
 
-    /// Stops a node, and keeps its data folder.
-    pub async fn stop(&mut self, id: u64) {
+    /// Starts a node from its files. Unlike `restart`, it calls no node afterwards.
+    ///
+    /// # Errors
+    /// If the node refuses to start.
+    pub async fn start_node(&mut self, id: u64) -> Result<(), server::Error> {
+        let clock = self.machine_clocks.get(&id);
+        let node = bootstrap::start_node(self.folder.path(), id, self.params, clock).await?;
+        self.nodes[usize::try_from(id - 1).unwrap()] = Some(node);
+        Ok(())
+    }
+
+    /// Stops a node. Unlike `stop`, it calls no node afterwards, so it can stop the last one.
+    pub async fn stop_node(&mut self, id: u64) {
         let index = usize::try_from(id - 1).unwrap();
         self.nodes[index].take().unwrap().stop().await;
+    }
+
+    /// Stops a node, and keeps its data folder.
+    pub async fn stop(&mut self, id: u64) {
+        self.stop_node(id).await;
         self.reconnect_clock().await;
     }
 
@@ -347,9 +279,7 @@ impl Cluster {
 
     /// Starts a stopped node from its data folder.
     pub async fn restart(&mut self, id: u64) {
-        let started = node(self.folder.path(), id, self.params).await;
-        let index = usize::try_from(id - 1).unwrap();
-        self.nodes[index] = Some(started);
+        self.start_node(id).await.unwrap();
         self.reconnect_clock().await;
     }
 
@@ -360,8 +290,7 @@ impl Cluster {
             running.stop().await;
         }
         for id in ids {
-            let started = node(self.folder.path(), *id, self.params).await;
-            self.nodes[usize::try_from(id - 1).unwrap()] = Some(started);
+            self.start_node(*id).await.unwrap();
         }
         self.follow_clock_from(known).await;
     }
@@ -460,9 +389,33 @@ impl Cluster {
     pub fn dial_front(&self, front_end: &str, node: u64) -> Channel {
         let id = front_end.parse().unwrap();
         let identity = &self.profile.file().front_ends[&id];
+        self.dial(identity, node, |node| &node.front)
+    }
+
+    /// Opens a new connection to a node's operator listener, as operator 1, 2 or 3.
+    ///
+    /// # Panics
+    /// If there is no such operator or node.
+    #[must_use]
+    pub fn dial_operator(&self, operator: usize, node: u64) -> Channel {
+        let identity = self.profile.file().operators.values().nth(operator - 1);
+        self.dial(identity.unwrap(), node, |node| &node.operator)
+    }
+
+    /// Opens a new connection to one of a node's listeners, with any identity of the profile.
+    ///
+    /// # Panics
+    /// If there is no such node.
+    #[must_use]
+    pub fn dial(
+        &self,
+        identity: &Identity,
+        node: u64,
+        listener: fn(&profile::Node) -> &str,
+    ) -> Channel {
         let nodes = self.profile.nodes();
         let node = nodes.iter().find(|found| found.id == node).unwrap();
-        tidemark::operator::dial(&self.profile, identity, &node.front).unwrap()
+        tidemark::operator::dial(&self.profile, identity, listener(node)).unwrap()
     }
 
     /// The back-end endpoints of every node.

@@ -4,14 +4,14 @@ use std::future::Future;
 use std::time::Duration;
 
 use drill::scenario::SETTLING_REASONS;
+use testkit::wait::{self, POLL_INTERVAL};
 use tokio::time::Instant;
 use tonic::Status;
 
 use crate::calls::reason_of;
 
 /// The deadline for anything that nodes do in the background.
-pub const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Polls until the closure returns a value.
 ///
@@ -25,15 +25,8 @@ pub async fn until<T>(what: &str, mut poll: impl AsyncFnMut() -> Option<T>) -> T
 ///
 /// # Panics
 /// At the deadline, with `what` in the message.
-pub async fn until_ok<T>(what: &str, mut poll: impl AsyncFnMut() -> Result<T, String>) -> T {
-    let deadline = Instant::now() + WAIT_TIMEOUT;
-    loop {
-        match poll().await {
-            Ok(found) => return found,
-            Err(error) => assert!(Instant::now() < deadline, "waited in vain: {what}\n{error}"),
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
+pub async fn until_ok<T>(what: &str, poll: impl AsyncFnMut() -> Result<T, String>) -> T {
+    wait::until(what, WAIT_TIMEOUT, poll).await
 }
 
 /// Retries an operation while it fails only because nodes have not caught up with the plan.

@@ -352,14 +352,10 @@ impl Cluster {
     /// The certificate authority that issued the test cards.
     ///
     /// # Panics
-    /// If the profile lacks it.
+    /// If its files cannot be read.
     #[must_use]
     pub fn card_authority(&self) -> Authority {
-        let profile = self.profile();
-        let identity = profile.file().cards.as_ref().unwrap();
-        let cert = profile.text(&identity.cert).unwrap();
-        let key = profile.text(&identity.key).unwrap();
-        Authority::load(&cert, &key).unwrap()
+        self.authority("card")
     }
 
     /// The stored revocation list of the only card authority.

@@ -50,6 +50,7 @@ mod rounds;
 mod scripts;
 mod secret_output;
 mod secrets;
+mod server;
 mod standards;
 mod steering;
 mod survivors;

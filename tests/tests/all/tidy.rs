@@ -26,12 +26,13 @@ const HEAVY_DEPENDENCIES: [(&str, &[&str]); 12] = [
 ];
 
 /// The workspace crates on which each crate may depend.
-const LAYERS: [(&str, &[&str]); 13] = [
+const LAYERS: [(&str, &[&str]); 14] = [
     ("domain", &[]),
     ("credential", &["domain"]),
     ("proto", &[]),
     ("paxos", &[]),
     ("listen", &[]),
+    ("testkit", &[]),
     ("client", &["proto"]),
     ("portal", &["client", "listen", "proto"]),
     ("consensus", &["domain", "paxos", "proto"]),

@@ -7,12 +7,13 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader};
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
+pub use testkit::ports::free_ports;
+use testkit::wait;
 use tests::audit::AuditedFolder;
 
 /// The built binary.
@@ -25,12 +26,6 @@ pub const SECONDARY: [u64; 3] = [4, 5, 6];
 pub const ALL: [u64; 6] = [1, 2, 3, 4, 5, 6];
 /// The timeout for any single wait.
 const DEADLINE: Duration = Duration::from_secs(60);
-/// The interval between polls of a condition.
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// The ports that tests may use. They are below the ephemeral range.
-const PORTS: std::ops::Range<u32> = 10_000..32_000;
-/// The number of ports reserved for one cluster.
-const PORTS_PER_CLUSTER: u32 = 64;
 
 /// Resolves a path relative to the repository root.
 pub fn repository(path: &str) -> PathBuf {
@@ -74,12 +69,8 @@ pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 /// Waits until `holds` returns `Ok`. On timeout, panics with its last error.
-pub fn until_ok(what: &str, mut holds: impl FnMut() -> Result<(), String>) {
-    let deadline = Instant::now() + DEADLINE;
-    while let Err(last_error) = holds() {
-        assert!(Instant::now() < deadline, "in vain: {what}\n{last_error}");
-        std::thread::sleep(POLL_INTERVAL);
-    }
+pub fn until_ok(what: &str, holds: impl FnMut() -> Result<(), String>) {
+    wait::until_blocking(what, DEADLINE, holds);
 }
 
 /// An initialised cluster and its running processes. Dropping it kills the processes and verifies
@@ -215,20 +206,22 @@ impl Cluster {
     /// Waits until `status` succeeds on every running node. Returns false if a node exited because
     /// its address is in use.
     pub fn ready(&mut self) -> bool {
-        let deadline = Instant::now() + DEADLINE;
-        for node in self.running.keys().copied().collect::<Vec<_>>() {
-            while !self.status(node, &[]).status.success() {
-                let child = self.running.get_mut(&node).unwrap();
-                if let Some(ended) = child.try_wait().unwrap() {
-                    let log = self.log(node);
-                    assert!(log.contains("in use"), "node {node} ended, {ended}: {log}");
-                    return false;
+        let nodes: Vec<u64> = self.running.keys().copied().collect();
+        nodes.into_iter().all(|node| {
+            wait::until_blocking(&format!("node {node} is ready"), DEADLINE, || {
+                let status = self.status(node, &[]);
+                if status.status.success() {
+                    return Ok(true);
                 }
-                assert!(Instant::now() < deadline, "node {node} is not ready");
-                std::thread::sleep(POLL_INTERVAL);
-            }
-        }
-        true
+                let child = self.running.get_mut(&node).unwrap();
+                let Some(ended) = child.try_wait().unwrap() else {
+                    return Err(code_and_text(&status).1);
+                };
+                let log = self.log(node);
+                assert!(log.contains("in use"), "node {node} ended, {ended}: {log}");
+                Ok(false)
+            })
+        })
     }
 
     /// Runs `tidemark status` against one node.
@@ -524,21 +517,4 @@ impl Drop for RunningCommand {
         let _gone_already = self.child.kill();
         let _status = self.child.wait();
     }
-}
-
-/// Returns the first port of a free range. The search starts at a random range, so that parallel
-/// tests rarely collide.
-pub fn free_ports() -> u32 {
-    let ranges = (PORTS.end - PORTS.start) / PORTS_PER_CLUSTER;
-    let random = uuid::Uuid::new_v4().as_u128();
-    let first = u32::try_from(random % u128::from(ranges)).unwrap();
-    (0..ranges)
-        .map(|step| PORTS.start + (first + step) % ranges * PORTS_PER_CLUSTER)
-        .find(|base| {
-            (*base..base + PORTS_PER_CLUSTER).all(|port| {
-                let port = u16::try_from(port).unwrap();
-                TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
-            })
-        })
-        .expect("free ports")
 }

@@ -10,9 +10,8 @@ pub mod drill;
 pub mod fault;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use consensus::cluster::node::{Config, Error};
@@ -33,6 +32,7 @@ use domain::{
 use fault::{FaultyService, RpcFault, RpcFaults};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use tempfile::TempDir;
+use testkit::ports::free_address;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -134,33 +134,12 @@ pub fn is_detected<F: Future<Output = ()>>(
 }
 
 pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let deadline = Duration::from_millis(WAIT_MS.load(std::sync::atomic::Ordering::SeqCst));
-    let mut poll = tokio::time::interval(Duration::from_millis(20));
-    let waited = tokio::time::timeout(deadline, async {
-        while !holds().await {
-            poll.tick().await;
-        }
-    });
-    assert!(waited.await.is_ok(), "not in time: {what}");
+    let timeout = Duration::from_millis(WAIT_MS.load(Ordering::SeqCst));
+    let poll = async || holds().await.then_some(()).ok_or_else(String::new);
+    testkit::wait::until(what, timeout, poll).await;
 }
 
-/// Returns a free port on a loopback address unique to this process, so that no other process takes
-/// the port while a node is stopped.
-async fn free_address() -> String {
-    static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
-    let [_, high, middle, low] = std::process::id().to_be_bytes();
-    let ip = Ipv4Addr::new(127, 64 + high % 128, middle, low);
-    loop {
-        let listener = TcpListener::bind((ip, 0)).await.unwrap();
-        let address = listener.local_addr().unwrap();
-        // The OS can return a port again that was assigned to a node but is not bound yet.
-        if GIVEN.lock().unwrap().insert(address.port()) {
-            return address.to_string();
-        }
-    }
-}
-
-async fn centre(name: &str, nodes: impl Iterator<Item = u64>) -> Centre {
+fn centre(name: &str, nodes: impl Iterator<Item = u64>) -> Centre {
     let mut centre = Centre {
         name: CentreName::parse(name).unwrap(),
         nodes: Vec::new(),
@@ -168,7 +147,7 @@ async fn centre(name: &str, nodes: impl Iterator<Item = u64>) -> Centre {
     for id in nodes {
         centre.nodes.push(cluster::Node {
             id: NodeId(id),
-            address: free_address().await,
+            address: free_address().to_string(),
         });
     }
     centre
@@ -185,12 +164,12 @@ impl Cluster {
         let all = east + west;
         let secondary = match west {
             0 => None,
-            _ => Some(centre("west", east + 1..=all).await),
+            _ => Some(centre("west", east + 1..=all)),
         };
         let founding = Founding {
             cluster: ClusterId([7; 16]),
             title: "test".to_owned(),
-            primary: centre("east", 1..=east).await,
+            primary: centre("east", 1..=east),
             secondary,
             operators: [("op1", 1), ("op2", 2)]
                 .map(|(name, key)| Operator {
@@ -254,7 +233,7 @@ impl Cluster {
 
     /// Adds a machine that was not part of the bootstrap. Returns its address.
     pub async fn add_machine(&mut self, id: u64) -> String {
-        let address = free_address().await;
+        let address = free_address().to_string();
         self.addresses.insert(id, address.clone());
         self.folders.insert(id, tempfile::tempdir().unwrap());
         self.clocks.insert(id, OffsetClock::default());

@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use crate::world::{Shape, World, prepared};
 use prost::Message;
 use proto::auth::v1::{ListLandingOptionsRequest, ListLandingOptionsResponse};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use tests::cluster::{Cluster, SERVER_NAME, Shape};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -29,20 +29,16 @@ impl HttpResponse {
 }
 
 /// Starts one node, with these lines prepended to its configuration.
-async fn started(lines: &str) -> World {
-    let mut world = prepared(Shape::OneNode);
-    let file = world.folder().join("node-1.toml");
-    let text = std::fs::read_to_string(&file).unwrap();
-    std::fs::write(&file, format!("{lines}\n{text}")).unwrap();
-    let node = world.start(0).await.unwrap();
-    world.nodes.push(node);
-    world.status(0).await;
-    world
+async fn started(lines: &str) -> Cluster {
+    let mut cluster = Cluster::prepared(Shape::OneNode);
+    cluster.configure(lines, "");
+    cluster.start_prepared().await;
+    cluster
 }
 
 /// Sends one HTTP/1.1 request with the front end's certificate, and reads the whole response.
-async fn send(world: &World, head: &str, body: &[u8]) -> Option<HttpResponse> {
-    let mut stream = connect_as_front_end(world).await;
+async fn send(cluster: &Cluster, head: &str, body: &[u8]) -> Option<HttpResponse> {
+    let mut stream = connect_as_front_end(cluster).await;
     let request = format!(
         "{head}Host: localhost\r\nConnection: close\r\nContent-Length: {}\r\n\r\n",
         body.len()
@@ -125,12 +121,12 @@ fn preflight(origin: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn grpc_web_is_served_only_to_configured_origins() {
-    let world = started(&format!(
+    let cluster = started(&format!(
         "web_origins = [\"{ORIGIN}\"]\nweb_address_header = \"x-real-ip\""
     ))
     .await;
 
-    let preflight_response = send(&world, &preflight(ORIGIN), b"").await.unwrap();
+    let preflight_response = send(&cluster, &preflight(ORIGIN), b"").await.unwrap();
     assert_eq!(preflight_response.status, 204);
     assert_eq!(
         preflight_response.header("access-control-allow-origin"),
@@ -146,7 +142,7 @@ async fn grpc_web_is_served_only_to_configured_origins() {
     assert!(allowed.contains("x-grpc-web") && allowed.contains("authorization"));
     assert_eq!(preflight_response.header("vary"), Some("origin"));
 
-    let response = send(&world, &post(ORIGIN), &message()).await.unwrap();
+    let response = send(&cluster, &post(ORIGIN), &message()).await.unwrap();
     assert_eq!(response.status, 200);
     assert_eq!(response.header("access-control-allow-origin"), Some(ORIGIN));
     let frames = frames(&response.body);
@@ -174,33 +170,33 @@ async fn grpc_web_is_served_only_to_configured_origins() {
         "null",
     ] {
         for (head, body) in [(preflight(other), Vec::new()), (post(other), message())] {
-            let refused = send(&world, &head, &body).await.unwrap();
+            let refused = send(&cluster, &head, &body).await.unwrap();
             assert_eq!(refused.status, 403, "{other}");
             assert!(refused.header("access-control-allow-origin").is_none());
             assert!(refused.body.is_empty());
         }
     }
-    world.stop().await;
+    cluster.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn grpc_web_is_disabled_without_configured_origins() {
-    let world = started("").await;
+    let cluster = started("").await;
     for (head, body) in [(preflight(ORIGIN), Vec::new()), (post(ORIGIN), message())] {
-        let response = send(&world, &head, &body).await;
+        let response = send(&cluster, &head, &body).await;
         assert!(response.is_none(), "HTTP/1.1 is not spoken");
     }
-    world.stop().await;
+    cluster.end().await;
 }
 
 /// Opens a TLS connection to the first node with the front end's certificate.
-pub(crate) async fn connect_as_front_end(
-    world: &World,
+pub(super) async fn connect_as_front_end(
+    cluster: &Cluster,
 ) -> tokio_rustls::client::TlsStream<TcpStream> {
     let mut roots = rustls::RootCertStore::empty();
-    let anchor = std::fs::read_to_string(world.folder().join("peer.pem")).unwrap();
+    let file = |name: &str| cluster.folder().join(name);
     roots
-        .add(CertificateDer::from_pem_slice(anchor.as_bytes()).unwrap())
+        .add(CertificateDer::from_pem_file(file("ca/peer.pem")).unwrap())
         .unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = rustls::ClientConfig::builder_with_provider(provider)
@@ -208,13 +204,13 @@ pub(crate) async fn connect_as_front_end(
         .unwrap()
         .with_root_certificates(roots)
         .with_client_auth_cert(
-            vec![CertificateDer::from_pem_slice(world.front.certificate_pem.as_bytes()).unwrap()],
-            PrivateKeyDer::from_pem_slice(world.front.key_pem.as_bytes()).unwrap(),
+            vec![CertificateDer::from_pem_file(file("front-ends/web-1.pem")).unwrap()],
+            PrivateKeyDer::from_pem_file(file("front-ends/web-1.key")).unwrap(),
         )
         .unwrap();
-    let address = world.nodes[0].addresses().front;
+    let address = cluster.node(1).addresses().front;
     let stream = TcpStream::connect(address).await.unwrap();
-    let name = ServerName::try_from("localhost").unwrap();
+    let name = ServerName::try_from(SERVER_NAME).unwrap();
     let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
     connector.connect(name, stream).await.unwrap()
 }

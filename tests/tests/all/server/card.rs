@@ -4,11 +4,13 @@
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
-use crate::world::{Shape, world};
+use tests::cluster::{Cluster, Shape};
 use tonic_types::StatusExt;
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
+
+use super::support::{advance, at, issue_card, log_in_with};
 
 /// Captures the edge's log lines about cards.
 #[derive(Clone, Default)]
@@ -40,14 +42,26 @@ impl Subscriber for Log {
     fn exit(&self, _span: &Id) {}
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn card_is_fully_verified_even_for_an_unknown_user_id_s23() {
+#[test]
+fn card_is_fully_verified_even_for_an_unknown_user_id_s23() {
     let log = Log::default();
-    tracing::subscriber::set_global_default(log.clone()).unwrap();
-    let world = world(Shape::TwoCentres).await;
-    let (_, response) = world
-        .log_in_by_card("C00001U9", "low tide at noon", "K11")
-        .await;
+    let subscriber = log.clone();
+    // Only this runtime's threads log here, because another test sets the global subscriber.
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .on_thread_start(move || {
+            std::mem::forget(tracing::subscriber::set_default(subscriber.clone()));
+        })
+        .build()
+        .unwrap();
+    let response = runtime.block_on(async {
+        let cluster = Cluster::small(Shape::TwoCentres).await;
+        advance(&cluster, at(18, 1)).await;
+        let card = issue_card(&cluster, "K11");
+        let response = log_in_with(&cluster, "C00001U9", "low tide at noon", &card).await;
+        cluster.end().await;
+        response
+    });
     let refused = response.unwrap_err();
     let info = refused.get_details_error_info().unwrap();
     assert_eq!(info.reason, "CREDENTIALS_REJECTED");
@@ -58,5 +72,4 @@ async fn card_is_fully_verified_even_for_an_unknown_user_id_s23() {
         lines.contains("the signature over the challenge"),
         "{lines:?}"
     );
-    world.stop().await;
 }

@@ -1,9 +1,5 @@
 //! The rollover of session 2: answers to the must-repeat list, and reports of discarded changes.
 
-use crate::world::drill::{
-    EAST, WEST, advance, now, open, reason, roll_over, sessions, wait_for_branch,
-};
-use crate::world::{S2, Shape, World, at, until, world};
 use consensus::Proposal;
 use domain::Actor;
 use domain::apply::outcome;
@@ -19,9 +15,14 @@ use proto::operator::v1::{
     Answer, AnswerHoldsRequest, GetEvidenceRequest, MustRepeatAnswer, PreviewRolloverRequest,
     PreviewRolloverResponse,
 };
+use tests::cluster::{Cluster, S2, Shape, until};
+
+use super::support::{
+    EAST, WEST, advance, at, import_accounts, open, reason, sessions, wait_for_branch,
+};
 
 /// Imports two accounts of one participant.
-async fn import(world: &World) {
+async fn import(cluster: &Cluster) {
     let row = |line: u32, user_id: &str| AccountRow {
         line,
         user_id: user_id.to_owned(),
@@ -31,13 +32,13 @@ async fn import(world: &World) {
         ..AccountRow::default()
     };
     let rows = vec![row(2, "U1"), row(3, "U2")];
-    world.import(rows).await.unwrap();
+    import_accounts(cluster, rows).await.unwrap();
 }
 
-async fn suspend(world: &World, node: usize, user_id: &str) {
-    AccountServiceClient::new(world.operator(node, &world.kay).await)
+async fn suspend(cluster: &Cluster, node: u64, user_id: &str) {
+    AccountServiceClient::new(cluster.dial_operator(1, node))
         .suspend_account(SuspendAccountRequest {
-            request_id: now(world),
+            request_id: cluster.id(),
             name: format!("participants/C1/users/{user_id}"),
             reason: "a test".to_owned(),
             ..SuspendAccountRequest::default()
@@ -47,20 +48,20 @@ async fn suspend(world: &World, node: usize, user_id: &str) {
 }
 
 /// Suspends two accounts in session 2, closes the session, and returns the rollover preview.
-async fn two_suspended(world: &World) -> PreviewRolloverResponse {
-    import(world).await;
-    open(world).await;
-    wait_for_branch(world).await;
-    advance(world, at(22, 1)).await;
+async fn two_suspended(cluster: &Cluster) -> PreviewRolloverResponse {
+    import(cluster).await;
+    open(cluster).await;
+    wait_for_branch(cluster).await;
+    advance(cluster, at(22, 1)).await;
     until("the session serves", async || {
-        let branch = world.nodes[WEST].lines().branch()?;
+        let branch = cluster.node(WEST).lines().branch()?;
         branch.state().header().current.as_ref().map(|_| ())
     })
     .await;
-    suspend(world, WEST, "U1").await;
-    suspend(world, WEST, "U2").await;
-    advance(world, at(23, 1)).await;
-    let mut client = sessions(world, EAST, &world.kay).await;
+    suspend(cluster, WEST, "U1").await;
+    suspend(cluster, WEST, "U2").await;
+    advance(cluster, at(23, 1)).await;
+    let mut client = sessions(cluster, EAST);
     let preview = until("the branch has closed", async || {
         let request = PreviewRolloverRequest {
             session: S2.to_owned(),
@@ -74,8 +75,8 @@ async fn two_suspended(world: &World) -> PreviewRolloverResponse {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rejected_rollover_repeats_nothing_and_waived_items_cannot_be_repeated_later() {
-    let world = world(Shape::TwoCentres).await;
-    let preview = two_suspended(&world).await;
+    let cluster = Cluster::small(Shape::TwoCentres).await;
+    let preview = two_suspended(&cluster).await;
     let items: Vec<String> = preview
         .must_repeat
         .into_iter()
@@ -87,7 +88,7 @@ async fn rejected_rollover_repeats_nothing_and_waived_items_cannot_be_repeated_l
         reason: reason.to_owned(),
     };
     let active = || {
-        let state = world.nodes[EAST].lines().main().state();
+        let state = cluster.node(EAST).lines().main().state();
         state.accounts().filter(|account| account.active()).count()
     };
     let repeated = || answer(&items[0], Answer::Repeat, "");
@@ -95,18 +96,17 @@ async fn rejected_rollover_repeats_nothing_and_waived_items_cannot_be_repeated_l
         answer(&items[1], Answer::Waive, &"x".repeat(257)),
         answer("999999", Answer::Waive, "no such item"),
     ] {
-        let refused = roll_over(&world, vec![repeated(), bad]).await.unwrap_err();
+        let refused = cluster.roll_over(vec![repeated(), bad]).await.unwrap_err();
         assert_eq!(reason(&refused), "BAD_VALUES", "{refused:?}");
         assert_eq!(active(), 2, "a refused rollover changes nothing");
     }
     let waived = answer(&items[1], Answer::Waive, "a drill");
-    roll_over(&world, vec![repeated(), waived]).await.unwrap();
+    cluster.roll_over(vec![repeated(), waived]).await.unwrap();
     assert_eq!(active(), 1);
     // No account is on hold, so nothing is left to repeat.
-    let refused = sessions(&world, EAST, &world.kay)
-        .await
+    let refused = sessions(&cluster, EAST)
         .answer_holds(AnswerHoldsRequest {
-            request_id: now(&world),
+            request_id: cluster.id(),
             session: S2.to_owned(),
             answers: vec![answer(&items[1], Answer::Repeat, "")],
             validate_only: false,
@@ -115,34 +115,34 @@ async fn rejected_rollover_repeats_nothing_and_waived_items_cannot_be_repeated_l
         .unwrap_err();
     assert_eq!(reason(&refused), "ALREADY_SO");
     assert_eq!(active(), 1);
-    world.stop().await;
+    cluster.end().await;
 }
 
 /// Repeats a suspension as the rollover does: as a separate entry before the rollover entry.
-async fn repeated(world: &World, user_id: &str) {
+async fn repeated(cluster: &Cluster, user_id: &str) {
     let command = account::Command::Suspend {
         account: user_id.parse().unwrap(),
         token: None,
         reason: "repeated after the branch".to_owned(),
     };
     let proposal = Proposal {
-        actor: Actor::Operator("kay".parse().unwrap()),
+        actor: Actor::Operator("alice".parse().unwrap()),
         request: None,
         command: domain::Command::Account(command),
     };
-    let main = world.nodes[EAST].lines().main();
+    let main = cluster.node(EAST).lines().main();
     let done = main.propose(proposal).await.unwrap();
     assert!(matches!(done.result, outcome::Result::Done(_)), "{done:?}");
 }
 
 /// Returns the account of each `AccountSuspended` event in the main line's audit trail.
-async fn suspended(world: &World) -> Vec<String> {
+async fn suspended(cluster: &Cluster) -> Vec<String> {
     let request = ListAuditEventsRequest {
         line: "main".to_owned(),
         page_size: 500,
         ..ListAuditEventsRequest::default()
     };
-    let mut client = AuditServiceClient::new(world.operator(EAST, &world.kay).await);
+    let mut client = AuditServiceClient::new(cluster.dial_operator(1, EAST));
     let events = client.list_audit_events(request).await.unwrap();
     let events = events.into_inner().events.into_iter();
     let suspended = events.filter(|event| event.kind == "AccountSuspended");
@@ -151,21 +151,20 @@ async fn suspended(world: &World) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rollover_interrupted_between_two_items_repeats_only_the_remaining_item_i9() {
-    let mut world = world(Shape::TwoCentres).await;
-    let preview = two_suspended(&world).await;
-    repeated(&world, "U1").await;
-    world.nodes.remove(EAST).stop().await;
-    let started = world.start(EAST).await.unwrap();
-    world.nodes.insert(EAST, started);
-    world.wait_bootstrapped().await;
+    let mut cluster = Cluster::small(Shape::TwoCentres).await;
+    let preview = two_suspended(&cluster).await;
+    repeated(&cluster, "U1").await;
+    cluster.stop_node(EAST).await;
+    cluster.start_node(EAST).await.unwrap();
+    cluster.wait_bootstrapped().await;
     let found = || {
-        let state = world.nodes[EAST].lines().main().state();
+        let state = cluster.node(EAST).lines().main().state();
         let active = state.accounts().filter(|account| account.active()).count();
         let plan = state.plan(&S2.parse().unwrap());
         (plan.map(|plan| plan.phase), active)
     };
     until(
-        "the one is there, and the session is not rolled over",
+        "one suspension is repeated and the session is still closed",
         async || (found() == (Some(Phase::Closed), 1)).then_some(()),
     )
     .await;
@@ -177,23 +176,23 @@ async fn rollover_interrupted_between_two_items_repeats_only_the_remaining_item_
         reason: String::new(),
     });
     let answers: Vec<MustRepeatAnswer> = answers.collect();
-    until("it is rolled over", async || {
-        roll_over(&world, answers.clone()).await.ok()
+    until("the session is rolled over", async || {
+        cluster.roll_over(answers.clone()).await.ok()
     })
     .await;
     assert_eq!(found(), (Some(Phase::RolledOver), 0));
-    assert_eq!(suspended(&world).await, ["U1", "U2"]);
-    world.stop().await;
+    assert_eq!(suspended(&cluster).await, ["U1", "U2"]);
+    cluster.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn list_of_discarded_changes_is_paginated() {
-    let world = world(Shape::TwoCentres).await;
-    let preview = two_suspended(&world).await;
+    let cluster = Cluster::small(Shape::TwoCentres).await;
+    let preview = two_suspended(&cluster).await;
     assert_eq!(preview.forgotten_count, 2);
     assert_eq!(preview.forgotten.len(), 1);
     assert!(!preview.next_page_token.is_empty());
-    let mut client = sessions(&world, EAST, &world.kay).await;
+    let mut client = sessions(&cluster, EAST);
     let mut listed = Vec::new();
     let mut request = GetEvidenceRequest {
         session: S2.to_owned(),
@@ -212,5 +211,5 @@ async fn list_of_discarded_changes_is_paginated() {
         }
     }
     assert_eq!(listed, ["U1", "U2"]);
-    world.stop().await;
+    cluster.end().await;
 }

@@ -7,7 +7,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use crate::world::{Shape, World, at, prepared, request_at, until};
 use http::header::{HOST, ORIGIN};
 use http::{HeaderValue, Request, Response, Uri};
 use hyper::body::Incoming;
@@ -18,14 +17,15 @@ use proto::auth::v1::verify_factor_request::Factor;
 use proto::auth::v1::{
     BeginLoginRequest, ListLandingOptionsRequest, LogoutRequest, VerifyFactorRequest,
 };
-use proto::operator::v1::AdvanceClockRequest;
-use proto::operator::v1::clock_service_client::ClockServiceClient;
+use tests::cluster::{Cluster, Shape, until};
 use tokio::sync::Mutex;
 use tonic::Code;
 use tonic::body::Body;
 use tonic_types::StatusExt;
 use tonic_web::{GrpcWebCall, GrpcWebClientLayer, GrpcWebClientService};
 use tower::{Layer, Service};
+
+use super::support::{advance, at};
 
 const PAGE: &str = "https://www.ccass.com";
 /// The client address that the page claims.
@@ -72,17 +72,17 @@ impl Service<Request<GrpcWebCall<Body>>> for Browser {
 type Client = AuthServiceClient<GrpcWebClientService<Browser>>;
 
 /// Connects a client with this origin to the first node, as the front end.
-async fn page(world: &World, origin: &'static str) -> Client {
-    page_with_address(world, origin, Some(PROXY_ADDRESS)).await
+async fn page(cluster: &Cluster, origin: &'static str) -> Client {
+    page_with_address(cluster, origin, Some(PROXY_ADDRESS)).await
 }
 
 /// Like `page`, with the client address that the proxy reports, if any.
 async fn page_with_address(
-    world: &World,
+    cluster: &Cluster,
     origin: &'static str,
     proxy_address: Option<&'static str>,
 ) -> Client {
-    let stream = crate::web::connect_as_front_end(world).await;
+    let stream = super::web::connect_as_front_end(cluster).await;
     let (connection, driver) = http1::handshake(TokioIo::new(stream)).await.unwrap();
     tokio::spawn(driver);
     let browser = Browser {
@@ -95,35 +95,18 @@ async fn page_with_address(
 }
 
 /// Starts two centres with one allowed web origin, and advances the clock to session 1.
-async fn started() -> World {
-    let mut world = prepared(Shape::TwoCentres);
-    for node in 0..2 {
-        let file = world.folder().join(format!("node-{}.toml", node + 1));
-        let text = std::fs::read_to_string(&file).unwrap();
-        let pages = format!("web_origins = [\"{PAGE}\"]\nweb_address_header = \"x-real-ip\"");
-        std::fs::write(&file, format!("{pages}\n{text}")).unwrap();
-        let node = world.start(node).await.unwrap();
-        world.nodes.push(node);
-    }
-    world.wait_bootstrapped().await;
-    let seconds = i64::try_from(at(18, 1).0 / 1_000).unwrap();
-    ClockServiceClient::new(world.operator(0, &world.kay).await)
-        .advance_clock(AdvanceClockRequest {
-            request_id: now(&world),
-            clock_time: Some(prost_types::Timestamp { seconds, nanos: 0 }),
-        })
-        .await
-        .unwrap();
-    world
+async fn started() -> Cluster {
+    let mut cluster = Cluster::prepared(Shape::TwoCentres);
+    let keys = format!("web_origins = [\"{PAGE}\"]\nweb_address_header = \"x-real-ip\"");
+    cluster.configure(&keys, "");
+    cluster.start_prepared().await;
+    advance(&cluster, at(18, 1)).await;
+    cluster
 }
 
-fn now(world: &World) -> String {
-    request_at(world.nodes[0].lines().time())
-}
-
-fn login(world: &World) -> BeginLoginRequest {
+fn login(cluster: &Cluster) -> BeginLoginRequest {
     BeginLoginRequest {
-        request_id: now(world),
+        request_id: cluster.id(),
         user_id: "C00001U9".to_owned(),
         option: "ccms-otp-online".to_owned(),
         password: "low tide at noon".to_owned(),
@@ -133,8 +116,8 @@ fn login(world: &World) -> BeginLoginRequest {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn grpc_web_client_receives_responses_statuses_and_error_details() {
-    let world = started().await;
-    let mut client = page(&world, PAGE).await;
+    let cluster = started().await;
+    let mut client = page(&cluster, PAGE).await;
 
     let response = client
         .list_landing_options(ListLandingOptionsRequest::default())
@@ -145,13 +128,13 @@ async fn grpc_web_client_receives_responses_statuses_and_error_details() {
     assert_eq!(response.into_inner().options.len(), 5);
 
     let begun = until("the session opens", async || {
-        client.begin_login(login(&world)).await.ok()
+        client.begin_login(login(&cluster)).await.ok()
     })
     .await
     .into_inner();
     let refused = client
         .verify_factor(VerifyFactorRequest {
-            request_id: now(&world),
+            request_id: cluster.id(),
             login_id: begun.login_id,
             factor: Some(Factor::Code("123456".to_owned())),
             client_address: CLAIMED_ADDRESS.to_owned(),
@@ -169,7 +152,7 @@ async fn grpc_web_client_receives_responses_statuses_and_error_details() {
 
     // A page sends its token in a request header, like any other front end.
     let mut request = tonic::Request::new(LogoutRequest {
-        request_id: now(&world),
+        request_id: cluster.id(),
         client_address: CLAIMED_ADDRESS.to_owned(),
     });
     let bearer = "Bearer never-told".parse().unwrap();
@@ -177,61 +160,61 @@ async fn grpc_web_client_receives_responses_statuses_and_error_details() {
     let refused = client.logout(request).await.unwrap_err();
     assert_eq!(refused.code(), Code::Unauthenticated, "{refused:?}");
     assert!(refused.get_details_error_info().is_some());
-    world.stop().await;
+    cluster.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_grpc_web_client_of_another_origin_is_refused_and_changes_nothing() {
-    let world = started().await;
-    let mut ours = page(&world, PAGE).await;
+    let cluster = started().await;
+    let mut ours = page(&cluster, PAGE).await;
     until("the session opens", async || {
-        ours.begin_login(login(&world)).await.ok()
+        ours.begin_login(login(&cluster)).await.ok()
     })
     .await;
-    let applied = world.nodes[0].lines().main().state().header().clone();
+    let applied = cluster.node(1).lines().main().state().header().clone();
 
-    let mut other = page(&world, "https://evil.example").await;
+    let mut other = page(&cluster, "https://evil.example").await;
     let refused = other
         .list_landing_options(ListLandingOptionsRequest::default())
         .await
         .unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied, "{refused:?}");
-    let refused = other.begin_login(login(&world)).await.unwrap_err();
+    let refused = other.begin_login(login(&cluster)).await.unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied, "{refused:?}");
     // The request was rejected before it reached a handler, so nothing was proposed.
     assert!(refused.get_details_error_info().is_none());
     let allowed = refused.metadata().get("access-control-allow-origin");
     assert!(allowed.is_none(), "{allowed:?}");
-    let after = world.nodes[0].lines().main().state().header().clone();
+    let after = cluster.node(1).lines().main().state().header().clone();
     assert_eq!(after.audit, applied.audit);
-    world.stop().await;
+    cluster.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn client_address_comes_from_the_proxy_header_not_the_page_s13() {
-    let world = started().await;
-    let mut client = page(&world, PAGE).await;
+    let cluster = started().await;
+    let mut client = page(&cluster, PAGE).await;
     let begun = until("the session opens", async || {
-        client.begin_login(login(&world)).await.ok()
+        client.begin_login(login(&cluster)).await.ok()
     })
     .await
     .into_inner();
-    let state = world.nodes[0].lines().main().state();
+    let state = cluster.node(1).lines().main().state();
     let id = begun.login_id.parse().unwrap();
     let opened = state.login(&id, state.header().clock).unwrap();
     assert_eq!(opened.address, Some(PROXY_ADDRESS.parse().unwrap()));
 
     // Without a valid address from the proxy, the call cannot be rate limited, so it is rejected.
     for proxy_address in [None, Some("unknown")] {
-        let mut client = page_with_address(&world, PAGE, proxy_address).await;
-        let refused = client.begin_login(login(&world)).await.unwrap_err();
+        let mut client = page_with_address(&cluster, PAGE, proxy_address).await;
+        let refused = client.begin_login(login(&cluster)).await.unwrap_err();
         let info = refused.get_details_error_info().unwrap();
         assert_eq!(info.reason, "MALFORMED_CLIENT_ADDRESS");
         for field in ["support", "reference"] {
             assert!(!info.metadata[field].is_empty(), "R11: {info:?}");
         }
-        let after = world.nodes[0].lines().main().state();
+        let after = cluster.node(1).lines().main().state();
         assert_eq!(after.header().audit, state.header().audit);
     }
-    world.stop().await;
+    cluster.end().await;
 }

@@ -1,7 +1,6 @@
 //! Nodes fetch revocation lists from a server on loopback. The unit tests of the downloader cover
 //! slow and endless responses.
 
-use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -10,6 +9,7 @@ use credential::pki::authority::{Authority, IssuedCertificate, Validity};
 use credential::pki::certificate;
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateRevocationListDer, PrivateKeyDer};
+use tests::cluster::{BEGINS, Cluster, Shape, until};
 use tokio::io::{
     AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
 };
@@ -17,8 +17,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 
-use crate::world::drill::{EAST, WEST, open, wait_for_branch};
-use crate::world::{BEGINS, Shape, VALID, World, prepared, until};
+use super::support::{EAST, VALID, WEST, open, server_certificate, wait_for_branch};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -90,25 +89,18 @@ async fn respond(
     socket.shutdown().await
 }
 
-/// Starts the first `count` nodes, which fetch these URLs every second.
-async fn start(world: &mut World, count: usize, urls: &[&str], more: &str) {
-    for node in 0..count {
-        let path = world.folder().join(format!("node-{}.toml", node + 1));
-        let config = fs::read_to_string(&path).unwrap();
-        let config = config.replace("[listen]\n", "[listen]\nmetrics = \"localhost:0\"\n");
-        let table = format!("[revocation_lists]\nurls = {urls:?}\ninterval_seconds = 1\n{more}");
-        fs::write(&path, config + &table).unwrap();
-        let started = world.start(node).await.unwrap();
-        world.nodes.push(started);
-    }
-    world.wait_bootstrapped().await;
+/// Starts the nodes, which fetch these URLs every second.
+async fn start(cluster: &mut Cluster, urls: &[&str], more: &str) {
+    let table = format!("[revocation_lists]\nurls = {urls:?}\ninterval_seconds = 1\n{more}");
+    cluster.configure("", &table);
+    cluster.start_prepared().await;
 }
 
 /// Waits until the first node's metric `tidemark_revocation_fetch_<name>` satisfies `holds`.
-async fn metric(world: &World, name: &str, url: &str, holds: impl Fn(u64) -> bool) {
+async fn metric(cluster: &Cluster, name: &str, url: &str, holds: impl Fn(u64) -> bool) {
     let series = format!("tidemark_revocation_fetch_{name}{{url=\"{url}\"}} ");
     until(&series, async || {
-        let address = world.nodes[0].addresses().metrics.unwrap();
+        let address = cluster.node(1).addresses().metrics.unwrap();
         let mut stream = TcpStream::connect(address).await.unwrap();
         let request = b"GET /metrics HTTP/1.0\r\n\r\n";
         stream.write_all(request).await.unwrap();
@@ -137,31 +129,31 @@ fn list(authority: &Authority, number: u64) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_newer_list_is_stored_once_and_a_failure_is_counted_until_the_server_recovers() {
-    let mut world = prepared(Shape::OneNode);
-    let server = ListServer::start(None, &list(world.card_authority(), 7)).await;
-    start(&mut world, 1, &[&server.url], "").await;
-    let main = world.nodes[0].lines().main();
+    let mut cluster = Cluster::prepared(Shape::OneNode);
+    let server = ListServer::start(None, &list(&cluster.card_authority(), 7)).await;
+    start(&mut cluster, &[&server.url], "").await;
+    let main = cluster.node(1).lines().main();
     stored(&main, 7).await;
     let records = main.state().header().audit.sequence;
     server.polled().await;
-    metric(&world, "failures_total", &server.url, |count| count == 0).await;
+    metric(&cluster, "failures_total", &server.url, |count| count == 0).await;
 
-    server.publish(&list(world.card_authority(), 6));
-    metric(&world, "failing", &server.url, |failing| failing == 1).await;
+    server.publish(&list(&cluster.card_authority(), 6));
+    metric(&cluster, "failing", &server.url, |failing| failing == 1).await;
     assert_eq!(numbers(&main), [7]);
     assert_eq!(main.state().header().audit.sequence, records);
 
-    server.publish(&list(world.card_authority(), 8));
+    server.publish(&list(&cluster.card_authority(), 8));
     stored(&main, 8).await;
-    metric(&world, "failing", &server.url, |failing| failing == 0).await;
-    metric(&world, "failures_total", &server.url, |count| count > 0).await;
-    world.stop().await;
+    metric(&cluster, "failing", &server.url, |failing| failing == 0).await;
+    metric(&cluster, "failures_total", &server.url, |count| count > 0).await;
+    cluster.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unacceptable_responses_are_counted_and_store_nothing() {
-    let mut world = prepared(Shape::OneNode);
-    let cards = world.card_authority();
+    let mut cluster = Cluster::prepared(Shape::OneNode);
+    let cards = &cluster.card_authority();
     let dated = |not_before, not_after| {
         let validity = Validity {
             not_before,
@@ -180,7 +172,7 @@ async fn unacceptable_responses_are_counted_and_store_nothing() {
         servers.push(ListServer::start(None, &body).await);
     }
     // The list is valid, but the server's certificate is not from a public CA.
-    servers.push(ListServer::start(Some(world.server()), &list(cards, 9)).await);
+    servers.push(ListServer::start(Some(server_certificate(&cluster)), &list(cards, 9)).await);
     let target = ListServer::start(None, &list(cards, 9)).await;
     for head in [
         format!("302 Found\r\nLocation: {}", target.url),
@@ -197,49 +189,49 @@ async fn unacceptable_responses_are_counted_and_store_nothing() {
     let mut urls: Vec<&str> = servers.iter().map(|server| server.url.as_str()).collect();
     urls.push(&silent_url);
 
-    start(&mut world, 1, &urls, "timeout_seconds = 1").await;
+    start(&mut cluster, &urls, "timeout_seconds = 1").await;
     for url in urls {
-        metric(&world, "failures_total", url, |count| count > 0).await;
+        metric(&cluster, "failures_total", url, |count| count > 0).await;
     }
-    assert!(numbers(&world.nodes[0].lines().main()).is_empty());
+    assert!(numbers(&cluster.node(1).lines().main()).is_empty());
     assert_eq!(target.requests.load(Ordering::SeqCst), 0);
-    world.stop().await;
+    cluster.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn der_list_of_an_intermediate_ca_is_fetched_over_https() {
-    let mut world = prepared(Shape::OneNode);
+    let mut cluster = Cluster::prepared(Shape::OneNode);
     let root = Authority::create_root("root", VALID).unwrap();
     let issuing = root.create_intermediate("issuing", VALID).unwrap();
-    fs::write(world.folder().join("cards.pem"), root.certificate_pem()).unwrap();
-    fs::write(world.folder().join("issuing.pem"), issuing.chain_pem()).unwrap();
+    cluster.write_node_files("anchors/cards.pem", root.certificate_pem());
+    cluster.write_node_files("issuing.pem", issuing.chain_pem());
     let der = CertificateRevocationListDer::from_pem_slice(&list(&issuing, 3)).unwrap();
-    let server = ListServer::start(Some(world.server()), &der).await;
-    let files = "anchors = 'peer.pem'\nintermediates = 'issuing.pem'";
-    start(&mut world, 1, &[&server.url], files).await;
-    stored(&world.nodes[0].lines().main(), 3).await;
-    world.stop().await;
+    let server = ListServer::start(Some(server_certificate(&cluster)), &der).await;
+    let files = "anchors = 'anchors/peer.pem'\nintermediates = 'issuing.pem'";
+    start(&mut cluster, &[&server.url], files).await;
+    stored(&cluster.node(1).lines().main(), 3).await;
+    cluster.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_branch_gets_a_list_only_when_the_main_line_is_unreachable() {
-    let mut world = prepared(Shape::TwoCentres);
-    let server = ListServer::start(None, &list(world.card_authority(), 1)).await;
-    start(&mut world, 2, &[&server.url], "").await;
-    let main = world.nodes[WEST].lines().main();
+    let mut cluster = Cluster::prepared(Shape::TwoCentres);
+    let server = ListServer::start(None, &list(&cluster.card_authority(), 1)).await;
+    start(&mut cluster, &[&server.url], "").await;
+    let main = cluster.node(WEST).lines().main();
     stored(&main, 1).await;
-    open(&world).await;
-    wait_for_branch(&world).await;
-    let branch = world.nodes[WEST].lines().branch().unwrap();
+    open(&cluster).await;
+    wait_for_branch(&cluster).await;
+    let branch = cluster.node(WEST).lines().branch().unwrap();
 
-    server.publish(&list(world.card_authority(), 2));
+    server.publish(&list(&cluster.card_authority(), 2));
     stored(&main, 2).await;
-    world.nodes.remove(EAST).stop().await;
+    cluster.stop_node(EAST).await;
     server.polled().await;
     assert_eq!(numbers(&branch), [1]);
 
-    server.publish(&list(world.card_authority(), 3));
+    server.publish(&list(&cluster.card_authority(), 3));
     stored(&branch, 3).await;
     assert_eq!(numbers(&main), [2]);
-    world.stop().await;
+    cluster.end().await;
 }

@@ -15,9 +15,10 @@ use server::mail::{
     DeliveryError, DeliveryStep as Step, FailureCause, Letter, MailContext, Outbox,
     PENDING_CODES_MAX,
 };
+use tests::cluster::until;
 
 use super::relay::{CONTENT, Fault, GREETING, HANDSHAKE, ScriptedRelay};
-use crate::world::{VALID, until};
+use crate::server::support::VALID;
 
 const IDA: &str = "ida@firm.example";
 

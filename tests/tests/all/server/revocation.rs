@@ -11,9 +11,11 @@ use proto::account::v1::AccountClass;
 use proto::admin::v1::AccountRow;
 use proto::operator::v1::revocation_list_service_client::RevocationListServiceClient;
 use proto::operator::v1::{GetRevocationListRequest, SetRevocationListRequest};
+use tests::cluster::{BEGINS, Cluster, Shape};
 
-use crate::world::drill::{EAST, advance, reason};
-use crate::world::{BEGINS, Shape, VALID, at, prepared, request_at, verifier};
+use super::support::{
+    EAST, VALID, advance, at, import_accounts, issue_card, log_in_with, reason, verifier,
+};
 
 const PASSWORD: &str = "ferry pier seven";
 /// The holder of a card from the older CA, and the holder of a card from the newer CA.
@@ -54,31 +56,29 @@ fn serials(card: &SoftwareCard, anchor: &Authority) -> Vec<Serial> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn revocation_list_affects_only_its_own_cards_and_intermediates_s36() {
-    let mut world = prepared(Shape::TwoCentres);
+    let mut cluster = Cluster::prepared(Shape::TwoCentres);
     let root = Authority::create_root("later card CA", VALID).unwrap();
     let issuing = root.create_intermediate("later issuing CA", VALID).unwrap();
     let both = format!(
         "{}{}",
-        world.card_authority().certificate_pem(),
+        cluster.card_authority().certificate_pem(),
         root.certificate_pem()
     );
-    std::fs::write(world.folder().join("cards.pem"), both).unwrap();
-    for node in 0..2 {
-        let started = world.start(node).await.unwrap();
-        world.nodes.push(started);
-    }
-    world.wait_bootstrapped().await;
-    world.import(Vec::from(PEOPLE.map(row))).await.unwrap();
-    advance(&world, at(18, 1)).await;
+    cluster.write_node_files("anchors/cards.pem", &both);
+    cluster.start_prepared().await;
+    import_accounts(&cluster, Vec::from(PEOPLE.map(row)))
+        .await
+        .unwrap();
+    advance(&cluster, at(18, 1)).await;
 
     let number = CardNumber::parse(PEOPLE[1].1).unwrap();
     let later = SoftwareCard::issue(&issuing, &number, PEOPLE[1].0, VALID).unwrap();
     let [own, intermediate]: [Serial; 2] = serials(&later, &root).try_into().unwrap();
-    let cards = [world.card(PEOPLE[0].1), later];
+    let cards = [issue_card(&cluster, PEOPLE[0].1), later];
     let try_logins = async || {
         let mut succeeded = Vec::new();
         for ((user, _), card) in PEOPLE.iter().zip(&cards) {
-            let (_, login) = world.log_in_with(user, PASSWORD, card).await;
+            let login = log_in_with(&cluster, user, PASSWORD, card).await;
             if let Err(refused) = &login {
                 assert_eq!(reason(refused), "CREDENTIALS_REJECTED");
             }
@@ -86,10 +86,10 @@ async fn revocation_list_affects_only_its_own_cards_and_intermediates_s36() {
         }
         succeeded
     };
-    let lists = RevocationListServiceClient::new(world.operator(EAST, &world.kay).await);
+    let lists = RevocationListServiceClient::new(cluster.dial_operator(1, EAST));
     let set = async |list: String| {
         let message = SetRevocationListRequest {
-            request_id: request_at(world.nodes[EAST].lines().time()),
+            request_id: cluster.id(),
             list: list.into_bytes(),
             dry_run: false,
         };
@@ -101,7 +101,7 @@ async fn revocation_list_affects_only_its_own_cards_and_intermediates_s36() {
     };
 
     assert_eq!(try_logins().await, [true, true]);
-    set(world.card_authority().revoke(7, &[], day).unwrap()).await;
+    set(cluster.card_authority().revoke(7, &[], day).unwrap()).await;
     // The newer root's first list revokes its intermediate, despite having a lower list number.
     set(root.revoke(1, &[intermediate], day).unwrap()).await;
     assert_eq!(try_logins().await, [true, false]);
@@ -120,5 +120,5 @@ async fn revocation_list_affects_only_its_own_cards_and_intermediates_s36() {
     assert_eq!(stored.revocation_lists.len(), 3);
     assert!(stored.revocation_lists.iter().all(|list| list.anchored));
     assert!(stored.issuers_without.is_empty(), "{stored:?}");
-    world.stop().await;
+    cluster.end().await;
 }

@@ -1,12 +1,10 @@
 //! Compression, reflection, client addresses and time limits at the gRPC listeners.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use proto::auth::v1::BeginLoginRequest;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tests::cluster::{Cluster, Shape};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tonic::codec::CompressionEncoding::Gzip;
@@ -17,8 +15,7 @@ use tonic_reflection::pb::v1alpha::server_reflection_client::ServerReflectionCli
 use tonic_reflection::pb::v1alpha::server_reflection_request::MessageRequest;
 use tower::ServiceExt as _;
 
-use crate::world::drill::reason;
-use crate::world::{Shape, world};
+use super::support::reason;
 
 fn login(client_address: &str) -> BeginLoginRequest {
     BeginLoginRequest {
@@ -32,9 +29,8 @@ fn login(client_address: &str) -> BeginLoginRequest {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn gzip_is_accepted_up_to_the_message_limit_and_other_encodings_are_rejected() {
-    let world = world(Shape::OneNode).await;
-    let front = world.nodes[0].addresses().front;
-    let channel = world.channel(front, &world.front).await.unwrap();
+    let cluster = Cluster::small(Shape::OneNode).await;
+    let channel = cluster.dial_front("web-1", 1);
     let mut health = HealthClient::new(channel.clone()).send_compressed(Gzip);
     health.check(HealthCheckRequest::default()).await.unwrap();
 
@@ -62,13 +58,13 @@ async fn gzip_is_accepted_up_to_the_message_limit_and_other_encodings_are_reject
     assert_eq!(reason(&refused), "UNSUPPORTED_COMPRESSION");
     let accepted = refused.metadata().get("grpc-accept-encoding").unwrap();
     assert!(accepted.to_str().unwrap().contains("gzip"));
-    world.stop().await;
+    cluster.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reflection_v1alpha_lists_the_services() {
-    let world = world(Shape::OneNode).await;
-    let mut client = ServerReflectionClient::new(world.operator(0, &world.kay).await);
+    let cluster = Cluster::small(Shape::OneNode).await;
+    let mut client = ServerReflectionClient::new(cluster.dial_operator(1, 1));
     let request = ServerReflectionRequest {
         host: String::new(),
         message_request: Some(MessageRequest::ListServices(String::new())),
@@ -77,29 +73,15 @@ async fn reflection_v1alpha_lists_the_services() {
     let response = responses.await.unwrap().into_inner().message().await;
     let listed = format!("{response:?}");
     assert!(listed.contains("tidemark.auth.v1.AuthService"), "{listed}");
-    world.stop().await;
+    cluster.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn connections_that_stall_before_their_first_call_are_closed() {
-    let world = world(Shape::OneNode).await;
-    let front = world.nodes[0].addresses().front;
-    let mut roots = rustls::RootCertStore::empty();
-    let anchor = CertificateDer::from_pem_file(world.folder().join("peer.pem"));
-    roots.add(anchor.unwrap()).unwrap();
-    let certificate = CertificateDer::from_pem_slice(world.front.certificate_pem.as_bytes());
-    let key = PrivateKeyDer::from_pem_slice(world.front.key_pem.as_bytes());
-    let config = rustls::ClientConfig::builder()
-        .with_root_certificates(roots)
-        .with_client_auth_cert(vec![certificate.unwrap()], key.unwrap())
-        .unwrap();
-
+    let cluster = Cluster::small(Shape::OneNode).await;
+    let front = cluster.node(1).addresses().front;
     let mut without_tls = TcpStream::connect(front).await.unwrap();
-    let socket = TcpStream::connect(front).await.unwrap();
-    let mut without_preface = tokio_rustls::TlsConnector::from(Arc::new(config))
-        .connect("localhost".try_into().unwrap(), socket)
-        .await
-        .unwrap();
+    let mut without_preface = super::web::connect_as_front_end(&cluster).await;
     without_preface.write_all(b"PRI * ").await.unwrap();
     let closed = async {
         let _reset = without_tls.read_to_end(&mut Vec::new()).await;
@@ -107,5 +89,5 @@ async fn connections_that_stall_before_their_first_call_are_closed() {
     };
     let closed = tokio::time::timeout(Duration::from_secs(30), closed).await;
     assert!(closed.is_ok(), "a stalled connection stays open");
-    world.stop().await;
+    cluster.end().await;
 }

@@ -3,13 +3,15 @@
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 
-use crate::world::{Shape, World, prepared, request_at, verifier};
 use proto::account::v1::{AccountClass, ChangeReason};
 use proto::admin::v1::AccountRow;
 use proto::auth::v1::ChangePasswordRequest;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
+use tests::cluster::{Cluster, Shape};
 use tonic::transport::Channel;
 use tonic_types::StatusExt as _;
+
+use super::support::{advance, at, import_accounts, issue_card, log_in_with, verifier};
 
 /// A list with the SHA-1 of the breached password `harbour-lantern-17` between two other hashes.
 const LIST: &str = "0000000000000000000000000000000000000001:3\n\
@@ -17,20 +19,16 @@ const LIST: &str = "0000000000000000000000000000000000000001:3\n\
     FFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFF\n";
 const STOLEN: &str = "harbour-lantern-17";
 
-/// Prepares a world whose first node has this list, in a file with the permissions `mode`.
-fn world_with_list(mode: u32, list: &str, shape: Shape) -> World {
-    let world = prepared(shape);
-    let path = world.folder().join("pwned.txt");
-    std::fs::write(&path, list).unwrap();
-    std::fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
-    let config = world.folder().join("node-1.toml");
-    let text = std::fs::read_to_string(&config).unwrap();
-    std::fs::write(
-        &config,
-        format!("breached_passwords = \"pwned.txt\"\n{text}"),
-    )
-    .unwrap();
-    world
+/// Prepares a cluster whose nodes have this list, in a file with the permissions `mode`.
+fn cluster_with_list(mode: u32, list: &str, shape: Shape) -> Cluster {
+    let cluster = Cluster::prepared(shape);
+    for node in cluster.profile().nodes() {
+        let path = cluster.node_file(node.id, "pwned.txt");
+        std::fs::write(&path, list).unwrap();
+        std::fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
+    }
+    cluster.configure("breached_passwords = \"pwned.txt\"", "");
+    cluster
 }
 
 fn list() -> String {
@@ -44,7 +42,7 @@ fn list() -> String {
 }
 
 /// Imports an account with this password, and logs in by card. Returns the client and access token.
-async fn logged_in(world: &World, password: &str) -> (AuthServiceClient<Channel>, String) {
+async fn logged_in(cluster: &Cluster, password: &str) -> (AuthServiceClient<Channel>, String) {
     let row = AccountRow {
         line: 2,
         user_id: "KAY01".to_owned(),
@@ -55,24 +53,21 @@ async fn logged_in(world: &World, password: &str) -> (AuthServiceClient<Channel>
         card_verifier: verifier(password),
         ..AccountRow::default()
     };
-    world.import(vec![row]).await.unwrap();
-    let (client, login) = world.log_in_by_card("KAY01", password, "CARD-1").await;
-    let login = login.unwrap();
-    (client, login.access_token)
+    import_accounts(cluster, vec![row]).await.unwrap();
+    advance(cluster, at(18, 1)).await;
+    let login = log_in_with(cluster, "KAY01", password, &issue_card(cluster, "CARD-1")).await;
+    let client = AuthServiceClient::new(cluster.dial_front("web-1", 1));
+    (client, login.unwrap().access_token)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn s18_breached_password_is_rejected_as_a_new_password() {
-    let mut world = world_with_list(0o600, &list(), Shape::TwoCentres);
-    for node in 0..2 {
-        let started = world.start(node).await.unwrap();
-        world.nodes.push(started);
-    }
-    world.wait_bootstrapped().await;
-    let (mut client, token) = logged_in(&world, "ferry pier seven").await;
+    let mut cluster = cluster_with_list(0o600, &list(), Shape::TwoCentres);
+    cluster.start_prepared().await;
+    let (mut client, token) = logged_in(&cluster, "ferry pier seven").await;
     let mut change = async |new: &str| {
         let message = ChangePasswordRequest {
-            request_id: request_at(world.nodes[0].lines().time()),
+            request_id: cluster.id(),
             current_password: "ferry pier seven".to_owned(),
             new_password: new.to_owned(),
             reason: ChangeReason::Routine.into(),
@@ -99,8 +94,8 @@ async fn s18_node_does_not_start_with_an_insecure_or_invalid_list() {
         (0o600, format!("{}{}", list(), list()), "sorted"),
         (0o600, String::new(), "is empty"),
     ] {
-        let world = world_with_list(mode, &text, Shape::OneNode);
-        let refused = world.start(0).await.unwrap_err().to_string();
+        let mut cluster = cluster_with_list(mode, &text, Shape::OneNode);
+        let refused = cluster.start_node(1).await.unwrap_err().to_string();
         assert!(refused.contains(expected), "{refused}");
         assert!(refused.contains("pwned.txt"), "{refused}");
     }

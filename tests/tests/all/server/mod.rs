@@ -1,11 +1,4 @@
-//! Integration tests of the server's gRPC API: one test binary, with one module per topic.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test may fail loudly"
-)]
+//! Tests of a server's start-up, listeners and handlers, on clusters of one or two nodes.
 
 mod breached;
 mod card;
@@ -23,8 +16,8 @@ mod rollover;
 mod session;
 mod smtp;
 mod supervision;
+mod support;
 mod transport;
 mod unconfirmed_reads;
 mod web;
 mod web_client;
-mod world;

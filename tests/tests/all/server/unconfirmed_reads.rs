@@ -3,8 +3,6 @@
 
 use std::time::Duration;
 
-use crate::world::drill::{EAST, WEST, now, sign};
-use crate::world::{Shape, World, until, world};
 use consensus::Proposal;
 use consensus::replication::line;
 use domain::access::approval::Act;
@@ -21,7 +19,10 @@ use proto::operator::v1::{
     GetCalendarRequest, GetPolicyRequest, ListSessionsRequest, SetPolicyRequest,
 };
 use server::transport::gate::{PROTECTION, UNCONFIRMED};
+use tests::cluster::{Cluster, Shape, until};
 use tonic::{Request, Response, Status};
+
+use super::support::{EAST, WEST};
 
 /// The deadline for each read. It is shorter than the time that a call waits for a leader.
 const READ_TIMEOUT: Duration = Duration::from_secs(4);
@@ -39,8 +40,8 @@ fn protection_header<T>(response: &Result<Response<T>, Status>) -> Option<String
 }
 
 /// Returns the protection headers of a node's policy, calendar, session and audit responses.
-async fn protection_headers(world: &World, node: usize) -> [Option<String>; 4] {
-    let channel = world.operator(node, &world.kay).await;
+async fn protection_headers(cluster: &Cluster, node: u64) -> [Option<String>; 4] {
+    let channel = cluster.dial_operator(1, node);
     let policy = PolicyServiceClient::new(channel.clone())
         .get_policy(with_timeout(GetPolicyRequest {}))
         .await;
@@ -65,9 +66,9 @@ async fn protection_headers(world: &World, node: usize) -> [Option<String>; 4] {
     ]
 }
 
-async fn wait_until_confirmed(world: &World, node: usize) {
+async fn wait_until_confirmed(cluster: &Cluster, node: u64) {
     until("everything is confirmed", async || {
-        let protection_headers = protection_headers(world, node).await;
+        let protection_headers = protection_headers(cluster, node).await;
         protection_headers.iter().all(Option::is_none).then_some(())
     })
     .await;
@@ -77,66 +78,64 @@ fn unconfirmed() -> [Option<String>; 4] {
     [(); 4].map(|()| Some(UNCONFIRMED.to_owned()))
 }
 
-async fn set_strict_mode(world: &World) {
-    let state = world.nodes[EAST].lines().main().state();
+async fn set_strict_mode(cluster: &Cluster) {
+    let state = cluster.node(EAST).lines().main().state();
     let policy = Policy {
         protection: Mode::Strict,
         ..state.policy().clone()
     };
     let act = Act::Policy(Box::new(policy.clone()), None);
-    for operator in [&world.kay, &world.lee] {
+    for operator in [1, 2] {
         let request = SetPolicyRequest {
-            request_id: now(world),
+            request_id: cluster.id(),
             policy_toml: toml::to_string(&policy).unwrap(),
-            approval: Some(sign(world, operator, &act)),
+            approval: Some(cluster.signed(operator, &act).await),
             ..SetPolicyRequest::default()
         };
-        let mut client = PolicyServiceClient::new(world.operator(EAST, operator).await);
+        let mut client = PolicyServiceClient::new(cluster.dial_operator(operator, EAST));
         client.set_policy(request).await.unwrap();
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unconfirmed_reads_return_local_state_and_are_flagged() {
-    let mut world = world(Shape::TwoCentres).await;
-    set_strict_mode(&world).await;
+    let mut cluster = Cluster::small(Shape::TwoCentres).await;
+    set_strict_mode(&cluster).await;
     for node in [EAST, WEST] {
-        wait_until_confirmed(&world, node).await;
+        wait_until_confirmed(&cluster, node).await;
     }
 
     // Without the secondary, a write is committed but its caller gets no acknowledgement.
-    world.nodes.remove(WEST).stop().await;
-    let main = world.nodes[EAST].lines().main();
+    cluster.stop_node(WEST).await;
+    let main = cluster.node(EAST).lines().main();
     let mut calendar = main.state().calendar().clone();
     calendar.holidays.insert("2023-06-22".parse().unwrap());
     let set = Proposal {
-        actor: Actor::Operator("kay".parse().unwrap()),
+        actor: Actor::Operator("alice".parse().unwrap()),
         request: None,
         command: Command::SetCalendar(Box::new(calendar)),
     };
     let set = main.propose(set).await;
     assert!(matches!(set, Err(line::Error::OutcomeUnknown)), "{set:?}");
-    let channel = world.operator(EAST, &world.lee).await;
+    let channel = cluster.dial_operator(2, EAST);
     let shown = CalendarServiceClient::new(channel)
         .get_calendar(with_timeout(GetCalendarRequest {}))
         .await;
     assert_eq!(protection_header(&shown).as_deref(), Some(UNCONFIRMED));
     assert_eq!(shown.unwrap().into_inner().holidays, ["2023-06-22"]);
-    assert_eq!(protection_headers(&world, EAST).await, unconfirmed());
+    assert_eq!(protection_headers(&cluster, EAST).await, unconfirmed());
 
     // Without the primary, the secondary returns its local state within the deadline.
-    let west = world.start(WEST).await.unwrap();
-    world.nodes.push(west);
-    wait_until_confirmed(&world, WEST).await;
-    world.nodes.remove(EAST).stop().await;
-    let left = 0;
-    assert_eq!(protection_headers(&world, left).await, unconfirmed());
+    cluster.start_node(WEST).await.unwrap();
+    wait_until_confirmed(&cluster, WEST).await;
+    cluster.stop_node(EAST).await;
+    assert_eq!(protection_headers(&cluster, WEST).await, unconfirmed());
     let watch = WatchAuditEventsRequest {
         line: "main".to_owned(),
         from_start: true,
         ..WatchAuditEventsRequest::default()
     };
-    let mut watch = AuditServiceClient::new(world.operator(left, &world.kay).await)
+    let mut watch = AuditServiceClient::new(cluster.dial_operator(1, WEST))
         .watch_audit_events(watch)
         .await
         .unwrap()
@@ -145,5 +144,5 @@ async fn unconfirmed_reads_return_local_state_and_are_flagged() {
     assert!(matches!(first.what, Some(What::Event(_))), "{first:?}");
     assert!(first.unconfirmed);
     drop(watch);
-    world.stop().await;
+    cluster.end().await;
 }

@@ -15,37 +15,31 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, HandshakeKind, RootCertStore, SupportedProtocolVersion};
+use tests::cluster::{BEGINS, Cluster, SERVER_NAME, Shape, until};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tonic::transport::Channel;
 
-use crate::world::drill::{EAST, advance, now, reason};
-use crate::world::{BEGINS, Shape, World, at, prepared, until, verifier};
+use super::support::{EAST, advance, at, import_accounts, issue_card, reason, verifier};
 
 const PASSWORD: &str = "ferry pier seven";
 const RETURN_URL: &str = "https://portal.example/card/return";
 
 struct Fixture {
-    world: World,
+    cluster: Cluster,
     auth: AuthServiceClient<Channel>,
 }
 
 impl Fixture {
     /// Starts a cluster with an open session, in which KAY01 has the card K1.
     async fn start() -> Self {
-        let mut world = prepared(Shape::TwoCentres);
-        for node in 1..=2 {
-            let config = world.folder().join(format!("node-{node}.toml"));
-            let text = std::fs::read_to_string(&config).unwrap()
-                + &format!(
-                    "[card_login]\nlisten = '127.0.0.1:0'\ncertificate = 'node-{node}.pem'\n\
-                     private_key = 'node-{node}.key'\nreturn_urls.www = '{RETURN_URL}'\n"
-                );
-            std::fs::write(&config, text).unwrap();
-            let started = world.start(node - 1).await.unwrap();
-            world.nodes.push(started);
-        }
-        world.wait_bootstrapped().await;
+        let mut cluster = Cluster::prepared(Shape::TwoCentres);
+        let table = format!(
+            "[card_login]\nlisten = '127.0.0.1:0'\ncertificate = 'node.pem'\n\
+             private_key = 'node.key'\nreturn_urls.web-1 = '{RETURN_URL}'"
+        );
+        cluster.configure("", &table);
+        cluster.start_prepared().await;
         let row = AccountRow {
             line: 2,
             user_id: "KAY01".to_owned(),
@@ -56,18 +50,17 @@ impl Fixture {
             card_verifier: verifier(PASSWORD),
             ..AccountRow::default()
         };
-        world.import(vec![row]).await.unwrap();
-        advance(&world, at(18, 1)).await;
-        let front = world.nodes[EAST].addresses().front;
-        let auth = AuthServiceClient::new(world.channel(front, &world.front).await.unwrap());
-        Self { world, auth }
+        import_accounts(&cluster, vec![row]).await.unwrap();
+        advance(&cluster, at(18, 1)).await;
+        let auth = AuthServiceClient::new(cluster.dial_front("web-1", EAST));
+        Self { cluster, auth }
     }
 
     /// Begins a login. Returns its id, and the path and query of its browser URL.
     async fn begin(&self, user: &str) -> (String, String) {
         let begun = until("the session opens", async || {
             let message = BeginLoginRequest {
-                request_id: now(&self.world),
+                request_id: self.cluster.id(),
                 user_id: user.to_owned(),
                 option: "ccms-smartcard-online-and-reports".to_owned(),
                 password: PASSWORD.to_owned(),
@@ -78,7 +71,7 @@ impl Fixture {
         let begun = begun.await.into_inner();
         let origin = format!(
             "https://{}",
-            self.world.nodes[EAST].addresses().card.unwrap()
+            self.cluster.node(EAST).addresses().card.unwrap()
         );
         let url = begun.card_challenge.unwrap().browser_url;
         (
@@ -89,7 +82,7 @@ impl Fixture {
 
     async fn logs_in(&self, login_id: &str, proof: &str) -> bool {
         let message = VerifyFactorRequest {
-            request_id: now(&self.world),
+            request_id: self.cluster.id(),
             login_id: login_id.to_owned(),
             factor: Some(Factor::BrowserCardProof(proof.to_owned())),
             client_address: "192.0.2.1".to_owned(),
@@ -106,7 +99,7 @@ impl Fixture {
         version: &'static SupportedProtocolVersion,
     ) -> Arc<ClientConfig> {
         let mut roots = RootCertStore::empty();
-        let anchor = CertificateDer::from_pem_file(self.world.folder().join("peer.pem"));
+        let anchor = CertificateDer::from_pem_file(self.cluster.folder().join("ca/peer.pem"));
         roots.add(anchor.unwrap()).unwrap();
         let builder =
             ClientConfig::builder_with_protocol_versions(&[version]).with_root_certificates(roots);
@@ -125,10 +118,10 @@ impl Fixture {
 
     /// Returns the whole response to a GET request, or an empty string if the handshake fails.
     async fn get(&self, browser: &Arc<ClientConfig>, path: &str) -> String {
-        let address = self.world.nodes[EAST].addresses().card.unwrap();
+        let address = self.cluster.node(EAST).addresses().card.unwrap();
         let socket = TcpStream::connect(address).await.unwrap();
         let connector = tokio_rustls::TlsConnector::from(Arc::clone(browser));
-        let name = "localhost".try_into().unwrap();
+        let name = SERVER_NAME.try_into().unwrap();
         let Ok(mut stream) = connector.connect(name, socket).await else {
             return String::new();
         };
@@ -153,7 +146,7 @@ impl Fixture {
 #[tokio::test(flavor = "multi_thread")]
 async fn card_proof_is_single_use_expires_and_is_bound_to_its_login_s35() {
     let it = Fixture::start().await;
-    let card = it.world.card("K1");
+    let card = issue_card(&it.cluster, "K1");
     for version in rustls::ALL_VERSIONS {
         let browser = it.browser(Some((&card, &card)), version);
         let (login, path) = it.begin("KAY01").await;
@@ -171,27 +164,36 @@ async fn card_proof_is_single_use_expires_and_is_bound_to_its_login_s35() {
     assert!(!it.logs_in(&login, ticket).await, "a ticket is no proof");
     // A card login allows one attempt, so each case needs its own.
     let (login, path) = it.begin("KAY01").await;
-    let colleague = it.proof(&it.holder(&it.world.card("K2")), &path).await;
+    let colleague = it
+        .proof(&it.holder(&issue_card(&it.cluster, "K2")), &path)
+        .await;
     assert!(!it.logs_in(&login, &colleague).await, "another card");
 
-    advance(&it.world, at(18, 30)).await;
+    advance(&it.cluster, at(18, 30)).await;
     // The login itself lasts longer: a proof that is issued after the wait still works.
     for is_fresh in [false, true] {
         let (login, path) = it.begin("KAY01").await;
         let mut proof = it.proof(&it.holder(&card), &path).await;
-        advance(&it.world, it.world.nodes[EAST].lines().time().plus(62_000)).await;
+        advance(
+            &it.cluster,
+            it.cluster.node(EAST).lines().time().plus(62_000),
+        )
+        .await;
         if is_fresh {
             proof = it.proof(&it.holder(&card), &path).await;
         }
         assert_eq!(it.logs_in(&login, &proof).await, is_fresh);
     }
-    it.world.stop().await;
+    it.cluster.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_card_login_returns_an_error_page_and_no_proof_s36() {
     let it = Fixture::start().await;
-    let (card, stranger) = (it.world.card("K1"), prepared(Shape::TwoCentres).card("K1"));
+    let (card, stranger) = (
+        issue_card(&it.cluster, "K1"),
+        issue_card(&Cluster::prepared(Shape::TwoCentres), "K1"),
+    );
     let (login, path) = it.begin("KAY01").await;
     let refuses = async |browser: Arc<ClientConfig>, path: &str, text: &str| {
         let page = it.get(&browser, path).await;
@@ -233,7 +235,7 @@ async fn failed_card_login_returns_an_error_page_and_no_proof_s36() {
     // A revocation also stops a proof that was issued before it.
     let proof = it.proof(&it.holder(&card), &path).await;
     let anchors =
-        credential::pki::card::Anchors::from_pem(it.world.card_authority().certificate_pem());
+        credential::pki::card::Anchors::from_pem(it.cluster.card_authority().certificate_pem());
     let identity = credential::pki::card::CardIdentity::default();
     let proved =
         credential::pki::card::verify_chain(identity, &anchors.unwrap(), card.chain(), BEGINS);
@@ -242,10 +244,14 @@ async fn failed_card_login_returns_an_error_page_and_no_proof_s36() {
         not_before: BEGINS,
         not_after: BEGINS.plus(24 * 3_600_000),
     };
-    let list = it.world.card_authority().revoke(1, &[serial], day).unwrap();
-    RevocationListServiceClient::new(it.world.operator(EAST, &it.world.kay).await)
+    let list = it
+        .cluster
+        .card_authority()
+        .revoke(1, &[serial], day)
+        .unwrap();
+    RevocationListServiceClient::new(it.cluster.dial_operator(1, EAST))
         .set_revocation_list(SetRevocationListRequest {
-            request_id: now(&it.world),
+            request_id: it.cluster.id(),
             list: list.into_bytes(),
             dry_run: false,
         })
@@ -254,20 +260,20 @@ async fn failed_card_login_returns_an_error_page_and_no_proof_s36() {
     assert!(!it.logs_in(&login, &proof).await);
     refuses(it.holder(&card), &path, "revoked").await;
 
-    advance(&it.world, at(18, 30)).await;
+    advance(&it.cluster, at(18, 30)).await;
     refuses(it.holder(&card), &path, "has expired").await;
-    it.world.stop().await;
+    it.cluster.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_card_listener_does_not_reveal_whether_an_account_exists_s23() {
     let it = Fixture::start().await;
-    let browser = it.holder(&it.world.card("K1"));
+    let browser = it.holder(&issue_card(&it.cluster, "K1"));
     let (_, known) = it.begin("KAY01").await;
     let (login, unknown) = it.begin("NOBODY").await;
     assert_eq!(known.len(), unknown.len());
     let proof = it.proof(&browser, &unknown).await;
     assert_eq!(proof.len(), it.proof(&browser, &known).await.len());
     assert!(!it.logs_in(&login, &proof).await);
-    it.world.stop().await;
+    it.cluster.end().await;
 }

@@ -1,10 +1,6 @@
 //! Operators' actions on a session at the secondary, with one node per centre and a simulated
 //! clock.
 
-use crate::world::drill::{
-    EAST, WEST, advance, approve, now, open, reason, roll_over, sessions, wait_for_branch,
-};
-use crate::world::{S2, Shape, World, at, until, world};
 use domain::SessionId;
 use proto::account::v1::Portal;
 use proto::admin::v1::account_service_client::AccountServiceClient;
@@ -20,16 +16,18 @@ use proto::operator::v1::{
 };
 use proto::token::v1::IntrospectTokenRequest;
 use proto::token::v1::token_service_client::TokenServiceClient;
+use tests::cluster::{Cluster, S2, Shape, until};
 use tonic::{Code, Status};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
-async fn abandon(world: &World, node: usize) -> Result<AbandonSessionResponse, Status> {
-    sessions(world, node, &world.kay)
-        .await
+use super::support::{EAST, WEST, advance, approve, at, open, reason, sessions, wait_for_branch};
+
+async fn abandon(cluster: &Cluster, node: u64) -> Result<AbandonSessionResponse, Status> {
+    sessions(cluster, node)
         .abandon_session(AbandonSessionRequest {
-            request_id: now(world),
+            request_id: cluster.id(),
             session: S2.to_owned(),
             reason: "the disks of west are gone".to_owned(),
             validate_only: false,
@@ -41,91 +39,91 @@ async fn abandon(world: &World, node: usize) -> Result<AbandonSessionResponse, S
 /// Opening ends every token and pauses the main line, so it needs a centre that can serve logins.
 #[tokio::test(flavor = "multi_thread")]
 async fn session_is_not_opened_at_an_unreachable_centre() {
-    let mut world = world(Shape::TwoCentres).await;
-    advance(&world, at(20, 1)).await;
-    approve(&world, PlanAct::Open).await;
-    world.nodes.remove(WEST).stop().await;
+    let mut cluster = Cluster::small(Shape::TwoCentres).await;
+    advance(&cluster, at(20, 1)).await;
+    approve(&cluster, PlanAct::Open).await;
+    cluster.stop_node(WEST).await;
     for validate_only in [true, false] {
         let request = OpenSessionRequest {
-            request_id: now(&world),
+            request_id: cluster.id(),
             session: S2.to_owned(),
             validate_only,
         };
-        let mut client = sessions(&world, EAST, &world.kay).await;
+        let mut client = sessions(&cluster, EAST);
         let refused = client.open_session(request).await.unwrap_err();
         assert_eq!(reason(&refused), "NOT_OPENED", "{refused:?}");
         let why = "node 2 of west cannot be reached";
         assert!(refused.message().contains(why), "{refused:?}");
     }
-    let state = world.nodes[EAST].lines().main().state();
+    let state = cluster.node(EAST).lines().main().state();
     assert!(state.plan(&SessionId::parse(S2).unwrap()).is_none());
     assert!(state.header().fence.is_none());
-    world.stop().await;
+    cluster.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn session_can_be_abandoned_early_if_its_nodes_refused_the_branch() {
-    let world = world(Shape::TwoCentres).await;
+    let cluster = Cluster::small(Shape::TwoCentres).await;
     let session = SessionId::parse(S2).unwrap();
     // Simulates a lost disk: the branch will not start on this node.
-    let west = world.nodes[WEST].lines();
+    let west = cluster.node(WEST).lines();
     west.branches().refuse_branch(&session).await.unwrap();
-    open(&world).await;
-    let refused = abandon(&world, EAST).await.unwrap_err();
+    open(&cluster).await;
+    let refused = abandon(&cluster, EAST).await.unwrap_err();
     assert_eq!(reason(&refused), "NOT_APPROVED");
-    approve(&world, PlanAct::Abandon).await;
-    let done = abandon(&world, EAST).await.unwrap();
+    approve(&cluster, PlanAct::Abandon).await;
+    let done = abandon(&cluster, EAST).await.unwrap();
     assert_eq!(done.refused_node_ids, [2]);
     assert_eq!(done.session.unwrap().stage(), PlanStage::Abandoned);
-    world.stop().await;
+    cluster.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn session_with_running_branch_can_be_abandoned_only_after_its_end() {
-    let world = world(Shape::TwoCentres).await;
+    let cluster = Cluster::small(Shape::TwoCentres).await;
     let session = SessionId::parse(S2).unwrap();
-    open(&world).await;
-    wait_for_branch(&world).await;
-    approve(&world, PlanAct::Abandon).await;
-    let refused = abandon(&world, WEST).await.unwrap_err();
+    open(&cluster).await;
+    wait_for_branch(&cluster).await;
+    approve(&cluster, PlanAct::Abandon).await;
+    let refused = abandon(&cluster, WEST).await.unwrap_err();
     assert_eq!(reason(&refused), "BRANCH_RUNS", "{refused:?}");
-    let west = world.nodes[WEST].lines();
+    let west = cluster.node(WEST).lines();
     assert!(
         !west.branches().has_refused(&session),
-        "nobody promised in vain"
+        "a rejected abandonment does not refuse the branch"
     );
     until("the branch is confirmed", async || {
-        let state = world.nodes[EAST].lines().main().state();
+        let state = cluster.node(EAST).lines().main().state();
         state.plan(&session)?.boundary?.digest
     })
     .await;
-    advance(&world, at(23, 30)).await;
-    approve(&world, PlanAct::Abandon).await;
-    let done = abandon(&world, EAST).await.unwrap();
+    advance(&cluster, at(23, 30)).await;
+    approve(&cluster, PlanAct::Abandon).await;
+    let done = abandon(&cluster, EAST).await.unwrap();
     assert_eq!(done.session.unwrap().stage(), PlanStage::Abandoned);
     // The branch was not lost, so the rollover attaches its evidence, exactly once.
-    let done = roll_over(&world, Vec::new()).await.unwrap();
+    let done = cluster.roll_over(Vec::new()).await.unwrap();
     assert!(!done.already_done);
     let evidence = done.evidence.unwrap();
     assert!(!evidence.audit_head.is_empty() && evidence.closed_time.is_some());
     assert_eq!(evidence.session.unwrap().stage(), PlanStage::Abandoned);
-    let again = roll_over(&world, Vec::new()).await.unwrap();
+    let again = cluster.roll_over(Vec::new()).await.unwrap();
     assert!(again.already_done);
     until("nothing of the branch is left", async || {
         west.branch().is_none().then_some(())
     })
     .await;
-    world.stop().await;
+    cluster.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rollover_right_after_the_close_waits_for_the_branch_records() {
-    let world = world(Shape::TwoCentres).await;
-    open(&world).await;
-    wait_for_branch(&world).await;
-    advance(&world, at(22, 1)).await;
+    let cluster = Cluster::small(Shape::TwoCentres).await;
+    open(&cluster).await;
+    wait_for_branch(&cluster).await;
+    advance(&cluster, at(22, 1)).await;
     let status = until("the session serves", async || {
-        let status = world.status(EAST).await;
+        let status = cluster.status(EAST).await;
         let serves = status.centres.iter().any(|centre| centre.serving);
         let counted = status.rollover.as_ref()?.forgotten_count.is_some();
         (serves && counted).then_some(status)
@@ -138,19 +136,17 @@ async fn rollover_right_after_the_close_waits_for_the_branch_records() {
     let rollover = status.rollover.unwrap();
     assert_eq!(rollover.forgotten_count, Some(0));
     assert!(rollover.due_time.is_some());
-    sessions(&world, WEST, &world.kay)
-        .await
+    sessions(&cluster, WEST)
         .close_session(CloseSessionRequest {
-            request_id: now(&world),
+            request_id: cluster.id(),
             session: S2.to_owned(),
             validate_only: false,
         })
         .await
         .unwrap();
-    let done = sessions(&world, EAST, &world.kay)
-        .await
+    let done = sessions(&cluster, EAST)
         .roll_over(RollOverRequest {
-            request_id: now(&world),
+            request_id: cluster.id(),
             session: S2.to_owned(),
             ..RollOverRequest::default()
         })
@@ -159,14 +155,14 @@ async fn rollover_right_after_the_close_waits_for_the_branch_records() {
         .into_inner();
     assert_eq!(done.business_day, "2023-06-12");
     assert!(!done.already_done);
-    world.stop().await;
+    cluster.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn status_lists_the_lines_of_every_node_and_names_unreachable_nodes() {
-    let mut world = world(Shape::TwoCentres).await;
-    let status = until("both nodes are heard", async || {
-        let status = world.status(EAST).await;
+    let mut cluster = Cluster::small(Shape::TwoCentres).await;
+    let status = until("both nodes are reachable", async || {
+        let status = cluster.status(EAST).await;
         let known = status.nodes.iter().all(|node| {
             let has_digests = node.lines.iter().all(|line| line.digests.is_some());
             node.reachable && node.canary_age_ms.is_some() && has_digests
@@ -182,9 +178,9 @@ async fn status_lists_the_lines_of_every_node_and_names_unreachable_nodes() {
             .iter()
             .all(|node| node.clock_ahead_ms.is_some())
     );
-    world.nodes.remove(WEST).stop().await;
-    let status = until("node 2 is missed", async || {
-        let status = world.status(EAST).await;
+    cluster.stop_node(WEST).await;
+    let status = until("node 2 is unreachable", async || {
+        let status = cluster.status(EAST).await;
         let missed = status.nodes.iter().any(|node| !node.reachable);
         missed.then_some(status)
     })
@@ -195,15 +191,15 @@ async fn status_lists_the_lines_of_every_node_and_names_unreachable_nodes() {
     let ages = status.nodes.iter().map(|node| node.canary_age_ms.unwrap());
     let ages: Vec<u64> = ages.collect();
     assert!(ages[0] == 0 && ages[1] > 2_000, "{ages:?}");
-    world.stop().await;
+    cluster.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn setting_holidays_keeps_the_timetable_and_reports_every_invalid_line() {
-    let world = world(Shape::TwoCentres).await;
-    let mut client = CalendarServiceClient::new(world.operator(EAST, &world.kay).await);
+    let cluster = Cluster::small(Shape::TwoCentres).await;
+    let mut client = CalendarServiceClient::new(cluster.dial_operator(1, EAST));
     let set = |holidays: &str| SetTimetableRequest {
-        request_id: now(&world),
+        request_id: cluster.id(),
         holidays: Some(holidays.to_owned()),
         ..SetTimetableRequest::default()
     };
@@ -225,13 +221,13 @@ async fn setting_holidays_keeps_the_timetable_and_reports_every_invalid_line() {
     assert_eq!(done.holidays, ["2023-06-12"]);
     let sessions = done.sessions.iter();
     assert!(sessions.clone().any(|session| session.session == S2));
-    world.stop().await;
+    cluster.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn audit_listing_handles_invalid_and_extreme_page_sizes_and_tokens() {
-    let world = world(Shape::TwoCentres).await;
-    let mut client = AuditServiceClient::new(world.operator(EAST, &world.kay).await);
+    let cluster = Cluster::small(Shape::TwoCentres).await;
+    let mut client = AuditServiceClient::new(cluster.dial_operator(1, EAST));
     let mut list_page = async |page_size: i32, page_token: &str| {
         let request = ListAuditEventsRequest {
             line: "main".to_owned(),
@@ -256,27 +252,27 @@ async fn audit_listing_handles_invalid_and_extreme_page_sizes_and_tokens() {
     assert!(past.events.is_empty() && past.next_page_token.is_empty());
     let first = list_page(1, "").await.unwrap();
     assert_eq!(first.events.len(), 1);
-    world.stop().await;
+    cluster.end().await;
 }
 
 /// Tries to suspend an account that does not exist, and returns the error.
-async fn suspend_error(world: &World, node: usize) -> Status {
+async fn suspend_error(cluster: &Cluster, node: u64) -> Status {
     let message = SuspendAccountRequest {
-        request_id: now(world),
+        request_id: cluster.id(),
         name: "participants/C00001/users/C00001U1".to_owned(),
         reason: "has left".to_owned(),
         client_address: String::new(),
         ..SuspendAccountRequest::default()
     };
-    AccountServiceClient::new(world.operator(node, &world.kay).await)
+    AccountServiceClient::new(cluster.dial_operator(1, node))
         .suspend_account(message)
         .await
         .unwrap_err()
 }
 
-async fn introspect_error(world: &World, node: usize) -> Status {
-    let address = world.nodes[node].addresses().back;
-    let channel = world.channel(address, &world.back).await.unwrap();
+async fn introspect_error(cluster: &Cluster, node: u64) -> Status {
+    let back_end = cluster.profile().file().back_ends.values().next().unwrap();
+    let channel = cluster.dial(back_end, node, |node| &node.back);
     TokenServiceClient::new(channel)
         .introspect_token(IntrospectTokenRequest {
             access_token: "a token of the branch".to_owned(),
@@ -289,12 +285,11 @@ async fn introspect_error(world: &World, node: usize) -> Status {
         .unwrap_err()
 }
 
-async fn login_error(world: &World, node: usize) -> Status {
-    let address = world.nodes[node].addresses().front;
-    let channel = world.channel(address, &world.front).await.unwrap();
+async fn login_error(cluster: &Cluster, node: u64) -> Status {
+    let channel = cluster.dial_front("web-1", node);
     AuthServiceClient::new(channel)
         .begin_login(BeginLoginRequest {
-            request_id: now(world),
+            request_id: cluster.id(),
             user_id: "C00001U1".to_owned(),
             option: "ccms-otp-online".to_owned(),
             password: "low tide at noon".to_owned(),
@@ -304,53 +299,56 @@ async fn login_error(world: &World, node: usize) -> Status {
         .unwrap_err()
 }
 
-async fn error_reasons(world: &World, node: usize) -> [String; 3] {
+async fn error_reasons(cluster: &Cluster, node: u64) -> [String; 3] {
     [
-        reason(&suspend_error(world, node).await),
-        reason(&introspect_error(world, node).await),
-        reason(&login_error(world, node).await),
+        reason(&suspend_error(cluster, node).await),
+        reason(&introspect_error(cluster, node).await),
+        reason(&login_error(cluster, node).await),
     ]
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn paused_main_line_rejects_account_changes_token_checks_and_logins_i2() {
-    let world = world(Shape::TwoCentres).await;
+    let cluster = Cluster::small(Shape::TwoCentres).await;
     // The branch fails to start in time.
-    let west = world.nodes[WEST].lines();
+    let west = cluster.node(WEST).lines();
     let session = SessionId::parse(S2).unwrap();
     west.branches().refuse_branch(&session).await.unwrap();
-    open(&world).await;
+    open(&cluster).await;
     let closed = ["BRANCH_OPEN", "BRANCH_OPEN", "SESSION_CLOSED"];
     for node in [EAST, WEST] {
         assert_eq!(
-            error_reasons(&world, node).await,
+            error_reasons(&cluster, node).await,
             closed,
             "before its times"
         );
     }
-    advance(&world, at(22, 1)).await;
+    advance(&cluster, at(22, 1)).await;
     let elsewhere = "CENTRE_NOT_SERVING";
-    assert_eq!(error_reasons(&world, EAST).await, [elsewhere; 3]);
-    assert_eq!(error_reasons(&world, WEST).await, ["CENTRE_CHANGING"; 3]);
-    let again = introspect_error(&world, WEST).await;
+    assert_eq!(error_reasons(&cluster, EAST).await, [elsewhere; 3]);
+    assert_eq!(error_reasons(&cluster, WEST).await, ["CENTRE_CHANGING"; 3]);
+    let again = introspect_error(&cluster, WEST).await;
     assert_eq!(again.code(), Code::Unavailable, "clients repeat it");
-    advance(&world, at(23, 30)).await;
+    advance(&cluster, at(23, 30)).await;
     for node in [EAST, WEST] {
-        assert_eq!(error_reasons(&world, node).await, closed, "after its times");
+        assert_eq!(
+            error_reasons(&cluster, node).await,
+            closed,
+            "after its times"
+        );
     }
-    world.stop().await;
+    cluster.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn session_closed_early_cannot_be_closed_again_at_either_centre() {
-    let world = world(Shape::TwoCentres).await;
-    open(&world).await;
-    wait_for_branch(&world).await;
-    let close = async |node: usize| {
-        sessions(&world, node, &world.kay)
-            .await
+    let cluster = Cluster::small(Shape::TwoCentres).await;
+    open(&cluster).await;
+    wait_for_branch(&cluster).await;
+    let close = async |node: u64| {
+        sessions(&cluster, node)
             .close_session(CloseSessionRequest {
-                request_id: now(&world),
+                request_id: cluster.id(),
                 session: S2.to_owned(),
                 validate_only: false,
             })
@@ -358,7 +356,7 @@ async fn session_closed_early_cannot_be_closed_again_at_either_centre() {
     };
     close(EAST).await.unwrap();
     until("the branch follows", async || {
-        let branch = world.nodes[WEST].lines().branch()?;
+        let branch = cluster.node(WEST).lines().branch()?;
         branch.state().header().ended.then_some(())
     })
     .await;
@@ -366,14 +364,14 @@ async fn session_closed_early_cannot_be_closed_again_at_either_centre() {
         let refused = close(node).await.unwrap_err();
         assert_eq!(reason(&refused), "ALREADY_SO", "{refused:?}");
     }
-    world.stop().await;
+    cluster.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_with_a_wrong_clock_rejects_even_reads() {
-    let world = world(Shape::TwoCentres).await;
+    let cluster = Cluster::small(Shape::TwoCentres).await;
     let read = async || {
-        AccountServiceClient::new(world.operator(EAST, &world.kay).await)
+        AccountServiceClient::new(cluster.dial_operator(1, EAST))
             .get_account(GetAccountRequest {
                 name: "participants/C00001/users/C00001U1".to_owned(),
             })
@@ -382,28 +380,27 @@ async fn node_with_a_wrong_clock_rejects_even_reads() {
     };
     assert_eq!(read().await.code(), Code::NotFound);
     // When two clocks disagree, the clock that jumped counts as wrong.
-    world.clocks[EAST].set_offset_ms(10_000);
+    cluster.machine_clock(EAST).set_offset_ms(10_000);
     until("the clocks are compared", async || {
-        let verdict = world.nodes[EAST].lines().clock_verdict();
+        let verdict = cluster.node(EAST).lines().clock_verdict();
         (!verdict.is_good()).then_some(())
     })
     .await;
     let refused = read().await;
     assert_eq!(refused.code(), Code::Unavailable);
     assert_eq!(reason(&refused), "CLOCK_OFF");
-    assert_eq!(reason(&introspect_error(&world, EAST).await), "CLOCK_OFF");
-    world.stop().await;
+    assert_eq!(reason(&introspect_error(&cluster, EAST).await), "CLOCK_OFF");
+    cluster.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stopped_branch_fails_the_health_check_the_status_and_the_node() {
-    let world = world(Shape::TwoCentres).await;
-    open(&world).await;
-    wait_for_branch(&world).await;
-    advance(&world, at(22, 1)).await;
+    let cluster = Cluster::small(Shape::TwoCentres).await;
+    open(&cluster).await;
+    wait_for_branch(&cluster).await;
+    advance(&cluster, at(22, 1)).await;
     let serves = async || {
-        let address = world.nodes[WEST].addresses().front;
-        let channel = world.channel(address, &world.front).await.unwrap();
+        let channel = cluster.dial_front("web-1", WEST);
         let service = "tidemark.auth.v1.AuthService".to_owned();
         let response = HealthClient::new(channel)
             .check(HealthCheckRequest { service })
@@ -412,16 +409,16 @@ async fn stopped_branch_fails_the_health_check_the_status_and_the_node() {
         response.into_inner().status() == ServingStatus::Serving
     };
     until("the session serves", async || serves().await.then_some(())).await;
-    world.nodes[WEST].lines().branch().unwrap().stop().await;
+    cluster.node(WEST).lines().branch().unwrap().stop().await;
     assert!(!serves().await);
-    let status = world.status(WEST).await;
+    let status = cluster.status(WEST).await;
     assert_eq!(status.verdict(), Verdict::Error);
     let is_reported = status
         .reasons
         .iter()
         .any(|reason| reason.contains("has stopped there"));
     assert!(is_reported, "{:?}", status.reasons);
-    let fault = world.nodes[WEST].failed().await;
+    let fault = cluster.node(WEST).failed().await;
     assert!(fault.to_string().contains(S2), "{fault}");
-    world.stop().await;
+    cluster.end().await;
 }

@@ -1,0 +1,10 @@
+//! Waits and ports for the test harnesses. It depends on no other crate of the workspace, so the
+//! tests of any crate can use it.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a test may fail loudly"
+)]
+
+pub mod ports;
+pub mod wait;
