@@ -190,7 +190,7 @@ async fn all_nodes_rebuild_genesis_after_snapshot_purge_and_restart_i9() {
 }
 
 #[test]
-#[ignore = "plants a fault in the whole process; scripts/check runs it"]
+#[ignore = "a planted fault affects its whole process: scripts/check runs it"]
 fn planted_fault_skipping_genesis_pin_is_detected() {
     let fault = domain::apply::planted::Fault::SkipGenesisPin;
     assert!(crate::harness::is_detected(

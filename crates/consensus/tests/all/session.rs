@@ -325,7 +325,7 @@ mod faults {
     use super::*;
 
     #[test]
-    #[ignore = "plants a fault in the whole process; scripts/check runs it"]
+    #[ignore = "a planted fault affects its whole process: scripts/check runs it"]
     fn planted_fault_skipping_boundary_wait_is_detected() {
         let fault = Fault::SkipBoundaryWait;
         assert!(crate::harness::is_detected(
@@ -335,7 +335,7 @@ mod faults {
     }
 
     #[test]
-    #[ignore = "plants a fault in the whole process; scripts/check runs it"]
+    #[ignore = "a planted fault affects its whole process: scripts/check runs it"]
     fn planted_fault_skipping_discard_is_detected() {
         assert!(crate::harness::is_detected(
             Fault::SkipDiscard,
