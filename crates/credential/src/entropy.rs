@@ -1,6 +1,7 @@
 //! Injectable randomness: the operating system's in production, a seeded generator in simulations.
 //!
-//! Only the keys that `pki::authority` generates bypass it.
+//! The only exception is `pki::authority`, which always generates keys from the operating system's
+//! randomness.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -1,8 +1,8 @@
 //! Cryptography for tidemark: password hashes, one-time passwords, X.509, encryption and
 //! signatures.
 //!
-//! The server calls this crate and proposes the results; `domain` decides on logins. The crate has
-//! no clock, and callers pass in the time and the randomness ([`Entropy`]).
+//! This crate only computes: the server writes its results to the Raft log, and `domain` decides
+//! whether a login succeeds. Callers pass in the time and the randomness ([`Entropy`]).
 
 pub mod approval;
 pub mod backup;

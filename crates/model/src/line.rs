@@ -10,7 +10,7 @@ use crate::session::ON_BRANCH;
 use crate::state::{AcknowledgedChange, Centre, Entry, EntryKind, Node, State, Voters};
 use crate::{Fault, Protocol};
 
-/// The phase of the session's plan.
+/// The phase of the session at the secondary, as recorded on the main line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Phase {
     /// No session has been opened.
@@ -19,11 +19,11 @@ pub(crate) enum Phase {
     Open,
     /// The session is closed, and the main line is still paused.
     Closed,
-    /// The session is rolled over, and its evidence is finalised.
+    /// The session is rolled over, and the main line has recorded the evidence about its branch.
     RolledOver,
     /// The session was abandoned.
     Abandoned {
-        /// Whether its evidence has been finalised since.
+        /// Whether the main line has recorded the evidence about the abandoned branch.
         finalised: bool,
     },
 }
@@ -41,7 +41,7 @@ pub(crate) struct LineState {
 }
 
 impl LineState {
-    /// Whether the main line is paused for a session's branch.
+    /// Whether the main line is paused because a session runs on a branch or awaits its rollover.
     pub(crate) fn is_paused(&self) -> bool {
         match self.phase {
             Phase::Open | Phase::Closed => true,
@@ -208,7 +208,8 @@ impl Protocol {
             && line_state.begun == (node.epoch > 1)
     }
 
-    /// Returns the minimal sets of votes that would elect this node, as bit masks that include it.
+    /// Returns each minimal set of voters that would elect this node. A set is a bit mask of node
+    /// numbers, and includes the node itself.
     pub(crate) fn elections(&self, state: &State, node: usize) -> Vec<u8> {
         let candidate = &state.nodes[node];
         let grants = |voter: usize| {
@@ -279,7 +280,8 @@ impl Protocol {
                         .protection
                         .may_degrade(line_state.mode, persisted as u64)
             }
-            // The secondary had caught up at the last check. One entry may have been added since.
+            // The leader checked earlier that the secondary had caught up. It may have appended one
+            // more entry after that check.
             EntryKind::Recover => {
                 node.epoch == 1
                     && line_state.protection.degraded_since.is_some()
@@ -355,7 +357,7 @@ impl Protocol {
         };
         let committed = self.committed(state, leader);
         let line_state = self.line_state(&node.log[..committed]);
-        // A change that follows the boundary was rejected when it was applied.
+        // A paused main line rejects changes when it applies them, so those are never acknowledged.
         let is_done = !self.line_state(&node.log[..position]).is_paused();
         let needed = line_state
             .protection

@@ -1,5 +1,6 @@
-//! Models promotion: freeze, read, assess, sign, fence, accept and continue (replication.md,
-//! "Promotion"). Also models the list of lost changes that reinstatement produces.
+//! Models a promotion (replication.md, "Promotion"). Nodes are frozen and report their logs.
+//! Operators assess the data loss, sign, and fence the old primary. The new main line then starts.
+//! Also models the list of lost changes that reinstatement produces.
 //!
 //! The real `domain::topology::promotion` code computes the reported loss.
 
@@ -12,7 +13,7 @@ use crate::state::{
 };
 use crate::{Fault, Protocol};
 
-/// A frozen node's report of its log and replication status.
+/// The log and replication status that a node reports once it is frozen for a promotion.
 struct Report<'a> {
     log: &'a [Entry],
     applied: usize,
@@ -32,7 +33,8 @@ impl Protocol {
             Some(_) | None => log,
         };
         let line_state = self.line_state(log);
-        // Uncommitted entries may be overwritten, so use the weakest mode that the tail allows.
+        // Uncommitted entries may change the replication mode, and may later be overwritten. So
+        // report the weakest mode since the last entry known to be committed.
         let known = node.applied.min(log.len());
         let weakest = (known..=log.len())
             .map(|upto| self.line_state(&log[..upto]).mode)
@@ -51,7 +53,8 @@ impl Protocol {
         }
     }
 
-    /// Returns the report to continue from: the one with the greatest last log id.
+    /// Returns the report whose log the new main line continues: the one with the greatest last log
+    /// id.
     fn best<'a>(&self, reports: impl Iterator<Item = Report<'a>>) -> Option<Report<'a>> {
         reports.max_by_key(|one| match self.fault {
             Some(Fault::LongestLog) => (one.log.len() as u64, last(one.log)),
@@ -68,7 +71,8 @@ impl Protocol {
         frozen.map(|node| self.report(node))
     }
 
-    /// Proposes promotion terms to the operators, based on the nodes that are frozen now.
+    /// Prepares a promotion for operators to sign. The centre's nodes that are frozen now become
+    /// its voters, and supply the log that it starts from.
     pub(crate) fn assess(&self, state: &mut State, centre: Centre) -> bool {
         let Some(best) = self.best(self.frozen_reports(state, centre)) else {
             return false;
@@ -87,7 +91,8 @@ impl Protocol {
         true
     }
 
-    /// Models the second signature: reads the frozen nodes of both centres and creates the order.
+    /// Models the second operator signing the promotion: reads the logs of both centres' frozen
+    /// nodes, and creates the `PromotionOrder`.
     pub(crate) fn promote(&self, state: &mut State) -> bool {
         let Some(terms) = state.waiting.clone() else {
             return false;
@@ -143,7 +148,8 @@ impl Protocol {
         let old = state.nodes_of(order.terms.centre.other());
         let accepted = || old.iter().filter(|node| node.accepted);
         let was_degraded = accepted().any(|node| self.report(node).degraded);
-        // Use the earlier reports only if a majority of the old primary was read and then accepted.
+        // The old primary's nodes reported their logs when operators signed. Trust those reports
+        // only if a majority of the nodes both reported and then accepted the promotion.
         let reports_valid = accepted().filter(|node| node.read).count() > old.len() / 2;
         let mut found = order.found;
         found.stopped = match fence {
@@ -170,8 +176,9 @@ impl Protocol {
         true
     }
 
-    /// Delivers the promotion order: an old primary's node stops for good, and a new voter joins
-    /// the new main line. A crash between accepting and joining is equivalent to a later delivery.
+    /// Delivers the signed promotion to a node. A node of the old primary stops for good, and a new
+    /// voter joins the new main line. A crash between accepting and joining needs no step of its
+    /// own, because it has the same effect as a later delivery.
     pub(crate) fn deliver_order(&self, state: &mut State, number: usize) -> bool {
         let Some(order) = &state.order else {
             return false;
@@ -203,8 +210,8 @@ impl Protocol {
         node.read_early = None;
     }
 
-    /// Unfreezes a centre's nodes. Once a promotion order exists, only the old primary's nodes that
-    /// have not accepted it can be unfrozen.
+    /// Unfreezes a centre's nodes, so that they resume the old main line. Once the promotion is
+    /// signed, this affects only nodes of the old primary that have not accepted it.
     pub(crate) fn unfreeze(&self, state: &mut State, centre: Centre) -> bool {
         let numbers = state.numbers(centre);
         if let Some(order) = &state.order {
@@ -232,7 +239,7 @@ impl Protocol {
         true
     }
 
-    /// Freezes the node: it takes no further part in the first epoch, and its log stays unchanged.
+    /// Freezes the node for a promotion: it stops the old main line, so its log no longer changes.
     pub(crate) fn freeze(&self, state: &mut State, number: usize) -> bool {
         let may_read = self.fault != Some(Fault::ReadBeforeFreeze);
         let node = &mut state.nodes[number];
@@ -255,7 +262,8 @@ impl Protocol {
     }
 
     /// Returns the changes that reinstatement lists as lost: those that only the old primary's
-    /// fenced nodes have. Returns `None` until a majority of them has accepted the order.
+    /// fenced nodes have. Returns `None` until a majority of those nodes has accepted the
+    /// promotion.
     pub(crate) fn find_tail(&self, state: &State) -> Option<Vec<u8>> {
         let terms = &state.order.as_ref()?.terms;
         let old = state.nodes_of(terms.centre.other());
@@ -276,7 +284,7 @@ impl Report<'_> {
     }
 }
 
-/// Returns the length of the prefix that `theirs` is known to share with the best node's log.
+/// Returns the number of leading entries that the logs `theirs` and `best` are known to share.
 fn common_prefix_len(theirs: &[Entry], best: &Report<'_>) -> u64 {
     let one_leader = last(theirs).term == last(best.log).term;
     match one_leader {

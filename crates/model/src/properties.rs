@@ -1,4 +1,4 @@
-//! The safety properties of every state, and the outcomes that some state must reach.
+//! The model's properties: invariants that must always hold, and outcomes that must be reachable.
 
 use stateright::Property;
 
@@ -20,7 +20,8 @@ pub const SAFE: [&str; 8] = [
     "R18: one centre serves",
 ];
 
-/// The outcomes that must be reachable where the bounds allow, so that `SAFE` is not vacuous.
+/// The outcomes that the search must reach, where its bounds allow. Otherwise the properties in
+/// `SAFE` could hold merely because nothing happens.
 pub const NOT_VACUOUS: [&str; 5] = [
     "a promotion loses nothing",
     "a promotion loses an acknowledged change, and reports the loss",
@@ -68,7 +69,7 @@ fn branch_is_isolated(_: &Protocol, state: &State) -> bool {
     logs.all(|changes| changes.iter().all(|change| *change < ON_BRANCH))
 }
 
-/// Returns the number of branch changes in a committed rollover of the newest epoch, if any.
+/// Finds a committed rollover in the newest epoch, and returns how many branch changes it reports.
 fn committed_rollover(protocol: &Protocol, state: &State) -> Option<u8> {
     let newest = state.nodes.iter().map(|node| node.epoch).max();
     let is_newest = |one: &usize| Some(state.nodes[*one].epoch) == newest;
@@ -98,7 +99,7 @@ fn rollover_is_atomic(protocol: &Protocol, state: &State) -> bool {
     if let Some(changes) = committed_rollover(protocol, state) {
         return branch.is_closed() && changes == branch.changes();
     }
-    // A promotion with too few frozen nodes may lose the branch, but not while reporting no loss.
+    // A promotion that froze too few nodes may lose the branch, but must not then report zero loss.
     let may_be_lost = match &state.order {
         Some(_) => fence_and_loss(state).map(|(_, loss)| loss) != Some(Loss::None),
         None => false,
@@ -149,7 +150,8 @@ fn no_split_brain(protocol: &Protocol, state: &State) -> bool {
     let Some((fence, _)) = fence_and_loss(state) else {
         return split_brain.next().is_none();
     };
-    // `strict` prevents a split brain only if the unfrozen nodes are too few to form a quorum.
+    // In `strict` mode, the old primary needs a quorum of the promoted centre for every write. That
+    // prevents a split brain only if the nodes left unfrozen there are too few for a quorum.
     let order = state.order.as_ref();
     let nodes = order.map_or(0, |one| state.nodes_of(one.terms.centre).len());
     let frozen = order.map_or(0, |one| one.found.frozen);
@@ -187,7 +189,8 @@ fn one_centre_serves(protocol: &Protocol, state: &State) -> bool {
     let one_per_epoch = serving
         .iter()
         .all(|one| state.nodes[*one].epoch != state.nodes[serving[0]].epoch || *one == serving[0]);
-    // After a promotion, the abandoned branch may serve briefly, but at the new primary's centre.
+    // After a promotion, the abandoned branch may still serve briefly. It runs at the same centre
+    // as the new main line, so only one centre serves.
     let branch = state.branch.as_ref().filter(|_| state.order.is_none());
     let on_branch = branch.is_some_and(|branch| !branch.is_closed() && state.majority_has(0));
     one_per_epoch && (!on_branch || serving.is_empty())

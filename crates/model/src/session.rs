@@ -1,11 +1,11 @@
-//! Models a session at the secondary: open, branch, close, evidence and rollover (replication.md,
-//! "The plan of a session").
+//! Models a session at the secondary, from its opening to its rollover (replication.md, "The plan
+//! of a session").
 
 use crate::line::{LineState, Phase};
 use crate::state::{Branch, BranchEntry, BranchStatus, Centre, Entry, EntryKind, State};
 use crate::{Fault, Protocol};
 
-/// The offset of branch change ids, which distinguishes them from main-line changes.
+/// The ids of changes on the branch are above this value, and those on the main line are below it.
 pub(crate) const ON_BRANCH: u8 = 100;
 
 impl State {
@@ -26,7 +26,7 @@ impl State {
         self.holding(upto) > self.nodes_of(Centre::West).len() / 2
     }
 
-    /// Whether a majority has promised never to start the branch.
+    /// Whether a majority of the secondary's nodes has promised never to start the branch.
     pub(crate) fn majority_refused(&self) -> bool {
         let nodes = self.nodes_of(Centre::West);
         let refused = nodes
@@ -73,7 +73,8 @@ impl Protocol {
             log: Vec::new(),
             acknowledged: 0,
         });
-        // A different genesis would be a different Raft group.
+        // A node with a different genesis would form another Raft group, so it cannot join this
+        // one.
         if branch.genesis != genesis {
             return false;
         }
@@ -81,7 +82,8 @@ impl Protocol {
         true
     }
 
-    /// Appends an entry to the branch on a node that has its whole log, and so can be its leader.
+    /// Appends an entry to the branch through this node. The node must have the branch's whole log,
+    /// because only such a node can be its leader.
     pub(crate) fn write_on_branch(
         &self,
         state: &mut State,
@@ -185,8 +187,8 @@ impl Protocol {
         true
     }
 
-    /// Whether a main-line read could return the rollover: a leader that still has a quorum has
-    /// committed it, and it is replicated as the mode requires.
+    /// Whether a main-line read could see the rollover. A leader that still has a quorum must have
+    /// committed the entry, and replicated it as far as the replication mode requires.
     fn rollover_is_protected(&self, state: &State, number: usize) -> bool {
         let rollover_index = |log: &[Entry]| {
             let is_rollover = |entry: &Entry| matches!(entry.kind, EntryKind::RollOver(_));
@@ -213,7 +215,8 @@ impl Protocol {
         (0..state.nodes.len()).any(can_read_rollover)
     }
 
-    /// Drops the branch on this node, once the node has applied the rollover and it is protected.
+    /// Drops the branch on this node, once the node has applied the rollover entry and that entry
+    /// is replicated as far as the replication mode requires.
     pub(crate) fn drop_branch(&self, state: &mut State, number: usize) -> bool {
         let node = &state.nodes[number];
         let early = self.fault == Some(Fault::DropUnprotected);

@@ -1,4 +1,5 @@
-//! The model's state: each node's log, promises and copy of the branch.
+//! The model's state, which includes each node's log, its copy of the branch, and whether it has
+//! stopped for a promotion.
 
 use domain::LogId;
 
@@ -43,7 +44,7 @@ pub enum EntryKind {
     Open,
     /// Closes the session.
     Close,
-    /// Rolls over, with evidence of this many changes on the branch.
+    /// Rolls the session over. The value is the number of branch changes that the evidence reports.
     RollOver(u8),
     /// Abandons the session.
     Abandon,
@@ -101,19 +102,19 @@ pub struct Node {
     pub term: u8,
     /// The main line's log.
     pub log: Vec<Entry>,
-    /// The number of entries that the node knows to be committed.
+    /// The number of main-line entries that the node knows to be committed.
     pub applied: usize,
     /// Whether the node believes that it is the leader.
     pub leads: bool,
-    /// Whether the node has promised to take no further part in the first epoch.
+    /// Whether the node is frozen for a promotion: it takes no further part in the first epoch.
     pub frozen: bool,
-    /// The log that the node reported before it was frozen. Only a planted fault sets it.
+    /// The log that the node reported before it was frozen. Only `Fault::ReadBeforeFreeze` sets it.
     pub read_early: Option<Vec<Entry>>,
-    /// Whether the promotion's terms list the node as a voter.
+    /// Whether the promotion makes this node a voter of the new main line.
     pub is_new_voter: bool,
-    /// Whether the node's log was read for the promotion order.
+    /// Whether this node of the old primary reported its log when operators signed the promotion.
     pub read: bool,
-    /// Whether the node has accepted the promotion order.
+    /// Whether the node has received and accepted the promotion that operators signed.
     pub accepted: bool,
     /// The status of the branch on this node.
     pub branch: BranchStatus,
@@ -122,7 +123,8 @@ pub struct Node {
 }
 
 impl Node {
-    /// Whether a promise has stopped the node's main line. Mirrors `EpochStanding::stops`.
+    /// Whether the node has stopped the old main line for a promotion. Mirrors
+    /// `EpochStanding::stops`.
     #[must_use]
     pub fn is_stopped(&self) -> bool {
         self.epoch == 1 && (self.accepted || self.frozen)
@@ -148,23 +150,25 @@ pub fn last(log: &[Entry]) -> LogId {
     }
 }
 
-/// The terms of a promotion. Its voters are marked in `Node::is_new_voter`.
+/// The details of a promotion that operators sign. `Node::is_new_voter` identifies the new voters.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Terms {
     /// The centre that becomes the primary.
     pub centre: Centre,
-    /// The log that the new line starts from. It represents both the boundary and the genesis.
+    /// The log that the new main line starts from. It stands for both the log id and the state
+    /// digest that operators sign.
     pub genesis: Vec<Entry>,
 }
 
 /// The method by which the old primary was fenced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Fence {
-    /// A majority of its nodes accepted the promotion order.
+    /// A majority of the old primary's nodes accepted the promotion, and so stopped for good.
     Acknowledged,
-    /// A fencing hook ran, or operators correctly attested that it is stopped.
+    /// A fencing command stopped the old primary, or operators correctly declared it stopped.
     Hook,
-    /// Not fenced: operators accepted a split brain, or their attestation was false.
+    /// The old primary still runs: operators accepted a split brain, or wrongly declared it
+    /// stopped.
     None,
 }
 
@@ -179,34 +183,38 @@ pub enum Loss {
     Unknown,
 }
 
-/// The combined report of the old primary's frozen nodes.
+/// The combined report of the old primary's nodes that were frozen for the promotion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct OldPrimaryReport {
-    /// Whether they may have degraded to asynchronous replication.
+    /// Whether the old primary may have degraded to asynchronous replication.
     pub was_degraded: bool,
-    /// An upper bound on the entries that they have and the new line lacks, if known.
+    /// An upper bound, if known, on the number of the old primary's entries that the new line
+    /// lacks.
     pub extra_entries: Option<u64>,
 }
 
-/// The facts gathered when the promotion order was signed.
+/// The facts that the nodes reported when operators signed the promotion. They decide its data
+/// loss.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct SigningFacts {
     /// The number of frozen nodes in the promoted centre.
     pub frozen: usize,
-    /// The name of the replication mode, according to the best frozen node.
+    /// The name of the replication mode, according to the frozen node with the greatest last log
+    /// id.
     pub mode: &'static str,
-    /// Whether replication was degraded, according to that node.
+    /// Whether replication was degraded, according to the frozen node with the greatest last log
+    /// id.
     pub degraded: bool,
     /// The old primary's report, if a majority of its nodes was frozen.
     pub stopped: Option<OldPrimaryReport>,
 }
 
-/// A promotion order: the terms that operators have signed.
+/// A promotion that operators have signed, with the facts that decide its data loss.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct PromotionOrder {
-    /// The signed terms.
+    /// The new primary, and the log that it starts from.
     pub terms: Terms,
-    /// The facts gathered at signing.
+    /// The facts that the nodes reported when operators signed the promotion.
     pub found: SigningFacts,
     /// The fencing method and the reported loss, once the fencing step has run.
     pub fenced: Option<(Fence, Loss)>,
@@ -221,7 +229,8 @@ pub enum BranchEntry {
     Close,
 }
 
-/// The branch's Raft group. Raft is assumed correct: there is one log, and each node has a prefix.
+/// The branch's Raft group. The model assumes that Raft is correct, so it keeps a single log, of
+/// which each node has a prefix.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Branch {
     /// The main-line log from which the first node started the branch.
@@ -237,34 +246,35 @@ pub struct Branch {
 pub struct AcknowledgedChange {
     /// The change's id.
     pub change: u8,
-    /// The epoch of the line that acknowledged it.
+    /// The epoch of the line that acknowledged the change.
     pub epoch: u8,
     /// Whether the old line committed the change after a later epoch had begun.
     pub split_brain: bool,
-    /// Whether the replication mode was `strict` at the time.
+    /// Whether the replication mode was `strict` when the change was acknowledged.
     pub strict: bool,
 }
 
 /// The state of the whole cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct State {
-    /// The nodes, with the east's first. The order within a centre has no meaning.
+    /// All nodes, with the east centre's first. The order within a centre has no meaning.
     pub nodes: Vec<Node>,
     /// The number of nodes in the east.
     pub east: usize,
     /// The acknowledged changes, sorted by id.
     pub acknowledged: Vec<AcknowledgedChange>,
-    /// The promotion terms that are waiting for operators to sign.
+    /// The promotion that has been assessed and is waiting for operators to sign it.
     pub waiting: Option<Terms>,
-    /// The signed promotion order, if any.
+    /// The promotion that operators have signed, if any.
     pub order: Option<PromotionOrder>,
     /// Whether the old primary is shut down, so that its nodes take no more steps.
     pub gone: bool,
     /// The branch, once a node has started it.
     pub branch: Option<Branch>,
-    /// The changes, acknowledged or not, that the old line had committed when the new one began.
+    /// The ids of the changes that the old main line had committed when the new one began. This
+    /// includes changes that were never acknowledged.
     pub decided: Option<Vec<u8>>,
-    /// The remaining budget for each kind of event.
+    /// The number of times that each kind of event may still happen.
     pub budget: Budget,
 }
 
@@ -294,7 +304,8 @@ impl State {
         &self.nodes[self.numbers(centre)]
     }
 
-    /// Whether the node can take steps. A slow node needs no rule, because any step may be delayed.
+    /// Whether the node can take steps. Slow nodes need no special case, since any step may be
+    /// delayed.
     #[must_use]
     pub fn runs(&self, node: usize) -> bool {
         let is_old = self

@@ -1,8 +1,9 @@
 //! The gRPC server of a node: listeners, request handlers and background tasks.
 //!
-//! Slow, secret or random work happens here, before a command is proposed: passwords are verified,
-//! codes are encrypted and tokens are hashed. The rules for accounts and sessions are in `domain`.
-//! `docs/contributing.md` gives the order in which the modules may import each other.
+//! Work that is slow, secret or random happens here, before a command enters the Raft log:
+//! passwords are verified, codes are encrypted and tokens are hashed. The rules for accounts and
+//! sessions are in `domain`. `docs/contributing.md` gives the order in which the modules may import
+//! each other.
 
 pub mod admission;
 mod card_listener;

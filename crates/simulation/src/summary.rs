@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Metrics by name: counters, and maximum durations whose names start with `longest`.
+/// A run's metrics, by name. Names that start with `longest` hold a maximum duration, and the
+/// others are counters.
 #[derive(Default)]
 pub(crate) struct Summary(BTreeMap<String, u64>);
 

@@ -15,16 +15,16 @@ use crate::storage::{identity, image, store};
 /// The reason why a node failed to start, or an operation on it failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The configured node number is not a valid slot.
+    /// The configured node number is out of range: it must be above 0 and below `NODE_SLOTS`.
     #[error("{0} is not a valid node number: check the node's configuration")]
     InvalidSlot(NodeId),
-    /// The bootstrap record is invalid.
+    /// The cluster's initial configuration (its bootstrap record) is invalid.
     #[error("the cluster's bootstrap record is invalid: {0}")]
     Founding(String),
     /// The data folder belongs to another node or cluster.
     #[error(transparent)]
     Identity(#[from] identity::Error),
-    /// The data folder is an older copy.
+    /// The data folder was replaced by an older copy, so it lacks writes that the peers have seen.
     #[error(transparent)]
     RolledBack(#[from] RolledBack),
     /// The store is damaged, or another process uses it.
@@ -42,7 +42,8 @@ pub enum Error {
     /// An operation on a line failed.
     #[error(transparent)]
     Line(#[from] line::Error),
-    /// A step of a promotion failed, such as a freeze or the acceptance of an order.
+    /// A step of a promotion failed, such as freezing a node or accepting the operators' signed
+    /// order.
     #[error("{0}")]
     Promotion(String),
     /// A node has already accepted a different promotion order for the same epoch.
@@ -70,7 +71,7 @@ where
     crate::runtime::blocking::run(work).await?
 }
 
-/// Decodes a field of a peer's response. `to_error` wraps a failure.
+/// Decodes a field of a peer's response. On failure, `to_error` turns the message into an `Error`.
 pub(crate) fn decode_response<T: DeserializeOwned>(
     node: NodeId,
     bytes: &[u8],
@@ -80,7 +81,8 @@ pub(crate) fn decode_response<T: DeserializeOwned>(
     encoding::decode(bytes).map_err(|error| to_error(why(error)))
 }
 
-/// Awaits a peer's response for at most `limit`. `to_error` wraps a failure or a timeout.
+/// Awaits a peer's response for at most `limit`. On failure or timeout, `to_error` turns the
+/// message into an `Error`.
 pub(crate) async fn await_response<T>(
     node: NodeId,
     limit: Duration,

@@ -1,4 +1,4 @@
-//! The base that all components share: a node's identity, storage, clock and running lines.
+//! The data that all of a node's components share: its identity, storage, clock and running lines.
 
 use std::path::Path;
 use std::sync::{Arc, RwLock, RwLockWriteGuard};
@@ -49,7 +49,8 @@ impl LocalNode {
         self.id
     }
 
-    /// The protocol and rules versions that this binary supports.
+    /// The versions that this binary supports, of the peer protocol and of the rules for applying
+    /// entries.
     #[must_use]
     pub fn versions(&self) -> &Versions {
         &self.versions
@@ -61,7 +62,7 @@ impl LocalNode {
         self.founding.cluster
     }
 
-    /// The cluster's bootstrap record.
+    /// The cluster's initial configuration (its bootstrap record).
     #[must_use]
     pub fn founding(&self) -> &Founding {
         &self.founding
@@ -85,31 +86,32 @@ impl LocalNode {
         &self.peers
     }
 
-    /// The result of the latest clock check.
+    /// The result of the latest comparison of this node's clock with its peers'.
     #[must_use]
     pub fn clock_verdict(&self) -> ClockVerdict {
         *self.verdict.borrow()
     }
 
-    /// The clock that timestamps this node's proposals. It includes any simulated offset.
+    /// The clock that timestamps this node's proposals. In a test cluster, it includes the offset
+    /// that operators have set.
     #[must_use]
     pub fn clock(&self) -> Arc<dyn Clock> {
         Arc::new(self.clock.clone())
     }
 
-    /// The size of a forward step of the machine's clock that this node currently ignores.
+    /// How far the machine's clock has jumped forwards, if this node is still ignoring that jump.
     #[must_use]
     pub fn clock_step_held_ms(&self) -> Option<u64> {
         self.clock.base().held_step_ms()
     }
 
-    /// The current time, including any simulated offset.
+    /// The current time. In a test cluster, it includes the offset that operators have set.
     #[must_use]
     pub fn time(&self) -> UnixMs {
         self.clock.now()
     }
 
-    /// The machine's time, without a simulated offset.
+    /// The machine's time, without the offset that operators can set in a test cluster.
     #[must_use]
     pub fn base_time(&self) -> UnixMs {
         self.clock.base().now()
@@ -200,7 +202,7 @@ impl LocalNode {
         }
     }
 
-    /// The current centres. Before bootstrap, those of the bootstrap record.
+    /// The current centres. Before bootstrap, they come from the cluster's initial configuration.
     #[must_use]
     pub fn centres(&self) -> Centres {
         let state = self.main().state();
@@ -214,8 +216,8 @@ impl LocalNode {
         self.centres().of_node(self.id()).cloned()
     }
 
-    /// Whether this node belongs to the centre. Avoids cloning, because every user request calls
-    /// it.
+    /// Whether this node belongs to the centre. It avoids cloning, because it runs for every user
+    /// request.
     #[must_use]
     pub fn is_at(&self, centre: &CentreName) -> bool {
         let is_here = |centres: &Centres| {
@@ -228,8 +230,9 @@ impl LocalNode {
             .map_or_else(|| is_here(&self.centres()), is_here)
     }
 
-    /// How far the line's clock is ahead of this node's, if that affects logins. `None` if this
-    /// node's clock disagrees with its peers', because the line is then probably right.
+    /// How far the line's latest timestamp is ahead of this node's clock, if that is enough to stop
+    /// logins. `None` if this node's clock disagrees with its peers', because the line's time is
+    /// then probably the right one.
     #[must_use]
     pub fn line_clock_ahead_ms(&self, line: &Line) -> Option<u64> {
         let state = line.state();
@@ -239,15 +242,15 @@ impl LocalNode {
         state.clock_ahead_ms(self.time())
     }
 
-    /// The digest that distinguishes this main line from others of its epoch. `None` in the first
-    /// epoch.
+    /// Identifies the promotion that started this main line, in case two promotions compete for one
+    /// epoch. `None` in the first epoch.
     #[must_use]
     pub fn main_line_digest(&self) -> Option<Digest> {
         self.main().inner.beginning
     }
 
-    /// Whether this is the bootstrap node, and its log is still empty. If the main line exists
-    /// elsewhere, this node has lost the disk on which it bootstrapped the cluster.
+    /// Whether this is the node that bootstraps the cluster, and its log is still empty. If the
+    /// main line already exists on other nodes, this node has lost its disk.
     pub(crate) fn is_empty_bootstrap_node(&self) -> bool {
         let main = self.main();
         join::bootstrap_node(self.founding()) == Some(self.id())
@@ -274,7 +277,8 @@ impl LocalNode {
         }
     }
 
-    /// Write access to the running branch. Only `Branches` uses it, under its change lock.
+    /// Write access to the running branch. Only `Branches` uses it, while holding
+    /// `Branches::change`.
     pub(crate) fn branch_slot(&self) -> RwLockWriteGuard<'_, Option<Line>> {
         write_lock(&self.branch)
     }
@@ -285,8 +289,8 @@ impl LocalNode {
     }
 }
 
-/// The clock that timestamps a node's proposals: the machine's clock, plus the simulated offset
-/// from the main line's state.
+/// The clock that timestamps a node's proposals: the machine's clock plus an offset from the main
+/// line's state. Only test clusters have a non-zero offset.
 #[derive(Clone)]
 pub(crate) struct NodeClock {
     base: Arc<dyn Clock>,
@@ -295,7 +299,7 @@ pub(crate) struct NodeClock {
 }
 
 impl NodeClock {
-    /// Creates a clock that uses the bootstrap record's offset until the cluster is bootstrapped.
+    /// Creates a clock that adds `founded_offset_ms` until the cluster is bootstrapped.
     pub(crate) fn new(base: Arc<dyn Clock>, founded_offset_ms: i64) -> Self {
         Self {
             base,
@@ -309,7 +313,7 @@ impl NodeClock {
         &self.base
     }
 
-    /// Takes the offset from this main line's state from here on.
+    /// From now on, reads the clock offset from this main line's state.
     pub(crate) fn follow(&self, main: Arc<Shared>) {
         *write_lock(&self.main) = Some(main);
     }

@@ -1,5 +1,5 @@
 //! Background upkeep of a node: bootstraps the cluster, adds learners, fills gaps in audit trails,
-//! and applies the result of the clock check.
+//! and tells the lines whether this node's clock agrees with its peers'.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,14 +19,15 @@ use crate::storage::FIRST_EPOCH;
 /// How often the tasks check for work when no event wakes them.
 const POLL_EVERY: Duration = Duration::from_millis(500);
 
-/// Passes each clock check result to the running lines, until the clock check stops.
+/// Tells the running lines whether this node's clock agrees with its peers', after each comparison.
 pub(crate) async fn follow_clock(node: Node, mut verdict: watch::Receiver<ClockVerdict>) {
     while verdict.changed().await.is_ok() {
         let ok = verdict.borrow_and_update().is_good();
-        // A good clock enables elections, so first check the same poll's results for a rollback.
+        // A good clock enables elections, so first make sure that the peers' reports do not show
+        // this data folder to be an older copy.
         let ok = ok && rollback::detect(&node).is_none();
         for line in node.running_lines() {
-            // Repeat after every bad result, so that a leader retries a failed handover.
+            // Report a bad clock every time, so that a leader that failed to hand over tries again.
             if !ok || !line.clock_was_ok() {
                 line.set_clock_ok(ok);
             }
@@ -34,8 +35,9 @@ pub(crate) async fn follow_clock(node: Node, mut verdict: watch::Receiver<ClockV
     }
 }
 
-/// Background task that updates the peer directory and the seen nodes, and sends lag canaries. If
-/// this node's slot has a new id, it marks the data folder for wiping and ends.
+/// Background task that updates the peer directory, records which nodes have held log entries, and
+/// measures replication lag. If operators have replaced this node, it marks the data folder for
+/// wiping and ends.
 pub(crate) async fn maintain_membership(node: Node) {
     let mut status_changes = node.monitor().statuses().watch();
     loop {
@@ -118,8 +120,8 @@ async fn add_learners(node: &Node, main: &Line) -> Result<(), Error> {
     Ok(())
 }
 
-/// The initial voters, if this node may initialise the Raft group. In the first epoch only the
-/// primary's first node may. Later, any voter in the promotion order may, with the same set.
+/// The initial voters, if this node may initialise the Raft group. In the first epoch, only the
+/// primary's first node may. After a promotion, any new voter may, as all use the same set.
 fn initial_voters(node: &Node, main: &Line) -> Option<BTreeSet<NodeId>> {
     if main.reference().epoch > FIRST_EPOCH {
         return promotion::initial_voters(node, main);
@@ -148,7 +150,7 @@ async fn bootstrap(node: &Node, main: &Line) -> Result<(), Error> {
     if main.state().founding().is_some() {
         return Ok(());
     }
-    // Apply the committed log first: it may already contain that entry.
+    // Apply the committed log first, because it may already contain the bootstrap entry.
     main.read_index().await?;
     if main.state().founding().is_some() {
         return Ok(());

@@ -43,25 +43,27 @@ pub use crate::storage::FIRST_EPOCH;
 pub struct Config {
     /// The node's data folder.
     pub data: PathBuf,
-    /// This node's slot, as named in its configuration and its certificate.
+    /// This node's number in its configuration and certificate. Unlike its id, the number stays the
+    /// same when the node is replaced.
     pub node: NodeId,
     /// Extra peers to contact when joining: nodes that were added after bootstrap.
     pub others: Vec<Peer>,
-    /// The cluster's bootstrap record, which is the same on all nodes.
+    /// The cluster's initial configuration (its bootstrap record), which is the same on all nodes.
     pub founding: Founding,
     /// The state before the main line's first entry: empty, or restored from a backup
     /// (`base::read`).
     pub base: State,
     /// Opens connections to peers.
     pub dialer: Dialer,
-    /// The machine's clock, without a simulated offset.
+    /// The machine's clock, without the offset that operators can set in a test cluster.
     pub base_clock: Arc<dyn Clock>,
-    /// Verifies the signatures of promotion orders.
+    /// Verifies the operators' signatures on an order to promote a centre.
     pub order_verifier: OrderVerifier,
-    /// Whether this node mails notices, and calls `mark_mailed` when a branch's notices are sent.
-    /// If false, ended branches are not kept for their notices.
+    /// Whether this node e-mails notices to users, and calls `mark_mailed` once a branch has sent
+    /// all of its own. If false, an ended branch is deleted without waiting for its e-mails.
     pub mails_notices: bool,
-    /// The protocol and rules versions that this binary supports.
+    /// The versions that this binary supports, of the peer protocol and of the rules for applying
+    /// entries.
     pub versions: Versions,
 }
 
@@ -117,8 +119,8 @@ impl fmt::Debug for Node {
 }
 
 impl Node {
-    /// Opens the data folder and starts the main line. Elections begin after the first clock check,
-    /// so the caller must serve the peer service.
+    /// Opens the data folder and starts the main line. The caller must then serve the peer service,
+    /// because elections begin only after the nodes have compared their clocks.
     ///
     /// # Errors
     /// When the folder is in use, damaged, or belongs to another node.
@@ -179,8 +181,8 @@ impl Node {
         };
         let main = Line::start(start, named).await?;
         if must_stay_stopped {
-            // Stop before any peer can make contact, so that the stored promises hold from the
-            // start.
+            // A promotion has frozen or ended this main line, so stop it before any peer can make
+            // contact.
             main.stop().await;
         }
         let local = LocalNode {
@@ -281,19 +283,21 @@ impl Node {
         }
     }
 
-    /// Set once the data folder was found to be an older copy. The node must then be stopped.
+    /// Returns `Some` once the data folder is known to be an older copy. The caller must then stop
+    /// the node.
     #[must_use]
     pub fn rolled_back(&self) -> Option<RolledBack> {
         self.inner.rollback.found()
     }
 
-    /// Tracks the status reports of the other nodes, and the facts that this node reports.
+    /// Tracks the other nodes' status reports, and the facts that this node reports about its own
+    /// host.
     #[must_use]
     pub fn monitor(&self) -> &PeerMonitor {
         &self.inner.monitor
     }
 
-    /// Stores this node's promises and decided orders for unplanned opens.
+    /// Stores this node's Paxos votes and decisions on opening a session without the primary.
     #[must_use]
     pub fn order_store(&self) -> &OrderStore {
         &self.inner.orders
@@ -311,13 +315,14 @@ impl Node {
         &self.inner.audit
     }
 
-    /// Tracks which ended branches still have notices to mail.
+    /// Tracks which ended branches still have e-mails to send to users.
     #[must_use]
     pub fn branch_mail(&self) -> &BranchMail {
         &self.inner.mail
     }
 
-    /// This node's side of a promotion: it freezes, accepts an order and starts the next epoch.
+    /// This node's side of a promotion: it freezes, accepts the signed order, and starts the next
+    /// epoch.
     #[must_use]
     pub fn failover(&self) -> &Failover {
         &self.inner.failover
@@ -329,7 +334,7 @@ impl Node {
         &self.inner.client
     }
 
-    /// Finds and keeps the records of an old primary that a promotion dropped.
+    /// Finds and saves an old primary's records that the new main line lacks after a promotion.
     #[must_use]
     pub fn dropped_tails(&self) -> &DroppedTails {
         &self.inner.dropped
@@ -347,7 +352,8 @@ impl Node {
         &self.inner.unplanned
     }
 
-    /// Collects a closed branch's evidence for its rollover, or the refusals to abandon it.
+    /// Collects a closed branch's evidence for rollover. To abandon a session, it collects the
+    /// nodes' promises never to start the branch.
     #[must_use]
     pub fn evidence(&self) -> &EvidenceCollector {
         &self.inner.evidence

@@ -1,4 +1,4 @@
-//! Opens a node's store, and the main line's files in it.
+//! Opens a node's log store, and the main line's log, audit trail and state machine.
 
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -47,7 +47,8 @@ pub(super) async fn open_disk(
     node: NodeId,
 ) -> Result<(Disk, LineRef), Error> {
     blocking(move || {
-        // Opening may migrate the folder, so first reject a folder that belongs to another node.
+        // Opening the store may convert it to a newer format, so first reject another node's
+        // folder.
         if identity::owner(&data)?.is_some() {
             identity::claim(&data, cluster, node)?;
         }

@@ -34,7 +34,7 @@ where
     Ok(work())
 }
 
-/// Runs `step` to completion even if the caller is cancelled, as when its connection closes.
+/// Runs `step` to completion even if the caller is cancelled, for example by a closed connection.
 pub(crate) async fn run_to_completion<T, E, F>(step: F) -> Result<T, E>
 where
     T: Send + 'static,

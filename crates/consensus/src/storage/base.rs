@@ -1,6 +1,6 @@
-//! The initial state of a restored cluster's main line. Each node keeps it in a file beside the
-//! bootstrap record (`founding.json`), which holds its digest. A node reads the file at every
-//! start, and does not start if it is missing or different.
+//! The initial main-line state of a cluster that was restored from a backup. Each node keeps it in
+//! a file beside `founding.json`, which holds its digest. A node reads the file at every start, and
+//! refuses to start if the file is missing or has another digest.
 
 use std::path::{Path, PathBuf};
 
@@ -15,17 +15,16 @@ use crate::storage::image::{self, Error, Header, Kind};
 
 /// The file name of the restored state.
 pub const FILE: &str = "restored.image";
-/// The extension of a cluster's folder while a restore is writing it.
+/// The extension that a cluster's folder name has while a restore is still writing it.
 pub const UNFINISHED: &str = "restoring";
 
-/// Returns the path of the restored state, given the path of the bootstrap record.
+/// Returns the path of the restored state, given the path of `founding.json`.
 #[must_use]
 pub fn path(founding: &Path) -> PathBuf {
     founding.with_file_name(FILE)
 }
 
-/// Durably writes the main line's initial state, derived from a backup. Returns its full digest.
-/// Blocks.
+/// Durably writes the main line's initial state, derived from a backup. Returns its digest. Blocks.
 ///
 /// # Errors
 /// If a file system operation fails.
@@ -44,7 +43,8 @@ pub fn write(path: &Path, cluster: domain::ClusterId, backup: &State) -> Result<
 /// file. Blocks.
 ///
 /// # Errors
-/// `File` if the file is missing, `Damaged` with the position, or `Mismatch` for the wrong image.
+/// `File` if the file is missing, `Damaged` with the position, or `Mismatch` if it holds another
+/// state.
 pub fn read(path: &Path, founding: &Founding) -> Result<State, Error> {
     let Some(restored) = &founding.restored else {
         return Ok(State::unfounded());
@@ -76,8 +76,8 @@ fn is_unfinished(path: &Path) -> std::io::Result<bool> {
     Ok(folders.any(|folder| folder.extension().is_some_and(|name| name == UNFINISHED)))
 }
 
-/// Checks that the initial state has the digest that the bootstrap record expects. A node with a
-/// different initial state would diverge from its peers on the same log.
+/// Checks that the initial state has the digest that `founding.json` names. A node with a different
+/// initial state would diverge from its peers on the same log.
 pub(crate) fn check(founding: &Founding, base: &State) -> Result<(), String> {
     let wanted = match &founding.restored {
         Some(restored) => restored.base,

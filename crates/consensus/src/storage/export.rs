@@ -117,7 +117,8 @@ impl Writer {
     }
 }
 
-/// An exported entry: its id and envelope. Blank and membership entries have no envelope.
+/// An exported entry: its id, and the command with its time and actor. Raft's blank and membership
+/// entries have no command.
 pub type ExportedEntry = (LogId, Option<Arc<Envelope>>);
 
 /// The entries of an exported log, in order.
@@ -202,11 +203,11 @@ impl Iterator for Reader {
 /// The starting point of a replay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Start {
-    /// The line's first entry, applied to an empty state.
+    /// The replay applies the whole log to an empty state.
     FirstEntry,
-    /// A verified snapshot that ends with this entry.
+    /// The replay starts from a verified snapshot that ends with this entry.
     Snapshot(LogId),
-    /// The line's first entry, applied to the state that the cluster was restored from.
+    /// The replay applies the whole log to the state that the cluster was restored from.
     Restored,
 }
 
@@ -215,7 +216,7 @@ pub enum Start {
 pub struct ReplayResult {
     /// The state after the last entry.
     pub state: State,
-    /// The starting point.
+    /// The state from which the replay started.
     pub start: Start,
     /// The id of the last entry.
     pub last: LogId,
@@ -223,10 +224,11 @@ pub struct ReplayResult {
     pub entries: u64,
 }
 
-/// Replays an exported main line, from its first entry or from the given image. Blocks.
+/// Replays an exported main line, from an empty state or from the state in the file `snapshot`.
+/// Blocks.
 ///
 /// # Errors
-/// `Damaged` with the position, or `Mismatch` if the log and the image do not belong together.
+/// `Damaged` with the position, or `Mismatch` if the log and that file do not belong together.
 pub fn replay(log: &Path, snapshot: Option<&Path>) -> Result<ReplayResult, Error> {
     let reader = read_log(log)?;
     let header = reader.header().clone();

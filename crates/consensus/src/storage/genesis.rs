@@ -15,12 +15,12 @@ use crate::storage::layout;
 pub struct VerifiedGenesis {
     /// The main-line entry that produced this state.
     pub boundary: LogId,
-    /// The state's full digest.
+    /// The digest of the whole state.
     pub digest: Digest,
 }
 
-/// Durably writes the parent line's state at the boundary. The boundary must stay pinned until this
-/// returns. Blocks.
+/// Durably writes the main line's state at the boundary. Until this returns, the caller must keep
+/// (pin) the log entries that can rebuild that state. Blocks.
 ///
 /// # Errors
 /// If a file system operation fails.
@@ -37,7 +37,7 @@ pub fn write(
 /// Reads and fully verifies a genesis file. Blocks.
 ///
 /// # Errors
-/// `Damaged` with the position, or `Mismatch` if the file is another kind of image.
+/// `Damaged` with the position, or `Mismatch` if the file is not a genesis, such as a snapshot.
 pub fn read(path: &Path) -> Result<Image, Error> {
     let image = image::read(path)?;
     match image.header.kind {
@@ -48,7 +48,7 @@ pub fn read(path: &Path) -> Result<Image, Error> {
     }
 }
 
-/// Reads a genesis file, and checks that it has this boundary and full digest. Blocks.
+/// Reads a genesis file, and checks that it has this boundary and digest. Blocks.
 ///
 /// # Errors
 /// As `read`; `Mismatch` if the digest or the boundary differs.

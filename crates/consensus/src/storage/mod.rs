@@ -1,4 +1,5 @@
-//! Storage layer: the data folder, the Raft log store, state images and audit trails.
+//! Storage layer: the data folder, the Raft log store, state files such as snapshots, and audit
+//! trails.
 //!
 //! Nothing here uses the network.
 

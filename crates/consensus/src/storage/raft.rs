@@ -33,7 +33,7 @@ pub(crate) fn now() -> Instant {
     <TypeConfig as openraft::type_config::TypeConfigExt>::now()
 }
 
-/// An envelope as a log entry's payload; sharing it makes copies of entries cheap.
+/// A log entry's payload: a command with its time and actor. The `Arc` makes entries cheap to copy.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Proposed(pub Arc<Envelope>);
@@ -51,7 +51,7 @@ impl fmt::Display for Proposed {
     }
 }
 
-/// The result of applying an entry: the envelope's outcome, or `None` for openraft's blank and
+/// The result of applying an entry: its command's outcome, or `None` for openraft's blank and
 /// membership entries.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]

@@ -123,7 +123,8 @@ pub(crate) fn add_participant(index: u64, title_bytes: usize) -> Entry {
     normal(index, envelope(index, operator, command))
 }
 
-/// An entry that raises the rules version above the highest that this binary supports.
+/// An entry that switches to a newer version of the rules for applying entries than this binary
+/// has.
 pub(crate) fn raise_rules(index: u64) -> Entry {
     let to = RULES_VERSION + 1;
     let command = Command::Cluster(cluster::Command::RaiseRules { to });
@@ -153,7 +154,7 @@ pub(crate) fn state_after(entries: Vec<Entry>) -> State {
     state
 }
 
-/// A length-prefixed record in the next, unsupported frame version.
+/// A length-prefixed record with the next format version, which this binary cannot read.
 pub(crate) fn newer_version_frame(context: &[u8], payload: &[u8]) -> Vec<u8> {
     let framed = frame::wrap_as_version(frame::VERSION + 1, context, payload);
     let length = u32::try_from(framed.len()).unwrap().to_le_bytes();

@@ -1,4 +1,5 @@
-//! Snapshot files of a line: the current snapshot, and older snapshots that a pin needs.
+//! Snapshot files of a line: the current snapshot, and older ones from which a genesis may have to
+//! be rebuilt.
 //!
 //! Snapshots are streamed to and from files, and never buffered whole in memory.
 
@@ -81,7 +82,7 @@ impl File {
         }
     }
 
-    /// Reads and fully verifies the image. Blocks.
+    /// Reads and fully verifies the snapshot. Blocks.
     ///
     /// # Errors
     /// `Damaged`, with the position.
@@ -110,7 +111,7 @@ impl Read for Reader<'_> {
     }
 }
 
-/// Builds openraft's snapshot metadata from an image header.
+/// Builds openraft's snapshot metadata from the file's header.
 ///
 /// # Errors
 /// `Damaged` if the header's membership is invalid.
@@ -149,7 +150,8 @@ impl Folder {
     /// Opens or creates the folder, and removes unfinished files.
     ///
     /// # Errors
-    /// `Damaged` or `Mismatch` for a corrupt or another line's header, or a file system error.
+    /// `Damaged` if a snapshot's header is corrupt, `Mismatch` if the snapshot belongs to another
+    /// line, or a file system error.
     pub fn open(data: &Path, reference: &LineRef) -> Result<Self, Error> {
         let path = layout::snapshots(data, reference);
         at(&path, layout::create_folder(&path))?;
@@ -298,7 +300,8 @@ impl Folder {
         Ok(image)
     }
 
-    /// Removes all snapshots except the current and the pinned snapshots.
+    /// Removes all snapshots except the current one and those in `pinned`, which a genesis still
+    /// needs.
     ///
     /// # Errors
     /// Never: a failed removal is logged, and retried by the next call.

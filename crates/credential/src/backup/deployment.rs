@@ -5,7 +5,8 @@ use x509_parser::extensions::GeneralName;
 
 use crate::pki::certificate;
 
-/// How clients, load balancers and monitoring reached the node that took a backup.
+/// The network settings of the node that took a backup. A restore uses them, so that clients, load
+/// balancers and monitoring can connect as before.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Deployment {
@@ -18,7 +19,8 @@ pub struct Deployment {
 }
 
 impl Deployment {
-    /// The first DNS name of a node's certificate that is neither its peer name nor a wildcard.
+    /// Finds the cluster's DNS name for clients in a node's certificate: the first name that is
+    /// neither a wildcard nor `peer_name`, which only other nodes use.
     #[must_use]
     pub fn server_name_in(certificate_pem: &str, peer_name: &str) -> Option<String> {
         let chain = certificate::from_pem(certificate_pem).ok()?;

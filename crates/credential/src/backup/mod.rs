@@ -8,10 +8,11 @@
 //! 's' 32 bytes            BLAKE3 of everything before
 //! ```
 //!
-//! Numbers are big-endian. Each file's key is derived from the salt and the key that the header
-//! names, so a counter can be the nonce. Each piece authenticates the header, its position and
-//! whether it is the last: a changed, missing, moved or foreign piece fails to decrypt. The
-//! checksum needs no key and detects only accidental damage.
+//! Numbers are big-endian. Each file has its own key, derived from its salt and the cluster key
+//! that the header names, so a counter is a safe nonce. Each piece's tag also covers the header,
+//! the piece's position and whether it is the last. A piece therefore fails to decrypt if it was
+//! changed, moved or taken from another file, or if one before it is missing. The checksum needs no
+//! key and detects only accidental damage.
 
 use std::io::{self, Read};
 
@@ -88,12 +89,13 @@ struct Header {
     backup: Backup,
     #[serde(with = "serde_bytes")]
     salt: [u8; 32],
-    /// Absent in backups taken by version 0.1.0, which ignores it when reading.
+    /// The settings of the node that took the backup. Version 0.1.0 neither writes nor reads them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     deployment: Option<Deployment>,
 }
 
-/// The file's key, and the state from which each piece's nonce and associated data are derived.
+/// The cipher for one backup file. It counts the pieces, to give each its own nonce and associated
+/// data.
 struct PieceCipher {
     key: LessSafeKey,
     /// The digest of everything before the first piece.
@@ -137,7 +139,8 @@ pub struct BackupWriter {
 }
 
 impl BackupWriter {
-    /// Returns a writer that encrypts with the first of `backup.keys`, and the file's first bytes.
+    /// Starts a backup that is encrypted with the first key in `backup.keys`. Returns the writer
+    /// and the file's encoded header.
     ///
     /// # Errors
     /// `Key` if the keyring has no such encryption key.
@@ -377,13 +380,15 @@ impl<R: Read> BackupReader<R> {
         })
     }
 
-    /// The backup's description. The first successful read authenticates it.
+    /// Returns the backup's description. It can be trusted only after the first successful read,
+    /// which authenticates the header.
     #[must_use]
     pub fn backup(&self) -> &Backup {
         &self.records.header.backup
     }
 
-    /// The recorded node settings. Like `backup`, they are authenticated by the first read.
+    /// Returns the recorded node settings. Like `backup`, they can be trusted only after the first
+    /// successful read.
     #[must_use]
     pub fn deployment(&self) -> Option<&Deployment> {
         self.records.header.deployment.as_ref()

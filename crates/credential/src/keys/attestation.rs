@@ -1,4 +1,5 @@
-//! Signatures with the audit checkpoint key over a drill's findings and evidence bundles.
+//! Signs the results of a drill's checks, and exported bundles of evidence. It uses the same key as
+//! the audit trail's checkpoints.
 
 use data_encoding::HEXLOWER;
 use domain::Digest;
@@ -11,7 +12,8 @@ use crate::statement::Statement;
 const PURPOSE: &str = "tidemark node attestation v1";
 const BUNDLE_PURPOSE: &str = "tidemark evidence bundle v1";
 
-/// A text that a node of the cluster wrote and signed. All nodes share the key.
+/// A text that a node wrote and signed. All nodes share the signing key, so the signature
+/// identifies only the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Attestation {
@@ -37,13 +39,13 @@ impl Attestation {
     }
 }
 
-/// Signs the hash of a bundle's content. Returns `None` if the active key is not loaded.
+/// Signs the content hash of an evidence bundle. Returns `None` if the active key is not loaded.
 #[must_use]
 pub fn sign_bundle(keyring: &Keyring, content: &Digest) -> Option<Vec<u8>> {
     keyring.sign_labelled(&bundle_bytes(content))
 }
 
-/// Whether `key` signed a bundle with this content hash.
+/// Whether `key` signed an evidence bundle with this content hash.
 #[must_use]
 pub fn is_bundle_signature(key: &PublicKey, content: &Digest, signature: &[u8]) -> bool {
     key.verifies(&bundle_bytes(content), signature)

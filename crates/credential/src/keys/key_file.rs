@@ -44,7 +44,7 @@ pub enum Malformed {
     /// The file holds too many keys.
     #[error("the key file holds more than {KEYS_MAX} keys: retire the unused ones")]
     TooMany,
-    /// The file has no key for one of the purposes.
+    /// The file lacks an encryption key or a digest key. One of each is required.
     #[error("the key file holds no key for purpose \"{purpose}\"")]
     None {
         /// The purpose that has no key.
@@ -52,7 +52,8 @@ pub enum Malformed {
     },
 }
 
-/// Generates the key file for a new cluster, with one key per purpose. All nodes get this file.
+/// Generates the key file for a new cluster, with one encryption key and one digest key. All nodes
+/// get this file.
 #[must_use]
 pub fn generate(created: UnixMs, entropy: &dyn Entropy) -> Zeroizing<String> {
     let mut text = Zeroizing::new(String::with_capacity(1024));

@@ -1,6 +1,7 @@
-//! Renders provisioning URIs as self-contained SVG QR codes (ISO/IEC 18004).
+//! Renders the `otpauth://` URI that sets up an authenticator app as a self-contained SVG QR code
+//! (ISO/IEC 18004).
 //!
-//! The image is as secret as the URI, and is never stored.
+//! The image contains the TOTP seed, so it is secret and is never stored.
 
 use qrcode::{Color, EcLevel, QrCode};
 use zeroize::Zeroizing;
@@ -9,7 +10,8 @@ use zeroize::Zeroizing;
 pub const CONTENT_BYTES_MAX: usize = 640;
 /// The maximum size of the SVG image.
 pub const SVG_BYTES_MAX: usize = 64 * 1024;
-/// The white margin that a camera needs, in modules (ISO/IEC 18004, 6.3.8).
+/// The width of the white margin that a scanner needs, in modules (the code's small squares). See
+/// ISO/IEC 18004, 6.3.8.
 const MARGIN: usize = 4;
 
 /// The content is empty or too long for a QR code.

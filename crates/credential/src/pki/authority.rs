@@ -1,8 +1,9 @@
 //! Certificate authorities for a new cluster and the demo: one each for nodes, cards and each kind
 //! of caller.
 //!
-//! A site can use its own PKI instead. Validity periods are passed in, because TLS checks them
-//! against the real clock, and card logins against the cluster's. Generated keys are ECDSA P-256.
+//! An installation can use its own PKI instead. Callers pass in each validity period, because two
+//! clocks apply: TLS uses the real clock, and card logins use the cluster's, which may be
+//! simulated. Generated keys are ECDSA P-256.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -26,7 +27,8 @@ use crate::pki::certificate::{self, Holder, Identity};
 use crate::pki::key::{self, PrivateKey, PublicKey};
 use crate::pki::subject::Subject;
 
-/// X.520's serialNumber attribute, where cards carry their number.
+/// The OID of X.520's `serialNumber` attribute, which holds the card number in a smartcard's
+/// certificate.
 pub(crate) const SERIAL_NUMBER_OID: [u64; 4] = [2, 5, 4, 5];
 
 /// The latest time that a certificate can express: the end of the year 9999.
@@ -197,8 +199,8 @@ impl Authority {
         &self.certificate_pem
     }
 
-    /// This CA's certificate chain as PEM, without the root; empty for a root. The chain
-    /// accompanies the cards and revocation lists that the CA signs.
+    /// This CA's certificate chain as PEM, without the root; empty for a root. It is appended to
+    /// the cards and revocation lists that this CA signs.
     #[must_use]
     pub fn chain_pem(&self) -> &str {
         &self.chain_pem
@@ -255,7 +257,8 @@ impl Authority {
         validity: Validity,
     ) -> Result<String, Error> {
         let mut params = valid_for(subject.params()?, validity)?;
-        // rcgen derives serial numbers from the key, so a renewal would repeat the old one.
+        // Use a random serial number. rcgen would derive it from the key, so a renewed certificate
+        // would repeat the old number.
         let serial = ring::rand::generate::<[u8; 16]>(&SystemRandom::new());
         let serial = serial.map_err(|_| rcgen::Error::RingUnspecified)?.expose();
         params.serial_number = Some(SerialNumber::from_slice(&serial));
@@ -368,7 +371,7 @@ mod tests {
     use super::*;
     use domain::primitives::id::{FrontEndId, OperatorId};
 
-    /// 2020 to 2040.
+    /// A validity period from 2020 to 2040.
     const VALIDITY: Validity = Validity {
         not_before: UnixMs(1_577_836_800_000),
         not_after: UnixMs(2_208_988_800_000),

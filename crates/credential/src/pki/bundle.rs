@@ -1,4 +1,5 @@
-//! A PEM file of trust anchors, with the edits that CA rotation needs.
+//! A PEM file of trusted CA certificates (trust anchors). Replacing a CA adds certificates to it,
+//! and later removes some.
 
 use std::time::Duration;
 
@@ -73,7 +74,7 @@ impl Bundle {
         dates.max().flatten()
     }
 
-    /// Whether a listener with these anchors accepts the chain from a client at `now`.
+    /// Whether a TLS listener that trusts these CAs would accept `chain` from a client at `now`.
     #[must_use]
     pub fn accepts(&self, chain: &[CertificateDer<'_>], now: UnixMs) -> bool {
         let anchors = self.0.iter().map(anchor_from_trusted_cert);

@@ -15,7 +15,8 @@ use domain::topology::cluster::KeyPin;
 
 use crate::pki::certificate::{self, CERTIFICATE_BYTES_MAX};
 
-/// One scheme for each kind of key. It matches the algorithm that rcgen infers from the key.
+/// The signature scheme for each kind of key. Each matches the algorithm that rcgen infers from
+/// such a key.
 const SCHEMES: [SignatureScheme; 4] = [
     SignatureScheme::ECDSA_NISTP256_SHA256,
     SignatureScheme::ECDSA_NISTP384_SHA384,
@@ -67,7 +68,8 @@ pub struct PublicKey(SubjectPublicKeyInfo);
 impl PublicKey {
     fn from_spki(der: &[u8]) -> Result<Self, Error> {
         let info = SubjectPublicKeyInfo::from_der(der).map_err(|_| Error::Unsupported)?;
-        // Callers are pinned by these bytes, so a certificate must repeat them exactly.
+        // A caller is registered by the hash of these bytes. Reject a key whose re-encoding
+        // differs, because its certificate would then have another hash.
         if info.subject_public_key_info() != der {
             return Err(Error::Unsupported);
         }
@@ -82,8 +84,9 @@ impl PublicKey {
         Self::from_spki(certificate::parse(der)?.public_key().raw)
     }
 
-    /// The key of a PEM certificate request. The signature proves that the sender holds the private
-    /// key. The request's names and extensions are ignored.
+    /// Extracts the public key from a PEM certificate request, and verifies the request's signature
+    /// to show that the sender holds the private key. The request's names and extensions are
+    /// ignored.
     ///
     /// # Errors
     /// If the request cannot be read or verified.

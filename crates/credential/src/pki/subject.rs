@@ -1,4 +1,4 @@
-//! The names and usages in a node's or caller's certificate, and certificate requests.
+//! The names and key usages in a node's or caller's certificate. Also builds certificate requests.
 
 use std::net::IpAddr;
 

@@ -47,31 +47,33 @@ pub struct Policy {
     pub step_up_life_ms: u64,
     /// Maximum number of activation codes mailed to one account per hour.
     pub activations_an_hour: u32,
-    /// How far an entry's timestamp may be ahead of the line's clock without an `AdvanceClock`.
+    /// The furthest that one log entry may move the line's clock forward. A larger jump needs an
+    /// `AdvanceClock` command.
     pub clock_jump_ms: u64,
     /// The tolerated difference between the nodes' clocks.
     pub clock_skew_ms: u64,
-    /// How long no codes are sent to a changed e-mail address (accounts.md, "Initiation").
+    /// After an e-mail address is changed, no codes are sent to it for this long (accounts.md,
+    /// "Initiation").
     pub email_hold_ms: u64,
-    /// How long a change request can be approved.
+    /// How long a maker's change request stays open for a checker to approve.
     pub change_request_life_ms: u64,
     /// How long a request's deduplication record is kept.
     pub request_life_ms: u64,
-    /// How long before the next business day opens the leader starts the automatic rollover.
+    /// The leader starts an automatic rollover this long before the next business day opens.
     pub rollover_lead_ms: u64,
     /// The number of operators who must approve a sensitive operation (S34).
     pub approvals: u32,
     /// How long a smartcard revocation list stays usable after its next update was due.
     #[serde(default = "revocation_grace_ms")]
     pub revocation_grace_ms: u64,
-    /// Whether cards are rejected while their authority has no revocation list.
+    /// Whether a smartcard is rejected if its certificate authority has no revocation list stored.
     #[serde(default)]
     pub revocation_list_required: bool,
     /// The main line's replication mode (replication.md, "Protection").
     #[serde(default)]
     pub protection: Mode,
-    /// How long the secondary may acknowledge nothing before replication degrades to asynchronous,
-    /// on the leader's monotonic clock. A report of no data loss depends on this value.
+    /// Replication degrades to asynchronous if the secondary acknowledges nothing for this long, on
+    /// the leader's monotonic clock. A promotion relies on this value when it reports no data loss.
     #[serde(default = "degrade_after_ms")]
     pub degrade_after_ms: u64,
     /// The support contact shown to users (R11).
@@ -80,14 +82,15 @@ pub struct Policy {
     #[serde(default)]
     pub support_contact_zh_hant: String,
     /// How early an authenticator code is accepted before its time step, for phones whose clocks
-    /// are ahead (S8). Zero is not stored, so that policies from rules version 1 keep their
-    /// digests.
+    /// are ahead (S8). Zero is not serialised, so that policies written before this field existed
+    /// keep their digests.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub totp_early_ms: u64,
-    /// The institution's name, languages and applications; `None` for the preset (rules version 3).
+    /// The institution's name, languages and applications; `None` for the built-in defaults.
+    /// Setting it needs rules version 3 (see `apply::rules`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub institution: Option<Box<Institution>>,
-    /// How old the last passed drill may be before `doctor` warns.
+    /// `tidemark doctor` warns if no drill has passed for this long.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill_interval_ms: Option<u64>,
     /// The recovery time objective: a drill with a longer outage fails.
@@ -172,19 +175,20 @@ impl Policy {
         }
     }
 
-    /// Returns the cluster's institution settings, or the preset if it has none.
+    /// Returns the cluster's institution settings, or the built-in defaults if it has none.
     #[must_use]
     pub fn institution(&self) -> &Institution {
         self.institution.as_deref().unwrap_or(Institution::preset())
     }
 
-    /// Whether a drill setting is present. These settings need rules version 3.
+    /// Whether any `drill_*` setting is present. These need rules version 3 (see `apply::rules`).
     pub(crate) fn has_drill_settings(&self) -> bool {
         let settings = [self.drill_interval_ms, self.drill_rto_ms, self.drill_rpo_ms];
         settings.iter().any(Option::is_some)
     }
 
-    /// The latest TOTP step that any node can have accepted by `now`.
+    /// The latest TOTP time step that any node could have accepted at `now`, allowing for clock
+    /// skew and early codes.
     #[must_use]
     pub fn latest_totp_step(&self, now: UnixMs) -> u64 {
         totp::step(now.plus(self.clock_skew_ms).plus(self.totp_early_ms))

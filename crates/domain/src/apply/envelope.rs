@@ -1,4 +1,4 @@
-//! The log entry payload: a command with its actor, timestamp and line.
+//! The log entry payload: a command with its sender, timestamp and line.
 
 use std::fmt;
 
@@ -49,7 +49,8 @@ impl fmt::Display for Actor {
 /// A request to change the replicated state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Cluster-wide commands: bootstrap, clock, backups and rules version.
+    /// Cluster-wide commands: bootstrap, clock changes, backups, and raising the rules version
+    /// after an upgrade.
     Cluster(cluster::Command),
     /// A step in a session's life cycle.
     Session(session::Command),
@@ -66,9 +67,9 @@ pub enum Command {
     Account(account::Command),
     /// Operators' commands on a whole participant.
     Participant(participant::Command),
-    /// Change requests.
+    /// A maker's request to change an account, or the decision on it.
     ChangeRequest(change_request::Command),
-    /// Go-live, login method settings and session enrolment.
+    /// The move from smartcards to 2FA: its date, login method settings, and sign-up for sessions.
     Migration(migration::Command),
     /// Sets a newer revocation list for a smartcard authority.
     SetRevocationList(Box<revocation::List>),
@@ -80,11 +81,11 @@ pub enum Command {
     Initiation(initiation::Command),
     /// A person's changes to their own factors.
     Change(change::Command),
-    /// Commands for notices, which the mailing node delivers.
+    /// Commands for the e-mail notices that are sent to people.
     Notice(notice::Command),
     /// Caller registration.
     Registration(registration::Command),
-    /// Script grants and runs.
+    /// Authorising scripts, and recording the operations that they run.
     Script(script::Command),
     /// Another command, together with an operator's signed approval.
     Signed(Box<approval::Signed>),
@@ -94,12 +95,12 @@ pub enum Command {
     Protection(protection::Command),
     /// Switchover and changes to a centre's nodes.
     Centre(centre::Command),
-    /// Starts a new main line from a promotion order.
+    /// Promotes a centre: starts a new main line, as two operators approved.
     Promote(Box<promotion::Begin>),
 }
 
 impl Command {
-    /// The method's name in request records.
+    /// The command's name in request deduplication records.
     #[must_use]
     pub fn method(&self) -> &'static str {
         match self {

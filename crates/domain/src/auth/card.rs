@@ -71,8 +71,8 @@ pub enum CardRejection {
     NotRegistered,
 }
 
-/// Checks that the card is not revoked and belongs to the account. The server has also checked
-/// revocation, but a newer list may have been set since.
+/// Checks that the card is not revoked and belongs to the account. The server has already checked
+/// revocation, but a newer list may have been set after that check.
 ///
 /// # Errors
 /// The reason for the rejection, for the audit trail.
@@ -110,7 +110,8 @@ pub fn check(
     }
 }
 
-/// Adds the rejection reason to an audit event, from rules version 2 on.
+/// Adds the reason for the card's rejection to an audit event. Does nothing on a line below rules
+/// version 2 (see `apply::rules`).
 pub(crate) fn with_reason(state: &State, event: Event, reason: Option<CardRejection>) -> Event {
     match reason.filter(|_| state.has_rules(rules::V2)) {
         Some(reason) => event.detail(format!("card rejected: {reason}")),

@@ -1,4 +1,5 @@
-//! Authentication factors. Their secrets are encrypted with a key outside the store (S22).
+//! Authentication factors. Their secrets are encrypted with a key that is kept outside the
+//! replicated state (S22).
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -43,7 +44,8 @@ pub enum Method {
 pub struct Password {
     /// The encrypted password hash.
     pub verifier: Sealed,
-    /// Increases with each change, so that a check against an older password can be detected.
+    /// The version rises with each change, so that `apply` can reject a check that was made against
+    /// an older password.
     pub version: u64,
     /// When the password was set.
     pub set_at: UnixMs,
@@ -60,7 +62,7 @@ pub struct CardProof {
 }
 
 impl CardProof {
-    /// Creates a proof with this card number and no certificate chain.
+    /// Creates a `CardProof` with this card number and no certificate chain.
     #[must_use]
     pub fn bare(number: CardNumber) -> Self {
         Self {
@@ -101,7 +103,8 @@ pub struct Card {
     pub password: Password,
 }
 
-/// The factor that must be set again after a reset. The other one authenticates the person (S26).
+/// The factor that must be set again after a reset. Until then, the remaining factor proves who the
+/// person is (S26).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Reset {
     /// The password was reset. The channel remains.
@@ -126,8 +129,8 @@ pub struct Otp {
     /// The factor that must be set again before OTP logins work.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reset: Option<Reset>,
-    /// Future TOTP steps that may have been used while the clock was wrong. They are never
-    /// accepted again (S5).
+    /// TOTP time steps that are still in the future, but whose codes may have been used while the
+    /// clock was wrongly ahead. They are never accepted again (S5).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spent_steps: Option<RangeInclusive<u64>>,
 }
@@ -199,9 +202,10 @@ impl NewChannel {
         }
     }
 
-    /// Returns the confirmed channel if `proof` is valid for it.
+    /// Returns the channel, ready for use, if the person entered a valid code from it.
     ///
-    /// The confirming TOTP step counts as used, so it cannot also serve for the first login (S9).
+    /// That code's TOTP step counts as used, so the same code cannot also serve for the first login
+    /// (S9).
     #[must_use]
     pub fn confirmed(&self, proof: CodeProof, steps: TotpWindow) -> Option<Channel> {
         match (self, proof) {
@@ -220,11 +224,13 @@ impl NewChannel {
 /// The range of TOTP steps that can be accepted now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TotpWindow {
-    /// The line's TOTP floor. Steps at or below it are rejected.
+    /// Steps at or below this one are rejected, because their codes may have been used on another
+    /// line.
     pub floor: u64,
-    /// The earliest step. It allows for the server's one-step tolerance and for replication delay.
+    /// The earliest accepted step. It allows for a code that is one step old, and for replication
+    /// delay.
     pub first: u64,
-    /// The latest step (S8).
+    /// The latest accepted step (S8).
     pub last: u64,
 }
 

@@ -1,4 +1,5 @@
-//! The two portals, and landing options as logins and tokens store them (R20–R24).
+//! The two portals (for users and for administrators), and the login options as logins and tokens
+//! store them (R20–R24).
 
 use std::fmt;
 
@@ -8,7 +9,8 @@ use crate::auth::factor::Method;
 use crate::directory::account::Class;
 use crate::primitives::id::{NAME_BYTES_MAX, well_formed};
 
-/// The portal for a class of accounts. The variants are named after the preset's applications.
+/// The portal for users, or the one for delegated administrators. The variants are named after the
+/// default applications.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Portal {
     /// All applications for users.
@@ -18,7 +20,7 @@ pub enum Portal {
 }
 
 impl Portal {
-    /// The class of accounts that logs in there (R50).
+    /// Returns the class of accounts that may log in at this portal (R50).
     #[must_use]
     pub fn class(self) -> Class {
         match self {
@@ -37,7 +39,8 @@ impl fmt::Display for Portal {
     }
 }
 
-/// The id of a landing option. It is stored inline, so that a login or token needs no allocation.
+/// The id of a login option. It is stored inline, so that a login or token needs no allocation for
+/// it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct OptionId([u8; NAME_BYTES_MAX]);
@@ -81,33 +84,35 @@ impl fmt::Debug for OptionId {
     }
 }
 
-/// The landing option of a login or token. The [institution](super::institution) defines its scopes.
+/// The option that a person chose on the login page. The [institution](super::institution) defines
+/// its scopes.
 ///
-/// The preset's options keep the variants of release 0.1.0, so that stored digests do not change.
+/// The built-in options keep their variants from release 0.1.0, so that stored digests do not
+/// change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum LandingOption {
-    /// The smartcard option that grants both CCMS services (R22).
+    /// Smartcard login to both CCMS services: online functions and report download (R22).
     SmartcardOnlineAndReports,
-    /// Security management by smartcard (R24).
+    /// Smartcard login to DMS, for security management (R24).
     SmartcardSecurity,
-    /// Online functions by OTP (R23).
+    /// OTP login to the online functions of CCMS (R23).
     OtpOnline,
-    /// Overnight report download by OTP (R23).
+    /// OTP login to CCMS, to download overnight reports (R23).
     OtpReports,
-    /// Security management by OTP (R24).
+    /// OTP login to DMS, for security management (R24).
     OtpSecurity,
-    /// An option that the institution configured (rules version 3).
+    /// An option that the institution configured. It needs rules version 3 (see `apply::rules`).
     Configured {
         /// The option's id.
         id: OptionId,
-        /// The portal of its application.
+        /// The portal that serves the option's application.
         portal: Portal,
-        /// Its login method.
+        /// The option's login method.
         method: Method,
     },
 }
 
-/// The preset's options.
+/// The built-in login options.
 pub const LANDING_OPTIONS: [LandingOption; 5] = [
     LandingOption::SmartcardOnlineAndReports,
     LandingOption::OtpOnline,
@@ -117,7 +122,7 @@ pub const LANDING_OPTIONS: [LandingOption; 5] = [
 ];
 
 impl LandingOption {
-    /// Selects the preset's variant if there is one for these values.
+    /// Returns the built-in option with these values if there is one, or else `Configured`.
     pub(crate) fn new(id: OptionId, portal: Portal, method: Method) -> Self {
         let same = |preset: &Self| {
             (preset.portal(), preset.method()) == (portal, method) && preset.id() == id.as_str()

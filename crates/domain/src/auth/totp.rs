@@ -11,6 +11,6 @@ pub fn step(at: UnixMs) -> u64 {
     at.0 / STEP_MS
 }
 
-/// The maximum age of an accepted step: one for the server's tolerance (S8), and one for the delay
-/// until the entry is applied.
+/// How many steps old a code may be and still be accepted. The server accepts the previous step
+/// (S8), and one more step may pass before the log entry is applied.
 pub const STEPS_BACK: u64 = 2;

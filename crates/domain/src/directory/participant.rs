@@ -1,10 +1,11 @@
 //! Participants (member firms): creation, suspension, resumption and deletion.
 //!
-//! Suspension is O(1): logins and tokens are checked against the participant's record, and accounts
-//! are not modified. After a deletion the accounts stop working at once, and each main line entry
-//! erases a few of them.
+//! Suspending a participant is O(1): its accounts are not modified, because logins and tokens are
+//! checked against the participant's record. When a participant is deleted, its accounts stop
+//! working at once. Each later main-line entry then erases a few of them.
 //!
-//! Enabling and disabling canaries is resuming and suspending their reserved participant.
+//! Canaries belong to a reserved participant. Resuming it enables them, and suspending it disables
+//! them.
 
 use serde::{Deserialize, Serialize};
 
@@ -104,7 +105,8 @@ pub enum ParticipantChange {
     Delete,
 }
 
-/// An operation on a participant. Two operators must approve identical values (S34).
+/// An operation on a participant. Two operators must approve it, with the same value in every field
+/// (S34).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Act {
     /// The target participant.
@@ -186,7 +188,8 @@ pub fn allows_login(state: &State, account: &Account) -> bool {
     firm.is_none_or(Participant::active) && state.holds.get(&hold_key).is_none()
 }
 
-/// Returns a rejection if the participant blocks logins. Report it only after a factor is verified.
+/// Returns a rejection if the account's participant is blocked from logging in. Report it only
+/// after a password or other factor is verified, so that strangers learn nothing from it.
 pub(crate) fn refusal(state: &State, account: &Account) -> Option<Rejection> {
     (!allows_login(state, account)).then_some(Rejection::ParticipantSuspended)
 }
@@ -217,7 +220,7 @@ fn find_participant<'a>(
     state.firm(id).ok_or(Rejection::OtherParticipant)
 }
 
-/// Suspends the participant at once. A paused main line accepts this too, as for an account.
+/// Suspends the participant at once, even on a paused main line.
 fn suspend(
     state: &mut State,
     context: &Context<'_>,
@@ -252,7 +255,7 @@ fn suspend(
         (carry == Carry::DiscardedAtRollover).then_some(RepeatReason::ParticipantSuspension);
     let effect = Effect::done(Answer::Changed { carry }, event.repeat(repeat));
     if id.is_canary() {
-        // No person lost access, so there is nothing to review.
+        // Only canaries lost access, so no second person needs to review the suspension.
         return effect;
     }
     review::add_for_review(state, context, &by, effect)

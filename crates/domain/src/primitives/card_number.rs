@@ -56,14 +56,16 @@ impl CardNumber {
         &self.0
     }
 
-    /// Whether it is a UPN, or issuer and serial. Release 0.1.0 cannot decode those.
+    /// Whether the card number is a user principal name (UPN) or an issuer-and-serial pair. Release
+    /// 0.1.0 cannot decode those forms.
     #[must_use]
     pub fn needs_rules_v2(&self) -> bool {
         !id::well_formed(&self.0)
     }
 }
 
-/// The first character is restricted so that no spreadsheet reads a card number as a formula.
+/// Whether the text is a user principal name (`name@domain`). It must not start with `+` or `-`,
+/// which a spreadsheet would read as a formula.
 fn is_upn(text: &str) -> bool {
     let part = |part: &str, punctuation: &str| {
         let allowed = |letter: char| match letter.is_ascii() {
@@ -87,7 +89,8 @@ fn is_uuid(text: &str) -> bool {
     text.split('-').map(str::len).eq([8, 4, 4, 4, 12]) && text.split('-').all(is_hexadecimal)
 }
 
-/// The serial number is written in whole bytes, without leading zero bytes or separators.
+/// Normalises `ISSUER:SERIAL`. The result has the serial number in whole bytes, without leading
+/// zero bytes or separators.
 fn issuer_and_serial(text: &str) -> Option<String> {
     let (issuer, serial) = text.split_once(':')?;
     let serial = serial.replace(':', "");

@@ -12,8 +12,8 @@ use crate::primitives::time::UnixMs;
 /// Maximum length of an identifier.
 pub const NAME_BYTES_MAX: usize = 48;
 
-/// The id of the canaries' participant and front end, and the prefix of their user ids. `parse`
-/// rejects it, so it collides with no existing id and no input can name it.
+/// The reserved id of the canaries' participant and front end, and the prefix of their user ids.
+/// `parse` rejects it, so no ordinary id can equal it and no input can name it.
 pub const CANARY: &str = "_CANARY";
 
 fn is_canary(text: &str) -> bool {
@@ -41,7 +41,8 @@ pub(crate) fn well_formed(text: &str) -> bool {
             .all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_' | b'.'))
 }
 
-/// Parses an identifier from a borrowed string, to avoid a copy. A state has millions of them.
+/// Parses an identifier from a borrowed string. Avoiding the copy matters, because a state holds
+/// millions of identifiers.
 struct IdVisitor<T>(fn(&str) -> Result<T, Malformed>);
 
 impl<T> Visitor<'_> for IdVisitor<T> {
@@ -76,7 +77,8 @@ macro_rules! name {
                 Ok(Self(fold(text)))
             }
 
-            /// As `parse`, but also accepts a reserved id. Use it only for stored data and reads.
+            /// Like `parse`, but also accepts the ids reserved for canaries. Use it only to load
+            /// stored data or to look something up.
             ///
             /// # Errors
             /// As `parse`.
@@ -164,7 +166,7 @@ name!(
     BackEndId, "a back end id", lower
 );
 name!(
-    /// The id of a registered program that runs approved plans unattended.
+    /// The id of a registered script, which runs drills and other approved operations unattended.
     ScriptId, "a script id", lower
 );
 name!(
@@ -210,8 +212,9 @@ impl AccountId {
 
 /// The id of a node, which belongs to one centre. A retired id is never reused.
 ///
-/// Ids below `NODE_SLOTS` identify node slots. A node that loses its disk returns in the same slot,
-/// with its id increased by `NODE_SLOTS`.
+/// An id below `NODE_SLOTS` is also the number of a slot: a node's fixed place in certificates and
+/// configuration. A node that loses its disk rejoins in the same slot, with its id increased by
+/// `NODE_SLOTS`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NodeId(pub u64);
 
@@ -225,7 +228,7 @@ impl NodeId {
         Self(self.0 % NODE_SLOTS)
     }
 
-    /// Returns the id of the next incarnation in the same slot.
+    /// Returns the id for the node that replaces this one in the same slot.
     #[must_use]
     pub fn next_incarnation(self) -> Self {
         Self(self.0.saturating_add(NODE_SLOTS))

@@ -1,6 +1,7 @@
-//! Persistent maps that maintain their multiset hash.
+//! Tables of records: copy-on-write maps that keep an order-independent hash of their contents.
 //!
-//! Cloning is O(1), which makes forks and snapshots cheap. Every bulk removal is bounded.
+//! Cloning is O(1), so starting a branch or taking a snapshot is cheap. Every bulk removal has a
+//! limit on the number of records.
 
 use std::sync::Arc;
 
@@ -27,7 +28,7 @@ pub trait Expires: Record {
     fn expires(&self) -> UnixMs;
 }
 
-/// An ordered map of records that maintains their multiset hash.
+/// An ordered map of records that updates the hash of its contents on every change.
 #[derive(Debug, Clone)]
 pub struct Table<V: Record> {
     rows: OrdMap<V::Key, Arc<V>>,
@@ -123,7 +124,7 @@ impl<V: Record> Table<V> {
     }
 }
 
-/// A table of expiring records, indexed by expiry time so that removing them is bounded work.
+/// A table of expiring records. An index by expiry time finds the expired ones without a scan.
 #[derive(Debug, Clone)]
 pub struct Expiring<V: Expires> {
     table: Table<V>,

@@ -1,4 +1,4 @@
-//! Validates names and reasons, which operators must be able to read reliably before they sign.
+//! Detects characters that could disguise a name or reason that an operator reads before signing.
 
 /// Whether a character is invisible or rearranges the text around it: control characters, the line
 /// and paragraph separators, and Unicode's `Bidi_Control` characters.

@@ -28,7 +28,7 @@ use crate::topology::backup::{self, BackupId, Restored};
 use crate::topology::centre::Centres;
 use crate::topology::protection;
 
-/// A pin of a certificate's public key: its SHA-256 hash.
+/// The SHA-256 hash of a certificate's public key, by which the cluster recognises a caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct KeyPin(#[serde(with = "serde_bytes")] pub [u8; 32]);
 
@@ -55,7 +55,7 @@ pub struct Node {
 pub struct Operator {
     /// The operator's id.
     pub id: OperatorId,
-    /// The pin of the operator's certificate key.
+    /// The hash of the public key in the operator's certificate.
     pub key: KeyPin,
 }
 
@@ -64,9 +64,9 @@ pub struct Operator {
 pub struct FrontEnd {
     /// The front end's id.
     pub id: FrontEndId,
-    /// The pin of the front end's certificate key.
+    /// The hash of the public key in the front end's certificate.
     pub key: KeyPin,
-    /// The portals that it serves.
+    /// The applications that the front end logs people in to.
     pub portals: Vec<Portal>,
 }
 
@@ -75,7 +75,7 @@ pub struct FrontEnd {
 pub struct BackEnd {
     /// The back end's id.
     pub id: BackEndId,
-    /// The pin of the back end's certificate key.
+    /// The hash of the public key in the back end's certificate.
     pub key: KeyPin,
 }
 
@@ -86,7 +86,7 @@ pub struct KeyProof {
     pub id: u32,
     /// The key's purpose.
     pub purpose: Purpose,
-    /// A MAC over the cluster's id, under a key derived from this one.
+    /// A MAC of the cluster's id. Its MAC key is derived from the key whose possession is proved.
     pub code: Digest,
     /// The public key that verifies this key's signatures, or `None` if it does not sign.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -104,7 +104,7 @@ pub struct Founding {
     pub primary: Centre,
     /// The secondary centre, or `None` in a single-centre cluster.
     pub secondary: Option<Centre>,
-    /// The first operators (S27: there is no other account).
+    /// The first operators. There is no built-in account besides them (S27).
     pub operators: Vec<Operator>,
     /// Registered front ends.
     pub front_ends: Vec<FrontEnd>,
@@ -116,16 +116,17 @@ pub struct Founding {
     pub calendar: Calendar,
     /// Whether operators may set the clock. For test clusters only, never for production.
     pub simulated_clock: bool,
-    /// The simulated clock's lead over the machine's, in milliseconds. 0 for a real clock.
+    /// How far the simulated clock is ahead of the machine's, in milliseconds. 0 for a real clock.
     pub clock_offset_ms: i64,
-    /// Proofs of the initial keys. A node with a different key file refuses to start. Empty in
-    /// records written by older versions.
+    /// A MAC for each initial key, with which a node checks its key file. A node with different
+    /// keys refuses to start. Empty in records written by older versions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keys: Vec<KeyProof>,
     /// The backup that the cluster is restored from, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored: Option<Box<Restored>>,
-    /// The rules version that the cluster starts with; version 1 if absent.
+    /// The rules version (the version of `apply`'s behaviour) that the cluster starts with; 1 if
+    /// absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rules_version: Option<u32>,
 }
@@ -172,7 +173,8 @@ impl Founding {
         }
         let ids: BTreeSet<_> = self.operators.iter().map(|operator| &operator.id).collect();
         let keys: BTreeSet<_> = self.operators.iter().map(|operator| operator.key).collect();
-        // Two ids with the same key are one person (accounts.md, "Who calls").
+        // Operators must have different keys, or one person could give two approvals under two ids
+        // (accounts.md, "Who calls").
         if ids.len() != self.operators.len() || keys.len() != self.operators.len() {
             problems.push("two operators have one id or one key".to_owned());
         }
@@ -226,12 +228,13 @@ impl Founding {
 pub enum Command {
     /// Initialises the cluster. This is the main line's first entry.
     Found(Box<Founding>),
-    /// Advances the line's clock beyond the usual jump limit. Sent after an idle period by a leader
-    /// whose peers confirm its clock, or by an operator if the clock is simulated.
+    /// Advances the line's clock by more than an ordinary entry may. The leader sends this after an
+    /// idle period, once its peers have confirmed its time. An operator can send it if the clock is
+    /// simulated.
     AdvanceClock {
         /// The new time. The clock is never set back.
         to: UnixMs,
-        /// The new offset, if the clock is simulated.
+        /// If the clock is simulated, how far it will be ahead of the machine's clock.
         offset_ms: Option<i64>,
     },
     /// Records that an operator takes a backup of the main line.
@@ -241,13 +244,14 @@ pub enum Command {
         /// The reason, for the audit trail.
         reason: String,
     },
-    /// Raises the rules version by which entries are applied. The leader sends this once every node
-    /// in both centres runs a binary that supports it. It cannot be undone.
+    /// Raises the rules version, which selects how `apply` behaves. The leader sends this once
+    /// every node in both centres runs a binary that supports the new version. It cannot be undone.
     RaiseRules {
         /// The new rules version.
         to: u32,
     },
-    /// An operator sets back a line's clock that wrong machine clocks have moved ahead.
+    /// Sets the line's clock back after wrong machine clocks have moved it ahead. Sent by an
+    /// operator.
     RepairClock(ClockRepair),
 }
 
@@ -292,7 +296,7 @@ fn initialise(state: &mut State, context: &Context<'_>, founding: &Founding) -> 
     if let Err(rejection) = backup::check(state, context, founding) {
         return Effect::rejected(rejection, event);
     }
-    // A restored state keeps its backup's rules if they are newer.
+    // A restored state keeps its backup's rules version if that is newer.
     let rules = founding.rules_version.unwrap_or(rules::V1);
     state.header.rules_version = state.header.rules_version.max(rules);
     state.header.clock_offset_ms = founding.clock_offset_ms;
@@ -362,7 +366,8 @@ pub(crate) fn set_policy(
     if let Err(rejection) = institution::check_not_dropped(state, policy) {
         return Effect::rejected(rejection, event);
     }
-    // Check in log order: before the proposal, two concurrent callers could both pass.
+    // Check here, in log order, that the policy is still the one that the caller saw. If the server
+    // checked before proposing the entry, two concurrent callers could both pass.
     if expected.is_some_and(|expected| *expected != state.policy.digest()) {
         return Effect::rejected(Rejection::ChangedSince, event);
     }

@@ -10,7 +10,8 @@ main{max-width:34rem;margin:2rem auto;padding:0 1rem}\
 section{margin:1rem 0;padding:.5rem 1.5rem;background:#fff;border-left:4px solid #b3261e}\
 h1,h2{font-size:1.35rem}a{display:inline-block;padding:.4rem 0;color:#0b4a8f}";
 
-/// Why no proof was issued. None of these depends on an account.
+/// The reason why the card listener refused a request. No reason depends on an account, so showing
+/// it reveals nothing about one.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum CardProblem {
     BadLink,

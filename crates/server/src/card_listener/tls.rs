@@ -1,7 +1,8 @@
 //! TLS for the card listener: the handshake proves possession of a card's key, and nothing else.
 //!
-//! The chain is validated after the handshake, so that a rejected card gets a page and not a TLS
-//! alert. Sessions are never resumed: a resumed session would not involve the card.
+//! The card's certificate chain is validated after the handshake, so that a rejected card gets an
+//! error page instead of a TLS alert. TLS session resumption is off, because a resumed handshake
+//! would succeed without the card.
 
 use std::sync::Arc;
 
@@ -41,7 +42,8 @@ pub(crate) fn server_config(chain: &str, key: &str, anchors: &str) -> Result<Ser
 /// Accepts any certificate, or none, as long as the client signs the handshake with its key.
 #[derive(Debug)]
 struct PossessionVerifier {
-    /// The card anchors' names. Browsers offer only certificates that chain to one of them.
+    /// The names of the trusted card CAs. Browsers offer only certificates that chain to one of
+    /// them.
     issuers: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
 }

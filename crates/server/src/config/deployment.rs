@@ -1,4 +1,4 @@
-//! Extracts from a node's configuration the settings that a backup records.
+//! Extracts the node settings that a backup records from the node's configuration.
 
 use credential::backup::Deployment;
 use domain::NodeId;

@@ -1,4 +1,4 @@
-//! Computes the digests of import rows, which operators sign and the server verifies.
+//! Hashes the rows of an account import. Operators sign these hashes, and the server verifies them.
 
 use domain::directory::account::Class;
 use domain::directory::account::import::{Row, Terms, part_digest, verifiers_digest};
@@ -6,13 +6,13 @@ use domain::{AccountId, CardNumber, Digest, ParticipantId};
 use proto::account::v1::AccountClass;
 use proto::admin::v1::{AccountRow, ParticipantRow};
 
-/// Returns the digest of the card password verifiers in these rows.
+/// Returns one hash over the smartcard password hashes of these accounts.
 #[must_use]
 pub fn verifiers(accounts: &[AccountRow]) -> Digest {
     verifiers_digest(accounts.iter().map(|row| row.card_verifier.as_bytes()))
 }
 
-/// Returns the digest of the rows in one part of an import.
+/// Returns the hash of one part (batch of rows) of an import.
 #[must_use]
 pub fn part(participants: &[ParticipantRow], accounts: &[AccountRow]) -> Digest {
     let firms: Vec<(String, &str)> = participants
@@ -59,7 +59,8 @@ fn normalise_participant_id(id: &str) -> String {
     ParticipantId::parse(id).map_or_else(|_| id.to_owned(), |id| id.to_string())
 }
 
-/// Builds the terms that operators approve for an import: the row counts and each part's digest.
+/// Builds the summary of an import that operators approve: the row counts, and the hash of each
+/// batch of rows.
 #[must_use]
 pub fn terms<'a>(
     participants: usize,

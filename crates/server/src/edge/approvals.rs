@@ -1,4 +1,4 @@
-//! Operations that several operators approve (S34).
+//! Handles operations that need the approval of several operators (S34).
 //!
 //! A handler reads the request with `approval_request!` and passes its command to `approve`, which
 //! verifies the signature and proposes it. `domain` counts the approvals.
@@ -17,8 +17,9 @@ use crate::edge::request::RpcCall;
 use crate::edge::{self, Edge, WriteMode};
 use crate::identity::Caller;
 
-/// Verifies the caller's approval and attaches it to the command. The signature must be by the
-/// operator's registered key, and cover this operation, cluster and epoch and an applied log index.
+/// Verifies the caller's approval and attaches it to the command. The approval must be signed with
+/// the operator's registered key. It must name this operation, cluster and epoch, and a log index
+/// that this node has applied.
 ///
 /// # Errors
 /// `APPROVAL_UNSIGNED`, `APPROVAL_EXPIRED`, `APPROVAL_TOO_LONG`, `APPROVAL_OTHER_KEY` or
@@ -55,9 +56,9 @@ impl ApprovalRequest<'_> {
     }
 }
 
-/// Reads the `request_id`, `approval` and `validate_only` fields of a call's message. A third
-/// argument replaces `validate_only`. The request key leaves out the approval, because a retry is
-/// signed again.
+/// Builds an `ApprovalRequest` from the `request_id`, `approval` and `validate_only` fields of a
+/// call's message. An optional third argument replaces `validate_only`. The idempotency key leaves
+/// out the approval, because a retry carries a new signature.
 macro_rules! approval_request {
     ($edge:expr, $call:expr) => {
         $crate::edge::approvals::approval_request!($edge, $call, $call.body.validate_only)
@@ -109,7 +110,7 @@ pub async fn approve<B>(
     Ok((have, need))
 }
 
-/// Verifies the caller's approval of `act`, and returns it with the operator's id.
+/// Verifies the caller's approval of the operation `act`, and returns it with the operator's id.
 ///
 /// # Errors
 /// As `attach_approval`.
@@ -136,7 +137,8 @@ pub fn verify_approval<B>(
         .as_ref()
         .and_then(convert::read_time)
         .ok_or_else(|| Refusal::malformed(Field::Other("approval.expire_time"), "a time"))?;
-    // Reject a log index that has not been applied yet. Operators always sign a main-line index.
+    // An approval names an index in the main line's log. Reject it if this node has not applied
+    // that entry yet.
     let applied = edge.node().main().applied().borrow().unwrap_or_default();
     if submitted.index > applied.index {
         return Err(refused(Rejection::ApprovalDiffers));

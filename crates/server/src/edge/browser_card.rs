@@ -1,9 +1,10 @@
-//! Tickets and proofs of smartcard logins in a browser.
+//! The encrypted messages of a smartcard login in a browser: tickets and proofs.
 //!
-//! A ticket identifies, to the card listener, the challenge that a browser answers. A proof names
-//! the card that completed a TLS handshake for that challenge. Both are encrypted with the
-//! cluster's key, so any node can read them and no front end can forge them. A challenge names its
-//! line and is consumed when it succeeds, so a proof can be used only once, on that line.
+//! The browser presents its card in a TLS handshake with a node's card listener. A ticket tells the
+//! listener which challenge the browser is answering. The listener returns a proof, which names the
+//! card. Both are encrypted with the cluster's key, so any node can read them and no front end can
+//! forge them. A challenge names its line and can succeed only once, so a proof works only once,
+//! and only on that line.
 
 use std::collections::BTreeMap;
 
@@ -20,10 +21,11 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 const PROOF_TTL_MS: u64 = 60_000;
-/// Longest ticket or proof that is decoded.
+/// Maximum length, in bytes, of an encrypted ticket or card proof. Longer text is not decoded.
 const TEXT_BYTES_MAX: usize = 8 * 1024;
 
-/// The card listener's URL, and the URL at which each front end receives the proofs.
+/// The URLs of a smartcard login: the listener at which a browser presents its card, and the page
+/// of each front end to which the browser then returns.
 #[derive(Debug, Clone)]
 pub struct CardUrls {
     pub(crate) listener: String,
@@ -49,7 +51,8 @@ impl CardUrls {
     }
 }
 
-/// Identifies one challenge. Its size is the same whether or not the account exists (S23).
+/// Tells the card listener which login challenge a browser is answering. The ticket has the same
+/// size whether or not the account exists, so it does not reveal that (S23).
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct CardTicket {
     challenge: Digest,
@@ -64,7 +67,7 @@ struct HandshakeProof {
     expires_at: UnixMs,
 }
 
-/// Encrypts and decrypts tickets and proofs as URL-safe text.
+/// Encrypts each `CardTicket` and `HandshakeProof` into URL-safe text, and decrypts it again.
 pub(crate) struct CardCipher<'a> {
     pub(crate) keyring: &'a Keyring,
     pub(crate) entropy: &'a dyn Entropy,
@@ -75,7 +78,8 @@ impl CardCipher<'_> {
         self.read(text, &AssociatedData::card_ticket())
     }
 
-    /// Issues a proof that `card` answered the ticket's challenge. `None` if the chain is too big.
+    /// Returns an encrypted statement that `card` answered the ticket's challenge. `None` if the
+    /// card's certificate chain is too big.
     pub(crate) fn issue_proof(
         &self,
         ticket: &CardTicket,
@@ -90,7 +94,8 @@ impl CardCipher<'_> {
         self.write(&proof, &AssociatedData::card_proof())
     }
 
-    /// The card in a proof, if the proof was issued for `challenge` and has not expired.
+    /// Decrypts a result of `issue_proof` and returns its card. Fails if it was issued for another
+    /// challenge, or has expired.
     pub(crate) fn verify_proof(
         &self,
         text: &str,

@@ -1,4 +1,4 @@
-//! Verifies a smartcard at the edge, and turns the result into a command's proof.
+//! Verifies a smartcard before a command is proposed. The command carries only the result.
 
 use credential::pki::card::{self, Challenge};
 use domain::apply::rules;
@@ -18,14 +18,14 @@ use crate::identity::Caller;
 pub(crate) enum CardEvidence<'a> {
     /// A native client's signature over the challenge.
     Signature(&'a auth::CardProof),
-    /// The card listener's proof of a browser's TLS handshake.
+    /// An encrypted statement by a node that a browser presented the card in a TLS handshake.
     Handshake(&'a str),
 }
 
 /// The result of verifying a card, before a command is proposed.
 pub(crate) struct CardVerdict {
     result: Result<CardProof, CardRejection>,
-    /// Whether the line's rules version can record a rejection reason in the audit trail.
+    /// Whether the audit trail can record why a card was rejected, which needs rules version 2.
     audited: bool,
 }
 
@@ -54,7 +54,8 @@ impl CardVerdict {
         Self { result, audited }
     }
 
-    /// Builds a command's proof with `card`, or with `rejected` if the failure can be audited.
+    /// Wraps the result for a command. Calls `rejected` for a failure whose reason the audit trail
+    /// can record. Otherwise calls `card`, with `None` for a failure.
     pub(crate) fn into_proof<P>(
         self,
         card: fn(Option<CardProof>) -> P,
@@ -128,12 +129,13 @@ fn unless_revoked(
     proof: CardProof,
 ) -> Result<CardProof, CardRejection> {
     revocation::check_chain(state, &proof.chain)?;
-    // Cards that the main line has revoked since the boundary are revoked on a branch too.
+    // A branch does not see revocations made after its boundary, so check the main line's too.
     revocation::check_chain(&edge.node().main().state(), &proof.chain)?;
     Ok(proof)
 }
 
-/// Removes or rejects the parts of a proof that a node of release 0.1.0 cannot decode.
+/// Makes a verified card readable by nodes of release 0.1.0: removes the newer certificate field,
+/// and rejects a card number in a newer format.
 fn for_rules_v1(mut proof: CardProof) -> Result<CardProof, CardRejection> {
     if proof.number.needs_rules_v2() {
         return Err(CardRejection::NotRegistered);
@@ -144,7 +146,7 @@ fn for_rules_v1(mut proof: CardProof) -> Result<CardProof, CardRejection> {
     Ok(proof)
 }
 
-/// Logs why a card is rejected, because under rules version 1 the audit trail has no reasons.
+/// Logs why a card is rejected. Under rules version 1, the audit trail cannot record the reason.
 fn log_rejection(
     state: &State,
     account: &Account,

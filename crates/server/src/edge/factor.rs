@@ -1,6 +1,7 @@
 //! Verifies passwords and one-time codes, and encrypts new ones.
 //!
-//! Verification costs the same whether or not the account exists (S23).
+//! Verification does the same work whether or not the account exists, so its duration does not
+//! reveal that (S23).
 
 use std::net::IpAddr;
 
@@ -29,11 +30,12 @@ use crate::edge::Edge;
 /// Maximum length of a user id in a request, in bytes. No account has a longer one.
 const USER_ID_BYTES_MAX: usize = 256;
 
-/// The user id that a client gave. Unknown ids are handled like real accounts.
+/// The user id that a client sent, and its account, if any. An unknown id goes through the same
+/// steps as a real one.
 pub struct ClaimedUser {
     /// The account's id, or a keyed digest of the user id if there is no such account.
     pub subject: Subject,
-    /// The user id normalised and in capitals. Cards sign this form, and their signatures are
+    /// The user id, normalised and in capitals. A card signs this form, but the signature is
     /// verified against the account's id, so the two must be equal.
     pub user_id: String,
     /// The account, if there is one.
@@ -54,7 +56,8 @@ impl ClaimedUser {
             return Err(Refusal::malformed(Field::Other("user_id"), &should_be));
         };
         let user_id = typed.to_uppercase();
-        // Computed for known ids too, so that the timing is the same.
+        // Compute the digest for known ids too, so that timing does not reveal whether an account
+        // exists.
         let digest = unknown_user_digest(edge, state, &user_id);
         let account = AccountId::parse(typed)
             .ok()
@@ -76,8 +79,9 @@ impl ClaimedUser {
     }
 }
 
-/// Returns the keyed digest under which an unknown user id's failures are counted. A former key's
-/// digest is reused if it has failures, so the count survives key rotation like an account's (S23).
+/// Returns the keyed hash under which failed logins with an unknown user id are counted. If
+/// failures are already counted under an older key's hash, returns that hash. The count then
+/// survives key rotation, as a real account's does (S23).
 fn unknown_user_digest(edge: &Edge, state: &State, user_id: &str) -> Digest {
     let now = edge.now(state);
     let counted = |digest: &Digest| {
@@ -92,7 +96,8 @@ fn unknown_user_digest(edge: &Edge, state: &State, user_id: &str) -> Digest {
     former.into_iter().find(counted).unwrap_or(digest)
 }
 
-/// The id that encrypted values are bound to: the account's, or a never-decrypted placeholder.
+/// Returns the account id to use as associated data when encrypting a secret. Without an account it
+/// returns a placeholder, and the encrypted value is never decrypted.
 #[must_use]
 pub fn binding_id(account: Option<&Account>) -> AccountId {
     match account {
@@ -104,7 +109,8 @@ pub fn binding_id(account: Option<&Account>) -> AccountId {
     }
 }
 
-/// Parses a password that is to be verified, not set.
+/// Parses a password that is to be compared with a stored one. The rules for new passwords do not
+/// apply.
 ///
 /// # Errors
 /// `MALFORMED_<FIELD>` if it is empty or too long.
@@ -116,7 +122,8 @@ fn should_be(error: Malformed) -> String {
     format!("a password; the value sent {error}")
 }
 
-/// Checks the account's delay after failed attempts. A delayed attempt then costs no hashing.
+/// Refuses an attempt while the account must wait after earlier failures. Call it before hashing
+/// the password, so that such an attempt is cheap.
 ///
 /// # Errors
 /// `RATE_LIMITED` until the delay is over (S13).
@@ -147,7 +154,8 @@ pub async fn verify_password(
 }
 
 /// As `verify_password`, then rehashes a correct password whose stored hash is weaker than the
-/// current parameters (S21). The receiver gets the new verifier, or closes if none is needed.
+/// current parameters (S21). The returned channel delivers the new hash, or closes if none is
+/// needed.
 ///
 /// # Errors
 /// As `verify_password`.
@@ -247,7 +255,8 @@ async fn check_new(edge: &Edge, password: &Password, person: &Person<'_>) -> Res
     }
 }
 
-/// Refuses to store a foreign hash while a node that cannot verify it may still be running.
+/// Refuses a password hash in a format that release 0.1.0 cannot verify, while a node of that
+/// release may still be running.
 ///
 /// # Errors
 /// `UPGRADE_INCOMPLETE` until the rules version is raised.
@@ -273,7 +282,8 @@ pub fn encrypt(
         .encrypt(plaintext, associated, edge.entropy())
 }
 
-/// Verifies a typed code against the authenticator `seed`, or else the encrypted `mailed` code.
+/// Verifies a typed code against the authenticator app's secret, `seed`. Without a seed, compares
+/// it with the encrypted code that was `mailed`.
 ///
 /// # Errors
 /// If the seed or the mailed code cannot be decrypted.
@@ -370,7 +380,8 @@ pub struct Enrolment {
     pub channel: NewChannel,
     /// The authenticator app's key. It is returned only once.
     pub authenticator: Option<auth::AuthenticatorEnrolment>,
-    /// The code to mail after the command that holds the channel is committed.
+    /// The confirmation code of an e-mail channel. Mail it only after the command that stores the
+    /// channel has been committed.
     pub code: Option<Code>,
 }
 

@@ -1,4 +1,4 @@
-//! The problems that the key watcher has found, for health checks and status.
+//! Holds the problems found with this node's secret keys, for health checks and the status.
 
 use std::sync::{Mutex, PoisonError};
 

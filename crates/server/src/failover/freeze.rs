@@ -1,4 +1,5 @@
-//! Freezes the nodes of a centre and collects what their logs contain.
+//! Freezes a centre's nodes before a promotion, and collects a report on each node's log. A frozen
+//! node accepts no new entries until it is released.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,17 +12,18 @@ use domain::topology::promotion::FreezeId;
 use super::not_promoted;
 use crate::convert::status::Refusal;
 
-/// The maximum number of freeze rounds. A round is repeated if the most up-to-date log has a
-/// different membership.
+/// The maximum number of attempts to freeze a centre. Another attempt is needed if the most
+/// up-to-date log lists other members than were frozen.
 const ROUNDS_MAX: usize = 3;
 
-/// Each node's report, or the reason why it could not be frozen.
+/// Each node's report on its log, or the reason why the node could not be frozen for the promotion.
 #[derive(Debug, Default)]
 pub struct FreezeReports(pub BTreeMap<NodeId, Result<FreezeReport, String>>);
 
 impl FreezeReports {
-    /// Freezes `members`, or reads them again if they are frozen. The membership in the best log
-    /// wins, because this node may not have seen the latest change.
+    /// Freezes `members` and reads their logs; nodes that are already frozen are only read. If the
+    /// most up-to-date log lists other members, repeats with those, because this node may have
+    /// missed a membership change.
     pub(super) async fn collect(
         node: &Node,
         entropy: &dyn Entropy,
@@ -53,7 +55,8 @@ impl FreezeReports {
         self.0.values().flatten().collect()
     }
 
-    /// The freeze id of each frozen node.
+    /// Returns the id under which each node was frozen. A node that is released and frozen again
+    /// has a new id.
     pub(super) fn ids(&self) -> BTreeMap<NodeId, FreezeId> {
         let frozen = self.0.values().flatten();
         frozen.map(|report| (report.node, report.seal.id)).collect()

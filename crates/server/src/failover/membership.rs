@@ -1,7 +1,8 @@
 //! Prepares membership changes, including the reinstatement of an old primary.
 //!
-//! A reinstated node is wiped. Its tail, the entries that the promotion dropped, is first copied to
-//! a majority of the new primary.
+//! Reinstating a node erases its data. The old primary's log may have a tail: entries that the
+//! promotion left out of the new main line. That tail is first copied to a majority of the new
+//! primary's nodes.
 
 use std::collections::BTreeSet;
 
@@ -21,11 +22,12 @@ use crate::convert::status::Refusal;
 pub struct Reinstatement {
     /// The returning nodes, under their new ids.
     pub add: Vec<cluster::Node>,
-    /// The tail that would be dropped.
+    /// The old primary's log entries that the new main line lacks. Reinstatement erases them from
+    /// the old primary.
     pub found: FoundTail,
-    /// The nodes that hold a copy of the tail.
+    /// The new primary's nodes that hold a copy of the entries in `found`.
     pub kept_at: Vec<NodeId>,
-    /// The first audit records of the tail.
+    /// The first audit records of the entries in `found`.
     pub records: Vec<Row>,
 }
 
@@ -42,8 +44,8 @@ fn not_reinstated(why: impl ToString) -> Refusal {
 /// Refuses a change that would leave the main line without a quorum.
 ///
 /// # Errors
-/// `TOO_MANY`. If the change is also invalid, that rejection is returned instead, so that nobody
-/// retries it.
+/// `TOO_MANY`, which invites a retry. If the change is also invalid, that rejection is returned
+/// instead, because a retry could never succeed.
 pub fn check_quorum(node: &Node, state: &State, change: &Change) -> Result<(), Refusal> {
     if node.membership().keeps_quorum_during(change) {
         return Ok(());
@@ -52,15 +54,16 @@ pub fn check_quorum(node: &Node, state: &State, change: &Change) -> Result<(), R
     Err(rejected(node, state, invalid.unwrap_or(Rejection::TooMany)))
 }
 
-/// Refuses a new node's malformed address, and a move to an address at which the node does not
-/// respond: a typo could cost the quorum.
+/// Validates the addresses in a membership change. A new node's address must be well formed. A
+/// moved node must respond at its new address, because a typo could cost the quorum.
 ///
 /// # Errors
 /// `BAD_VALUES` with the cause. An invalid move is not probed; the state machine rejects it later.
 pub async fn check_new_address(node: &Node, state: &State, change: &Change) -> Result<(), Refusal> {
     let is_valid = |_: &_| domain::topology::centre::may_change_nodes(state, change).is_ok();
     let centres = centres(node, state)?;
-    // A returning node keeps its address, which an earlier release may not have validated.
+    // Skip addresses that the cluster already knows. A reinstated node reuses its old address,
+    // which an earlier release may have accepted without validation.
     let members = centres.all().flat_map(|centre| &centre.nodes);
     let retired = centres.retired.values().map(|former| &former.address);
     let known: BTreeSet<&String> = members.map(|one| &one.address).chain(retired).collect();
@@ -95,10 +98,11 @@ pub async fn check_new_address(node: &Node, state: &State, change: &Change) -> R
     })
 }
 
-/// Copies the tail to the primary's nodes, and returns those that hold it.
+/// Copies the log entries that a promotion dropped (`tail`) to the primary's nodes. Returns the
+/// nodes that now hold them.
 ///
 /// # Errors
-/// `NOT_REINSTATED` unless they are a majority.
+/// `NOT_REINSTATED` unless a majority of the primary's nodes holds the copy.
 pub async fn preserve_tail(
     node: &Node,
     state: &State,
@@ -118,10 +122,12 @@ pub async fn preserve_tail(
     Ok(kept_at)
 }
 
-/// Reads the old primary's tail, preserves it, and plans the return of all nodes but the `dead`.
+/// Plans the return of the old primary's nodes, except those in `dead`. First reads the log entries
+/// that the promotion dropped, and copies them to the new primary.
 ///
 /// # Errors
-/// `NOT_REINSTATED` if the centre has no retired nodes, or the tail cannot be read or preserved.
+/// `NOT_REINSTATED` if the centre has no retired nodes, or the dropped entries cannot be read or
+/// copied.
 pub async fn assess_reinstatement(
     node: &Node,
     state: &State,
@@ -133,14 +139,16 @@ pub async fn assess_reinstatement(
     if centres.named(name).is_none() {
         return Err(rejected(node, state, Rejection::NoSuchCentre));
     }
-    // Keep only the last incarnation of each node slot.
+    // A replacement node gets a new id but keeps the node number (slot). Keep only the latest id
+    // for each number.
     let mut slots = BTreeSet::new();
     let retired = centres.retired.iter().rev();
     let retired = retired.filter(|(id, former)| former.centre == *name && slots.insert(id.slot()));
     let mut retired: Vec<_> = retired.collect();
     retired.reverse();
     let members = retired.iter().map(|(id, _)| **id).collect();
-    // A machine that has since taken over a slot does not have the old primary's log.
+    // Skip node numbers that are in use again. Their new machines do not have the old primary's
+    // log.
     retired.retain(|(id, _)| centres.node_in_slot(**id).is_none());
     if retired.is_empty() {
         return Err(not_reinstated(format!(
@@ -178,8 +186,8 @@ pub async fn assess_reinstatement(
     })
 }
 
-/// The members whose logs could not be read, unless a majority was read. The operator must have
-/// declared each of them dead.
+/// Returns the old primary's nodes whose logs could not be read; the operator must have listed each
+/// in `dead`. If a majority was read, no committed entry is missing, so returns none.
 fn lost_nodes(
     name: &CentreName,
     members: &BTreeSet<NodeId>,

@@ -1,4 +1,5 @@
-//! Coordinates a promotion: freeze and assess, collect approvals, fence, start the new main line.
+//! Coordinates a promotion. It freezes this centre's logs, assesses the data loss, collects the
+//! operators' approvals, fences the old primary and starts the new main line.
 //!
 //! No step needs a working main line, because a promotion runs when that line is lost.
 
@@ -25,7 +26,8 @@ use crate::convert::status::Refusal;
 const START_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Terms that were approved at this node and wait for more approvals. Lost on restart.
+/// A proposed promotion and the approvals that this node has collected for it so far. Both are kept
+/// only in memory.
 #[derive(Debug, Default)]
 pub struct PendingPromotion(Mutex<Option<(Terms, ApprovalMap)>>);
 
@@ -40,26 +42,29 @@ impl PendingPromotion {
     }
 }
 
-/// The expected result of promoting a frozen centre.
+/// The expected result of promoting a centre, based on the logs of its frozen nodes.
 #[derive(Debug)]
 pub struct Assessment {
-    /// The terms to sign, with the loss that can be claimed at present. Their `reason` is empty.
+    /// The proposed promotion for operators to sign, with the data loss as currently known. Its
+    /// `reason` is still empty.
     pub terms: Terms,
     /// The state of each node of the centre.
     pub reports: FreezeReports,
-    /// The report that the new main line would continue from.
+    /// The report of the node with the most up-to-date log. The new main line would continue from
+    /// that log.
     pub best: FreezeReport,
-    /// Explains the loss in `terms`.
+    /// The explanation for the data loss that `terms` states.
     pub loss_reason: &'static str,
-    /// The best-case loss: the old primary is reachable, is fenced, and had never degraded.
+    /// The data loss in the best case: a reachable old primary is fenced, and turns out never to
+    /// have degraded to asynchronous replication.
     pub best_loss: Loss,
     /// The centre to fence.
     pub old_primary: Option<CentreName>,
     /// The old primary's reachable nodes.
     pub reachable: Vec<NodeId>,
-    /// Whether this node was frozen before the assessment.
+    /// Whether this node was already frozen for a promotion when the assessment began.
     pub was_frozen: bool,
-    /// Whether a rival main line started in this epoch.
+    /// Whether a conflicting promotion started a second main line in this epoch.
     pub is_contested: bool,
 }
 
@@ -89,7 +94,7 @@ pub struct Decision {
     pub loss_reason: &'static str,
 }
 
-/// Promotes the centre of one node.
+/// Promotes the centre to which this node belongs.
 #[derive(Clone, Copy)]
 pub struct Coordinator<'a> {
     pub(crate) node: &'a Node,
@@ -111,7 +116,8 @@ impl Coordinator<'_> {
             let (main, is_own) = (self.node.main(), terms.centre == centre.name);
             let is_contested = standing.conflicting.is_some() || standing.apart >= terms.epoch;
             if is_own && !is_contested && main.state().header().epoch < terms.epoch {
-                // Already promoted. The new line starts unless too many nodes were lost since.
+                // This centre's promotion has already been accepted, so wait for the new main line.
+                // It starts unless too many nodes have failed in the meantime.
                 drop(
                     self.wait_until_started(terms, Instant::now() + START_TIMEOUT)
                         .await,
@@ -122,7 +128,8 @@ impl Coordinator<'_> {
         Ok(centre)
     }
 
-    /// Freezes the centre's nodes and works out the terms of its promotion.
+    /// Freezes the centre's nodes, so that their logs cannot change. Then works out the promotion
+    /// for operators to sign, including its data loss.
     ///
     /// # Errors
     /// `NOT_PROMOTED` if no node can be frozen or read.
@@ -169,14 +176,15 @@ impl Coordinator<'_> {
         })
     }
 
-    /// Adds one approval of `terms`; the last one also fences the old primary. `dead` are the nodes
-    /// that the caller declares dead, and `verify` returns the caller's verified approval. Both are
-    /// ignored if this node has accepted these terms already.
+    /// Records one operator's approval of the promotion in `terms`. Once there are enough
+    /// approvals, also fences the old primary. `dead` lists the nodes that the operator declares
+    /// dead, and `verify` returns the operator's verified approval. Both are ignored if this node
+    /// has already accepted the promotion.
     ///
     /// # Errors
-    /// `ALREADY_SO` once the line has started; `NOT_FENCED`; `NOT_PROMOTED` if the terms are out of
-    /// date, accept too little loss or promote a minority without declaring the other nodes dead; any
-    /// error of `verify`.
+    /// `ALREADY_SO` once the new main line has started. `NOT_FENCED` if the old primary may still
+    /// run. `NOT_PROMOTED` if `terms` is out of date, understates the data loss, or promotes a
+    /// minority of the centre without declaring the other nodes dead. Any error of `verify`.
     pub async fn approve(
         &self,
         terms: Terms,
@@ -222,10 +230,12 @@ impl Coordinator<'_> {
         Ok(progress)
     }
 
-    /// Sends the order to the new primary's nodes and waits for the new main line.
+    /// Sends the signed promotion order to the new primary's nodes, and waits for the new main line
+    /// to start.
     ///
     /// # Errors
-    /// `NOT_PROMOTED` if a node does not accept, `OUTCOME_UNKNOWN` on timeout. Repeat after either.
+    /// `NOT_PROMOTED` if a node does not accept the order, `OUTCOME_UNKNOWN` on timeout. In both
+    /// cases, repeat the command.
     pub async fn start(&self, decision: &Decision) -> Result<(), Refusal> {
         let order = &decision.order;
         let voters = order.terms.voters.keys();
@@ -242,8 +252,8 @@ impl Coordinator<'_> {
         Ok(())
     }
 
-    /// Returns this node's centre if it may have frozen nodes. A primary has some if a coordinator
-    /// was lost in the middle of fencing it.
+    /// Returns this node's centre if an unfinished promotion may have left its nodes frozen. That
+    /// can be true of the primary too, if the coordinating node failed while fencing it.
     ///
     /// # Errors
     /// `ALREADY_SO` at a primary that runs normally.
@@ -260,7 +270,8 @@ impl Coordinator<'_> {
         Ok(centre)
     }
 
-    /// Releases the centre's frozen nodes, and returns those that were released.
+    /// Lets the nodes that an unfinished promotion froze at this centre run again. Returns the
+    /// nodes that were frozen.
     pub async fn release(&self, centre: &Centre) -> Vec<NodeId> {
         let calls = member_ids(centre).into_iter().map(|node| async move {
             match self.node.failover_client().request_release_any(node).await {
@@ -282,7 +293,8 @@ impl Coordinator<'_> {
         centre.ok_or_else(|| not_promoted(format!("node {id} is not a member of a centre")))
     }
 
-    /// Whether `centre` needs no promotion: it is the primary, with no switchover or rival line.
+    /// Whether `centre` is the undisputed primary: no switchover is in progress, and no conflicting
+    /// promotion has started a second main line.
     fn is_settled_primary(&self, centre: &Centre) -> bool {
         let centres = self.node.centres();
         let is_settled = centres.switch.is_none() && rival_order(self.node).is_none();
@@ -297,7 +309,8 @@ impl Coordinator<'_> {
         Ok(())
     }
 
-    /// Refuses at a fenced node, whose stale state may still name its centre as the primary.
+    /// Fails if this node has been fenced. Its state is then stale, and may still name its own
+    /// centre as the primary.
     fn refuse_if_fenced(&self, centre: &Centre) -> Result<(), Refusal> {
         let epoch = self.node.main().reference().epoch;
         match self.node.failover().standing().accepted {
@@ -314,8 +327,9 @@ impl Coordinator<'_> {
         }
     }
 
-    /// Refuses terms that an assessment at this node would not offer. The last approval freezes this
-    /// node's centre, and takes the loss from its logs.
+    /// Checks that this node can coordinate the promotion in `terms`. It must be in the promoted
+    /// centre and on the same old main line, because the data loss is computed from its own
+    /// centre's logs.
     fn check_can_coordinate(&self, terms: &Terms) -> Result<(), Refusal> {
         let (centre, id) = (self.own_centre()?, self.node.id());
         self.refuse_if_fenced(&centre)?;
@@ -331,7 +345,8 @@ impl Coordinator<'_> {
         Err(not_promoted(why))
     }
 
-    /// The state at the end of this node's log. Terms and approvals are validated against it.
+    /// Returns the state after every entry in this node's log. A promotion and its approvals are
+    /// validated against that state.
     async fn final_state(&self) -> Result<Arc<State>, Refusal> {
         let state = self.node.failover().promotion_state().await;
         state.map_err(|error| not_promoted(error.to_string()))
@@ -341,7 +356,8 @@ impl Coordinator<'_> {
         FreezeReports::collect(self.node, self.entropy, member_ids(centre)).await
     }
 
-    /// The evidence about data loss at the new primary, and its best log.
+    /// Summarises the new primary's frozen nodes: the facts that determine the data loss, and the
+    /// report with the most up-to-date log.
     fn summarise(&self, reports: &FreezeReports) -> Result<(LossEvidence, FreezeReport), Refusal> {
         let best = reports.best()?;
         let loss_evidence = LossEvidence {
@@ -355,7 +371,8 @@ impl Coordinator<'_> {
         Ok((loss_evidence, best.clone()))
     }
 
-    /// Adds the caller's approval to the unexpired approvals of the same terms.
+    /// Adds the caller's approval to those collected for the same promotion, and drops expired
+    /// ones.
     fn add_approval(
         &self,
         state: &State,
@@ -385,7 +402,8 @@ impl Coordinator<'_> {
         Ok(PromotionOrder { terms, by })
     }
 
-    /// Reads the frozen nodes again, and refuses terms that no longer describe them.
+    /// Reads the frozen nodes again, and fails if they no longer match the promotion that the
+    /// operators signed.
     async fn reassess(
         &self,
         terms: &Terms,

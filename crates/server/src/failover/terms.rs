@@ -1,7 +1,8 @@
-//! Validates the terms that a client submits for a promotion.
+//! Validates the terms of a promotion that a client submits: the new voters, the last kept entry
+//! and the state's digest.
 //!
-//! A signature proves that an operator approved the terms, not that they came from an assessment.
-//! Fencing cannot be undone, so the coordinator compares them with the frozen nodes first.
+//! An operator's signature shows that the terms were approved, not that they are correct. Fencing
+//! cannot be undone, so the terms are first compared with the logs of the frozen nodes.
 
 use std::collections::BTreeSet;
 
@@ -16,8 +17,9 @@ fn is_majority(terms: &Terms) -> bool {
     terms.voters.len() > terms.left_out.len()
 }
 
-/// Whether `dead` is a valid declaration for these terms. A minority must declare all other nodes
-/// of its centre dead, because those could be running and be promoted separately.
+/// Whether the operator has declared the right nodes `dead`. If only a minority of the centre is
+/// promoted, all its other nodes must be declared dead. Otherwise they could still be running, and
+/// be promoted separately.
 #[must_use]
 pub fn declares_dead_nodes(terms: &Terms, dead: &BTreeSet<NodeId>) -> bool {
     *dead == terms.left_out || (dead.is_empty() && is_majority(terms))
@@ -41,10 +43,11 @@ pub(super) fn check_dead_nodes(terms: &Terms, dead: &BTreeSet<NodeId>) -> Result
     )))
 }
 
-/// Refuses terms that do not describe the frozen nodes as they are now.
+/// Fails if the signed promotion (`terms`) no longer matches the current state of the frozen nodes.
 pub(super) fn check_reports(terms: &Terms, reports: &FreezeReports) -> Result<(), Refusal> {
     let stale = |why: String| Err(not_promoted(format!("{why}: assess again")));
-    // A node without a report may have accepted the order already; `Coordinator::start` finds out.
+    // Check only the nodes that sent a report. The others may have accepted the promotion already,
+    // and `Coordinator::start` checks that.
     for (node, id) in reports.ids() {
         if terms.voters.get(&node).is_some_and(|signed| *signed != id) {
             return stale(format!(
@@ -52,7 +55,8 @@ pub(super) fn check_reports(terms: &Terms, reports: &FreezeReports) -> Result<()
             ));
         }
     }
-    // A node that came back may hold acknowledged writes beyond the boundary.
+    // A node that was down when the operators signed may hold newer acknowledged writes, which this
+    // promotion would drop.
     let best = reports.best()?;
     if best.last > terms.boundary {
         let (node, boundary) = (best.node, terms.boundary);
@@ -67,7 +71,8 @@ pub(super) fn check_reports(terms: &Terms, reports: &FreezeReports) -> Result<()
             "node {node} is running, so it cannot be declared dead"
         ));
     }
-    // The new line could not start without this state.
+    // The new main line starts from the signed state, so at least one of its voters must have that
+    // state.
     let has_genesis =
         |report: &&FreezeReport| report.last == terms.boundary && report.digest == terms.genesis;
     if voters.len() == terms.voters.len() && !voters.iter().any(has_genesis) {

@@ -1,9 +1,10 @@
-//! Verifies the signatures on a promotion order, which the state machine does not check.
+//! Verifies the operators' signatures on a promotion. The state machine does not check them.
 
 use domain::State;
 use domain::topology::promotion::PromotionOrder;
 
-/// Verifies each operator's signature. The state has already checked the signers and the terms.
+/// Verifies each operator's signature. The state machine has already checked who signed, and that
+/// the promotion itself is valid.
 ///
 /// # Errors
 /// Names the operator whose signature is invalid.

@@ -1,6 +1,7 @@
 //! Delivery failures, classified by the step at which they occur.
 //!
-//! A failure never holds the text of a server's reply, which usually quotes the recipient.
+//! A failure never includes the text of the server's reply, because that usually contains the
+//! recipient's address.
 
 use std::{fmt, io};
 
@@ -21,19 +22,19 @@ pub enum DeliveryStep {
     Tls,
     /// The server's greeting.
     Greeting,
-    /// `EHLO`.
+    /// Sending the `EHLO` command.
     Ehlo,
-    /// `STARTTLS`.
+    /// Sending the `STARTTLS` command.
     StartTls,
-    /// `AUTH`.
+    /// Logging in with the `AUTH` command.
     Auth,
-    /// `MAIL FROM`.
+    /// Sending the sender's address with `MAIL FROM`.
     MailFrom,
-    /// `RCPT TO`.
+    /// Sending the recipient's address with `RCPT TO`.
     RcptTo,
-    /// `DATA`.
+    /// Sending the `DATA` command, which precedes the message.
     Data,
-    /// The message itself, up to the server's final reply.
+    /// Sending the message itself, and waiting for the server's final reply.
     Content,
 }
 
@@ -104,7 +105,7 @@ pub enum FailureCause {
     /// The server lacks an extension that this delivery needs.
     #[error("the mail server does not offer {0}")]
     Unsupported(&'static str),
-    /// Too many codes are waiting.
+    /// Too many one-time codes are already waiting to be mailed.
     #[error("too many codes are waiting")]
     QueueFull,
     /// The stored address cannot be put in a message.
@@ -131,9 +132,9 @@ impl DeliveryError {
         None
     }
 
-    /// Whether other messages would fail too. Steps before `RCPT TO` do not depend on the message;
-    /// later ones may. The exception is reply 530, with which some servers demand authentication
-    /// late.
+    /// Whether other messages would fail too. That is so for failures before `RCPT TO`, where
+    /// nothing depends on the message. It is also so for reply 530 (authentication required), which
+    /// some servers send at a later step.
     #[must_use]
     pub fn affects_all_mail(&self) -> bool {
         use DeliveryStep::{Compose, Content, Data, RcptTo};

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::message::{BodyEncoding, OutgoingMessage};
 use super::{DeliveryError, DeliveryStep, Error, FailureCause};
 
-/// Messages hold codes, so only the owner may read them.
+/// Messages contain one-time codes, so only the folder's owner may read them.
 const FOLDER_MODE: u32 = 0o700;
 const FILE_MODE: u32 = 0o600;
 /// A timeout is needed because the folder may be on a network file system that hangs.
@@ -41,7 +41,8 @@ impl MailFolder {
         }
     }
 
-    /// Writes a file whose name sorts by time. The rename hides partial messages from readers.
+    /// Writes one message to a file whose name sorts by time. It is written under a hidden name and
+    /// then renamed, so that readers never see half a message.
     async fn write(&self, bytes: &[u8]) -> io::Result<()> {
         let name = Uuid::now_v7();
         let partial = self.0.join(format!(".{name}"));
@@ -58,7 +59,7 @@ impl MailFolder {
         };
         let written = written.await;
         if written.is_err() {
-            // Otherwise each retry on a full disk would leave a partial file.
+            // Remove the partial file, or each retry on a full disk would leave another one.
             let _best_effort = tokio::fs::remove_file(&partial).await;
         }
         written

@@ -1,4 +1,5 @@
-//! Formats a letter as an Internet message, with headers and a transfer encoding.
+//! Formats a mail's content (`Letter`) as an Internet message, with headers and a transfer
+//! encoding.
 
 use lettre::address::Envelope;
 use lettre::message::header::{
@@ -16,9 +17,9 @@ const DRILL_WARNING_CHINESE: &str = "演習：在本節作出的變更不會保�
 /// How the body is encoded for transfer.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum BodyEncoding {
-    /// Plain UTF-8, for the folder and for servers that offer 8BITMIME.
+    /// Plain UTF-8, for delivery to a folder or to a server that offers 8BITMIME.
     EightBit,
-    /// Seven-bit text, for all other servers.
+    /// Quoted-printable ASCII, for servers that do not offer 8BITMIME.
     QuotedPrintable,
 }
 
@@ -67,7 +68,8 @@ impl<'a> OutgoingMessage<'a> {
             .raw_header(header("X-Tidemark-Kind", self.letter.kind()))
             .raw_header(header("X-Tidemark-Drill", drill));
         let message = match encoding {
-            // lettre refuses 8bit for lines over 76 bytes. Ours are below the real limit of 998.
+            // Bypass the check in the `lettre` crate, which refuses 8-bit lines over 76 bytes. SMTP
+            // allows 998, and our lines are shorter than that.
             BodyEncoding::EightBit => builder.body(Body::dangerous_pre_encoded(
                 text.into_bytes(),
                 ContentTransferEncoding::EightBit,
@@ -115,7 +117,8 @@ impl<'a> OutgoingMessage<'a> {
         Zeroizing::new(format!("{warning}{}{signed}{chinese}", *english))
     }
 
-    /// Without an explicit envelope, lettre re-parses `To`, which fails for quoted local parts.
+    /// Builds the SMTP envelope. Otherwise `lettre` would parse it from the `To` header, which
+    /// fails if the part before the `@` is quoted.
     fn envelope(&self) -> Result<Envelope, DeliveryError> {
         Envelope::new(Some(self.from.email.clone()), vec![self.to.clone()])
             .map_err(|_| invalid_address())

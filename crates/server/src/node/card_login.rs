@@ -38,7 +38,8 @@ impl BoundCardListener {
     }
 }
 
-/// The TLS configuration, and the server's chain as PEM.
+/// Reads the card listener's certificate and key. Returns its TLS configuration, and its
+/// certificate chain as PEM.
 pub(super) fn read_tls(
     config: &CardLoginConfig,
     anchors_pem: &str,

@@ -17,10 +17,11 @@ use crate::mail::Outbox;
 use crate::tasks::node_facts;
 use crate::tasks::revocation_lists::ListFetcher;
 
-/// Reads every file that a start reads, except the stored lines. Warnings go to the log.
+/// Reads and validates every file that the node needs to start, except the lines' stored data.
+/// Warnings go to the log.
 ///
 /// # Errors
-/// The first problem that would stop a start, or make peers reject the node.
+/// The first problem that would prevent the node from starting, or make its peers reject it.
 #[consensus::boxed]
 pub async fn check(config: &Config) -> Result<(), Error> {
     let founding = read_founding(&config.founding)?;
@@ -39,7 +40,8 @@ pub async fn check(config: &Config) -> Result<(), Error> {
     ListFetcher::from_config(&config.revocation_lists)?;
     let mut mail = config.mail.clone();
     if let MailTransport::Folder(folder) = &mut mail.transport {
-        // Opening an outbox would create a missing folder, so check an existing ancestor instead.
+        // `Outbox::open` would create a missing mail folder, and this check must not write. So give
+        // it the nearest parent folder that exists.
         *folder = writable_ancestor("mail.folder", folder)?.to_owned();
     }
     Outbox::open(&mail)?;
@@ -66,7 +68,8 @@ fn check_data(config: &Config) -> Result<(), Error> {
     }
 }
 
-/// The folder itself, or the existing folder in which a start would create it.
+/// Returns `folder`, or its nearest existing parent if it is missing. Fails unless this user can
+/// write there.
 fn writable_ancestor<'a>(key: &str, folder: &'a Path) -> Result<&'a Path, Error> {
     let existing = folder.ancestors().find(|path| path.exists());
     let existing = existing.unwrap_or(Path::new("."));

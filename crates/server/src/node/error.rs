@@ -55,20 +55,24 @@ pub enum Error {
         /// The file's path.
         path: PathBuf,
     },
-    /// The image that the cluster was restored from is missing or does not match.
+    /// The cluster was restored from a backup, and the file with its initial state is missing or
+    /// does not match.
     #[error("{0}: restore into a new folder, or copy it from another node of this cluster")]
     Base(#[source] consensus::storage::image::Error),
-    /// The image that the cluster was restored from was written by a newer version.
+    /// The cluster was restored from a backup, and a newer version of tidemark wrote the file with
+    /// its initial state.
     #[error(transparent)]
     NewerBase(consensus::storage::image::Error),
-    /// The key file does not match the cluster's keys, or the keys recorded on this node.
+    /// The key file does not match the cluster's keys, or the key fingerprints that this node saved
+    /// earlier.
     #[error(
         "{path}: {source} (compared with the keys recorded in {known}); copy the key file from another node"
     )]
     Keys {
         /// The key file's path.
         path: PathBuf,
-        /// The location of the recorded keys. These may be damaged, rather than the key file.
+        /// The folder that holds the expected key fingerprints. The fault may lie there rather than
+        /// in the key file.
         known: PathBuf,
         /// The cause.
         source: credential::keys::keyring::Error,
@@ -99,7 +103,7 @@ pub enum Error {
     /// The list of breached passwords cannot be used.
     #[error(transparent)]
     Breached(#[from] credential::password::breached::Error),
-    /// The method table cannot be built from the proto descriptors.
+    /// The table of gRPC methods cannot be built from the proto descriptors.
     #[error(transparent)]
     Table(#[from] method_table::Error),
     /// gRPC reflection cannot be built from the proto descriptors.
@@ -136,18 +140,19 @@ pub enum Fault {
         /// The cause.
         source: line::Error,
     },
-    /// The node joined a cluster whose bootstrap record differs from its own.
+    /// The cluster that this node joined was initialised from a different bootstrap file
+    /// (`founding.json`).
     #[error(
         "this node's founding file differs from the cluster's; copy founding.json from another node and restart"
     )]
     Founding,
-    /// The main line has assigned a new id to this node's slot. On restart, the node discards its
-    /// data and rejoins under that id.
+    /// This node has been replaced, and the main line has given its node number a new id. On
+    /// restart, the node discards its data and rejoins under that id.
     #[error(
         "this node was replaced and is now node {0}; when restarted, it discards its data and rejoins"
     )]
     Replaced(NodeId),
-    /// The data folder is an older copy.
+    /// The data folder has been replaced by an older copy of itself.
     #[error(transparent)]
     RolledBack(consensus::cluster::membership::rollback::RolledBack),
     /// The cluster uses a key that is missing from this node's key file, or differs there.

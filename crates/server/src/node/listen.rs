@@ -49,7 +49,8 @@ pub(super) async fn resolve(key: &str, address: &HostPort) -> Result<SocketAddr,
         key: format!("listen.{key}"),
         problem: format!("cannot resolve {host}: {error}; check the name, or use an IP address"),
     })?;
-    // Debian's installer maps the machine's own name to 127.0.1.1.
+    // Warn if a host name resolves to loopback. This is a common mistake, because Debian's
+    // installer maps the machine's own name to 127.0.1.1.
     let is_public_name = |name: &str| name.rsplit('.').next() != Some("localhost");
     if resolved.ip().is_loopback() && host.name().is_some_and(is_public_name) {
         tracing::warn!(

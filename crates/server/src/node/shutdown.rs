@@ -7,11 +7,11 @@ use futures::future::join_all;
 use super::Node;
 use crate::tasks::refused_attempts;
 
-/// How long calls in flight may take to finish.
+/// How long shutdown waits for calls in flight to finish.
 const CALLS_GRACE: Duration = Duration::from_secs(3);
-/// How long the one-time codes of finished calls may take to be mailed.
+/// How long shutdown waits for queued one-time codes to be mailed.
 const MAIL_GRACE: Duration = Duration::from_secs(2);
-/// How long peers may take to close their connections. The lines have stopped by then.
+/// How long shutdown waits for peers to close their connections, after it has stopped the lines.
 const PEERS_GRACE: Duration = Duration::from_secs(1);
 
 impl Node {
@@ -21,17 +21,20 @@ impl Node {
     pub async fn stop(self) {
         refused_attempts::record(&self.edge).await;
         self.edge.node().leave().await;
-        // Replication continues: a call in flight waits until this node has applied its entry.
+        // Keep replication running during this step, because a call in flight finishes only when
+        // this node has applied its entry.
         self.serving.stop(CALLS_GRACE).await;
         refused_attempts::record_outside_session(&self.edge);
         self.tasks.join().await;
-        // Stop the lines first: the peer listener would wait for their open replication streams.
+        // Stop the lines before the peer listener, which would otherwise wait for their open
+        // replication streams.
         self.edge.node().stop().await;
         self.peer_listener.stop(PEERS_GRACE).await;
         self.edge.parts().outbox.flush_codes(MAIL_GRACE).await;
     }
 
-    /// Stops all nodes of a cluster together. No leadership is transferred: no successor remains.
+    /// Stops all nodes of a cluster together. Leadership is not transferred, because no node
+    /// remains to take it.
     #[consensus::boxed]
     pub async fn stop_cluster(nodes: Vec<Self>) {
         join_all(
@@ -47,7 +50,8 @@ impl Node {
         for node in &nodes {
             node.tasks.join().await;
         }
-        // Stop the lines first: a listener would wait for their open replication streams.
+        // Stop the lines before the listeners, which would otherwise wait for the open replication
+        // streams.
         join_all(nodes.iter().map(|node| node.lines().stop())).await;
         join_all(nodes.into_iter().map(|node| async move {
             node.serving.stop(CALLS_GRACE).await;

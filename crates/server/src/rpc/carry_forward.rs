@@ -8,8 +8,8 @@ use crate::convert::status::Refusal;
 use crate::edge::request::RpcCall;
 use crate::edge::{self, AppliedCommand, Edge, WriteMode};
 
-/// Returns whether an applied change survives the rollover. The entry itself has queued the mail
-/// that notifies the account's holder (S28).
+/// Returns whether an applied change survives the rollover. Handlers need not notify the account's
+/// holder, because applying the change has already queued that mail (S28).
 pub(crate) fn carry(applied: &AppliedCommand) -> Result<Carry, Refusal> {
     let Answer::Changed { carry } = applied.answer else {
         return Err(edge::rejected_or_unexpected(&applied.answer));

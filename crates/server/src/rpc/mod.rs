@@ -184,7 +184,8 @@ impl RouteSet {
                 name if table.follows_sessions(name) => {
                     Some(health::probes::open_session(&edge).is_ok())
                 }
-                // A key file problem fails only this service; the rest work until a restart.
+                // A problem with the key file fails only the key service's health check. The other
+                // services keep working until the node restarts.
                 name if name == KeyServiceServer::<Edge>::NAME => Some(
                     edge.keys().problem().is_none()
                         && edge.router().has_leader(&edge.node().main()),

@@ -23,8 +23,8 @@ pub(crate) fn read_token<T: FromStr>(text: &str) -> Result<Option<T>, Refusal> {
     text.parse().map(Some).map_err(malformed)
 }
 
-/// Takes one page of `items`. Returns it with the last item's token, which is empty if no item
-/// follows.
+/// Takes one page of `items`, and returns it with the token for the next page. The token is built
+/// from the page's last item, and is empty if no item follows.
 pub(crate) fn take<T>(
     mut items: impl Iterator<Item = T>,
     size: usize,

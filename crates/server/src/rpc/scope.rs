@@ -17,7 +17,8 @@ pub(crate) enum AdminScope {
 }
 
 impl AdminScope {
-    /// Derives the scope from the caller's certificate, or from the token for a front end.
+    /// Derives the scope from the caller's certificate. For a front end, uses the logged-in
+    /// person's token.
     ///
     /// # Errors
     /// `TokenExpired` or `NOT_ALLOWED`.
@@ -27,7 +28,8 @@ impl AdminScope {
         now: UnixMs,
     ) -> Result<Self, Refusal> {
         match &call.caller {
-            // A script may read the same data as an operator. The gate refuses its writes.
+            // A script may read the same data as an operator. The `gate` middleware refuses its
+            // writes.
             Caller::Operator(_) | Caller::Script(_) => Ok(Self::All),
             Caller::FrontEnd(..) => {
                 let token = call.live_token(state, now)?;
@@ -55,7 +57,8 @@ impl AdminScope {
         }
     }
 
-    /// The refusal for an account that is outside the scope or does not exist. Both look the same.
+    /// Builds the refusal for an account that is outside the scope or does not exist. It is the
+    /// same in both cases, so it does not reveal other firms' accounts.
     pub(crate) fn not_found(&self, clock: UnixMs) -> Refusal {
         let rejection = match self {
             Self::All => Rejection::NoSuchAccount,
@@ -82,8 +85,8 @@ impl AdminScope {
     }
 }
 
-/// Iterates over the accounts in scope after the id `after`, for one participant or for all. Omits
-/// canaries and deleted accounts.
+/// Iterates over the accounts in scope, of one participant or of all, starting after the id
+/// `after`. Omits canaries and deleted accounts.
 pub(crate) fn accounts<'a>(
     state: &'a State,
     scope: &'a AdminScope,

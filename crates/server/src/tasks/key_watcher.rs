@@ -1,7 +1,8 @@
-//! Follows key rotation: reloads the key file, proves announced keys, and re-encrypts secrets.
+//! Carries out key rotation on this node: reloads the key file, reports to the cluster that the
+//! node holds each new key, and re-encrypts secrets.
 //!
-//! Only the main line's leader re-encrypts. It keeps no progress record: the remaining work is
-//! whatever the state holds under an older key. Branches are skipped, because rollover discards
+//! Only the main line's leader re-encrypts. It need not record its progress, because any value
+//! still under an older key is work left to do. Branches are skipped, because rollover discards
 //! them.
 
 use std::collections::BTreeSet;
@@ -25,21 +26,24 @@ use crate::edge::Edge;
 
 /// How often the key file and the state are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// The pause after each re-encryption entry, so that logins are not starved.
+/// The pause after each batch of re-encrypted values, so that re-encryption does not crowd out
+/// logins.
 const BATCH_PAUSE: Duration = Duration::from_millis(200);
-/// How often the state is scanned again after a clean scan. A node may have encrypted a value with
-/// the old key just before it learnt of the new one.
+/// How often the state is scanned again once nothing is left to re-encrypt. Another node may have
+/// encrypted a value with the old key just before it learnt of the new one.
 const RESCAN_INTERVAL: Duration = Duration::from_secs(5);
-/// The file in the data folder with the proofs against which the key file is checked at start.
+/// The file in the data folder that lists the fingerprints of the required keys. At start, the node
+/// checks its key file against them.
 const KEY_PROOFS: &str = "keys.json";
 
-/// The proofs of the keys that a node must hold in this state.
+/// Returns the fingerprints of the keys that every node must hold, according to `state`.
 fn needed(state: &State) -> Vec<Proof> {
     let needed = state.keys().filter(|key| key.needed());
     needed.map(Key::reference).collect()
 }
 
-/// Reads the key proofs that the node's last run saved. Returns `None` on the first start.
+/// Reads the key fingerprints that the node's previous run saved. Returns `None` on the first
+/// start.
 ///
 /// # Errors
 /// If the file cannot be read.
@@ -54,8 +58,8 @@ pub(crate) fn saved_proofs(data: &Path) -> io::Result<Option<Vec<Proof>>> {
     }
 }
 
-/// Saves the key proofs for the next start, atomically and durably: a partial file would prevent
-/// every later start.
+/// Saves the key fingerprints for the next start. The write is atomic and durable, because a
+/// partial file would prevent every later start.
 fn save_proofs(data: &Path, proofs: &[Proof]) -> io::Result<()> {
     let path = data.join(KEY_PROOFS);
     let partial = path.with_extension("partial");
@@ -65,11 +69,12 @@ fn save_proofs(data: &Path, proofs: &[Proof]) -> io::Result<()> {
     layout::rename(&partial, &path)
 }
 
-/// At start, checks the key file against the main line's keys, saves their proofs and activates the
-/// keys. Call this before serving.
+/// Checks at start that the key file holds the main line's keys. Then saves their fingerprints for
+/// the next start, and activates them. Call this before serving.
 ///
 /// # Errors
-/// The outer error is an I/O error on the proofs file. The inner error is a missing or wrong key.
+/// The outer error is an I/O error on the file of fingerprints. The inner error is a missing or
+/// wrong key.
 pub(crate) fn check_at_start(
     data: &Path,
     keyring: &Keyring,
@@ -111,15 +116,16 @@ fn activate_keys(keyring: &Keyring, state: &State, now: UnixMs) -> Result<(), Er
 /// The state that the watcher keeps between polls.
 #[derive(Default)]
 struct WatcherState {
-    /// The digest of the key file that was last loaded, and the key ids needed at that time.
+    /// The hash of the key file as last loaded, and the ids of the keys that the cluster needed
+    /// then. A change in either causes a reload.
     loaded: Option<(Digest, Vec<u32>)>,
     /// The current problem with the key file, if any.
     file_problem: Option<String>,
-    /// The proofs that were last saved for the next start.
+    /// The key fingerprints that were last saved for the next start.
     saved_proofs: Vec<Proof>,
     /// The digests of values that cannot be decrypted. They are left unchanged and reported.
     stuck: BTreeSet<Digest>,
-    /// The key and time of the last scan that found nothing to re-encrypt.
+    /// The last scan that found nothing to re-encrypt: the id of the active key, and the time.
     clean: Option<(u32, Instant)>,
 }
 
@@ -221,7 +227,8 @@ async fn reload_key_file(edge: &Edge, file: &Path, needed: &[Proof], watcher: &m
     watcher.loaded = Some(version);
 }
 
-/// Submits this node's proof of an announced key, once. Returns a message if the key differs.
+/// Reports to the main line, once, that this node holds a new key that operators have announced.
+/// Returns a problem text if the key file has a different key under that id.
 async fn prove(edge: &Edge, main: &Line, key: &Key) -> Result<Option<String>, line::Error> {
     let (keyring, node) = (edge.keyring(), edge.node());
     let Some(held) = keyring.proof(node.cluster(), key.id) else {
@@ -264,7 +271,7 @@ async fn reencrypt_batch(
 ) -> Result<usize, line::Error> {
     let state = main.state();
     let used = state.key_in_use(Purpose::Seal);
-    // The bootstrap key has no predecessor, so there is nothing to re-encrypt.
+    // If the cluster's first key is still active, no value can be under an older key.
     let used = used.filter(|key| key.used_from > Some(UnixMs(0)));
     let Some(key) = used.map(|key| key.id).filter(|_| main.is_leader()) else {
         watcher.clean = None;
@@ -331,7 +338,7 @@ fn reencrypt_values(
             .reencrypt(sealed, &associated, edge.entropy())
         {
             Ok(Some(sealed)) if sealed.key == key => values.push(Resealed { place, was, sealed }),
-            // The active key changed meanwhile. The next poll uses the new one.
+            // The active key changed during this scan. The next poll re-encrypts with the new key.
             Ok(Some(_) | None) => {}
             Err(_) => more_stuck.push((place, was)),
         }

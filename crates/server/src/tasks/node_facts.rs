@@ -1,5 +1,5 @@
-//! Collects the facts that this node reports to its peers: disk space, certificate expiry, and the
-//! state of its key file and fence hook.
+//! Collects the machine status that this node reports to its peers: disk space, certificate expiry,
+//! and problems with its key file or its fencing program (`fence_hook`).
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,7 +14,8 @@ use crate::transport::caller_certificates::CallerCertificates;
 /// How often a node checks its disk, key file and fence hook.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Updates the node's facts periodically, until the node stops.
+/// Periodically updates the machine status that this node reports to its peers, until the node
+/// stops.
 pub(crate) async fn run(
     edge: Edge,
     expiries: Reloadable<Vec<CertificateExpiry>>,
@@ -54,7 +55,8 @@ fn disk_space(data: PathBuf) -> Option<DiskSpace> {
     })
 }
 
-/// Checks that a promotion could execute the fence hook. Does not run the hook.
+/// Checks that the configured fencing program exists and is executable, so that a promotion could
+/// run it. Does not run it.
 pub(crate) fn fence_hook(path: Option<&Path>) -> FenceHook {
     let Some(path) = path else {
         return FenceHook::None;

@@ -1,7 +1,7 @@
 //! Tracks when callers' certificates expire.
 //!
-//! Only a caller's key is registered, so the certificate that it presents is the only source of
-//! this date.
+//! A caller's registration holds only its key's fingerprint, so the expiry date must be read from
+//! the certificate that the caller presents.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

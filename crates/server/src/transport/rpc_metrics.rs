@@ -14,8 +14,8 @@ use tonic::{Code, Status};
 
 use crate::transport::method_table::Rpc;
 
-/// Latency buckets in seconds. A password hash takes about 20 ms, and a call that waits for
-/// replication to degrade takes seconds.
+/// The bounds of the latency histogram, in seconds. They range from below a password hash (about 20
+/// ms) to the seconds that a call waits when the secondary stops responding.
 const BOUNDS: [f64; 10] = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 2.5, 10.0];
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -38,8 +38,8 @@ struct MethodLabel {
     call: Arc<String>,
 }
 
-/// Counts and latencies of responses since the node started. Clones share them. Only known methods
-/// get a label, so callers cannot create series.
+/// Counts and latencies of responses since the node started. Clones share them. Calls to unknown
+/// methods are not recorded, so a caller cannot create unlimited metric series.
 #[derive(Debug, Clone)]
 pub struct RpcMetrics {
     counts: Family<ResponseLabels, Counter>,
@@ -56,7 +56,8 @@ impl Default for RpcMetrics {
 }
 
 impl RpcMetrics {
-    /// Counts a response. Headers without a status mean success, or the start of a stream.
+    /// Counts a response. If its headers have no gRPC status, the call succeeded or started a
+    /// stream, so it counts as `Ok`.
     pub(crate) fn record(&self, rpc: &Rpc, head: &HeaderMap, took: Duration) {
         let code = head
             .get(Status::GRPC_STATUS)

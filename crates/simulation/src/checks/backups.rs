@@ -1,12 +1,13 @@
-//! Invariants of backups and restored clusters (decision 15).
+//! Invariants of backups, and of clusters restored from them (docs/decisions, number 15).
 
 use domain::auth::totp;
 
 use crate::client::MarkStatus;
 use crate::world::World;
 
-/// Checks that each backup has every mark acknowledged before it was requested (I11), and no mark
-/// that was not executed or was sent to a branch (I2).
+/// Checks that each backup has every client write that was acknowledged before the backup was
+/// requested (I11). It must have no write that was reported as not executed or was sent to a branch
+/// (I2).
 ///
 /// # Errors
 /// The violated invariant.
@@ -33,7 +34,8 @@ pub(crate) fn backups(world: &World) -> Result<(), String> {
 }
 
 /// Checks that a freshly restored cluster has the backup's accounts, and rejects every TOTP code
-/// that the lost cluster may have accepted (I6).
+/// that the lost cluster may have accepted (I6). The simulated people also test this, by resending
+/// their last codes.
 ///
 /// # Errors
 /// The violated invariant.

@@ -1,4 +1,5 @@
-//! Invariants of the clients' marks, checked once all nodes have the same main line.
+//! Checks which of the clients' test writes (`Mark`) are in the main line's final state. This runs
+//! once all nodes have the same main line.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,11 +9,11 @@ use crate::client::{Mark, MarkStatus};
 use crate::operator::Claim;
 use crate::world::World;
 
-/// Checks every mark, and returns the number of acknowledged marks that promotions lost.
+/// Checks every test write of the clients, and returns how many acknowledged ones promotions lost.
 ///
-/// A mark acknowledged on the main line must be present, unless a promotion admitted loss and the
-/// mark is in the old primary's dropped tail (I3, I11, I12). A mark that was not executed, or was
-/// sent to a branch, must be absent (I2, I4).
+/// A write that the main line acknowledged must be present. It may be missing only if a promotion
+/// reported possible loss and reinstatement listed the write as lost (I3, I11, I12). A write that
+/// was not executed, or was sent to a branch, must be absent (I2, I4).
 ///
 /// # Errors
 /// The violated invariant.
@@ -60,7 +61,8 @@ pub(crate) fn marks(world: &World, claims: &BTreeMap<u64, Claim>) -> Result<usiz
     Ok(lost.values().map(BTreeSet::len).sum())
 }
 
-/// Checks that losing a mark acknowledged in this epoch is permitted.
+/// Checks that a write acknowledged in `epoch` may be missing: the promotion that ended the epoch
+/// must have reported possible loss, and reinstatement must have listed the write.
 fn may_be_lost(
     world: &World,
     epoch: u64,

@@ -1,4 +1,4 @@
-//! Liveness of opening: once faults have ended, a session that is being opened does open.
+//! Checks that a session that has begun to open finishes opening, once all faults have ended.
 
 use domain::SessionId;
 

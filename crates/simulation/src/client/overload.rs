@@ -1,8 +1,9 @@
 //! Request deduplication under overload.
 //!
-//! Most seeds lower the limits on request records, so that busy callers lose records early. Clients
-//! repeat requests that were executed, on the same line. None may run twice, and a quiet caller
-//! must keep its whole retry window, whatever the others send.
+//! A line remembers request ids so that it executes each request once. Most runs lower the limits
+//! on remembered ids, so that those of busy callers are evicted early. Clients then resend executed
+//! requests to the same line. No request may run twice, and a caller that sends few requests must
+//! be able to retry for the full period, whatever the others send.
 
 use consensus::simulated::dice;
 use consensus::{Line, Proposal};
@@ -15,13 +16,14 @@ use crate::chaos::one_of;
 use crate::client::{Mark, name_of};
 use crate::world::Shared;
 
-/// The caller with the most records loses one first. Four callers send request ids, so a caller
-/// with under a quarter of the total keeps all of its records.
+/// Low limits on the request ids that a line remembers. At the total limit, the line evicts an id
+/// of the caller that has the most. Four callers send ids, so one with under a quarter of the total
+/// never loses any.
 const LOW_LIMITS: RecordLimits = RecordLimits {
     per_caller: 24,
     total: 40,
 };
-/// One seed in this many keeps the real limits.
+/// One run in this many keeps the production limits on remembered request ids.
 const REAL_LIMITS_ONCE_IN: u64 = 3;
 const BUSY: &str = "op1";
 const QUIET: &str = "quiet";
@@ -44,7 +46,7 @@ pub(crate) struct RequestLog {
     quiet_requests: u32,
 }
 
-/// Sets the limits for this seed.
+/// Lowers the limits on remembered request ids, for most seeds.
 pub(crate) fn set_limits(seed: u64) {
     if !seed.is_multiple_of(REAL_LIMITS_ONCE_IN) {
         planted::lower_request_limits(LOW_LIMITS);
@@ -103,7 +105,8 @@ pub(super) async fn repeat(line: &Line, shared: &Shared) -> Option<()> {
             | Rejection::LineChanged
             | Rejection::LineEnded,
         ) => {}
-        // The mark is already set, so a second execution of its command is rejected.
+        // The write has already taken effect, so executing it again would fail. Any other rejection
+        // therefore means that the line ran it twice.
         other @ (outcome::Result::Rejected(_) | outcome::Result::FailedAttempt(_)) => {
             shared.report_violation(format!("{request:?} ran twice: {other:?}"));
         }
@@ -111,7 +114,8 @@ pub(super) async fn repeat(line: &Line, shared: &Shared) -> Option<()> {
     Some(())
 }
 
-/// Checks that only a busy caller is refused as too old within the retry window.
+/// Checks a `RequestTooOld` rejection that comes while a retry should still be allowed. Only a busy
+/// caller may get one, because only its request ids may be evicted early.
 fn check_window(shared: &Shared, line: &Line, request: &ExecutedRequest, outcome: &Outcome) {
     let minted = request.key.id.minted_at().unwrap_or_default();
     let is_early = outcome.result == outcome::Result::Rejected(Rejection::RequestTooOld)

@@ -1,5 +1,6 @@
-//! Register clients for the linearizability check. A register is a participant's title. Each value
-//! is written only once, so a read identifies the write that it saw.
+//! Clients that read and write registers for the linearizability check. A register is a test value,
+//! stored as a participant's title. Each value is written only once, so a read identifies the write
+//! that it saw.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,22 +18,22 @@ use futures::future::join;
 use crate::client::{MarkStatus, status_from_error};
 use crate::world::Shared;
 
-/// The number of registers.
+/// The number of registers: the test values that clients read and write to check linearizability.
 pub(crate) const KEYS: u64 = 2;
 /// A client's maximum pause between two writes, and between two reads.
 const WRITES_MS_MAX: u64 = 1_500;
 const READS_MS_MAX: u64 = 700;
 
-/// A register read or write, with its value.
+/// A read or a write of a test value, for the linearizability check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RegisterOp {
     /// A write of this value.
     Wrote(u64),
-    /// A read that returned this value. 0 means never written.
+    /// A read that returned this value. It returns 0 if nothing has been written yet.
     Read(u64),
 }
 
-/// An operation on a register. `began` and `ended` are logical timestamps.
+/// One read or write of the test value `key`. `began` and `ended` are logical timestamps.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Operation {
     pub(crate) key: u64,
@@ -41,11 +42,11 @@ pub(crate) struct Operation {
     pub(crate) node: u64,
     pub(crate) kind: RegisterOp,
     pub(crate) began: u64,
-    /// `None` if the outcome is unknown.
+    /// The logical time of the response, or `None` if the outcome is unknown.
     pub(crate) ended: Option<u64>,
 }
 
-/// The history of operations on all registers.
+/// All reads and writes of the test values, as input for the linearizability check.
 #[derive(Default)]
 pub(crate) struct History {
     moment: u64,
@@ -64,7 +65,7 @@ impl History {
         self.operations.values()
     }
 
-    /// Whether every register has a completed operation that began at or after `moment`.
+    /// Whether every test value has a completed read or write that began at or after `moment`.
     pub(crate) fn is_read_since(&self, moment: u64) -> bool {
         let later = self.operations.range(moment..);
         let read = later.filter(|(_, one)| one.ended.is_some());
@@ -72,7 +73,8 @@ impl History {
         (0..KEYS).all(|key| keys.contains(&key))
     }
 
-    /// Returns the initial history of a restored cluster: one write per register, from the backup.
+    /// Returns the initial history of a restored cluster, which writes each test value as the
+    /// backup has it.
     pub(crate) fn restored(&self, backup: &State) -> Self {
         let mut history = Self {
             values: self.values,
@@ -127,9 +129,11 @@ fn value(state: &State, key: u64) -> u64 {
     firm.and_then(|firm| firm.title.parse().ok()).unwrap_or(0)
 }
 
-/// Writes and reads through a node for as long as it runs. Only reads continue in quiet periods.
+/// Writes and reads the test values through a node, for as long as the node runs. While the
+/// simulation has stopped the clients (`Shared::quiet`), only the reads continue.
 pub(crate) async fn run(id: u64, node: Node, shared: Arc<Shared>) {
-    // Reads run independently of writes, so they can observe entries that the secondary lacks.
+    // Reads do not wait for this client's writes. A read can therefore arrive while a write has not
+    // yet reached the secondary.
     join(writes(id, &node, &shared), reads(id, &node, &shared)).await;
 }
 

@@ -12,10 +12,12 @@ use domain::{Actor, Digest, LineId, OperatorId, RequestId, State, UnixMs};
 use crate::client::{Mark, name_of};
 use crate::world::Shared;
 
-/// A request must precede the change of line by this much, to allow for clock skew.
+/// A request is resent only if its id is at least this much older than the switch to the new
+/// serving line. The margin allows for clock skew.
 const MARGIN_MS: u64 = 3_000;
 
-/// A suspension that was sent with a request id. Unlike a creation, it is valid on every line.
+/// A request to suspend a participant, sent with a request id. Only suspensions are resent to
+/// another line, because a branch would reject a participant's creation anyway.
 #[derive(Debug, Clone)]
 pub(crate) struct SentRequest {
     /// The line that first received the request.
@@ -33,7 +35,7 @@ pub(crate) fn id(at: UnixMs) -> RequestId {
     RequestId([a, b, c, d, e, f, version, h, variant, j, k, l, m, n, 0, 0])
 }
 
-/// Returns the deduplication key for a mark requested at `at`.
+/// Returns the deduplication key (request id and body digest) for a test write sent at `at`.
 pub(crate) fn key(mark: Mark, at: UnixMs) -> Key {
     Key {
         id: id(at),
@@ -42,7 +44,7 @@ pub(crate) fn key(mark: Mark, at: UnixMs) -> Key {
 }
 
 impl SentRequest {
-    /// Returns `None` for a creation, which only the main line accepts.
+    /// Returns `None` if the write creates a participant, which only the main line accepts.
     pub(crate) fn new(line: LineId, mark: Mark, key: Key) -> Option<Self> {
         match mark {
             Mark::Entered(_) => None,
@@ -50,13 +52,15 @@ impl SentRequest {
         }
     }
 
-    /// Whether `state` shows that the request went to another line before this one took over.
+    /// Whether this request was sent to another line before the line that has `state` began
+    /// serving.
     fn predates_line(&self, state: &State) -> bool {
         let own = &state.header().line;
         let changed_at = match (own, &self.line) {
             (own, first) if own == first => None,
             (LineId::Branch { session, .. }, _) => state.plan(session).map(|plan| plan.opened_at),
-            // Count only a rollover: an abandoned branch may have served briefly afterwards.
+            // Only a rollover gives a reliable time, because a branch may keep serving briefly
+            // after it is abandoned.
             (LineId::Main, LineId::Branch { session, .. }) => {
                 let plan = state.plan(session);
                 let rolled_over = plan.filter(|plan| plan.phase == Phase::RolledOver);
@@ -70,7 +74,8 @@ impl SentRequest {
     }
 }
 
-/// Resends the latest request that was sent to another line before this one took over.
+/// Finds the latest request that went to another line before `line` began serving, and resends it
+/// to `line`, which must not execute it.
 pub(crate) async fn resend(id: u64, line: &Line, shared: &Shared) -> Option<()> {
     let state = line.state();
     let sent = {

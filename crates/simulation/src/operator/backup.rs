@@ -1,6 +1,6 @@
-//! Takes backups in the same steps as the operator service: a log entry, then a read.
+//! Takes backups as the real operator service does: logs the backup, and then reads the state.
 //!
-//! The file's encryption is not simulated, because no cluster fault affects it.
+//! The backup file's encryption is not simulated, because no cluster fault affects it.
 
 use std::path::Path;
 
@@ -16,13 +16,13 @@ use crate::client::{Mark, MarkStatus};
 use crate::edge;
 use crate::world::Shared;
 
-/// A backup, with the marks and times that the checks compare it with.
+/// A backup, with the facts needed to check its contents: its timing, and the writes it must have.
 #[derive(Clone)]
 pub(crate) struct StoredBackup {
     pub(crate) backup: Backup,
     /// The state as decoded from the backup's bytes.
     pub(crate) state: State,
-    /// The marks that the line had acknowledged before the backup was requested.
+    /// The test writes that the main line had acknowledged before the backup was requested.
     pub(crate) acknowledged: Vec<Mark>,
     pub(crate) requested_ms: u64,
     pub(crate) taken_ms: u64,

@@ -42,7 +42,8 @@ pub(super) async fn switch(edge: &Edge, state: &State) -> ActionResult {
     }
 }
 
-/// Sets a random replication mode, degrade timeout and request record retention.
+/// Picks at random the replication mode, the timeout after which replication degrades, and the time
+/// for which request ids are remembered.
 pub(super) async fn set_policy(node: &Node, state: &State) -> ActionResult {
     let protection = match dice::below(4) {
         0 => Mode::Async,
@@ -67,7 +68,7 @@ pub(super) async fn set_policy(node: &Node, state: &State) -> ActionResult {
     }))
 }
 
-/// Replaces a random node of either centre. A healthy node wipes its data and rejoins.
+/// Replaces a random node of either centre. If it is running, it wipes its data and rejoins.
 pub(super) async fn replace_any(node: &Node, state: &State) -> ActionResult {
     let centres = state.centres().into_iter().flat_map(Centres::all);
     let nodes = centres.flat_map(|centre| &centre.nodes);
@@ -79,7 +80,7 @@ pub(super) async fn replace_any(node: &Node, state: &State) -> ActionResult {
     }
 }
 
-/// Replaces a node online with the next incarnation in its slot.
+/// Replaces a node with a new one at the same address, under a new id, while service continues.
 pub(super) async fn replace(node: &Node, old_id: NodeId) -> ActionResult {
     let main = node.main();
     let state = main.read_state().await.map_err(|error| error.to_string())?;

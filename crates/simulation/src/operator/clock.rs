@@ -1,4 +1,5 @@
-//! Operators during an incident in which all clocks run ahead.
+//! The operators' actions while all clocks run ahead: they write an entry with the wrong time, and
+//! later repair the main line's clock.
 
 use consensus::Node;
 use domain::Command;
@@ -8,7 +9,7 @@ use domain::topology::cluster;
 use super::{ActionResult, propose_as};
 use crate::world::Shared;
 
-/// The phase of the incident.
+/// The phase of the test in which all clocks run hours ahead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ClockIncident {
     /// The clocks are wrong, and nothing has been written yet.

@@ -1,7 +1,8 @@
-//! Operators promote the secondary with the shipped coordinator, following the runbook.
+//! Simulated operators promote the secondary by the runbook, with the production failover code.
 //!
-//! This module only decides when to assess, approve, repeat or release, and records the claimed
-//! loss for the checks. It never signs two orders for one epoch, and never declares nodes dead.
+//! This module only decides when to assess, approve, retry or call off a promotion, and records the
+//! reported data loss for the checks. It never signs two promotions for one epoch, and never
+//! declares nodes dead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,11 +22,12 @@ use super::{
 use crate::client::Mark;
 use crate::world::{Shared, all};
 
-/// The maximum time that operators spend reviewing an assessment: in a hurry, and normally.
+/// The maximum time that operators take to review a promotion's data loss: in a hurry, and
+/// normally.
 const REVIEW_MS_MAX: [u64; 2] = [500, 4_000];
-/// The number of retries after `NOT_FENCED` on a healthy network before operators start over.
+/// Once faults have ended, operators restart a promotion after this many `NOT_FENCED` refusals.
 const NOT_FENCED_MAX: u32 = 8;
-/// The largest bound on lost entries that operators sign.
+/// When operators accept a random number of lost log entries, that number is below this limit.
 const SIGNED_ENTRIES_MAX: u64 = 100;
 
 /// The operators' record of promotions.
@@ -33,57 +35,64 @@ const SIGNED_ENTRIES_MAX: u64 = 100;
 pub(crate) struct Promotions {
     /// Whether operators believe that the primary has failed.
     pub(crate) alarmed: bool,
-    /// The slots of the nodes that may be frozen.
+    /// The machine numbers of the nodes that may be frozen for a promotion.
     frozen: BTreeSet<u64>,
-    /// The last attempt is over, and its frozen nodes must be released before the next.
+    /// Whether the last promotion attempt is over, so the nodes that it froze must be unfrozen
+    /// before the next attempt.
     must_release: bool,
     attempt: Option<Attempt>,
-    /// The last attempt limited the loss and was refused, so the next one accepts any loss.
+    /// Whether the next promotion attempt accepts any data loss. This is set when an attempt that
+    /// limited the loss is refused.
     accept_any_loss: bool,
-    /// The claim of each promotion, by the digest that identifies its new main line.
+    /// Each promotion's reported data loss and fencing, by the digest that identifies its new main
+    /// line.
     pub(crate) claims: BTreeMap<Digest, Claim>,
-    /// Nodes that confirmed that they have stopped for good, and for which epoch.
+    /// Nodes that confirmed that they are fenced, each with the epoch that the promotion starts.
     pub(crate) stopped: BTreeMap<NodeId, u64>,
     /// Epochs whose main line must not acknowledge any new request.
     pub(crate) stopped_epochs: BTreeSet<u64>,
-    /// The marks in each old primary's dropped tail, by its epoch.
+    /// The test writes that reinstatement listed as lost, by the epoch of the old primary that had
+    /// them.
     pub(crate) dropped: BTreeMap<u64, BTreeSet<Mark>>,
 }
 
 impl Promotions {
-    /// Whether a promotion has started and is neither finished nor released.
+    /// Whether a promotion is in progress, or has left nodes frozen.
     pub(crate) fn is_under_way(&self) -> bool {
         self.attempt.is_some() || !self.frozen.is_empty()
     }
 }
 
-/// A promotion that operators retry with the same terms until the new main line starts.
+/// A promotion that operators retry unchanged until the new main line starts.
 struct Attempt {
     terms: Terms,
-    /// Set by the first decision. Nodes may have accepted the order from then on.
+    /// The reported data loss, set when the promotion is first approved in full. From then on,
+    /// nodes may have accepted the promotion.
     claim: Option<Claim>,
     not_fenced: u32,
 }
 
-/// The coordinator's report of a promotion's data loss and fencing. The checks verify it.
+/// The data loss and fencing that the failover code reported for a promotion. The checks verify
+/// both.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Claim {
-    /// The smaller of the signed loss and the reported one.
+    /// The data loss that operators accepted, or the loss that the promotion reported if it is
+    /// smaller.
     pub(crate) loss: Loss,
     /// Whether a majority of the old primary confirmed that it has stopped.
     pub(crate) acknowledged: bool,
-    /// The time of the decision in the registers' history.
+    /// The time at which the promotion was decided, on the linearizability check's logical clock.
     pub(crate) moment: u64,
 }
 
 impl Claim {
-    /// Whether nothing may be lost.
+    /// Whether the promotion guarantees that no acknowledged write was lost.
     pub(crate) fn is_zero(&self) -> bool {
         self.loss == Loss::None
     }
 }
 
-/// Continues, releases or starts a promotion; `None` if there is nothing to do.
+/// Starts, continues or calls off a promotion. Returns `None` if there is nothing to do.
 pub(super) async fn turn(edge: &Edge, shared: &Shared, mode: OperatorMode) -> Option<ActionResult> {
     track_frozen(shared);
     let (terms, is_frozen, must_release, alarmed) = {
@@ -117,7 +126,8 @@ pub(super) async fn turn(edge: &Edge, shared: &Shared, mode: OperatorMode) -> Op
     })
 }
 
-/// Updates the set of frozen nodes. A node that is down stays in it, unless its disk is lost.
+/// Updates the set of nodes that are frozen for a promotion. A frozen node that goes down stays in
+/// the set, unless its disk is lost.
 fn track_frozen(shared: &Shared) {
     let nodes = shared.nodes();
     let mut operators = shared.operators();
@@ -128,7 +138,8 @@ fn track_frozen(shared: &Shared) {
     operators.promotions.frozen = frozen.collect();
 }
 
-/// Whether most of the primary has stopped for an abandoned promotion. Only a new promotion helps.
+/// Whether most of the primary's nodes have stopped for a promotion that was then abandoned. Only a
+/// new promotion can restore service.
 fn primary_stopped_for_abandoned_promotion(node: &Node, shared: &Shared) -> bool {
     let (epoch, centres) = (node.main().reference().epoch, node.centres());
     let primary: Vec<NodeId> = centres.primary.nodes.iter().map(|one| one.id).collect();
@@ -142,7 +153,8 @@ fn primary_stopped_for_abandoned_promotion(node: &Node, shared: &Shared) -> bool
     is_latest && stopped.count() > primary.len() / 2
 }
 
-/// Assesses the secondary, if this node belongs to it, and starts an attempt.
+/// If this node is at the secondary, assesses the data loss from promoting it and starts a
+/// promotion.
 async fn assess(edge: &Edge, shared: &Shared) -> ActionResult {
     if edge.node().is_at(&edge.node().centres().primary.name) {
         return Ok(None);
@@ -159,7 +171,8 @@ async fn assess(edge: &Edge, shared: &Shared) -> ActionResult {
         ..assessment.terms
     };
     if !assessment.reports.has_majority() {
-        // Operators sign anyway. The coordinator must refuse.
+        // Only a minority of the centre's nodes responded. Sign anyway, to check that the failover
+        // code refuses the promotion.
         approve(edge, &terms).await.map_err(refused)?;
         shared.report_violation("I12: a minority of a centre was promoted".to_owned());
         return Ok(None);
@@ -175,7 +188,8 @@ async fn assess(edge: &Edge, shared: &Shared) -> ActionResult {
     promote(edge, shared, &terms).await
 }
 
-/// Picks the loss to accept: the assessed one, its best case, a random bound, or any loss.
+/// Picks the data loss that operators accept: the assessed loss, the assessment's best case, a
+/// random number of entries, or any loss.
 fn loss_to_sign(shared: &Shared, assessment: &Assessment) -> Loss {
     let mut operators = shared.operators();
     if std::mem::take(&mut operators.promotions.accept_any_loss)
@@ -191,7 +205,8 @@ fn loss_to_sign(shared: &Shared, assessment: &Assessment) -> Loss {
     }
 }
 
-/// Runs the `Promote` handler's steps, and records the claim before any node can act on it.
+/// Runs the same steps as the `Promote` handler. It records the reported data loss for the checks
+/// before the new main line can start.
 async fn promote(edge: &Edge, shared: &Shared, terms: &Terms) -> ActionResult {
     if !terms.voters.contains_key(&edge.node().id()) {
         return Ok(None);
@@ -222,7 +237,7 @@ async fn promote(edge: &Edge, shared: &Shared, terms: &Terms) -> ActionResult {
     }))
 }
 
-/// Operators approve in turn until the coordinator decides.
+/// Submits each operator's approval in turn, until there are enough to decide the promotion.
 async fn approve(edge: &Edge, terms: &Terms) -> Result<Decision, Refusal> {
     let (coordinator, dead) = (coordinator(edge), BTreeSet::new());
     for (name, _) in OPERATORS {
@@ -239,7 +254,8 @@ async fn approve(edge: &Edge, terms: &Terms) -> Result<Decision, Refusal> {
     Err(Refusal::Internal("too few approvals".to_owned()))
 }
 
-/// Records a decision. The checks use the claim of an attempt's first decision.
+/// Records a decided promotion for the checks. If it is retried, they use the data loss that was
+/// reported first.
 fn record(shared: &Shared, terms: &Terms, decision: &Decision) {
     let signed = terms.accepted_loss;
     shared.note(&format!(
@@ -270,7 +286,7 @@ fn record(shared: &Shared, terms: &Terms, decision: &Decision) {
     }
 }
 
-/// Abandons the attempt if a retry cannot help.
+/// Abandons the promotion attempt if a retry cannot overcome this refusal.
 fn abandon_if_futile(shared: &Shared, refusal: &Refusal) {
     let nodes = shared.nodes();
     let mut operators = shared.operators();
@@ -281,11 +297,12 @@ fn abandon_if_futile(shared: &Shared, refusal: &Refusal) {
     };
     let epoch = attempt.terms.epoch;
     let retry_cannot_help = if matches!(refusal, Refusal::NotFenced { .. }) {
-        // An old primary that has changed this centre's membership rejects the order every time.
+        // Retrying may never help: if the old primary has changed the secondary's membership, it
+        // rejects this promotion every time.
         attempt.not_fenced += u32::from(faults_ended);
         attempt.claim.is_none() && attempt.not_fenced >= NOT_FENCED_MAX
     } else {
-        // After a decision, the terms can be dropped only if no node has accepted them.
+        // Once the promotion is decided, operators may abandon it only if no node has accepted it.
         let is_only_frozen = |voter: &NodeId| {
             let node = nodes.get(&voter.slot().0);
             node.is_some_and(|node| node.failover().standing().releasable().is_some())
@@ -303,7 +320,7 @@ fn abandon_if_futile(shared: &Shared, refusal: &Refusal) {
     }
 }
 
-/// Releases the frozen nodes of this node's centre.
+/// Unfreezes the nodes of this node's centre that were frozen for a promotion.
 async fn release(edge: &Edge) -> ActionResult {
     let coordinator = coordinator(edge);
     let centre = coordinator.releasable_centre().map_err(refused)?;

@@ -1,4 +1,4 @@
-//! Operators reinstate an old primary, and note which acknowledged marks its dropped tail holds.
+//! Operators reinstate an old primary, and record which of its test writes the promotion lost.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,8 @@ use super::{ActionResult, propose_as_both, refused};
 use crate::client::Mark;
 use crate::world::Shared;
 
-/// Maximum records read from a dropped tail: more than the clients write in one run.
+/// The maximum number of lost audit records to read from an old primary. Clients write fewer than
+/// this in one run.
 const RECORDS_MAX: usize = 100_000;
 
 /// Reinstates the old primary's nodes, if the secondary has none.

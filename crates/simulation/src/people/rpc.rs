@@ -16,7 +16,8 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The maximum number of attempts, and the range of the pause between them.
 const TRIES_MAX: u32 = 4;
 const PAUSE_MS: (u64, u64) = (100, 600);
-/// The error reasons after which the request may have executed, or may succeed at another node.
+/// The error reasons that cause a retry: the request may have executed, or may succeed at another
+/// node.
 const RETRYABLE_REASONS: [&str; 8] = [
     "CENTRE_CHANGING",
     "CLOCK_OFF",
@@ -76,7 +77,8 @@ where
         if shared.quiet() {
             break;
         }
-        // Connect afresh: an old connection is useless if the node has crashed since.
+        // Open a new connection for each attempt, because an old one is useless once its node has
+        // crashed.
         let channel = net::connect(&endpoint);
         let pending = call(channel, request(message.clone(), token));
         match tokio::time::timeout(ATTEMPT_TIMEOUT, pending).await {

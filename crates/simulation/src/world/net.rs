@@ -13,7 +13,7 @@ use tonic::transport::server::Connected;
 use tonic::transport::{Channel, Endpoint, Uri};
 use turmoil::net::{TcpListener, TcpStream};
 
-/// Every node's peer port.
+/// The port on which every node listens for the other nodes.
 pub(crate) const PORT: u16 = 7000;
 
 /// Connects to peers over the simulated network.

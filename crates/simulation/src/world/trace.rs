@@ -27,7 +27,7 @@ impl Trace {
         self.lines += 1;
     }
 
-    /// Returns the hash and the number of the lines so far.
+    /// Returns the hash of the trace so far, and its number of text lines.
     pub(crate) fn end(&self) -> (String, u64) {
         (format!("{:016x}", self.hash.finish()), self.lines)
     }

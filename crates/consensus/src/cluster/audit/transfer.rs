@@ -27,7 +27,7 @@ const ROWS_MAX: u32 = 100_000;
 /// Identifies a trail.
 #[derive(Debug, Clone)]
 pub(crate) enum TrailId {
-    /// A line's trail. Nodes of every version understand this form.
+    /// A line's audit trail. Every tidemark version accepts a request in this form.
     Line(LineRef),
     /// The folder name from a [`FinishedTrail`].
     Folder(String),
@@ -42,7 +42,7 @@ impl TrailId {
     }
 }
 
-/// A trail that a source holds without a gap, and that no longer grows.
+/// An audit trail that no longer grows, and that the source of a copy holds without a gap.
 #[derive(Debug, Clone)]
 pub(super) struct FinishedTrail {
     pub(super) name: String,
@@ -88,7 +88,8 @@ impl FinishedTrail {
 pub(crate) enum TrailSource {
     /// Another node.
     Peer(NodeId),
-    /// The trails that this machine kept when the node with this id was wiped.
+    /// The trails that this machine wrote under an earlier node id, and kept when its data was
+    /// wiped.
     FormerNode(NodeId),
 }
 
@@ -153,7 +154,7 @@ impl TrailSource {
             .map_err(|status| self.failed(status.message()))
     }
 
-    /// The finished trails of this source. A 0.1.0 peer lists none.
+    /// Lists the source's audit trails that no longer grow. A peer of release 0.1.0 lists none.
     pub(super) async fn finished(self, audit: &AuditTrails) -> Result<Vec<FinishedTrail>, Error> {
         let peer = match self {
             Self::Peer(peer) => peer,
@@ -180,7 +181,8 @@ impl TrailSource {
         }
     }
 
-    /// Copies the rows from `first` up to `head`, durably. An interrupted copy resumes.
+    /// Durably copies the rows from `first` to the chain's end `head`. Calling this again resumes
+    /// an interrupted copy.
     pub(crate) async fn copy(
         self,
         audit: &AuditTrails,
@@ -192,7 +194,7 @@ impl TrailSource {
         let folder = layout::audit_root(audit.local.data()).join(&name);
         let trail = blocking(move || trails.in_folder(folder, name).map_err(audit_error)).await?;
         loop {
-            // A hole is filled from its end, so that the row after each page verifies it.
+            // Fill a gap backwards, so that each page is verified by the hash in the following row.
             let hole = trail.missing().pop().filter(|hole| hole.end > first);
             let wanted = match &hole {
                 Some(hole) => {

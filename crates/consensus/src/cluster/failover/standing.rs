@@ -1,4 +1,4 @@
-//! This node's durable promises about epochs: its freeze and the promotion orders it has accepted.
+//! This node's stored promotion state: whether it is frozen, and which promotion order it accepted.
 
 use std::path::{Path, PathBuf};
 
@@ -18,20 +18,23 @@ pub struct Freeze {
     pub id: FreezeId,
 }
 
-/// A node's durable promises about epochs, stored in the `standing` file.
+/// A node's promotion state, which decides the epochs it may take part in. It is stored in the
+/// `standing` file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EpochStanding {
-    /// The node's freeze, if any. It remains set after a promotion order is accepted.
+    /// Set if the node was frozen for a promotion. It remains set after the promotion order is
+    /// accepted.
     pub sealed: Option<Freeze>,
     /// The last promotion order that the node accepted.
     pub accepted: Option<PromotionOrder>,
-    /// A different order for the same epoch. It stops the node until operators issue a new order.
+    /// A rival promotion order for the same epoch. The node stays stopped until operators sign a
+    /// new one.
     pub conflicting: Option<PromotionOrder>,
-    /// The epoch of an order for this node's centre that continues a different line from the node's
-    /// own. Orders up to this epoch fence the node.
+    /// The epoch of a promotion that continued a different main line from this node's. Promotions
+    /// up to this epoch fence the node, even if they promote its own centre.
     #[serde(default)]
     pub apart: u64,
-    /// The epoch in which the node joined the cluster. Orders up to this epoch do not fence it.
+    /// The epoch in which the node joined the cluster. Promotions up to this epoch do not fence it.
     #[serde(default)]
     pub joined: u64,
 }
@@ -49,8 +52,8 @@ impl EpochStanding {
         self.accepted.as_ref().map_or(0, |order| order.terms.epoch)
     }
 
-    /// The freeze that can still be released. There is none after a promotion order was accepted,
-    /// because the old main line must then never resume.
+    /// The node's freeze, if it can still be undone. It cannot once the promotion order is
+    /// accepted, because the old main line must then never resume.
     #[must_use]
     pub fn releasable(&self) -> Option<Freeze> {
         self.sealed
@@ -75,18 +78,18 @@ fn path(data: &Path) -> PathBuf {
     data.join("standing")
 }
 
-/// Reads the node's promises, or returns the default if it has made none. Blocks.
+/// Reads the node's promotion state, or returns the default if none is stored. Blocks.
 ///
 /// # Errors
-/// `Damaged`. The node must not start then, because its promises are unknown.
+/// `Damaged`. The node must not start then, because it might restart a frozen or fenced main line.
 pub fn read(data: &Path) -> Result<EpochStanding, Error> {
     Ok(identity::read_record(&path(data), CONTEXT)?.unwrap_or_default())
 }
 
-/// Writes the node's promises durably. Blocks.
+/// Writes the node's promotion state durably. Blocks.
 ///
 /// # Errors
-/// File system errors. The previous promises then remain in force.
+/// File system errors. The previously stored state then remains in force.
 pub fn write(data: &Path, standing: &EpochStanding) -> Result<(), Error> {
     identity::write_record(&path(data), CONTEXT, standing)
 }

@@ -27,7 +27,8 @@ pub struct Membership {
     monitor: Arc<PeerMonitor>,
     failover: Failover,
     seen: SeenNodes,
-    /// Set to the id that replaces this node's, once its data has been marked for wiping.
+    /// This node's new id. It is set once the node has been replaced and its data is marked for
+    /// wiping.
     pub(super) replacement_id: watch::Sender<Option<NodeId>>,
 }
 
@@ -85,9 +86,9 @@ impl Membership {
     }
 }
 
-/// Completes a membership change; the leader calls this repeatedly. Proposes `NodesSettled` once
-/// the secondary's old and new majorities have the change. Then removes learners that belong to no
-/// centre.
+/// Completes a membership change; the leader calls this repeatedly. It proposes `NodesSettled` once
+/// the change is stored by a majority of the secondary's old nodes and a majority of its new ones.
+/// It then removes the learners that belong to no centre.
 pub(crate) async fn complete_change(node: &Node, main: &Line) -> Result<(), Error> {
     let state = main.state();
     let Some(centres) = state.centres() else {
@@ -111,7 +112,7 @@ pub(crate) async fn complete_change(node: &Node, main: &Line) -> Result<(), Erro
     if unregistered.is_empty() {
         return Ok(());
     }
-    // The applied state may be stale, so confirm it before removing any node.
+    // The applied state may be stale, so confirm leadership and catch up before removing any node.
     main.lead_and_apply(Instant::now() + DEFAULT_TIMEOUT)
         .await?;
     if main.state().centres() != Some(centres) {

@@ -1,9 +1,10 @@
 //! Stops a node whose data folder was replaced by an older copy, such as a restored VM snapshot.
 //!
-//! Such a node has forgotten votes, acknowledged entries and promotion promises. As a voter it could
-//! vote twice in a term or elect a leader that lacks committed entries. As a learner it would count
-//! towards synchronous replication and a loss-free promotion without the data. So it does not catch
-//! up under its old id: it stops, and operators replace it like a node with a lost disk.
+//! Such a node has forgotten votes, acknowledged entries and its part in any promotion. As a voter
+//! it could vote twice in a term, or elect a leader that lacks committed entries. As a learner it
+//! would be counted as holding data that it lacks, so writes would wrongly seem protected. It
+//! therefore never catches up under its old id: it stops, and operators replace it like a node with
+//! a lost disk.
 //!
 //! Nothing in the folder shows that it is old, so the evidence comes from peers' status reports:
 //!
@@ -11,7 +12,8 @@
 //! - A leader reports the last entry that each member acknowledged. This covers the last second,
 //!   which the counts miss.
 //!
-//! After a start, Raft messages wait until these reports have been compared with the folder.
+//! After the node starts, it holds back incoming Raft messages until it has compared these reports
+//! with its folder.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -32,12 +34,14 @@ use crate::storage::identity;
 use crate::storage::raft::Vote;
 use crate::storage::store::Disk;
 
-/// The file that keeps a rolled-back node from starting again.
+/// The file that keeps a node from starting again once its data folder is known to be an older
+/// copy.
 pub(crate) const MARKER: &str = "rolled-back";
 const PROGRESS: &str = "peer-progress";
-/// How often peers' progress is written to disk while it changes.
+/// How often the peers' counts of durable writes are saved to disk, while they change.
 const SAVE_EVERY: Duration = Duration::from_secs(2);
-/// How long Raft messages wait for their sender's status. The link may work in one direction only.
+/// How long a peer's Raft messages are held back until its status report arrives. The wait is
+/// limited, because the link may work in one direction only.
 const ADMIT_WITHIN: Duration = Duration::from_secs(2);
 
 /// A node's data folder is older than the state that its peers have seen.
@@ -50,21 +54,22 @@ const ADMIT_WITHIN: Duration = Duration::from_secs(2);
 pub struct RolledBack {
     /// The node with the older copy.
     pub node: NodeId,
-    /// The peer whose report revealed the rollback.
+    /// The peer whose status report revealed that the folder is an older copy.
     pub witness: NodeId,
 }
 
 impl RolledBack {
-    /// Reads the marker that an earlier run wrote when it detected a rollback. Blocks.
+    /// Reads the file in which an earlier run recorded that this folder is an older copy. Blocks.
     pub(crate) fn read(data: &Path) -> Result<Option<Self>, identity::Error> {
         identity::read_record(&data.join(MARKER), MARKER.as_bytes())
     }
 }
 
-/// A node's record of its peers' progress, and the result of checking its own.
+/// Remembers how many writes each peer has stored, and whether this node's own data folder was
+/// found to be an older copy.
 #[derive(Debug)]
 pub(crate) struct RollbackGuard {
-    /// The highest batch count of each peer.
+    /// The highest count of durable write batches that each peer has reported.
     progress: Mutex<BTreeMap<NodeId, u64>>,
     check: watch::Sender<RollbackCheck>,
     /// When each peer first sent a Raft message.
@@ -73,13 +78,14 @@ pub(crate) struct RollbackGuard {
 
 #[derive(Debug, Default)]
 struct RollbackCheck {
-    /// The peers whose reports were compared with this folder since the start.
+    /// The peers whose status reports have been compared with this data folder since the node
+    /// started.
     compared: BTreeSet<NodeId>,
     found: Option<RolledBack>,
 }
 
 impl RollbackGuard {
-    /// Reads the saved progress of peers. Blocks.
+    /// Reads the saved count of each peer's durable write batches. Blocks.
     pub(crate) fn open(disk: &Disk) -> Result<Self, Error> {
         let saved = identity::read_record(&disk.data().join(PROGRESS), PROGRESS.as_bytes())?;
         Ok(Self {
@@ -93,7 +99,8 @@ impl RollbackGuard {
         self.check.borrow().found
     }
 
-    /// The progress of current members, for this node's status report.
+    /// The highest count of write batches seen from each current member, for this node's status
+    /// report.
     pub(crate) fn peer_progress(&self, peers: &Peers) -> Vec<peer::StoreProgress> {
         let members = peers.all();
         let progress = lock(&self.progress);
@@ -109,7 +116,7 @@ impl RollbackGuard {
             .collect()
     }
 
-    /// Records a peer's progress, and returns whether it rose.
+    /// Records a peer's count of durable write batches, and returns whether it rose.
     fn record(&self, report: &peer::GetNodeStatusResponse) -> bool {
         // Skip a node that has applied nothing, because it may still rejoin with an empty disk.
         if report.lines.iter().all(|line| line.applied.is_none()) {
@@ -134,7 +141,8 @@ pub(crate) fn acknowledged(line: &Line) -> Vec<peer::AcknowledgedEntry> {
         .collect()
 }
 
-/// Holds a Raft message back until its sender's report has been compared with this node's folder.
+/// Holds a Raft message back until its sender's status report has been compared with this node's
+/// data folder. Fails if the folder is an older copy.
 pub(crate) async fn admit(node: &Node, vote: &Vote) -> Result<(), Status> {
     let guard = &node.rollback();
     let sender = NodeId(vote.leader_id.node_id);
@@ -155,7 +163,8 @@ pub(crate) async fn admit(node: &Node, vote: &Vote) -> Result<(), Status> {
     }
 }
 
-/// Compares the peers' latest reports with this node's folder.
+/// Checks whether the peers' latest status reports show this node's data folder to be an older
+/// copy.
 pub(crate) fn detect(node: &Node) -> Option<RolledBack> {
     let found = node.rollback().found();
     found.or_else(|| compare(node, &node.monitor().reports()))
@@ -164,7 +173,8 @@ pub(crate) fn detect(node: &Node) -> Option<RolledBack> {
 fn compare(node: &Node, reports: &[peer::GetNodeStatusResponse]) -> Option<RolledBack> {
     let (_, last) = node.main().inner.shared.log().bounds();
     if last.is_none() && node.is_empty_bootstrap_node() {
-        // An empty bootstrap node refuses Raft messages anyway, and waits to be replaced (`join`).
+        // If the node that bootstraps the cluster has an empty log, it refuses Raft messages
+        // anyway, and waits to be replaced (`join`).
         return None;
     }
     let witness = reports.iter().find(|report| {
@@ -193,19 +203,22 @@ fn lacks_acknowledged_entry(line: &Line, me: NodeId, report: &peer::GetNodeStatu
     let log = line.inner.shared.log();
     let (purged, last) = log.bounds();
     let last = last.max(purged).max(*line.applied().borrow());
-    // A later leader may have removed the entry legitimately. Its vote is stored before any
-    // removal, so read the vote after the log. A branch that was just dropped also has no log.
+    // A missing entry proves nothing if a later leader truncated it. This node stores its vote for
+    // that leader before truncating, so read the vote after the log. A branch that was just deleted
+    // has no log either, so the line must be running.
     last < Some(entry)
         && log.voted_for() <= Some((entry.term, entry.node))
         && line.running().is_ok()
 }
 
-/// Checks every report and records peers' progress, for as long as the node runs.
+/// Checks every status report for signs that this data folder is an older copy, and records the
+/// peers' write counts. Runs for as long as the node does.
 pub(crate) async fn watch(node: Node) {
     let guard = &node.rollback();
     let mut status_changes = node.monitor().statuses().watch();
     if !node.disk.opened_empty() {
-        // The first sender may not know of the rollback, so poll all peers before admitting it.
+        // The first peer to send a Raft message may not know that this folder is old, so poll all
+        // peers before accepting one.
         node.monitor().poll_peers().await;
     }
     let (mut unsaved, mut save_at) = (false, Instant::now());
@@ -230,13 +243,13 @@ pub(crate) async fn watch(node: Node) {
         let _elapsed = tokio::time::timeout(SAVE_EVERY, status_changes.changed()).await;
     };
     tracing::error!("{found}");
-    // Save a marker, because the peers that know of the rollback may be down at the next start.
+    // Save the finding, because the peers that revealed it may be down at the next start.
     save(&node, MARKER, found).await;
     guard.check.send_modify(|check| check.found = Some(found));
     for line in node.running_lines() {
         line.stop().await;
     }
-    // The node's owner sees the rollback and stops the node, which ends this task.
+    // The caller that opened the node sees `Node::rolled_back` and stops it, which ends this task.
     std::future::pending::<()>().await;
 }
 

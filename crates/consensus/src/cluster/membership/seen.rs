@@ -41,8 +41,8 @@ impl SeenNodes {
 }
 
 impl Membership {
-    /// Whether `node` is known to have held entries, from the stored set or from current
-    /// replication.
+    /// Whether `node` is known to have held log entries: it is in the stored set, or has
+    /// acknowledged entries to this node.
     #[must_use]
     pub fn has_seen(&self, node: NodeId) -> bool {
         lock(&self.seen.nodes).contains(&node) || self.replicated_nodes().any(|peer| peer == node)

@@ -1,7 +1,8 @@
-//! Changes the main line's voters to match its state, in a switchover or a change of nodes.
+//! Changes the main line's Raft voters to those that its state lists, after operators start a
+//! switchover or a change of nodes.
 //!
-//! The current leader drives it, and every step is idempotent. Checks run before the voters change;
-//! after that, only a lost link can delay completion.
+//! The current leader does this, and every step is idempotent. All checks run before the voters
+//! change, so afterwards only a lost link can delay completion.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,7 +18,8 @@ use crate::replication::{DEFAULT_TIMEOUT, Line, Proposal};
 /// How long the target centre has to catch up before the switchover is cancelled. Neither centre
 /// serves during that time.
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
-/// The lag in entries that still counts as caught up. The joint change waits for the rest.
+/// A node this many entries behind still counts as caught up. Raft's joint consensus then waits for
+/// the remaining entries.
 const LAG_MAX: u64 = 64;
 const POLL_EVERY: Duration = Duration::from_millis(20);
 
@@ -31,13 +33,15 @@ pub(crate) async fn drive(node: &Node, main: &Line) -> Result<(), Error> {
     let wanted: BTreeSet<NodeId> = centres.voting().nodes.iter().map(|node| node.id).collect();
     let voters_match = !members.joint && members.voters == wanted;
     if voters_match && centres.switch.is_none() {
-        // A leader that has become a learner would keep leading from the other centre.
+        // If this leader is no longer a voter, hand over, or it would keep leading from the other
+        // centre.
         if !members.voters.contains(&node.id()) {
             main.group().hand_over().await;
         }
         return Ok(());
     }
-    // The applied state may be stale, so confirm it before changing the voters.
+    // The applied state may be stale, so confirm leadership and catch up before changing the
+    // voters.
     main.lead_and_apply(Instant::now() + DEFAULT_TIMEOUT)
         .await?;
     if main.state().centres() != Some(centres) {
@@ -56,8 +60,8 @@ pub(crate) async fn drive(node: &Node, main: &Line) -> Result<(), Error> {
             }
         }
         tracing::info!(to = %centres.voting().name, "changing the voters of the main line");
-        // The change waits indefinitely for both majorities. After a timeout, the next round
-        // retries.
+        // The change would wait for ever for a majority of both the old and the new voters. After a
+        // timeout, the next call retries it.
         let changed =
             tokio::time::timeout(DEFAULT_TIMEOUT, main.group().change_voters(&wanted)).await;
         changed.map_err(|_| Error::OutcomeUnknown)??;
@@ -102,7 +106,8 @@ fn all_caught_up<'a>(main: &Line, nodes: impl Iterator<Item = &'a NodeId>) -> bo
     reached.all(|reached| reached.is_some_and(|at| at.index.saturating_add(LAG_MAX) >= last))
 }
 
-/// Proposes without forwarding, so that a former leader's stale step cannot reach the new leader.
+/// Proposes a membership command on this node only. It is never forwarded, so that a deposed
+/// leader's outdated command cannot reach the new leader.
 pub(crate) async fn propose(node: &Node, main: &Line, command: Command) -> Result<(), Error> {
     let proposal = Proposal::by_node(node.id(), domain::Command::Centre(command.clone()));
     let attempt = main.write(proposal, Instant::now() + DEFAULT_TIMEOUT).await;

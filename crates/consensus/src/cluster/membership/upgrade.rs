@@ -1,4 +1,5 @@
-//! Raises the rules version once every node supports it.
+//! Switches the cluster to a newer version of the rules for applying entries, once every node
+//! supports it.
 
 use domain::Command;
 use domain::topology::cluster;
@@ -7,7 +8,8 @@ use crate::cluster::Node;
 use crate::replication::line::Error;
 use crate::replication::{Line, Proposal};
 
-/// Raises the rules version to the highest that all nodes support. Runs on the leader.
+/// Raises the version of the rules for applying entries to the highest that all nodes support. Runs
+/// on the leader.
 pub(crate) async fn raise(node: &Node, main: &Line) -> Result<(), Error> {
     let state = main.state();
     let (now, own) = (state.header().rules_version, node.versions().rules);
@@ -17,7 +19,7 @@ pub(crate) async fn raise(node: &Node, main: &Line) -> Result<(), Error> {
     let centres = node.centres();
     let others = centres.all().flat_map(|centre| &centre.nodes);
     let others = others.map(|member| member.id).filter(|id| *id != node.id());
-    // A node with no recent status may not have been upgraded.
+    // A node with no recent status report may still run the old binary, so change nothing.
     let known = others
         .map(|id| Some(node.monitor().recent_report(id)?.rules))
         .collect::<Option<Vec<u32>>>();

@@ -26,7 +26,7 @@ pub(crate) struct MainLineStatus {
     pub(crate) beginning: Option<Digest>,
 }
 
-/// Tracks the status reports of the other nodes, and the facts that this node reports.
+/// Tracks the other nodes' status reports, and the facts that this node reports about its own host.
 pub struct PeerMonitor {
     local: Arc<LocalNode>,
     statuses: PeerStatuses,
@@ -81,8 +81,8 @@ impl PeerMonitor {
         node == self.local.id() || self.recent_report(node).is_some()
     }
 
-    /// The longest round trip to a reachable peer. Timeouts of calls that may cross to the other
-    /// centre are extended by multiples of it.
+    /// The longest round trip to a reachable peer. Calls that may cross to the other centre add a
+    /// multiple of it to their timeouts.
     #[must_use]
     pub fn longest_round_trip(&self) -> Duration {
         let others = self.local.peers().others().into_iter();
@@ -102,7 +102,8 @@ impl PeerMonitor {
         read_lock(&self.facts).clone()
     }
 
-    /// The ids in this node's slot, as reported by peers that run a main line of `epoch` or later.
+    /// The ids that peers have registered for this node's configured number (its slot). Only peers
+    /// that run a main line of `epoch` or later count.
     pub(crate) fn reported_slot_ids(&self, epoch: u64) -> BTreeSet<NodeId> {
         let peers = self.local.peers().other_ids();
         peers

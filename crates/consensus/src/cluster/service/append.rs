@@ -23,7 +23,7 @@ pub(super) fn append(
     let refusal = Arc::clone(&refused);
     let requests = stream::once(async { Ok(first) })
         .chain(inbound)
-        // Raft keeps reading until the stream ends, even after it has stopped.
+        // Even a stopped openraft engine keeps reading this stream, so end it when the line stops.
         .take_until(line.clone().stopped())
         .map(move |message| {
             let message = message?;

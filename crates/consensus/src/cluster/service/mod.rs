@@ -1,7 +1,7 @@
 //! The peer gRPC service, which handles requests from other nodes.
 //!
-//! Every message names its line. That name is checked first, because Raft log ids do not identify a
-//! line. The server crate authenticates the caller.
+//! Every message names its line. The service checks that name first, because different lines can
+//! have entries with the same Raft log id. The server crate authenticates the caller.
 
 mod append;
 mod convert;
@@ -32,8 +32,8 @@ use crate::replication::{Line, wire};
 use crate::storage::files::FileExt as _;
 use crate::storage::raft::TypeConfig;
 
-/// The calling node's slot, from its certificate. The server puts it in the request's extensions.
-/// If it is absent, the caller is trusted.
+/// The calling node's configured number, taken from its certificate. The server puts it in the
+/// request's extensions. If it is absent, the caller is trusted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Caller(pub NodeId);
 
@@ -70,7 +70,8 @@ impl Service {
         )))
     }
 
-    /// Returns the line that a message addresses, after checking its node id, epoch and digest.
+    /// Returns the line that a message is for. Fails if the message names another node or epoch, or
+    /// a main line that a different promotion started.
     fn line(&self, named: Option<peer::LineRef>) -> Result<Line, Status> {
         let meant = named.as_ref().map_or(0, |named| named.node);
         if meant != 0 && NodeId(meant) != self.node.id() {
@@ -99,7 +100,8 @@ impl Service {
     }
 }
 
-/// Rejects a proposal made in another node's name, such as a claim that it holds a key.
+/// Rejects a proposal that one node makes in another's name, such as a claim that the other node
+/// holds an encryption key.
 fn check_actor(caller: Option<Caller>, actor: &Actor) -> Result<(), Status> {
     match (caller, actor) {
         (Some(Caller(caller)), Actor::Node(named)) if caller.slot() != named.slot() => {
@@ -124,7 +126,8 @@ impl PeerService for Service {
         request: Request<Streaming<peer::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
         let service = self.clone();
-        // Return the response stream before reading a request, because the sender waits for it.
+        // Return the response stream before reading any request, because the sender waits for that
+        // stream.
         let responses = stream::once(async move {
             let mut inbound = request.into_inner();
             // A sender may open a stream long before it sends the first request.

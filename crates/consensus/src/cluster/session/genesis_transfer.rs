@@ -1,6 +1,7 @@
 //! Transfers genesis files between nodes.
 //!
-//! A received file is verified against the requested digest. The timeout depends on its size.
+//! A received file is verified against the requested digest. The timeout depends on the file's
+//! size.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -24,7 +25,7 @@ use crate::storage::{FIRST_EPOCH, files, genesis, image, layout};
 const GENESIS_BYTES_MAX: u64 = 4 << 30;
 
 impl Branches {
-    /// Fetches a genesis from a peer, and stores it only if its boundary and full digest match.
+    /// Fetches a genesis from a peer, and stores it only if its boundary and digest match.
     ///
     /// # Errors
     /// `Branch` when the peer has none or cannot be reached. `Image` when the file does not match.
@@ -117,8 +118,8 @@ async fn append(mut file: files::File, chunk: Vec<u8>) -> io::Result<files::File
     crate::runtime::blocking::run(move || file.write_all(&chunk).map(|()| file)).await?
 }
 
-/// Fetches the initial state of a promoted main line, and stores it only if it matches the
-/// promotion terms.
+/// Fetches the initial state of the main line that a promotion starts. Stores it only if it matches
+/// the digest and last entry that the operators signed.
 pub(crate) async fn receive_initial_state(
     local: &LocalNode,
     reference: &LineRef,

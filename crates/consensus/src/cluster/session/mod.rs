@@ -1,4 +1,5 @@
-//! Sessions at the secondary centre: boundaries, branches, unplanned opening and rollover.
+//! Sessions at the secondary centre: boundaries, branches, opening without the primary, and
+//! rollover.
 
 pub(crate) mod boundary;
 pub mod branches;

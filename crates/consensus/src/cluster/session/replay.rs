@@ -20,17 +20,19 @@ pub struct DiskReplay {
     pub digests: Digests,
 }
 
-/// Rebuilds the state after an applied entry, from the last snapshot before it and the log.
+/// Rebuilds the state as it was after `entry`. It loads the last earlier snapshot and replays the
+/// log.
 ///
 /// # Errors
-/// If a newer snapshot has replaced that snapshot, or the snapshot or the log is damaged.
+/// If the needed snapshot has been replaced by a newer one, or if it or the log is damaged.
 #[crate::boxed]
 pub async fn from_disk(line: &Line, entry: LogId) -> Result<DiskReplay, Error> {
     let permit = REPLAYS.acquire().await;
     let shared = Arc::clone(&line.inner.shared);
     shared.log().barrier().await?;
     blocking(move || {
-        // The work continues if the caller goes away, so the permit moves here.
+        // The replay continues even if the caller is cancelled, so this closure must hold the
+        // permit.
         let _permit = permit;
         Ok(DiskReplay {
             snapshot: shared.snapshots().at_or_before(entry),

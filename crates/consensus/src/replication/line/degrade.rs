@@ -1,4 +1,5 @@
-//! Degrades the main line to asynchronous replication while the secondary is silent, and recovers.
+//! Degrades the main line to asynchronous replication while the secondary is silent, and restores
+//! synchronous replication once it has caught up.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -14,8 +15,8 @@ use crate::replication::line::{DEFAULT_TIMEOUT, Line};
 /// How many consecutive checks must find the secondary caught up before synchronous replication
 /// resumes. This keeps a flapping link from degrading the line repeatedly.
 const STEADY_CHECKS: u32 = 10;
-/// The secondary counts as caught up if it has the log as it was this many checks ago. Under load it
-/// always trails by one round trip.
+/// The secondary counts as caught up if it has every entry that the leader had this many checks
+/// ago. Under load it never has the very latest, because it trails by one round trip.
 const LAG_CHECKS: usize = 5;
 
 /// Background task of the leader. Degrades to asynchronous replication when the secondary
@@ -102,14 +103,15 @@ impl SecondaryProgress {
         let mode = state.policy().protection;
         let promise = state.header().protection;
         if promise.degraded_since.is_some() {
-            // Right after a promotion there is no secondary, so the line cannot recover.
+            // Right after a promotion there is no secondary, so replication must stay degraded.
             state.secondary_nodes().next()?;
             return (self.caught_up >= STEADY_CHECKS).then_some(protection::Command::Recover);
         }
         let limit = Duration::from_millis(state.policy().degrade_after_ms);
         let held_up = match mode {
             Mode::Sync => true,
-            // Under `async`, only entries written under `sync` still wait for the secondary.
+            // In `async` mode, only entries that were written earlier in `sync` mode wait for the
+            // secondary.
             Mode::Async => self.persisted < promise.sync_until,
             Mode::Strict => false,
         };

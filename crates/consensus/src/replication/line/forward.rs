@@ -1,5 +1,5 @@
-//! Forwards proposals to the leader in batches. Each gets its response as soon as its outcome is
-//! known.
+//! Forwards proposals to the leader in batches. Each proposal gets its response as soon as its
+//! outcome is known, without waiting for the rest of its batch.
 
 use std::error::Error as _;
 use std::mem;
@@ -17,8 +17,8 @@ use crate::replication::line::{DEFAULT_TIMEOUT, Error, Line, PROPOSALS_MAX};
 use crate::replication::transport::peers::Client;
 use crate::replication::transport::wire;
 
-/// A message that has reached this size takes no more proposals. Even with one more proposal of the
-/// largest size, it fits into `peers::MESSAGE_BYTES_MAX`.
+/// Once a message reaches this size, no more proposals are added. Even if its last proposal has the
+/// largest allowed size, the message fits into `peers::MESSAGE_BYTES_MAX`.
 const MESSAGE_BYTES: usize = 1 << 20;
 
 /// A proposal that waits for the leader's response.
@@ -67,14 +67,14 @@ pub(crate) async fn run(line: Line, mut queue: mpsc::Receiver<QueuedProposal>) {
         }
         for (leader, batch) in messages(mem::take(&mut waiting)) {
             let client = line.inner.peers.client(leader);
-            // The task must not hold the line, which may be stopped and reopened before the
-            // response.
+            // Give the task no handle to the line, which may be stopped and reopened before the
+            // response arrives.
             tokio::spawn(send(client, line.wire_ref(), batch));
         }
     }
 }
 
-/// Groups proposals into messages by leader and size. Drops those whose caller has gone.
+/// Groups proposals into messages by leader and size. Drops those whose caller no longer waits.
 fn messages(waiting: Vec<QueuedProposal>) -> Vec<(NodeId, Vec<QueuedProposal>)> {
     let mut messages: Vec<(NodeId, Vec<QueuedProposal>)> = Vec::new();
     let mut bytes = 0;
@@ -114,7 +114,7 @@ async fn send(client: Option<Client>, line: peer::LineRef, batch: Vec<QueuedProp
     let mut responses = match tokio::time::timeout(DEFAULT_TIMEOUT, client.propose(message)).await {
         Ok(Ok(responses)) => responses.into_inner(),
         Ok(Err(status)) if was_not_sent(&status) => return not_sent(waiting),
-        // Dropping the senders makes each caller's outcome unclear.
+        // The leader may have received the batch. Dropping the senders gives each caller `Unclear`.
         Ok(Err(_)) | Err(_) => return,
     };
     while let Ok(Ok(Some(reply))) = tokio::time::timeout(DEFAULT_TIMEOUT, responses.message()).await
@@ -143,7 +143,8 @@ pub(crate) fn execute_batch(
         pending.push(async move {
             let attempt = match proposal {
                 Ok(proposal) => line.write(proposal, deadline).await,
-                // Let the sender retry: a later leader of another version may be able to decode it.
+                // This node cannot decode the proposal. Let the sender retry, because a later
+                // leader may run a version that can.
                 Err(_) => Attempt::Retry,
             };
             Ok(encode_response(place, attempt, line.leader()))
@@ -191,8 +192,8 @@ fn decode_response(response: peer::ProposeResponse) -> Attempt {
         Some(peer::propose_response::Result::Refusal(refusal)) => {
             use peer::refusal::Reason;
             match refusal.reason() {
-                // Retry: a leader with a bad clock hands over, and one with a failed disk has
-                // stopped.
+                // Retry, because another leader will follow: one with a bad clock hands over, and
+                // one with a failed disk has stopped.
                 Reason::NotLeader | Reason::ClockOff | Reason::Stopped | Reason::Storage => {
                     Attempt::Retry
                 }

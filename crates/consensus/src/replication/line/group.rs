@@ -21,7 +21,7 @@ use crate::storage::raft::{self, TypeConfig};
 const DRAIN_MAX: Duration = Duration::from_millis(400);
 /// How long a stopping leader waits for one voter to take over, before it tries the next.
 const TRANSFER_MAX: Duration = Duration::from_millis(300);
-/// A voter that has acknowledged no heartbeat for this long is the last choice as a successor.
+/// A voter that has acknowledged no heartbeat for this long is the last choice as the next leader.
 const SILENT_AFTER: Duration = Duration::from_millis(250);
 
 /// The members of a line's group, as this node knows them.
@@ -89,7 +89,8 @@ impl Group {
         }
     }
 
-    /// Whether the group has voters and none of `nodes` is one, in either half of a joint change.
+    /// Whether the group has voters, and none of them is in `nodes`. During a joint-consensus
+    /// change, both the old and the new voters count.
     #[must_use]
     pub fn has_no_voter_among(&self, mut nodes: impl Iterator<Item = NodeId>) -> bool {
         let metrics = self.raft.server_metrics();
@@ -182,9 +183,10 @@ impl Group {
         if !self.is_leader() {
             return;
         }
-        // A write that is still in flight at the transfer ends with an unknown outcome.
+        // Let the writes in flight finish first. The transfer would leave their outcomes unknown.
         let _paused = tokio::time::timeout(DRAIN_MAX, self.writes.write()).await;
-        // A voter refuses until its clock has been checked, as happens just after its restart.
+        // Try each voter in turn. One that has just restarted refuses to lead until its clock has
+        // been checked.
         for successor in self.successors() {
             self.transfer_to(successor).await;
             let deposed = async { while self.is_leader() && changes.changed().await.is_ok() {} };
@@ -195,7 +197,7 @@ impl Group {
         tracing::warn!(line = %self.line, "no node took over leadership");
     }
 
-    /// Transfers leadership to the best successor, if there is one.
+    /// Transfers leadership to the most suitable other voter, if there is one.
     #[crate::boxed]
     pub async fn hand_over(&self) {
         if let Some(successor) = self.successors().into_iter().next() {
@@ -203,7 +205,8 @@ impl Group {
         }
     }
 
-    /// The other voters, best first: those that respond to heartbeats, then by their logs.
+    /// The other voters, ranked as candidates for leadership: first by whether they respond to
+    /// heartbeats, then by how much of the log they have.
     fn successors(&self) -> Vec<NodeId> {
         let (voters, replication) = (self.membership().voters, self.replication());
         let metrics = self.raft.data_metrics();

@@ -38,27 +38,28 @@ use crate::runtime::tasks::TaskSet;
 use crate::storage::raft::TypeConfig;
 use crate::storage::store::Log;
 
-/// The largest encoded envelope, in bytes. An append ends with the entry that takes it past one
-/// mebibyte, so it always fits into `peers::MESSAGE_BYTES_MAX`.
+/// The largest encoded log entry payload (`Envelope`), in bytes. An append takes no more entries
+/// once it exceeds one mebibyte, so it always fits into `peers::MESSAGE_BYTES_MAX`.
 pub const ENVELOPE_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// The maximum number of entries in one append.
 pub const ENTRIES_PER_APPEND: u64 = 300;
 /// The maximum number of this node's proposals in flight on one line.
 pub const PROPOSALS_MAX: usize = 4096;
 
-/// How often a leader sends heartbeats. `ticks` triggers them, not openraft.
+/// How often a leader sends heartbeats. The `ticks` module triggers them, instead of openraft.
 const HEARTBEAT_MS: u64 = 100;
-// Both centres vote during a switchover, so heartbeats and votes must survive the round trip between
-// them. openraft abandons a heartbeat after its `heartbeat_interval`, and a vote after the shortest
-// election timeout, and requires the first to be less than the second.
+// Both centres vote during a switchover, so the timeouts must allow for a round trip between them.
+// openraft abandons a heartbeat after `heartbeat_interval`, and a vote after the shortest election
+// timeout. It requires `heartbeat_interval` to be the smaller of the two.
 const HEARTBEAT_TIMEOUT_MS: u64 = ELECTION_MIN_MS - 10;
-// A follower starts an election after the leader's lease, which is the longest timeout, plus a random
-// timeout between the two: about 0.9 s after the last heartbeat.
+// A follower first waits out the leader's lease (`ELECTION_MAX_MS`), and then a random time between
+// these two values. So it starts an election about 0.9 s after the last heartbeat.
 const ELECTION_MIN_MS: u64 = 400;
 const ELECTION_MAX_MS: u64 = 450;
 /// The timeout for one snapshot segment. `network` has the timeout for a whole snapshot.
 const SNAPSHOT_TIMEOUT_MS: u64 = 60_000;
-/// Entries kept before a snapshot, so that a briefly absent node can catch up from the log.
+/// The number of entries that are kept although a snapshot covers them, so that a briefly absent
+/// node can catch up from the log.
 const ENTRIES_KEPT: u64 = 5_000;
 /// A follower this far behind is sent a snapshot.
 const LAG_MAX: u64 = 20_000;
@@ -95,10 +96,10 @@ pub enum Error {
     /// The disk failed; the line stops here until the node is restarted.
     #[error("storage failed: {0}")]
     Storage(String),
-    /// The envelope exceeds `ENVELOPE_BYTES_MAX`; nothing was executed.
+    /// The encoded log entry exceeds `ENVELOPE_BYTES_MAX`; nothing was executed.
     #[error("the command has {bytes} bytes, but the limit is {ENVELOPE_BYTES_MAX}; split it")]
     TooLarge {
-        /// The envelope's encoded size.
+        /// The encoded size of the entry's payload.
         bytes: usize,
     },
 }
@@ -140,7 +141,8 @@ pub struct LineConfig {
     pub clock: Arc<dyn Clock>,
     /// Whether this node's clock agreed with its peers' at the last check.
     pub clock_is_ok: bool,
-    /// The clock's last good reading, which reveals later steps.
+    /// The last clock reading that agreed with the peers'. It reveals whether the clock jumps
+    /// later.
     pub last_good: LastGoodReading,
     /// The line's log on this node's disk.
     pub log: Log,
@@ -158,7 +160,8 @@ pub struct Line {
 
 pub(crate) struct Inner {
     pub(crate) reference: LineRef,
-    /// The digest that distinguishes a promoted main line from others of its epoch (`Terms::line`).
+    /// Identifies the promotion that started this main line, in case two promotions compete for one
+    /// epoch (`Terms::line`).
     pub(crate) beginning: Option<Digest>,
     pub(crate) raft: Raft,
     group: Group,
@@ -186,8 +189,8 @@ impl fmt::Debug for Line {
 }
 
 impl Line {
-    /// Starts this node's Raft member from its files on disk. `beginning` is the digest that
-    /// identifies a promoted main line.
+    /// Starts this node's Raft member from its files on disk. For a main line that a promotion
+    /// started, `beginning` is the digest that identifies that promotion.
     ///
     /// # Errors
     /// `Storage` when the disk cannot be read.
@@ -276,7 +279,8 @@ impl Line {
     #[crate::boxed]
     pub async fn is_initialized(&self) -> Result<bool, Error> {
         self.running()?;
-        // This is polled. openraft logs an error if its caller is cancelled, as it is at shutdown.
+        // Avoid calling openraft if possible. This method runs often, and openraft logs an error
+        // when a caller is cancelled, as happens at shutdown.
         if !self.group().membership().voters.is_empty() {
             return Ok(true);
         }
@@ -317,7 +321,8 @@ impl Line {
         self.inner.reference.clone()
     }
 
-    /// The audit head in the line's initial state, inherited from another line or from a backup.
+    /// The point of the audit hash chain at which this line starts. The earlier records belong to
+    /// another line, or to a backup.
     #[must_use]
     pub fn initial_audit_head(&self) -> Head {
         self.inner.shared.base().header().audit
@@ -393,8 +398,7 @@ impl Line {
         }
     }
 
-    /// Resolves with the error when the Raft engine fails. Only a process restart recovers from
-    /// that.
+    /// Resolves with the error when the Raft engine fails. The process must then be restarted.
     #[crate::boxed]
     pub async fn failed(&self) -> Error {
         let mut metrics = self.inner.raft.metrics();
@@ -410,8 +414,8 @@ impl Line {
     }
 
     /// Sets whether this node's clock agrees with its peers' (replication.md, Time). While it does
-    /// not, the node starts no election and rejects proposals. A leader tries to hand over on each
-    /// call with `false`.
+    /// not, the node starts no election and rejects proposals. Each call with `false` makes a
+    /// leader try to hand over.
     pub fn set_clock_ok(&self, ok: bool) {
         self.inner.clock_is_ok.store(ok, Ordering::SeqCst);
         self.inner.raft.runtime_config().elect(ok);
@@ -421,8 +425,8 @@ impl Line {
         }
     }
 
-    /// Whether this node's clock agreed with its peers' at the last check, and has not stepped
-    /// since.
+    /// Whether this node's clock agreed with its peers' at the last check, and has not jumped since
+    /// that check.
     #[must_use]
     pub fn clock_is_ok(&self) -> bool {
         self.clock_was_ok() && self.inner.last_good.is_steady()
@@ -450,7 +454,8 @@ impl Line {
         Ok(self.inner.raft.trigger().elect(true).await?)
     }
 
-    /// Purges the log up to an index, as far as snapshots and pins allow.
+    /// Purges the log up to an index. Entries stay if no snapshot covers them, or a genesis needs
+    /// them.
     ///
     /// # Errors
     /// `Stopped` and `Storage`.
@@ -494,8 +499,8 @@ impl Line {
         let _closed = stopped.wait_for(|stopped| *stopped).await;
     }
 
-    /// Runs a call into the engine, and abandons it once the line is stopped. openraft logs an
-    /// error for every call that it finds pending after its shutdown.
+    /// Runs a call into openraft, and abandons it once the line is stopped. Otherwise openraft
+    /// would log an error for every call that is still pending after its shutdown.
     pub(crate) async fn unless_stopped<T>(&self, call: impl Future<Output = T>) -> Option<T> {
         let mut stopped = self.inner.stopped.subscribe();
         tokio::select! {
@@ -532,7 +537,8 @@ fn config(reference: &LineRef, clock_is_ok: bool) -> Result<openraft::Config, Er
         notification_channel_size: Some(8192),
         enable_elect: clock_is_ok,
         enable_pre_vote: Some(true),
-        // A restarted leader must be re-elected, because its clock has not been checked yet.
+        // A restarted node must not resume leading without an election: its clock has not been
+        // checked yet.
         enable_leader_restore: Some(false),
         ..openraft::Config::default()
     }

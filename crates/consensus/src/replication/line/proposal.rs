@@ -30,18 +30,18 @@ impl Proposal {
 /// The result of one attempt to execute a proposal.
 #[derive(Debug)]
 pub(crate) enum Attempt {
-    /// Executed, at this log id.
+    /// The command was executed at this log id.
     Done(LogId, Outcome),
-    /// Not executed, and worth retrying.
+    /// The command was not executed, and is worth retrying.
     Retry,
     /// The command may have been executed, or may still be.
     Unclear,
-    /// Not executed, and not worth retrying.
+    /// The command was not executed, and is not worth retrying.
     Refused(Error),
 }
 
 impl Attempt {
-    /// The result of a single attempt that is not retried.
+    /// Converts this attempt into a final result, for a caller that does not retry.
     pub(crate) fn into_result(self) -> Result<(LogId, Outcome), Error> {
         match self {
             Self::Done(at, outcome) => Ok((at, outcome)),

@@ -1,8 +1,8 @@
 //! Proposes a command from any node: sends it to the leader and returns the outcome.
 //!
-//! The leader adds the timestamp. Attempts are retried until the deadline if that is safe: always
-//! when nothing was executed, but after a lost response only with a request id, which the state
-//! deduplicates. Without one, a lost response is `OutcomeUnknown`.
+//! The leader adds the timestamp. An attempt that executed nothing is retried until the deadline.
+//! After a lost response, a retry is safe only with a request id, which lets the state detect the
+//! duplicate. Without a request id, a lost response is `OutcomeUnknown`.
 
 use std::time::Duration;
 
@@ -29,14 +29,16 @@ impl Line {
     /// `state` shows it.
     ///
     /// # Errors
-    /// `OutcomeUnknown` when the command may have been executed; all others mean that it was not.
+    /// `OutcomeUnknown` when the command may have been executed. Any other error means that it was
+    /// not.
     #[crate::boxed]
     pub async fn propose(&self, proposal: Proposal) -> Result<Outcome, Error> {
         let deadline = Instant::now() + DEFAULT_TIMEOUT;
         if !self.clock_was_ok() {
             return Err(Error::ClockOff);
         }
-        // Check before appending, because an older node could not even decode the entry.
+        // Reject a command that is too new for the cluster before it enters the log, because a node
+        // with an older binary could not even decode the entry.
         let state = self.state();
         if let Err(rejection) = state.require_rules(proposal.command.rules_needed()) {
             return Ok(Outcome {
@@ -53,8 +55,8 @@ impl Line {
         let mut unclear = false;
         while Instant::now() < deadline {
             match self.attempt(&proposal, deadline).await {
-                // An earlier attempt may have run, and its request record may have been evicted
-                // since.
+                // The request id is too old for the state to remember, so an earlier attempt may
+                // have been executed unnoticed.
                 Attempt::Done(_, outcome) if unclear && is_too_old(&outcome) => {
                     return Err(Error::OutcomeUnknown);
                 }
@@ -71,7 +73,7 @@ impl Line {
                 Attempt::Refused(_) if unclear => return Err(Error::OutcomeUnknown),
                 Attempt::Refused(error) => return Err(error),
             }
-            // Right after an election the leader is not known yet, or has no lease.
+            // Wait briefly: right after an election, the leader is not known yet or has no lease.
             let _elapsed = tokio::time::timeout(RETRY_AFTER, self.changed()).await;
         }
         Err(if unclear {
@@ -132,13 +134,15 @@ impl Line {
             return Attempt::Retry;
         };
         let now = self.inner.clock.now();
-        // Check after reading the time, so that a stepped clock never timestamps an entry. The next
-        // clock check shows whether the peers stepped too, or this node must stop leading.
+        // Check the clock after reading it, so that no entry is timestamped after a clock jump. The
+        // next comparison shows whether the peers' clocks jumped too, or this node must stop
+        // leading.
         if !self.clock_is_ok() {
             return Attempt::Retry;
         }
-        // Timestamps never go back, even across leaders. The exception is a line clock that is too
-        // far ahead: an entry with that time, queued behind the clock repair, would undo the repair.
+        // Timestamps never go back, even across leaders, unless the line's clock is far ahead of
+        // real time. An operator then sets it back, and a queued entry with the old time would undo
+        // that repair.
         let at = {
             let state = self.state();
             let is_ahead = state.clock_ahead_ms(now).is_some();
@@ -160,7 +164,7 @@ impl Line {
             return Attempt::Refused(Error::TooLarge { bytes });
         }
         if let Some(advance) = self.advance(&envelope) {
-            // Without that entry, the command would be rejected as a clock jump.
+            // Without an `AdvanceClock` entry first, the command would be rejected as a clock jump.
             let Attempt::Done(..) = self.submit(advance, deadline).await else {
                 return Attempt::Retry;
             };
@@ -184,8 +188,9 @@ impl Line {
         reference.line != LineId::Main || reference.epoch == self.state().header().epoch
     }
 
-    /// The `AdvanceClock` entry that must precede `next` after a long idle period (replication.md,
-    /// Time). The caller has checked this node's clock against its peers'.
+    /// The `AdvanceClock` entry that must precede `next` after a long idle period, so that the gap
+    /// is not taken for a clock jump (replication.md, Time). The caller has checked this node's
+    /// clock against its peers'.
     fn advance(&self, next: &Envelope) -> Option<Envelope> {
         if matches!(
             next.command,
@@ -239,7 +244,7 @@ fn is_too_old(outcome: &Outcome) -> bool {
     outcome.result == outcome::Result::Rejected(outcome::Rejection::RequestTooOld)
 }
 
-/// Names an outcome for a log line: `done`, `failed`, or the rejection's code.
+/// Names an outcome for a log message: `done`, `failed`, or the rejection's code.
 pub(crate) fn outcome_name(outcome: &Outcome) -> String {
     match &outcome.result {
         outcome::Result::Done(_) => "done".to_owned(),

@@ -1,8 +1,8 @@
 //! Synchronous replication to the secondary centre.
 //!
-//! A main line response waits until the secondary has persisted the entries it depends on, or until
-//! the log records a degrade to asynchronous replication. Only the leader knows the replication
-//! progress, so forwarded proposals and reads wait there too.
+//! A response from the main line waits until the secondary has persisted the entries it depends on,
+//! or until the log records that replication has degraded. Only the leader knows the secondary's
+//! progress, so forwarded proposals and reads also wait at the leader.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +26,8 @@ use crate::storage::raft;
 
 /// How often the leader checks the secondary's progress.
 pub(super) const CHECK_EVERY: Duration = Duration::from_millis(100);
-/// How long a `strict` read waits for openraft's heartbeats before it sends its own.
+/// In the `strict` replication mode, a read waits this long for openraft's heartbeats to the
+/// secondary before it sends its own.
 const PROBE_AFTER: Duration = Duration::from_millis(10);
 
 /// How far the secondary has persisted the log, as the leader of a term knows it.
@@ -38,9 +39,9 @@ pub(crate) struct Persisted {
     pub(crate) index: u64,
 }
 
-/// Waits on the leader of `term` until a response that depends on the entry `at` may be sent.
-/// Returns the log id that a node must apply before it responds. On a degraded line that is the
-/// last applied entry, so that the node sees the degradation.
+/// Runs on the leader of `term`, and waits until a response that depends on the entry `at` may be
+/// sent. Returns the log id that a node must apply before it responds. If replication has degraded,
+/// that is the last applied entry, so that the responding node knows of the degradation.
 ///
 /// # Errors
 /// `SecondaryUnreachable` when the deadline passed before the secondary confirmed. `OutcomeUnknown`
@@ -91,9 +92,9 @@ pub(crate) async fn protect(
     }
 }
 
-/// Under `strict`, waits on the leader of `term` until a majority of the secondary acknowledges a
-/// message sent after `since`. Even old data needs this, because the secondary may have been
-/// promoted and changed it.
+/// In the `strict` replication mode, waits until a majority of the secondary acknowledges a message
+/// sent after `since`. Runs on the leader of `term`. Even a read of old data must wait, because the
+/// secondary may have been promoted and changed that data.
 ///
 /// # Errors
 /// As `protect`.
@@ -113,9 +114,9 @@ pub(crate) async fn followed_since(
     }
 }
 
-/// Confirms in one round trip that the secondary follows the leader of `term`; `None` if it does not.
-/// openraft keeps only one heartbeat per member in flight and abandons a late one, so on a slow link
-/// its heartbeats take up to two round trips, or never succeed.
+/// Confirms in one round trip that the secondary follows the leader of `term`; `None` if it does
+/// not. openraft's own heartbeats are too slow for this: it keeps one per member in flight and
+/// abandons a late one. On a slow link they take up to two round trips, or never succeed.
 async fn probe_secondary(line: &Line, term: u64) -> Option<()> {
     tokio::time::sleep(PROBE_AFTER).await;
     let vote = {
@@ -178,7 +179,7 @@ async fn heartbeats_since(
 }
 
 /// Limits the rate of the main line's heartbeats to the secondary centre, because no read waits for
-/// them. Under `strict` reads do wait for them (see `followed_since`), so there is no limit.
+/// them. The `strict` replication mode has no limit, as its reads do wait (see `followed_since`).
 pub(crate) fn heartbeat_pacing(line: &LineId, shared: Arc<Shared>) -> Pacing {
     let is_main = *line == LineId::Main;
     Pacing::new(move |target| {
@@ -222,7 +223,8 @@ pub(crate) async fn watch_secondary(line: Line, persisted: watch::Sender<Persist
 }
 
 /// The highest value, usually a log index, that a majority of the secondary has reached. `u64::MAX`
-/// if there is no secondary. During a membership change, the former majority must reach it too.
+/// if there is no secondary. While the secondary's membership is changing, a majority of its former
+/// nodes must reach the value too.
 fn confirmed(line: &Line, replicated: &[(u64, u64)]) -> u64 {
     let state = line.state();
     let now = reached(state.secondary_nodes(), replicated);

@@ -1,9 +1,10 @@
 //! Linearizable reads: a quorum confirms the leader, and this node waits until it has applied
 //! everything that was committed before the read.
 //!
-//! Callers that arrive during a round share the next one. The leader batches the rounds of all
-//! nodes in the same way, so one quorum check serves them all. The next round does not wait for a
-//! slow one, or each of these queues would add a round trip between the centres.
+//! A round is one request from a node for the leader's read index. Callers that arrive during a
+//! round share the next one. The leader batches the rounds of all nodes in the same way, so one
+//! quorum check serves them all. The next round does not wait for a slow one. If it did, each of
+//! these two queues would add a round trip between the centres.
 
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
@@ -23,17 +24,18 @@ use crate::replication::transport::wire;
 use crate::runtime::locks::lock;
 use crate::storage::raft;
 
-/// The maximum number of callers that wait for a round.
+/// The maximum number of reads that may wait for this node's next request for the read index.
 pub(crate) const READS_QUEUED_MAX: usize = 8192;
-/// The timeout of one round, including the search for a leader.
+/// The timeout of one request for the read index (a round), including the search for a leader.
 const ROUND_MAX: Duration = Duration::from_secs(2);
 const RETRY_AFTER: Duration = Duration::from_millis(50);
-/// The leader's pause after a confirmation that several callers shared. Under load this makes
-/// larger batches, and each confirmation costs a message to every member.
+/// The leader pauses this long after a quorum check that served several reads. Under load the pause
+/// makes batches larger, which helps because each check costs a message to every member.
 const PAUSE: Duration = Duration::from_millis(1);
-/// How long a round may delay the next one. With `ROUND_MAX`, this limits the rounds in flight to 100.
+/// How long a request for the read index may delay the next one. With `ROUND_MAX`, this limits the
+/// requests in flight to 100.
 const OVERLAP_AFTER: Duration = Duration::from_millis(20);
-/// The maximum number of rounds that wait for confirmation at the leader.
+/// The maximum number of read index requests that may wait at the leader for a quorum check.
 pub(crate) const CONFIRMATIONS_QUEUED_MAX: usize = 256;
 /// How long before the deadline the leader reports an unreachable secondary, so that the error
 /// arrives in time.
@@ -45,10 +47,11 @@ pub(crate) struct CachedRead {
     state: Arc<State>,
 }
 
-/// The reply channel of a caller that waits for a round.
+/// The channel on which a waiting read receives the read index.
 pub(crate) type ReadReply = oneshot::Sender<Result<LogId, Error>>;
 
-/// A node's read round that waits for this node to confirm its leadership.
+/// A node's request for the read index, which waits until a quorum confirms this node as the
+/// leader.
 pub(crate) struct ReadRound {
     callers: u32,
     deadline: Instant,
@@ -101,7 +104,8 @@ impl Line {
         if self.inner.reference.line == LineId::Main {
             let (header, mode) = (state.header(), state.policy().protection);
             let needed = header.protection.needed(mode, header.applied.index);
-            // Entries applied since the round may not be protected yet. A new round covers them.
+            // `state` may include entries after `at` that are not protected yet. Another
+            // `read_index` waits until they are.
             while at.index < needed {
                 at = self.read_index().await?;
             }
@@ -139,7 +143,8 @@ impl Line {
     }
 
     /// Returns the log id that a read must wait for, once a quorum has confirmed this node as the
-    /// leader and that entry is protected. `callers` is the number of reads in the round.
+    /// leader and that entry is protected. `callers` is the number of reads that share this
+    /// request.
     pub(crate) async fn confirm_leading(
         &self,
         callers: u32,
@@ -162,7 +167,8 @@ impl Line {
 
     async fn confirm(&self, deadline: Instant) -> Result<LogId, Error> {
         let (term, started) = (self.term(), raft::now());
-        // Apply first: the protection that is needed depends on the entries up to the read index.
+        // Apply up to the read index first, because those entries decide how much the secondary
+        // must have.
         let at = self.lead_and_apply(deadline).await?;
         if planted::is(Fault::UnprotectedRead) {
             return Ok(at);
@@ -185,7 +191,8 @@ impl Line {
         })
     }
 
-    /// Like `confirm_leading`, but does not wait for the secondary. For the leader's own decisions.
+    /// Like `confirm_leading`, but does not wait for the secondary. The leader uses it before its
+    /// own decisions, such as a change of voters.
     pub(crate) async fn lead_and_apply(&self, deadline: Instant) -> Result<LogId, Error> {
         let at = self.leading_at().await?;
         if self.wait_applied(at.index, deadline).await {
@@ -282,7 +289,8 @@ async fn expire_cached_read(line: Line, age_max: Duration) {
     }
 }
 
-/// Runs read rounds while the line runs. Each round serves all callers queued at its start.
+/// Requests the read index for as long as the line runs. Each request serves all the reads that
+/// were queued when it started.
 pub(crate) async fn rounds(line: Line, mut queue: mpsc::Receiver<ReadReply>) {
     while let Some(first) = queue.recv().await {
         let mut waiting = vec![first];
@@ -305,7 +313,7 @@ fn reply(waiting: Vec<ReadReply>, result: &Result<LogId, Error>) {
     }
 }
 
-/// Runs a round, and moves it to a task of its own if it takes longer than `OVERLAP_AFTER`.
+/// Awaits `round`, but moves it to a task of its own if it takes longer than `OVERLAP_AFTER`.
 async fn run_or_detach(line: &Line, round: impl Future<Output = ()> + Send + 'static) {
     let mut round = Box::pin(round);
     let finished = tokio::time::timeout(OVERLAP_AFTER, &mut round).await;
@@ -315,7 +323,8 @@ async fn run_or_detach(line: &Line, round: impl Future<Output = ()> + Send + 'st
     }
 }
 
-/// Confirms this node's leadership while the line runs, once for each batch of queued rounds.
+/// For each batch of queued read index requests, checks with a quorum that this node still leads.
+/// Runs for as long as the line does.
 pub(crate) async fn confirmations(line: Line, mut queue: mpsc::Receiver<ReadRound>) {
     while let Some(first) = queue.recv().await {
         // Use the earliest deadline, so that every caller gets an error in time.

@@ -14,15 +14,15 @@ const ENTRIES_BASE: u64 = 10_000;
 /// Each node adds a different multiple of this, to stagger the snapshots.
 const ENTRIES_STEP: u64 = 1_700;
 const STEPS: u64 = 7;
-/// A snapshot's cost grows with the state, so the distance between two grows by one entry for this
-/// many rows.
+/// A larger state makes snapshots more costly. So for every this many rows in the state, one more
+/// entry must be applied before the next snapshot.
 const ROWS_PER_ENTRY: u64 = 16;
 /// Replaces `ROWS_PER_ENTRY` under heavy load, where throughput matters more than replay time.
 const ROWS_PER_ENTRY_BUSY: u64 = 2;
 /// The load is heavy if at least this many entries are applied between two checks.
 const BUSY_ENTRIES: u64 = 1_000;
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-/// The longest wait for a snapshot before another line may build one.
+/// How long one line's snapshot build may keep this node's other line from starting its own.
 const BUILD_MAX: Duration = Duration::from_secs(120);
 
 /// Builds snapshots of the line for as long as it runs.

@@ -1,11 +1,11 @@
 //! Drives openraft's timers: triggers a leader's heartbeats, and suspends a follower's ticks.
 //!
-//! openraft has one setting for the heartbeat interval and the heartbeat timeout. It holds the
-//! timeout, which is the longer one, so the heartbeats are triggered here.
+//! openraft has one setting for both the heartbeat interval and the heartbeat timeout. The timeout
+//! must be longer, so the setting is used for that, and this module triggers the heartbeats.
 //!
-//! openraft ticks five times within that timeout, and each tick wakes an idle node. A follower uses
-//! the ticks only to notice its election timeout, so it needs none until the shortest election
-//! timeout has passed since the leader's last message.
+//! openraft's timer ticks five times per heartbeat timeout, and each tick wakes an idle node. A
+//! follower needs the ticks only to notice its election timeout. So they stay off until the leader
+//! has been silent for the shortest election timeout.
 
 use std::time::Duration;
 
@@ -28,7 +28,8 @@ pub(super) async fn send_heartbeats(line: Line) {
     }
 }
 
-/// Turns the ticks on and off, for as long as the line runs.
+/// Turns openraft's timer off while this node hears from a leader, and on otherwise. Runs for as
+/// long as the line does.
 pub(super) async fn suspend_while_following(line: Line) {
     let raft = &line.inner.raft;
     let me = line.inner.peers.me().0;

@@ -9,7 +9,8 @@ use domain::state::{DigestInputs, Digests};
 /// The number of recent entries whose digests are kept.
 pub(crate) const LATEST: usize = 1024;
 
-/// The digests after each recent entry, and after selected entries that are never evicted.
+/// The state's digests after each recent entry. Those of entries passed to `keep` are never
+/// evicted.
 #[derive(Debug, Default)]
 pub(crate) struct DigestRing {
     latest: VecDeque<(LogId, DigestInputs)>,
@@ -29,8 +30,8 @@ impl DigestRing {
         self.latest.push_back((at, state));
     }
 
-    /// Protects the digests after this entry from eviction. The entry may be recent or still to
-    /// come.
+    /// Remembers the state's digests as of this entry, and never evicts them. The entry may be
+    /// recent, or not applied yet.
     pub(crate) fn keep(&mut self, at: LogId) {
         match self.find(at) {
             Some(digests) => drop(self.kept.insert(at, digests)),

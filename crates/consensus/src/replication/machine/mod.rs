@@ -29,7 +29,7 @@ use crate::storage::store::{Durable, Log, Pin};
 /// The maximum number of entries that are applied before their outcomes are published.
 const ENTRIES_MAX: usize = 64;
 
-/// Called after each envelope is applied, before its outcome is published. It gets the state right
+/// Called after each command is applied, before its outcome is published. It gets the state right
 /// after that entry, so it can take a genesis as an O(1) clone.
 pub type Hook = Arc<dyn Fn(LogId, &Envelope, &Outcome, &State) + Send + Sync>;
 
@@ -55,7 +55,8 @@ pub enum Error {
     },
 }
 
-/// An entry raised the rules version above the highest that this binary supports.
+/// An entry switched the line to a newer version of the rules for applying entries than this binary
+/// supports.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "entry {at} raises the rules version to {rules}, but this binary supports up \
@@ -94,8 +95,8 @@ impl Machine {
     /// Blocks.
     ///
     /// # Errors
-    /// When a snapshot's header is damaged, or the audit trail does not start at the head in
-    /// `base`.
+    /// When a snapshot's header is damaged, or the audit trail does not continue the hash chain
+    /// that `base` records.
     pub fn open(log: Log, trail: Trail, base: State, hook: Hook) -> Result<Self, Error> {
         let snapshots = Folder::open(log.disk().data(), log.reference())?;
         trail.begin_at(base.header().audit)?;
@@ -118,7 +119,8 @@ impl Machine {
         })
     }
 
-    /// Sets the highest supported rules version. An entry that exceeds it stops the state machine.
+    /// Sets the highest supported version of the rules for applying entries. An entry that switches
+    /// to a higher version stops the state machine.
     #[must_use]
     pub fn with_rules_version(mut self, rules: u32) -> Self {
         self.rules = rules;
@@ -188,7 +190,8 @@ impl Shared {
         self.ring().find(at)
     }
 
-    /// Protects the digests after this entry from eviction. The hook calls it for session entries.
+    /// Remembers the state's digests as of this entry, and never evicts them. The `Hook` calls this
+    /// for session commands.
     pub fn keep_digests(&self, at: LogId) {
         self.ring().keep(at);
     }
@@ -221,9 +224,9 @@ impl Shared {
         &self.base
     }
 
-    /// Retains the snapshot and log entries that rebuild the boundary's state. The hook calls this.
-    /// The pin survives a restart once the result resolves; purges and newer snapshots wait for
-    /// that.
+    /// Pins a boundary: keeps the snapshot and log entries that can rebuild its state. The `Hook`
+    /// calls this. The pin is durable once the result resolves; purges and newer snapshots wait
+    /// until then.
     pub fn pin(&self, boundary: LogId) -> Durable {
         if planted::is(Fault::SkipGenesisPin) {
             return self.log.barrier();
@@ -232,7 +235,8 @@ impl Shared {
         self.log.pin(Pin { boundary, from })
     }
 
-    /// Releases the boundary's pin, once its genesis is durable.
+    /// Stops keeping the snapshot and log entries for this boundary. Call it once the genesis is
+    /// durable.
     pub fn release(&self, boundary: LogId) -> Durable {
         self.log.release(boundary)
     }
@@ -278,7 +282,8 @@ impl Shared {
         Ok(state)
     }
 
-    /// Removes old snapshots, once every pin is durable.
+    /// Waits for pending log writes, and then removes the old snapshots that no genesis still
+    /// needs.
     async fn sweep(self: Arc<Self>) -> io::Result<()> {
         self.log.barrier().await?;
         let pinned: Vec<_> = self.log.pins().into_iter().map(|pin| pin.from).collect();
@@ -378,7 +383,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotWriter {
     type SnapshotData = File;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
-        // Make the pins durable first, because this snapshot allows the log to be purged.
+        // This snapshot allows the log to be purged. So first fsync the pins, which protect the
+        // entries that a genesis needs.
         self.shared.log.barrier().await?;
         let shared = Arc::clone(&self.shared);
         let (state, last) = (self.state.clone(), self.last);

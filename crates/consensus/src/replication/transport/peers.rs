@@ -16,7 +16,7 @@ use crate::replication::transport::versions::{ProtocolHeader, Versions};
 use crate::runtime::locks::{lock, read_lock, write_lock};
 
 /// The largest message that a node accepts from another, in bytes. It is several times the largest
-/// envelope, because an append may hold more than one.
+/// log entry, because one append may hold several entries.
 pub const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The chunk size for file transfers, in bytes.
@@ -59,7 +59,7 @@ pub struct BadAddress {
 #[derive(Clone)]
 pub struct Dialer {
     security: Security,
-    /// Addresses that are dialled instead of the registered ones, by node slot.
+    /// Addresses that are dialled instead of the registered ones, keyed by configured node number.
     overrides: BTreeMap<NodeId, String>,
 }
 
@@ -88,7 +88,7 @@ impl fmt::Debug for Dialer {
 }
 
 impl Dialer {
-    /// Connections without TLS. Only for tests within one process.
+    /// Returns a dialer that connects without TLS. Use it only for tests within one process.
     #[must_use]
     pub fn plaintext() -> Self {
         Self {
@@ -97,7 +97,7 @@ impl Dialer {
         }
     }
 
-    /// Connections without TLS that `connect` creates, for a simulated network.
+    /// Returns a dialer for a simulated network: `connect` creates each channel, without TLS.
     #[must_use]
     pub fn through(connect: impl Fn(Endpoint) -> Channel + Send + Sync + 'static) -> Self {
         Self {
@@ -106,8 +106,8 @@ impl Dialer {
         }
     }
 
-    /// Mutual TLS. `name` returns the DNS name that a node's certificate must have, so that a host
-    /// which takes over the address cannot impersonate the node.
+    /// Returns a dialer that uses mutual TLS. `name` returns the DNS name that a node's certificate
+    /// must have, so that a host which takes over the address cannot impersonate the node.
     #[must_use]
     pub fn tls(config: ClientTlsConfig, name: fn(NodeId) -> String) -> Self {
         Self {
@@ -119,8 +119,9 @@ impl Dialer {
         }
     }
 
-    /// Dials these node slots at the given addresses instead of the registered ones. Changing a
-    /// registered address takes a quorum, so nodes that have all moved need this to form one.
+    /// Dials these nodes at the given addresses instead of the registered ones. Changing a
+    /// registered address needs a quorum, so if all nodes have moved, they can form that quorum
+    /// only this way.
     #[must_use]
     pub fn with_overrides(self, overrides: BTreeMap<NodeId, String>) -> Self {
         Self { overrides, ..self }
@@ -173,7 +174,7 @@ pub struct Peers {
 struct Inner {
     cluster: ClusterId,
     me: NodeId,
-    /// Locked while channels are created, so that none misses a change of the TLS settings.
+    /// Locked while channels are created, so that no channel is built from outdated TLS settings.
     dialer: Mutex<Dialer>,
     version_header: ProtocolHeader,
     connected: RwLock<BTreeMap<NodeId, PeerChannels>>,
@@ -182,7 +183,8 @@ struct Inner {
 #[derive(Debug, Clone)]
 struct PeerChannels {
     peer: Peer,
-    /// Whether the node belongs to a centre. A retired node stays, so that its data can be fetched.
+    /// Whether the node belongs to a centre. A retired node stays in the directory, so that its
+    /// data can be fetched.
     member: bool,
     messages: Channel,
     files: Channel,
@@ -280,7 +282,7 @@ impl Peers {
     /// Checks that a node's peer listener responds at the given address, ignoring any override.
     ///
     /// # Errors
-    /// The cause, for an operator.
+    /// A message for the operator that says why the call failed.
     #[crate::boxed]
     pub async fn probe(&self, peer: &Peer) -> Result<(), String> {
         let dialer = lock(&self.inner.dialer)
@@ -288,7 +290,8 @@ impl Peers {
             .with_overrides(BTreeMap::new());
         let channel = dialer.channel(peer).map_err(|error| error.to_string())?;
         let mut client = self.limited(channel);
-        // `Join` only reads. TLS proves which node responds, and the call proves the listener.
+        // `Join` changes nothing, so it is safe as a probe. TLS proves which node responds, and a
+        // successful call proves that the port serves the peer service.
         let call = client.join(JoinRequest {
             cluster: self.cluster().0.to_vec().into(),
             place: self.me().slot().0,

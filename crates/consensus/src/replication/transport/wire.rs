@@ -40,7 +40,7 @@ pub fn line_ref(line: &LineRef) -> peer::LineRef {
     }
 }
 
-/// Encodes a line reference, with the digest that identifies a promoted main line.
+/// Encodes a line reference. For a main line, `beginning` identifies the promotion that started it.
 #[must_use]
 pub fn line_ref_with_digest(line: &LineRef, beginning: Option<Digest>) -> peer::LineRef {
     let mut named = line_ref(line);
@@ -51,7 +51,7 @@ pub fn line_ref_with_digest(line: &LineRef, beginning: Option<Digest>) -> peer::
     named
 }
 
-/// The digest that identifies a promoted main line, if the reference has one.
+/// The digest that identifies the promotion that started this main line, if the reference has one.
 #[must_use]
 pub fn beginning(line: &peer::LineRef) -> Option<Digest> {
     match &line.line {

@@ -1,4 +1,4 @@
-//! The result of a clock check, and detection of clock steps since the last good one.
+//! The result of comparing this node's clock with its peers', and detection of later clock jumps.
 
 use std::fmt;
 use std::sync::{Arc, RwLock};
@@ -23,7 +23,7 @@ pub enum ClockVerdict {
         /// How far this clock is ahead of the peers', in milliseconds.
         ahead_ms: i64,
     },
-    /// This clock differs too much, or has stepped.
+    /// This clock differs too much from the peers', or has jumped.
     Off {
         /// How far this clock is ahead of the others, in milliseconds.
         ahead_ms: i64,
@@ -49,8 +49,8 @@ impl ClockVerdict {
     }
 }
 
-/// The latest reading of this node's clock that agreed with its peers'. It reveals a later clock
-/// step immediately, before any entry gets a wrong timestamp.
+/// The latest reading of this node's clock that agreed with its peers'. With it, a later clock jump
+/// is detected at once, before any entry gets a wrong timestamp.
 #[derive(Clone)]
 pub struct LastGoodReading {
     pub(crate) base: Arc<dyn Clock>,
@@ -79,15 +79,16 @@ impl LastGoodReading {
         }
     }
 
-    /// Whether the clock is within `AHEAD_MS_MAX` of its last good reading plus the monotonic time
-    /// since. False if there is no good reading yet.
+    /// Whether the clock is within `AHEAD_MS_MAX` of the expected time: its last good reading, plus
+    /// the monotonic time that has elapsed. False if there is no good reading yet.
     #[must_use]
     pub fn is_steady(&self) -> bool {
         self.ahead_ms()
             .is_some_and(|ahead_ms| ClockVerdict::from_offset(ahead_ms).is_good())
     }
 
-    /// How far the clock has stepped ahead since its last good reading.
+    /// How far the clock has jumped forwards since its last good reading. Negative for a backward
+    /// jump.
     pub(crate) fn ahead_ms(&self) -> Option<i64> {
         let last = *read_lock(&self.reading);
         let last = last?;

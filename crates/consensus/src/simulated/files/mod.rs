@@ -85,8 +85,8 @@ fn no_folder() -> io::Error {
     io::Error::from(io::ErrorKind::NotADirectory)
 }
 
-/// Simulates the death of the process that uses this folder. Its I/O fails from here on, so that
-/// its teardown cannot reach the disk.
+/// Simulates the death of the process that uses this folder. All its later I/O fails, so that its
+/// destructors cannot write to the disk.
 pub fn turn_off(folder: &Path) {
     disks().off.insert(folder.to_owned());
 }
@@ -368,7 +368,7 @@ pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
 pub fn remove_file(path: impl AsRef<Path>) -> io::Result<()> {
     let path = path.as_ref();
     let mut disks = disks();
-    // Checked as a sync, so that deleting works on a full disk.
+    // Treat a deletion as a sync, not a write, so that it succeeds on a full disk.
     disks.allow(path, Change::Sync)?;
     let (parent, name) = disks.parent(path)?;
     disks.names(parent)?.remove(name).ok_or_else(missing)?;

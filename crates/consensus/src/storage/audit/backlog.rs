@@ -7,7 +7,8 @@ use tokio::sync::Notify;
 
 use crate::runtime::locks::lock;
 
-/// A set of segments, each named by its first sequence number. Adding one wakes the upkeep task.
+/// A set of segments, each named by its first sequence number. Adding one wakes the background task
+/// that verifies and indexes them.
 #[derive(Debug)]
 pub(super) struct Backlog {
     segments: Mutex<BTreeSet<u64>>,

@@ -11,9 +11,9 @@ use crate::storage::files::File;
 use crate::storage::layout;
 
 impl Trail {
-    /// Fills the end of a gap. The last row must directly precede a stored row or the state's head,
-    /// so a gap is filled backwards and each batch is verified against a known hash. Blocks until
-    /// the rows are durable.
+    /// Stores rows at the end of a gap. A gap is filled backwards, so that each batch can be
+    /// verified against a known hash: that in the next stored row, or the last hash in the line's
+    /// state. Blocks until the rows are durable.
     ///
     /// # Errors
     /// `ChainMismatch` if the rows do not fit the gap. Nothing is stored then.
@@ -54,7 +54,7 @@ impl Trail {
         }
         let path = self.path(first.sequence);
         let bytes = (|| {
-            // Fsync the previous segment first, because the new file chains to its rows.
+            // Fsync the previous segment first, because the new file continues its hash chain.
             if let Some((_, before)) = before {
                 super::resync(&before.path)?;
             }
@@ -103,8 +103,8 @@ impl Trail {
         self.sync()
     }
 
-    /// Reads the whole trail and verifies that it is one chain without gaps up to `head`. Returns
-    /// the number of rows. Blocks.
+    /// Reads the whole trail and verifies that it is one unbroken hash chain that ends at `head`.
+    /// Returns the number of rows. Blocks.
     ///
     /// # Errors
     /// `Damaged` or `ChainMismatch`, naming the first invalid row.

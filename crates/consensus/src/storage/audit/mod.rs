@@ -1,8 +1,9 @@
 //! A line's audit trail: a hash chain of rows in append-only segment files. It is never deleted.
 //!
-//! `apply` produces the rows, also during a log replay; stored rows are not written twice.
-//! Installing a snapshot can leave a gap before the state's head. The gap is filled from peers and
-//! verified against that head. Copies of another line's trail use the same file format.
+//! `apply` produces the rows, also during a log replay; stored rows are not written twice. The
+//! line's state records the end of the chain, called its head. Installing a snapshot can leave a
+//! gap before that head. The gap is filled from peers and verified against the head. Copies of
+//! another line's trail use the same file format.
 //!
 //! A node opens a trail from the summaries of its closed segments (`summary`). A background task
 //! (`upkeep`) then verifies those segments, and maintains the search index (`index`).
@@ -131,11 +132,13 @@ struct TrailShared {
     folder: PathBuf,
     line: String,
     inner: Mutex<TrailState>,
-    /// None for a trail that is not searched.
+    /// The search index. `None` for a trail that is never searched.
     index: Option<Arc<Index>>,
-    /// Closed segments that are known only from their summaries.
+    /// Closed segments that have not been read and verified yet. Only their stored summaries were
+    /// loaded.
     unverified: Backlog,
-    /// Closed segments that searches must scan, until the upkeep task has indexed them.
+    /// Closed segments that the background task has not indexed yet. Searches must read them in
+    /// full.
     unindexed: Backlog,
     damage: OnceLock<Error>,
 }
@@ -144,9 +147,11 @@ struct TrailShared {
 struct TrailState {
     /// The segments, keyed by their first sequence number.
     segments: BTreeMap<u64, Segment>,
-    /// The chain head before the first row. For a branch, the head at its boundary.
+    /// The position in the hash chain just before the first row. For a branch, that is its
+    /// boundary.
     origin: Head,
-    /// The chain head in the line's state. The next row must chain to it.
+    /// The end of the hash chain, as recorded in the line's state. The next row must continue from
+    /// it.
     next: Head,
     /// The file of the segment that receives appends.
     open: Option<Arc<File>>,
@@ -166,7 +171,8 @@ impl Trail {
         Self::open_in(layout::audit(data, line), layout::line_name(line))
     }
 
-    /// Like `open`, for a trail that belongs to no line, such as a node's trail of reads.
+    /// Like `open`, for a trail that belongs to no line, such as a node's audit trail of read
+    /// requests.
     ///
     /// # Errors
     /// As `open`.
@@ -228,8 +234,9 @@ impl Trail {
         }
     }
 
-    /// Adds a segment. Of that segment and the newest existing one, the older is closed and must
-    /// already be durable. The added segment is the older one when it fills a gap.
+    /// Adds a segment. Normally this closes the newest existing segment. A segment that fills a gap
+    /// is older than that one, and is itself closed. The segment that is closed must already be
+    /// durable.
     fn add_segment(&self, inner: &mut TrailState, segment: Segment) {
         if let Some((_, newest)) = inner.segments.last_key_value() {
             let closed = std::cmp::min_by_key(newest, &segment, |segment| segment.first);
@@ -241,7 +248,7 @@ impl Trail {
         inner.segments.insert(segment.first, segment);
     }
 
-    /// Queues all closed segments, because the index was lost.
+    /// Queues all closed segments to be indexed again, after the search index was lost.
     fn queue_for_indexing(&self) {
         let closed: Vec<u64> = self.inner().segments.keys().copied().collect();
         for first in closed.into_iter().rev().skip(1) {
@@ -255,13 +262,15 @@ impl Trail {
         self.0.damage.get().cloned()
     }
 
-    /// Records damage and deletes the summaries, so that the next start detects it before serving.
+    /// Records damage, and deletes the segment summaries. The next start then reads every segment,
+    /// and finds the damage before it serves requests.
     fn mark_damaged(&self, error: Error) {
         self.summaries().discard();
         self.0.damage.get_or_init(|| error);
     }
 
-    /// The chain head after the last stored row, or the state's head if that is further ahead.
+    /// The end of the hash chain. That is after the last stored row, unless a snapshot has moved
+    /// the line's state further ahead.
     #[must_use]
     pub fn head(&self) -> Head {
         self.inner().next
@@ -278,11 +287,11 @@ impl Trail {
         BackupTimes { began, last }
     }
 
-    /// Sets the chain head that precedes the first row: for a branch, the head at its boundary. By
-    /// default, a trail starts at row 0.
+    /// Sets the position in the hash chain at which this trail starts: for a branch, its boundary.
+    /// By default, a trail starts at row 0.
     ///
     /// # Errors
-    /// `ChainMismatch` if the stored rows do not chain to `origin`.
+    /// `ChainMismatch` if the stored rows do not continue the hash chain from `origin`.
     pub fn begin_at(&self, origin: Head) -> Result<(), Error> {
         let mut inner = self.inner();
         if let Some((first, segment)) = inner.segments.first_key_value() {
@@ -303,7 +312,8 @@ impl Trail {
         Ok(())
     }
 
-    /// Advances the chain head after a snapshot was installed. The skipped rows become a gap.
+    /// Moves the end of the hash chain to `head` after a snapshot was installed. The skipped rows
+    /// become a gap.
     pub fn skip_to(&self, head: Head) {
         let mut inner = self.inner();
         if head.sequence > inner.next.sequence {
@@ -329,7 +339,8 @@ impl Trail {
             .map_err(|source| Error::file(&self.0.folder, source))?;
         let path = self.path(first.sequence);
         if let Err(source) = (&*file).write_all(&bytes) {
-            // The file may end in a partial row. Reopening it truncates that row.
+            // The file may now end in a partial row. Close it, so that the next append truncates
+            // that row.
             inner.open = None;
             return Err(Error::file(&path, source));
         }
@@ -344,7 +355,8 @@ impl Trail {
         Ok(())
     }
 
-    /// Returns the rows after the current head. Rejects a repeated row that contradicts the head.
+    /// Returns the rows that are new to the trail. Fails if `rows` repeats the trail's last row
+    /// with a different hash.
     fn new_rows<'a>(&self, inner: &TrailState, rows: &'a [Row]) -> Result<&'a [Row], Error> {
         let known = rows.partition_point(|row| row.sequence < inner.next.sequence);
         let (old, new) = rows.split_at(known);
@@ -466,14 +478,15 @@ impl Trail {
         whole && inner.next == *head && inner.synced >= head.sequence
     }
 
-    /// Returns the ranges of sequence numbers that are missing before the state's head.
+    /// Returns the gaps: the sequence numbers that the line has used, but whose rows are not stored
+    /// here.
     #[must_use]
     pub fn missing(&self) -> Vec<Range<u64>> {
         self.inner().gaps()
     }
 
-    /// Returns each contiguous run of stored rows, in order, as the chain heads before and after
-    /// it.
+    /// Returns each contiguous run of stored rows, in order, as its start and end in the hash
+    /// chain.
     #[must_use]
     pub fn runs(&self) -> Vec<(Head, Head)> {
         let mut runs: Vec<(Head, Head)> = Vec::new();
@@ -490,8 +503,8 @@ impl Trail {
         runs
     }
 
-    /// Returns the chain head before the contiguous run of rows that leads to `head`, or `None` if
-    /// the row that ends at `head` is missing or has a different hash. Blocks.
+    /// Finds the contiguous run of stored rows that leads to `head`, and returns where it starts.
+    /// `None` if the row just before `head` is missing or has a different hash. Blocks.
     ///
     /// # Errors
     /// As `rows`.

@@ -21,12 +21,13 @@ pub struct Trails(Arc<OpenTrails>);
 #[derive(Debug)]
 struct OpenTrails {
     data: PathBuf,
-    /// One slot per folder, each with its own lock: opening a long trail must not delay the others.
+    /// One entry per folder, each with its own lock: opening a long trail must not delay the
+    /// others.
     opened: Mutex<BTreeMap<PathBuf, Arc<Mutex<Option<Trail>>>>>,
     /// The trails that have finished opening, by folder.
     ready: Mutex<BTreeMap<PathBuf, Trail>>,
     index: Arc<Index>,
-    /// Notified when a trail has work for the upkeep task.
+    /// Wakes the background task when a trail has segments to verify or index.
     wake: Arc<Notify>,
 }
 
@@ -44,7 +45,7 @@ impl Trails {
     }
 
     /// Returns a line's trail, and creates it if necessary. The first call blocks while it reads
-    /// the newest segment and any segment without a summary.
+    /// the newest segment and any older one whose summary is not cached.
     ///
     /// # Errors
     /// As `Trail::open`, including damage that the background verification found.
@@ -62,7 +63,8 @@ impl Trails {
         if let Some(trail) = &*slot {
             return trail.damage().map_or_else(|| Ok(trail.clone()), Err);
         }
-        // Do not index the trails of a former node id: they are only copied, and their names clash.
+        // Do not index trails that were kept from a former node id. They are read only to be
+        // copied, and they have the same names as the current trails.
         let is_own = folder.parent() == Some(&layout::audit_root(&self.0.data));
         let (index, wake) = (is_own.then(|| self.index()), self.wake());
         let trail = Trail::open_with(folder.clone(), name, Verification::Deferred, index, wake)?;

@@ -9,7 +9,7 @@ use super::index::Block;
 use super::segment::{NextRow, RowReader, Segment};
 use super::{Error, Trail};
 
-/// The indexed conditions of a search. A row must meet all that are set.
+/// The search conditions that the index supports. A row must meet all that are set.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Selector {
     /// The row's account.
@@ -25,7 +25,8 @@ pub struct Selector {
 /// One page of a search.
 #[derive(Debug, Default)]
 pub struct Candidates {
-    /// Every selected row before `next`, in order. Other rows are mixed in, so callers filter.
+    /// Every matching row before `next`, in order. Rows that do not match are mixed in, so the
+    /// caller must filter them out.
     pub rows: Vec<Row>,
     /// The sequence number at which the search continues; none once it has reached the end.
     pub next: Option<u64>,
@@ -51,7 +52,7 @@ impl Trail {
         selector: &Selector,
         limit: usize,
     ) -> Result<Candidates, Error> {
-        // Rows that are appended meanwhile are left out.
+        // Rows that are appended during the search are left out.
         let end = range.end.min(self.head().sequence);
         let (mut at, mut rows) = (range.start, Vec::new());
         for _ in 0..limit {
@@ -78,7 +79,7 @@ impl Trail {
                     }
                 }
             }
-            // An earlier epoch's range can end inside a segment.
+            // The range can end inside a segment, as it does where a promotion ended an epoch.
             at = segment.head.sequence.min(end);
         }
         let next = Some(at);

@@ -1,4 +1,4 @@
-//! An audit segment: a file of consecutive, framed rows. Only a trail's newest segment grows.
+//! An audit segment: a file of consecutive, checksummed rows. Only a trail's newest segment grows.
 
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
@@ -12,16 +12,16 @@ use super::{EXTENSION, Error};
 use crate::storage::files::{self, File};
 use crate::storage::frame::{self, NewerVersion, Next, Unreadable};
 
-/// The summary of a segment. Its field names are stored.
+/// The summary of a segment. Its field names are stored on disk, so do not rename them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Segment {
     #[serde(skip)]
     pub(super) path: PathBuf,
     /// The sequence number of its first row.
     pub(super) first: u64,
-    /// The hash that its first row chains to.
+    /// The hash of the row just before this segment.
     pub(super) previous: Digest,
-    /// The chain head after its last row.
+    /// The end of its hash chain: the next sequence number and the last row's hash.
     pub(super) head: Head,
     pub(super) bytes: u64,
     /// The time of its first row.
@@ -31,7 +31,8 @@ pub(super) struct Segment {
 }
 
 impl Segment {
-    /// False only if the first write to the file has not succeeded.
+    /// Whether the segment has any rows. It has none only if the first write to its file has not
+    /// succeeded.
     pub(super) fn has_rows(&self) -> bool {
         self.first < self.head.sequence
     }
@@ -76,7 +77,7 @@ pub(super) fn context(line: &str, sequence: u64) -> Vec<u8> {
     context
 }
 
-/// Encodes and frames rows for appending.
+/// Encodes rows for appending, each with its length and checksum.
 pub(super) fn encode(line: &str, rows: &[Row]) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     for row in rows {
@@ -100,7 +101,7 @@ pub(super) struct RowReader<'a> {
     sequence: u64,
     /// The file offset after the last complete row that was read.
     valid_bytes: u64,
-    /// The encoded payload of that row, as stored.
+    /// The encoded payload of the last complete row that was read, as stored.
     last_payload: Vec<u8>,
 }
 
@@ -173,7 +174,7 @@ impl<'a> RowReader<'a> {
         }
     }
 
-    /// Continues at the row that starts at this offset.
+    /// Moves the reader to row `sequence`, which starts at `offset` in the file.
     pub(super) fn seek(&mut self, sequence: u64, offset: u64) -> Result<(), Error> {
         let sought = self.from.seek(SeekFrom::Start(offset));
         self.valid_bytes = sought.map_err(|source| Error::file(self.path, source))?;
@@ -202,9 +203,9 @@ impl<'a> RowReader<'a> {
         self.damaged("the file is cut short".to_owned())
     }
 
-    /// Whether the file holds only zeros from the start of the unreadable row, or from a sector
-    /// boundary inside it. A file can grow before its data is written, so a power cut or a full
-    /// disk can leave such a tail.
+    /// Whether the rest of the file is all zeros, starting at the unreadable row or at a disk
+    /// sector inside it. A file can grow before its data is written, so a power cut or a full disk
+    /// can leave such zeros.
     fn has_zeroed_tail(&mut self) -> io::Result<bool> {
         let row_end = self.from.stream_position()?;
         let mut at = self.from.seek(SeekFrom::Start(self.valid_bytes))?;
@@ -252,8 +253,8 @@ pub(super) fn verify(line: &str, summary: &Segment) -> Result<(), Error> {
     }
 }
 
-/// Calls `each` with every row of a closed segment and its offset. Succeeds only if the rows chain
-/// to the summary's head.
+/// Calls `each` with every row of a closed segment, and the row's offset. Fails unless the rows
+/// form a hash chain that ends at `summary.head`.
 pub(super) fn visit(
     line: &str,
     summary: &Segment,
@@ -281,7 +282,8 @@ pub(super) fn visit(
     }
 }
 
-/// Verifies a whole segment, and truncates a torn tail if allowed. `None` if it has no rows.
+/// Verifies a whole segment, and returns its summary; `None` if it has no rows. A partly written
+/// last row is truncated if `tail` allows that.
 pub(super) fn check(
     line: &str,
     path: &Path,
@@ -294,7 +296,8 @@ pub(super) fn check(
         match rows.next()? {
             NextRow::Row(row) => {
                 if encoding::encode(&row) != rows.last_payload {
-                    // The row's hash covers unknown fields, so the chain would break.
+                    // The row has fields that this version would drop. They are part of its hash,
+                    // so dropping them would break the chain.
                     return Err(Error::NewerVersion {
                         file: path.to_owned(),
                         sequence: row.sequence,

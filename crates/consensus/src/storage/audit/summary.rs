@@ -15,12 +15,12 @@ use crate::storage::files::File;
 use crate::storage::frame::{self, Next};
 use crate::storage::layout;
 
-/// When a trail's closed segments are verified.
+/// Chooses when a trail's closed segments are verified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verification {
-    /// While the trail is opened.
+    /// All segments are verified while the trail is being opened.
     Immediate,
-    /// In the background, for the segments that have a summary.
+    /// Segments that have a summary are verified later, in the background.
     Deferred,
 }
 
@@ -29,7 +29,7 @@ pub(super) enum Verification {
 pub(super) struct Inventory {
     /// The segments, keyed by their first sequence number.
     pub(super) segments: BTreeMap<u64, Segment>,
-    /// The segments that are known only from their summaries.
+    /// The segments that have not been read and verified yet. Only their summaries were loaded.
     pub(super) unverified: BTreeSet<u64>,
 }
 
@@ -49,7 +49,8 @@ impl Summaries<'_> {
         [b"audit summary\0", self.line.as_bytes()].concat()
     }
 
-    /// Finds the trail's segments. The newest is always read, and its torn tail is cut off.
+    /// Finds the trail's segments. The newest is always read, and a partly written last row is
+    /// truncated.
     pub(super) fn inventory(self, verification: Verification) -> Result<Inventory, Error> {
         let deferred = verification == Verification::Deferred;
         let mut summaries = if deferred {
@@ -62,7 +63,8 @@ impl Summaries<'_> {
             let summary = summaries.remove(&first);
             let summary = summary.filter(|summary| length(&path) == Some(summary.bytes));
             let segment = match (found.segments.is_empty(), summary) {
-                // The newest segment with rows. A later file without rows is ignored.
+                // This is the newest segment. If it has no rows, it is ignored, and the next older
+                // one counts.
                 (true, _) => segment::check(self.line, &path, first, Tail::MayBeTorn)?,
                 (false, None) => segment::check(self.line, &path, first, Tail::Whole)?,
                 (false, Some(summary)) => {
@@ -79,7 +81,8 @@ impl Summaries<'_> {
                 if found.unverified.is_empty() {
                     return Err(error);
                 }
-                // A summary may be stale. Only the segments themselves prove damage.
+                // The mismatch may come from a stale summary, so read the segments before reporting
+                // damage.
                 self.discard();
                 return self.inventory(Verification::Immediate);
             }
@@ -126,7 +129,7 @@ impl Summaries<'_> {
         }
     }
 
-    /// Makes the next start read every segment.
+    /// Deletes the summary file, so that the next start reads every segment.
     pub(super) fn discard(self) {
         if let Err(error) = layout::remove_file(&self.path()) {
             tracing::warn!(path = %self.path().display(), %error, "cannot remove audit segment summaries");

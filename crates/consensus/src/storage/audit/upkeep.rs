@@ -11,24 +11,26 @@ use tokio::sync::oneshot;
 use super::index::{Entry, IndexError};
 use super::{Error, Trail, Trails, segment};
 
-/// The pause after a pass, which batches the segments that close meanwhile. It doubles after each
-/// failure, up to `PAUSE_MAX`.
+/// The pause after a pass over the trails, so that the next pass handles several new segments at
+/// once. It doubles after each failure, up to `PAUSE_MAX`.
 const PAUSE_MIN: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 /// sled can loop for ever on a damaged tree. A step that takes this long is abandoned.
 const STEP_MAX: Duration = Duration::from_secs(300);
-/// A long verification updates the index after this many segments.
+/// While it verifies a long trail, the task pauses after this many segments to update the index.
 const VERIFY_BATCH: usize = 64;
 const LOWEST_PRIORITY: i32 = 19;
 
 /// Verifies and indexes the node's trails for as long as it runs.
 pub(crate) async fn run(trails: Trails) {
     if cfg!(feature = "simulation") {
-        // Threads and sled would make a run non-deterministic. Searches scan instead.
+        // Threads and sled would make a simulation non-deterministic. Searches there work without
+        // an index.
         return std::future::pending().await;
     }
     let mut upkeep = Upkeep::new(trails);
-    // Log the end of the first pass even if it had no work, because operators wait for that line.
+    // Log the end of the first pass even if it had no work, because operators wait for that
+    // message.
     let (mut pause, mut catching_up) = (PAUSE_MIN, true);
     // Give the node time to open its remaining trails.
     tokio::time::sleep(pause).await;
@@ -72,11 +74,11 @@ impl Upkeep {
         Self { trails, report }
     }
 
-    /// Indexes first, because searches scan until then. A failing index does not hold up the
-    /// verification.
+    /// Indexes and verifies the queued segments. Indexing comes first, because searches must read
+    /// unindexed segments in full. Verification goes ahead even if the index fails.
     pub(super) async fn pass(&mut self) -> PassReport {
         self.report.complete = true;
-        // A damaged index is rebuilt at once. A second failure waits for the next pass.
+        // A damaged index is rebuilt at once. If that fails too, the next pass tries again.
         let mut index_works = self.update_index().await;
         if !index_works {
             index_works = self.update_index().await;
@@ -119,7 +121,8 @@ impl Upkeep {
         }
     }
 
-    /// Returns false if the index failed. It is then discarded, and all segments are queued again.
+    /// Indexes the queued segments. If the index fails, this deletes it, queues all segments again,
+    /// and returns false.
     async fn update_index(&mut self) -> bool {
         let Err(error) = self.index_backlog().await else {
             return true;
@@ -184,13 +187,13 @@ async fn index_step<T: Send + 'static>(
     step(work).await?
 }
 
-/// Runs blocking work on a new thread. A pool thread would not do: an unprivileged process cannot
-/// raise a thread's priority again.
+/// Runs blocking work on a new thread at the lowest priority. A pool thread would stay at that
+/// priority, because an unprivileged process cannot raise it again.
 async fn step<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
     let (done, result) = oneshot::channel();
     let thread = std::thread::Builder::new().name("audit-upkeep".to_owned());
     thread.spawn(move || {
-        // Only Linux applies this to the calling thread alone.
+        // Only Linux lowers the priority of just this thread, instead of the whole process.
         if cfg!(target_os = "linux") {
             let _best_effort = rustix::process::setpriority_process(None, LOWEST_PRIORITY);
         }

@@ -47,7 +47,7 @@ pub enum Error {
         /// The part that this version does not know.
         source: NewerVersion,
     },
-    /// Acknowledged records are missing from the end of the log.
+    /// The end of the log lacks records that this node has acknowledged.
     #[error(
         "the log in {file} is damaged: {acknowledged} batches of records were acknowledged, and \
          {there} are there; {REPLACE_NODE}"
@@ -55,12 +55,13 @@ pub enum Error {
     Lost {
         /// The log's folder.
         file: PathBuf,
-        /// Batches that were acknowledged.
+        /// The number of write batches that this node has acknowledged.
         acknowledged: u64,
-        /// Batches that are there.
+        /// The number of write batches that the log holds.
         there: u64,
     },
-    /// The log of this name belongs to another line, usually another cluster's.
+    /// The stored log with the requested name belongs to a different line, usually of another
+    /// cluster.
     #[error("the folder holds {found:?}, not {requested:?}")]
     OtherLine {
         /// The requested line.
@@ -87,7 +88,7 @@ pub enum Error {
         /// The current log.
         new: PathBuf,
     },
-    /// The manifest or the folder's identity cannot be used.
+    /// The `manifest` file, which lists the lines, or the `identity` file cannot be used.
     #[error(transparent)]
     Record(#[from] identity::Error),
     /// The file system failed.

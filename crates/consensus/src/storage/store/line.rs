@@ -18,13 +18,14 @@ const VERIFY_BYTES: usize = 1 << 20;
 /// The maximum size of the cache of entries that are already written.
 const TAIL_BYTES_MAX: usize = 16 << 20;
 
-/// A line's files and index.
+/// A line's log files, and the in-memory view of them.
 pub(super) struct LineStore {
     pub(super) wal: Arc<LineWal>,
     index: Mutex<Index>,
 }
 
-/// The in-memory view of a log: its bounds, vote, pins and latest entries.
+/// The in-memory view of a log: its bounds, its vote, its latest entries, and the ranges that must
+/// not be purged (pins).
 #[derive(Default)]
 pub(super) struct Index {
     pub(super) purged: Option<LogId>,
@@ -34,7 +35,7 @@ pub(super) struct Index {
     /// The vote that is durable on disk.
     pub(super) vote: Option<Vote>,
     pub(super) committed: Option<LogId>,
-    /// Whether the next batch still has to write `committed` (the commit mark).
+    /// Whether `committed` has changed and has yet to be written to disk.
     commit_pending: bool,
     pub(super) pins: BTreeMap<LogId, Pin>,
     /// The latest entries: all unwritten entries, and some written entries as a cache.
@@ -60,8 +61,8 @@ impl LineStore {
             purged: stored.purged,
             last: stored.purged,
             vote: stored.vote.map(Vote::from),
-            // Raised below if the log has the committed entry. A low value is safe, because the
-            // leader sends its commit mark again.
+            // The loop below raises this if the log has the committed entry. A low value is safe,
+            // because the leader sends its commit index again.
             committed: stored.purged,
             pins: stored.pins,
             ..Index::default()
@@ -93,8 +94,8 @@ impl LineStore {
         lock(&self.index)
     }
 
-    /// Returns the log's entries in `from..to`. Stops after the entry that reaches `bytes_max`, if
-    /// given.
+    /// Returns the log's entries in `from..to`. If `bytes_max` is given, it stops after the entry
+    /// that brings their total size up to that limit.
     pub(super) fn read(
         &self,
         from: u64,
@@ -128,8 +129,8 @@ impl LineStore {
         }
     }
 
-    /// Takes the commit mark that has yet to be written. Returns `None` if the committed entry is
-    /// itself queued for a batch after `ticket`.
+    /// Takes the last committed log id, if it has yet to be written. Returns `None` if that entry
+    /// is itself still queued, in an append with a higher number than `ticket`.
     pub(super) fn take_committed(&self, ticket: u64) -> Option<LogId> {
         let mut index = self.index();
         let written = index.written.max(ticket);
@@ -142,7 +143,8 @@ impl LineStore {
         Some(committed)
     }
 
-    /// Records that batches up to `ticket` are durable, and evicts old entries from the cache.
+    /// Records that all appends up to number `ticket` are durable, and evicts old entries from the
+    /// cache.
     pub(super) fn written(&self, ticket: u64) {
         let mut index = self.index();
         index.written = index.written.max(ticket);
@@ -196,7 +198,7 @@ pub(super) fn hole(index: u64) -> io::Error {
 }
 
 impl Index {
-    /// Caches new entries with their sizes. Returns the ticket that identifies their write.
+    /// Caches new entries with their sizes. Returns this append's serial number (its ticket).
     pub(super) fn append(&mut self, entries: impl IntoIterator<Item = (Entry, usize)>) -> u64 {
         self.ticket += 1;
         for (entry, bytes) in entries {
@@ -246,8 +248,8 @@ impl Index {
         self.tail_bytes = self.tail_bytes.saturating_sub(bytes);
     }
 
-    /// Sets the commit mark for the next batch to write. Returns true if no earlier mark was
-    /// pending, so that the caller must schedule a write.
+    /// Sets the last committed log id, which the next batch writes to disk. Returns true if the
+    /// caller must schedule that write, because none is pending yet.
     pub(super) fn commit(&mut self, committed: Option<LogId>) -> bool {
         if self.committed == committed {
             return false;
@@ -257,7 +259,8 @@ impl Index {
         self.commit_pending && !was_pending
     }
 
-    /// The index ranges that pins protect from a purge.
+    /// The index ranges that must not be purged, because a genesis may have to be rebuilt from
+    /// them.
     pub(super) fn pinned_ranges(&self) -> PinnedRanges {
         PinnedRanges::from_pins(self.pins.values())
     }

@@ -21,12 +21,13 @@ use super::record::{self, StoredVote};
 use super::wal::{Change, Item};
 use crate::storage::raft::{self, Entry, RaftLogId, TypeConfig, Vote};
 
-/// The size at which a replication message to a follower takes no more entries.
+/// Once a replication message to a follower reaches this size, no more entries are added.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
-/// The minimum size charged per entry, so that the queue's byte limit also limits its length.
+/// Each entry counts as at least this size, so that the write queue's byte limit also limits its
+/// length.
 const ENTRY_BYTES_MIN: usize = 256;
 
-/// The log, vote and pins of a line. Clones share the same log.
+/// A line's Raft log and vote, and the ranges that must not be purged (pins). Clones share the log.
 #[derive(Clone)]
 pub struct Log {
     disk: Disk,
@@ -89,14 +90,14 @@ impl Log {
         index.last.is_none() && index.vote.is_none()
     }
 
-    /// The log's current pins.
+    /// The ranges of this log that are currently protected from purges.
     #[must_use]
     pub fn pins(&self) -> Vec<Pin> {
         self.line.index().pins.values().copied().collect()
     }
 
-    /// Protects the pin's entries from purges, with immediate effect. The pin is durable when the
-    /// returned future resolves, and before any later write.
+    /// Protects a range of entries from purges, with immediate effect. This pin is durable once the
+    /// returned future resolves, and it reaches the disk before any later write.
     pub fn pin(&self, pin: Pin) -> Durable {
         let mut index = self.line.index();
         index.pins.insert(pin.boundary, pin);
@@ -108,7 +109,8 @@ impl Log {
         Task::change(&self.line, Some(change))
     }
 
-    /// Removes a pin, and the purged entries that only this pin kept.
+    /// Stops protecting this boundary's entries from purges. Those that openraft has already purged
+    /// are removed, unless another boundary needs them.
     pub fn release(&self, boundary: LogId) -> Durable {
         let mut index = self.line.index();
         index.pins.remove(&boundary);
@@ -120,7 +122,8 @@ impl Log {
         self.disk.submit(Task::Barrier)
     }
 
-    /// Returns the stored entries in `from..=to`, including purged entries that a pin keeps.
+    /// Returns the stored entries in `from..=to`. This includes entries that openraft has purged,
+    /// but that are kept to rebuild a genesis.
     ///
     /// # Errors
     /// If a read fails, or an entry is damaged.
@@ -135,14 +138,15 @@ impl Log {
         let end = to.saturating_add(1);
         let old = self.line.wal.read(from, end.min(purged), usize::MAX)?;
         let old = old.into_iter().map(|(entry, _)| entry);
-        // The writer may not have dropped the purged, unpinned entries yet.
+        // The files may still hold other purged entries, so return only those that are kept for a
+        // genesis.
         let pinned = old.filter(|entry| kept.contains(entry.log_id.index));
         let mut entries: Vec<Entry> = pinned.collect();
         entries.extend(self.line.read(from.max(purged), end, None)?);
         Ok(entries)
     }
 
-    /// The index of the first entry on the disk that is not purged, and one past the last.
+    /// Returns the index of the first unpurged entry, and the index just after the last entry.
     #[must_use]
     pub fn range(&self) -> (u64, u64) {
         let (purged, last) = self.bounds();

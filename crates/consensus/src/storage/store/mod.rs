@@ -1,4 +1,5 @@
-//! The store: the Raft logs, votes and pins of all lines of a node, in a write-ahead log.
+//! The store: a write-ahead log that holds the Raft logs and votes of all lines of a node, and the
+//! ranges that must not be purged (pins).
 //!
 //! Snapshots and audit trails are separate files.
 
@@ -70,7 +71,8 @@ impl Drop for Inner {
     fn drop(&mut self) {
         let lines = self.lines.get_mut().unwrap_or_else(PoisonError::into_inner);
         for line in std::mem::take(lines).into_values() {
-            // Best effort: with the commit mark saved, the next start need not wait for the leader.
+            // Try to save each line's commit index, so that the next start need not learn it from
+            // the leader.
             let task = Task::change(&line, None);
             let done = Completion::Silent;
             self.queue.push(QueuedTask { task, done });
@@ -153,7 +155,8 @@ impl Disk {
         references.collect()
     }
 
-    /// Returns or creates a line's log. A new log is durable before any later write.
+    /// Returns a line's log, and creates it if needed. A new log reaches the disk before any later
+    /// write.
     ///
     /// # Errors
     /// `OtherLine` if the folder belongs to another cluster.
@@ -188,11 +191,12 @@ impl Disk {
     pub async fn remove_line(&self, reference: &LineRef) -> io::Result<()> {
         let name = layout::line_name(reference);
         let removed = {
-            // Queued under the lock, so that a new line of this name is created afterwards.
+            // Queue the removal under the lock, so that a new line of this name is created only
+            // after it.
             let mut lines = self.open_lines();
             lines.remove(&name);
-            // Write the commit marks first. A restart must replay the entry that ended the branch,
-            // or the node would start the branch again.
+            // Save the other lines' commit indexes first. A restart must replay the entry that
+            // ended the branch, or the node would start the branch again.
             for line in lines.values() {
                 self.push(Task::change(line, None), Completion::Silent);
             }

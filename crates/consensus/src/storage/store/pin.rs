@@ -1,4 +1,5 @@
-//! Pins keep log entries on disk until a genesis is durable, even if openraft purges them.
+//! A pin keeps a range of log entries on disk until a genesis is durable, even if openraft purges
+//! them.
 //!
 //! A branch's genesis is the state at the boundary (replication.md, "Opening, planned"). Until its
 //! file is durable, a pin keeps a snapshot at or before the boundary, and the log from there to the
@@ -10,7 +11,7 @@ use serde::{Deserialize, Serialize};
 /// A range of a line's log that is protected from purges.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pin {
-    /// The last pinned entry. The pin allows rebuilding the state at this entry.
+    /// The last entry that is kept. The kept range can rebuild the state at this entry.
     pub boundary: LogId,
     /// The snapshot to rebuild from. `None` means the line's initial state.
     pub from: Option<LogId>,
@@ -24,7 +25,7 @@ impl Pin {
     }
 }
 
-/// The inclusive index ranges that pins protect from a purge.
+/// The inclusive index ranges that must not be purged, because a genesis may have to be rebuilt.
 #[derive(Debug, Clone, Default)]
 pub(super) struct PinnedRanges(Vec<(u64, u64)>);
 

@@ -18,16 +18,17 @@ use super::wal::{Change, Item};
 use crate::runtime::locks::lock;
 use crate::storage::raft::{TypeConfig, Vote};
 
-/// The size of entries at which a batch takes no more tasks.
+/// Once a batch's entries reach this size, no more tasks are added to it.
 const BATCH_BYTES_MAX: usize = 8 << 20;
 /// The maximum number of tasks in a batch.
 const BATCH_TASKS_MAX: usize = 4096;
-/// How long the writer must be idle before it writes pending commit marks on their own.
+/// A new commit index is normally saved with the next write. If the writer is idle for this long,
+/// it saves the index on its own.
 const IDLE: Duration = Duration::from_millis(100);
 
 /// A request to the writer.
 pub(super) enum Task {
-    /// Writes the items, and the line's commit mark if that has moved.
+    /// Writes the items, and the line's commit index if that has changed.
     Write {
         line: Arc<LineStore>,
         items: Vec<Item>,
@@ -38,12 +39,12 @@ pub(super) enum Task {
     Create { line: Arc<LineStore> },
     /// Removes a line and all its files.
     RemoveLine { name: String },
-    /// Only waits for the earlier tasks.
+    /// Writes nothing, and completes once all earlier tasks are durable.
     Barrier,
 }
 
 impl Task {
-    /// A task that writes `change`, or only the commit mark if `change` is `None`.
+    /// A task that writes `change`, or only the commit index if `change` is `None`.
     pub(super) fn change(line: &Arc<LineStore>, change: Option<Change>) -> Self {
         Self::Write {
             line: Arc::clone(line),
@@ -52,7 +53,7 @@ impl Task {
         }
     }
 
-    /// The size of its entries.
+    /// The total size of the log entries that this task writes.
     fn bytes(&self) -> usize {
         match self {
             Self::Write { items, .. } => items.iter().map(Item::bytes).sum(),
@@ -113,13 +114,13 @@ type Arrived = tokio::sync::Notify;
 #[derive(Default)]
 struct QueueState {
     tasks: VecDeque<QueuedTask>,
-    /// Lines whose commit mark is written once the writer has been idle for `IDLE`.
+    /// Lines whose commit index is written once the writer has been idle for `IDLE`.
     pending_commits: Vec<Arc<LineStore>>,
     closed: bool,
 }
 
-/// The writer's queue. Producers bound its length: entries need semaphore permits, and other tasks
-/// are awaited or rare.
+/// The writer's queue. It needs no limit of its own: an append must first get semaphore permits for
+/// its size, and other tasks are either awaited or rare.
 #[derive(Default)]
 pub(super) struct Queue {
     waiting: Mutex<QueueState>,
@@ -139,7 +140,8 @@ impl Queue {
         self.arrived.notify_one();
     }
 
-    /// Schedules writing the line's commit mark when the writer is idle, which may never happen.
+    /// Asks the writer to save the line's commit index once it is idle. A busy writer may never be
+    /// idle.
     pub(super) fn commit_later(&self, line: &Arc<LineStore>) {
         let mut waiting = lock(&self.waiting);
         if waiting
@@ -164,7 +166,8 @@ impl Queue {
         lock(&self.waiting).is_ready()
     }
 
-    /// Waits for the next batch; empty once the queue is closed and drained. Single consumer.
+    /// Waits for the next batch, which is empty once the queue is closed and drained. Only the
+    /// writer may call this.
     #[cfg(not(feature = "simulation"))]
     pub(super) fn take(&self) -> Vec<QueuedTask> {
         let mut waiting = lock(&self.waiting);
@@ -187,7 +190,8 @@ impl Queue {
         }
     }
 
-    /// Waits for the next batch; empty once the queue is closed and drained. Single consumer.
+    /// Waits for the next batch, which is empty once the queue is closed and drained. Only the
+    /// writer may call this.
     #[cfg(feature = "simulation")]
     pub(super) async fn take(&self) -> Vec<QueuedTask> {
         loop {

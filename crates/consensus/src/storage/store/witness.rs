@@ -1,7 +1,8 @@
 //! The `acknowledged` file, which holds the number of the last batch that the store acknowledged.
 //!
-//! It detects lost writes that the log alone cannot: damage to the last record looks like a torn
-//! write, and a missing newest segment leaves no trace. A log with fewer batches has lost data.
+//! It detects lost writes that the log alone cannot: damage to the last record looks like an
+//! interrupted write, and a missing newest segment leaves no trace. A log with fewer batches than
+//! this file states has lost data.
 //!
 //! The file is written after each fsync of the log, and is never fsynced itself. It can therefore
 //! lag behind the log after a power cut, but it is never ahead.
@@ -24,7 +25,8 @@ pub(super) struct AcknowledgedFile {
 }
 
 impl AcknowledgedFile {
-    /// Reads the count in a data folder; 0 if none has reached the disk.
+    /// Reads the number of acknowledged batches from a data folder; 0 if no number has reached the
+    /// disk.
     pub(super) fn read(data: &Path) -> Result<u64, Error> {
         let path = layout::witness(data);
         let mut framed = Vec::new();

@@ -29,18 +29,19 @@ pub(super) struct Writer {
 struct LineWrites {
     line: Arc<LineStore>,
     items: Vec<Item>,
-    /// The ticket of the last append.
+    /// The serial number that `Index::append` gave the last append in `items`.
     ticket: u64,
 }
 
-/// A running writer. In a simulation, which has one thread, it is a task.
+/// The running writer thread. A simulation has only one thread, so there the writer is a task.
 pub(super) struct WriterHandle(
     #[cfg(not(feature = "simulation"))] std::thread::JoinHandle<()>,
     #[cfg(feature = "simulation")] tokio::task::JoinHandle<()>,
 );
 
 impl WriterHandle {
-    /// Lets the writer finish the closed queue. Outside a simulation, it waits for that.
+    /// Waits until the writer has drained the closed queue. In a simulation, it returns at once and
+    /// the writer finishes on its own.
     pub(super) fn finish(self) {
         #[cfg(not(feature = "simulation"))]
         drop(self.0.join());
@@ -124,7 +125,8 @@ impl Writer {
                     items,
                     ticket,
                 } => (line, items, ticket),
-                // Flush earlier writes first: one of them caused the line to be added or removed.
+                // Flush earlier writes first, so that the entry that caused a line to be added or
+                // removed is durable before that happens.
                 Task::Create { line } => {
                     self.flush(&mut pending).await?;
                     self.wal.add_line(Arc::clone(&line.wal))?;
@@ -158,11 +160,11 @@ impl Writer {
     async fn flush(&mut self, pending: &mut Vec<LineWrites>) -> Result<(), Error> {
         for mut writes in pending.drain(..) {
             let line = writes.line;
-            // A late write to a discarded line is discarded with it.
+            // The line was removed after this write was queued, so skip the write.
             if !self.wal.contains(&line.wal) {
                 continue;
             }
-            // The commit mark goes after the entries, so that it cannot be durable without them.
+            // The commit index goes after the entries, so that it cannot be durable without them.
             let committed = line.take_committed(writes.ticket).map(Change::Committed);
             writes.items.extend(committed.map(Item::Change));
             let (mut record, mut bytes) = (Vec::new(), 0);

@@ -1,7 +1,8 @@
 //! Password hashes made by other systems: bcrypt, PBKDF2, salted SHA and Argon2 variants.
 //!
-//! They are only verified, never created, and the first login replaces them (S21). Anyone who knows
-//! a user id can make a node verify that user's hash, so each kind has a cost limit.
+//! Imported hashes are only verified, never created, and the first successful login replaces them
+//! (S21). Anyone who knows a user id can make a node compute that user's hash, so each scheme has a
+//! cost limit.
 
 use std::num::NonZeroU32;
 
@@ -32,30 +33,30 @@ pub const ARGON2_LANES_MAX: u32 = 16;
 /// The maximum product of Argon2 memory and passes, in KiB.
 pub const ARGON2_WORK_KIB_MAX: u32 = 1024 * 1024;
 
-/// bcrypt ignores the rest of a longer password.
+/// The number of password bytes that bcrypt uses. It ignores the rest of a longer password.
 const BCRYPT_KEY_BYTES: usize = 72;
 
 /// An error from parsing a password hash. Never quotes the text, which may be a password in clear.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HashError {
-    /// Longer than any supported hash.
+    /// The text is longer than any supported hash.
     #[error("a password hash has at most {TEXT_BYTES_MAX} characters")]
     TooLong,
-    /// An unknown scheme, or no hash at all.
+    /// The text uses an unknown hashing scheme, or is not a hash at all.
     #[error(
         "not a supported password hash (argon2id, argon2i, argon2d, bcrypt, PBKDF2 or {{SSHA}}); \
          a password in clear is never accepted"
     )]
     UnknownScheme,
-    /// A known scheme whose fields cannot be read.
+    /// The scheme is known, but the hash's fields cannot be parsed.
     #[error("the {0} hash is incomplete or damaged; export it again")]
     Damaged(&'static str),
-    /// A cost parameter above its limit.
+    /// One of the hash's cost parameters is above its limit.
     #[error("{parameter} is {found}, above the limit of {limit}; issue a new password instead")]
     TooCostly {
         /// The parameter's name.
         parameter: &'static str,
-        /// Its value.
+        /// The parameter's value.
         found: u64,
         /// The highest accepted value.
         limit: u32,
@@ -73,7 +74,8 @@ enum Scheme {
     Argon2(Algorithm, Version, argon2::Params),
     Bcrypt {
         cost: u32,
-        /// Django's `bcrypt_sha256` hashes the hexadecimal SHA-256 of the password.
+        /// Whether bcrypt's input is the password's SHA-256 in hexadecimal, as in Django's
+        /// `bcrypt_sha256`.
         prehashed: bool,
     },
     Pbkdf2(pbkdf2::Algorithm, NonZeroU32),
@@ -81,8 +83,8 @@ enum Scheme {
 }
 
 impl ForeignHash {
-    /// The Argon2 work of one check, in KiB. Other schemes count as zero: their speed relative to
-    /// Argon2 depends on the processor.
+    /// The cost of one check: Argon2's memory in KiB times its passes. Other schemes count as zero,
+    /// because their speed relative to Argon2 depends on the processor.
     pub(crate) fn argon2_work_kib(&self) -> u64 {
         match &self.scheme {
             Scheme::Argon2(_, _, params) => u64::from(params.m_cost()) * u64::from(params.t_cost()),
@@ -100,7 +102,8 @@ impl ForeignHash {
         match &self.scheme {
             Scheme::Argon2(algorithm, version, params) => {
                 let argon2 = Argon2::new(*algorithm, *version, params.clone());
-                // A thread never frees its Argon2 memory, so a large hash uses a temporary buffer.
+                // The thread's reusable buffer never shrinks, so a large hash gets a temporary
+                // buffer instead.
                 let mut temporary = Memory::default();
                 let is_large = params.m_cost() > Params::STANDARD.memory_kib();
                 let memory = if is_large { &mut temporary } else { memory };
@@ -126,7 +129,7 @@ impl ForeignHash {
     }
 }
 
-/// The password with a terminating NUL, cut to bcrypt's key length.
+/// Builds bcrypt's input: the password and a terminating NUL, cut to 72 bytes.
 fn bcrypt_key(password: &[u8], prehashed: bool) -> Zeroizing<Vec<u8>> {
     let hex = prehashed.then(|| {
         let hash = digest::digest(&digest::SHA256, password);

@@ -74,7 +74,8 @@ fn modular(text: &str) -> Parsed {
     }
 }
 
-/// Parses `v=19$m=65536,t=3,p=4$salt$hash`. Hashes of version 16 may lack the first field.
+/// Parses `v=19$m=65536,t=3,p=4$salt$hash`. Hashes made by Argon2 version 16 may lack the `v=`
+/// field.
 fn argon2(algorithm: Algorithm, text: &str) -> Parsed {
     let (version, rest) = match text.split_once('$') {
         Some(("v=19", rest)) => (Version::V0x13, rest),
@@ -117,7 +118,8 @@ fn bcrypt(text: &str, prehashed: bool) -> Parsed {
     }
     let mut specification = Specification::new();
     specification.symbols.push_str(BCRYPT_ALPHABET);
-    // Some libraries leave the unused bits of the salt's last character set.
+    // The salt's last character has unused bits. Accept any value there, because some libraries do
+    // not zero them.
     specification.check_trailing_bits = false;
     let encoding = specification.encoding().map_err(|_| BAD_BCRYPT)?;
     let decode = |text: &str| encoding.decode(text.as_bytes()).map_err(|_| BAD_BCRYPT);
@@ -143,7 +145,8 @@ fn pbkdf2_with_base64_salt(id: &str, text: &str) -> Parsed {
     pbkdf2(algorithm, iterations, salt, hash)
 }
 
-/// Django's `pbkdf2_sha256$600000$salt$base64` and Werkzeug's `pbkdf2:sha256:600000$salt$hex`.
+/// Parses Django's `pbkdf2_sha256$600000$salt$base64` or Werkzeug's
+/// `pbkdf2:sha256:600000$salt$hex`.
 fn pbkdf2_with_text_salt(name: &str, text: &str) -> Parsed {
     if let Some(["pbkdf2", function, iterations]) = split(name, ':') {
         let algorithm = pbkdf2_algorithm(Some(function))?;
@@ -154,7 +157,8 @@ fn pbkdf2_with_text_salt(name: &str, text: &str) -> Parsed {
     }
     let algorithm = pbkdf2_algorithm(name.strip_prefix("pbkdf2_"))?;
     let [iterations, salt, hash] = split(text, '$').ok_or(BAD_PBKDF2)?;
-    // Django always pads, so strict decoding also detects a hash cut off by a narrow column.
+    // Django always pads its base64. Requiring the padding detects a hash that a narrow database
+    // column has truncated.
     let hash = data_encoding::BASE64.decode(hash.as_bytes());
     let hash = hash.map_err(|_| BAD_PBKDF2)?;
     pbkdf2(algorithm, iterations, salt.into(), hash)
@@ -187,7 +191,8 @@ fn pbkdf2(algorithm: pbkdf2::Algorithm, iterations: &str, salt: Vec<u8>, hash: V
 /// Parses base64 of `digest(password + salt)` followed by the salt.
 fn salted_digest(algorithm: &'static digest::Algorithm, text: &str) -> Parsed {
     let length = algorithm.output_len();
-    // The salt comes last and has no fixed length, so only strict decoding detects truncation.
+    // The salt comes last and has no fixed length, so a length check cannot detect truncation. Only
+    // strict base64 decoding can.
     let mut hash = data_encoding::BASE64
         .decode(text.as_bytes())
         .ok()

@@ -1,4 +1,4 @@
-//! The configured trust anchors for cards.
+//! The CA certificates (trust anchors) that are trusted to issue smartcards.
 
 use rustls_pki_types::CertificateDer;
 
@@ -9,7 +9,7 @@ use crate::pki::certificate;
 use crate::pki::x509::certificate::{BASIC_CONSTRAINTS, KeyUsage, ParsedCertificate};
 use crate::pki::x509::name_constraints::IssuerConstraints;
 
-/// The configured trust anchors for cards.
+/// The CA certificates (trust anchors) that are trusted to issue smartcards.
 #[derive(Debug, Clone)]
 pub struct Anchors {
     certificates: Vec<ParsedCertificate>,
@@ -40,7 +40,7 @@ impl Anchors {
         })
     }
 
-    /// The anchors, as issuers.
+    /// Returns the issuer id and name of each trust anchor.
     #[must_use]
     pub fn issuers(&self) -> &[Issuer] {
         &self.issuers
@@ -52,7 +52,8 @@ impl Anchors {
         self.issuers.iter().any(|anchor| anchor.id == issuer)
     }
 
-    /// One message for each anchor that can never be used, or that is not a CA's certificate.
+    /// Returns a warning for each trust anchor that can never be used, or that is not a CA's
+    /// certificate.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let warnings = self.certificates.iter().filter_map(|anchor| {

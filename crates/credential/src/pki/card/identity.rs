@@ -11,7 +11,8 @@ use crate::pki::authority::SERIAL_NUMBER_OID;
 use crate::pki::x509::certificate::ParsedCertificate;
 use crate::pki::x509::name_constraints::upn_text;
 
-/// An issuer is identified by this many leading bytes of the SHA-256 of its name.
+/// The number of bytes that identify an issuer in a card number. They are the start of the SHA-256
+/// of the issuer's name.
 const ISSUER_DIGEST_BYTES: usize = 16;
 
 /// The part of a certificate that is compared with an account's card number.
@@ -38,7 +39,7 @@ impl CardIdentity {
         Self::IssuerAndSerial,
     ];
 
-    /// The value of the config key.
+    /// The name of this variant in the `card_identity` setting.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -49,8 +50,8 @@ impl CardIdentity {
         }
     }
 
-    /// The card number in a DER certificate, which is not validated. `None` unless the certificate
-    /// has exactly one identity of this kind, and that is a well-formed card number.
+    /// Extracts the card number from a DER certificate, without validating the certificate. Returns
+    /// `None` unless there is exactly one field of this kind, and it is a well-formed card number.
     #[must_use]
     pub fn extract(self, der: &[u8]) -> Option<CardNumber> {
         self.number(&ParsedCertificate::parse(der)?)
@@ -61,8 +62,8 @@ impl CardIdentity {
         let [text] = found.as_slice() else {
             return None;
         };
-        // Keep the formats distinct, so that a value in one field cannot impersonate another kind
-        // of field. A CA may check each field differently.
+        // Each kind of field must have its own format. Otherwise a value in a field that the CA
+        // checks loosely could match a card number that was registered from another field.
         let well_formed = match self {
             Self::SubjectSerialNumber => !text.contains(['@', ':']),
             Self::Upn => text.contains('@'),

@@ -1,7 +1,8 @@
 //! Smartcard challenges, and verification of a card's signature and chain (S35, S36).
 //!
-//! A signature is bound to one login, line, portal and cluster. Trust anchors come only from the
-//! configuration. `domain` checks ownership, revocation and single use of the nonce.
+//! A card's signature is valid for only one login, line, application and cluster. Trust anchors
+//! come only from the configuration. `domain` checks that the card belongs to the account and is
+//! not revoked, and that the nonce is used only once.
 
 mod anchors;
 mod identity;
@@ -45,9 +46,9 @@ const ANY_PURPOSE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37.0"
 pub struct Challenge {
     /// Cluster, line and epoch of the login.
     pub line: LineRef,
-    /// The portal.
+    /// The application that the person logs in to.
     pub portal: Portal,
-    /// The landing option's id, or the operation that a step-up authorises.
+    /// The id of the option chosen on the login page, or the operation that a step-up authorises.
     pub option: String,
     /// The user id, normalised.
     pub user_id: String,
@@ -89,7 +90,7 @@ pub enum Error {
     /// A certificate cannot be read.
     #[error(transparent)]
     Certificate(#[from] certificate::Error),
-    /// There is no valid path from a configured anchor.
+    /// The certificate does not chain validly to a configured trust anchor.
     #[error(transparent)]
     Chain(CardRejection),
     /// The certificate's key usage does not allow signatures.
@@ -98,7 +99,7 @@ pub enum Error {
     /// The certificate's extended key usage does not allow logins.
     #[error("the card's certificate is neither for client authentication nor smartcard logon")]
     ExtendedKeyUsage,
-    /// The certificate has no identity of the configured kind, or several.
+    /// The certificate has no card number in the configured field, or has several.
     #[error("the certificate does not contain exactly one valid card identity")]
     Number,
     /// The challenge has expired.
@@ -110,7 +111,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// The reason that the audit records.
+    /// Returns the reason to record in the audit trail.
     #[must_use]
     pub fn reason(&self) -> CardRejection {
         match self {
@@ -129,7 +130,7 @@ impl Error {
 /// A card that has passed verification.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VerifiedCard {
-    /// The identity in its certificate.
+    /// The card number in the card's certificate.
     pub number: CardNumber,
     /// The card's certificate and the intermediates. The caller must check them for revocation.
     pub chain: Vec<Certificate>,
@@ -158,7 +159,7 @@ pub fn verify(
     )
 }
 
-/// Validates the card's path, usage and signature, and reads its identity.
+/// Validates the card's certificate chain, key usage and signature, and reads its card number.
 ///
 /// `chain` is in DER: the card's certificate, then the intermediates in any order. `now` is the
 /// cluster's time.
@@ -232,7 +233,8 @@ fn validate(
     Ok((card, verified))
 }
 
-/// Checks that the card is not a CA, and has a key usage and an extended key usage for logins.
+/// Checks that the card is not a CA, and that its key usage and extended key usage both allow
+/// logins.
 fn check_usage(card: &ParsedCertificate) -> Result<(), Error> {
     if card.key_usage(KeyUsage::DigitalSignature) != Some(true) {
         return Err(Error::KeyUsage);
@@ -246,7 +248,7 @@ fn check_usage(card: &ParsedCertificate) -> Result<(), Error> {
     Ok(())
 }
 
-/// Checks that each intermediate with an extended key usage permits logins.
+/// Checks that no intermediate CA has an extended key usage that excludes logins.
 fn check_issuer_usage(path: &CertificatePath<'_>) -> Result<(), CardRejection> {
     let purposes = [CLIENT_AUTH, SMARTCARD_LOGON, ANY_PURPOSE];
     let mut intermediates = path.certificates.iter().skip(1);

@@ -17,14 +17,15 @@ use crate::pki::x509::distribution_point;
 /// The maximum length of a CRL number (RFC 5280 §5.2.3).
 const NUMBER_BYTES_MAX: usize = 20;
 
-// The content octets of the extensions' object identifiers, all under 2.5.29.
+// The DER-encoded object identifiers of the extensions, without tag and length. All begin with
+// 2.5.29.
 const CRL_NUMBER: &[u8] = &[0x55, 0x1d, 20];
 const REASON_CODE: &[u8] = &[0x55, 0x1d, 21];
 const DELTA_INDICATOR: &[u8] = &[0x55, 0x1d, 27];
 const ISSUING_DISTRIBUTION_POINT: &[u8] = &[0x55, 0x1d, 28];
 const CERTIFICATE_ISSUER: &[u8] = &[0x55, 0x1d, 29];
 
-/// The fields of a `TBSCertList`.
+/// The fields of a `TBSCertList`, the signed part of a revocation list.
 pub(super) struct ListBody<'a> {
     pub(super) issuer: DistinguishedName,
     this_update: UnixMs,

@@ -31,7 +31,8 @@ pub(crate) const POLICY_EXTENSIONS: [ObjectIdentifier; 4] = [
     oid("2.5.29.36"),
     oid("2.5.29.54"),
 ];
-/// Microsoft's user principal name, an `otherName`.
+/// The OID of Microsoft's user principal name (UPN), a subject alternative name of type
+/// `otherName`.
 pub(crate) const UPN: ObjectIdentifier = oid("1.3.6.1.4.1.311.20.2.3");
 
 /// A bit in the first byte of the key usage extension.
@@ -79,7 +80,8 @@ pub(crate) struct ParsedCertificate {
     /// The first and the last valid second, in Unix time.
     pub(crate) validity: (i64, i64),
     pub(crate) key: PublicKey,
-    /// The issuer id and name under which this certificate's revocation lists are stored.
+    /// This certificate's id and name as a CA. The revocation lists that it signs are stored under
+    /// them.
     pub(crate) as_issuer: Issuer,
     extensions: BTreeMap<ObjectIdentifier, Extension>,
 }
@@ -178,7 +180,8 @@ impl ParsedCertificate {
     }
 }
 
-/// Text from a certificate or list, made safe and short enough to show to operators.
+/// Makes text from a certificate or revocation list safe to show to operators: removes misleading
+/// characters, and limits the length.
 pub(crate) fn displayable(text: &str) -> String {
     let safe = text.chars().filter(|letter| !is_misleading(*letter));
     safe.take(NAME_LETTERS_MAX).collect()

@@ -19,9 +19,9 @@ const DEPTH_MAX: usize = 16;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct DerElement<'a> {
     pub(crate) tag: u8,
-    /// The whole encoding.
+    /// The element's bytes, including its tag and length.
     pub(crate) raw: &'a [u8],
-    /// The value alone.
+    /// The element's value, without its tag and length.
     pub(crate) content: &'a [u8],
 }
 
@@ -59,9 +59,9 @@ impl<'a> DerElement<'a> {
         Some(children)
     }
 
-    /// Re-encodes the element so that `x509-cert` can decode it. That crate rejects valid object
-    /// identifiers (`2.25.<uuid>`, `2.999`) and rare string types. Each gets a substitute that
-    /// compares equal exactly when the originals do.
+    /// Re-encodes the element so that `x509-cert` can decode it. That crate rejects some valid
+    /// object identifiers (`2.25.<uuid>`, `2.999`) and rare string types, so these are replaced.
+    /// Two replacements are equal exactly when their originals are.
     fn adapted(self, depth: usize) -> Option<Vec<u8>> {
         if self.tag & CONSTRUCTED != 0 {
             let depth = depth.checked_sub(1)?;
@@ -92,7 +92,7 @@ pub(crate) fn adapt(der: &[u8]) -> Option<Vec<u8>> {
     DerElement::parse(der)?.adapted(DEPTH_MAX)
 }
 
-/// Decodes an `x509-cert` type from adapted DER.
+/// Decodes DER into an `x509-cert` type, after replacing the values that its decoder would reject.
 pub(crate) fn decode<T: DecodeOwned>(der: &[u8]) -> Option<T> {
     T::from_der(&adapt(der)?).ok()
 }

@@ -13,7 +13,8 @@ use domain::auth::revocation::{
 use super::certificate::{DISTRIBUTION_POINTS, ParsedCertificate, displayable};
 use super::der;
 
-/// Extracts the data that decides which partitioned revocation lists cover a certificate.
+/// Extracts a certificate's distribution points and CA flag. If a CA splits its revocation list
+/// into partitions, these decide which partitions apply to the certificate.
 pub(crate) fn coverage(certificate: &ParsedCertificate) -> Coverage {
     let issuer = &certificate.issuer.parsed;
     // A list whose distribution point is the issuer's name covers every certificate (§6.3.3).
@@ -23,7 +24,8 @@ pub(crate) fn coverage(certificate: &ParsedCertificate) -> Coverage {
     }];
     let extension = certificate.extension(DISTRIBUTION_POINTS);
     let listed = extension.and_then(der::decode::<Vec<dp::DistributionPoint>>);
-    // A point with a `cRLIssuer` refers to an indirect list, which is never loaded.
+    // Skip points with a `cRLIssuer`. They refer to indirect revocation lists, which are not
+    // supported.
     for point in listed
         .iter()
         .flatten()
@@ -42,7 +44,8 @@ pub(crate) fn coverage(certificate: &ParsedCertificate) -> Coverage {
     }
 }
 
-/// The partition that a list's extension describes; `None` if it restricts nothing.
+/// Reads which certificates and revocation reasons a list is limited to. Returns `None` if the
+/// extension sets no limit.
 pub(crate) fn partition(point: &IssuingDistributionPoint, issuer: &Name) -> Option<Partition> {
     let names = full_names(point.distribution_point.as_ref(), issuer);
     let reasons = reason_set(point.only_some_reasons);
@@ -98,11 +101,11 @@ fn name_text(name: &GeneralName) -> String {
     }
 }
 
-/// Hashes a name so that names that RFC 5280 §7 treats as equal have equal digests. Stored lists
-/// are keyed by this digest, so its input must not change.
+/// Hashes a distribution point's name. Names that are equal under RFC 5280 §7 get the same digest.
+/// Stored revocation lists are keyed by this digest, so its input must not change.
 fn name_digest(name: &GeneralName) -> Digest {
     if let GeneralName::UniformResourceIdentifier(uri) = name {
-        // Scheme and host ignore case; the path does not.
+        // A URI's scheme and host are case-insensitive, but its path is not.
         let uri = uri.as_str();
         let path_start = uri
             .match_indices('/')

@@ -1,5 +1,5 @@
-//! The name constraints that `pkix-path` does not process: user principal names, empty
-//! constraints, and name forms without matching rules (RFC 5280 §4.2.1.10).
+//! Checks the name constraints that the `pkix-path` library does not: user principal names, empty
+//! constraints, and name types that have no matching rules (RFC 5280 §4.2.1.10).
 
 use std::mem::discriminant;
 
@@ -33,7 +33,8 @@ impl IssuerConstraints {
         if all.any(|subtree| subtree.minimum != 0 || subtree.maximum.is_some()) {
             return Err(CardRejection::Malformed);
         }
-        // An empty constraint matches every name of its form. Windows CAs issue such constraints.
+        // An empty constraint permits every name of its type, so drop all permitted subtrees of
+        // that type. Windows CAs issue such constraints.
         let bases = permitted.iter().map(|subtree| subtree.base.clone());
         let wildcards: Vec<_> = bases.filter(is_wildcard).collect();
         permitted.retain(|subtree| !wildcards.iter().any(|any| same_form(any, &subtree.base)));
@@ -50,8 +51,8 @@ impl IssuerConstraints {
         }
     }
 
-    /// Checks the alternative names that `pkix-path` does not fully check. A name that is
-    /// constrained but cannot be compared is a violation.
+    /// Checks the alternative names that `pkix-path` does not fully check. If a constraint applies
+    /// to a name's type but cannot be compared with the name, the certificate is rejected.
     pub(crate) fn check_remaining_forms(
         &self,
         subject: &ParsedCertificate,
@@ -107,7 +108,8 @@ pub(crate) fn upn_text(name: &GeneralName) -> Option<&str> {
     text.filter(|_| other.type_id == UPN)
 }
 
-/// A constraint is one UPN, a domain (with or without `@`), or `.domain` for its subdomains.
+/// Whether a user principal name (UPN) matches a constraint. The constraint is one UPN, a domain
+/// (with or without `@`), or `.domain` for all subdomains.
 fn upn_within(upn: &str, constraint: &str) -> bool {
     let (upn, constraint) = (upn.to_ascii_lowercase(), constraint.to_ascii_lowercase());
     let domain = upn.rsplit('@').next().unwrap_or_default();

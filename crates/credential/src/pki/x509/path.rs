@@ -1,9 +1,9 @@
 //! Builds a path from a trust anchor to a certificate, and validates it (RFC 5280 §6.1).
 //!
-//! `pkix-path` processes basic constraints, policies and name constraints. It would verify
-//! signatures over re-encoded certificates, and its decoder refuses some certificates that
-//! authorities issue. So signatures and dates are checked here, on the original bytes, and the
-//! library gets a copy of each certificate with only the names and extensions that it needs.
+//! The `pkix-path` library checks basic constraints, policies and name constraints. However, it
+//! re-encodes certificates before it verifies their signatures, and it cannot decode some real
+//! ones. So signatures and dates are checked here, on the original bytes. The library gets only a
+//! copy of each certificate's names and the extensions that it needs.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -35,11 +35,12 @@ use super::{der, distribution_point};
 /// The maximum number of signatures that one path search verifies.
 const SIGNATURE_CHECKS_MAX: usize = 64;
 
-/// Certificates that are linked by names and valid signatures.
+/// A certificate chain in which every issuer name and signature has been checked.
 #[derive(Debug, Clone)]
 pub(crate) struct CertificatePath<'a> {
     pub(crate) anchor: &'a ParsedCertificate,
-    /// Ordered from the target up to the certificate that the anchor issued.
+    /// The chain without the anchor. The certificate being validated comes first, and each issuer
+    /// follows the certificate that it signed.
     pub(crate) certificates: Vec<&'a ParsedCertificate>,
 }
 
@@ -51,14 +52,15 @@ pub(crate) struct PathBuilder<'a> {
 }
 
 impl<'a> PathBuilder<'a> {
-    /// Finds the shortest path to `target` that `accept` accepts.
+    /// Finds the shortest chain from a trust anchor to `target` that passes the `accept` check.
     pub(crate) fn find(
         &self,
         target: &'a ParsedCertificate,
         accept: impl Fn(&CertificatePath<'a>) -> Result<(), CardRejection>,
     ) -> Result<CertificatePath<'a>, CardRejection> {
-        // Try byte-identical names first. Revocation lists are stored under the issuer's encoded
-        // name, and an authority may have two certificates that encode its name differently.
+        // Prefer issuer names that match byte for byte. A CA may have two certificates that encode
+        // its name differently, and choosing the other one would miss its revocation lists, which
+        // are stored under the encoded name.
         let identical = self.search(target, &accept, |issuer, subject| {
             issuer.subject.raw == subject.issuer.raw
         });
@@ -69,7 +71,8 @@ impl<'a> PathBuilder<'a> {
         })
     }
 
-    /// Searches from the anchors downwards, so that only trusted keys are ever used.
+    /// Searches from the trust anchors downwards, so that no signature is verified with an
+    /// untrusted key.
     fn search(
         &self,
         target: &'a ParsedCertificate,
@@ -128,8 +131,9 @@ impl CertificatePath<'_> {
         intermediates.chain([self.anchor])
     }
 
-    /// Validates everything except revocation. Any policy is acceptable, unless the path itself
-    /// requires an explicit one. Only the anchor's name, key and name constraints are used.
+    /// Validates everything except revocation. Any certificate policy is accepted, unless a
+    /// certificate in the chain requires an explicit one. The trust anchor contributes only its
+    /// name, key and name constraints.
     pub(crate) fn validate(&self, now: UnixMs) -> Result<(), CardRejection> {
         let now = i64::try_from(now.0 / 1_000).unwrap_or(i64::MAX);
         let mut copies = Vec::new();
@@ -138,8 +142,8 @@ impl CertificatePath<'_> {
             copies.push(library_copy(certificate, index).ok_or(CardRejection::Malformed)?);
         }
         run_library(&copies, self.anchor, None)?;
-        // Check each issuer's name constraints in a separate run, with that issuer as the anchor:
-        // the library intersects the mail and URI constraints of two issuers wrongly.
+        // Run `pkix-path` once per issuer, with that issuer as the trust anchor. In a single run,
+        // it would combine two issuers' e-mail and URI constraints incorrectly.
         for (count, issuer) in (1..).zip(self.issuers()) {
             let Some(constraints) = IssuerConstraints::from_certificate(issuer)? else {
                 continue;
@@ -155,7 +159,8 @@ impl CertificatePath<'_> {
         Ok(())
     }
 
-    /// Returns each certificate's issuer, serial and coverage, for the revocation check.
+    /// Returns the data for the revocation check: each certificate's issuer, serial number and
+    /// distribution points.
     pub(crate) fn for_revocation(&self) -> Result<Vec<revocation::Certificate>, CardRejection> {
         let pairs = self.certificates.iter().zip(self.issuers());
         pairs
@@ -203,7 +208,8 @@ fn check_certificate(
     Ok(())
 }
 
-/// Accepts every signature: a `CertificatePath` exists only if its signatures are valid.
+/// A verifier for `pkix-path` that accepts every signature. This is safe because they were all
+/// verified when the `CertificatePath` was built.
 struct AlreadyVerified;
 
 impl SignatureVerifier for AlreadyVerified {

@@ -1,6 +1,7 @@
 //! Verifies the signatures of cards, certificates and revocation lists.
 //!
-//! `ring` verifies most schemes. `rsa` adds PSS with any salt length, and `p521` adds its curve.
+//! The `ring` crate verifies most schemes. The `rsa` crate verifies RSA-PSS with any salt length,
+//! and `p521` verifies ECDSA P-521.
 
 use p521::ecdsa::signature::hazmat::PrehashVerifier;
 use ring::signature::{self as algorithms, UnparsedPublicKey, VerificationAlgorithm};
@@ -35,7 +36,7 @@ enum HashFunction {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Scheme {
     Pkcs1(HashFunction),
-    /// For revocation lists only.
+    /// RSA PKCS #1 v1.5 with SHA-1. It is accepted on revocation lists, but not on certificates.
     Pkcs1Sha1,
     Pss(HashFunction),
     /// ECDSA with a DER-encoded signature.
@@ -106,7 +107,8 @@ impl PublicKey {
             (ED25519, _) => KeyType::Ed25519,
             _ => KeyType::Unsupported,
         };
-        // `ring` reads uncompressed points only.
+        // `ring` cannot read a compressed elliptic-curve point. An uncompressed one starts with the
+        // byte 4.
         let compressed =
             matches!(key_type, KeyType::P256 | KeyType::P384) && bytes.first() != Some(&4);
         Self {
@@ -123,8 +125,9 @@ impl PublicKey {
         self.key_type != KeyType::Unsupported
     }
 
-    /// Verifies a card's signature, which names no algorithm: every scheme that the key allows is
-    /// tried. ECDSA may be in DER, or r‖s as PKCS #11 returns it.
+    /// Verifies a card's signature. The card does not say which algorithm it used, so every scheme
+    /// that fits the key is tried. An ECDSA signature may be DER, or the raw `r` and `s` that PKCS
+    /// #11 returns.
     pub(crate) fn verify_any(
         &self,
         message: &[u8],
@@ -209,7 +212,7 @@ impl HashFunction {
     }
 }
 
-/// Modulus and exponent, without leading zeros.
+/// Returns an RSA key's modulus and exponent, without leading zeros.
 fn rsa_numbers(key: &[u8]) -> Option<(&[u8], &[u8])> {
     fn trimmed(number: &[u8]) -> Option<&[u8]> {
         number.get(number.iter().position(|byte| *byte != 0)?..)
@@ -270,7 +273,8 @@ impl<'a> SignedData<'a> {
         let body = DerElement::take_tagged(&mut fields, SEQUENCE)?;
         let algorithm = DerElement::take_tagged(&mut fields, SEQUENCE)?;
         let signature = DerElement::take_tagged(&mut fields, BIT_STRING)?;
-        // The body's first sequence repeats the algorithm, so that it is signed too.
+        // The signed body names the algorithm again, in its first SEQUENCE. The unsigned outer copy
+        // must match it.
         let mut inner = body.content;
         let mut first_fields = std::iter::from_fn(|| DerElement::take(&mut inner)).take(3);
         let repeated = first_fields.find(|field| field.tag == SEQUENCE)?;

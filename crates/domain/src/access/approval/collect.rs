@@ -1,4 +1,5 @@
-//! Collects operators' approvals of an operation, in the table that stores its kind.
+//! Collects operators' approvals of an operation. The kind of operation decides which table stores
+//! them.
 
 use super::{
     Act, ApprovalMap, PENDING_MAX, PendingApproval, TTL_MS_MAX, current_approval, still_valid,
@@ -11,14 +12,16 @@ use crate::primitives::time::UnixMs;
 use crate::schedule::session;
 use crate::state::State;
 
-/// An operation, and the key under which its approvals are stored. Approving a different operation
-/// under the same key restarts the count.
+/// An operation, and the map key under which its approvals are stored. Approving a different
+/// operation under the same map key discards the earlier approvals.
 pub(crate) enum Target<'a> {
-    /// A session operation and its plan's digest, in `State::approvals`.
+    /// An operation on a session, with the hash of the session's settings. Stored in
+    /// `State::approvals`.
     Session(&'a session::Act, Digest),
-    /// A migration change, in `State::proposals` under its topic.
+    /// A change in the move from smartcards to 2FA. Stored in `State::proposals` under the setting
+    /// that it changes.
     Migration(&'a Change),
-    /// Any other operation, in `State::pending` under this name.
+    /// Any other operation. Stored in `State::pending` under the given name.
     Named(String, Act),
 }
 
@@ -54,9 +57,9 @@ impl Target<'_> {
         by.map(|by| still_valid(state, now, by)).unwrap_or_default()
     }
 
-    /// Adds the calling operator's approval. Once there are enough, removes the entry, and the
-    /// caller executes the operation. Approvals of sessions and imports stay stored, because later
-    /// commands need them.
+    /// Adds the calling operator's approval. Once there are enough, the stored approvals are
+    /// removed, and the calling code must execute the operation. Approvals of sessions and imports
+    /// stay stored, because later commands need them.
     pub(crate) fn record(
         self,
         state: &mut State,
@@ -135,7 +138,7 @@ fn count(state: &State, by: &ApprovalMap) -> (u32, u32) {
     (have, state.policy.approvals)
 }
 
-/// Rejects fewer approvals than the policy requires.
+/// Returns `NotApproved` if there are fewer approvals than the policy requires.
 pub(crate) fn require_enough(state: &State, by: &ApprovalMap) -> Result<(), Rejection> {
     let (have, need) = count(state, by);
     if have < need {

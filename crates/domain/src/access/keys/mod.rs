@@ -1,7 +1,8 @@
-//! The key life cycle: announced by an operator, proved by every node, activated, retired.
+//! The key life cycle: an operator announces a key, every node proves that it has the key, and an
+//! operator activates it and later retires it.
 //!
 //! The state holds no key material. The leader re-encrypts old values in bounded batches (see
-//! `sealed`). A branch keeps the keys from its boundary and rejects key commands.
+//! `sealed`). A branch keeps the keys that it started with, and rejects key commands.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -31,17 +32,18 @@ use crate::topology::cluster::KeyProof;
 pub const KEYS_MAX: usize = 64;
 /// Maximum number of values that one log entry re-encrypts.
 pub const RESEALED_MAX: usize = 500;
-/// The delay between activating a digest key and using it. By then every node has applied the
-/// entry, so all nodes compute the same digest for a retried request.
+/// The delay between activating a `Purpose::Digest` key and using it. It gives every node time to
+/// apply the activation, so that all nodes hash a retried request with the same key.
 pub const DIGEST_LEAD_MS: u64 = 60_000;
 
 /// The purpose of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Purpose {
-    /// Encrypts password verifiers, TOTP seeds and codes (S22, S39).
+    /// Encrypts password hashes, TOTP seeds and mailed codes (S22, S39).
     Seal,
-    /// Computes keyed digests, such as those of unknown user ids, and signs audit checkpoints.
+    /// Computes keyed hashes, for example of user ids that match no account, and signs checkpoints
+    /// of the audit trail.
     Digest,
 }
 
@@ -62,19 +64,20 @@ impl fmt::Display for Purpose {
     }
 }
 
-/// The Ed25519 public key that verifies a digest key's audit checkpoints. It is kept after the key
-/// is retired, so that old checkpoints can always be verified.
+/// The Ed25519 public key that verifies signed checkpoints of the audit trail. It is kept after the
+/// signing key is retired, so that old checkpoints can always be verified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckpointKey(#[serde(with = "serde_bytes")] pub [u8; 32]);
 
 /// The stage of a key's life cycle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Stage {
-    /// Not yet in use. Nodes are proving that they hold the key.
+    /// The key is not in use yet. Each node must first prove that its key file contains the key.
     Announced,
     /// Used for all new values.
     InUse,
-    /// Replaced by another key. Its values are still read, and encrypted ones are re-encrypted.
+    /// The key has been replaced. It is still needed to read older values, and the leader
+    /// re-encrypts those that it encrypted.
     Old,
     /// No longer used. Nodes can start without the key.
     Retired,
@@ -87,21 +90,23 @@ pub struct Key {
     pub id: u32,
     /// Whether the key encrypts or computes digests.
     pub purpose: Purpose,
-    /// A check value, which each node compares with its own key file.
+    /// A MAC computed with the key. Each node recomputes it to check that its key file has the same
+    /// key.
     pub code: Digest,
-    /// The public key that verifies its signatures; `None` if the key does not sign.
+    /// The public key that verifies this key's signatures; `None` if this key does not sign.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub public: Option<CheckpointKey>,
     /// The key's life-cycle stage.
     pub stage: Stage,
     /// When the key was announced.
     pub announced_at: UnixMs,
-    /// The start of the key's latest period of use. See `DIGEST_LEAD_MS` for digest keys.
+    /// When the key last came into use. For a digest key, this is `DIGEST_LEAD_MS` after
+    /// activation.
     pub used_from: Option<UnixMs>,
-    /// The end of that period; `None` while the key is in use or has not been used yet.
+    /// When the key stopped being used; `None` while it is in use or has not been used yet.
     pub used_until: Option<UnixMs>,
-    /// Each node's proof that it holds the key. Empty for the keys given at bootstrap, because no
-    /// node could start without them.
+    /// The check value that each node submitted to show that it has this key. Empty for the keys
+    /// given at bootstrap, because no node could start without them.
     pub proofs: BTreeMap<NodeId, Digest>,
 }
 
@@ -123,7 +128,8 @@ impl Key {
         }
     }
 
-    /// Returns the values that a node compares with its key file.
+    /// Returns the key's id, purpose, check value and public key, which a node compares with its
+    /// key file.
     #[must_use]
     pub fn reference(&self) -> KeyProof {
         KeyProof {
@@ -147,14 +153,16 @@ pub enum Command {
     Prove {
         /// The key's id.
         key: u32,
-        /// A check value over cluster, key and node that only a holder of the key can compute.
+        /// A check value computed from the cluster, the key and the node. Only a node that has the
+        /// key can compute it.
         code: Digest,
     },
     /// An operator activates an announced key, or reactivates an old one.
     Use {
         /// The key's id.
         key: u32,
-        /// The nodes' proofs, as verified by a node that holds the key.
+        /// The check values that the nodes submitted to show that they have the key. A node that
+        /// has the key verified them before it proposed this command.
         checked: BTreeMap<NodeId, Digest>,
     },
     /// The leader replaces values encrypted under older keys with re-encrypted copies.
@@ -172,7 +180,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// The method's name in request records.
+    /// The command's name in request deduplication records.
     #[must_use]
     pub fn method(&self) -> &'static str {
         match self {
@@ -195,7 +203,8 @@ impl Command {
     }
 }
 
-/// Builds the key table at bootstrap. The lowest id of each purpose is activated at once.
+/// Builds the key table at bootstrap. For each purpose, the key with the lowest id is activated at
+/// once.
 pub(crate) fn initial_keys(proofs: &[KeyProof], at: UnixMs) -> Table<Key> {
     let mut used: Vec<Purpose> = Vec::new();
     let mut sorted: Vec<&KeyProof> = proofs.iter().collect();
@@ -245,7 +254,7 @@ pub fn may_retire_key(state: &State, id: u32, now: UnixMs) -> Result<(), Rejecti
         // The key has never been used.
         (Stage::Announced, _) => Ok(()),
         (Stage::Old, purpose) => {
-            // A branch needs the keys from its boundary until it is discarded.
+            // A branch uses the keys that it started with, so keep them until it is discarded.
             if let Some(session) = &state.header.fence {
                 return Err(Rejection::BranchOpen {
                     session: session.clone(),
@@ -281,8 +290,8 @@ fn detail(command: &Command) -> String {
     }
 }
 
-/// Checks that the actor is an operator and that this is the main line. Keys may change while a
-/// branch is open, because it has its own copy of the keys, and its values are never re-encrypted.
+/// Checks that the sender is an operator and that this is the main line. Keys may change while a
+/// branch is open, because the branch has its own copy of the key table and re-encrypts nothing.
 fn require_operator_on_main(state: &State, context: &Context<'_>) -> Result<(), Rejection> {
     match context.actor {
         Actor::Operator(_) => require_main_line(state),
@@ -362,12 +371,14 @@ fn use_key(
                     nodes: missing,
                 });
             }
-            // A node's proof has changed since the proofs were verified.
+            // A node submitted a different check value after the server had verified the stored
+            // ones.
             if *checked != key.proofs {
                 return Err(Rejection::ChangedSince);
             }
         }
-        // No proofs are needed: a node cannot start without an old key.
+        // Every node already has this key, because a node cannot start without the keys in stage
+        // `Old`.
         Stage::Old => {}
         Stage::InUse => return Err(Rejection::AlreadySo),
         Stage::Retired => return Err(Rejection::KeyRetired { key: id }),
@@ -403,7 +414,8 @@ fn reseal(state: &mut State, context: &Context<'_>, key: u32, values: &[Resealed
         return refused(Rejection::NotAllowed);
     }
     let in_use = state.key_in_use(Purpose::Seal).map(|key| key.id);
-    // If another key has been activated since, these values would need re-encrypting again.
+    // Reject values that were not encrypted under the active key, which may have changed after the
+    // leader prepared them. They would need re-encrypting again.
     if in_use != Some(key) || values.iter().any(|value| value.sealed.key != key) {
         return refused(Rejection::ChangedSince);
     }
@@ -441,7 +453,8 @@ fn check_unused(state: &State, now: UnixMs, key: &Key, purpose: Purpose) -> Resu
             0 => Ok(()),
             values => in_use(values, None),
         },
-        // Request records and unknown user ids' counters need this key until they expire.
+        // Request deduplication records and the failure counters of non-existent user ids hold
+        // hashes made with this key. Keep the key until they have expired.
         Purpose::Digest => match key.used_until.map(|at| at.plus(FORGOTTEN_AFTER_MS)) {
             Some(until) if now < until => in_use(0, Some(until)),
             Some(_) | None => Ok(()),
@@ -450,7 +463,8 @@ fn check_unused(state: &State, now: UnixMs, key: &Key, purpose: Purpose) -> Resu
 }
 
 /// Returns the id of a retired key that encrypted a value in the command, if any. This happens if
-/// the server encrypted the value before it saw the retirement. No node could decrypt it.
+/// the server encrypted the value before it learnt that the key was retired. Nodes need not keep a
+/// retired key, so the value could become unreadable.
 pub(crate) fn retired_key_in(
     state: &State,
     command: &crate::apply::envelope::Command,

@@ -1,4 +1,5 @@
-//! Permanent deletion of a retired caller, approved by two operators. Its id is never reused.
+//! Permanent deletion of a caller (an operator or program) whose access has already been removed.
+//! Two operators must approve. The caller's id is never reused.
 
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +22,7 @@ pub struct Deleted {
     pub reason: String,
 }
 
-/// Returns the key under which the caller's deletion waits for approvals.
+/// Returns the map key under which `State::pending` collects approvals to delete this caller.
 #[must_use]
 pub fn pending_key(holder: &CallerId) -> String {
     format!("delete {holder}")

@@ -15,9 +15,9 @@ use crate::primitives::id::{AccountId, ChangeRequestId, FrontEndId, ProcedureId}
 use crate::primitives::table::{Expires, Record};
 use crate::primitives::time::UnixMs;
 
-/// Maximum number of procedures in progress on a line.
+/// Maximum number of 2FA set-ups, step-ups and channel replacements in progress on a line.
 pub const PROCEDURES_MAX: usize = 200_000;
-/// The number of wrong codes that ends a procedure.
+/// The number of wrong codes that ends a 2FA set-up, step-up or channel replacement.
 pub const TRIES_MAX: u8 = 5;
 
 /// The reason for changing a factor or an e-mail address.
@@ -25,9 +25,9 @@ pub const TRIES_MAX: u8 = 5;
 pub enum Reason {
     /// A routine change.
     Routine,
-    /// The old value is lost or compromised. On a branch, the change is a must-repeat item. This is
-    /// the default, because a needless must-repeat item is better than a stolen factor that works
-    /// again after rollover.
+    /// The old value is lost or compromised. On a branch, the change goes on the must-repeat list.
+    /// This is the default, because a needless item on that list is better than a stolen credential
+    /// that works again after rollover.
     #[default]
     LostOrCompromised,
 }
@@ -50,31 +50,33 @@ pub enum Act {
     IssueActivation(AccountId),
 }
 
-/// A two-call operation in progress: a 2FA set-up, a step-up or a channel replacement.
+/// An operation that one call has started and another must complete: a 2FA set-up, a step-up or a
+/// channel replacement.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Procedure {
-    /// The procedure's id.
+    /// The id of this operation in progress.
     pub id: ProcedureId,
-    /// The account that the procedure belongs to.
+    /// The account that started the operation.
     pub account: AccountId,
-    /// The front end that started the procedure. No other may continue it.
+    /// The front end that started the operation. No other front end may continue it.
     pub front_end: FrontEndId,
     /// The number of wrong codes so far.
     pub tries: u8,
-    /// When the procedure expires.
+    /// When the unfinished operation expires.
     pub ends_at: UnixMs,
-    /// The type of procedure, with its data.
+    /// Whether this is a 2FA set-up, a step-up or a channel replacement, with its data.
     pub kind: Kind,
 }
 
-/// The type of a procedure, with its data.
+/// The kind of operation in progress, with its data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Kind {
     /// An initiation, or a set-up after a reset, whose activation codes have been verified.
     SetUp {
         /// The factor to confirm.
         setting: SetUpTarget,
-        /// The account's `passwords_set` at the start. If it changes, this procedure is stale.
+        /// The account's `passwords_set` counter when the set-up began. If a password is changed or
+        /// revoked meanwhile, the set-up can no longer be completed.
         passwords_set: u64,
     },
     /// A step-up that authorises one operation for one token.
@@ -125,7 +127,7 @@ pub enum Command {
         token: TokenId,
         /// The result of checking the current password.
         verdict: Verdict,
-        /// The encrypted verifier of the new password.
+        /// The encrypted hash of the new password.
         password: Sealed,
         /// The reason for the change.
         reason: Reason,
@@ -155,13 +157,13 @@ pub enum Command {
     },
     /// Starts replacing the OTP channel.
     BeginReplacement {
-        /// The id for the new procedure.
+        /// The id to give this channel replacement.
         procedure: ProcedureId,
         /// The caller's token.
         token: TokenId,
         /// The verified step-up, which this command consumes.
         step_up: ProcedureId,
-        /// The result of checking the current OTP password.
+        /// The result of checking the account's current password for OTP logins.
         verdict: Verdict,
         /// The channel to set up.
         channel: NewChannel,
@@ -170,7 +172,7 @@ pub enum Command {
     },
     /// Confirms the new channel with one of its codes, and activates it.
     ConfirmReplacement {
-        /// The replacement procedure's id.
+        /// The id of the channel replacement in progress.
         procedure: ProcedureId,
         /// The caller's token.
         token: TokenId,
@@ -186,7 +188,8 @@ pub enum StepUpProof {
     Code(CodeProof),
     /// A card that signed the step-up's nonce; `None` if verification failed.
     Card(Option<CardProof>),
-    /// A card that the server rejected, with the reason for the audit trail (rules version 2).
+    /// A card that the server rejected, with the reason for the audit trail. It needs rules version
+    /// 2 (see `apply::rules`).
     RejectedCard(CardRejection),
 }
 

@@ -1,7 +1,9 @@
-//! Initiation: setting up the password and OTP channel, at first or after a reset (R30, R31).
+//! Initiation: setting up the password and OTP channel, for the first time or after a reset (R30,
+//! R31).
 //!
-//! The mailed code also needs a card proof or an administrator's half of the code (S24). After a
-//! partial reset, it needs the factor that was kept (S26).
+//! The mailed activation code is not enough alone. The person also needs their smartcard, its
+//! password, or a second half of the code from an administrator (S24). If only the password or only
+//! the channel was reset, the person must present the remaining one (S26).
 
 use std::net::IpAddr;
 
@@ -26,12 +28,12 @@ use crate::primitives::time::UnixMs;
 use crate::schedule::calendar;
 use crate::state::State;
 
-/// The number of failed attempts that invalidates an activation's codes.
+/// The number of failed attempts after which an account's activation codes stop working.
 pub const TRIES_MAX: u8 = 5;
 /// The window of the rate limit on activation mails.
 pub const HOUR_MS: u64 = 3_600_000;
 
-/// An account's outstanding activation codes.
+/// An account's unused activation codes, which let its owner set up 2FA.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Activation {
     /// The account being activated.
@@ -40,24 +42,27 @@ pub struct Activation {
     pub mailed: Option<Sealed>,
     /// When the mailed code expires.
     pub mailed_ends: UnixMs,
-    /// The encrypted half of the code that an administrator issued, if any.
+    /// The second half of the activation code, encrypted, if an administrator has issued one.
     pub issued: Option<Sealed>,
-    /// When the issued half expires.
+    /// When the administrator's half of the code expires.
     pub issued_ends: UnixMs,
-    /// Increases with each new code, so that a check against an older code can be detected.
+    /// The serial rises with each new code, so that `apply` can reject a check that was made
+    /// against an older code.
     pub serial: u32,
     /// The number of failed attempts so far.
     pub tries: u8,
     /// The number of codes mailed in the current one-hour window.
     pub mailed_count: u32,
-    /// The start of that window.
+    /// The start of the one-hour window in which `mailed_count` is counted.
     pub hour_began: UnixMs,
-    /// The challenge that a card can sign instead of using its password. Set when a code is mailed.
+    /// The challenge that the person can sign with a smartcard, instead of entering the card's
+    /// password. Set when a code is mailed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub challenge: Option<Challenge>,
 }
 
-/// A challenge that a card signs to accompany the mailed code. It expires with the code.
+/// A challenge that the person signs with a smartcard and submits with the mailed code. It expires
+/// with that code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Challenge {
     /// The single-use nonce to sign.
@@ -134,21 +139,22 @@ pub enum SetUpTarget {
     },
 }
 
-/// The proof that must accompany the mailed activation code.
+/// The second credential that a person must present with the mailed activation code.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SecondProof {
     /// The card's password.
     CardPassword(Verdict),
     /// The card's signature; `None` if verification failed.
     CardSignature(Option<CardProof>),
-    /// A card that the server rejected, with the reason for the audit trail (rules version 2).
+    /// A card that the server rejected, with the reason for the audit trail. It needs rules version
+    /// 2 (see `apply::rules`).
     RejectedCard(CardRejection),
-    /// The half of the code that an administrator issued.
+    /// The second half of the activation code, which an administrator handed over.
     IssuedHalf {
-        /// Whether the entered value matches the issued half.
+        /// Whether the entered value matches the administrator's half of the code.
         matched: bool,
     },
-    /// The OTP password, if only the channel was reset.
+    /// The account's existing password for OTP logins. Accepted if only the channel was reset.
     CurrentPassword(Verdict),
 }
 
@@ -161,34 +167,34 @@ pub enum Command {
         subject: Subject,
         /// The encrypted code to send, if the account has an e-mail address.
         code: Option<Sealed>,
-        /// The challenge that a card can sign to accompany the code.
+        /// The challenge that the person can sign with a smartcard and submit with the code.
         #[serde(default, with = "serde_bytes")]
         nonce: [u8; 16],
     },
-    /// Presents the mailed code and the second proof, and starts the set-up.
+    /// Presents the mailed activation code and a second credential, and starts the 2FA set-up.
     Begin {
-        /// The id for the new procedure.
+        /// The id to give this set-up. `Confirm` refers to it.
         procedure: ProcedureId,
         /// The claimed user id.
         subject: Subject,
         /// The person's IP address.
         address: Option<IpAddr>,
-        /// The serial of the activation that the server checked the codes against.
+        /// The value of `Activation::serial` when the server checked the codes.
         serial: u32,
         /// Whether the mailed code is right.
         code_matched: bool,
-        /// The proof that accompanies the mailed code.
+        /// The second credential, presented with the mailed code.
         second: SecondProof,
         /// The factor to set up.
         setting: SetUpTarget,
     },
     /// Presents a code from the channel, and completes the set-up.
     Confirm {
-        /// The procedure's id.
+        /// The id of the set-up that `Begin` started.
         procedure: ProcedureId,
         /// The result of checking the channel's code.
         proof: CodeProof,
-        /// The encrypted verifier of the new password; `None` if only the channel was reset.
+        /// The encrypted hash of the new password; `None` if only the channel was reset.
         password: Option<Sealed>,
     },
 }
@@ -385,7 +391,7 @@ fn begin(
 }
 
 impl SecondProof {
-    /// Returns the login method whose password this proof tries, if it is a password.
+    /// If this credential is a password, returns the login method that it belongs to.
     fn password_method(&self) -> Option<Method> {
         match self {
             Self::CardPassword(_) => Some(Method::Smartcard),
@@ -394,7 +400,7 @@ impl SecondProof {
         }
     }
 
-    /// Returns why the card was rejected, if this proof is a card's signature.
+    /// If this credential is a card's signature and the card was rejected, returns the reason.
     fn card_rejection(
         &self,
         state: &State,
@@ -411,7 +417,7 @@ impl SecondProof {
     }
 }
 
-/// Whether the procedure sets up the factor that the account lacks.
+/// Whether `kind` is a set-up of the factor that the account lacks.
 fn sets_up_missing_factor(account: &Account, kind: &change::Kind) -> bool {
     let change::Kind::SetUp { setting, .. } = kind else {
         return false;
@@ -423,7 +429,8 @@ fn sets_up_missing_factor(account: &Account, kind: &change::Kind) -> bool {
     }
 }
 
-/// Whether the second proof is valid. Counts a wrong password as a failure.
+/// Whether the credential presented with the mailed code is valid. Counts a wrong password as a
+/// failure.
 fn second_right(
     state: &State,
     account: &mut Account,
@@ -436,7 +443,7 @@ fn second_right(
         SecondProof::CurrentPassword(verdict) if channel_alone => {
             password_right(account, Method::Otp, *verdict, proofs.address, now)
         }
-        // After a channel reset, only the remaining OTP password is accepted.
+        // If only the channel was reset, accept nothing but the existing password for OTP logins.
         SecondProof::CardPassword(_)
         | SecondProof::CardSignature(_)
         | SecondProof::IssuedHalf { .. }
@@ -451,7 +458,8 @@ fn second_right(
         SecondProof::CardSignature(proof) => {
             card::check(state, account, proof.as_ref(), now).is_ok()
         }
-        // A card holder must use the card. The issued half is for accounts without one.
+        // A person who has a smartcard must use it. An administrator's half of the code is accepted
+        // only for accounts without a card.
         SecondProof::IssuedHalf { matched } => {
             *matched && activation.issued(now).is_some() && account.card.is_none()
         }

@@ -1,7 +1,8 @@
 //! The institution's name, languages and applications, which are part of the policy.
 //!
-//! A token stores its landing option, and its scopes are looked up here. That is safe because
-//! `end_changed_logins` ends a token as soon as its option is removed or grants something else.
+//! A token stores only the login option that the person chose, and its scopes are looked up here.
+//! That is safe because `end_changed_logins` ends a token as soon as its option is removed or
+//! grants different access.
 
 mod validate;
 
@@ -22,15 +23,15 @@ use crate::state::State;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Institution {
-    /// The name in mails, pages and authenticator apps. Empty for none.
+    /// The institution's name in mails, pages and authenticator apps. If empty, no name is shown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
-    /// The name in Traditional Chinese. Empty for the English one.
+    /// The name in Traditional Chinese. If empty, the English name is used.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name_zh_hant: String,
     /// The languages of mails and pages.
     pub languages: Vec<Language>,
-    /// The applications, in the order of the landing pages.
+    /// The applications, in the order in which the login pages list them.
     #[serde(rename = "application")]
     pub applications: Vec<Application>,
 }
@@ -63,13 +64,14 @@ impl Language {
 pub struct Application {
     /// The stable id.
     pub id: String,
-    /// The class of accounts that logs in to it.
+    /// Whether the application is for users or for delegated administrators.
     #[serde(rename = "for")]
     pub audience: Audience,
-    /// The permissions that its back ends check. No other application has them.
+    /// The permissions that the application's back ends check. Applications cannot share a
+    /// permission.
     #[serde(rename = "scope")]
     pub scopes: Vec<Scope>,
-    /// The ways to log in to it.
+    /// The ways to log in to the application.
     #[serde(rename = "option")]
     pub options: Vec<OptionDefinition>,
 }
@@ -90,14 +92,14 @@ pub enum Audience {
 pub struct Scope {
     /// The stable id.
     pub id: String,
-    /// Its name on account pages.
+    /// The permission's name on account pages.
     pub label: String,
-    /// The same in Traditional Chinese. Empty for the English one.
+    /// The label in Traditional Chinese. If empty, the English label is used.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub label_zh_hant: String,
 }
 
-/// An entry of a landing page: a login method and the scopes that it grants.
+/// A choice on the login page: a login method and the scopes that it grants.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OptionDefinition {
@@ -106,11 +108,11 @@ pub struct OptionDefinition {
     /// The login method.
     #[serde(with = "LowercaseMethod")]
     pub method: Method,
-    /// The ids of the scopes that it grants.
+    /// The ids of the scopes that the option grants.
     pub scopes: Vec<String>,
-    /// Its text on the landing page.
+    /// The option's text on the login page.
     pub label: String,
-    /// The same in Traditional Chinese. Empty for the English one.
+    /// The label in Traditional Chinese. If empty, the English label is used.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub label_zh_hant: String,
 }
@@ -123,7 +125,7 @@ enum LowercaseMethod {
 }
 
 impl Application {
-    /// The portal whose front ends serve it.
+    /// Returns the portal that serves the application: the users' or the administrators'.
     #[must_use]
     pub fn portal(&self) -> Portal {
         match self.audience {
@@ -133,24 +135,24 @@ impl Application {
     }
 }
 
-/// A landing option together with its application.
+/// A choice on the login page, together with its application.
 #[derive(Debug, Clone, Copy)]
 pub struct Offer<'a> {
-    /// The application that it logs in to.
+    /// The application that the option logs in to.
     pub application: &'a Application,
     /// The option's settings.
     pub definition: &'a OptionDefinition,
 }
 
 impl Offer<'_> {
-    /// The form in which logins and tokens store the option.
+    /// Returns the option in the form that logins and tokens store.
     #[must_use]
     pub fn option(self) -> LandingOption {
         let OptionDefinition { id, method, .. } = *self.definition;
         LandingOption::new(id, self.application.portal(), method)
     }
 
-    /// Whether both give the same access. Labels and the order of scopes do not count.
+    /// Whether the two options give the same access. Labels and the order of scopes are ignored.
     fn grants_same_as(self, other: Offer<'_>) -> bool {
         let scopes: BTreeSet<&String> = self.definition.scopes.iter().collect();
         self.option() == other.option()
@@ -163,7 +165,7 @@ impl Institution {
     /// Returns the default settings: CCMS and DMS, in English and Traditional Chinese.
     #[must_use]
     pub fn preset() -> &'static Self {
-        // A test proves that the file parses.
+        // A test checks that `preset.toml` parses, so the empty fallback is never used.
         static PRESET: LazyLock<Institution> =
             LazyLock::new(|| toml::from_str(include_str!("preset.toml")).unwrap_or_default());
         &PRESET
@@ -175,7 +177,7 @@ impl Institution {
         validate::problems(self)
     }
 
-    /// All landing options, in the order of the file.
+    /// Returns every application's login options, in the order in which they are configured.
     pub fn offers(&self) -> impl Iterator<Item = Offer<'_>> {
         self.applications.iter().flat_map(|application| {
             application.options.iter().map(move |definition| Offer {
@@ -185,14 +187,14 @@ impl Institution {
         })
     }
 
-    /// The landing option with this id.
+    /// Returns the login option with this id.
     #[must_use]
     pub fn offer(&self, id: &str) -> Option<Offer<'_>> {
         self.offers()
             .find(|offer| offer.definition.id.as_str() == id)
     }
 
-    /// The scopes that the option grants. Empty if it is not offered.
+    /// Returns the scopes that the login option grants. Empty if the institution does not offer it.
     #[must_use]
     pub fn scopes(&self, option: LandingOption) -> &[String] {
         match self.offer(option.id()) {
@@ -201,14 +203,14 @@ impl Institution {
         }
     }
 
-    /// Whether an application has this scope.
+    /// Whether any application has a scope with this id.
     #[must_use]
     pub fn has_scope(&self, id: &str) -> bool {
         let mut scopes = self.applications.iter().flat_map(|known| &known.scopes);
         scopes.any(|scope| scope.id == id)
     }
 
-    /// The options that `next` removes, or that grant something else in it.
+    /// Returns the login options that `next` removes, or that grant different access in `next`.
     #[must_use]
     pub fn options_changed_by(&self, next: &Self) -> Vec<LandingOption> {
         let changed = self.offers().filter(|old| {
@@ -219,7 +221,8 @@ impl Institution {
     }
 }
 
-/// Refuses a login whose option was removed after the node had looked it up.
+/// Refuses a login if its option was removed from the policy after the server had accepted the
+/// request.
 pub(crate) fn check_offered(state: &State, option: LandingOption) -> Result<(), Rejection> {
     if state.policy.institution().scopes(option).is_empty() {
         let problem = format!("the login option {} no longer exists", option.id());
@@ -228,7 +231,8 @@ pub(crate) fn check_offered(state: &State, option: LandingOption) -> Result<(), 
     Ok(())
 }
 
-/// Adds the option to a login's audit event. Preset options are omitted for compatibility.
+/// Adds the chosen login option to an audit event. Built-in options are omitted, so that their
+/// audit records stay the same as in earlier releases.
 pub(crate) fn with_option(event: Event, option: LandingOption) -> Event {
     if matches!(option, LandingOption::Configured { .. }) {
         return event.detail(format!("option {}", option.id()));
@@ -236,8 +240,8 @@ pub(crate) fn with_option(event: Event, option: LandingOption) -> Event {
     event
 }
 
-/// Refuses a policy that omits the cluster's institution. Otherwise an old policy file, written
-/// before the institution was set, would restore the preset and lock everybody out.
+/// Refuses a policy that omits the cluster's institution settings. Otherwise applying an older
+/// policy file would restore the built-in applications and lock everybody out.
 pub(crate) fn check_not_dropped(state: &State, next: &Policy) -> Result<(), Rejection> {
     if state.policy.institution.is_some() && next.institution.is_none() {
         let problem = "the policy omits this cluster's [institution] table; start from the output \

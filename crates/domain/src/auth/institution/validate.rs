@@ -6,12 +6,14 @@ use super::{Application, Audience, Institution, Language};
 use crate::primitives::id::{NAME_BYTES_MAX, well_formed};
 use crate::primitives::text::is_misleading;
 
-/// Kept short, because the name appears twice in an authenticator URI, which must fit in a QR code.
+/// Maximum size of the institution's name. It appears twice in an authenticator URI, which must fit
+/// in a QR code.
 const INSTITUTION_NAME_BYTES_MAX: usize = 64;
 const LABEL_BYTES_MAX: usize = 128;
 /// The limit on applications, on scopes and on options, each counted separately.
 const IDS_MAX: usize = 64;
-/// Kept small, because a front end may store a token's scopes in a cookie.
+/// Maximum number of scopes per login option. It is small because a front end may store a token's
+/// scopes in a cookie.
 const SCOPES_PER_OPTION_MAX: usize = 16;
 
 pub(super) fn problems(institution: &Institution) -> Vec<String> {
@@ -23,7 +25,8 @@ pub(super) fn problems(institution: &Institution) -> Vec<String> {
     } = institution;
     let mut problems = Vec::new();
     for (key, name) in [("name", name), ("name_zh_hant", name_zh_hant)] {
-        // A colon would end the issuer in an authenticator URI. Mail must have no links (S29).
+        // Reject colons, which separate the issuer from the account in an authenticator URI. Reject
+        // links too, because the name appears in mail, which must have none (S29).
         let is_link = name.contains(':') || name.to_ascii_lowercase().contains("www.");
         if !name.is_empty() && (is_link || !is_line(name, INSTITUTION_NAME_BYTES_MAX)) {
             problems.push(format!(
@@ -49,7 +52,8 @@ pub(super) fn problems(institution: &Institution) -> Vec<String> {
     if count(Audience::Users) == 0 {
         problems.push(r#"at least one application must have for = "users""#.to_owned());
     }
-    // Any administrator token can manage users, so a second application could not be restricted.
+    // Allow only one application for administrators. Every administrator token can manage users, so
+    // a second application could not be given fewer rights.
     if count(Audience::Administrators) != 1 {
         problems.push(r#"exactly one application must have for = "administrators""#.to_owned());
     }

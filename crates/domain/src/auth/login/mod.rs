@@ -37,13 +37,15 @@ pub const LOGINS_MAX: usize = 200_000;
 pub const TRIES_MAX: u8 = 5;
 /// Maximum number of codes sent for one login, including the first.
 pub const CODES_MAX: u8 = 3;
-/// Maximum number of unknown user ids with their own failure counter. The oldest is evicted, unless
-/// it failed in the last hour. Otherwise an attacker could try many other ids and see that an
-/// unknown id's throttling ends while a real one's does not (S23).
+/// Maximum number of non-existent user ids with their own failure counter. At the limit, the oldest
+/// counter is evicted, unless its id failed in the last hour. Without that exception, an attacker
+/// could end an id's throttling by trying many other ids, and so learn that it has no account
+/// (S23).
 pub const UNKNOWN_MAX: usize = 50_000;
 /// Maximum number of codes mailed to one account per hour.
 pub const MAILS_PER_HOUR_MAX: u32 = 20;
-/// Maximum number of addresses in one report of unchecked attempts (`Command::Unheard`).
+/// Maximum number of IP addresses in one report of attempts that were rejected without being
+/// checked (`Command::Unheard`).
 pub const UNCHECKED_ADDRESSES_MAX: usize = 64;
 /// The window of the rate limit on mailed codes.
 const HOUR_MS: u64 = 3_600_000;
@@ -53,7 +55,8 @@ const HOUR_MS: u64 = 3_600_000;
 pub enum Subject {
     /// An account that exists.
     Known(AccountId),
-    /// The keyed digest of an unknown user id, which may be a password typed in the wrong field.
+    /// The keyed hash of a user id that matches no account. The id itself is not stored, because it
+    /// may be a password typed in the wrong field.
     Unknown(Digest),
 }
 
@@ -75,19 +78,21 @@ pub struct Login {
     pub id: LoginId,
     /// The claimed user id.
     pub subject: Subject,
-    /// The chosen landing option.
+    /// The option that the person chose on the login page.
     pub option: LandingOption,
     /// The front end that started the login. No other may continue it.
     pub front_end: FrontEndId,
     /// The person's IP address, as reported by the front end.
     pub address: Option<IpAddr>,
-    /// The password's version, if it was right. Not revealed until the second factor is checked.
+    /// The password's version if the entered password was right, or else `None`. The caller does
+    /// not learn which until the second factor is checked.
     pub password_right: Option<u64>,
     /// The last encrypted code that was sent, if the channel is e-mail.
     pub code: Option<Sealed>,
-    /// When that code expires.
+    /// When the e-mailed code expires.
     pub code_ends: UnixMs,
-    /// The number of codes requested. It rises even if none was sent, so it reveals nothing.
+    /// The number of codes requested. It rises even if none was sent, so it does not reveal whether
+    /// the password was right.
     pub codes: u8,
     /// The number of wrong codes so far.
     pub tries: u8,
@@ -153,10 +158,11 @@ pub(crate) fn may_mail(state: &mut State, account: &AccountId, now: UnixMs) -> b
     may
 }
 
-/// The digest of an unknown user id, and the login method that was tried.
+/// The hash of a user id that matches no account, and the login method that was tried.
 pub type UnknownId = (Digest, Method);
 
-/// The failures of an unknown user id, so that it is throttled like an existing one.
+/// The failed logins of a user id that matches no account. They are counted so that the id is
+/// throttled like a real one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unknown {
     /// The keyed digest of the id.
@@ -192,7 +198,7 @@ pub enum Command {
         login: LoginId,
         /// The claimed user id.
         subject: Subject,
-        /// The chosen landing option.
+        /// The option that the person chose on the login page.
         option: LandingOption,
         /// The person's IP address.
         address: Option<IpAddr>,
@@ -217,7 +223,8 @@ pub enum Command {
         login: LoginId,
         /// The result of the server's check of the second factor.
         proof: Proof,
-        /// The login's `codes` count when the server checked. A newer code invalidates the check.
+        /// The value of `Login::codes` when the server checked the code. If another code was
+        /// requested after that, an e-mailed code no longer counts as right.
         codes: u8,
         /// The hash of the token to issue.
         token: TokenId,
@@ -236,7 +243,7 @@ pub enum Command {
         method: Method,
         /// The result of checking the entered password.
         verdict: Verdict,
-        /// The new encrypted verifier of the same password.
+        /// The new hash of the same password, encrypted.
         verifier: Sealed,
     },
 }
@@ -248,9 +255,10 @@ pub enum Proof {
     Code(CodeProof),
     /// A card that signed this login's nonce; `None` if its chain or signature was invalid.
     Card(Option<CardProof>),
-    /// A card that the server rejected, with the reason for the audit trail (rules version 2).
+    /// A card that the server rejected, with the reason for the audit trail. It needs rules version
+    /// 2 (see `apply::rules`).
     RejectedCard(CardRejection),
-    /// No proof that suits the login's method.
+    /// The caller sent no second factor of the kind that the login method needs.
     None,
 }
 
@@ -315,7 +323,8 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
     }
 }
 
-/// Writes one audit record per address. The entry without an address covers all the others.
+/// Writes one audit record per IP address. The count without an address is the total for all
+/// addresses not listed.
 fn record_unchecked_attempts(context: &Context<'_>, counts: &[(Option<IpAddr>, u32)]) -> Effect {
     let event = Event::new(Kind::AttemptsUnheard);
     match context.actor {
@@ -336,7 +345,8 @@ fn record_unchecked_attempts(context: &Context<'_>, counts: &[(Option<IpAddr>, u
     }
 }
 
-/// The calling front end. A script acts through the one that is reserved for canaries.
+/// Returns the calling front end's id. A script gets the front end id that is reserved for
+/// canaries.
 pub(crate) fn front_end<'a>(context: &Context<'a>) -> Result<&'a FrontEndId, Rejection> {
     match context.actor {
         Actor::FrontEnd(id) => Ok(id),
@@ -356,7 +366,7 @@ pub(crate) fn event_about(state: &State, kind: Kind, subject: &Subject) -> Event
     }
 }
 
-/// Whether the front end is registered for the portal of this class of accounts.
+/// Whether the front end is registered to serve this class of account (user or administrator).
 pub(crate) fn serves_class(state: &State, front_end: &FrontEndId, class: Class) -> bool {
     [Portal::Ccms, Portal::Dms]
         .into_iter()
@@ -374,7 +384,8 @@ fn serves(state: &State, front_end: &FrontEndId, portal: Portal) -> bool {
 
 /// Returns when the method's password may be tried again, or `None` if it may be tried now.
 ///
-/// Unknown user ids are throttled like known ones, so that throttling reveals nothing (S23).
+/// Non-existent user ids are throttled like real ones, so that throttling does not reveal which
+/// accounts exist (S23).
 #[must_use]
 pub fn wait_until(
     state: &State,
@@ -411,7 +422,8 @@ fn begin(
     if let Err(rejection) = canary::admit_method(state, context, method) {
         return Effect::rejected(rejection, event);
     }
-    // Canaries use one fixed option, which the institution need not offer.
+    // Exempt canaries: they always use the same login option, even if the institution does not
+    // offer it.
     if let Err(rejection) = crate::auth::institution::check_offered(state, login.option)
         && !login.front_end.is_canary()
     {
@@ -464,8 +476,8 @@ fn check_password(state: &mut State, now: UnixMs, login: &Login, verdict: Verdic
     }
 }
 
-/// Maps an unknown user id to one of 65,536 shared counters, by the first two bytes of its digest.
-/// Its failures are counted there when there is no room for its own counter.
+/// Maps a non-existent user id to one of 65,536 shared failure counters, by the first two bytes of
+/// its hash. The shared counter is used when there is no room for the id to have its own.
 fn shared_counter_id(id: &Digest) -> Digest {
     let [first, second, ..] = id.0;
     let mut shared = [0; 32];
@@ -475,7 +487,8 @@ fn shared_counter_id(id: &Digest) -> Digest {
     Digest(shared)
 }
 
-/// Whether another unknown user id can have its own counter. Evicts an old one if necessary.
+/// Whether there is room for one more non-existent user id's failure counter. Evicts an old counter
+/// if necessary.
 fn has_room(state: &mut State, now: UnixMs) -> bool {
     if state.unknown.len() < UNKNOWN_MAX {
         return true;
@@ -529,15 +542,15 @@ fn mails_codes(state: &State, subject: &Subject, method: Method, now: UnixMs) ->
     })
 }
 
-/// Whether the account is not suspended, on hold or deleted. A participant's suspension is checked
-/// separately, because it is reported only after authentication.
+/// Whether the account is not suspended, on hold or deleted. Its participant's suspension is
+/// checked separately, because that must be reported only after authentication.
 #[must_use]
 pub fn may_log_in(state: &State, account: &Account) -> bool {
     let hold = AccessTarget::Account(account.id.clone());
     account.active() && !state.is_deleted(account) && state.holds.get(&hold).is_none()
 }
 
-/// Whether the account may set up 2FA: `may_log_in` holds, and its participant allows logins.
+/// Whether the account may set up 2FA: it passes `may_log_in`, and its participant allows logins.
 pub(crate) fn may_set_up(state: &State, account: &Account) -> bool {
     may_log_in(state, account) && participant::allows_login(state, account)
 }
@@ -552,7 +565,8 @@ fn resend(state: &mut State, context: &Context<'_>, id: &LoginId, code: Option<&
         let until = login.ends_at;
         return Effect::rejected(Rejection::RateLimited { until }, event);
     }
-    // Count every resend, so that the count reveals nothing. Failures are not reset (S11).
+    // Count the resend even if no mail goes out, so that the limit does not reveal whether the
+    // password was right. A resend does not reset the count of wrong codes (S11).
     login.codes = login.codes.saturating_add(1);
     let send_code = code.is_some() && sends_code(state, &login, context.now);
     if send_code {

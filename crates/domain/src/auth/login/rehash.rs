@@ -1,7 +1,7 @@
 //! Replaces a weak password hash after a successful password check (S21).
 //!
-//! This is not a password change: it keeps the version and date, sends no notice, and is not listed
-//! at a rollover.
+//! This is not a password change: the password keeps its version and date, no notice is mailed, and
+//! rollover does not list it as a discarded change.
 
 use super::front_end;
 use crate::apply::outcome::{Answer, Rejection};
@@ -31,7 +31,8 @@ pub(super) fn rehash(
     event.method = Some(method);
     let locked = account.locked(method);
     let password = password_mut(&mut account, method);
-    // The check did not match the current password, or the password is locked: keep the verifier.
+    // Keep the old hash if the entered password does not match the current one, or if the password
+    // is locked.
     let Some(password) = password.filter(|password| verdict.matches(password) && !locked) else {
         return Effect::rejected(Rejection::ChangedSince, event);
     };

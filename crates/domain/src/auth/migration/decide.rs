@@ -1,4 +1,5 @@
-//! Collects operators' approvals of go-live and login method changes, and applies them.
+//! Collects operators' approvals of changes to login methods and to go-live (the date on which
+//! smartcard logins end), and applies the changes.
 
 use super::{
     Change, Command, ENROLMENTS_MAX, Enrolment, GoLive, Migration, ParticipantTerms,
@@ -77,7 +78,8 @@ fn approve(state: &mut State, context: &Context<'_>, change: &Change, reason: &s
     }
     let counted = match approval::Target::Migration(change).record(state, context) {
         Ok(counted) => counted,
-        // This audit record has no detail, and old entries must replay to the same records.
+        // Omit the detail text here. Earlier releases omitted it, and old log entries must replay
+        // to the same audit records.
         Err(Rejection::TooMany) => {
             return Effect::rejected(Rejection::TooMany, Event::new(Kind::MigrationProposed));
         }
@@ -141,7 +143,7 @@ fn validate_change(state: &State, now: UnixMs, change: &Change) -> Result<(), Re
     }
 }
 
-/// Rejects a date that has already begun, because go-live starts at midnight.
+/// Rejects a date that has already begun, because smartcard logins end at 00:00 on that date.
 fn require_future_date(date: Day, now: UnixMs, zone: &Zone) -> Result<(), Rejection> {
     if zone.start_of(date).is_some_and(|start| now < start) {
         return Ok(());
@@ -152,8 +154,8 @@ fn require_future_date(date: Day, now: UnixMs, zone: &Zone) -> Result<(), Reject
     )))
 }
 
-/// Validates the regulator's approval. It must be for the planned date and arrive before that day
-/// begins, so that cards are never disabled in the middle of a day.
+/// Validates the regulator's approval to end smartcard logins. It must name the planned date and be
+/// recorded before that day begins, so that cards are never disabled in the middle of a day.
 fn validate_regulator_approval(
     planned: &GoLive,
     date: Day,

@@ -1,9 +1,9 @@
-//! Smartcard revocation lists (S36), one per issuer and partition. The server has already verified
-//! their signatures against the configured trust anchors.
+//! Smartcard revocation lists (S36). An issuer has one list, or one per partition (a subset of its
+//! certificates). The server has already verified their signatures against the trust anchors.
 //!
-//! Any list from an issuer can revoke a certificate. Partitions decide only which lists must be
-//! current for it. A list is kept after its authority is removed from the anchors, so that its
-//! revoked cards stay revoked if the anchor is added again.
+//! Any list from an issuer can revoke any of its certificates. Partitions decide only which lists
+//! must be up to date for a certificate to be accepted. A list is kept after its authority is
+//! removed from the trust anchors, so that its cards stay revoked if the authority is added again.
 
 mod partition;
 mod update;
@@ -31,18 +31,19 @@ use crate::primitives::time::UnixMs;
 use crate::schedule::session::{self, AccessTarget};
 use crate::state::State;
 
-/// Maximum number of lists on a line, including those of former authorities.
+/// Maximum number of lists on a line, including lists from authorities that are no longer trusted.
 pub const LISTS_MAX: usize = 4_096;
 /// Maximum number of entries in one list.
 pub const REVOKED_MAX: usize = 250_000;
 /// Maximum number of entries in all of a line's lists. Every node keeps them in memory.
 pub const LINE_REVOKED_MAX: usize = 2_000_000;
-/// Maximum encoded size of one list, and of all lists set on a branch together. A branch's lists go
-/// into its evidence, which is a single log entry.
+/// Maximum encoded size of one list, and the maximum total for all lists set on a branch. Rollover
+/// records a branch's lists as evidence, so they must fit into one log entry.
 pub const BRANCH_BYTES_MAX: usize = 6_000_000;
-/// Maximum number of lists on a line under rules version 1.
+/// Maximum number of lists on a line that still follows the rules of release 0.1.0.
 pub const LISTS_MAX_V1: usize = 64;
-/// Maximum number of entries in one list, and in all of a branch's lists, under rules version 1.
+/// Maximum number of entries in one list, or in all of a branch's lists together, under the rules
+/// of release 0.1.0.
 pub const REVOKED_MAX_V1: usize = 20_000;
 /// Maximum number of characters in an authority's name or a partition's label.
 pub const NAME_LETTERS_MAX: usize = 120;
@@ -67,7 +68,8 @@ impl Serial {
     }
 }
 
-/// Identifies a certificate authority by the digest of its subject and key. A new key is a new id.
+/// Identifies a certificate authority by the digest of its subject and key. An authority that
+/// changes its key gets a new id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct IssuerId(pub Digest);
 
@@ -92,9 +94,10 @@ impl fmt::Display for Issuer {
 pub struct Certificate {
     /// The authority that issued the certificate.
     pub issuer: IssuerId,
-    /// Its serial number.
+    /// The certificate's serial number.
     pub serial: Serial,
-    /// Selects the partitions that cover it. Absent under rules version 1, which has no partitions.
+    /// The attributes that decide which partitioned lists cover the certificate. `None` under the
+    /// rules of release 0.1.0, which has no partitions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub coverage: Option<Coverage>,
 }
@@ -103,8 +106,8 @@ impl Certificate {
     /// Checks that the issuer's current `lists` cover this certificate for every revocation reason.
     ///
     /// # Errors
-    /// `RevocationsOverdue` if they do not, and either a covering list is overdue beyond the
-    /// policy's grace period or the policy requires lists.
+    /// `RevocationsOverdue` if the current lists leave a gap, and either a list that would fill it
+    /// is past the policy's grace period or the policy requires lists.
     pub fn check_lists_current<'a>(
         &self,
         lists: impl Iterator<Item = &'a List>,
@@ -141,7 +144,7 @@ pub struct List {
     pub next_update: UnixMs,
     /// The revoked serial numbers, sorted.
     pub serials: Vec<Serial>,
-    /// Its CRL number, if that exceeds 64 bits.
+    /// The list's CRL number, if it does not fit into 64 bits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub long_number: Option<Serial>,
     /// The certificates that the list covers; `None` for all of its issuer's certificates.
@@ -149,11 +152,12 @@ pub struct List {
     pub partition: Option<Partition>,
 }
 
-/// Identifies a list across its versions: issuer and partition.
+/// The issuer and partition, which stay the same when a list is renewed.
 type ListKey = (IssuerId, Option<Digest>);
 
 impl List {
-    /// Returns the time from which covered certificates are rejected unless a newer list is set.
+    /// Returns the end of the list's grace period. After it, the certificates that the list covers
+    /// are rejected until a newer list is set.
     #[must_use]
     pub fn usable_until(&self, policy: &Policy) -> UnixMs {
         self.next_update.plus(policy.revocation_grace_ms)
@@ -175,7 +179,7 @@ impl List {
         }
     }
 
-    /// Its CRL number in decimal.
+    /// Returns the list's CRL number in decimal.
     #[must_use]
     pub fn number_text(&self) -> String {
         let Some(Serial(bytes)) = &self.long_number else {
@@ -198,8 +202,9 @@ impl List {
         digits.iter().rev().map(u32::to_string).collect()
     }
 
-    /// Whether the list is overdue only because its authority has changed its partitions. It still
-    /// revokes certificates, but operators cannot renew it and need no warning.
+    /// Whether the list is overdue only because its authority now divides its certificates among
+    /// different lists. The old list still revokes certificates, but operators cannot renew it, so
+    /// they need no warning.
     #[must_use]
     pub fn is_superseded(&self, state: &State, now: UnixMs) -> bool {
         self.next_update <= now
@@ -246,7 +251,7 @@ impl List {
         }
     }
 
-    /// An upper bound on its encoded size.
+    /// Returns an upper bound on the list's encoded size.
     fn encoded_size(&self) -> usize {
         const FIXED_FIELDS: usize = 384;
         const BYTES_HEADER: usize = 2;
@@ -276,7 +281,8 @@ impl Record for StoredList {
     }
 }
 
-/// Returns the size of the command's revocation lists, which may exceed the usual size limit.
+/// Returns the size in bytes of the revocation lists in the command. They may take a command over
+/// the usual size limit.
 #[must_use]
 pub fn bytes_in(command: &Command) -> usize {
     let bytes = if let Command::Signed(signed) = command {
@@ -291,18 +297,20 @@ pub fn bytes_in(command: &Command) -> usize {
     bytes.min(BRANCH_BYTES_MAX)
 }
 
-/// The line's lists of one issuer. A complete list comes before the partitions.
+/// Returns one issuer's revocation lists. The list that covers all its certificates, if any, comes
+/// first.
 pub fn issuer_lists(state: &State, issuer: IssuerId) -> impl Iterator<Item = &List> {
     let from = state.revocations.iter_from(&(issuer, None));
     from.map(|stored| &stored.list)
         .take_while(move |list| list.issuer.id == issuer)
 }
 
-/// Checks that the issuer's lists allow at least some of its certificates at `now`.
+/// Checks that missing or overdue revocation lists do not block all of the issuer's certificates at
+/// `now`.
 ///
 /// # Errors
-/// `RevocationsOverdue` if none of its lists is current, and either its complete list is overdue or
-/// the policy requires lists.
+/// `RevocationsOverdue` if the issuer has no current list, and either its unpartitioned list is
+/// overdue or the policy requires lists.
 pub fn admit(state: &State, issuer: &IssuerId, now: UnixMs) -> Result<(), Rejection> {
     let policy = state.policy();
     if issuer_lists(state, *issuer).any(|list| now < list.usable_until(policy)) {
@@ -316,8 +324,8 @@ pub fn admit(state: &State, issuer: &IssuerId, now: UnixMs) -> Result<(), Reject
     Ok(())
 }
 
-/// Checks that no certificate in a card's chain is revoked. This includes lists from a discarded
-/// branch that an operator has not yet repeated or waived.
+/// Checks that no certificate in a card's chain is revoked. A list that was set on a discarded
+/// branch counts too, until an operator repeats or waives it.
 ///
 /// # Errors
 /// `Revoked` or `AuthorityRevoked`.
@@ -344,7 +352,8 @@ pub(crate) fn overdue(state: &State, card: Option<&CardProof>, now: UnixMs) -> O
     })
 }
 
-/// Returns the lists from discarded branches that an automatic rollover put on hold.
+/// Returns the lists that were set on discarded branches and that no operator has repeated or
+/// waived yet. An automatic rollover keeps them in force.
 fn lists_on_hold(state: &State) -> impl Iterator<Item = &List> {
     let hold = state.holds.get(&AccessTarget::Cards);
     let sessions = hold.into_iter().flat_map(|hold| &hold.items);

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::primitives::digest::Digest;
 use crate::primitives::encoding;
 
-/// Maximum number of names in a distribution point, and in a certificate's distribution points.
+/// Maximum number of distribution point names in one list, and in one certificate.
 pub const POINT_NAMES_MAX: usize = 32;
 
 /// A set of revocation reasons. Bit `n` is bit `n` of RFC 5280's `ReasonFlags`.
@@ -30,7 +30,7 @@ impl ReasonSet {
 /// The kind of certificate that a list covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CertificateScope {
-    /// Both kinds.
+    /// Both cards and intermediate authorities.
     All,
     /// Cards only.
     EndEntities,
@@ -43,9 +43,9 @@ pub enum CertificateScope {
 pub struct Partition {
     /// Digests of the distribution point's names, sorted. Empty means every distribution point.
     pub names: Vec<Digest>,
-    /// The kind of certificate.
+    /// The kind of certificate that the list covers.
     pub scope: CertificateScope,
-    /// The reasons for revocation.
+    /// The revocation reasons that the list covers.
     pub reasons: ReasonSet,
     /// A description for operators. It is not part of the partition's identity.
     pub label: String,
@@ -56,27 +56,28 @@ pub struct Partition {
 pub struct DistributionPoint {
     /// The digest of the name.
     pub name: Digest,
-    /// The reasons for which the certificate refers to it.
+    /// The revocation reasons that the certificate assigns to this distribution point.
     pub reasons: ReasonSet,
 }
 
 /// The certificate's attributes that decide which partitions cover it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Coverage {
-    /// Whether it is a CA certificate.
+    /// Whether the certificate belongs to a certificate authority.
     pub is_authority: bool,
-    /// Its distribution points, including the implicit one derived from its issuer's name.
+    /// The certificate's distribution points, including the implicit one derived from its issuer's
+    /// name.
     pub points: Vec<DistributionPoint>,
 }
 
 impl Partition {
-    /// Distinguishes the partitions of one issuer.
+    /// Returns a digest that distinguishes this partition from the issuer's other partitions.
     pub(super) fn id(&self) -> Digest {
         let identity = encoding::encode(&(&self.names, self.scope, self.reasons));
         Digest::of("tidemark revocation partition", &[&identity])
     }
 
-    /// The reasons for which this partition would list the certificate.
+    /// Returns the revocation reasons for which this partition covers the certificate.
     pub(super) fn reasons_for(&self, certificate: &Coverage) -> ReasonSet {
         let in_scope = match self.scope {
             CertificateScope::All => true,
@@ -95,8 +96,8 @@ impl Partition {
         ReasonSet(referred.0 & self.reasons.0)
     }
 
-    /// Whether this partition replaces `other` (`None` is the complete list), because the authority
-    /// added a name to a distribution point or split its complete list.
+    /// Whether this partition replaces `other`, where `None` means the issuer's unpartitioned list.
+    /// This happens when the authority adds a name to a distribution point, or splits that list.
     pub(super) fn continues(&self, other: Option<&Self>) -> bool {
         let Some(other) = other else {
             return self.scope != CertificateScope::Authorities && self.reasons == ReasonSet::ALL;

@@ -40,7 +40,7 @@ pub(crate) fn set(state: &mut State, context: &Context<'_>, list: &List) -> Effe
 fn may_set(state: &State, context: &Context<'_>, list: &List) -> Result<(), Rejection> {
     let is_allowed = match context.actor {
         Actor::Operator(_) => true,
-        // A node that fetched the list.
+        // A node may set a list that it downloaded itself.
         Actor::Node(_) => state.has_rules(rules::V3),
         Actor::FrontEnd(_) | Actor::BackEnd(_) | Actor::Script(_) => false,
     };
@@ -53,7 +53,8 @@ fn may_set(state: &State, context: &Context<'_>, list: &List) -> Result<(), Reje
 /// Checks that the line would accept this list at `now`.
 ///
 /// # Errors
-/// `AlreadySo`, `RevocationListOlder`, or `BadValues` for its dates or its size.
+/// `AlreadySo` if the same list is stored, `RevocationListOlder` if it is not newer than the stored
+/// one, or `BadValues` for invalid dates or sizes.
 pub fn check_update(state: &State, now: UnixMs, list: &List) -> Result<(), Rejection> {
     match list.counterpart(state) {
         Some(stored) if stored == list => return Err(Rejection::AlreadySo),
@@ -71,8 +72,9 @@ pub fn check_update(state: &State, now: UnixMs, list: &List) -> Result<(), Rejec
     Err(Rejection::BadValues(problems))
 }
 
-/// Describes what is invalid in the list. Request records store these messages, so those that rules
-/// version 1 can produce must not change.
+/// Describes each problem with the list. The messages are stored in the state for request
+/// deduplication. Do not change those that release 0.1.0 can produce, or old logs would replay to
+/// different digests.
 fn problems(state: &State, now: UnixMs, list: &List) -> Vec<String> {
     let v2 = state.has_rules(rules::V2);
     let mut problems = Vec::new();

@@ -135,8 +135,8 @@ fn reject_for_account(rejection: Rejection, mut event: Event, account: &AccountI
 }
 
 /// Returns the target account and the authorised actor. An operator may remove anyone's access. A
-/// delegated administrator may manage only its own participant's users (R9, R47), and cannot
-/// distinguish other accounts from missing ones.
+/// delegated administrator may manage only its own participant's users (R9, R47). It gets the same
+/// rejection for any other account as for a missing one.
 fn authorise_target(
     state: &State,
     context: &Context<'_>,
@@ -174,8 +174,8 @@ fn authorise_target(
     }
 }
 
-/// Rejects an operator who renames a user or grants access, unless the participant has no delegated
-/// administrator other than those in `excluded` (R9).
+/// An operator may rename a user or grant a user access only if the user's participant has no
+/// active delegated administrator (R9). Administrators in `excluded` do not count.
 fn check_operator_scope(
     state: &State,
     found: (Account, By),
@@ -192,7 +192,8 @@ fn check_operator_scope(
     }
 }
 
-/// Granting access needs an open session or, for an operator, a main line that is not paused.
+/// Checks that access may be granted now. An operator on the main line may do so unless the line is
+/// paused. In every other case, a session must be open.
 fn check_may_grant_access(state: &State, context: &Context<'_>) -> Result<(), Rejection> {
     match context.actor {
         Actor::Operator(_) if state.header.line == LineId::Main => match &state.header.fence {
@@ -209,8 +210,8 @@ fn check_may_grant_access(state: &State, context: &Context<'_>) -> Result<(), Re
     }
 }
 
-/// Suspends the account at once. A paused main line accepts this too: lines share no changes, so an
-/// emergency needs one command per line (accounts.md, "Administration").
+/// Suspends the account at once, even on a paused main line. A suspension on one line does not
+/// reach the other, so in an emergency it must be sent to both (accounts.md, "Administration").
 fn suspend(
     state: &mut State,
     context: &Context<'_>,
@@ -261,7 +262,8 @@ fn revoke_otp(
     review::add_for_review(state, context, &by, effect)
 }
 
-/// Ends one or all of the account's tokens. A review is needed only if a token was ended.
+/// Ends one or all of the account's tokens. If any token was ended, a second person must review
+/// that afterwards.
 fn end_tokens(
     state: &mut State,
     context: &Context<'_>,
@@ -333,7 +335,7 @@ fn disable_method(
     {
         return Effect::rejected(Rejection::AlreadySo, event);
     }
-    // If the method is already off, a future start time would enable it again until then.
+    // The method is already off. Storing "off from a later time" would enable it in the meantime.
     let off = account.methods.get(method).off(method, context.now);
     if let (Some(_), Switch::OffFrom(from)) = (off, switch)
         && context.now < from
@@ -415,7 +417,8 @@ fn issue_activation(
     let now = context.now;
     match &account.email {
         None => return Effect::rejected(Rejection::NoEmail, event),
-        // Otherwise one person could control both halves of the code (accounts.md, "Initiation").
+        // Half of the activation code is mailed to this address. Whoever chose the address must not
+        // issue the other half, or that person could hold both (accounts.md, "Initiation").
         Some(email) if email.restricts(by, now) && email.unproved => {
             return Effect::rejected(Rejection::IssuerChoseEmail, event);
         }
@@ -425,7 +428,7 @@ fn issue_activation(
         }
         Some(_) => {}
     }
-    // A delegated administrator needs a token and a step-up, an operator only its certificate.
+    // A delegated administrator (who has a token) needs a step-up. An operator does not.
     if let Some(token) = token {
         let act = change::Act::IssueActivation(account.id.clone());
         if let Err(rejection) = change::use_step_up(state, context, token, &act) {

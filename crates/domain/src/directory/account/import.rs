@@ -1,8 +1,8 @@
 //! Bulk import of participants and accounts.
 //!
-//! Two operators approve the complete files (S34), then each log entry carries one approved part.
-//! Even an empty cluster needs both approvals: otherwise one operator would control the first
-//! administrator.
+//! Two operators approve the whole import (S34). Its rows are then split into parts, one per log
+//! entry. Even an empty cluster needs both approvals: otherwise one operator alone could create the
+//! first administrator and control that account.
 
 use std::collections::BTreeSet;
 
@@ -20,19 +20,20 @@ use crate::topology::cluster;
 
 /// Maximum log entries per import: about a million rows.
 pub const PARTS_MAX: usize = 2_048;
-/// Maximum total log entries of all imports that have at least one unexpired approval.
+/// Maximum log entries, summed over all pending imports. An import is pending while it has at least
+/// one unexpired approval.
 pub const PENDING_PARTS_MAX: usize = 16 * PARTS_MAX;
 /// Maximum conflicts listed in a rejection.
 const CONFLICTS_LISTED_MAX: usize = 20;
 
-/// An import as operators approve it: row counts, and the digest of each entry's rows.
+/// The summary of an import that operators approve: row counts, and a hash of each part's rows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Terms {
     /// The number of participants.
     pub participants: u32,
     /// The number of accounts.
     pub accounts: u32,
-    /// The digest of each entry's rows, in order.
+    /// The hash of each part's rows, in order. One log entry carries one part.
     pub parts: Vec<Digest>,
 }
 
@@ -68,7 +69,7 @@ pub struct Part {
     pub import: Digest,
     /// The part's position, from 0.
     pub index: u32,
-    /// The digest of the cards' password verifiers. The entry holds them encrypted.
+    /// The hash of this part's card password hashes, which the log entry holds only encrypted.
     pub verifiers: Digest,
 }
 
@@ -108,15 +109,17 @@ impl<'a> Row<'a> {
     }
 }
 
-/// Hashes an entry's card password verifiers in order, with an empty slice for no card. Verifiers
-/// are salted, so the digest reveals nothing about the passwords.
+/// Hashes the card password hashes (verifiers) of one part of an import, in order. An account
+/// without a card gives an empty slice. Verifiers are salted, so the result reveals nothing about
+/// the passwords.
 #[must_use]
 pub fn verifiers_digest<'a>(verifiers: impl IntoIterator<Item = &'a [u8]>) -> Digest {
     let verifiers: Vec<&[u8]> = verifiers.into_iter().collect();
     Digest::of("tidemark import verifiers", &verifiers)
 }
 
-/// Hashes an entry's rows: participants (id and name), accounts and the verifiers' digest.
+/// Hashes one part of an import: its participants (id and name), its accounts, and the result of
+/// `verifiers_digest`.
 #[must_use]
 pub fn part_digest<'a>(
     participants: impl IntoIterator<Item = (&'a str, &'a str)>,
@@ -153,8 +156,8 @@ fn pending_key(import: &Digest) -> String {
     format!("import {import}")
 }
 
-/// Records an operator's approval. With enough approvals, the rows are accepted for as long as
-/// those approvals stay valid.
+/// Records an operator's approval of an import. Once enough operators have approved it, its rows
+/// can be imported until those approvals expire.
 pub(super) fn approve(state: &mut State, context: &Context<'_>, terms: &Terms) -> Effect {
     let import = terms.id();
     let (firms, people) = (terms.participants, terms.accounts);
@@ -191,7 +194,8 @@ fn check_limits(state: &State, context: &Context<'_>, terms: &Terms) -> Result<(
     }
 }
 
-/// Checks that the rows belong to an approved import. Returns its digest and its approvers.
+/// Checks that the rows belong to an approved import. Returns the hash of the approved operation,
+/// and the operators who approved it.
 fn approved(
     state: &State,
     context: &Context<'_>,
@@ -231,7 +235,7 @@ fn approved(
     }
 }
 
-/// Imports an entry's rows atomically.
+/// Imports the rows of one log entry: either all of them or none.
 pub(super) fn import_part(
     state: &mut State,
     context: &Context<'_>,

@@ -28,15 +28,15 @@ use crate::primitives::time::UnixMs;
 pub const EMAIL_BYTES_MAX: usize = 254;
 /// Maximum length of a person's or participant's name, in bytes.
 pub const TITLE_BYTES_MAX: usize = 128;
-/// Maximum rows per import entry. Longer files are split into several entries.
+/// Maximum imported rows per log entry. Longer files are split into several entries.
 pub const IMPORT_ROWS_MAX: usize = 500;
 
 /// The two classes of accounts, never interchangeable (R50).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Class {
-    /// Works in CCMS.
+    /// A user, who logs in to business applications (by default CCMS).
     User,
-    /// Delegated administrator: works in DMS.
+    /// A delegated administrator, who logs in to the security application (by default DMS).
     DelegatedAdmin,
 }
 
@@ -96,11 +96,14 @@ pub struct Email {
     pub address: String,
     /// The time of registration.
     pub since: UnixMs,
-    /// No codes are mailed before this time, after a change (accounts.md, "Initiation").
+    /// No codes are mailed to the address before this time. After a change of address, this is the
+    /// end of a waiting period (accounts.md, "Initiation").
     pub codes_from: UnixMs,
-    /// The people who requested or approved this address, or the account's creation with it.
+    /// The people who chose this address: those who requested or approved the change of address, or
+    /// the creation of the account.
     pub changed_by: Vec<By>,
-    /// Whether the account has never been initiated, with this address or an earlier one.
+    /// True until the account's first initiation, even if the address changes. While it is true,
+    /// the people in `changed_by` cannot issue the activation code or reset the account.
     #[serde(default)]
     pub unproved: bool,
 }
@@ -123,17 +126,19 @@ impl Email {
         self.codes_from <= now
     }
 
-    /// Whether `by` chose this address, and so may not yet reset the account or issue the
-    /// administrator's half of an activation code.
+    /// Whether `by` chose this address and is therefore still barred from resetting the account and
+    /// from issuing its activation code. That person could otherwise take the account over.
     ///
-    /// After a change, this lasts for a waiting period, so that the old address can be warned. If
-    /// the account was never initiated, there is no owner to warn, so it does not expire.
+    /// After a change of address, the bar lasts for a waiting period, so that the owner can be
+    /// warned at the old address. If the account was never initiated, there is no owner to warn, so
+    /// the bar does not expire.
     #[must_use]
     pub fn restricts(&self, by: &By, now: UnixMs) -> bool {
         self.restriction_active(now) && self.changed_by.contains(by)
     }
 
-    /// Returns the people to whom `restricts` applies at `now`.
+    /// Returns the people who chose this address, if they are still barred at `now` (see
+    /// `restricts`).
     #[must_use]
     pub fn restricted_people(&self, now: UnixMs) -> &[By] {
         match self.restriction_active(now) {
@@ -164,19 +169,22 @@ pub struct Account {
     pub status: Status,
     /// The smartcard, if any. Boxed, like `otp`, to keep accounts without one small.
     pub card: Option<Box<Card>>,
-    /// Password and OTP, once initiated.
+    /// The password and OTP channel for two-factor logins. `None` until the account is initiated.
     pub otp: Option<Box<Otp>>,
     /// Failed attempts per method. They are also counted if no password is set, so that delays do
     /// not reveal whether an account has one (S23).
     pub attempts: BTreeMap<Method, Attempts>,
-    /// Incremented by password changes and revocations. The source of `factor::Password::version`.
+    /// A counter that every password change or revocation increments. A new password takes it as
+    /// its `factor::Password::version`.
     pub passwords_set: u64,
     /// The last login, if any.
     pub last_login: Option<UnixMs>,
-    /// The last time an administrator removed access. Older requests to grant access are void.
+    /// When access was last removed from this account. A request to grant access that was made
+    /// before this time can no longer be approved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub taken_at: Option<UnixMs>,
-    /// The account's method switches. The service and the participant must also allow a method.
+    /// Whether each login method is switched on for this account. A method works only if the
+    /// service and the participant allow it too.
     #[serde(default, skip_serializing_if = "Methods::untouched")]
     pub methods: Methods,
 }
@@ -194,22 +202,22 @@ impl Record for Account {
 pub enum Stage {
     /// No e-mail address is registered, so initiation is impossible.
     NoEmail,
-    /// Ready for initiation.
+    /// The account has an e-mail address, so it is ready for initiation.
     EmailRegistered,
-    /// Initiated, and also has a card.
+    /// The account is initiated, and also has a smartcard.
     Initiated,
-    /// Initiated, and has no card.
+    /// The account is initiated, and has no smartcard.
     TwoFactorOnly,
 }
 
 /// The credentials that a person sets up with an activation code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum SetUp {
-    /// Password and channel: initiation (R30).
+    /// Both the password and the OTP channel. This is initiation (R30).
     Both,
-    /// The password, after a reset. The existing channel authenticates the person.
+    /// Only the password, which was reset. The existing OTP channel authenticates the person.
     Password,
-    /// The channel, after a reset. The existing password authenticates the person.
+    /// Only the OTP channel, which was reset. The existing password authenticates the person.
     Channel,
 }
 
@@ -267,7 +275,8 @@ impl Account {
         self.invalidate_procedures();
     }
 
-    /// Invalidates logins and other procedures that are in progress for this account.
+    /// Invalidates any unfinished 2FA set-up of this account, by changing the counter that the
+    /// set-up recorded when it began.
     pub(crate) fn invalidate_procedures(&mut self) {
         self.passwords_set = self.passwords_set.saturating_add(1);
     }
@@ -285,7 +294,7 @@ impl Account {
         self.attempts = BTreeMap::new();
     }
 
-    /// The password of the method, if it is set.
+    /// Returns the password of this login method, if one is set.
     #[must_use]
     pub fn password(&self, method: Method) -> Option<&Password> {
         match method {
@@ -298,7 +307,7 @@ impl Account {
         }
     }
 
-    /// Whether the method's password is locked (S12).
+    /// Whether too many failed attempts have locked this login method's password (S12).
     #[must_use]
     pub fn locked(&self, method: Method) -> bool {
         self.attempts.get(&method).is_some_and(Attempts::locked)
@@ -344,7 +353,7 @@ pub struct Imported {
     pub title: String,
     /// The registered address, if any.
     pub email: Option<String>,
-    /// The card's number and its encrypted password verifier, if there is a card.
+    /// The smartcard's number and its encrypted password hash, if the account has a card.
     pub card: Option<(CardNumber, Sealed)>,
 }
 
@@ -379,8 +388,8 @@ impl Imported {
 /// An account administration command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Records an operator's approval of an import. Its rows are accepted once enough operators
-    /// have approved the same terms.
+    /// Records an operator's approval of an import. The rows can be imported once enough operators
+    /// have approved the same `terms`.
     ApproveImport {
         /// The import to approve.
         terms: import::Terms,
@@ -391,7 +400,8 @@ pub enum Command {
         participants: Vec<Participant>,
         /// The accounts. If one already exists, the entry is rejected.
         accounts: Vec<Imported>,
-        /// The approved part that these rows form. Absent in entries written by older versions.
+        /// Which part of which approved import these rows are. Absent in log entries written by
+        /// older versions.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         part: Option<import::Part>,
     },
@@ -428,7 +438,7 @@ pub enum Command {
         token: Option<TokenId>,
         /// The method to disable.
         method: Method,
-        /// The start time, or `None` for at once.
+        /// The time from which the method is disabled, or `None` to disable it at once.
         from: Option<UnixMs>,
         /// The reason, for the audit trail.
         reason: String,
@@ -453,13 +463,14 @@ pub enum Command {
         /// The participant's expected etag, if the caller sent one.
         seen: Option<Digest>,
     },
-    /// Stores the second half of an activation code, which the administrator passes on by voice.
+    /// Stores the second half of an activation code. The first half is mailed to the person; the
+    /// administrator passes this one on by voice.
     IssueActivationCode {
         /// The target account.
         account: AccountId,
         /// The administrator's token, or `None` for an operator.
         token: Option<TokenId>,
-        /// The encrypted half of the code.
+        /// The second half of the activation code, encrypted.
         code: Sealed,
     },
     /// Ends the account's tokens (S33).

@@ -1,4 +1,4 @@
-//! Second-person reviews of access that one person removed.
+//! Reviews of access removals. One person can remove access, and a second reviews it afterwards.
 //!
 //! The removal takes effect at once and adds a record here. A review undoes nothing: restoring
 //! access takes a change request.
@@ -23,17 +23,17 @@ use crate::primitives::table::{Expires, Record};
 use crate::primitives::time::UnixMs;
 use crate::state::State;
 
-/// Maximum reviews on the list. A full list never blocks a removal: it evicts the oldest entry,
-/// reviewed ones first. Evicting an unreviewed entry is audited.
+/// Maximum records on the review list. A full list never blocks a removal of access: the oldest
+/// record is evicted, reviewed ones first. Evicting an unreviewed record is audited.
 pub const REVIEWS_MAX: usize = 10_000;
-/// When the list is full, a participant with this many entries evicts its own, so that it cannot
-/// flush other participants' entries.
+/// When the review list is full, a participant that has this many records evicts one of its own.
+/// This stops one participant from pushing out the records of the others.
 pub const PARTICIPANT_SHARE: usize = REVIEWS_MAX / 10;
-/// The retention time of an entry after its review.
+/// How long a record stays on the review list after it has been reviewed.
 pub const KEPT_MS: u64 = 30 * 24 * 3_600_000;
 
-/// Identifies a removal on its line by its audit sequence number. That number never decreases, and
-/// continues in a cluster restored from a backup.
+/// Identifies a removal of access by the sequence number of its audit record. A line's sequence
+/// numbers never decrease, even after a restore from a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ReviewId(pub u64);
 
@@ -58,11 +58,13 @@ pub struct Review {
     pub id: ReviewId,
     /// The kind of the removal's audit event.
     pub kind: Kind,
-    /// The affected account, or `None` if the target was a whole participant or a caller.
+    /// The affected account, or `None` if access was removed from a whole participant or from a
+    /// registered caller, such as a front end.
     pub account: Option<AccountId>,
-    /// The affected participant, or `None` if the target was a caller.
+    /// The affected participant, or `None` if access was removed from a registered caller, such as
+    /// a front end.
     pub participant: Option<ParticipantId>,
-    /// The account's class, which determines who may review.
+    /// Whether the account is a user or a delegated administrator. This decides who may review.
     pub class: Option<Class>,
     /// The detail of the audit event, including the reason.
     pub reason: String,
@@ -75,7 +77,8 @@ pub struct Review {
 }
 
 impl Review {
-    /// Whether the target is a user of `firm`, whose delegated administrators may then review.
+    /// Whether the affected account is a user of the participant `firm`. If so, that participant's
+    /// delegated administrators may review the removal.
     #[must_use]
     pub fn concerns_user_of(&self, firm: &ParticipantId) -> bool {
         self.participant.as_ref() == Some(firm) && self.class == Some(Class::User)
@@ -111,8 +114,8 @@ impl Expires for Review {
     }
 }
 
-/// Adds a successful removal to the review list, in the same log entry. The first event of `effect`
-/// must be the removal's own.
+/// Adds a removal of access to the review list, unless `effect` is a rejection. The first event in
+/// `effect` must be the audit event of that removal.
 pub(crate) fn add_for_review(
     state: &mut State,
     context: &Context<'_>,
@@ -123,7 +126,7 @@ pub(crate) fn add_for_review(
         return effect;
     };
     let review = Review {
-        // The removal's event is this entry's first audit record.
+        // The removal is this log entry's first audit record, so it gets this sequence number.
         id: ReviewId(state.header.audit.sequence),
         kind: event.kind,
         account: event.account.clone(),
@@ -139,7 +142,8 @@ pub(crate) fn add_for_review(
             break;
         };
         if evicted.reviewed.is_none() {
-            // Omit the current actor: the record's readers may belong to another participant.
+            // Do not name the current actor in this audit event: the evicted review may belong to
+            // another participant, whose administrators can read the event.
             let unreviewed = evicted.event(Kind::ActUnreviewed, "; nobody reviewed it in time");
             effect.events.push(unreviewed);
         }
@@ -148,7 +152,8 @@ pub(crate) fn add_for_review(
     effect
 }
 
-/// Evicts one entry to make room for a removal at `firm` (`None` if the target is a caller).
+/// Evicts one record from the review list, to make room for a new record of the participant `firm`.
+/// `firm` is `None` if the new record is about a registered caller.
 fn evict_one(state: &mut State, firm: Option<&ParticipantId>) -> Option<Arc<Review>> {
     let same_participant = || {
         let all = state.reviews.iter();

@@ -1,6 +1,7 @@
 //! Detects whether an account changed in a way that makes a pending request outdated.
 //!
-//! Only the relevant fields count, because logins and other requests change the account meanwhile.
+//! Only the fields that the request would change are compared, because logins and other requests
+//! keep changing the rest of the account.
 
 use super::{Act, ChangeRequest};
 use crate::primitives::digest::Digest;
@@ -33,8 +34,8 @@ pub(super) fn current_digest(state: &State, account: &AccountId, act: &Act) -> O
     Some(Digest::of("tidemark change request basis", &[&part]))
 }
 
-/// Whether the affected fields changed, or access was removed, after the request was made. The
-/// maker could not have known of either.
+/// Whether the request is outdated: after it was made, the fields that it would change were
+/// modified, or access was removed from the account. The maker could not have known of either.
 pub(super) fn outdated(state: &State, request: &ChangeRequest) -> bool {
     let account = state.account(&request.account);
     let taken_at = account.and_then(|account| account.taken_at);
@@ -49,7 +50,7 @@ pub(super) fn outdated(state: &State, request: &ChangeRequest) -> bool {
         | Act::ResetBoth
         | Act::AllowMethod(_) => taken_at.is_some_and(|at| request.made_at < at),
     };
-    // Requests made by older versions have no basis.
+    // Older versions stored no hash of the fields (`basis`), so their requests skip the comparison.
     let current = current_digest(state, &request.account, &request.act);
     taken || (request.basis.is_some() && request.basis != current)
 }

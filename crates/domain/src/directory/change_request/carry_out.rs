@@ -13,8 +13,9 @@ use crate::primitives::id::CardNumber;
 use crate::primitives::time::UnixMs;
 use crate::state::State;
 
-/// Checks that the change is possible and that `by` may take part in it. Runs on creation, and
-/// again for maker and checker on approval, because the account may have changed.
+/// Checks that the change is possible and that `by` may request or approve it. This runs when the
+/// request is made. It runs again on approval, for both maker and checker, because the account may
+/// have changed.
 pub(super) fn validate(
     state: &State,
     now: UnixMs,
@@ -102,8 +103,8 @@ fn check_card_unused(
     }
 }
 
-/// Checks a reset of one factor, during which the other factor authenticates the person. The
-/// account needs an e-mail address to receive the code.
+/// Checks that one factor (the password or the OTP channel) can be reset. The other factor will
+/// authenticate the person, who also needs an e-mail address to receive the activation code.
 fn may_reset(account: &Account, factor: Reset) -> Result<(), Rejection> {
     let otp = account.otp.as_ref().ok_or(Rejection::InitiationRequired)?;
     if account.email.is_none() {
@@ -147,7 +148,7 @@ pub(super) fn carry_out(
                     ..first
                 },
             });
-            // Invalidate procedures that were started with the old address.
+            // Invalidate any unfinished 2FA set-up, because its code was mailed to the old address.
             account.invalidate_procedures();
             state.short_lived.activations.remove(&account.id);
         }
@@ -173,8 +174,8 @@ pub(super) fn carry_out(
     event.detail(request.reason.clone())
 }
 
-/// Returns the must-repeat item for a change on a branch that removes access, or replaces something
-/// that may be compromised.
+/// Returns why the change belongs on the must-repeat list, if it does. That is so on a branch, if
+/// the change removes access or replaces something that may be compromised.
 fn repeat(state: &State, request: &ChangeRequest, account: &Account) -> Option<RepeatReason> {
     if state.header.line.carry() == Carry::CarriedForward {
         return None;
@@ -185,7 +186,7 @@ fn repeat(state: &State, request: &ChangeRequest, account: &Account) -> Option<R
         Act::ResetBoth => Some(RepeatReason::OtpRevocation),
         Act::ResetPassword => was_lost.then_some(RepeatReason::PasswordReset),
         Act::ResetChannel => was_lost.then_some(RepeatReason::ChannelReset),
-        // A first address does not replace a compromised one.
+        // If the account had no address before, no compromised address is being replaced.
         Act::SetEmail(_) => {
             (was_lost && account.email.is_some()).then_some(RepeatReason::EmailCompromised)
         }
@@ -197,7 +198,8 @@ fn repeat(state: &State, request: &ChangeRequest, account: &Account) -> Option<R
     }
 }
 
-/// Resets one factor. If the other is already reset, the account must be initiated again.
+/// Resets the password or the OTP channel. If the other one is already reset, the account must be
+/// initiated again.
 fn reset(account: &mut Account, factor: Reset) {
     account.invalidate_procedures();
     match &mut account.otp {

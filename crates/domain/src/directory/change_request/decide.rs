@@ -29,7 +29,7 @@ struct Person {
 
 impl Person {
     /// Checks that this person manages accounts of this participant and class (R9). A delegated
-    /// administrator cannot distinguish other accounts from missing ones.
+    /// administrator gets the same rejection for any other account as for a missing one.
     fn check_manages(
         &self,
         participant: &ParticipantId,
@@ -212,8 +212,9 @@ fn check_reason_length(reason: &str) -> Result<(), Rejection> {
     Err(Rejection::BadValues(vec![problem]))
 }
 
-/// Requires a verifier digest with a card, and only then. The checker must approve the verifier
-/// too, or the maker alone could choose the password (S25).
+/// A request must carry the digest of a card's password hash (verifier) exactly if it includes a
+/// card. The checker approves that digest too, or the maker alone could choose the card's password
+/// (S25).
 fn check_verifier_digest(request: &ChangeRequest) -> Result<(), Rejection> {
     if request.act.brings_card() == request.verifier.is_some() {
         return Ok(());
@@ -222,7 +223,8 @@ fn check_verifier_digest(request: &ChangeRequest) -> Result<(), Rejection> {
     Err(Rejection::BadValues(vec![problem.to_owned()]))
 }
 
-/// Checks the participant's request limit, that the id is unused, and the account's etag.
+/// Checks that the participant is below its request limit, that the request's id is unused, and
+/// that the account still has the etag that the maker saw.
 fn check_preconditions(
     state: &State,
     now: UnixMs,
@@ -283,8 +285,8 @@ fn may_check(state: &State, person: &Person, request: &ChangeRequest) -> Result<
     }
 }
 
-/// Whether the maker still has the right to make the request. An operator who has been registered
-/// again since, even with the same key, must make a new request.
+/// Whether the maker still has the right to make the request. An operator who was registered again
+/// after making it, even with the same key, must make a new request.
 fn maker_still_authorised(state: &State, request: &ChangeRequest) -> bool {
     match &request.maker {
         By::Account(id) => state.account(id).is_some_and(|account| {
@@ -330,7 +332,7 @@ fn approve(
             true => Err(Rejection::ChangeRequestOutdated),
             false => Ok(()),
         })
-        // This check comes last because it consumes the step-up.
+        // This check comes last: it uses up the checker's step-up, which a rejection would waste.
         .and_then(|()| verify_proof(state, context, token, &request));
     if let Err(rejection) = checked {
         return Effect::rejected(rejection, event);
@@ -346,7 +348,8 @@ fn approve(
     effect
 }
 
-/// Verifies the checker's proof: a delegated administrator's step-up, or an operator's signature.
+/// Verifies that the checker confirmed this approval: a delegated administrator by a step-up, an
+/// operator by a signature.
 fn verify_proof(
     state: &mut State,
     context: &Context<'_>,

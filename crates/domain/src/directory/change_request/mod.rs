@@ -1,10 +1,10 @@
 //! Change requests: granting access needs a maker, who requests it, and a checker, who approves it
 //! (S34).
 //!
-//! Delegated administrators handle their users' requests; an operator is the checker if there is no
-//! second administrator. Operators handle requests about administrators (R9) and all card
-//! registrations, because whoever supplies the hash could choose the password (S25). Removing
-//! access is in `account`.
+//! Delegated administrators handle requests about their users; an operator is the checker if there
+//! is no second administrator. Operators handle requests about administrators (R9). They also
+//! handle all smartcard registrations, because whoever supplies a card's password hash could choose
+//! the password (S25). The `account` module handles the removal of access.
 
 use serde::{Deserialize, Serialize};
 
@@ -29,7 +29,7 @@ use crate::primitives::time::UnixMs;
 
 /// Maximum requests per participant, including decided ones.
 pub const REQUESTS_PER_PARTICIPANT_MAX: usize = 2_000;
-/// The retention time of a request after its decision or expiry.
+/// How long a request is kept after it is decided or expires.
 pub const KEPT_MS: u64 = 30 * 24 * 3_600_000;
 /// Maximum length of a reason, in bytes.
 pub const REASON_BYTES_MAX: usize = 512;
@@ -41,7 +41,7 @@ pub enum Act {
     Create(Box<Imported>),
     /// Resumes a suspended account.
     Resume,
-    /// Clears the failed attempts of the method's password.
+    /// Clears the failed password attempts of this login method, which unlocks its password.
     Unlock(Method),
     /// Sets or replaces the registered e-mail address.
     SetEmail(String),
@@ -49,12 +49,14 @@ pub enum Act {
     RegisterCard {
         /// The card number.
         number: CardNumber,
-        /// The encrypted verifier of the card's password.
+        /// The card's password hash, encrypted.
         password: Sealed,
     },
-    /// Resets the OTP password. The person sets a new one using the existing channel (S26).
+    /// Resets the password for two-factor logins. The person authenticates with the existing OTP
+    /// channel to set a new one (S26).
     ResetPassword,
-    /// Resets the channel. The person sets up a new one using the existing password (S26).
+    /// Resets the OTP channel. The person authenticates with the existing password to set up a new
+    /// one (S26).
     ResetChannel,
     /// Resets password and channel. The account must be initiated again.
     ResetBoth,
@@ -91,7 +93,7 @@ impl Act {
         }
     }
 
-    /// Whether the change includes a card and its password verifier. Only operators issue cards.
+    /// Whether the change includes a smartcard and its password hash. Only operators issue cards.
     pub(crate) fn brings_card(&self) -> bool {
         match self {
             Self::Create(account) => account.card.is_some(),
@@ -107,13 +109,14 @@ impl Act {
         }
     }
 
-    /// Whether the change only registers a card, which operators handle for any account.
+    /// Whether the change registers a smartcard for an existing account. Operators handle such
+    /// requests, even for users.
     pub(crate) fn is_card(&self) -> bool {
         self.brings_card() && !matches!(self, Self::Create(_))
     }
 
-    /// Whether the request must state if the replaced item may be compromised. That decides whether
-    /// the change goes on a branch's must-repeat list.
+    /// Whether the maker must state if the old address, password or channel may be compromised. On
+    /// a branch, the answer decides whether the change goes on the must-repeat list.
     #[must_use]
     pub fn wants_change_reason(&self) -> bool {
         match self {
@@ -128,7 +131,8 @@ impl Act {
         }
     }
 
-    /// Whether the change resets a factor. See `Email::restricts` for who may not do that.
+    /// Whether the change resets the password, the OTP channel or both. The people who chose the
+    /// account's e-mail address may be barred from that (see `Email::restricts`).
     pub(crate) fn resets(&self) -> bool {
         match self {
             Self::ResetPassword | Self::ResetChannel | Self::ResetBoth => true,
@@ -143,8 +147,8 @@ impl Act {
     }
 }
 
-/// Hashes a card's password verifier as the issuer supplied it, for the checker to compare.
-/// Verifiers are salted, so the digest reveals nothing about the password.
+/// Returns the digest of a card's password hash (verifier), as the card's issuer supplied it. The
+/// checker compares this digest. Verifiers are salted, so it reveals nothing about the password.
 #[must_use]
 pub fn verifier_digest(verifier: &[u8]) -> Digest {
     Digest::of("tidemark card verifier", &[verifier])
@@ -173,20 +177,22 @@ pub struct ChangeRequest {
     pub account: AccountId,
     /// The account's participant.
     pub participant: ParticipantId,
-    /// The account's class, which determines who may be maker and checker.
+    /// Whether the account is a user or a delegated administrator. This decides who may be maker
+    /// and checker.
     pub class: Class,
     /// The requested change.
     pub act: Act,
-    /// The digest of the card's password verifier, which `act` holds encrypted. `None` without a
-    /// card.
+    /// The digest of the card's password hash, which `act` holds only encrypted. `None` if the
+    /// request includes no card.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verifier: Option<Digest>,
-    /// The digest of the affected fields when the request was made. `None` for a new account.
+    /// A hash of the account fields that the request would change, taken when it was made. It
+    /// detects an outdated request. `None` for a new account.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub basis: Option<Digest>,
     /// The maker's reason.
     pub reason: String,
-    /// Whether the factor or address being replaced may be compromised.
+    /// Whether the password, OTP channel or e-mail address being replaced may be compromised.
     #[serde(default, skip_serializing_if = "change::Reason::is_default")]
     pub change_reason: change::Reason,
     /// The person who made the request.
@@ -214,8 +220,8 @@ impl ChangeRequest {
         approval::Act::ChangeRequest(self.id, self.content(), self.verifier)
     }
 
-    /// Hashes the request without its decision. An encrypted verifier may be re-encrypted
-    /// meanwhile, so only its digest is included.
+    /// Hashes the request without its decision. A card's encrypted password hash is left out too,
+    /// because a key rotation may re-encrypt it; its digest in `verifier` is included instead.
     #[must_use]
     pub fn content(&self) -> Digest {
         let placeholder = Sealed {
@@ -338,12 +344,13 @@ pub enum Command {
         account: AccountId,
         /// The requested change.
         act: Act,
-        /// The `verifier_digest` of the card's password verifier. `None` without a card.
+        /// The `verifier_digest` of the card's password hash. `None` if the request includes no
+        /// card.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         verifier: Option<Digest>,
         /// The maker's reason.
         reason: String,
-        /// Whether the factor or address being replaced may be compromised.
+        /// Whether the password, OTP channel or e-mail address being replaced may be compromised.
         #[serde(default, skip_serializing_if = "change::Reason::is_default")]
         change_reason: change::Reason,
         /// The administrator's token, or `None` for an operator.
@@ -377,7 +384,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// Returns the method name that is stored in request records.
+    /// Returns the command's name, as stored in the records that deduplicate retried requests.
     #[must_use]
     pub fn method(&self) -> &'static str {
         match self {

@@ -71,7 +71,8 @@ fn otp_notices(former: Option<&Otp>, now: Option<&Otp>) -> Vec<Kind> {
     }
 }
 
-/// Whether the OTP channel was replaced. Re-encrypting the same seed does not count.
+/// Whether the OTP channel was replaced. Re-encrypting the authenticator app's secret under a new
+/// key does not count.
 fn channel_replaced(former: &Otp, now: &Otp) -> bool {
     match (&former.channel, &now.channel) {
         (Channel::Email, Channel::Email) => {
@@ -96,7 +97,8 @@ fn card_notice(former: &Account, now: &Account) -> Option<Kind> {
     }
 }
 
-/// Returns notices for password or code failures that have just crossed a threshold.
+/// Returns a notice for each login method whose count of wrong passwords or OTP codes has just
+/// reached the threshold for a warning or a lock.
 fn failure_notices(former: &Account, now: &Account) -> Vec<Kind> {
     let failures = |account: &Account, method: Method| {
         let passwords = account.attempts.get(&method).map_or(0, max_failures);
@@ -121,7 +123,8 @@ fn failure_notices(former: &Account, now: &Account) -> Vec<Kind> {
     notices
 }
 
-/// Returns a notice for each unlocked password, unless it was replaced, which has its own notice.
+/// Returns a notice for each password that was unlocked. A password that was replaced is skipped,
+/// because the replacement has its own notice.
 fn unlock_notices(former: &Account, now: &Account) -> impl Iterator<Item = Kind> {
     let version = |account: &Account, method| account.password(method).map(|one| one.version);
     [Method::Smartcard, Method::Otp]
@@ -135,8 +138,9 @@ fn failures_of_codes(account: &Account) -> u32 {
     account.otp.as_ref().map_or(0, |otp| otp.failures)
 }
 
-/// Returns the highest failure count over all sources. A successful login by the owner resets the
-/// consecutive count, but not the count for unknown addresses.
+/// Returns the highest of the failure counts: consecutive, per known IP address, and for all
+/// unknown IP addresses. The owner's login resets the consecutive count but not the last one, so it
+/// cannot hide an attack.
 fn max_failures(attempts: &Attempts) -> u32 {
     attempts
         .known

@@ -1,7 +1,7 @@
 //! Reminders to set up 2FA, sent at an operator's request (R1, R8).
 //!
-//! The server proposes a bounded batch. Each account is checked again here, so that nobody is
-//! reminded after initiating or twice in a day.
+//! The server selects a limited batch of accounts. This module checks each account again, so that
+//! nobody is reminded after setting up 2FA, or twice in a day.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,8 @@ use crate::topology::cluster;
 
 /// Maximum accounts reminded by one log entry.
 pub const REMINDED_MAX: usize = 256;
-/// Reminders may fill the queue only to this size, so they never evict notices of account changes.
+/// Reminders may fill the notice queue only up to this length, so that they never evict notices
+/// about account changes.
 pub const REMINDERS_ROOM: usize = NOTICES_MAX / 2;
 /// The fallback day length, if local midnight cannot be computed.
 const DAY_MS: u64 = 24 * 3_600_000;

@@ -1,8 +1,9 @@
 //! A serde deserializer for the MessagePack that `encode` writes.
 //!
-//! `rmp_serde`'s deserializer generates code for every MessagePack type in each struct and each
-//! field name, which would be half of all the code in `consensus`. This one reads a token with
-//! non-generic code, and offers a visitor only the form that its type is written in.
+//! It exists to reduce code size. `rmp_serde`'s deserializer generates code for every MessagePack
+//! type, once per struct and per field name. That would be half of all the code in `consensus`.
+//! This one reads tokens with non-generic code, and supports only the one form in which `encode`
+//! writes each type.
 
 use rmp::Marker;
 use rmp::decode::{read_array_len, read_bin_len, read_int, read_map_len, read_str_len};
@@ -217,7 +218,7 @@ impl<'de> de::Deserializer<'de> for &mut Deserializer<'de> {
         self.deserialize_map(visitor)
     }
 
-    /// A unit variant is its name. Any other variant is a map from its name to its content.
+    /// A unit variant is encoded as its name, and any other variant as a map from name to content.
     fn deserialize_enum<V>(self, _: &str, _: &[&str], visitor: V) -> Result<V::Value>
     where
         V: Visitor<'de>,
@@ -258,7 +259,8 @@ impl<'de> de::SeqAccess<'de> for Items<'_, 'de> {
         }
     }
 
-    /// An element takes at least one byte, so a false length cannot cause a large allocation.
+    /// Caps the hint at the number of input bytes left, since each element takes at least one byte.
+    /// A forged length therefore cannot cause a large allocation.
     fn size_hint(&self) -> Option<usize> {
         Some(self.source.input.len().min(self.remaining as usize))
     }

@@ -1,6 +1,7 @@
 //! The encoding of everything stored, replicated or hashed: MessagePack with named fields.
 //!
-//! Named fields allow additions. Framing and checksums belong to the storage layer.
+//! Because fields are named, new ones can be added later. The storage layer adds framing and
+//! checksums.
 
 mod deserializer;
 #[cfg(test)]
@@ -40,8 +41,8 @@ pub fn encode<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
 ///
 /// # Errors
 /// `Undecodable`, with the type's name, if the bytes are damaged or from another version.
-// Optimised builds share a generic function's instances with dependent crates only if it is never
-// inlined.
+// Not inlining keeps the binary small: optimised builds let dependent crates reuse a generic
+// function's compiled instances only if it is never inlined.
 #[inline(never)]
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Undecodable> {
     T::deserialize(&mut Deserializer::new(bytes)).map_err(|source| Undecodable {

@@ -1,4 +1,4 @@
-//! Writes the timetable as a file that can be edited and set again.
+//! Exports the timetable as a file that an operator can edit and load again.
 
 use toml::{Table, Value};
 

@@ -20,7 +20,8 @@ pub(super) fn is_icalendar(text: &str) -> bool {
 pub(super) fn parse(text: &str, zone: &Zone) -> (BTreeSet<Day>, Vec<Problem>) {
     let mut days = BTreeSet::new();
     let mut problems = Vec::new();
-    // Time zones and alarms have dates and durations of their own.
+    // Track the enclosing components, so that the dates and durations of a time zone or alarm are
+    // not mistaken for an event's.
     let mut components: Vec<String> = Vec::new();
     let mut event = Event::default();
     for (number, line) in unfold(text) {
@@ -79,8 +80,8 @@ fn unfold(text: &str) -> Vec<(usize, String)> {
     lines
 }
 
-/// The name and value of a line, in upper case. Parameters can contain a colon, but the values
-/// that are used here cannot.
+/// Returns the property name and value of a line, in upper case. The value starts after the last
+/// colon, because parameters can contain colons but the values used here cannot.
 fn property(line: &str) -> Option<(String, String)> {
     let name = line.split([';', ':']).next()?;
     let (_, value) = line.rsplit_once(':')?;
@@ -112,7 +113,7 @@ impl Event {
         }
         let first = day_starting_at(self.get("DTSTART").ok_or("the event has no DTSTART")?, zone)?;
         let days = std::iter::successors(Some(first), |day| day.tomorrow());
-        // The end is exclusive, but some publishers repeat the start for a single day.
+        // `DTEND` is exclusive, but some publishers set it equal to `DTSTART` for a one-day event.
         let count = match (self.get("DTEND"), self.get("DURATION")) {
             (Some(end), _) => match day_starting_at(end, zone)? {
                 end if end < first => return Err("the event ends before it starts".to_owned()),
@@ -133,7 +134,7 @@ impl Event {
     }
 }
 
-/// The day that begins at `value`: a date, or a time at local midnight.
+/// Returns the day that begins at `value`, which must be a date or a time at local midnight.
 fn day_starting_at(value: &str, zone: &Zone) -> Result<Day, String> {
     let (date, time) = value.split_once('T').unwrap_or((value, "000000"));
     let day = jiff::civil::Date::strptime("%Y%m%d", date).ok();

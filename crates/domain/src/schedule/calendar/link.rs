@@ -106,14 +106,14 @@ impl From<Url> for Arc<str> {
 pub struct Link {
     /// The link's id in the timetable.
     pub id: LinkId,
-    /// The link text in English, which is canonical (R12).
+    /// The link text in English, which is the authoritative version (R12).
     pub text: String,
     /// The link text in Traditional Chinese, if any.
     #[serde(default)]
     pub text_zh_hant: Option<String>,
-    /// The target.
+    /// The address that the link points to.
     pub url: Url,
-    /// The release day. The link is shown from local midnight (R14).
+    /// The first day on which the link is shown, from local midnight (R14).
     pub from: Day,
     /// The portals whose landing pages show the link.
     pub portals: BTreeSet<Portal>,

@@ -48,7 +48,7 @@ use super::weekly::WeeklyRule;
 use super::{Calendar, SESSIONS_MAX, Zone};
 use crate::UnixMs;
 
-/// Maximum length of a user-facing text, in bytes. It may be sent in a gRPC status.
+/// Maximum length of a user-facing text, in bytes. Such a text must fit in a gRPC status.
 const DISPLAY_TEXT_BYTES_MAX: usize = 512;
 
 /// An error in a timetable or holidays file, with its location.
@@ -169,8 +169,9 @@ impl Timetable {
     }
 }
 
-/// The default of a `[[day]]`'s `business` key: true if a weekly rule covers the day and it lists
-/// only tests and drills. A business session replaces the weekly ones, and an empty day is closed.
+/// Whether a `[[day]]` without a `business` key keeps its weekly sessions. It does if a weekly rule
+/// covers the day and the day lists only tests and drills. A listed business session replaces the
+/// weekly ones, and a day that lists no session is closed.
 pub(super) fn keeps_weekly_by_default<'a>(
     weekly: &[WeeklyRule],
     day: Day,
@@ -287,7 +288,8 @@ fn session(
     })
 }
 
-/// Reads `overnight`. It is explicit, so that swapped times do not make a session of 23 hours.
+/// Reads the `overnight` key. It is not inferred from the times, because swapping `opens` and
+/// `closes` by mistake would then silently create a very long session.
 fn overnight(
     fields: &mut FieldReader<'_, '_>,
     opens: Option<TimeOfDay>,
@@ -301,7 +303,8 @@ fn overnight(
     overnight
 }
 
-/// Converts a session's local time to a timestamp. Reports a time that a clock change skips.
+/// Converts a session's local time to a timestamp. Reports a problem if that time does not exist
+/// because the clocks go forward.
 fn local_timestamp(
     fields: &mut FieldReader<'_, '_>,
     field: &str,
@@ -383,7 +386,7 @@ pub(super) struct FieldReader<'t, 'p> {
 
 impl<'t, 'p> FieldReader<'t, 'p> {
     pub(super) fn new(at: String, table: &'t Table, problems: &'p mut Vec<Problem>) -> Self {
-        // An id is easier to find in the file than a position.
+        // Add the id to the error location: it is easier to find in the file than a position.
         let at = match table.get("id").and_then(Value::as_str) {
             Some(id) => format!("{at} ({id})"),
             None => at,
@@ -424,7 +427,8 @@ impl<'t, 'p> FieldReader<'t, 'p> {
         T: FromStr,
         T::Err: fmt::Display,
     {
-        // TOML has dates and times of its own, without quotes. It writes 08:00 as 08:00:00.
+        // Also accept TOML's unquoted dates and times. The parser formats the time 08:00 as
+        // 08:00:00, so strip the seconds.
         let text = match self.value(field, presence)?.as_datetime() {
             Some(time) if time.date.is_none() => {
                 let text = time.to_string();
@@ -466,7 +470,7 @@ impl<'t, 'p> FieldReader<'t, 'p> {
         found
     }
 
-    /// Reads a list of weekdays. Only an optional one may be empty.
+    /// Reads a list of weekdays. The list may be empty only if the field is optional.
     fn weekdays(&mut self, field: &'static str, presence: Presence) -> Option<BTreeSet<Weekday>> {
         let list = self.value(field, presence)?.as_array();
         let listed = list.map(Vec::as_slice).unwrap_or_default();

@@ -33,8 +33,8 @@ pub struct WeeklyRule {
 }
 
 impl WeeklyRule {
-    /// Returns the session for `day`, without checking the weekday. Returns `None` before 1970, or
-    /// if the id would be too long, which `Calendar::problems` reports.
+    /// Returns the session for `day`, without checking the weekday. Returns `None` if the day is
+    /// before 1970, or if the session's id would be too long (`Calendar::problems` reports that).
     #[must_use]
     pub fn session_on(&self, day: Day, zone: &Zone, primary: &CentreName) -> Option<Session> {
         let id = SessionId::parse(&format!("{}-{day}", self.id)).ok()?;
@@ -50,7 +50,7 @@ impl WeeklyRule {
     /// Whether the two rules generate overlapping sessions.
     #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {
-        // Sunday night's session reaches into the next week's Monday.
+        // Also compare with the previous and next week: a Sunday night session runs into Monday.
         let weeks = [-7 * DAY_MINUTES, 0, 7 * DAY_MINUTES];
         self.windows().any(|(opens, closes)| {
             other.windows().any(|(from, until)| {
@@ -60,7 +60,7 @@ impl WeeklyRule {
         })
     }
 
-    /// The opening and closing of each session, in minutes since Monday's midnight.
+    /// Returns each session's opening and closing time, in minutes from the start of Monday.
     fn windows(&self) -> impl Iterator<Item = (i32, i32)> {
         let closes = self.closes.minutes() + i32::from(self.overnight) * DAY_MINUTES;
         self.weekdays.iter().map(move |weekday| {

@@ -1,8 +1,8 @@
 //! The cluster's time zone, with its UTC offsets stored in the replicated state.
 //!
-//! Two binaries can carry different tz databases, so `apply` must not read one. [`Zone::named`]
-//! copies a zone's offsets from the database when a timetable is parsed. Every conversion then
-//! uses that copy.
+//! Nodes can have different tz databases, so `apply` must not read one, or their states could
+//! diverge. [`Zone::named`] copies a zone's offsets from the database when a timetable is parsed.
+//! Every conversion then uses that copy.
 
 use std::str::FromStr;
 
@@ -16,12 +16,14 @@ use crate::UnixMs;
 use crate::primitives::time::ZONE;
 
 const HONG_KONG_OFFSET: i32 = 8 * 3_600;
-/// Offsets are stored from 2000 until 2100. Outside those years, the nearest one applies.
+/// The period for which UTC offsets are stored, 2000 until 2100, in Unix seconds. Outside it, the
+/// nearest stored offset applies.
 const STORED_SECONDS: std::ops::Range<i64> = 946_684_800..4_102_444_800;
-/// Maximum stored clock changes: twice as many as a zone needs with two daylight saving periods a
-/// year.
+/// Maximum stored changes of UTC offset. A zone with two daylight saving periods a year needs half
+/// as many.
 const TRANSITIONS_MAX: usize = 800;
-/// A sample of how [`UnixMs`] is displayed, and the offset suffix that marks it in a text.
+/// An example of a displayed [`UnixMs`], which gives its length, and the suffix by which `localise`
+/// finds such times in a message.
 const DISPLAYED: (&str, &str) = ("2023-06-10 18:00:00+08:00", "+08:00");
 
 /// The time zone in which days begin and the timetable's times are read (R14).
@@ -43,12 +45,13 @@ pub struct ZoneRules {
     pub name: String,
     /// Seconds east of UTC before the first transition.
     pub offset: i32,
-    /// The Unix time of each clock change, ascending, and the offset from then on. In seconds.
+    /// The clock changes in ascending order: each one's Unix time and new UTC offset, in seconds.
     pub transitions: Vec<(i64, i32)>,
 }
 
 impl Zone {
-    /// Copies a zone from this binary's tz database. `apply` must never call this.
+    /// Copies a zone from this binary's tz database. `apply` must never call this, because nodes
+    /// can have different databases.
     ///
     /// # Errors
     /// If the database has no such zone.
@@ -112,7 +115,7 @@ impl Zone {
         from_seconds(moments.chain([now]).filter(differs).min()?)
     }
 
-    /// The local date and time with its offset; none past the year 9999.
+    /// Returns the local date and time with its UTC offset, or `None` past the year 9999.
     fn civil(&self, at: UnixMs) -> Option<(DateTime, Offset)> {
         let stamp = Timestamp::from_millisecond(i64::try_from(at.0).ok()?).ok()?;
         let offset = Offset::from_seconds(self.offset_at(stamp.as_second())).ok()?;
@@ -141,8 +144,9 @@ impl Zone {
 
     /// Returns the first instant when the local clock shows this time or later. `None` before 1970.
     ///
-    /// A repeated time maps to its first occurrence, and a skipped time to the clock change. The
-    /// mapping is monotonic, so it cannot make sessions overlap.
+    /// When the clocks go back, a time that occurs twice maps to its first occurrence. When they go
+    /// forward, a skipped time maps to the moment of the change. The mapping is monotonic, so it
+    /// cannot make sessions overlap.
     #[must_use]
     pub fn at(&self, day: Day, time: TimeOfDay) -> Option<UnixMs> {
         let local = Offset::UTC.to_timestamp(day.0.to_datetime(time.0)).ok()?;
@@ -176,8 +180,8 @@ impl Zone {
         format!("{civil}{sign}{:02}:{:02}", minutes / 60, minutes % 60)
     }
 
-    /// Converts the displayed [`UnixMs`] values in a diagnostic message to this zone. Most messages
-    /// are written where the zone is not known.
+    /// Rewrites each [`UnixMs`] time in a diagnostic message from UTC+8 to this zone. This is
+    /// needed because most messages are built by code that does not know the zone.
     #[must_use]
     pub fn localise(&self, message: &str) -> String {
         let mut text = String::with_capacity(message.len());

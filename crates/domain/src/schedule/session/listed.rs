@@ -1,4 +1,4 @@
-//! Bounds the must-repeat list.
+//! Limits the length of the must-repeat list.
 //!
 //! The list and its answers travel in one log entry. An oversized entry would block the rollover.
 
@@ -13,7 +13,8 @@ use crate::primitives::id::ParticipantId;
 /// combined item each, until the list fits. No change is omitted.
 pub const MUST_REPEAT_MAX: usize = 1_000;
 
-/// Builds the bounded list from items paired with their participants.
+/// Builds the must-repeat list, combining items as needed to fit `MUST_REPEAT_MAX`. Each input item
+/// comes with the participant that it concerns.
 pub(super) fn listed(items: Vec<(Option<ParticipantId>, MustRepeat)>) -> Vec<MustRepeat> {
     let mut count = items.len();
     let mut listed = Vec::new();
@@ -38,8 +39,8 @@ pub(super) fn listed(items: Vec<(Option<ParticipantId>, MustRepeat)>) -> Vec<Mus
     listed
 }
 
-/// Combines a participant's items into one. Repeating it suspends the participant, and until it is
-/// answered, none of the participant's accounts can log in.
+/// Combines a participant's must-repeat items into one. To repeat the combined item, an operator
+/// suspends the participant. Until the item is answered, none of its accounts can log in.
 fn combine(firm: ParticipantId, items: Vec<MustRepeat>) -> Option<MustRepeat> {
     let changes = items.len() as u64;
     let latest = items.into_iter().max_by_key(|item| item.sequence)?;

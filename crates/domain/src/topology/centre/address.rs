@@ -1,4 +1,4 @@
-//! Moves a node to another peer address. It keeps its id, its data and its vote.
+//! Moves a node to another network address. The node keeps its id, its data and its vote.
 
 use std::net::SocketAddr;
 
@@ -7,7 +7,7 @@ use super::nodes::{ADDRESS_BYTES_MAX, Change};
 use crate::apply::outcome::Rejection;
 use crate::topology::cluster::Node;
 
-/// Validates a change that moves `moved`.
+/// Validates a membership change that gives the node `moved` a new address.
 pub(super) fn check(centres: &Centres, change: &Change, moved: &Node) -> Result<(), Rejection> {
     let (id, address) = (moved.id, &moved.address);
     let mut members = centres.all().flat_map(|centre| &centre.nodes);
@@ -38,7 +38,8 @@ fn can_be_dialled(address: &str) -> bool {
         })
 }
 
-/// Returns the centres after the move. No node id changes, so no transition period is needed.
+/// Returns the centres with the node's new address. The set of node ids is unchanged, so writes
+/// need not wait for both an old and a new set of members.
 pub(super) fn apply(centres: &Centres, moved: &Node) -> Centres {
     let mut centres = centres.clone();
     let all = std::iter::once(&mut centres.primary).chain(&mut centres.secondary);

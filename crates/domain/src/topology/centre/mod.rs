@@ -1,7 +1,8 @@
 //! The centres' roles and members, and switchover.
 //!
-//! A switchover has three steps: `Start` pauses service, the leader changes the Raft voters, and
-//! `Done` moves the role. The progress is in the state, so any leader can continue it.
+//! A switchover has three steps: `SwitchStart` pauses service, the leader changes the Raft voters,
+//! and `SwitchDone` makes the other centre the primary. The state records the progress, so any
+//! leader can continue the switchover.
 
 use std::collections::BTreeMap;
 
@@ -35,12 +36,13 @@ pub struct Centres {
     pub switch: Option<PendingSwitchover>,
     /// The removed nodes. Their ids are never reused.
     pub retired: BTreeMap<NodeId, RetiredNode>,
-    /// The secondary's previous members, while a membership change is in transition.
+    /// The secondary's members before a membership change, kept until both the old and the new
+    /// members have that change.
     pub former: Option<nodes::FormerMembers>,
     /// The log index of the last membership change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed_at: Option<u64>,
-    /// The centre that was primary when the timetable was set, if the role has moved since.
+    /// The centre that was the primary when the timetable was set. `None` if it still is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timetable_of: Option<CentreName>,
 }
@@ -78,7 +80,8 @@ impl Centres {
         }
     }
 
-    /// Updates `timetable_of` after the primary role has moved away from `from`.
+    /// Call this after the primary has moved away from the centre `from`. It remembers which centre
+    /// was the primary when the timetable was set, unless that centre is the primary again.
     pub(crate) fn record_role_move(&mut self, from: &CentreName) {
         let original = self.timetable_of.take().unwrap_or_else(|| from.clone());
         self.timetable_of = Some(original).filter(|original| *original != self.primary.name);
@@ -147,7 +150,7 @@ pub fn may_switch(state: &State, to: &CentreName) -> Result<(), Rejection> {
     {
         return Err(Rejection::NoSuchCentre);
     }
-    // While replication is degraded, the target may be missing entries.
+    // While replication is degraded, the centre `to` may be missing log entries.
     match state.header.protection.degraded_since {
         Some(since) => Err(Rejection::Degraded { since }),
         None => Ok(()),
@@ -164,7 +167,7 @@ pub enum Command {
         /// The operator's reason.
         reason: String,
     },
-    /// Moves the primary role, once the target's nodes are the voters. Sent by the leader.
+    /// Makes `to` the primary, once its nodes are the Raft voters. Sent by the leader.
     SwitchDone {
         /// The centre that becomes the primary.
         to: CentreName,
@@ -176,14 +179,14 @@ pub enum Command {
         /// The operator's reason.
         reason: String,
     },
-    /// Ends a membership transition, once enough of the secondary's old and new members have the
-    /// entry that began it. Sent by the leader.
+    /// Completes a membership change at the secondary, once enough of its old and its new members
+    /// have the log entry of the change. Sent by the leader.
     NodesSettled {
         /// The log index of the membership change.
         until: u64,
     },
-    /// Cancels a switchover because the target is lagging, before any voter has changed. Sent by
-    /// the leader.
+    /// Cancels a switchover because the centre `to` is lagging. Sent by the leader, before it has
+    /// changed any Raft voter.
     SwitchGivenUp {
         /// The centre that stays the secondary.
         to: CentreName,
@@ -191,7 +194,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// Returns the method name that is stored in request records.
+    /// Returns the command's name, as stored in the records that deduplicate retried requests.
     #[must_use]
     pub fn method(&self) -> &'static str {
         match self {

@@ -1,7 +1,9 @@
 //! Membership changes: adding, removing, replacing and reinstating nodes.
 //!
-//! A node id is a slot plus an incarnation. Raft promises belong to the id, so a node that loses
-//! its disk returns as the next incarnation, with the slot's certificate and configuration.
+//! A node id combines a slot (the node's fixed number in certificates and configuration) with an
+//! incarnation count. Raft assumes that a node never forgets its votes or its log. A node that
+//! loses its disk therefore rejoins under the slot's next id, with the same certificate and
+//! configuration.
 
 use std::collections::BTreeSet;
 
@@ -24,15 +26,15 @@ pub const NODES_MAX: usize = 9;
 /// Maximum length of a node's address, in bytes.
 pub const ADDRESS_BYTES_MAX: usize = 256;
 
-/// Describes an old primary's entries that the new main line lacks. The entries are read and saved
-/// before the old primary's nodes are wiped.
+/// Describes the log entries that the old primary has but that the new main line lacks after a
+/// promotion. The entries are read and saved before the old primary's nodes are wiped.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DroppedTail {
     /// The old main line's epoch.
     pub epoch: u64,
-    /// The source node: the one with the greatest last log id.
+    /// The node from which the entries were read: the one with the greatest last log id.
     pub node: NodeId,
-    /// The nodes that responded.
+    /// The old primary's nodes that responded when their logs were read.
     pub read: BTreeSet<NodeId>,
     /// The last entry that this node knew to be committed.
     pub applied: LogId,
@@ -42,8 +44,8 @@ pub struct DroppedTail {
     pub from: u64,
     /// The head of the old primary's audit chain.
     pub head: Head,
-    /// The lost nodes, if no majority responded. Acknowledged writes that only they held are not
-    /// listed.
+    /// The old primary's nodes that were lost. Empty if a majority responded. Acknowledged writes
+    /// that only the lost nodes held are missing from the saved entries.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub lost: BTreeSet<NodeId>,
 }
@@ -57,7 +59,7 @@ pub struct Change {
     pub add: Vec<Node>,
     /// The nodes to remove permanently.
     pub remove: BTreeSet<NodeId>,
-    /// The entries that are dropped, if the change reinstates an old primary.
+    /// If the change reinstates an old primary, the log entries that only it has. They are dropped.
     pub tail: Option<Box<DroppedTail>>,
     /// A node and its new address. A move cannot be combined with other changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -124,9 +126,9 @@ fn join_ids<'a>(nodes: impl Iterator<Item = &'a NodeId>) -> String {
     nodes.join(", ")
 }
 
-/// The secondary's members before a membership change. Writes must be protected by both the old and
-/// the new members until both sets have the change. Otherwise a promotion that knows only the old
-/// set could wrongly report no data loss.
+/// The secondary's members before a membership change. Until both the old and the new members have
+/// the change, a write is protected only once a majority of each set has it. Otherwise a promotion
+/// that knows only the old set could wrongly report no data loss.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormerMembers {
     /// The previous members.
@@ -136,14 +138,15 @@ pub struct FormerMembers {
 }
 
 impl Centres {
-    /// Returns the node that currently occupies this slot.
+    /// Returns the current node in the same slot as `place` (see `NodeId::slot`).
     #[must_use]
     pub fn node_in_slot(&self, place: NodeId) -> Option<&Node> {
         let mut nodes = self.all().flat_map(|centre| &centre.nodes);
         nodes.find(|node| node.id.slot() == place.slot())
     }
 
-    /// Returns the id of this slot's next incarnation.
+    /// Returns the id that the next node in the same slot as `place` must have (see
+    /// `NodeId::slot`).
     #[must_use]
     pub fn next_id_in_slot(&self, place: NodeId) -> NodeId {
         let used = self.all().flat_map(|centre| &centre.nodes);
@@ -187,7 +190,8 @@ impl Centres {
         }
         let stay = centre.nodes.len().saturating_sub(change.remove.len());
         let reuses = |id: &NodeId| change.add.iter().any(|node| node.id.slot() == id.slot());
-        // Reusing a slot wipes the old node's disk, so that node can no longer vote.
+        // A node that is replaced in its own slot has its disk wiped, so it cannot vote on this
+        // change. The remaining nodes must be a majority.
         if *centre == self.primary
             && change.remove.iter().any(reuses)
             && stay <= centre.nodes.len() / 2
@@ -256,7 +260,7 @@ pub fn may_change_nodes(state: &State, change: &Change) -> Result<(), Rejection>
             to: switch.to.clone(),
         });
     }
-    // One change at a time: protection tracks at most two member sets.
+    // Allow one change at a time: a write can wait for at most two sets of members, old and new.
     if centres.former.is_some() {
         return Err(Rejection::TooMany);
     }
@@ -275,9 +279,9 @@ pub fn may_change_nodes(state: &State, change: &Change) -> Result<(), Rejection>
     }
 }
 
-/// Rejects an approval that was signed before the last membership change. The server checks that a
-/// quorum survives before it proposes the entry. With two concurrent changes, the second check may
-/// have counted voters whose disks have since been wiped.
+/// Rejects an approval that was signed before the last membership change. Before it proposes a
+/// change, the server checks that a quorum will remain. If another change was applied in between,
+/// that check may have counted voters whose disks are now wiped.
 fn check_approval_is_current(state: &State, context: &Context<'_>) -> Result<(), Rejection> {
     let changed_at = state.centres().and_then(|centres| centres.changed_at);
     let signed_at_index = context.approval.map(|approval| approval.statement.index);
@@ -346,7 +350,8 @@ pub(super) fn change(
     effect
 }
 
-/// Ends the transition once both member sets have the change. Only the new set protects afterwards.
+/// Completes a membership change at the secondary, once its old and new members both have the
+/// change. Afterwards, writes wait only for the new members.
 pub(super) fn settle(state: &mut State, context: &Context<'_>, until: u64) -> Effect {
     let event = Event::new(Kind::NodesSettled);
     if !matches!(context.actor, Actor::Node(_)) {

@@ -1,14 +1,17 @@
 //! Enables transparent huge pages only where they help.
 //!
-//! The allocator requests huge pages everywhere, which nearly doubles a small node's memory. Argon2
-//! gains from them because it reads its blocks at random, and a large state loads faster.
+//! The allocator requests huge pages for everything, which nearly doubles a small node's memory
+//! use. They do speed up Argon2, which reads its memory at random, and the loading of a large
+//! snapshot.
 
 use std::sync::{Mutex, PoisonError};
 
-/// From this snapshot size, the speed gain of huge pages outweighs the memory that they waste.
+/// Huge pages stay on if a snapshot is at least this large: the faster load is then worth the
+/// wasted memory.
 const LARGE_SNAPSHOT_BYTES: u64 = 64 << 20;
 
-/// Whether huge pages are restricted. Also serialises changes of the process-wide setting.
+/// Whether huge pages are allowed only for password hashing. The mutex also serialises changes to
+/// the process-wide setting.
 static IS_RESTRICTED: Mutex<bool> = Mutex::new(false);
 
 /// Turns huge pages off for this process, except for password hashing. Call it early.
@@ -17,7 +20,7 @@ pub fn restrict_huge_pages() {
     allow(false);
 }
 
-/// Lifts the restriction if the node is about to load a large snapshot.
+/// Allows huge pages for the whole process again, if the node is about to load a large snapshot.
 pub(crate) fn allow_huge_pages_for(snapshot_bytes: u64) {
     let mut is_restricted = IS_RESTRICTED.lock().unwrap_or_else(PoisonError::into_inner);
     if *is_restricted && snapshot_bytes >= LARGE_SNAPSHOT_BYTES {
@@ -26,7 +29,8 @@ pub(crate) fn allow_huge_pages_for(snapshot_bytes: u64) {
     }
 }
 
-/// Runs `allocate` with huge pages allowed. It must touch the memory that it allocates.
+/// Runs `allocate` with huge pages allowed. `allocate` must write to its memory, because the kernel
+/// assigns pages only on first use.
 pub(super) fn with_huge_pages<T>(allocate: impl FnOnce() -> T) -> T {
     let is_restricted = IS_RESTRICTED.lock().unwrap_or_else(PoisonError::into_inner);
     if !*is_restricted {

@@ -1,4 +1,4 @@
-//! gRPC errors for rejections about approvals, registrations and scripts.
+//! Builds the gRPC errors that concern operators' approvals, registered callers and scripts.
 
 use domain::UnixMs;
 use tonic::Code;

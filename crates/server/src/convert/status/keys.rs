@@ -1,4 +1,4 @@
-//! gRPC errors for rejections about keys.
+//! Builds the gRPC errors that concern the rotation of the cluster's keys.
 
 use domain::{NodeId, UnixMs};
 use tonic::Code;

@@ -1,4 +1,5 @@
-//! gRPC errors for rejections about login methods, go-live, enrolment and revocation lists.
+//! Builds the gRPC errors that concern login methods, the date on which smartcard logins end
+//! (go-live), participants' enrolment for sessions, and revocation lists.
 
 use domain::UnixMs;
 use domain::auth::factor::Method;

@@ -15,7 +15,7 @@ pub(crate) struct RevocationFetches {
 }
 
 impl RevocationFetches {
-    /// Records the result of an attempt, and creates the URL's series if they are new.
+    /// Records the result of one download attempt. Creates the URL's metrics on first use.
     pub(crate) fn record(&self, url: &str, failed: bool) {
         let label = [("url", url.to_owned())];
         self.failures.get_or_create(&label).inc_by(failed.into());

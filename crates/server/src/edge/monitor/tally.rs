@@ -49,8 +49,8 @@ impl Tally {
         }
     }
 
-    /// Counts rows by the same rules as `domain::schedule::session::Evidence::count`, except that
-    /// the evidence merges a participant's must-repeat items if there are too many.
+    /// Counts rows by the same rules as `domain::schedule::session::Evidence::count`, with one
+    /// difference: that function merges a participant's must-repeat items if there are too many.
     fn add(&mut self, rows: &[Row]) {
         for row in rows {
             self.next = row.sequence.saturating_add(1);
@@ -95,13 +95,13 @@ pub(crate) async fn count(edge: &Edge, line: &LineRef, voters: &[NodeId]) -> Opt
 async fn rows(edge: &Edge, line: &LineRef, from: u64, voters: &[NodeId]) -> Option<Vec<Row>> {
     let node = edge.node();
     let page = usize::try_from(PAGE).unwrap_or(usize::MAX);
-    // A partial local copy is usable, because a trail is copied from its beginning.
+    // Even an incomplete local copy is usable, because an audit trail is copied in order.
     if let Ok(rows) = node.audit().audit_rows(line, from, page).await
         && (!rows.is_empty() || node.line(line).is_ok())
     {
         return Some(rows);
     }
-    // A first call also connects, which takes two more round trips.
+    // The first call to a peer must also connect, which takes two more round trips.
     let limit = FETCH_TIMEOUT + node.monitor().longest_round_trip() * 3;
     for voter in voters.iter().filter(|voter| runs_at(edge, line, **voter)) {
         let fetch = node.audit().fetch_audit(line, from, PAGE, *voter);

@@ -1,4 +1,5 @@
-//! Sends the notices in each line's outbox.
+//! Mails notices, which tell people about events on their account. They wait in an outbox in each
+//! line's state.
 //!
 //! The leader of a line sends its notices, and then commits which ones were sent. Only that commit
 //! removes a notice from the state, so delivery is at least once, always with the same Message-ID.
@@ -24,16 +25,19 @@ use schedule::{LineProgress, RelayHealth};
 
 /// The maximum number of concurrent deliveries per line.
 const IN_FLIGHT_MAX: usize = 64;
-/// How often the lines are checked when nothing happens.
+/// How often each line's outbox is checked if no entry is applied and no delivery finishes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How long results are collected, so that one log entry covers many notices.
+/// How long delivery results are collected before they are committed, so that one log entry covers
+/// many notices.
 const COLLECT_FOR: Duration = Duration::from_millis(100);
-/// How long a failing notice is retried (RFC 5321 §4.5.4.1), by the line's clock.
+/// How long a notice that cannot be delivered is retried (RFC 5321 §4.5.4.1). Its age is measured
+/// by the line's clock.
 pub const REFUSED_FOR_MS_MAX: u64 = 5 * 24 * 3_600_000;
-/// How long a rejected notice is retried on a closed branch, which should not be kept for days.
+/// How long a closed branch retries a notice that the mail server rejects. The limit is short,
+/// because the branch cannot be deleted while it has unsent mail.
 pub const REFUSED_AFTER_CLOSE_MS_MAX: u64 = 10 * 60_000;
 
-/// Sends notices until the node stops.
+/// Mails the notices that wait in each line's outbox, until the node stops.
 pub(crate) async fn run(
     node: consensus::Node,
     outbox: Outbox,
@@ -96,7 +100,8 @@ struct NoticeSender {
 }
 
 impl NoticeSender {
-    /// Collects results until there may be something to send or to commit.
+    /// Collects the results of finished deliveries, until there may be a notice to send or a result
+    /// to commit.
     async fn wait(&mut self) {
         let mut deadline = Instant::now() + POLL_INTERVAL;
         deadline = deadline.min(self.relay.paused_until().unwrap_or(deadline));
@@ -126,7 +131,8 @@ impl NoticeSender {
         }
     }
 
-    /// Starts due deliveries and commits finished ones, on each line that this node leads.
+    /// On each line that this node leads, starts mailing the notices that are due, and commits
+    /// which ones are finished.
     async fn poll_lines(&mut self) {
         let node = self.node.clone();
         let lines: Vec<Line> = std::iter::once(node.main()).chain(node.branch()).collect();
@@ -134,12 +140,14 @@ impl NoticeSender {
         self.lines.retain(|key, _| keys.contains(key));
         for (line, key) in lines.iter().zip(keys) {
             let state = line.state();
-            // Before its first entry, a branch still shows the main line's outbox.
+            // Until a branch applies its first entry, its state is a copy of the main line's. The
+            // notices in that copy are not the branch's to send.
             let has_started = state.header().line == line.reference().line;
             if !has_started || !line.is_leader() || state.outbox().is_empty() {
                 continue;
             }
-            // A notice reports a change, so it must wait for replication, just as a response does.
+            // A notice confirms a change to the person. So, like a response, it waits until the
+            // change is replicated.
             if line.reference().line == LineId::Main && line.read_index().await.is_err() {
                 continue;
             }
@@ -155,7 +163,8 @@ impl NoticeSender {
         let room = self
             .relay
             .admit(IN_FLIGHT_MAX.saturating_sub(progress.in_flight()));
-        // The line's own clock stops when a branch closes.
+        // Use the node's time too. A closed branch's clock has stopped, so its notices would
+        // otherwise never age.
         let now = self.node.time().max(state.header().clock);
         for notice in progress.take_due(state.outbox(), room) {
             let letter = Letter::Notice(Notice::for_line(notice, &line.reference()));
@@ -217,7 +226,8 @@ impl NoticeSender {
     /// Removes finished notices from the line's outbox. A failed proposal is repeated later.
     async fn commit(&self, line: &Line, state: &State, progress: &LineProgress) {
         if state.header().ended {
-            // A closed branch accepts no entries, so the result is kept only in memory.
+            // A closed branch accepts no more entries. So only this node's memory records that its
+            // notices were sent.
             if let LineId::Branch { session, .. } = &state.header().line
                 && progress.finished_all(state.outbox())
             {

@@ -39,7 +39,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> CommandChannel<S> {
         }
     }
 
-    /// Discards buffered input, so that nothing sent before STARTTLS is read as a reply after it.
+    /// Returns the stream for the TLS handshake. Buffered input is discarded, so that plain text
+    /// sent before the handshake cannot pass as an encrypted reply.
     pub(super) fn into_stream(self) -> S {
         self.stream.into_inner()
     }

@@ -56,8 +56,8 @@ struct ParsedAccount {
 }
 
 impl ParsedAccount {
-    /// Whether the existing account matches this row. Ignores the verifier, which a login may
-    /// rehash.
+    /// Whether the existing account matches this row. Ignores the password hash, because a login
+    /// may have replaced it with a stronger one.
     fn matches(&self, existing: &Account) -> bool {
         let card = existing.card.as_ref().map(|card| &card.number);
         !existing.deleted()
@@ -210,7 +210,8 @@ impl ParsedRows {
         }
     }
 
-    /// Reports all rows that conflict with the state, for a dry run. `apply` checks a real import.
+    /// For a dry run, reports every row that conflicts with the stored data. In a real import, the
+    /// state machine checks for conflicts.
     fn compare(&mut self, state: &State) {
         let mut conflicts = Vec::new();
         let mut imported = Vec::new();
@@ -332,7 +333,8 @@ async fn import(
             verifiers: verifiers(&body.accounts),
         }),
     };
-    // Leave conflicts with the state to `apply`: here, a retry would conflict with its own rows.
+    // Leave conflicts with stored data to the state machine, which recognises a retry. Checked
+    // here, a retry would conflict with the rows that its first attempt imported.
     if !rows.problems.is_empty() {
         return Err(refusal(rows.problems));
     }

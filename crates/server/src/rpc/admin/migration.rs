@@ -1,4 +1,5 @@
-//! Go-live and login method switches, each approved by several operators (R1, R2, S34).
+//! Schedules the go-live (the date on which smartcard login ends), and switches login methods on or
+//! off. Several operators must approve each change (R1, R2, S34).
 
 use domain::UnixMs;
 use domain::auth::factor::Method;
@@ -14,7 +15,8 @@ use crate::edge::approvals::{self, ApprovalRequest, approval_request};
 use crate::edge::request::RpcCall;
 use crate::rpc::fields::read_optional_time;
 
-/// The error for non-operators, who are refused before the proposal and leave no audit record.
+/// The error text for callers who are not operators. They are refused before a command is proposed,
+/// so the attempt leaves no audit record.
 pub(super) const OPERATORS_ONLY: &str =
     "only operators can manage the migration; use the operator listener";
 

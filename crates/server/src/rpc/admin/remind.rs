@@ -83,7 +83,8 @@ pub(super) async fn send(
     let Answer::Reminded { count, through } = applied.answer else {
         return Err(edge::unexpected(&applied.answer));
     };
-    // Continue after the committed entry's last account. A retry may compute a different page.
+    // Start the next page after the last account in the committed entry. On a retry, `page` may
+    // differ from the accounts that were really reminded.
     let more = !from(through.as_ref(), 1).is_empty();
     Ok(admin::SendRemindersResponse {
         reminded_count: count,

@@ -1,4 +1,5 @@
-//! Finds the events that this node cannot return, so that a partial result is marked as such.
+//! Finds gaps: ranges of audit events that this node cannot return. Responses list the gaps, so
+//! that a partial result does not look complete.
 
 use std::ops::Range;
 
@@ -56,7 +57,7 @@ fn missing(
     ranges.into_iter().map(to_gap).collect()
 }
 
-/// The gaps of the main line, in order.
+/// Returns the ranges of the main line's audit events that this node cannot return, in order.
 pub(super) fn main_gaps(edge: &Edge, history: &MainHistory) -> Vec<AuditGap> {
     let node = edge.node();
     let mut gaps = Vec::new();
@@ -75,7 +76,7 @@ pub(super) fn main_gaps(edge: &Edge, history: &MainHistory) -> Vec<AuditGap> {
     gaps
 }
 
-/// The events that a fenced node will never receive.
+/// If this node is fenced, returns the range of audit events that it will never receive.
 pub(super) fn fencing_gap(edge: &Edge) -> Option<AuditGap> {
     let node = edge.node();
     let order = node
@@ -97,7 +98,8 @@ pub(super) fn fencing_gap(edge: &Edge) -> Option<AuditGap> {
     })
 }
 
-/// The gaps of a trail, in order. `line` is the trail's name in the request.
+/// Returns the ranges that this node lacks of an audit trail, in order. `line` is the trail's name
+/// in the request.
 pub(super) async fn gaps(
     edge: &Edge,
     source: &Source,
@@ -113,7 +115,8 @@ pub(super) async fn gaps(
         Source::Line(branch) => layout::line_name(branch),
         Source::Folder(name) => name.clone(),
     };
-    // Read before the files: a running branch stores its rows before it publishes its state.
+    // Read the branch's state before its audit files. A branch writes rows before it publishes the
+    // state that counts them, so this order cannot report a false gap.
     let running = edge.node().branch();
     let running = running.filter(|branch| layout::line_name(&branch.reference()) == name);
     let applied =
@@ -147,12 +150,13 @@ async fn stored_gaps(
     gaps
 }
 
-/// Whether a trail that has no head in the state is complete at its end. A dropped trail's name
-/// ends with a prefix of its head hash. A branch's trail ends with a `SessionClosed` row.
+/// Whether an audit trail's last rows are present, when the state does not record its length. A
+/// branch's trail must end with a `SessionClosed` row. A trail of rows that a promotion dropped
+/// must end with the hash whose prefix is in its name.
 async fn ends_properly(edge: &Edge, stored: &StoredTrail) -> bool {
     let is_dropped = layout::is_dropped(&stored.name);
     let Some(head) = stored.head else {
-        // A dropped trail is empty if the promotion dropped nothing.
+        // If a promotion dropped no rows, its trail of dropped rows is rightly empty.
         return is_dropped && stored.damage.is_none();
     };
     if is_dropped {

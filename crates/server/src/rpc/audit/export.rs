@@ -1,4 +1,4 @@
-//! Exports an audit trail as a signed file, and signs a trail's current head.
+//! Exports an audit trail as a signed file, and signs the current head of a trail's hash chain.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -26,7 +26,7 @@ use crate::tasks::checkpoints;
 /// The number of rows in one streamed message.
 const ROWS_PER_PART: usize = 256;
 
-/// Signs a checkpoint over a trail's head.
+/// Signs a checkpoint: a statement of the trail's length and last hash.
 ///
 /// # Errors
 /// `Internal` if the active key is missing, which cannot happen on a running node.
@@ -69,7 +69,8 @@ async fn durable_head(edge: &Edge, trail: &Trail) -> Result<Head, Refusal> {
     }
 }
 
-/// Handles `GetCheckpoint`: returns the signed head of this node's copy of a trail.
+/// Handles `GetCheckpoint`: signs and returns the length and last hash of this node's copy of an
+/// audit trail.
 pub(super) async fn checkpoint(
     edge: &Edge,
     call: RpcCall<wire::GetCheckpointRequest>,
@@ -104,14 +105,15 @@ pub(super) async fn checkpoint(
 struct Section {
     trail: Trail,
     folder: PathBuf,
-    /// The stored checkpoints that have yet to be written.
+    /// The stored checkpoints (signed hashes of the trail) that the export has not written yet.
     signed: VecDeque<Checkpoint>,
     /// One past the last row. Rows that arrive during the export are left out.
     end: u64,
 }
 
 impl Section {
-    /// Reads the section's checkpoints. Call it before reading rows, so that all signed rows exist.
+    /// Reads the section's signed checkpoints. Call it before reading the rows, so that no
+    /// checkpoint covers a row that the export lacks.
     async fn open(edge: &Edge, trail: Trail, after: Head) -> Result<Self, Refusal> {
         let folder = match &trail {
             Trail::Line(line) => layout::audit(edge.node().data(), line),
@@ -159,7 +161,8 @@ impl Section {
 /// The sections of an export, and the events that it lacks.
 struct ExportPlan {
     sections: VecDeque<Section>,
-    /// The head that the first row must follow. `None` for a branch, which starts at its boundary.
+    /// The point in the hash chain that the first row must follow. `None` for a branch, whose trail
+    /// starts at its boundary.
     start: Option<Head>,
     gaps: Vec<AuditGap>,
 }
@@ -206,7 +209,8 @@ impl ExportPlan {
         }
         let trail = Trail::Line(history.current.clone());
         let mut current = Section::open(edge, trail, history.current_start).await?;
-        // Fails if the epoch has a hole, which a hash chain cannot skip.
+        // This fails if rows of the epoch are missing, because a hash chain cannot be verified
+        // across a gap.
         let durable = durable_head(edge, &current.trail).await?;
         current.end = durable
             .sequence
@@ -239,7 +243,7 @@ struct Export {
     watch: WatchRecord,
 }
 
-/// Handles `ExportAudit`: streams this node's copy of a trail, then a signature over its head.
+/// Handles `ExportAudit`: streams this node's copy of a trail, then a signature over its last hash.
 pub(super) async fn export(
     edge: &Edge,
     call: RpcCall<wire::ExportAuditRequest>,
@@ -315,7 +319,8 @@ impl Export {
         }
     }
 
-    /// Whether the checkpoint is for this trail and, if its key is still held, correctly signed.
+    /// Whether the checkpoint is for this trail and is correctly signed. The signature is not
+    /// checked if this node no longer has the key.
     fn is_valid_checkpoint(&self, signed: &Checkpoint) -> bool {
         let keyring = self.edge.keyring();
         let mut keys = keyring.checkpoint_keys();

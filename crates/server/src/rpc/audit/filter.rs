@@ -75,8 +75,8 @@ impl Filter {
         })
     }
 
-    /// Whether the row matches. A row after the time range does not end a search, because times
-    /// step back at a clock repair.
+    /// Whether the row matches. A search must not stop at the first row past the time range: a
+    /// clock repair makes times step back, so later rows may match again.
     pub(super) fn matches(&self, row: &Row) -> bool {
         fn accepts<T: PartialEq>(wanted: Option<&T>, found: Option<&T>) -> bool {
             wanted.is_none() || wanted == found
@@ -90,7 +90,8 @@ impl Filter {
             && self.until.is_none_or(|until| row.at < until)
     }
 
-    /// The conditions that the index can check. Every matching row meets them.
+    /// Returns the part of the filter that the audit trail's index can check. It never excludes a
+    /// matching row.
     pub(super) fn selector(&self) -> Selector {
         Selector {
             account: self.account.clone(),

@@ -33,7 +33,8 @@ pub(super) async fn list(
     };
     let state = edge.router().serving_line().state();
     let filter = Filter::read(edge, &call, &state, &source, body.filter.as_ref())?;
-    // Read the gaps before the rows: the scan may skip rows of a gap that is filled meanwhile.
+    // Find the missing ranges before scanning. Otherwise the scan could skip missing rows that
+    // arrive just afterwards, and the response would report no gap for them.
     let mut gaps = coverage::gaps(edge, &source, &body.line).await?;
     gaps.retain(|gap| gap.end_sequence.is_none_or(|end| end > from));
     let mut events = Vec::new();
@@ -70,7 +71,8 @@ pub(super) async fn list(
     })
 }
 
-/// The trail that the request names. Lists also reach trails that no line in the state refers to.
+/// Finds the audit trail that the request names. It may be one that exists only on disk: an old
+/// branch's, or the rows that a promotion dropped.
 async fn source(
     edge: &Edge,
     call: &RpcCall<wire::ListAuditEventsRequest>,

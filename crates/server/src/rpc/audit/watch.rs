@@ -24,11 +24,13 @@ use crate::transport::gate::ReadConsistency;
 
 /// The number of rows in one read of a trail.
 const ROWS_PER_READ: u32 = 256;
-/// Maximum number of trails in a position: the main line, its branch and one spare.
+/// Maximum number of audit trails that a resume position may name: the main line's, a branch's and
+/// one spare.
 const TRAILS_MAX: usize = 3;
-/// The poll interval while no entry is applied. A branch may start or end in that time.
+/// How often to poll when no log entry wakes the watch. A branch can start or end without one.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The time that a watch waits for missing rows to be copied, before it reports and skips the gap.
+/// How long a watch waits for missing rows to be copied to this node. It then reports the gap and
+/// skips it.
 const GAP_WAIT: Duration = Duration::from_secs(5);
 
 /// A watch's position in one trail.
@@ -80,7 +82,8 @@ struct AuditWatch {
     watch: WatchRecord,
 }
 
-/// The trail's epoch. Positions include it, because a promotion can reuse sequence numbers.
+/// Returns the trail's epoch. A resume position includes it, because the new main line after a
+/// promotion can reuse sequence numbers.
 fn epoch_of(source: &Source) -> u64 {
     match source {
         Source::Line(line) => line.epoch,
@@ -137,7 +140,7 @@ fn running_branch(edge: &Edge) -> Option<(SessionId, Source)> {
     }
 }
 
-/// The number of applied records in the trail. `None` unless the trail is live on this node.
+/// The number of applied records in the trail. `None` unless this node is still appending to it.
 fn length(edge: &Edge, source: &Source) -> Option<u64> {
     match source {
         Source::Folder(_) => None,
@@ -283,7 +286,8 @@ impl AuditWatch {
             self.ended = true;
             return Ok((messages, false));
         }
-        // Announce a branch only once the main line has caught up, so its boundary comes first.
+        // Announce a branch only after the main line's events so far have been sent, so that the
+        // client sees the boundary first.
         if let Some((session, source)) =
             running_branch(&self.edge).filter(|_| self.all && caught_up)
             && self.cursors.iter().all(|at| at.source != source)
@@ -303,8 +307,8 @@ impl AuditWatch {
         Ok((messages, more))
     }
 
-    /// Moves a cursor from an earlier epoch to the current one. A cursor past the promotion
-    /// boundary is moved back to it, and the rows in between are reported as dropped.
+    /// Moves a cursor from an earlier epoch to the current one. If it had already passed rows that
+    /// the promotion dropped, moves it back and reports those rows as dropped.
     async fn follow_promotion(
         &mut self,
         index: usize,
@@ -397,7 +401,8 @@ impl AuditWatch {
         })
     }
 
-    /// Waits for or skips a gap between the cursor and the first stored row. `None` if no gap.
+    /// Handles missing rows between the cursor and the first stored row: waits a while for them,
+    /// then reports and skips them. Returns `None` if no rows are missing.
     async fn pass_gap(
         &mut self,
         index: usize,

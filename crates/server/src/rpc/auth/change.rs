@@ -1,4 +1,5 @@
-//! Self-service changes: the password, and the OTP channel after a step-up (S19).
+//! Lets logged-in people change their own password, or replace their OTP channel after a step-up
+//! (S19).
 
 use credential::keys::associated::AssociatedData;
 use credential::otp::code::Code;
@@ -36,7 +37,7 @@ fn person<'a, B>(call: &RpcCall<B>, state: &'a State, now: UnixMs) -> Result<Per
     Ok(Person { token, account })
 }
 
-/// Changes the password of the login method that issued the token.
+/// Changes the password of the method (smartcard or OTP) with which the person logged in.
 pub(super) async fn password(
     edge: &Edge,
     call: RpcCall<auth::ChangePasswordRequest>,
@@ -145,7 +146,7 @@ pub(super) async fn begin_step_up(
     let stored = after
         .procedure(&procedure, edge.now(&after))
         .and_then(encrypted_code);
-    // A retry encrypts a new code that is not stored. Only the first call's code is mailed.
+    // A retry generates a new code, but the state keeps the first one. Mail only the stored code.
     let is_first = encrypted.is_some() && stored == encrypted.as_ref();
     if let (Some(code), Some(email), true) = (code, &person.account.email, is_first) {
         let letter = Letter::ConfirmationCode(code, ends_at);

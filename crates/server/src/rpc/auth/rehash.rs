@@ -1,7 +1,7 @@
-//! Rehashes a correct password whose stored hash is cheaper than the current setting (S21).
+//! Rehashes a correct password whose stored hash is weaker than the current parameters (S21).
 //!
-//! It runs in the background, so that the login's duration does not reveal a correct password
-//! (S23). After a failure the next login tries again.
+//! Rehashing runs in the background, so that a login's duration does not reveal that the password
+//! was correct (S23). If it fails, the next login tries again.
 
 use consensus::{Line, Proposal};
 use credential::keys::associated::AssociatedData;
@@ -23,7 +23,8 @@ pub(super) struct VerifiedPassword {
     pub(super) verdict: Verdict,
 }
 
-/// Spawns a task that proposes the new verifier when it arrives, if one does.
+/// Spawns a task that waits for the new password hash and proposes it. The task does nothing if no
+/// hash arrives.
 pub(super) fn spawn(
     edge: &Edge,
     line: &Line,

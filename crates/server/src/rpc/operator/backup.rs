@@ -1,4 +1,4 @@
-//! `BackupService`: streams an encrypted backup of the main line while it keeps running.
+//! `BackupService`: streams an encrypted backup of the main line, without pausing the line.
 //!
 //! A blocking thread encodes a cheap clone of the state, no faster than the client reads it.
 
@@ -64,7 +64,8 @@ async fn take(
     if write_mode == WriteMode::ValidateOnly {
         return Ok(stream::empty().boxed());
     }
-    // This state includes the backup's own entry, and nothing that the secondary could still lose.
+    // Read the state again, so that it includes the log entry that records this backup. It contains
+    // no change that the secondary could still lose.
     let state = line.read_state().await?;
     let taken = BackupOrigin {
         id,

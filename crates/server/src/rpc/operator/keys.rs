@@ -1,7 +1,8 @@
 //! `KeyService`: announces, activates and retires keys.
 //!
-//! This node verifies the other nodes' proofs that they hold a key. The line only checks that the
-//! proofs have not changed since.
+//! Before a key is activated, each node stores a code that proves that it holds the key. The
+//! handler verifies those codes. The state machine only checks that they have not changed in the
+//! meantime.
 
 use std::collections::BTreeMap;
 
@@ -39,7 +40,8 @@ impl KeyHolders {
             let code = key.proofs.get(&node);
             let proof_matches = code.and_then(|code| proof_matches(edge, key, node, code));
             match (key.stage, code, proof_matches) {
-                // A node cannot start without a key that is or was in use.
+                // A node cannot start without every current and former key, so it must hold this
+                // one.
                 (Stage::InUse | Stage::Old, _, _) => proved.push(node),
                 (_, Some(_), Some(false)) => {
                     refuted.push(node);
@@ -57,7 +59,8 @@ impl KeyHolders {
     }
 }
 
-/// Verifies a node's proof that it holds `key`. `None` if this node lacks the key.
+/// Verifies the `code` with which a node proves that it holds `key`. Returns `None` if this node
+/// lacks the key, and so cannot check.
 fn proof_matches(edge: &Edge, key: &Key, node: NodeId, code: &Digest) -> Option<bool> {
     let cluster = edge.node().cluster();
     let keyring = edge.keyring();
@@ -197,7 +200,8 @@ async fn use_key(
     })
 }
 
-/// Returns the nodes' proofs for `key`, or `KEY_NOT_PROVED` unless every node has a valid one.
+/// Returns the code with which each node proves that it holds `key`. Fails with `KEY_NOT_PROVED`
+/// unless every node has a valid one.
 fn verified_proofs(
     edge: &Edge,
     state: &State,
@@ -207,7 +211,8 @@ fn verified_proofs(
     let holders = KeyHolders::collect(edge, state, key);
     let held = edge.keyring().proof(edge.node().cluster(), key.id) == Some(key.reference());
     let mut nodes = holders.missing;
-    // A node that lacks the key cannot verify the other nodes' proofs.
+    // If this node lacks the key, it cannot verify that the others hold it, so report it as
+    // missing.
     if !held && !nodes.contains(&here) {
         nodes.push(here);
     }

@@ -16,7 +16,8 @@ use crate::edge::{self, Edge};
 use crate::failover::membership;
 use crate::rpc::service;
 
-/// Maximum number of tail records in a response. The rest can be listed as an audit trail.
+/// Maximum number of the old primary's dropped audit records in one response. The rest can be read
+/// through the audit service.
 const RECORDS_MAX: usize = 1_000;
 
 service! {

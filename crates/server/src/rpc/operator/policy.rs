@@ -60,7 +60,8 @@ async fn set(
     check_display_text("support_contact", &policy.support_contact)?;
     check_display_text("support_contact_zh_hant", &policy.support_contact_zh_hant)?;
     let policy_toml = text(&policy)?;
-    // The state machine compares the etag, after it has ruled out a retry of a committed request.
+    // Leave the etag check to the state machine, which first recognises a retry. Checked here, the
+    // retry of a committed request would fail on its outdated etag.
     let command = domain::Command::SetPolicy { policy, seen };
     let (have, need) = approvals::approve(edge, &call, approval_request, command).await?;
     Ok(operator::SetPolicyResponse {

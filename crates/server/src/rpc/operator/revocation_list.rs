@@ -1,5 +1,5 @@
 //! `RevocationListService`: verifies smartcard revocation lists against the trust anchors, and
-//! stores them on the main line (S36), and also on a branch while one is open.
+//! stores them on the main line (S36). A separate call stores a list on an open branch.
 
 use credential::pki::revocation::LIST_BYTES_MAX;
 use domain::auth::revocation::List;

@@ -1,7 +1,8 @@
 //! Fetches revocation lists on a schedule, and stores those that are new.
 //!
-//! Every node fetches, so that a blocked network path is noticed before a failover depends on it. A
-//! fetched list passes the same checks as an uploaded one; the server is not trusted.
+//! Every node downloads the lists, so that a blocked network path is noticed before a failover
+//! needs it. The download server is not trusted: its lists pass the same checks as those that
+//! operators upload.
 
 mod download;
 
@@ -26,13 +27,15 @@ use crate::transport::listener::{self, read_certificates, unusable};
 
 /// The maximum number of concurrent downloads. It bounds their memory use.
 const CONCURRENT_MAX: usize = 4;
-/// The maximum number of intermediates. It bounds the search for a path to an anchor.
+/// The maximum number of configured intermediate CAs. It bounds the search for a chain to a trust
+/// anchor.
 const INTERMEDIATES_MAX: usize = 32;
-/// The first delay after a failure. It doubles with each further failure, up to the interval.
+/// The delay before the first retry. It doubles with each further failure, up to the configured
+/// download interval.
 const FIRST_RETRY: Duration = Duration::from_secs(30);
 const LEADER_POLL: Duration = Duration::from_millis(250);
 
-/// Why an attempt failed. The stored list then stays in force.
+/// Why a revocation list could not be updated. The stored list then stays in force.
 #[derive(Debug, thiserror::Error)]
 enum FetchError {
     #[error(transparent)]
@@ -115,7 +118,8 @@ impl ListFetcher {
 
     async fn fetch_periodically(&self, edge: &Edge, url: &ListUrl) {
         edge.revocation_fetches().record(&url.text, false);
-        // Vary the interval by node, so that usually only one node proposes a new list.
+        // Give each node a slightly different interval. Usually one node then finds and stores a
+        // new list before the others try.
         let percent = u32::try_from(edge.node().id().0 % 10).unwrap_or(0);
         let interval = self.interval - self.interval * percent / 100;
         let mut retry = FIRST_RETRY;
@@ -168,8 +172,9 @@ fn can_store(edge: &Edge) -> bool {
 
 /// Stores a list on the main line, whose revocations apply on a branch too.
 ///
-/// A list on a branch becomes a must-repeat item, which operators must resolve at rollover. So an
-/// open branch gets it only if the main line is unreachable, or the branch has no current list.
+/// Storing a list on a branch adds an item to the must-repeat list, which operators must resolve at
+/// rollover. So a branch gets the list only if the main line is unreachable, or if the branch's own
+/// list is missing or overdue.
 async fn store(edge: &Edge, list: &List) -> Result<(), FetchError> {
     let on_main = store_on(edge, &edge.node().main(), list).await;
     let serving = edge.router().serving_line();

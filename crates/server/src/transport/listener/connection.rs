@@ -1,7 +1,7 @@
 //! One TLS connection to a gRPC listener, with time limits on its set-up.
 //!
-//! HTTP/2 keep-alive pings detect a silent client, but they begin only after the client's preface.
-//! The limits here cover the time before that.
+//! HTTP/2 keep-alive pings detect a silent client, but only after the client has sent its
+//! connection preface. The timeouts here cover the TLS handshake and the wait for that preface.
 
 use std::io;
 use std::pin::Pin;
@@ -20,7 +20,8 @@ use tonic::transport::server::{Connected, TcpConnectInfo, TlsConnectInfo};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 const PREFACE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The length of the HTTP/2 client preface. Any HTTP/1.1 request is longer, so it passes too.
+/// The length of the HTTP/2 client preface. A client must send this many bytes before the timeout.
+/// Any HTTP/1.1 request is longer, so it also qualifies.
 const PREFACE_BYTES: usize = 24;
 
 /// A connection whose client has presented a trusted certificate.

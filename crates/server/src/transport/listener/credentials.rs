@@ -38,7 +38,7 @@ struct ListenerTls {
     config: Arc<ServerConfig>,
     roots: Arc<RootCertStore>,
     verifier: Arc<dyn ClientCertVerifier>,
-    /// Certificates in the anchor file that could not be parsed.
+    /// The number of certificates in the trust anchor file that could not be parsed.
     skipped_anchors: usize,
 }
 
@@ -100,8 +100,9 @@ impl Credentials {
         })
     }
 
-    /// The stricter check before a reload: no anchor is damaged, the certificate names this node,
-    /// and a peer with the same anchors would accept it at this time.
+    /// Checks new credentials before a reload uses them; a start checks less. No trust anchor may
+    /// be damaged, the certificate must name this node, and a peer with the same anchors must
+    /// accept it now.
     pub(crate) fn check_replacement(
         &self,
         config: &Config,
@@ -151,7 +152,7 @@ impl Credentials {
         self.client.clone()
     }
 
-    /// When the node's certificates and the anchors of its listeners expire.
+    /// Returns the expiry dates of the node's certificates and of its listeners' trust anchors.
     pub(crate) fn expiries(&self) -> Vec<facts::CertificateExpiry> {
         self.expiries.clone()
     }

@@ -215,7 +215,8 @@ impl ListenerSet {
                 let served = server.layer(gate).add_routes(routes);
                 served.serve_with_incoming_shutdown(incoming, stop).await
             } else {
-                // The gate is the innermost layer, so it and the services see only plain gRPC.
+                // Add the gate (caller authentication) after the gRPC-Web layer, so that it and the
+                // services see only plain gRPC.
                 let server = server.accept_http1(true).layer(web);
                 let mut server = server.layer(GrpcWebLayer::new()).layer(gate);
                 let served = server.add_routes(routes);
@@ -256,7 +257,7 @@ impl ListenerSet {
         Ok(ReceiverStream::new(incoming).map(Ok))
     }
 
-    /// Returns the failure of a listener that has ended while the node is not stopping.
+    /// Returns a failure if a listener has ended although the node is not shutting down.
     pub(crate) fn failure(&self) -> Option<TaskFailure> {
         let failure = self.tasks.failure_or_exit();
         failure.filter(|_| !*self.stop.borrow())

@@ -1,6 +1,6 @@
-//! Checks that the clients' register operations are linearizable: they can be ordered, each between
-//! its start and its end, so that every read returns the preceding write. The search is Wing and
-//! Gong's, with Lowe's memoisation.
+//! Checks that clients' reads and writes of a few test values, called registers, are linearizable.
+//! Each operation must appear to happen at one instant between its start and its end, so that every
+//! read returns the preceding write. The search is Wing and Gong's, with Lowe's memoisation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,16 +9,17 @@ use consensus::cluster::node::FIRST_EPOCH;
 use crate::client::registers::{History, KEYS, Operation, RegisterOp};
 use crate::operator::Claim;
 
-/// Maximum search states per register.
+/// The maximum number of states that one linearizability search may visit.
 const SEARCH_STATES_MAX: usize = 2_000_000;
 /// Maximum operations printed from a history that is not linearizable.
 const SHOWN: usize = 12;
-/// Maximum searches in each of the two passes that shrink a failing history.
+/// The maximum number of linearizability searches in each of the two passes of `shrink`.
 const SEARCHES_MAX: usize = 2_000;
 
-/// Checks all registers, possibly mid-run, and returns the number of operations checked. `claims`
-/// holds each promotion's claimed loss, by its new epoch. Epochs joined by a lossless promotion are
-/// checked as one history.
+/// Checks that the reads and writes of each test value are linearizable, and returns how many were
+/// checked. It may be called mid-run. `claims` holds each promotion's reported data loss, by the
+/// epoch that it starts. If a promotion lost nothing, the epochs before and after it are checked as
+/// one history.
 ///
 /// # Errors
 /// A minimised history that is not linearizable.
@@ -42,7 +43,7 @@ pub(crate) fn linear(history: &History, claims: &BTreeMap<u64, Claim>) -> Result
             spans.entry(span).or_default().push(operation);
         }
         for (span, operations) in spans {
-            // After a lossy promotion, the register's initial value is unknown.
+            // The value starts at 0, but is unknown after a promotion that may have lost writes.
             let first = (span == 0).then_some(0);
             checked += operations.len();
             if is_linearizable(&operations, first)? {
@@ -67,8 +68,8 @@ pub(crate) fn linear(history: &History, claims: &BTreeMap<u64, Claim>) -> Result
     Ok(checked)
 }
 
-/// Whether the operation must be linearized. Excludes unanswered reads, and reads that an unfenced
-/// old primary answered after the promotion was decided.
+/// Whether the linearizability check includes this operation. It leaves out reads that got no
+/// response, and reads that an unfenced old primary served after the promotion was decided.
 fn must_be_linearized(operation: &Operation, claims: &BTreeMap<u64, Claim>) -> bool {
     let next = claims.get(&(operation.epoch + 1));
     let is_late = |claim: &Claim| operation.ended.is_some_and(|ended| ended > claim.moment);
@@ -126,7 +127,8 @@ fn shrink(operations: Vec<Operation>, first: Option<u64>) -> Vec<Operation> {
     remove_irrelevant(fewer, first, by_read)
 }
 
-/// Removes groups of operations that the failure does not depend on, in ever smaller chunks.
+/// Removes groups of operations for as long as the rest is still not linearizable. It tries many
+/// groups at once first, and then halves that number.
 fn remove_irrelevant(
     operations: Vec<Operation>,
     first: Option<u64>,
@@ -157,7 +159,8 @@ fn remove_irrelevant(
     left
 }
 
-/// A search state: a bitset of the linearized operations, and the register's value, if known.
+/// A state of the search: a bitset of the operations ordered so far, and the value after them, if
+/// known.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct SearchState {
     done: Vec<u64>,
@@ -179,7 +182,8 @@ impl SearchState {
         next
     }
 
-    /// Returns the operations that may come next: those that began before any pending one ended.
+    /// Returns the operations that may be ordered next. Such an operation is not yet ordered, and
+    /// no other unordered operation ended before it began.
     fn next(&self, operations: &[Operation]) -> Vec<usize> {
         let mut first_end = u64::MAX;
         let mut next = Vec::new();

@@ -9,7 +9,8 @@ use super::{CallResult, Person};
 use crate::people::{PARTICIPANT, SUSPENDED};
 
 impl Person {
-    /// Suspends the designated user, whose tokens must then be invalid on this line.
+    /// Suspends the user `SUSPENDED` with this administrator's latest token. The user's tokens must
+    /// then be invalid on the line that issued that token.
     pub(super) async fn suspend(&self) -> Option<()> {
         let token = self.tokens.last()?;
         let (firm, user) = (

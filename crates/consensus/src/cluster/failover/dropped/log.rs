@@ -1,5 +1,5 @@
-//! Keeps the dropped log entries as an exported log, with the encrypted values that the audit trail
-//! omits.
+//! Saves to a file the old primary's log entries that a promotion dropped. Unlike their audit
+//! records, the entries still hold the encrypted values.
 
 use std::path::Path;
 
@@ -62,8 +62,8 @@ impl DroppedTails {
         Ok(pages.try_flatten())
     }
 
-    /// Copies the tail's log entries from the old primary's node, starting at index `from`, and
-    /// fsyncs them. Entries which that node has purged are skipped.
+    /// Copies the log entries that a promotion dropped, starting at index `from`, and fsyncs them.
+    /// Their source is a node of the old primary. Entries that it has purged are skipped.
     pub(super) async fn keep_log(&self, tail: &DroppedTail, from: u64) -> Result<(), Error> {
         let path = layout::dropped_log(self.local.data(), &layout::dropped_name(tail));
         let _one_at_a_time = self.keeping.lock().await;
@@ -132,7 +132,8 @@ impl DroppedTails {
     }
 }
 
-/// Verifies that the file has every entry up to its header's `last`, undamaged. Blocks.
+/// Verifies that the exported log is undamaged, and reaches the last entry that its header names.
+/// Blocks.
 fn verify_export(path: &Path) -> Result<(), Error> {
     let image_error = |error: image::Error| failed(error.to_string());
     for entry in export::read_log(path).map_err(image_error)? {

@@ -1,7 +1,9 @@
-//! Finds and keeps the audit records that an old primary has beyond the promotion boundary.
+//! Finds and saves an old primary's dropped tail: its audit records that the new main line lacks
+//! after a promotion.
 //!
-//! They are read from its fenced nodes before those are wiped. The point of divergence is found by
-//! the audit chain, because an overwritten entry may have a smaller log id than the boundary.
+//! The records are read from the fenced nodes before those are wiped. Audit hashes show where the
+//! two histories diverge. Log ids cannot, because a dropped entry may have a smaller id than the
+//! last entry that the promotion kept.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,9 +30,9 @@ mod log;
 
 /// The number of records that are read or fetched at once.
 const PAGE: u32 = 4096;
-/// The limit on a tail's records. It exceeds what an isolated old primary writes in a day.
+/// The most dropped records that a node saves. An isolated old primary writes fewer in a day.
 const RECORDS_MAX: u64 = 10_000_000;
-/// The timeout for a node to copy a tail. A repeated request resumes the copy.
+/// The timeout for a node to copy the dropped records. A repeated request resumes the copy.
 const KEEP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A fenced node's report of where its old main line ends.
@@ -46,7 +48,8 @@ struct TailSummary {
 /// The result of reading the old main line at the old primary's nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundTail {
-    /// The records to drop, taken from the node with the greatest last log id.
+    /// The records that the new main line lacks, as found on the node with the greatest last log
+    /// id.
     pub tail: DroppedTail,
     /// The sequence number of the first record whose entry is not known to be committed.
     pub uncommitted_from: u64,
@@ -58,13 +61,13 @@ fn failed(why: impl Into<String>) -> Error {
     Error::Promotion(why.into())
 }
 
-/// Finds and keeps the records of an old primary that a promotion dropped.
+/// Finds and saves an old primary's records that the new main line lacks after a promotion.
 pub struct DroppedTails {
     local: Arc<LocalNode>,
     failover: Failover,
     client: Arc<FailoverClient>,
     audit: Arc<AuditTrails>,
-    /// Held while a dropped log is copied to this node.
+    /// Locked while this node copies the log entries that a promotion dropped.
     keeping: tokio::sync::Mutex<()>,
 }
 
@@ -84,8 +87,8 @@ impl DroppedTails {
         }
     }
 
-    /// Reports where this node's fenced main line ends. First writes all its records to the audit
-    /// trail, so that other nodes can fetch them.
+    /// Reports where this node's fenced main line ends. It first writes the line's remaining
+    /// records to the audit trail, so that other nodes can fetch them.
     pub(crate) async fn own_tail(&self) -> Result<peer::GetTailResponse, Error> {
         let main = self.fenced()?;
         let epoch = main.reference().epoch;
@@ -99,7 +102,7 @@ impl DroppedTails {
         })
     }
 
-    /// Returns the local main line, or an error unless a promotion order has ended it.
+    /// Returns this node's main line. Fails unless a promotion has stopped that line for good.
     fn fenced(&self) -> Result<Line, Error> {
         let main = self.local.main();
         if self.failover.standing().accepted_epoch() <= main.reference().epoch {
@@ -165,8 +168,9 @@ impl DroppedTails {
         })
     }
 
-    /// Calls `request_tail`. On failure, sends the promotion order and retries once: a node that
-    /// was down during the promotion may not have received the order yet.
+    /// Calls `request_tail`, which only a fenced node answers. A node that was down during the
+    /// promotion may not be fenced yet, so on failure this sends the promotion order and retries
+    /// once.
     async fn request_tail_with_retry(&self, node: NodeId) -> Result<TailSummary, Error> {
         let began = Instant::now();
         let result = self.request_tail(node).await;
@@ -195,10 +199,11 @@ impl DroppedTails {
         read(response).map_err(|status| failed(format!("node {node}: {}", status.message())))
     }
 
-    /// Returns the sequence number of the old line's first record that this main line lacks.
+    /// Returns the sequence number of the first audit record that the old main line has on `node`,
+    /// and that the current main line lacks.
     async fn divergence_point(&self, node: NodeId, summary: &TailSummary) -> Result<u64, Error> {
         let line = self.main_of(summary.epoch);
-        // The next epoch's initial state has the audit head up to which the old line was kept.
+        // The next epoch's initial state names the last audit record that the promotion kept.
         let began = self
             .failover
             .initial_audit_head(summary.epoch.saturating_add(1))
@@ -248,7 +253,8 @@ impl DroppedTails {
         LineRef { epoch, ..main }
     }
 
-    /// Requests that each node copies the tail from `tail.node`. Returns the nodes that succeeded.
+    /// Asks each node to copy the dropped records from `tail.node`. Returns the nodes that
+    /// succeeded.
     #[crate::boxed]
     pub async fn replicate_tail(&self, tail: &DroppedTail, nodes: Vec<NodeId>) -> Vec<NodeId> {
         let requests = nodes.into_iter().map(|node| async move {
@@ -277,8 +283,8 @@ impl DroppedTails {
         Ok(())
     }
 
-    /// Copies a tail from `tail.node` into a separate trail, and fsyncs it. An interrupted copy
-    /// resumes when it is called again.
+    /// Copies the records that a promotion dropped from `tail.node` into a separate audit trail,
+    /// and fsyncs it. Calling this again resumes an interrupted copy.
     ///
     /// # Errors
     /// `Promotion` when the records are missing or do not match `tail`.
@@ -324,10 +330,10 @@ impl DroppedTails {
         }
     }
 
-    /// Reads at most `max` records of a locally stored tail, starting at `from`.
+    /// Reads at most `max` of the dropped records that this node has saved, starting at `from`.
     ///
     /// # Errors
-    /// `Promotion` when the tail is not stored on this node, or is damaged.
+    /// `Promotion` when the dropped records are not stored on this node, or are damaged.
     #[crate::boxed]
     pub async fn kept_tail(
         &self,

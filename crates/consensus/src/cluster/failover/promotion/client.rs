@@ -1,4 +1,5 @@
-//! Sends freeze, release and promotion order requests to other nodes.
+//! Sends a promotion's requests to other nodes: to freeze, to unfreeze, or to accept the promotion
+//! order that two operators signed.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -18,12 +19,14 @@ use crate::replication::Line;
 use crate::replication::transport::peers::Client;
 use crate::runtime::locks::lock;
 
-/// The timeout for a node to freeze, or to accept an order. It may first replay a long log tail.
+/// The timeout for a node to freeze, or to accept a promotion order. The node may first have to
+/// replay many log entries.
 pub const PROMOTION_RPC_TIMEOUT: Duration = Duration::from_secs(5);
-/// The timeout of the probe before a freeze request. Without the probe, every request to a dead
-/// node would wait for the longer timeout.
+/// The timeout of the status call that precedes a freeze request. That call finds a dead node
+/// sooner than the freeze request's longer timeout would.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The probe timeout for a node with no recent contact. Short, because users wait for the failover.
+/// Replaces `PROBE_TIMEOUT` for a node that has not responded recently. It is short, because users
+/// are waiting for the failover.
 pub const SILENT_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Awaits a peer's response to a promotion request, for at most `PROMOTION_RPC_TIMEOUT`.
@@ -39,7 +42,8 @@ pub struct FailoverClient {
     local: Arc<LocalNode>,
     monitor: Arc<PeerMonitor>,
     failover: Failover,
-    /// The nodes that have responded to this node's promotion order, each with the order's epoch.
+    /// The nodes that responded when this node sent them a promotion order, each with that order's
+    /// epoch.
     accepted: Mutex<BTreeSet<(NodeId, u64)>>,
 }
 
@@ -57,8 +61,9 @@ impl FailoverClient {
         }
     }
 
-    /// Freezes the nodes for `epoch`, and returns each node's report. A node that is already frozen
-    /// keeps its freeze id. A node that is being replaced is released and reported as an error.
+    /// Freezes the nodes for the promotion to `epoch`, and returns each node's report of its log. A
+    /// node that is already frozen keeps its freeze id. A node that is being replaced is unfrozen
+    /// again, and its result is an error.
     #[crate::boxed]
     pub async fn freeze_nodes(
         &self,
@@ -107,7 +112,7 @@ impl FailoverClient {
         decode_response(node, &response.report, Error::Promotion)
     }
 
-    /// Releases a node's freeze with this id.
+    /// Unfreezes a node that was frozen for a promotion under this id.
     ///
     /// # Errors
     /// `Promotion` when the node cannot be reached, or has no such freeze.
@@ -120,8 +125,8 @@ impl FailoverClient {
         Ok(())
     }
 
-    /// Releases a node's freeze, whatever its id, unless a promotion order has followed it. Returns
-    /// whether there was such a freeze.
+    /// Unfreezes a node, whatever the id of its freeze, unless it has already accepted the
+    /// promotion order. Returns whether the node was unfrozen.
     ///
     /// # Errors
     /// `Promotion` when the node cannot be reached.
@@ -157,8 +162,8 @@ impl FailoverClient {
         self.send_order_if_frozen(node, order, None).await
     }
 
-    /// Like `send_order`, but the node accepts only if it still holds `assessed_freeze`. This
-    /// proves that its log has not grown since it was assessed.
+    /// Like `send_order`, but the node accepts only if it is still frozen under the id
+    /// `assessed_freeze`. That proves that its log has not grown since the data loss was assessed.
     ///
     /// # Errors
     /// As `send_order`.
@@ -175,7 +180,8 @@ impl FailoverClient {
         response.accepted(node, order.terms.epoch)
     }
 
-    /// Like `send_order_if_frozen`. `has_begun` states whether a line has started from the order.
+    /// Like `send_order_if_frozen`. `has_begun` is true if the promotion's new main line has
+    /// started.
     pub(crate) async fn deliver_order(
         &self,
         node: NodeId,
@@ -228,8 +234,8 @@ impl FailoverClient {
 }
 
 /// Replaces one unusable report with an error, and returns its node and freeze id. A report is
-/// unusable if it comes from another incarnation of the slot, or if it is the best report but its
-/// log does not list its own node.
+/// unusable if the machine answered under an unexpected node id. The report with the newest log is
+/// also unusable if that log does not list the reporting node as a member.
 fn exclude_unusable_report(
     reports: &mut [(NodeId, Result<FreezeReport, Error>)],
 ) -> Option<(NodeId, FreezeId)> {
@@ -251,8 +257,8 @@ fn exclude_unusable_report(
     })
 }
 
-/// Forwards an accepted order to its other voters until the new main line has begun. The
-/// coordinating node may fail before it reaches them, and the signed order must not be lost.
+/// Forwards an accepted promotion order to the other new voters, until the new main line has begun.
+/// The node that coordinates the promotion may fail first, and the signed order must not be lost.
 pub(super) async fn forward_order(node: &Node, order: &PromotionOrder) {
     let terms = &order.terms;
     let begun = node.main().state().header().epoch >= terms.epoch;
@@ -274,8 +280,8 @@ pub(super) async fn forward_order(node: &Node, order: &PromotionOrder) {
     join_all(delivery).await;
 }
 
-/// Sends the leader's promotion order to every node that is still in an older epoch: a late node of
-/// this centre, frozen or not, or a returning node of the old primary.
+/// The leader sends its promotion order to every node that is still in an older epoch. That may be
+/// a node of this centre that missed the promotion, frozen or not, or a node of the old primary.
 pub(crate) async fn send_order_to_late_nodes(node: &Node, main: &Line) {
     let epoch = main.reference().epoch;
     let order = node.failover().standing().accepted;
@@ -285,7 +291,8 @@ pub(crate) async fn send_order_to_late_nodes(node: &Node, main: &Line) {
     for peer in node.peers().others() {
         let is_due = old_epoch_line(node, peer.node, epoch).is_some_and(|line| match line {
             OldEpochLine::Running => true,
-            // A fenced node stays in its old epoch after accepting, so do not resend.
+            // A fenced node stays in its old epoch even after it accepts, so send the order only
+            // once.
             OldEpochLine::Stopped => !node.failover_client().has_accepted(peer.node, epoch),
         });
         if !is_due && !has_conflicting_line(node, peer.node, main) {
@@ -324,8 +331,8 @@ fn old_epoch_line(node: &Node, peer: NodeId, epoch: u64) -> Option<OldEpochLine>
     })
 }
 
-/// Whether the peer has a different main line in the same epoch, and lacks this line's order. This
-/// includes a stopped peer, because the reason for its stop may be unknown here.
+/// Whether the peer has a different main line in the same epoch, and has not been sent this line's
+/// promotion order. A stopped peer counts too, because this node may not know why it stopped.
 fn has_conflicting_line(node: &Node, peer: NodeId, main: &Line) -> bool {
     let epoch = main.reference().epoch;
     let mut status = node.monitor().main_lines(peer);

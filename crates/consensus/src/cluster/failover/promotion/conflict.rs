@@ -1,7 +1,8 @@
-//! Detects two promotion orders for one epoch, and notifies other nodes so that both lines stop.
+//! Handles two competing promotions to one epoch: notifies other nodes, so that both new main lines
+//! stop.
 //!
-//! A line that has begun continues only if the other can never begin (`Terms::excludes`). Otherwise
-//! two operators choose one, with an order for the next epoch.
+//! A main line that has started continues only if its rival can never start (`Terms::excludes`).
+//! Otherwise two operators choose one of them, by signing a promotion order for the next epoch.
 
 use domain::state::State;
 use domain::topology::promotion::PromotionOrder;
@@ -31,8 +32,8 @@ impl OrderResponse {
     }
 }
 
-/// Returns the digest that distinguishes this node's main line from others of the same epoch. It is
-/// the digest of the promotion terms, so the first epoch has none.
+/// Returns the digest that distinguishes this node's main line from others of the same epoch. It
+/// hashes the signed terms of the promotion that started the line, so the first epoch has none.
 pub(crate) fn main_line_digest(
     state: &State,
     standing: &EpochStanding,
@@ -44,7 +45,8 @@ pub(crate) fn main_line_digest(
     order.map(|order| order.terms.line())
 }
 
-/// Sends each peer that runs a line of the contested epoch the order that it lacks.
+/// Two promotion orders compete for one epoch. This sends each peer that runs a main line of that
+/// epoch the order that the peer lacks.
 pub(super) async fn notify_peers(node: &Node, accepted: &PromotionOrder, other: &PromotionOrder) {
     let epoch = accepted.terms.epoch;
     let began = node.main().state().header().epoch == epoch;

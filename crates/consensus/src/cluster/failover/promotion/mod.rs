@@ -1,4 +1,5 @@
-//! Promotion on this node: freeze, report the log, accept the order, start the new main line.
+//! This node's steps in a promotion: it stops its main line (a freeze), reports its log, accepts
+//! the promotion order that two operators signed, and starts the new main line.
 //!
 //! Each step is durable before it is acknowledged, and can be repeated after a crash. The server
 //! crate coordinates the nodes.
@@ -38,21 +39,22 @@ pub(crate) use tail::{ReplayedLog, replay};
 
 /// How often a node checks whether it must start a new epoch's main line.
 const POLL_EVERY: Duration = Duration::from_millis(200);
-/// Verifies a promotion order's signatures against a state.
+/// Verifies the operators' signatures on a promotion order, using the keys in the given state.
 pub type OrderVerifier = Arc<dyn Fn(&State, &PromotionOrder) -> Result<(), String> + Send + Sync>;
 
 fn refused(why: impl Into<String>) -> Error {
     Error::Promotion(why.into())
 }
 
-/// This node's side of a promotion: it freezes, accepts an order and starts the next epoch.
+/// This node's side of a promotion: it freezes, accepts the signed order, and starts the next
+/// epoch.
 #[derive(Clone)]
 pub struct Failover {
     local: Arc<LocalNode>,
     monitor: Arc<PeerMonitor>,
     standing: watch::Sender<EpochStanding>,
     tail: Arc<Mutex<Option<ReplayedLog>>>,
-    /// Serialises changes. True once the node has stopped.
+    /// Lets one promotion step run at a time. The value becomes true when the node stops.
     change: Arc<tokio::sync::Mutex<bool>>,
     verifier: OrderVerifier,
 }
@@ -74,21 +76,21 @@ impl Failover {
         }
     }
 
-    /// This node's current promises about epochs.
+    /// This node's stored promotion state: whether it is frozen, and which order it has accepted.
     #[must_use]
     pub fn standing(&self) -> EpochStanding {
         self.standing.borrow().clone()
     }
 
-    /// Whether the main line is stopped on purpose: by a freeze or an order, or because such a
-    /// change is in progress.
+    /// Whether the main line is stopped on purpose, because a promotion has frozen or ended it.
+    /// Also true while a promotion step is running on this node.
     #[must_use]
     pub fn is_stopped_for_promotion(&self) -> bool {
         let epoch = self.local.main().reference().epoch;
         self.standing().stops(epoch) || self.change.try_lock().is_err()
     }
 
-    /// Starts the new epoch's main line that an accepted promotion order describes.
+    /// Starts the main line of the new epoch, as described by the accepted promotion order.
     pub(crate) async fn start_new_epoch(&self, order: &PromotionOrder) -> Result<(), Error> {
         let _one_at_a_time = self.change().await?;
         let old = self.local.main();
@@ -97,7 +99,7 @@ impl Failover {
             epoch: terms.epoch,
             ..old.reference()
         };
-        // Another order may have arrived while this call waited for the lock (I12).
+        // Another promotion order may have arrived while this call waited for the lock (I12).
         if old.reference().epoch >= terms.epoch || self.standing().stops(terms.epoch) {
             return Ok(());
         }
@@ -140,8 +142,8 @@ impl Failover {
     }
 
     /// Fetches the new main line's initial state from one of its voters, or from a peer that
-    /// recently reported its epoch. Other peers are skipped: an isolated old primary would time
-    /// out.
+    /// recently reported the new epoch. Other peers are skipped, because calls to an isolated old
+    /// primary would only time out.
     async fn fetch_initial_state(
         &self,
         reference: &LineRef,
@@ -163,12 +165,12 @@ impl Failover {
         Err(last)
     }
 
-    /// Subscribes to changes of this node's promises.
+    /// Returns a receiver that is notified when this node's stored promotion state changes.
     pub(crate) fn watch_standing(&self) -> watch::Receiver<EpochStanding> {
         self.standing.subscribe()
     }
 
-    /// Locks out concurrent freezes, releases and orders. Fails once the node has stopped.
+    /// Takes the lock that lets one promotion step run at a time. Fails once the node has stopped.
     async fn change(&self) -> Result<MutexGuard<'_, bool>, line::Error> {
         let change = self.change.lock().await;
         match *change {
@@ -177,7 +179,7 @@ impl Failover {
         }
     }
 
-    /// Waits for the change in progress, and prevents further changes.
+    /// Waits for the promotion step in progress, and prevents any further steps.
     pub(crate) async fn end(&self) {
         *self.change.lock().await = true;
     }
@@ -193,7 +195,8 @@ pub(crate) async fn base(data: &Path, reference: &LineRef, initial: State) -> Re
     blocking(move || Ok(image::read(&path)?.state)).await
 }
 
-/// Background task that carries out and forwards the accepted promotion order.
+/// Background task that acts on the accepted promotion order: it starts the new main line, and
+/// forwards the order to the other voters.
 pub(crate) async fn follow(node: Node) {
     let mut standing = node.failover().watch_standing();
     loop {
@@ -228,7 +231,7 @@ pub(crate) async fn propose_first_entry(node: &Node, main: &Line) -> Result<(), 
     if main.state().header().epoch == reference.epoch {
         return Ok(());
     }
-    // Apply the whole log first: it may already contain that entry.
+    // Apply the whole log before proposing, because it may already contain the epoch's first entry.
     main.lead_and_apply(Instant::now() + DEFAULT_TIMEOUT)
         .await?;
     let order = node.failover().standing().accepted;

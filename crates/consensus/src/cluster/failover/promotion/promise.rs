@@ -1,7 +1,7 @@
-//! Freezes and releases this node, and validates and accepts promotion orders.
+//! Freezes this node for a promotion or unfreezes it, and validates and accepts promotion orders.
 //!
 //! Each operation runs to completion even if its caller is cancelled. Stopping half-way could leave
-//! the main line stopped, or let two writes of the promise file overlap.
+//! the main line stopped, or let two writes of the `standing` file overlap.
 
 use std::sync::Arc;
 
@@ -25,11 +25,11 @@ fn invalid_order(rejection: Rejection) -> Error {
 impl Failover {
     /// Freezes this node: durably promises to reject epochs below `epoch`, stops the main line, and
     /// reports its log. A node that is already frozen reports again under its existing freeze id.
-    /// `line` is the digest of the caller's main line, if it has one.
+    /// `line` is the digest that identifies the caller's main line; the first epoch has none.
     ///
     /// # Errors
-    /// `Promotion` when `epoch` is not the next epoch, the local line differs or has not begun, or
-    /// an order was already accepted. Also disk errors.
+    /// `Promotion` when `epoch` is not the next epoch, this node's main line is not the caller's or
+    /// has not begun, or a promotion order was already accepted. Also disk errors.
     #[crate::boxed]
     pub async fn freeze(
         &self,
@@ -64,8 +64,8 @@ impl Failover {
         }
         let mut standing = self.standing();
         if self.is_fenced_for_epoch(epoch, &standing) {
-            // The node is already fenced, so only report its log. This happens when the centre
-            // whose order it accepted has released its freezes, and is being promoted again.
+            // The node is already fenced, so only report its log. This happens when a promotion
+            // fenced this node, was called off at the other centre, and is now being tried again.
             main.stop().await;
             let tail = self.tail(&main).await?;
             return Ok(FreezeReport::from_log(
@@ -102,10 +102,11 @@ impl Failover {
         Ok(FreezeReport::from_log(self.local.id(), freeze, &tail))
     }
 
-    /// Releases a freeze that no promotion order has followed, and restarts the main line.
+    /// Unfreezes this node and restarts its main line, unless it has accepted the promotion order.
     ///
     /// # Errors
-    /// `Promotion` when the freeze has another id, or an order was accepted. Also disk errors.
+    /// `Promotion` when the freeze has another id, or the promotion order was accepted. Also disk
+    /// errors.
     #[crate::boxed]
     pub async fn release(&self, id: FreezeId) -> Result<(), Error> {
         if self.release_if_frozen(Some(id)).await? {
@@ -117,7 +118,7 @@ impl Failover {
         )))
     }
 
-    /// Releases the freeze with this id, or any freeze for `None`. Returns whether there was one.
+    /// Unfreezes this node if its freeze has this id; `None` matches any. Returns whether it did.
     pub(crate) async fn release_if_frozen(&self, id: Option<FreezeId>) -> Result<bool, Error> {
         let this = self.clone();
         run_to_completion(async move { this.release_inner(id).await }).await
@@ -147,7 +148,7 @@ impl Failover {
                 .replace_main(reference, base, || self.standing())
                 .await?;
         }
-        // Publish last, so that the release can be retried if the line failed to start.
+        // Update the copy in memory last, so that a failed restart of the line can be retried.
         self.standing.send_replace(standing);
         Ok(true)
     }
@@ -166,9 +167,9 @@ impl Failover {
             .accepted(self.local.id(), epoch)
     }
 
-    /// Like `accept`, but returns a conflicting order instead of an error. `has_begun` states
-    /// whether a line has started from the order. If `assessed_freeze` is set, this node must still
-    /// hold that freeze.
+    /// Like `accept`, but if a different order was already accepted for the epoch, returns that
+    /// order instead of an error. `has_begun` is true if the new main line has started. If
+    /// `assessed_freeze` is set, this node must still be frozen under that id.
     pub(crate) async fn receive_order(
         &self,
         order: PromotionOrder,
@@ -202,8 +203,8 @@ impl Failover {
         let mut standing = self.standing();
         let known = standing.accepted.clone();
         let known = known.filter(|known| known.terms.epoch == epoch);
-        // The new order may replace an accepted order that can never start a line. The node stays
-        // fenced.
+        // If the accepted promotion order can never start a main line, the new order may replace
+        // it. This node stays fenced.
         let is_replaced = known.as_ref().is_some_and(|known| {
             self.is_fenced_for_epoch(epoch, &standing)
                 && self.is_fenced_by(terms, &standing)
@@ -217,7 +218,8 @@ impl Failover {
                 return Ok(OrderResponse::Conflict(Box::new(known)));
             }
             None => {
-                // Compare with the accepted order's epoch, even if the local line is older (I12).
+                // Reject an order older than the accepted one, even if this node's main line is
+                // still in an earlier epoch (I12).
                 let later = standing.accepted_epoch();
                 if later > epoch {
                     let id = self.local.id();
@@ -236,7 +238,8 @@ impl Failover {
                     self.validate_new_order(&main, &order, &mut standing, has_begun)
                         .await?;
                 }
-                // The assessed log bounds the data loss only if this node has stayed frozen since.
+                // The data loss was assessed from this node's log. That result holds only if the
+                // node has stayed frozen ever since.
                 let freeze_id = standing.sealed.map(|freeze| freeze.id);
                 if !is_replaced && assessed_freeze.is_some() && assessed_freeze != freeze_id {
                     return Err(refused(format!(
@@ -259,7 +262,8 @@ impl Failover {
         }))
     }
 
-    /// Validates a new promotion order against this node's state and freeze.
+    /// Validates a new promotion order against this node's state. If the order names this node as a
+    /// voter, it also checks the id under which the node is frozen.
     async fn validate_new_order(
         &self,
         main: &Line,
@@ -275,7 +279,8 @@ impl Failover {
         let state = self.validation_state(main).await?;
         self.validate_terms(&state, order, standing, has_begun)?;
         let freeze_id = standing.sealed.map(|freeze| freeze.id);
-        // Once a majority has started the line, a voter may catch up without its freeze.
+        // A new voter must be frozen as the order states, unless the new main line has already
+        // started.
         if !has_begun && named.is_some_and(|freeze| Some(*freeze) != freeze_id) {
             return Err(refused(format!(
                 "node {} is not frozen as the promotion order states",
@@ -285,8 +290,8 @@ impl Failover {
         Ok(())
     }
 
-    /// Whether this node belongs to the new line, but never received any entry of the old line. It
-    /// then trusts the peers that run the new line, as a joining node does.
+    /// Whether this node belongs to the new main line, but never received any entry of the old one.
+    /// It then cannot validate the promotion order, and trusts its peers, as a joining node does.
     async fn is_late_and_empty(&self, main: &Line, epoch: u64) -> Result<bool, Error> {
         let is_among = self
             .monitor
@@ -295,8 +300,9 @@ impl Failover {
         Ok(is_among && !self.local.is_empty_bootstrap_node() && self.is_blank(main).await?)
     }
 
-    /// Whether replication had degraded at the end of the stopped line's log, applied or not. If
-    /// so, later acknowledged writes exist only in this centre. Returns true if the replay fails.
+    /// Whether the stopped line's whole log, applied or not, ends with replication degraded. If so,
+    /// some acknowledged writes may exist only in this centre. Returns true if the log cannot be
+    /// replayed.
     async fn had_degraded(&self, main: &Line) -> bool {
         match self.tail(main).await {
             Ok(tail) => tail.state.header().protection.degraded_since.is_some(),
@@ -307,15 +313,15 @@ impl Failover {
         }
     }
 
-    /// Whether an order with these terms fences this node.
+    /// Whether a promotion with these signed terms fences this node.
     pub(crate) fn is_fenced_by(&self, terms: &Terms, standing: &EpochStanding) -> bool {
-        // Check the terms too: a lagging node may be missing from its own copy of the state.
+        // Check the promotion's node list too: a lagging node's own state may not list it yet.
         let is_elsewhere = !terms.names(self.local.id()) && !self.local.is_at(&terms.centre);
         standing.joined < terms.epoch && (is_elsewhere || standing.apart >= terms.epoch)
     }
 
-    /// Whether a promotion order has fenced this node. It then starts no later main line until its
-    /// slot gets a new node id.
+    /// Whether a promotion has fenced this node. A fenced node starts no later main line until it
+    /// has been given a new node id.
     #[must_use]
     pub fn is_fenced(&self) -> bool {
         let standing = self.standing();
@@ -323,7 +329,7 @@ impl Failover {
         accepted.is_some_and(|order| self.is_fenced_for_epoch(order.terms.epoch, &standing))
     }
 
-    /// Whether an accepted order for `epoch` has fenced this node's older main line.
+    /// Whether the accepted promotion to `epoch` has fenced this node, whose main line is older.
     fn is_fenced_for_epoch(&self, epoch: u64, standing: &EpochStanding) -> bool {
         let accepted = standing.accepted.as_ref();
         let stopped = accepted.is_some_and(|accepted| {
@@ -347,7 +353,8 @@ impl Failover {
     ) -> Result<(), Error> {
         let is_later = order.terms.epoch > state.header().epoch.saturating_add(1);
         if is_later && self.is_fenced_by(&order.terms, standing) {
-            // This node cannot know the members of the epochs that it missed. It only has to stop.
+            // This node missed some epochs, so it cannot check the order's node list. It only has
+            // to stop.
             let checked = domain::topology::promotion::check_order_from_later_epoch(state, order);
             checked.map_err(invalid_order)?;
             return (self.verifier)(state, order).map_err(Error::Promotion);
@@ -355,12 +362,14 @@ impl Failover {
         self.verify_order(state, order)?;
         let is_apart = standing.apart >= order.terms.epoch;
         if self.is_fenced_by(&order.terms, standing) && !is_apart && !has_begun {
-            // The old primary knows which nodes protected its writes, so it checks the node list.
-            // It skips this for a line that has begun, which may lack later membership changes.
+            // The old primary knows which nodes hold its protected writes, so it checks the order's
+            // node list. It skips this once the new line has begun, because that line may lack the
+            // old primary's latest membership changes.
             let checked = domain::topology::promotion::may_promote(state, &order.terms);
             checked.map_err(invalid_order)?;
         }
-        // A late node accepts an expired order if a peer already runs the new epoch.
+        // Reject an expired order, unless a peer already runs the new epoch and this node is just
+        // late.
         let is_voter = order.terms.voters.contains_key(&self.local.id());
         let has_expired = ends_at(order) <= self.local.time();
         if is_voter && has_expired && !self.monitor.peer_runs_epoch(order.terms.epoch) {
@@ -369,7 +378,7 @@ impl Failover {
         Ok(())
     }
 
-    /// Writes the promises to disk, then publishes them.
+    /// Writes this node's promotion state to disk, and only then updates the copy in memory.
     pub(super) async fn promise(&self, standing: EpochStanding) -> Result<(), Error> {
         self.write_standing(&standing).await?;
         self.standing.send_replace(standing);
@@ -381,8 +390,8 @@ impl Failover {
         blocking(move || Ok(standing::write(&data, &written)?)).await
     }
 
-    /// Whether the terms continue a different line from the local one. Following them would
-    /// silently drop writes that this node acknowledged.
+    /// Whether the promotion continues a different main line from this node's. If the node took
+    /// part, it would silently drop writes that it has acknowledged.
     fn has_another_line(&self, terms: &Terms) -> bool {
         let main = self.local.main();
         let epoch = main.reference().epoch;
@@ -391,8 +400,8 @@ impl Failover {
         is_next && differs || self.standing().is_contested(epoch)
     }
 
-    /// Handles a second order for an epoch that already has an accepted order. Stops the local line
-    /// if two lines may have begun.
+    /// Handles a second promotion order for an epoch that already has an accepted one. Stops this
+    /// node's main line if each order may have started a line.
     async fn handle_conflict(
         &self,
         known: &PromotionOrder,
@@ -406,7 +415,7 @@ impl Failover {
         }
         let main = self.local.main();
         let is_in_epoch = main.reference().epoch >= epoch;
-        // Validate against the same state as for the first order.
+        // Validate the second order against the state that the first was validated against.
         let state = match is_in_epoch {
             true => Arc::new(main.inner.shared.base().clone()),
             false => self.validation_state(&main).await?,
@@ -415,7 +424,8 @@ impl Failover {
         let stops = if is_in_epoch && main.state().header().epoch == epoch {
             !known.terms.excludes(&other.terms)
         } else {
-            // The local line has acknowledged nothing yet, so it stops only if the other has begun.
+            // This node's new line has acknowledged nothing yet, so stop only if the rival line has
+            // begun.
             has_begun
         };
         if !stops {

@@ -39,14 +39,14 @@ impl ReplayedLog {
     }
 }
 
-/// The end of a fenced main line's log and audit chain.
+/// The point at which a fenced main line's log and audit trail end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FencedLogEnd {
     /// The last entry known to be committed.
     pub(crate) applied: LogId,
     /// The last entry in the log.
     pub(crate) last: LogId,
-    /// The head of the audit chain after `last`.
+    /// The end of the audit hash chain, once every entry up to `last` is applied.
     pub(crate) head: audit::Head,
     /// The sequence number of the first record whose entry is not known to be committed.
     pub(crate) uncommitted_from: u64,
@@ -67,9 +67,9 @@ impl Failover {
         Ok(tail)
     }
 
-    /// Returns the state against which terms and signatures are validated. The whole log is
-    /// replayed if the node is frozen, or has restarted and not applied the epoch's first entry
-    /// yet.
+    /// Returns the state against which a promotion order is validated. Normally that is the applied
+    /// state. The whole log is replayed instead if the node is frozen, or if it has not applied the
+    /// epoch's first entry since it restarted.
     pub(super) async fn validation_state(&self, main: &Line) -> Result<Arc<State>, Error> {
         let epoch = main.reference().epoch;
         let freeze = self.standing().sealed;
@@ -83,8 +83,9 @@ impl Failover {
         Ok(Arc::new(replay_line(main).await?.state))
     }
 
-    /// Whether this node has received nothing of the main line yet, as just after joining. It then
-    /// has no state to validate against or continue from, and nothing to lose.
+    /// Whether this node has received nothing of the main line yet, as just after joining. Such a
+    /// node cannot validate a promotion order or supply the new line's state, and has no writes to
+    /// lose.
     pub(super) async fn is_blank(&self, main: &Line) -> Result<bool, Error> {
         let epoch = main.reference().epoch;
         if has_begun(&main.state(), epoch) {
@@ -96,7 +97,7 @@ impl Failover {
         Ok(!has_begun(&tail.state, epoch))
     }
 
-    /// Returns the state against which this node validates a promotion's terms and signatures.
+    /// Returns the state against which this node validates a promotion order and its signatures.
     ///
     /// # Errors
     /// `Promotion` when the main line has not begun on this node. Also disk errors.
@@ -121,7 +122,7 @@ impl Failover {
         })
     }
 
-    /// The audit head in the initial state of this epoch's main line.
+    /// The end of the audit hash chain at the moment when the main line of `epoch` started.
     pub(crate) async fn initial_audit_head(&self, epoch: u64) -> Result<audit::Head, Error> {
         let main = self.local.main();
         let reference = main.reference();
@@ -133,12 +134,13 @@ impl Failover {
     }
 }
 
-/// Whether the main line of this epoch has begun in this state.
+/// Whether `state` is bootstrapped and includes the first entry of `epoch`.
 fn has_begun(state: &State, epoch: u64) -> bool {
     state.founding().is_some() && state.header().epoch == epoch
 }
 
-/// Appends replayed rows to a stopped line's audit trail, fsyncs it, and returns the new head.
+/// Appends replayed rows to a stopped line's audit trail, fsyncs it, and returns the chain's new
+/// end.
 pub(super) async fn write_rows(main: &Line, rows: Vec<audit::Row>) -> Result<audit::Head, Error> {
     let trail = main.inner.shared.audit().clone();
     blocking(move || {
@@ -156,11 +158,12 @@ async fn replay_line(main: &Line) -> Result<ReplayedLog, Error> {
     blocking(move || replay(&shared, epoch)).await
 }
 
-/// Replays the entries after the last applied one on a copy of the state. Blocks. Call
+/// Applies the log's remaining entries, committed or not, to a copy of the state. Blocks. Call
 /// `Log::barrier` first, because appended entries may not be on disk yet.
 pub(crate) fn replay(shared: &Shared, epoch: u64) -> Result<ReplayedLog, Error> {
     let tail = replay_any(shared)?;
-    // Check after the replay: a restarted node may have entries that it has not applied yet.
+    // Check only after the replay: a restarted node may not have applied the epoch's first entry
+    // yet.
     if !has_begun(&tail.state, epoch) {
         return Err(refused(
             "the main line has not begun here, so this node has no state to continue from",
@@ -169,10 +172,10 @@ pub(crate) fn replay(shared: &Shared, epoch: u64) -> Result<ReplayedLog, Error> 
     Ok(tail)
 }
 
-/// Like `replay`, but also accepts a line that has not begun.
+/// Like `replay`, but succeeds even if the log lacks the epoch's first entry.
 fn replay_any(shared: &Shared) -> Result<ReplayedLog, Error> {
     let applied = shared.applied().borrow().unwrap_or_default();
-    // A running line may have applied more entries in the meantime.
+    // A running line may have applied more entries since `applied` was read.
     let mut state = State::clone(&shared.state());
     let applied = applied.max(state.header().applied);
     let (_, last) = shared.log().bounds();
@@ -184,7 +187,8 @@ fn replay_any(shared: &Shared) -> Result<ReplayedLog, Error> {
     let missing = |index: u64| refused(format!("log entry {index} is missing from the disk"));
     let line = LineId::Main;
     let mut rows = Vec::new();
-    // Keep the weakest mode: a later leader may have overwritten an entry that strengthened it.
+    // Keep the weakest replication mode: a later leader may have overwritten an entry that set a
+    // stronger one.
     let mut mode = state.policy().protection;
     let mut next = applied.index.saturating_add(1);
     while next <= last.index {

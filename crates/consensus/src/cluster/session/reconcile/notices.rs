@@ -12,13 +12,14 @@ use super::evidence;
 use crate::cluster::{Error, Node};
 use crate::replication::{Line, Proposal};
 
-/// The maximum number of accounts that one pass over the records collects.
+/// The maximum number of accounts that one pass over the branch's audit records collects.
 const GATHERED_MAX: usize = 20_000;
-/// A pass starts only if the outbox has at most this many notices, so that none is evicted.
+/// More notices are queued only while the outbox holds at most this many, so that none is evicted.
 const WAITING_MAX: usize = NOTICES_MAX / 2 - GATHERED_MAX;
 /// The number of records that are read at once.
 const PAGE: usize = 4_096;
-/// How long after a rollover with an accepted gap the node keeps trying to find the records.
+/// Operators can roll over before both centres have the branch's audit records. The node then keeps
+/// looking for those records for this long.
 const SEARCH_MS_MAX: u64 = 5 * 24 * 3_600_000;
 
 pub(super) async fn round(node: &Node) -> Result<(), Error> {
@@ -108,7 +109,7 @@ async fn propose_notices(
             Command::Notice(notice::Command::TellForgotten(part)),
         );
         if let outcome::Result::Rejected(rejection) = main.propose(proposal).await?.result {
-            // Another leader has already proposed this part, or will continue.
+            // Another leader has already proposed this batch of notices, or will propose it.
             return Err(Error::Branch(format!(
                 "cannot notify users of discarded changes: {rejection:?}"
             )));

@@ -1,4 +1,4 @@
-//! Proposes one step of a session plan.
+//! Proposes one command that moves a session on, such as its start or close.
 
 use domain::Command;
 use domain::apply::outcome;
@@ -8,7 +8,7 @@ use crate::cluster::{Node, events, node};
 use crate::replication::line::propose;
 use crate::replication::{Line, Proposal};
 
-/// Proposes a session step with this node as the actor.
+/// Proposes a session command in this node's own name.
 pub(crate) async fn step(
     node: &Node,
     line: &Line,

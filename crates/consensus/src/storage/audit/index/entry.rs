@@ -1,4 +1,4 @@
-//! The index entry of one segment: how it is built, encoded and queried.
+//! The search index's entry for one audit segment file: how it is built, encoded and queried.
 //!
 //! A segment is divided into at most 128 blocks with the same number of rows. Its entry has these
 //! values, all little-endian:
@@ -9,7 +9,7 @@
 //! | 64 | The segment's earliest and latest time |
 //! | 65 | For each block its file offset, earliest time and latest time |
 //!
-//! A hash collision only adds a block to the result.
+//! A hash collision is harmless: the search only reads an extra block.
 
 use std::ops::Range;
 
@@ -18,7 +18,8 @@ use domain::{AccountId, ParticipantId, UnixMs};
 use crate::storage::audit::segment::{self, Segment};
 use crate::storage::audit::{Error, Selector};
 
-/// Part of every key. Change it with the encoding, so that older entries are rebuilt.
+/// The encoding's version, which is part of every key. Raise it when the encoding changes, so that
+/// older entries are rebuilt.
 pub(super) const FORMAT: u8 = 1;
 const BUCKETS: u8 = 64;
 const BLOCK_BITS: u32 = 7;
@@ -71,7 +72,8 @@ impl Term {
     }
 }
 
-/// The earliest and latest time of some rows. Times step back at a clock repair.
+/// The earliest and latest time of some rows. These need not be the first and last row's times,
+/// because an operator can set a line's clock back.
 #[derive(Clone, Copy)]
 struct TimeSpan {
     earliest: u64,
@@ -108,7 +110,7 @@ pub(in crate::storage::audit) struct Entry {
 }
 
 impl Entry {
-    /// Reads a closed segment. Blocks.
+    /// Builds the index entry by reading a closed segment. Blocks the thread.
     pub(in crate::storage::audit) fn build(line: &str, segment: &Segment) -> Result<Self, Error> {
         let mut entry = Self {
             buckets: vec![Vec::new(); BUCKETS.into()],
@@ -134,7 +136,7 @@ impl Entry {
         Ok(entry)
     }
 
-    /// The encoded value of every slot.
+    /// Encodes this entry as the values to store, one for each `Slot`.
     pub(super) fn into_values(self) -> impl Iterator<Item = (Slot, Vec<u8>)> {
         let buckets = self.buckets.into_iter().map(|mut postings| {
             postings.sort_unstable();
@@ -157,7 +159,8 @@ fn numbers(value: &[u8]) -> Vec<u64> {
     chunks.iter().copied().map(u64::from_le_bytes).collect()
 }
 
-/// Returns the blocks that may hold selected rows, in order. `None` if a required slot is missing.
+/// Returns the blocks that may hold rows matching `selector`, in order. `None` if the index lacks a
+/// value that the search needs.
 pub(super) fn select(
     segment: &Segment,
     selector: &Selector,
@@ -169,7 +172,7 @@ pub(super) fn select(
             return Some(Vec::new());
         }
     }
-    // One bit for each block.
+    // Bit n is set while block n may still hold a matching row.
     let mut selected = u128::MAX;
     for term in Term::all(selector.account.as_ref(), selector.participant.as_ref()) {
         let bucket = value(term.bucket())?;

@@ -1,8 +1,9 @@
 //! The sled database that indexes closed audit segments by account, participant and time.
 //!
-//! The index is a cache, and nothing is concluded from the absence of a key. Each indexed segment
-//! has a value in every slot, with a checksum and the hash of the segment's last row. A missing,
-//! damaged or stale value is therefore detected, and the caller reads the segment instead.
+//! The index is a cache, and a missing key never means that no row matches. Each indexed segment
+//! has a fixed set of values, and each value holds a checksum and the hash of the segment's last
+//! row. A missing, damaged or stale value is therefore detected, and the caller reads the segment
+//! instead.
 
 mod entry;
 
@@ -18,7 +19,7 @@ use super::segment::Segment;
 use crate::runtime::locks::lock;
 use crate::storage::{frame, layout};
 
-/// Enough for the values that one search reads from ten million records.
+/// The size of sled's cache. It holds all the values that one search of ten million records reads.
 const CACHE_BYTES: u64 = 4 << 20;
 
 /// Why the database cannot be used any more.
@@ -39,7 +40,8 @@ fn catch_panic<T>(call: impl FnOnce() -> sled::Result<T>) -> Result<T, IndexErro
     Ok(catch_unwind(AssertUnwindSafe(call)).map_err(|_| IndexError::Panicked)??)
 }
 
-/// An open database. sled also panics when it cannot fsync while it closes.
+/// An open database. Dropping it catches panics, because sled panics if it cannot fsync while it
+/// closes.
 struct Database(Option<sled::Db>);
 
 impl Drop for Database {
@@ -49,7 +51,8 @@ impl Drop for Database {
     }
 }
 
-/// The index of all trails of a node. It stays closed until a trail has a closed segment.
+/// The search index of all audit trails of a node. Its database is not opened until some trail has
+/// a closed segment.
 pub(super) struct Index {
     folder: PathBuf,
     database: Mutex<Option<Arc<Database>>>,
@@ -95,7 +98,8 @@ impl Index {
 
     /// Closes the database and deletes its folder. Blocks.
     pub(super) fn discard(&self) -> Result<(), IndexError> {
-        // Closed last, because closing a damaged database may hang.
+        // Delete the folder before this handle is dropped, because closing a damaged database may
+        // hang.
         let _database = lock(&self.database).take();
         layout::remove_folder(&self.folder).or_else(|_| layout::remove_file(&self.folder))?;
         Ok(())
@@ -106,7 +110,7 @@ impl Index {
         self.call(|db| db.flush().map(drop))
     }
 
-    /// Stores the entry of a segment. Blocks.
+    /// Stores a segment's index entry. Blocks the thread.
     pub(super) fn insert(
         &self,
         line: &str,
@@ -123,7 +127,7 @@ impl Index {
         })
     }
 
-    /// Whether every value of the segment is stored and valid. Blocks.
+    /// Whether every value of the segment's index entry is stored and valid. Blocks the thread.
     pub(super) fn covers(&self, line: &str, segment: &Segment) -> Result<bool, IndexError> {
         for slot in Slot::all() {
             if self.get(line, segment, slot)?.is_none() {
@@ -133,7 +137,8 @@ impl Index {
         Ok(true)
     }
 
-    /// Returns the blocks that may hold selected rows, or `None` if not indexed. Blocks.
+    /// Returns the row ranges of the segment that may match `selector`, or `None` if the segment is
+    /// not indexed. Blocks the thread.
     pub(super) fn blocks(
         &self,
         line: &str,
@@ -160,13 +165,15 @@ impl Index {
     }
 }
 
-/// Keys sort by slot before segment, so that one search reads neighbouring values.
+/// Builds a value's key. Keys sort by `Slot` before segment, because one search reads the same
+/// `Slot` of many segments.
 fn key(line: &str, segment: &Segment, slot: Slot) -> Vec<u8> {
     let first = segment.first.to_be_bytes();
     [line.as_bytes(), &[0, entry::FORMAT, slot.0], &first].concat()
 }
 
-/// Ties a value to the segment's content: the hash of the last row covers all rows before it.
+/// The hash that is stored with each value, to tie it to the segment's content. It is the last
+/// row's hash, which covers all earlier rows.
 fn stamp(segment: &Segment) -> &[u8] {
     &segment.head.hash.0
 }

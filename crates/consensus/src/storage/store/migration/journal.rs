@@ -1,7 +1,8 @@
 //! Reads the journal of release 0.2.0: the latest appends, which sled did not have yet.
 //!
-//! Each record is one batch, and its checksum covers the batch's number. The file was overwritten
-//! from its start after each checkpoint, so older records follow the current ones.
+//! Each record is one write batch, and its checksum covers the batch's number. Whenever sled had
+//! caught up, that release overwrote the file from its start. So stale records follow the current
+//! ones.
 
 use std::path::Path;
 use std::{fs, io};
@@ -15,9 +16,11 @@ use crate::storage::store::error::{Error, at};
 
 pub(super) const FILE: &str = "journal";
 
-/// The bytes that follow the first byte of every payload: a map whose first key is `line`.
+/// Every payload has these bytes after its first byte. They start a MessagePack map whose first key
+/// is `line`, and help `later_batch` to find records.
 const SIGNATURE: &[u8] = b"\x83\xa4line";
-/// The search for a later batch tries this many records, each with `SEARCHED_NUMBERS` batch numbers.
+/// `later_batch` examines at most this many records, and tries `SEARCHED_NUMBERS` batch numbers on
+/// each.
 const SEARCHED_RECORDS: usize = 16;
 const SEARCHED_NUMBERS: u64 = 1024;
 
@@ -34,7 +37,7 @@ pub(super) fn context(batch: u64) -> Vec<u8> {
     [b"journal".as_slice(), &batch.to_be_bytes()].concat()
 }
 
-/// Reads the batches after number `stored`, and returns the last one's number with their appends.
+/// Reads the batches after number `stored`. Returns the last batch's number, and all their appends.
 pub(super) fn read(store: &Path, stored: u64) -> Result<(u64, Vec<Appends>), Error> {
     let path = store.join(FILE);
     let bytes = match fs::read(&path) {
@@ -66,7 +69,8 @@ pub(super) fn read(store: &Path, stored: u64) -> Result<(u64, Vec<Appends>), Err
     }
 }
 
-/// Searches for a batch after `missing`. Such a batch proves that `missing` had been fsynced.
+/// Searches for a batch with a higher number than `missing`. Finding one proves that `missing` had
+/// been fsynced, and so is damaged.
 fn later_batch(bytes: &[u8], from: usize, missing: u64) -> Option<u64> {
     let records = (from..bytes.len()).filter_map(|offset| {
         let framed = frame::at(bytes, offset)?;

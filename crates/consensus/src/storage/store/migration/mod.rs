@@ -46,7 +46,7 @@ pub(super) fn run(data: &Path) -> Result<(), Error> {
         move_folder(&old, &retired)?;
     }
     if retired.exists() && converted.exists() {
-        // An earlier attempt's sync may have failed.
+        // Fsync again, because the fsync of an earlier attempt may have failed.
         at(&work, layout::sync_folder(&work))?;
         move_folder(&converted, &new)?;
         tracing::info!("migrated the log; earlier releases cannot open this data folder any more");
@@ -106,7 +106,8 @@ fn convert(old: &Path, copy: &Path, converted: &Path, acknowledged: u64) -> Resu
             there: batches,
         });
     }
-    // Peers stop a node whose batch count decreases, so every record carries the old count.
+    // A node whose count of write batches falls is taken for an older copy, and stops. So every
+    // converted record carries the old store's count.
     let mut wal = Wal::create(converted, batches)?;
     for line in store.lines()? {
         let log = Arc::new(LineWal::new(converted, &line.reference));

@@ -1,8 +1,9 @@
 //! Reads the sled database of releases 0.1.0 and 0.2.0.
 //!
-//! Each line has the trees `meta/<name>` and `log/<name>`, and every value is a frame. A log key is
-//! an index and a part number, both big-endian. Part 0 starts with a count: either of the parts of
-//! one large entry, or, with the top bit set, of the small entries that share the row.
+//! Each line has the trees `meta/<name>` and `log/<name>`, and every value is checksummed
+//! (`frame`). A log key is an index and a part number, both big-endian. Part 0 starts with a count.
+//! If its top bit is set, it counts the small entries that share the row. Otherwise it counts the
+//! parts of one entry.
 
 use std::path::{Path, PathBuf};
 
@@ -20,17 +21,17 @@ use crate::storage::store::witness;
 pub(super) const DATABASE: &str = "db";
 /// Marks a row that several entries share.
 pub(super) const SHARED_ROW: u16 = 1 << 15;
-/// The rows are read once, so a cache gains nothing.
+/// The size of sled's cache. It is small, because each row is read only once.
 const CACHE_BYTES: u64 = 16 << 20;
 
 /// An open copy of an earlier release's database.
 pub(super) struct OldStore {
-    /// The original's folder, which errors name.
+    /// The folder of the original database. Error messages name it instead of the copy.
     folder: PathBuf,
     db: sled::Db,
 }
 
-/// A line in that database.
+/// A line in an earlier release's database.
 pub(super) struct OldLine {
     name: String,
     pub(super) reference: LineRef,
@@ -76,7 +77,8 @@ impl OldStore {
         let Some(framed) = self.checked(self.db.get(b"batches"))? else {
             return Ok(0);
         };
-        // Release 0.2.0 appends this word until it stops cleanly.
+        // Release 0.2.0 adds the suffix `journal` to the count, and removes it only when it stops
+        // cleanly.
         let count = frame::open(witness::CONTEXT, &framed)
             .map(|payload| payload.strip_suffix(b"journal").unwrap_or(payload))
             .and_then(witness::decode_count);
@@ -140,7 +142,7 @@ impl OldStore {
         }
     }
 
-    /// Visits the line's entries in order, except purged ones that no pin keeps.
+    /// Visits the line's entries in order. Skips purged entries, unless a genesis still needs them.
     pub(super) fn for_each_entry(
         &self,
         line: &OldLine,

@@ -1,4 +1,5 @@
-//! The durable contents of one line's log: its vote, marks and pins, and where each entry is.
+//! The durable contents of one line's log: its vote, commit and purge positions, the ranges that
+//! must not be purged (pins), and where each entry is.
 //!
 //! The writer and recovery apply records with the same code, so a restart rebuilds the same view.
 
@@ -29,7 +30,8 @@ pub(crate) struct Metadata {
 }
 
 impl Metadata {
-    /// This metadata as changes. Each segment starts with them, so older segments can be deleted.
+    /// Converts this metadata to a list of changes. Each new segment starts with that list, so that
+    /// older segments can be deleted.
     pub(crate) fn changes(&self) -> impl Iterator<Item = Change> {
         let pins = self.pins.values().copied().map(Change::Pinned);
         pins.chain(self.vote.map(Change::Vote))
@@ -38,7 +40,8 @@ impl Metadata {
     }
 }
 
-/// The position of an entry. The checksum detects damage after its record was verified.
+/// The position of an entry on disk. The checksum lets a later read detect damage that occurred
+/// after the entry's record was verified.
 #[derive(Debug, Clone, Copy)]
 struct Location {
     segment: u64,
@@ -90,7 +93,7 @@ pub(crate) struct LineWal {
 }
 
 impl LineWal {
-    /// An empty log below the folder `wal`. Nothing is read or written.
+    /// Creates an empty log that belongs in the folder `wal`. This does not touch the disk.
     pub(crate) fn new(wal: &Path, reference: &LineRef) -> Self {
         Self {
             reference: reference.clone(),
@@ -170,8 +173,8 @@ impl LineWal {
         Ok(links)
     }
 
-    /// Reads the stored entries in `from..to`, pinned ones included, each with its size. It stops
-    /// after the entry that reaches `bytes_max`. Blocks.
+    /// Reads the stored entries in `from..to`, each with its size, including purged ones that are
+    /// kept for a genesis. It stops once their total size reaches `bytes_max`. Blocks.
     pub(crate) fn read(
         &self,
         from: u64,
@@ -195,7 +198,8 @@ impl LineWal {
             let (Some((_, first)), Some((last_index, last))) = (run.first(), run.last()) else {
                 break;
             };
-            // Opened under the lock: a segment is removed only after its entries are dropped.
+            // Open the file under the lock. A segment is deleted only after its entries have left
+            // `contents`, so the file still exists.
             let path = self.folder.file(first.segment);
             let file = at(&path, File::open(&path))?;
             drop(contents);

@@ -25,7 +25,7 @@ const CHANGE: u8 = 2;
 pub(crate) enum Change {
     Vote(StoredVote),
     Committed(LogId),
-    /// Removes the entries up to this one, except pinned ones.
+    /// Removes the entries up to this one, except those that are kept to rebuild a genesis.
     Purged(LogId),
     /// Removes the entries from this index on.
     Truncated {
@@ -33,11 +33,13 @@ pub(crate) enum Change {
     },
     Pinned(Pin),
     Unpinned(LogId),
-    /// Starts a segment. The records of the previous segment end at this offset.
+    /// The first change in every segment. `end` is the offset at which the previous segment's
+    /// records end.
     Follows {
         end: u64,
     },
-    /// Records that another line had fsynced this batch. If that line lacks it, its log is damaged.
+    /// Records that another line had fsynced this batch. If recovery does not find the batch in
+    /// that line's log, the log is damaged.
     Synced {
         line: String,
         batch: u64,
@@ -77,7 +79,7 @@ pub(super) fn encode(batch: u64, items: &[Item]) -> Vec<u8> {
     let mut payload = Vec::with_capacity(size + 8);
     payload.extend_from_slice(&batch.to_le_bytes());
     let mut push = |kind: u8, head: &[u8], body: &[u8]| {
-        // The frame rejects a payload long before its length overflows.
+        // This cannot overflow in a stored record: `frame::write` rejects far smaller payloads.
         let length = u32::try_from(head.len() + body.len()).unwrap_or(u32::MAX);
         payload.push(kind);
         payload.extend_from_slice(&length.to_le_bytes());

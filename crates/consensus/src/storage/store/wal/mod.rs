@@ -1,4 +1,5 @@
-//! The write-ahead log: the only durable copy of Raft's entries, votes and pins.
+//! The write-ahead log: the only durable copy of Raft's entries and votes, and of the ranges that
+//! must not be purged (pins).
 //!
 //! Each line has a folder of append-only segments, and a manifest lists the lines. A purge deletes
 //! a line's oldest segments, and discarding a branch deletes its folder. No record is ever moved or
@@ -30,15 +31,18 @@ use self::segment::{ActiveSegment, SEGMENT_BYTES};
 use super::error::{Error, at};
 use crate::storage::{files, identity, layout};
 
-/// The size at which a record takes no more entries. It fits a frame even with the largest entry.
+/// Once a record reaches this size, no more entries are added. Even if its last entry has the
+/// largest allowed size, the record stays within `frame::FRAME_BYTES_MAX`.
 pub(super) const RECORD_BYTES: usize = 4 << 20;
 
 const MANIFEST: &str = "manifest";
 
-/// The lines that have a log, and the batches that had been synced when that list last changed.
+/// The `manifest` file: the lines that have a log, each with its last fsynced batch at the time of
+/// writing.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Manifest {
-    /// Keeps the count from falling when the line with the latest batch is removed.
+    /// The number of the latest batch of any line. It is stored so that the store's batch count
+    /// does not fall when that line is removed.
     batches: u64,
     lines: Vec<(LineRef, u64)>,
 }
@@ -49,7 +53,8 @@ impl Manifest {
         if let Some(manifest) = identity::read_record(&file, MANIFEST.as_bytes())? {
             return Ok(manifest);
         }
-        // The manifest is written before any line's folder, so a folder means it was lost.
+        // The manifest is written before any line's folder. So if a folder exists, the manifest was
+        // lost.
         let mut entries = files::read_dir(folder).into_iter().flatten().flatten();
         if entries.any(|entry| files::is_dir(&entry.path())) {
             let why = "it is missing".to_owned();
@@ -227,7 +232,7 @@ impl Wal {
     }
 
     /// Removes one segment that a purge has emptied, and returns whether it found any. It removes
-    /// only one, because writes wait meanwhile.
+    /// only one, because writes are held up while it runs.
     pub(super) fn remove_unneeded_segment(&mut self) -> Result<bool, Error> {
         for line in self.lines.values_mut() {
             if line.remove_unneeded_segment()? {
@@ -239,7 +244,9 @@ impl Wal {
 }
 
 impl LineWriter {
-    /// Removes only the oldest segment, because a later segment can truncate earlier entries.
+    /// Removes the oldest segment if it is no longer needed. Segments are removed oldest first,
+    /// because a later one may record a truncation. Losing that record would bring the truncated
+    /// entries back.
     fn remove_unneeded_segment(&mut self) -> Result<bool, Error> {
         if self.oldest >= self.log.oldest_needed().unwrap_or(self.active.number) {
             return Ok(false);

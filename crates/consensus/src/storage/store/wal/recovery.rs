@@ -1,8 +1,9 @@
-//! Reads the log at start-up, and distinguishes a torn last record from damage.
+//! Reads the log at start-up, and distinguishes a partly written (torn) last record from damage.
 //!
 //! A record is written only after the one before it was synced, across all lines. So only the very
-//! last record can be torn. Any evidence of a later write proves that an unreadable record had been
-//! durable: a later record in its segment, a later segment, another line, or the `acknowledged` file.
+//! last record can be torn. An unreadable record is therefore damaged if anything shows that it had
+//! been synced: a later record in its segment, a later segment, another line, or the `acknowledged`
+//! file.
 //!
 //! Nothing is changed before all checks have passed, so a failed start can be repeated.
 
@@ -78,7 +79,8 @@ impl RecoveredWal {
     ///
     /// After a failed fsync, Linux keeps the pages in its cache and marks them clean. They can be
     /// read, and another fsync succeeds without writing them. So each line's newest segment is
-    /// copied to a new file. That also drops a torn record, and syncs one that a kill left unsynced.
+    /// copied to a new file. The copy also omits a partly written record, and fsyncs any record
+    /// that a killed process had written but not synced.
     pub(crate) fn resume(self) -> Result<Wal, Error> {
         let Self { mut wal, lines } = self;
         at(&wal.folder, layout::create_folder(&wal.folder))?;
@@ -98,7 +100,8 @@ impl RecoveredWal {
             wal.lines.insert(writer.log.name.clone(), writer);
         }
         wal.write_manifest()?;
-        // A folder that the manifest does not list was being created or removed.
+        // Delete any folder that the manifest does not list: a crash interrupted its creation or
+        // removal.
         for entry in at(&wal.folder, files::read_dir(&wal.folder))? {
             let path = at(&wal.folder, entry)?.path();
             let is_listed = wal.lines.values().any(|line| line.log.path() == path);

@@ -12,18 +12,19 @@ use crate::storage::files::{self, File, FileExt as _};
 use crate::storage::frame::{self, Unreadable};
 use crate::storage::layout;
 
-/// The size at which the next record starts a new segment. Small enough for simulations to reach.
+/// Once a segment reaches this size, the next record starts a new one. Simulations use a small
+/// size, so that they reach it.
 pub(crate) const SEGMENT_BYTES: u64 = if cfg!(feature = "simulation") {
     16 << 10
 } else {
     4 << 20
 };
-/// How far a segment is filled with zeros ahead of its records. Overwriting them does not change
-/// the file's size or extents, which halves the cost of an `fdatasync`.
+/// A segment is extended with zeros in steps of this size, ahead of its records. Overwriting zeros
+/// does not change the file's size or extents, which halves the cost of an `fdatasync`.
 const GROWTH_BYTES: u64 = SEGMENT_BYTES / 16;
-/// More than any segment holds. It limits how much of a damaged file is read at start-up.
+/// The most bytes that are read from one file at start-up. No undamaged segment is this large.
 const FILE_BYTES_MAX: u64 = 2 * SEGMENT_BYTES + frame::FRAME_BYTES_MAX as u64;
-/// The bytes of a record before its payload: its length and the frame's head.
+/// The bytes of a record before its payload: its length, format version and checksum.
 pub(super) const RECORD_HEAD_BYTES: usize = 4 + frame::HEAD_BYTES;
 
 const EXTENSION: &str = "wal";
@@ -88,7 +89,7 @@ impl SegmentFolder {
         [&self.encoded_line, position.as_flattened()].concat()
     }
 
-    /// Builds the record for this position.
+    /// Builds a record whose checksum is valid only in this segment and at this offset.
     pub(super) fn frame(&self, segment: u64, offset: u64, payload: &[u8]) -> io::Result<Vec<u8>> {
         let mut record = Vec::with_capacity(RECORD_HEAD_BYTES + payload.len());
         frame::write(&mut record, &self.context(segment, offset), payload)?;
@@ -107,7 +108,8 @@ impl SegmentFolder {
         frame::open(&self.context(segment, offset as u64), framed)
     }
 
-    /// Searches for a valid record after `offset`. A damaged length gives no hint where it starts.
+    /// Searches for a valid record after `offset`. It tries every byte, because the damaged
+    /// record's length cannot be trusted.
     pub(super) fn record_after(&self, segment: u64, bytes: &[u8], offset: usize) -> Option<usize> {
         (offset + 1..bytes.len()).find(|start| {
             bytes.get(start + 4) == Some(&frame::VERSION)
@@ -130,7 +132,8 @@ impl SegmentFolder {
         Ok(segment)
     }
 
-    /// Durably removes the oldest segment, so that a power cut cannot leave a gap in the numbers.
+    /// Removes the oldest segment and fsyncs the folder. Otherwise a power cut could undo only some
+    /// removals, and leave a gap in the segment numbers.
     pub(super) fn remove(&self, segment: u64) -> io::Result<()> {
         layout::remove_file(&self.file(segment))?;
         layout::sync_folder(&self.path)

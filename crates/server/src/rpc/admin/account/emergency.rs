@@ -24,8 +24,8 @@ service! {
         -> operator::RevokeFactorOnMainLineResponse = revoke_on_main;
 }
 
-/// Builds the operator's notice after a main-line change. If a branch is open, the notice also asks
-/// for `branch_action` on the branch.
+/// Builds the notice that an operator sees after a change on the main line. If a branch is open,
+/// the notice also asks the operator to perform `branch_action` there.
 fn main_line_notice(edge: &Edge, branch_action: &str) -> String {
     let notice = edge.notice_text(Carry::CarriedForward);
     match edge.node().main().state().header().fence.clone() {

@@ -1,4 +1,4 @@
-//! Lists and watches other people's tokens, identified by their digests only.
+//! Lets administrators list and watch other people's tokens. A token appears only as its hash.
 
 use domain::auth::token::Token;
 use domain::{Rejection, State, UnixMs};
@@ -85,8 +85,8 @@ fn live<'a>(state: &'a State, id: &domain::auth::token::TokenId, now: UnixMs) ->
     token.filter(|token| now < token.idle_until)
 }
 
-/// Streams ended tokens. Only for operators: the events name no account, so they cannot be filtered
-/// to a delegated administrator's participant.
+/// Streams an event whenever tokens end. Only operators may watch: the events name no account, so
+/// they cannot be limited to a delegated administrator's own firm.
 pub(super) async fn watch(
     edge: &Edge,
     call: RpcCall<admin::WatchAccountTokensRequest>,

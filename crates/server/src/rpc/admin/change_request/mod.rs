@@ -100,7 +100,8 @@ async fn create(
     if !fits {
         return Err(scope.not_found(now));
     }
-    // An administrator who could choose the verifier could choose the password (S25).
+    // A new card comes with a password hash. An administrator who supplied that hash could choose
+    // the person's password (S25).
     if card(requested).is_some() && matches!(scope, AdminScope::UsersOf(_)) {
         return Err(Refusal::NotAllowed {
             why: "only operators can register cards".to_owned(),
@@ -196,8 +197,8 @@ fn read_email(address: &str) -> Result<String, Refusal> {
     Ok(address.to_owned())
 }
 
-/// Returns a card's number and its encrypted password verifier. The card issuer supplies the
-/// verifier, so an administrator never chooses or sees the password (S25).
+/// Returns a card's number and its encrypted password hash. The card issuer supplies the hash, so
+/// an administrator never chooses or sees the password (S25).
 fn read_card(
     edge: &Edge,
     card: &admin::NewCard,
@@ -235,7 +236,8 @@ async fn get(
     })
 }
 
-/// Whether the caller may see the request. Delegated administrators see only their own users'.
+/// Whether the caller may see the request. A delegated administrator sees only requests about the
+/// users of their own firm.
 fn is_visible(scope: &AdminScope, request: &ChangeRequest) -> bool {
     scope.covers(&request.participant, request.class)
 }

@@ -1,4 +1,5 @@
-//! A second person's review of operations that removed access without approval.
+//! Reviews of operations that removed access. Such an operation needs no approval, so a second
+//! person reviews it afterwards.
 
 use domain::directory::account::Command;
 use domain::directory::account::review::{Review, ReviewId};
@@ -21,7 +22,8 @@ fn read_name(text: &str) -> Result<ReviewId, Refusal> {
         .ok_or_else(|| Refusal::malformed(Field::Other("name"), "actReviews/{number}"))
 }
 
-/// Whether the caller may see the review. Delegated administrators see only their own users'.
+/// Whether the caller may see the review. A delegated administrator sees only reviews about the
+/// users of their own firm.
 fn is_visible(scope: &AdminScope, review: &Review) -> bool {
     match scope {
         AdminScope::All => true,

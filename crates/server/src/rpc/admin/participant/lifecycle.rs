@@ -1,4 +1,5 @@
-//! Suspends a participant (one operator), and resumes or deletes it (two operators, S34).
+//! Suspends, resumes and deletes participants. One operator can suspend a participant; resuming or
+//! deleting it takes two (S34).
 
 use domain::Carry;
 use domain::directory::participant::{Act, Command, ParticipantChange};

@@ -170,8 +170,8 @@ fn read_session(text: &str) -> Result<SessionId, Refusal> {
         .map_err(|_| Refusal::malformed(Field::Other("session"), "a session's id"))
 }
 
-/// Enrols the participant for a session, or withdraws it. Returns the updated participant and the
-/// last day for enrolment.
+/// Enrols the participant for a session, or withdraws the enrolment. Returns the updated
+/// participant and the last day for enrolment.
 async fn set_enrolment<B: prost::Message>(
     edge: &Edge,
     call: &RpcCall<B>,

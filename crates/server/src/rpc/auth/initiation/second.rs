@@ -1,5 +1,6 @@
-//! The second proof of an initiation: a card's password or signature, the spoken half of the code,
-//! or the current password (S24, S26).
+//! Verifies the second credential that an initiation needs besides the mailed code. It is a card's
+//! password or signature, the half of the activation code that an administrator hands over, or the
+//! current password (S24, S26).
 
 use std::net::IpAddr;
 
@@ -19,7 +20,8 @@ use crate::edge::card::{CardEvidence, CardVerdict};
 use crate::edge::factor;
 use crate::edge::request::RpcCall;
 
-/// The second proof from the request, parsed but not yet verified against the account.
+/// The credential that a request offers besides the mailed code. It is parsed, but not yet
+/// verified.
 pub(super) enum SubmittedProof<'a> {
     /// A password, and the login method that it belongs to.
     Password(Method, Password),
@@ -28,7 +30,7 @@ pub(super) enum SubmittedProof<'a> {
 }
 
 impl<'a> SubmittedProof<'a> {
-    /// Parses the proof in a request.
+    /// Parses the credential in a request's `proof` field.
     ///
     /// # Errors
     /// `MALFORMED_<FIELD>` for a password that is empty or too long.
@@ -57,7 +59,7 @@ pub(super) struct CodeHolder<'a> {
 }
 
 impl CodeHolder<'_> {
-    /// Verifies the second proof.
+    /// Verifies the credential that the person submitted besides the mailed code.
     ///
     /// # Errors
     /// `RATE_LIMITED` during a delay after failed passwords, or `HASHING_QUEUE_FULL`.

@@ -1,4 +1,4 @@
-//! Converts the terms and findings of a promotion to and from protobuf messages.
+//! Converts a promotion's parameters (`Terms`) and assessment to and from protobuf messages.
 
 use std::collections::BTreeSet;
 
@@ -67,8 +67,9 @@ pub(super) fn terms(terms: &Terms) -> operator::PromotionTerms {
     }
 }
 
-/// The nodes that a client declares dead. Clients before release 0.3.0 omit the field, but require
-/// `--name-dead` before signing, so their signed list of left-out nodes is used instead.
+/// Returns the nodes that the operator declares dead. Clients before release 0.3.0 do not send that
+/// field, so their signed list of left-out nodes is used instead. That is safe, because those
+/// clients require `--name-dead` before they sign.
 pub(super) fn read_dead_nodes(terms: &operator::PromotionTerms) -> BTreeSet<NodeId> {
     let declared = terms.dead_nodes.as_ref();
     let ids = declared.map_or(&terms.left_out_node_ids, |dead| &dead.node_ids);

@@ -59,7 +59,8 @@ async fn switch(
     let to = read_centre(&body.centre)?;
     let reason = call.reason(&body.reason)?;
     let (line, state) = edge.router().read_latest(&call).await?;
-    // A retry finds the switchover started or done, and gets the first call's recorded result.
+    // Run the checks only if the switchover can still start. A retry finds it started or done, so
+    // it skips them and gets the first call's recorded result.
     if domain::topology::centre::may_switch(&state, &to).is_ok() {
         let failed = checks::before_switchover(edge, &state, &to)
             .await

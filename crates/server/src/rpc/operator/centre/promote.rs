@@ -45,7 +45,8 @@ pub(super) async fn assess(
     Ok(operator::AssessPromotionResponse {
         nodes: nodes.map(message::frozen_node).collect(),
         terms: Some(operator::PromotionTerms {
-            // Present and empty, so that terms returned unchanged declare no node dead.
+            // Send an empty list, not `None`. A client that returns this message unchanged then
+            // declares no node dead.
             dead_nodes: Some(operator::DeadNodes::default()),
             ..message::terms(&assessment.terms)
         }),

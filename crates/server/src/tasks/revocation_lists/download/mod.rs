@@ -104,7 +104,8 @@ async fn exchange(
         read_body(response.map_err(protocol_error)?).await
     };
     let drive = async {
-        // Keep waiting: the response reports any failure itself, and may still hold unread data.
+        // When the connection ends, let `response` finish. It may still have buffered data to read,
+        // and it reports any failure itself.
         let _ended = connection.await;
         std::future::pending().await
     };

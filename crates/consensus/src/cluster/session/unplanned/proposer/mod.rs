@@ -15,12 +15,13 @@ use crate::cluster::session::unplanned::UnplannedOpen;
 use crate::cluster::{Error, await_response, decode_response};
 use crate::replication::transport::peers::Client;
 
-/// The timeout for a node to replay the main line's tail, or to record a decision.
+/// The timeout for a node to replay the main line's unapplied entries, or to record the Paxos
+/// decision.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for a node to make a genesis durable.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// An order as the value of a Paxos attempt.
+/// An order to open a session without the primary, wrapped as the value that Paxos agrees on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Proposed(Order);
 
@@ -38,7 +39,8 @@ impl paxos::Value for Proposed {
     fn set_committed(&mut self, committed: LogId) {
         let order = &mut self.0;
         order.committed = committed;
-        // Entries that any node knows to be committed are not in doubt.
+        // `used` lists the entries that may be uncommitted. Remove those that any node knows to be
+        // committed.
         if usize::try_from(order.used_count).is_ok_and(|count| count <= UNCOMMITTED_LISTED_MAX) {
             order.used.retain(|used| committed < used.at);
             order.used_count = order.used.len() as u64;
@@ -47,9 +49,10 @@ impl paxos::Value for Proposed {
 }
 
 impl UnplannedOpen {
-    /// Opens the session at this node's centre without the primary, from the best node's last
-    /// entry. Succeeds once a majority of the centre durably stores the genesis and the order. A
-    /// retry continues with an earlier order if a majority may have accepted it.
+    /// Opens the session at this node's centre without the primary. The genesis comes from the node
+    /// with the newest log. Succeeds once a majority of the centre durably stores the genesis and
+    /// the order to open. A retry continues with an earlier order if a majority may have accepted
+    /// it.
     ///
     /// # Errors
     /// `Branch` when too few nodes take part, with each node's reason.
@@ -105,7 +108,8 @@ impl UnplannedOpen {
 
     fn next_ballot(&self, session: &SessionId) -> Ballot {
         let promised = self.orders.acceptor(session).promised();
-        // Clocks are close, so a retry at another node also gets a higher ballot.
+        // The round is at least the current time. The nodes' clocks are close, so a retry at
+        // another node also gets a higher ballot.
         let round = promised.round.saturating_add(1);
         Ballot {
             round: round.max(self.local.base_time().0),
