@@ -260,3 +260,47 @@ tests:
             exp_annotations:
               summary: A closed branch blocks the next session at the primary.
               runbook: docs/runbooks/alerts.md#the-rollover-is-overdue
+
+  - name: a cut-off node sees an outage, then all do for a moment, then for good
+    interval: 1m
+    input_series:
+      - {series: 'tidemark_service_down{job="tidemark",instance="a"}', values: '1x15'}
+      - {series: 'tidemark_service_down{job="tidemark",instance="b"}', values: '0x4 1 0x2 1x6'}
+    alert_rule_test:
+      - {alertname: TidemarkServiceDown, eval_time: 4m}
+      - {alertname: TidemarkServiceDown, eval_time: 5m}
+      - alertname: TidemarkServiceDown
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {job: tidemark, severity: critical}
+            exp_annotations:
+              summary: A session is due, and nobody serves it.
+              runbook: docs/runbooks/alerts.md#nobody-serves
+
+  - name: a daily drill is overdue from minute 10, and one without a policy from minute 30
+    interval: 1m
+    input_series:
+      - {series: 'tidemark_drill_age_seconds{job="tidemark-a",instance="a"}', values: '85800+60x100'}
+      - {series: 'tidemark_drill_interval_seconds{job="tidemark-a",instance="a"}', values: '86400x100'}
+      - {series: 'tidemark_drill_age_seconds{job="tidemark-b",instance="b"}', values: '689400+60x100'}
+      - {series: 'tidemark_drill_interval_seconds{job="tidemark-b",instance="b"}', values: '0x100'}
+    alert_rule_test:
+      - {alertname: TidemarkDrillOverdue, eval_time: 69m}
+      - alertname: TidemarkDrillOverdue
+        eval_time: 75m
+        exp_alerts:
+          - exp_labels: {job: tidemark-a, severity: warning}
+            exp_annotations:
+              summary: No drill has passed recently.
+              runbook: docs/runbooks/alerts.md#no-drill-has-passed
+      - alertname: TidemarkDrillOverdue
+        eval_time: 95m
+        exp_alerts:
+          - exp_labels: {job: tidemark-a, severity: warning}
+            exp_annotations:
+              summary: No drill has passed recently.
+              runbook: docs/runbooks/alerts.md#no-drill-has-passed
+          - exp_labels: {job: tidemark-b, severity: warning}
+            exp_annotations:
+              summary: No drill has passed recently.
+              runbook: docs/runbooks/alerts.md#no-drill-has-passed

@@ -12,6 +12,15 @@ groups:
           summary: No node of {{ $labels.job }} responds to Prometheus.
           runbook: docs/runbooks/alerts.md#a-node-is-down
 
+      # One node that reaches a serving centre proves the others wrong.
+      - alert: TidemarkServiceDown
+        expr: min by (job) (tidemark_service_down) == 1
+        for: 15s
+        labels: {severity: critical}
+        annotations:
+          summary: A session is due, and nobody serves it.
+          runbook: docs/runbooks/alerts.md#nobody-serves
+
       - alert: TidemarkNodeDown
         expr: up{job=~"tidemark.*"} == 0
         for: 2m
@@ -158,3 +167,15 @@ groups:
         annotations:
           summary: A closed branch blocks the next session at the primary.
           runbook: docs/runbooks/alerts.md#the-rollover-is-overdue
+
+      # The limit is the policy's drill_interval_ms, or eight days if it sets none.
+      - alert: TidemarkDrillOverdue
+        expr: |
+          min by (job) (tidemark_drill_age_seconds)
+            > (max by (job) (tidemark_drill_interval_seconds) > 0
+              or max by (job) (tidemark_drill_interval_seconds) + 8 * 86400)
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: No drill has passed recently.
+          runbook: docs/runbooks/alerts.md#no-drill-has-passed

@@ -25,7 +25,7 @@ pub mod search;
 pub use cast::Person;
 pub use cluster::Cluster;
 pub use login::By;
-pub use operator::{backup, import, keys, migration, participant, policy, session};
+pub use operator::{backup, import, keys, migration, participant, policy, session, shadow};
 pub use people::{administration, giving, lock, login, mail, review, setup, token};
 pub use recorder::Recorder;
 pub use token::Token;

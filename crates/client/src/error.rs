@@ -63,6 +63,13 @@ impl Error {
         self.details.retry_info()?.retry_delay
     }
 
+    /// For `CODES_PAUSED`, returns how long the person must wait before entering a code. The code
+    /// was not checked, nothing was counted, and the login or step-up is still open.
+    #[must_use]
+    pub fn codes_paused_for(&self) -> Option<Duration> {
+        self.retry_delay().filter(|_| self.is("CODES_PAUSED"))
+    }
+
     /// Returns each invalid field or failed precondition, with its description.
     pub fn violations(&self) -> impl Iterator<Item = (&str, &str)> {
         let fields = self.details.bad_request().into_iter();

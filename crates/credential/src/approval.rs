@@ -1,7 +1,8 @@
 //! Signs and verifies operators' approvals, using the key of the operator's certificate.
 //!
-//! The statement covers cluster, epoch, operation, arguments and log index, so an approval cannot
-//! be reused for another operation or after a promotion. `domain` decides who must approve what.
+//! The signature covers the cluster, epoch, operation, arguments and log index, so an approval
+//! cannot be reused for another operation or after a promotion. `domain` decides who must approve
+//! what.
 
 use rcgen::SigningKey as _;
 use rustls_pki_types::CertificateDer;
@@ -83,8 +84,9 @@ pub fn sign(key_pem: &str, certificate_pem: &str, statement: Statement) -> Resul
     })
 }
 
-/// The lowest rules version under which approvals by this DER certificate's key are accepted.
-/// Older nodes verify only P-256 signatures, and would reject a promotion order with any other.
+/// Returns the state machine version (`rules`) that the cluster needs before this DER certificate's
+/// key may approve. Older nodes verify only P-256, so they would reject a promotion signed with
+/// another key type.
 ///
 /// # Errors
 /// [`Error::Key`] if the key cannot sign approvals.
@@ -209,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn s34_approval_is_invalid_if_any_statement_field_changes() {
+    fn s34_approval_signature_is_invalid_if_any_signed_field_changes() {
         let li = operator("li.wei");
         let approval = signed(&li, &statement());
         let changes: [fn(&mut Statement); 6] = [

@@ -27,8 +27,9 @@ use crate::entropy::Entropy;
 
 /// The maximum length of a password, in code points. S15 requires at least 64.
 pub const PASSWORD_LENGTH_MAX: usize = 256;
-/// The maximum input size of a password: four bytes per code point, times four because
-/// normalisation may compose several code points into one.
+/// The maximum size of a password before normalisation, in bytes. A code point takes up to four
+/// bytes, and the second factor of four allows for normalisation merging several code points into
+/// one.
 pub const PASSWORD_WIRE_BYTES_MAX: usize = 4 * 4 * PASSWORD_LENGTH_MAX;
 /// The length of a token. S30 requires at least 16 bytes.
 pub const TOKEN_BYTES: usize = 32;
@@ -67,7 +68,8 @@ pub enum Malformed {
 /// A password in its normalised form (NFKC), never truncated (S16).
 pub struct Password {
     normal: Zeroizing<String>,
-    /// The password as typed, if it differs from the normalised form. Other systems hash this form.
+    /// The password as typed, if it differs from the normalised form. An imported hash may have
+    /// been made from it.
     typed: Option<Zeroizing<String>>,
 }
 
@@ -87,7 +89,8 @@ impl Password {
         Self::parse_existing(wire)
     }
 
-    /// Reads a password that is to be verified. It may have been set under another system's rules.
+    /// Reads a password for verification. The length limit is looser than for a new password,
+    /// because this one may have been set in another system.
     ///
     /// # Errors
     /// [`Malformed`] if it is empty or has more than [`PASSWORD_WIRE_BYTES_MAX`] bytes.
@@ -108,7 +111,8 @@ impl Password {
         Ok(Self { normal, typed })
     }
 
-    /// The forms that a stored hash may have been made from: normalised, then as typed.
+    /// Returns each form of the password that a stored hash might match: first normalised, then as
+    /// typed.
     pub(crate) fn forms(&self) -> impl Iterator<Item = &[u8]> {
         let forms = std::iter::once(&self.normal).chain(&self.typed);
         forms.map(|form| form.as_bytes())
@@ -173,8 +177,8 @@ impl Token {
         Zeroizing::new(BASE64URL_NOPAD.encode(self.0.as_ref()))
     }
 
-    /// The token's key in the state (S30): a domain-separated SHA-256. A fast, unsalted hash is
-    /// enough for 256 random bits.
+    /// Returns the hash under which the token is stored (S30): a domain-separated SHA-256. A fast,
+    /// unsalted hash is enough, because 256 random bits cannot be guessed.
     #[must_use]
     pub fn digest(&self) -> Digest {
         let mut context = digest::Context::new(&digest::SHA256);
@@ -293,7 +297,8 @@ mod tests {
         };
         assert_eq!(refusal(Password::parse(&(longest.clone() + "y"))), too_long);
         assert_eq!(refusal(Password::parse(&longest.repeat(1000))), too_long);
-        // One code point that becomes eighteen when normalised.
+        // Normalisation expands U+FDFA to eighteen code points, so fifteen of them exceed the
+        // limit.
         assert_eq!(refusal(Password::parse(&"\u{fdfa}".repeat(15))), too_long);
         assert_eq!(refusal(Password::parse("")), Malformed::Empty);
     }
@@ -332,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn s7_a_seed_is_160_bits_and_one_below_128_is_refused() {
+    fn s7_totp_seed_is_generated_with_160_bits_and_rejected_below_128_bits() {
         let seed = Seed::random(&SeededEntropy::new(1));
         assert_eq!(seed.as_bytes().len() * 8, 160);
         let back = Seed::parse(&seed.text().to_lowercase()).unwrap();

@@ -1,6 +1,6 @@
 //! Encodes fields unambiguously for signing: a purpose label, then length-prefixed fields.
 //!
-//! Bytes built for one purpose are never valid for another.
+//! Each use has its own label, so a signature made for one use is never valid for another.
 
 use domain::line::LineId;
 
@@ -32,7 +32,8 @@ impl Statement {
         self.bytes(field.as_bytes())
     }
 
-    /// Adds `main`, or `branch` followed by the session and the genesis.
+    /// Adds a line's identity: `main`, or `branch` followed by the session id and the genesis
+    /// digest.
     pub(crate) fn line(self, line: &LineId) -> Self {
         match line {
             LineId::Main => self.text("main"),
@@ -52,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn different_field_splits_or_purposes_encode_differently() {
+    fn signed_statements_differ_if_their_purpose_or_field_boundaries_differ() {
         let one = Statement::new("t").text("ab").text("c").finish();
         let other = Statement::new("t").text("a").text("bc").finish();
         assert_ne!(one, other);

@@ -1,12 +1,13 @@
 //! Normalises ids, codes and names that were typed or pasted.
 //!
-//! Passwords are not handled here: every character of a password counts (`secret::Password`).
+//! Passwords are not trimmed or cleaned here, because all their characters are significant. See
+//! `secret::Password`.
 
 use unicode_normalization::UnicodeNormalization;
 use unicode_normalization::char::is_combining_mark;
 
-/// The code point of zero in each digit set that phone keyboards produce and NFKC does not convert:
-/// Arabic-Indic, Persian, Devanagari, Bengali, Thai and Myanmar.
+/// The digit zero in the Arabic-Indic, Persian, Devanagari, Bengali, Thai and Myanmar scripts.
+/// Phone keyboards produce these digits, and NFKC does not convert them to ASCII.
 const DIGIT_ZEROS: [u32; 6] = [0x660, 0x6f0, 0x966, 0x9e6, 0xe50, 0x1040];
 
 /// Normalises a user id, participant id or keyword to plain characters, and trims it. Keeps letter
@@ -26,7 +27,8 @@ pub fn name(text: &str) -> String {
         return text.to_owned();
     }
     let text = text.replace('\u{a0}', " ");
-    // Avoid needless NFC: it replaces CJK compatibility ideographs, which names use on purpose.
+    // Apply NFC only if the text has characters to compose. NFC also replaces CJK compatibility
+    // ideographs, which some names use on purpose.
     let is_decomposed = |c| is_combining_mark(c) || matches!(c, '\u{1100}'..='\u{11ff}');
     if text.contains(is_decomposed) {
         return text.nfc().collect();
@@ -40,7 +42,7 @@ pub fn trim(text: &str) -> &str {
     text.trim_matches(|c: char| c.is_whitespace() || is_invisible(c))
 }
 
-/// The symbols of a code, without the white space and hyphens that group them.
+/// Returns the characters of a typed code, without white space and hyphens.
 pub(crate) fn code_symbols(text: &str) -> impl Iterator<Item = char> {
     plain_characters(text).filter(|c| !c.is_whitespace() && *c != '-')
 }
@@ -79,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn identifier_normalises_full_width_and_pasted_characters() {
+    fn typed_id_is_normalised_from_full_width_characters_and_stripped_of_invisible_ones() {
         for typed in [
             " C1-U.2\r\n",
             "Ｃ１－Ｕ．２",
@@ -93,15 +95,15 @@ mod tests {
     }
 
     #[test]
-    fn identifier_does_not_merge_different_ids() {
+    fn id_normalisation_keeps_inner_spaces_accents_and_lookalike_letters_distinct() {
         assert_eq!(identifier("U 1"), "U 1");
         assert_eq!(identifier("Ü1"), "Ü1");
-        // Cyrillic Es looks like C.
+        // The Cyrillic letter Es looks like a Latin C, but must not be converted to it.
         assert_eq!(identifier("\u{421}1"), "\u{421}1");
     }
 
     #[test]
-    fn name_composes_accents_and_keeps_chinese_as_written() {
+    fn name_normalisation_composes_accents_and_leaves_chinese_characters_unchanged() {
         assert_eq!(name("Zoe\u{308}\u{a0}Li"), "Zoë Li");
         assert_eq!(name("陳（\u{f9dc}）"), "陳（\u{f9dc}）");
     }

@@ -6,7 +6,8 @@
 //! - `fork` copies the state after the boundary entry, unmodified (I1).
 //! - `start_branch` gives the copy its own identity, unpauses it and empties its notice queue.
 //! - `end_short_lived` runs whenever service moves to a line, so that single-use values (codes,
-//!   nonces, tokens, TOTP steps) never become valid again.
+//!   nonces, tokens) never become valid again.
+//! - `raise_totp_floor` does the same for TOTP steps, if the line may not know all that were used.
 
 use std::fmt;
 
@@ -46,7 +47,7 @@ pub enum LineId {
     Branch {
         /// The session that runs on the branch.
         session: SessionId,
-        /// The full digest of the state at the boundary.
+        /// The digest of the whole state at the boundary.
         genesis: Digest,
     },
 }
@@ -101,20 +102,37 @@ pub fn fork(main_at_boundary: &State) -> State {
 
 /// Turns the genesis into a running branch. Called for the branch's first entry.
 pub(crate) fn start_branch(state: &mut State, session: SessionId, genesis: Digest) {
+    state.header.shadow.take_if(|shadow| *shadow != session);
     state.header.line = LineId::Branch { session, genesis };
     state.header.fence = None;
     state.outbox = Outbox::default();
 }
 
-/// Ends all short-lived records and raises the TOTP floor. `latest` is the latest time on any line.
-pub(crate) fn end_short_lived(state: &mut State, latest: UnixMs) {
+/// Ends all tokens, unfinished logins, activation codes and other single-use records.
+pub(crate) fn end_short_lived(state: &mut State) {
     state.short_lived.end_all();
     state.header.generation = state.header.generation.saturating_add(1);
+}
+
+/// Ends all tokens and single-use codes. Use it where this line knows every authenticator (TOTP)
+/// code that was used, or will learn them before it serves again. Before rules version 5, it also
+/// calls `raise_totp_floor`.
+pub(crate) fn end_service(state: &mut State, now: UnixMs) {
+    end_short_lived(state);
+    if !state.has_rules(crate::apply::rules::V5) {
+        raise_totp_floor(state, now);
+    }
+}
+
+/// Ends all tokens and single-use codes, and refuses every authenticator (TOTP) code that was valid
+/// up to `latest`. Use it where this line may be missing changes made up to that time.
+pub(crate) fn end_with_floor(state: &mut State, latest: UnixMs) {
+    end_short_lived(state);
     raise_totp_floor(state, latest);
 }
 
-/// Raises the TOTP floor to the highest step that can have been accepted by `latest`. Codes of
-/// steps at or below the floor are rejected.
+/// Refuses every authenticator (TOTP) code that could have been accepted up to `latest`, so that
+/// none is used twice. It raises `totp_floor`, the highest time step whose codes are rejected.
 pub(crate) fn raise_totp_floor(state: &mut State, latest: UnixMs) {
     let latest = latest.max(state.header.clock);
     let greatest = state.policy.latest_totp_step(latest);

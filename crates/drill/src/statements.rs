@@ -85,7 +85,7 @@ impl Attestors {
     pub(crate) async fn boundary(&self, centre: &str) -> Result<Attested, Failure> {
         let (mut poller, began) = (self.poller(), Instant::now());
         while poller.tick().await {
-            let statements = self.request_all(DrillCheck::Boundary, None).await;
+            let statements = self.request_all(None, DrillCheck::Boundary, None).await;
             // A node that knows only its branch's digest has nothing to compare it with.
             let complete = statements.iter().filter(|signed| {
                 matches!(
@@ -99,6 +99,50 @@ impl Attestors {
             }
         }
         Err(timed_out(&format!("{centre} to start the branch"), None))
+    }
+
+    /// Proves that the centre could serve a real failover. Its nodes must be running the branch.
+    pub(crate) async fn readiness(&self, centre: &str) -> Result<Attested, Failure> {
+        let (mut poller, began, mut last) = (self.poller(), Instant::now(), None);
+        // The check reads every account and contacts the mail relay, so no node runs it twice.
+        let mut waiting: Vec<&Operator> = self.nodes_in(Some(centre)).collect();
+        let mut statements = Vec::new();
+        while poller.tick().await {
+            let calls = waiting.iter();
+            let calls = calls.map(|node| self.request(node, DrillCheck::Readiness, None));
+            let results = join_all(calls).await;
+            for (node, result) in std::mem::take(&mut waiting).into_iter().zip(results) {
+                match result {
+                    Ok(signed) => statements.push(signed),
+                    Err(failure) => {
+                        waiting.push(node);
+                        last = Some(failure);
+                    }
+                }
+            }
+            if self.are_enough(centre, statements.iter(), began.elapsed()) {
+                return Ok(statements.into());
+            }
+        }
+        Err(timed_out(&format!("{centre} to check its readiness"), last))
+    }
+
+    /// Proves that the finished branch's files are gone. Nodes delete them shortly after the
+    /// rollover, so files that are left count only once the time is up.
+    pub(crate) async fn branch_files(&self) -> Result<Attested, Failure> {
+        let (mut poller, began, mut last) = (self.poller(), Instant::now(), None);
+        while poller.tick().await {
+            let statements = self.request_all(None, DrillCheck::BranchFiles, None).await;
+            if self.short_centre(&statements, began.elapsed()).is_some() {
+                continue;
+            }
+            let attested = Attested::from(statements);
+            if attested.proofs.iter().all(Proof::holds) {
+                return Ok(attested);
+            }
+            last = Some(attested);
+        }
+        last.ok_or_else(|| timed_out("the nodes to list the branch's files", None))
     }
 
     /// Proves that the discard list is exact (I5). Before the rollover, the node also compares the
@@ -150,7 +194,10 @@ impl Attestors {
                 index,
             }),
         };
-        let is_quick = matches!(check, DrillCheck::Boundary | DrillCheck::Digests);
+        let is_quick = matches!(
+            check,
+            DrillCheck::Boundary | DrillCheck::Digests | DrillCheck::BranchFiles
+        );
         let limit = if is_quick {
             QUICK_CHECK
         } else {
@@ -166,10 +213,15 @@ impl Attestors {
         Ok(Signed { bytes, statement })
     }
 
-    /// Requests a check from all nodes at once, and returns the statements received.
-    async fn request_all(&self, check: DrillCheck, entry: Option<LogId>) -> Vec<Signed> {
+    /// Requests a check from all nodes, or a centre's, at once. Returns the statements received.
+    async fn request_all(
+        &self,
+        centre: Option<&str>,
+        check: DrillCheck,
+        entry: Option<LogId>,
+    ) -> Vec<Signed> {
         let calls = self
-            .nodes_in(None)
+            .nodes_in(centre)
             .map(|node| self.request(node, check, entry));
         join_all(calls).await.into_iter().flatten().collect()
     }
@@ -224,20 +276,30 @@ impl Attestors {
         count >= all || (count > all / 2 && waited >= STRAGGLER_WAIT.min(self.settle / 2))
     }
 
+    fn centres(&self) -> BTreeSet<&str> {
+        self.nodes.iter().map(|(at, _)| at.as_str()).collect()
+    }
+
+    /// A centre of which too few nodes made these statements.
+    fn short_centre(&self, statements: &[Signed], waited: Duration) -> Option<&str> {
+        let mut centres = self.centres().into_iter();
+        centres.find(|centre| !self.are_enough(centre, statements.iter(), waited))
+    }
+
     /// Every node's digests at one entry, and a replay up to that entry in each centre.
     async fn try_agreement(&self, waited: Duration) -> Result<Vec<Signed>, Failure> {
         let latest = self.request_any(None, DrillCheck::Digests, None).await?;
         let Finding::Digests { entry, .. } = latest.statement.finding else {
             return Err(malformed("statement"));
         };
-        let mut statements = self.request_all(DrillCheck::Digests, Some(entry)).await;
-        let centres: BTreeSet<&str> = self.nodes.iter().map(|(at, _)| at.as_str()).collect();
-        let is_short = |centre: &&&str| !self.are_enough(centre, statements.iter(), waited);
-        if let Some(centre) = centres.iter().find(is_short) {
+        let mut statements = self
+            .request_all(None, DrillCheck::Digests, Some(entry))
+            .await;
+        if let Some(centre) = self.short_centre(&statements, waited) {
             let what = format!("too few nodes of {centre} have entry {entry}");
             return Err(Failure::pre_check(what));
         }
-        let replays = centres.iter();
+        let replays = self.centres().into_iter();
         let replays = replays.map(|at| self.request_any(Some(at), DrillCheck::Replay, Some(entry)));
         for replay in join_all(replays).await {
             statements.push(replay?);

@@ -3,10 +3,11 @@
 //! Records from before rules version 5 have only English `detail` text. That text is part of the
 //! record's hash and so never changes. No other module parses it.
 
-use domain::Digest;
 use domain::audit::{Facts, Kind, Row};
+use domain::schedule::session::shadow;
 use domain::topology::cluster::KeyPin;
 use domain::topology::promotion::Loss;
+use domain::{Digest, SessionId};
 
 pub(crate) fn facts(row: &Row) -> Option<Facts> {
     match &row.facts {
@@ -21,6 +22,22 @@ pub(crate) fn new_primary(row: &Row) -> String {
         Some(Facts::Switchover { primary } | Facts::Promotion { primary, .. }) => primary,
         Some(_) | None => String::new(),
     }
+}
+
+/// The session that a session command's record is about. Its detail starts with the id.
+fn session_named(row: &Row) -> &str {
+    let detail = row.detail.as_deref().unwrap_or_default();
+    detail.split(':').next().unwrap_or_default()
+}
+
+/// Whether the record is a step of this session.
+pub(crate) fn is_step_of(row: &Row, session: &SessionId) -> bool {
+    session_named(row) == session.as_str()
+}
+
+/// Whether the record is a step of a shadow drill.
+pub(crate) fn is_shadow_step(row: &Row) -> bool {
+    session_named(row).starts_with(shadow::ID_PREFIX)
 }
 
 #[allow(
@@ -42,6 +59,7 @@ fn parse_released(kind: Kind, text: &str) -> Option<Facts> {
                     "loss accepted: 0" => Loss::None,
                     _ => at_most().map_or(Loss::Unknown, Loss::AtMost),
                 },
+                disruption: None,
             }
         }
         Kind::NodesChanged => {
@@ -100,7 +118,12 @@ mod tests {
                 format!("west in epoch 2; loss accepted: {loss}; signed by a, b: at most 1 ");
             let primary = "west".to_owned();
             let found = parse_released(Kind::Promoted, &text);
-            assert_eq!(found, Some(Facts::Promotion { primary, loss }));
+            let expected = Facts::Promotion {
+                primary,
+                loss,
+                disruption: None,
+            };
+            assert_eq!(found, Some(expected));
         }
     }
 }

@@ -9,6 +9,7 @@ pub mod bundle;
 mod detail;
 pub mod export;
 pub mod markdown;
+mod periods;
 mod plural;
 mod proof;
 pub mod rows;
@@ -21,6 +22,7 @@ pub mod view;
 #[cfg(test)]
 mod tests;
 
+pub use periods::Periods;
 pub use plural::counted;
 pub use proof::{Proof, Severity, Verdict};
 pub use verify::Assessment;

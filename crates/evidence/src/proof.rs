@@ -15,7 +15,7 @@ pub enum Severity {
     Mismatch,
 }
 
-/// Pass or fail.
+/// The result of a check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum Verdict {
@@ -23,6 +23,9 @@ pub enum Verdict {
     Pass,
     /// Failed.
     Fail,
+    /// The check could not have failed, so it proves nothing. This does not fail a drill.
+    #[serde(rename = "NOT_TESTED")]
+    NotTested,
 }
 
 impl Verdict {
@@ -32,12 +35,22 @@ impl Verdict {
         if holds { Self::Pass } else { Self::Fail }
     }
 
-    /// Returns `PASS` or `FAIL`.
+    /// Returns `PASS`, `FAIL` or `not tested`.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
             Self::Pass => "PASS",
             Self::Fail => "FAIL",
+            Self::NotTested => "not tested",
+        }
+    }
+
+    /// Its CSS class in the HTML report.
+    pub(crate) fn class(self) -> &'static str {
+        match self {
+            Self::Pass => "pass",
+            Self::Fail => "fail",
+            Self::NotTested => "warn",
         }
     }
 }
@@ -77,6 +90,22 @@ impl Proof {
             result: Verdict::of(holds),
             equal: BTreeMap::new(),
         }
+    }
+
+    /// Turns a pass into "not tested", and adds the reason to the claim. A failure stays one.
+    #[must_use]
+    pub fn not_tested(mut self, why: &str) -> Self {
+        if self.result == Verdict::Pass {
+            self.result = Verdict::NotTested;
+            self.what = format!("{} ({why})", self.what);
+        }
+        self
+    }
+
+    /// Whether it did not fail: it passed, or was not tested.
+    #[must_use]
+    pub fn holds(&self) -> bool {
+        self.result != Verdict::Fail
     }
 }
 

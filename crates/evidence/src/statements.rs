@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use credential::keys::attestation::Attestation;
 use credential::keys::checkpoint::PublicKey;
 use domain::ClusterId;
-use domain::drill::statement::{Discards, Finding, Initiations, Statement};
+use domain::drill::statement::{
+    BranchFiles, Discards, Finding, Initiations, Readiness, Statement, Tally,
+};
 
 use crate::counted;
 use crate::proof::Proof;
@@ -59,6 +61,7 @@ pub fn parse(bytes: &[u8]) -> Result<(Attestation, Statement), String> {
 #[must_use]
 pub fn proofs(statements: &[Statement]) -> Vec<Proof> {
     let mut proofs = Vec::from_iter(boundary(statements));
+    proofs.extend(readiness(statements));
     for statement in statements {
         if let Finding::Initiations(found) = &statement.finding {
             proofs.push(initiations(statement.node, found));
@@ -70,7 +73,121 @@ pub fn proofs(statements: &[Statement]) -> Vec<Proof> {
             proofs.push(discards(statement.node, found));
         }
     }
+    proofs.extend(branch_files(statements));
     proofs
+}
+
+/// Returns the words that a claim gets if some registered nodes made no statement.
+fn exception(registered: &BTreeSet<u64>, responded: &BTreeSet<u64>) -> String {
+    let absent = registered.difference(responded).map(u64::to_string);
+    match absent.collect::<Vec<String>>().as_slice() {
+        [] => String::new(),
+        absent => format!(" (not checked: node {})", absent.join(", ")),
+    }
+}
+
+/// Derives the proofs that the secondary could serve a real failover.
+fn readiness(statements: &[Statement]) -> Vec<Proof> {
+    let mut found: Vec<(u64, &Readiness)> = Vec::new();
+    for statement in statements {
+        if let Finding::Readiness(readiness) = &statement.finding {
+            found.push((statement.node, &**readiness));
+        }
+    }
+    if found.is_empty() {
+        return Vec::new();
+    }
+    let registered = found.iter().flat_map(|(_, one)| one.nodes.iter().copied());
+    let responded = found.iter().map(|(node, _)| *node);
+    let exception = exception(&registered.collect(), &responded.collect());
+    let prove = |id: &str, claim: &str, if_empty: &str, part: fn(&Readiness) -> &Tally| {
+        let tallies: Vec<_> = found.iter().map(|(node, one)| (*node, part(one))).collect();
+        let proof = no_failures(id, &format!("{claim}{exception}"), &tallies);
+        match tallies.iter().all(|(_, tally)| tally.checked == 0) {
+            true => proof.not_tested(if_empty),
+            false => proof,
+        }
+    };
+    vec![
+        prove(
+            "readiness-secrets",
+            "every account's secrets decrypt with the secondary's keys",
+            "no account has a secret",
+            |one| &one.secrets,
+        ),
+        prove(
+            "readiness-certificates",
+            "the secondary's certificates and trust anchors are current",
+            "the nodes reported none",
+            |one| &one.certificates,
+        ),
+        prove(
+            "readiness-cards",
+            "the secondary's card anchors and revocation lists are current",
+            "no card authority is configured",
+            |one| &one.cards,
+        ),
+        prove(
+            "readiness-mail",
+            "the secondary's mail relay responds",
+            "mail goes to a folder",
+            |one| &one.mail,
+        ),
+    ]
+}
+
+fn no_failures(id: &str, claim: &str, tallies: &[(u64, &Tally)]) -> Proof {
+    let failures = |tally: &Tally| match tally.failed {
+        0 => "no failure".to_owned(),
+        count => format!(
+            "{}: {}",
+            counted(count, "failure"),
+            tally.problems.join("; ")
+        ),
+    };
+    let mut values = Values::from([("required".to_owned(), failures(&Tally::default()))]);
+    for &(node, tally) in tallies {
+        let source = format!("node {node} ({} checked)", tally.checked);
+        // Of two statements by one node, the failure counts.
+        if tally.failed > 0 || !values.contains_key(&source) {
+            values.insert(source, failures(tally));
+        }
+    }
+    Proof::from_values(id, claim, values)
+}
+
+/// Derives the proof that the branch's state is gone from every disk, and its audit trail is kept.
+fn branch_files(statements: &[Statement]) -> Option<Proof> {
+    const GONE: &str = "no file";
+    let mut values = Values::from([("required".to_owned(), GONE.to_owned())]);
+    let (mut registered, mut responded) = (BTreeSet::<u64>::new(), BTreeSet::new());
+    for Statement { node, finding, .. } in statements {
+        let Finding::BranchFiles(BranchFiles {
+            nodes,
+            left,
+            has_audit_trail,
+        }) = finding
+        else {
+            continue;
+        };
+        registered.extend(nodes);
+        responded.insert(*node);
+        let mut problems = left.clone();
+        if *has_audit_trail == Some(false) {
+            problems.push("the audit trail is missing".to_owned());
+        }
+        let value = values.entry(format!("node {node}"));
+        let value = value.or_insert_with(|| GONE.to_owned());
+        if !problems.is_empty() {
+            *value = problems.join(", ");
+        }
+    }
+    let claim = format!(
+        "the branch's log, snapshots and genesis are gone on every node, and its audit trail is \
+         kept{}",
+        exception(&registered, &responded)
+    );
+    (!responded.is_empty()).then(|| Proof::from_values("branch-files", &claim, values))
 }
 
 /// Derives the proof that the branch starts at the boundary (I1).
@@ -132,7 +249,11 @@ fn agreement(statements: &[Statement]) -> Vec<Proof> {
                 let source = format!("replay on node {node} from {from} up to {entry}");
                 replays.insert(source, account.clone());
             }
-            Finding::Boundary { .. } | Finding::Initiations(_) | Finding::Discards(_) => {}
+            Finding::Boundary { .. }
+            | Finding::Initiations(_)
+            | Finding::Discards(_)
+            | Finding::Readiness(_)
+            | Finding::BranchFiles(_) => {}
         }
     }
     if responded.is_empty() {
@@ -153,15 +274,9 @@ fn agreement(statements: &[Statement]) -> Vec<Proof> {
                      account digest";
         proofs.push(Proof::from_values("I4", claim, replays));
     }
-    let absent: Vec<String> = registered
-        .difference(&responded)
-        .map(u64::to_string)
-        .collect();
-    if !absent.is_empty() {
-        let exception = format!(" (not checked: node {})", absent.join(", "));
-        for proof in &mut proofs {
-            proof.what.push_str(&exception);
-        }
+    let exception = exception(&registered, &responded);
+    for proof in &mut proofs {
+        proof.what.push_str(&exception);
     }
     proofs
 }
@@ -180,7 +295,11 @@ fn initiations(node: u64, found: &Initiations) -> Proof {
         ),
         (format!("node {node} state"), kept),
     ];
-    Proof::from_values("I3", claim, values.into())
+    let proof = Proof::from_values("I3", claim, values.into());
+    match found.audited {
+        0 => proof.not_tested("there was no set-up"),
+        _ => proof,
+    }
 }
 
 fn discards(node: u64, found: &Discards) -> Proof {
@@ -206,7 +325,11 @@ fn discards(node: u64, found: &Discards) -> Proof {
         ("discard list".to_owned(), listed),
         (format!("node {node} branch"), actual),
     ];
-    Proof::from_values("I5", &claim, values.into())
+    let proof = Proof::from_values("I5", &claim, values.into());
+    match found.audited {
+        0 => proof.not_tested("nothing was changed on the branch"),
+        _ => proof,
+    }
 }
 
 #[cfg(test)]
@@ -270,6 +393,28 @@ mod tests {
         assert_eq!(found.len(), 2);
         for proof in found {
             assert!(proof.what.ends_with("(not checked: node 2)"), "{proof:?}");
+        }
+    }
+
+    #[test]
+    fn i3_and_i5_pass_only_with_something_to_compare_and_fail_on_any_difference() {
+        use Verdict::{Fail, NotTested, Pass};
+        let result = |finding| proofs(&[statement(1, finding)])[0].result;
+        for (audited, found, expected) in
+            [(0, 0, NotTested), (2, 2, Pass), (2, 1, Fail), (0, 1, Fail)]
+        {
+            let initiations = Initiations {
+                audited,
+                found,
+                ..Initiations::default()
+            };
+            assert_eq!(result(Finding::Initiations(initiations)), expected);
+            let discards = Discards {
+                audited,
+                listed: found,
+                accounts: None,
+            };
+            assert_eq!(result(Finding::Discards(discards)), expected);
         }
     }
 

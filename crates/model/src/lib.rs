@@ -2,10 +2,13 @@
 //! within bounds (docs/testing.md, "Model checking").
 //!
 //! Each step is atomic and may be delayed for ever, which covers stopped nodes, cut links and late
-//! messages. Replication waits and loss estimates use the real code in `domain`.
+//! messages. The real code in `domain` decides when a write must wait for the secondary, and
+//! estimates a promotion's data loss.
 //!
-//! Not modelled: time (any timeout may fire at any moment), sessions without the primary,
-//! membership changes, and two promotion orders for one epoch.
+//! The modules `unplanned`, `missed`, `shadow` and `logins` are separate, smaller models.
+//!
+//! Not modelled: time (any timeout may fire at any moment), the main line recording a session that
+//! was opened without the primary, membership changes, and two signed promotions for one epoch.
 #![allow(
     clippy::indexing_slicing,
     reason = "the model assigns the node numbers, so an invalid one is a bug and must panic"
@@ -15,9 +18,12 @@ use domain::topology::protection::Mode;
 use stateright::{Model, Property};
 
 mod line;
+pub mod logins;
+pub mod missed;
 mod promotion;
 mod properties;
 mod session;
+pub mod shadow;
 pub mod state;
 pub mod unplanned;
 
@@ -28,32 +34,39 @@ use state::{BranchEntry, BranchStatus, Centre, EntryKind, Fence, Node, State, Vo
 /// A deliberate protocol bug, which the checker must detect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// A node reports its last log id before it is frozen.
+    /// In a promotion, a node reports its last log id before it is frozen, so its log can still
+    /// grow.
     ReadBeforeFreeze,
-    /// The new line continues from the longest log instead of the greatest last log id.
+    /// A promotion continues from the longest log instead of the one with the greatest last log id.
     LongestLog,
-    /// The new line starts although too few of the old primary's nodes have stopped.
+    /// A promotion starts the new main line although too few of the old primary's nodes have
+    /// stopped.
     SkippedFence,
     /// A node starts the branch from its last applied entry instead of the boundary.
     WrongBoundary,
-    /// Changes are acknowledged without the secondary before the log records the degradation.
+    /// The leader stops waiting for the secondary before it has logged that replication is
+    /// degraded.
     LateDegrade,
-    /// The new line continues from the last entry known to be committed, and drops the tail.
+    /// A promotion drops the log entries that follow the last one known to be committed.
     NoTail,
     /// The rollover runs before the branch has closed and both centres have its audit records.
     NoEvidence,
     /// A change requested on the branch is applied to the main line.
     LeakFromBranch,
-    /// The loss estimate uses the replication mode from a log tail that may be overwritten.
+    /// A promotion's loss estimate trusts a replication mode that an uncommitted entry set,
+    /// although that entry may be overwritten.
     ModeFromTail,
-    /// A node's promise to stop is kept only in memory, and is lost in a crash.
+    /// A node records only in memory that it has stopped for a promotion, so it resumes after a
+    /// crash.
     PromiseInMemory,
-    /// In `strict` mode, too few frozen nodes count as enough.
+    /// `strict` mode is expected to prevent a split brain even if the promotion froze too few
+    /// nodes.
     TooFewFrozenInStrict,
-    /// The loss is assessed from a node that has more entries than the promotion's terms, because
-    /// it was frozen later.
+    /// A promotion's data loss is assessed from a node that was frozen late. That node has entries
+    /// that the new main line will lack.
     AssessedFromLateNode,
-    /// A node that was unfrozen after its log was read still accepts the promotion order.
+    /// A node accepts a promotion although it was unfrozen after it reported its log, so the report
+    /// may be stale.
     StaleReading,
     /// A node drops the branch as soon as it applies the rollover, without waiting until the entry
     /// is replicated as the mode requires.
@@ -63,27 +76,28 @@ pub enum Fault {
 /// The number of times that each kind of event may still happen. This bounds the search.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Budget {
-    /// Clients' changes on the main line.
+    /// The number of changes that clients may still make on the main line.
     pub changes: u8,
-    /// Clients' changes on the branch.
+    /// The number of changes that clients may still make on the branch.
     pub branch_changes: u8,
-    /// Changes of the replication mode.
+    /// The number of times that the replication mode may still change.
     pub policies: u8,
-    /// Degradations to asynchronous replication.
+    /// The number of times that replication may still degrade to asynchronous.
     pub degrades: u8,
-    /// Returns to synchronous replication.
+    /// The number of times that replication may still become synchronous again.
     pub recovers: u8,
-    /// Leader elections in the first epoch.
+    /// The number of leader elections that may still happen in the first epoch.
     pub elections: u8,
-    /// Node crashes.
+    /// The number of node crashes that may still happen.
     pub crashes: u8,
-    /// Sessions at the secondary.
+    /// The number of sessions that may still open at the secondary.
     pub sessions: u8,
-    /// Switchovers.
+    /// The number of switchovers that may still start.
     pub switches: u8,
-    /// Assessments of a promotion's data loss.
+    /// The number of times that operators may still assess a promotion's data loss.
     pub assessments: u8,
-    /// Times that a centre's nodes are unfrozen.
+    /// The number of times that a centre's nodes may still be unfrozen, which calls off a
+    /// promotion.
     pub releases: u8,
 }
 
@@ -96,7 +110,7 @@ pub struct Protocol {
     pub mode: Mode,
     /// The initial budget for each kind of event.
     pub budget: Budget,
-    /// The planted fault, if any.
+    /// The deliberate protocol bug that the checker must find, if any.
     pub fault: Option<Fault>,
     /// A fixed sequence of steps that leads to the initial state.
     pub prefix: Vec<Action>,
@@ -109,25 +123,27 @@ pub enum Action {
     Elect(usize, u8),
     /// A leader appends an entry to its log.
     Propose(usize, EntryKind),
-    /// A leader (first) replicates its log to another node (second).
+    /// The leader (first field) replicates its log to another node (second field).
     Append(usize, usize),
-    /// A leader (first) acknowledges the change at a log position (second) to the client.
+    /// The leader (first field) acknowledges a client's change, given by log position (second
+    /// field).
     Acknowledge(usize, usize),
     /// A node crashes and loses its in-memory state.
     Crash(usize),
-    /// A planted fault: a node reports its log before it is frozen.
+    /// A deliberate bug: a node reports its log for a promotion before it is frozen.
     ReadBeforeFreeze(usize),
-    /// A node is frozen: it promises to take no further part in the old main line.
+    /// A node is frozen for a promotion: it promises to take no further part in the old main line.
     Freeze(usize),
-    /// A centre's nodes are unfrozen.
+    /// A centre's nodes that were frozen for a promotion resume their part in the old main line.
     Unfreeze(Centre),
-    /// Operators assess the loss from promoting a centre.
+    /// Operators assess how much data would be lost if this centre were promoted.
     AssessPromotion(Centre),
-    /// Operators sign the promotion order.
+    /// Operators sign the promotion order, which names the new primary and the log that it starts
+    /// from.
     Promote,
-    /// A node receives the promotion order. It stops for good, or joins the new main line.
+    /// A node learns of the signed promotion. It stops for good, or joins the new main line.
     DeliverOrder(usize),
-    /// The old primary is fenced by the given method, which may be none.
+    /// The old primary is fenced by the given method. `Fence::None` leaves it running.
     Fence(Fence),
     /// A node starts the branch.
     StartBranch(usize),
@@ -372,8 +388,8 @@ impl Protocol {
         }
     }
 
-    /// Whether the node may be frozen. The secondary's nodes are frozen for an assessment, and the
-    /// old primary's nodes once the promotion's terms exist.
+    /// Whether the node may be frozen for a promotion. The secondary's nodes are frozen first, to
+    /// assess the data loss. The old primary's nodes may be frozen after that assessment.
     fn may_freeze(&self, state: &State, number: usize) -> bool {
         let centre = state.centre(number);
         if state.waiting.is_some() {

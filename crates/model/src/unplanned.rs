@@ -1,20 +1,22 @@
 //! A model of opening a session without the primary. It runs the production `paxos` code.
 //!
-//! Three acceptors serve several concurrent attempts. Any request can be lost, an accept can arrive
-//! after its timeout, and a proposer can stop at any point. In every attempt after the first, an
-//! acceptor's log may have grown, or the primary may be reachable again.
+//! Three Paxos acceptors handle several concurrent attempts to open the session. Any request can be
+//! lost, an `Accept` request can arrive after its timeout, and a proposer can stop at any point. In
+//! every attempt after the first, an acceptor's log may have grown, or the primary may be reachable
+//! again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use paxos::{Acceptor, Ballot, NodeId, Promise, Proposer, Refusal, Reply, Request, Step};
 use stateright::{Model, Property};
 
-const NODES: [NodeId; 3] = [0, 1, 2];
+pub(crate) const NODES: [NodeId; 3] = [0, 1, 2];
 
 /// The model's bounds, and an optional fault.
 #[derive(Debug, Clone)]
 pub struct UnplannedOpenModel {
-    /// The ballot round of each attempt. Two operators at one node can get the same round.
+    /// The Paxos ballot round of each attempt. Rounds may repeat, because two operators who use the
+    /// same node can get the same round.
     pub rounds: Vec<u64>,
     /// A fault that the checker must find.
     pub fault: Option<PaxosFault>,
@@ -27,11 +29,12 @@ pub enum PaxosFault {
     PromiseNotStored,
     /// The acceptor replies without making the accepted value durable.
     AcceptNotStored,
-    /// The acceptor offers a new value although it has accepted one.
+    /// The acceptor offers a new value instead of reporting the one that it has already accepted.
     AcceptedValueNotReported,
 }
 
-/// An order to open the session, identified by the attempt it was offered to and by its boundary.
+/// The value that Paxos agrees on: a proposal to open the session. It is identified by its boundary
+/// and by the attempt in which an acceptor offered it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ModelOrder {
     attempt: usize,
@@ -52,7 +55,7 @@ impl paxos::Value for ModelOrder {
     fn set_committed(&mut self, _: u8) {}
 }
 
-/// The situation of an acceptor that has accepted nothing.
+/// The circumstances that decide an acceptor's reply to `Prepare`, if it has accepted no value yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Situation {
     /// The acceptor's log ends at this position.
@@ -80,9 +83,10 @@ pub struct OpenState {
     /// The attempts that have not finished.
     attempts: BTreeMap<usize, Attempt>,
     network: BTreeSet<Message>,
-    /// Every vote that was ever acknowledged.
+    /// Every acceptance that an acceptor has acknowledged: the ballot round, the proposal and the
+    /// node.
     votes: BTreeSet<(u64, ModelOrder, NodeId)>,
-    /// Every order that a node has followed, or that an operator was shown.
+    /// Every proposal to open the session that a node or an operator was told had been chosen.
     opened: BTreeSet<ModelOrder>,
 }
 
@@ -91,9 +95,10 @@ pub struct OpenState {
 pub enum OpenAction {
     /// A node handles a request. Its reply counts if the proposer still waits for it.
     Deliver(Message, Situation),
-    /// An attempt stops waiting. Its accepts stay in the network, and may arrive later or never.
+    /// An attempt stops waiting for replies. Its `Accept` requests may still arrive later, or
+    /// never.
     Timeout(usize),
-    /// A node stops following the chosen order, because the primary opened the session first.
+    /// A node drops the chosen proposal, because the primary opened the session first.
     Retract(NodeId),
 }
 
@@ -172,11 +177,11 @@ impl OpenState {
         }
     }
 
-    /// Ends an attempt's phase. A missing reply is a timeout.
+    /// Ends an attempt's current Paxos phase. A missing reply counts as a timeout.
     fn end_phase(&mut self, index: usize) -> Option<()> {
         let mut attempt = self.attempts.remove(&index)?;
-        // Keep only the accepts in flight. A late prepare adds no new behaviour: its effect is
-        // the same as a lost request elsewhere.
+        // Drop this attempt's undelivered requests, except for `Accept`. A late `Prepare` would add
+        // no new behaviour: it has the same effect as losing some other request.
         self.network.retain(|(sender, _, request)| {
             *sender != index || matches!(request, Request::Accept { .. })
         });
@@ -187,7 +192,7 @@ impl OpenState {
         Some(())
     }
 
-    /// The orders that a majority has accepted in one ballot.
+    /// The proposals that Paxos has chosen: those that a majority has accepted in one ballot.
     fn chosen(&self) -> BTreeSet<ModelOrder> {
         let voters = |round, order| {
             let votes = self.votes.iter();
@@ -198,6 +203,17 @@ impl OpenState {
         let votes = self.votes.iter();
         let chosen = votes.filter(|(round, order, _)| voters(*round, *order) > NODES.len() / 2);
         chosen.map(|(_, order, _)| *order).collect()
+    }
+
+    /// Whether a node or an operator has learnt that a proposal to open the session was chosen.
+    pub(crate) fn is_opened(&self) -> bool {
+        !self.opened.is_empty()
+    }
+
+    /// Whether the node has accepted a proposal to open the session, or learnt that one was chosen.
+    pub(crate) fn has_accepted(&self, node: NodeId) -> bool {
+        let acceptor = self.acceptors.get(&node);
+        acceptor.is_some_and(|acceptor| acceptor.accepted().is_some())
     }
 
     fn awaits(&self, (index, _, request): &Message) -> bool {
@@ -249,7 +265,8 @@ impl Model for UnplannedOpenModel {
                 if state.awaits(&message) {
                     let (index, node, _) = message;
                     let replies = &mut state.attempts.get_mut(&index)?.replies;
-                    // Ignore a late reply from the source node's earlier phase.
+                    // Ignore a late reply from a node that the attempt's current request was not
+                    // sent to.
                     if let Some(slot) = replies.get_mut(&node) {
                         *slot = Some(reply);
                     }
@@ -276,7 +293,7 @@ impl Model for UnplannedOpenModel {
                 state.opened.is_subset(&state.chosen())
             }),
             Property::sometimes("the session opens", |_, state: &OpenState| {
-                !state.opened.is_empty()
+                state.is_opened()
             }),
         ]
     }

@@ -142,8 +142,8 @@ pub fn clock_faults(nodes: &[&NodeStatus]) -> Vec<Fault> {
     let (mut ahead, mut held) = (BTreeMap::<String, u64>::new(), BTreeMap::new());
     let mut off = BTreeSet::new();
     for node in nodes.iter().filter(|node| node.reachable) {
-        // A line that has stopped has no role, and serves nobody.
-        let lines = node.lines.iter();
+        // A shadow branch does not serve production. A stopped line has no role, and serves nobody.
+        let lines = node.lines.iter().filter(|line| !line.shadow);
         for line in lines.filter(|line| line.role() != LineRole::Unspecified) {
             if let Some(ms) = line.clock_ahead_ms {
                 let most = ahead.entry(line_name(line.line.as_ref())).or_default();

@@ -14,16 +14,17 @@ use domain::primitives::id::{BackEndId, FrontEndId, NodeId, OperatorId, ScriptId
 use domain::topology::cluster::Founding;
 use domain::{Actor, State};
 
-/// A node's listeners. Each has its own trust anchors and one role; scripts use `Operator`.
+/// One of a node's four gRPC listeners. Each has its own trusted CAs and accepts one kind of
+/// caller. Scripts share the operators' listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Listener {
-    /// For front ends.
+    /// Accepts front ends, the web servers that log people in.
     Front,
-    /// For back ends.
+    /// Accepts back ends, the programs that check tokens.
     Back,
-    /// For operators.
+    /// Accepts operators and drill scripts, which administer the cluster.
     Operator,
-    /// For other nodes.
+    /// Accepts the cluster's other nodes, for Raft and other peer RPCs.
     Peer,
 }
 
@@ -54,7 +55,7 @@ impl fmt::Display for Listener {
 /// An authenticated and registered caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Caller {
-    /// A registered front end, with the portals it serves.
+    /// A registered front end, with the applications to which it may log people in.
     FrontEnd(FrontEndId, Vec<Portal>),
     /// A registered back end.
     BackEnd(BackEndId),
@@ -164,7 +165,8 @@ pub fn identify(
     }
     let name = || peer.identity.holder.to_string();
     let unknown = || Error::NotRegistered { holder: name() };
-    // A retired caller counts as not registered.
+    // `registered` returns nothing for a caller that operators have retired, so it is refused like
+    // an unknown one.
     let registration = |caller: CallerId| -> Result<&Registration, Error> {
         let registration = state.registered(&caller).ok_or_else(unknown)?;
         if registration.key != peer.key {
@@ -185,8 +187,8 @@ pub fn identify(
             registration(CallerId::Script(id.clone())).map(|_| Caller::Script(id.clone()))
         }
         (Listener::Peer, Holder::Node(id)) => {
-            // Node keys are not pinned: their CA signs nothing else, and they are renewed without a
-            // log entry.
+            // Unlike other callers, a node has no registered key to compare. Its CA signs only node
+            // certificates, and a node can renew its key without a log entry.
             if !is_known_slot(*id, founding, state) {
                 return Err(unknown());
             }
@@ -206,8 +208,8 @@ pub fn identify(
     }
 }
 
-/// Whether a current or former node has this slot. A joining node with no state yet accepts any
-/// slot, because it does not know the nodes that were added after bootstrap.
+/// Whether a current or former node has this node number (slot). A joining node that has no state
+/// yet accepts any number, because it does not know which nodes were added after bootstrap.
 fn is_known_slot(slot: NodeId, founding: &Founding, state: &State) -> bool {
     let Some(centres) = state.centres() else {
         return true;
@@ -318,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn registered_front_end_is_identified_with_its_portals() {
+    fn certificate_of_a_registered_front_end_resolves_to_its_id_and_allowed_applications() {
         let front = issue(CLUSTER, front_end());
         let caller = identify_caller(&front, Listener::Front, Some(&founding(&front))).unwrap();
         let id = FrontEndId::parse("www").unwrap();
@@ -326,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn front_end_is_refused_at_other_listeners() {
+    fn front_end_certificate_is_rejected_on_the_back_end_operator_and_peer_ports() {
         let front = issue(CLUSTER, front_end());
         for listener in [Listener::Back, Listener::Operator, Listener::Peer] {
             let refused = identify_caller(&front, listener, Some(&founding(&front)));
@@ -335,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_key_wrong_cluster_or_unregistered_caller_is_refused() {
+    fn client_certificate_is_rejected_if_its_key_or_cluster_is_wrong_or_it_is_unregistered() {
         let front = issue(CLUSTER, front_end());
         let founding = founding(&front);
         let other_key = identify_caller(

@@ -1,7 +1,9 @@
-//! The edge of a simulated node: the real handlers and gate, in one thread (`simulation` feature only).
+//! Runs a simulated node's real request handlers and caller authentication in one thread
+//! (`simulation` feature only).
 //!
-//! A connection declares its caller's certificate, password hashing is cheap, and mail goes to a
-//! callback. Operators call handlers directly. There is no TLS, and no background task runs.
+//! There is no TLS: each connection simply carries its caller's certificate. Password hashing is
+//! cheap, mail goes to a callback, and no background task runs. Simulated operators call the
+//! handlers directly.
 
 use std::io;
 use std::path::PathBuf;
@@ -35,7 +37,7 @@ use crate::transport::method_table::MethodTable;
 /// Length of the hashing queue.
 const QUEUE: usize = 64;
 
-/// The method table, shared by all nodes of the process.
+/// The table of gRPC methods, shared by all simulated nodes in the process.
 static TABLE: OnceLock<MethodTable> = OnceLock::new();
 
 /// Cheap password hashing parameters.
@@ -50,7 +52,7 @@ pub struct SimulatedEdgeParts {
     pub node: Node,
     /// The cluster's secret keys.
     pub keyring: Keyring,
-    /// Randomness derived from the seed.
+    /// The source of randomness, derived from the simulation's seed.
     pub entropy: Arc<dyn Entropy>,
     /// Receives the node's mail.
     pub mail_sink: crate::mail::MailSink,
@@ -66,10 +68,10 @@ fn table() -> Result<MethodTable, Error> {
     Ok(TABLE.get_or_init(|| table).clone())
 }
 
-/// Builds the edge of a running node.
+/// Builds the `Edge`, the state that all request handlers share, for a simulated node.
 ///
 /// # Errors
-/// When the read log cannot be opened.
+/// If the node's audit trail of reads cannot be opened.
 pub fn edge(parts: SimulatedEdgeParts) -> Result<Edge, Error> {
     let no_cards = Anchors::from_certificates(&[]).map_err(|source| Error::Cards {
         path: PathBuf::new(),
@@ -119,7 +121,8 @@ where
     Ok(())
 }
 
-/// Builds a request to the operator RPC `method` (`Service/Method`), as the gate would pass it on.
+/// Builds a request to the operator RPC `method` (`Service/Method`), as if `operator` had already
+/// been authenticated.
 pub fn operator_request<B>(
     edge: &Edge,
     operator: OperatorId,
@@ -131,6 +134,7 @@ pub fn operator_request<B>(
     request.extensions_mut().insert(CallContext {
         caller: Caller::Operator(operator),
         rpc: edge.parts().table.get(&path),
+        is_shadow: false,
         read_consistency: Arc::default(),
     });
     request

@@ -8,12 +8,17 @@ use domain::schedule::session::Phase;
 use domain::topology::cluster::Centre;
 use domain::{NodeId, SessionId};
 
-use crate::world::{EAST, Theme, WEST, World, all};
+use crate::operator::SecondaryOutage;
+use crate::world::{EAST, Scenario, Theme, WEST, World, all};
 
 /// The range of the pause between two faults, for each `Theme`.
 const CALM_MS: (u64, u64) = (100, 2_500);
 const CALM_BETWEEN_DISASTERS_MS: (u64, u64) = (2_000, 6_000);
 const CALM_BETWEEN_DRILLS_MS: (u64, u64) = (2_000, 12_000);
+/// The range of the pause between two faults in a `Scenario` run. There, cut links and slow disks
+/// recover after a time within `BRIEF_MS`.
+const CALM_IN_SCENARIO_MS: (u64, u64) = (7_000, 12_000);
+const BRIEF_MS: (u64, u64) = (1_000, 5_000);
 /// The length of the primary's outage in a drill: usually long enough for the secondary to notice.
 const PRIMARY_OUTAGE_MS: (u64, u64) = (5_000, 16_000);
 /// The number of times that a flapping link changes state, and the time between changes.
@@ -21,20 +26,21 @@ const FLAPS: (u64, u64) = (4, 12);
 const FLAP_MS: (u64, u64) = (50, 900);
 /// The range of the maximum latency on a slow link.
 const SLOW_LINK_MS: (u64, u64) = (100, 1_500);
-/// The time allowed for a new election before the operators get the alarm.
+/// The delay between isolating the leader and alerting the operators. It allows for a new election.
 const ELECTION_MS: (u64, u64) = (1_500, 4_000);
-/// The time for which links delay messages: too short for replication to degrade.
+/// The time for which links hold messages back. It is too short for replication to degrade.
 const HELD_MS: (u64, u64) = (300, 2_000);
 /// The maximum fsync time on a slow disk, and the duration of the slowdown.
 const SLOW_MS: (u64, u64) = (100, 400);
 const SLOW_FOR_MS: u64 = 3_000;
-/// The delay between a disk slowdown or log purge and the power cut that follows it.
+/// Some faults slow a disk or purge a log, and then cut the power. This is the delay before the
+/// cut.
 const POWER_CUT_AFTER_MS: (u64, u64) = (150, 400);
-/// The polling interval for newly opened sessions, and the odds of `FaultKind::Forgetting` after
-/// one.
+/// The interval for polling for a newly opened session. After one in `PURGE_ONCE_IN` openings, all
+/// nodes purge their logs and lose power.
 const OPENING_POLL_MS: u64 = 50;
 const PURGE_ONCE_IN: u64 = 3;
-/// The maximum error of a faulty clock.
+/// The largest offset of a faulty clock from the true time, in either direction.
 const OFFSET_MS_MAX: u64 = 30_000;
 
 /// A kind of fault. The variant names appear in the run's summary.
@@ -59,7 +65,7 @@ pub(crate) enum FaultKind {
     Clock,
     /// A machine is lost with its disk.
     Loss,
-    /// The primary is lost or cut off, or only appears to be.
+    /// Operators are told that the primary is lost. It may be down, cut off or in fact healthy.
     Disaster,
     /// Right after a session opens, all nodes purge their logs and lose power.
     Forgetting,
@@ -90,7 +96,7 @@ const KINDS: &[FaultKind] = &[
     FaultKind::Disaster,
     FaultKind::Disaster,
 ];
-/// The faults of `Theme::Disasters`.
+/// The faults to choose from in runs that concentrate on losing the primary (`Theme::Disasters`).
 const DISASTERS: &[FaultKind] = &[
     FaultKind::Disaster,
     FaultKind::Mend,
@@ -105,14 +111,14 @@ pub(crate) struct Chaos {
     next_ms: u64,
     /// The restart time of each crashed node.
     boots: BTreeMap<u64, u64>,
-    /// The time at which the operators learn of the last disaster.
+    /// The time at which the operators will be told that the primary appears to be lost.
     alarms_at_ms: Option<u64>,
     /// The time at which slow disks recover.
     disks_recover_at_ms: Option<u64>,
     opened: Option<SessionId>,
     /// The time of each node's scheduled power cut.
     power_cuts: BTreeMap<u64, u64>,
-    /// The nodes to isolate at each time. An empty list repairs all links.
+    /// Scheduled network changes: the nodes to isolate, by time. An empty list repairs all links.
     links: BTreeMap<u64, Vec<u64>>,
 }
 
@@ -127,7 +133,7 @@ pub(crate) fn one_of<T: Clone>(these: &[T]) -> Option<T> {
     these.get(at).cloned()
 }
 
-/// The node slots of each centre, by role.
+/// The machine numbers (1 to 6) of the current primary and of the current secondary.
 struct CentreSlots {
     primary: Vec<u64>,
     secondary: Vec<u64>,
@@ -148,8 +154,8 @@ impl CentreSlots {
     }
 }
 
-/// Picks a node whose disk can safely be lost, so that its peers still hold every acknowledged
-/// write. Returns `None` until the cluster has fully recovered from the previous loss.
+/// Picks a node whose disk can be destroyed without losing an acknowledged write. Returns `None`
+/// unless the cluster is fully healthy, with every earlier lost node replaced.
 fn expendable_node(world: &World) -> Option<u64> {
     let is_idle = {
         let operators = world.shared.operators();
@@ -203,6 +209,9 @@ impl Chaos {
         if self.disks_recover_at_ms.take_if(|at| *at <= now).is_some() {
             all().for_each(|id| world.clear_stall(id));
         }
+        if let Some(scenario) = world.shared.scenario() {
+            return self.step_in_scenario(world, scenario);
+        }
         if now.is_multiple_of(OPENING_POLL_MS) {
             self.poll_openings(world);
         }
@@ -219,8 +228,58 @@ impl Chaos {
         self.inject(world, kind);
     }
 
-    /// After some session openings, makes every node purge its log and lose power before the
-    /// genesis is written to disk.
+    /// Injects faults in a `Scenario` run: an outage of the secondary if operators requested one,
+    /// and otherwise only brief faults, so that the scenario can make progress.
+    fn step_in_scenario(&mut self, world: &mut World, scenario: Scenario) {
+        let wanted = world.shared.operators().scenario.wanted_outage.take();
+        if let Some(outage) = wanted {
+            self.start_secondary_outage(world, outage);
+        }
+        let now = world.shared.now_ms();
+        if now < self.next_ms {
+            return;
+        }
+        let is_first = self.next_ms == 0;
+        self.next_ms = now + dice::between(CALM_IN_SCENARIO_MS.0, CALM_IN_SCENARIO_MS.1);
+        // People first need time to set up 2FA and to log in.
+        if is_first {
+            return;
+        }
+        let mut kinds = KINDS.to_vec();
+        if scenario.has_scheduled_drills() {
+            // A node that loses its disk also loses its promise not to open a session.
+            kinds.retain(|kind| !matches!(kind, FaultKind::Loss | FaultKind::Disaster));
+        } else if scenario == Scenario::Promotion && !dice::once_in(4) {
+            kinds = vec![FaultKind::Disaster];
+        }
+        let Some(kind) = one_of(&kinds) else { return };
+        self.inject(world, kind);
+        let recovery = now + dice::between(BRIEF_MS.0, BRIEF_MS.1);
+        self.links.insert(recovery, Vec::new());
+        self.disks_recover_at_ms = Some(recovery);
+    }
+
+    /// Powers off or isolates the secondary. No other fault begins meanwhile.
+    fn start_secondary_outage(&mut self, world: &mut World, outage: SecondaryOutage) {
+        let Some(CentreSlots { secondary, .. }) = CentreSlots::from_world(world) else {
+            return;
+        };
+        world.shared.count("fault:SecondaryOutage");
+        let back = world.shared.now_ms() + outage.ms;
+        self.next_ms = self.next_ms.max(back + BRIEF_MS.0);
+        self.links = BTreeMap::from([(back, Vec::new())]);
+        world.repair_links();
+        if !outage.is_power_cut {
+            return isolate(world, &secondary);
+        }
+        for id in secondary {
+            world.crash(id, true);
+            self.boots.insert(id, back);
+        }
+    }
+
+    /// Looks for a newly opened session. Sometimes it then makes every node purge its log and lose
+    /// power before the branch's genesis is written to disk.
     fn poll_openings(&mut self, world: &mut World) {
         let Some(state) = world.shared.latest() else {
             return;
@@ -367,7 +426,8 @@ impl Chaos {
                 }
                 0
             }
-            // Acknowledged entries are still in flight when the secondary is frozen.
+            // Hold messages back, so that entries, possibly acknowledged ones, are still in flight
+            // when operators freeze the secondary's nodes for a promotion.
             5 => {
                 world.hold(&primary, &secondary);
                 let (least, most) = HELD_MS;
@@ -381,7 +441,8 @@ impl Chaos {
     }
 
     /// Slows the disks of the primary's followers, so that the secondary receives entries long
-    /// before they are committed. Returns the delay until the (false) alarm.
+    /// before they are committed. Returns the delay until operators are wrongly told that the
+    /// primary is lost.
     fn slow_down(&mut self, world: &mut World, primary: &[u64]) -> u64 {
         let leads = leader(world);
         let (least, most) = SLOW_MS;
@@ -427,8 +488,9 @@ fn leader(world: &World) -> Option<u64> {
     latest.map(|(id, _)| id)
 }
 
-/// Isolates the leader with one node of the secondary, so that its log grows uncommitted while the
-/// others elect a new leader. Returns the approximate time until that leader serves.
+/// Cuts the leader and one node of the secondary off from the rest of the primary. The leader
+/// appends entries that it cannot commit, while the others elect a new leader. Returns the
+/// approximate time until the new leader serves.
 fn isolate_leader(world: &World, primary: &[u64], secondary: &[u64]) -> u64 {
     let (Some(leader), Some(one)) = (leader(world), one_of(secondary)) else {
         return 0;

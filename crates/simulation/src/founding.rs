@@ -1,5 +1,6 @@
-//! The simulated cluster's bootstrap record. Its timetable has one session per centre every day, so
-//! the secondary always has one to open.
+//! Builds the simulated cluster's initial configuration. Its timetable has one session per centre
+//! every day, so there is always a next session at the secondary. In a `Scenario` run, the service
+//! is always open instead.
 
 use std::collections::BTreeSet;
 
@@ -14,14 +15,16 @@ use domain::{CentreName, NodeId, OperatorId, SessionId, UnixMs};
 use crate::edge::{self, Callers};
 use crate::operator::StoredBackup;
 use crate::world::net;
-use crate::world::{EAST, EPOCH_MS, WEST, host};
+use crate::world::{EAST, EPOCH_MS, Scenario, WEST, host};
 
-/// The number of days with sessions: more than any run reaches.
+/// The number of days that the timetable covers. No run gets that far.
 const DAYS: u64 = 90;
+/// The number of days with a drill, in a `Scenario` whose timetable lists drills.
+const DRILL_DAYS: u64 = 8;
 pub(crate) const HOUR_MS: u64 = 3_600_000;
 /// The local hour of the day at which every simulation begins.
 const BEGINS_AT: u64 = 16;
-/// Each operator's name, and the byte that fills its key pin.
+/// Each operator's name, and a byte that is repeated to form the fingerprint of their key.
 pub(crate) const OPERATORS: [(&str, u8); 2] = [("op1", 1), ("op2", 2)];
 
 fn session(name: &str, day: u64, hour: u64) -> Option<Session> {
@@ -47,29 +50,38 @@ fn session(name: &str, day: u64, hour: u64) -> Option<Session> {
     })
 }
 
-fn calendar() -> Calendar {
-    let sessions: Vec<Session> = (0..DAYS)
-        .flat_map(|day| [session("east", day, 9), session("west", day, 11)])
-        .flatten()
-        .collect();
+fn calendar(scenario: Option<Scenario>) -> Calendar {
+    let sessions: Vec<Session> = match scenario {
+        None => (0..DAYS)
+            .flat_map(|day| [session("east", day, 9), session("west", day, 11)])
+            .flatten()
+            .collect(),
+        Some(scenario) if scenario.has_scheduled_drills() => (1..=DRILL_DAYS)
+            .filter_map(|day| session("west", day, 11))
+            .collect(),
+        Some(_) => Vec::new(),
+    };
     let timetable = Timetable {
         days_named: sessions.iter().map(|session| session.day).collect(),
         sessions,
+        always_open: scenario.is_some(),
         ..Timetable::default()
     };
     Calendar::new(timetable, BTreeSet::new())
 }
 
-/// Picks the initial replication mode: sometimes `strict`, otherwise `sync`.
-fn protection() -> Mode {
-    if dice::once_in(3) {
+/// Picks the initial replication mode: sometimes `strict`, otherwise `sync`. Scheduled drills need
+/// `sync`, because under `strict` a primary that is cut off can do nothing.
+fn protection(scenario: Option<Scenario>) -> Mode {
+    if !scenario.is_some_and(Scenario::has_scheduled_drills) && dice::once_in(3) {
         Mode::Strict
     } else {
         Mode::Sync
     }
 }
 
-/// Picks the retention of request records: sometimes the maximum, so that they outlive a drill.
+/// Picks how long a line remembers request ids for deduplication. Half of the time this is the
+/// maximum, so that the ids are still remembered after a drill.
 pub(crate) fn request_life_ms() -> u64 {
     if dice::once_in(2) {
         24 * HOUR_MS
@@ -78,8 +90,8 @@ pub(crate) fn request_life_ms() -> u64 {
     }
 }
 
-/// Returns a bootstrap record with two centres of three nodes, and two operators.
-pub(crate) fn founding(callers: &Callers) -> Option<Founding> {
+/// Returns a cluster's initial configuration, with two centres of three nodes, and two operators.
+pub(crate) fn founding(callers: &Callers, scenario: Option<Scenario>) -> Option<Founding> {
     let centre = |name: &str, nodes: [u64; 3]| {
         let node = |id| cluster::Node {
             id: NodeId(id),
@@ -105,11 +117,11 @@ pub(crate) fn founding(callers: &Callers) -> Option<Founding> {
         front_ends: vec![callers.front_end()?],
         back_ends: vec![callers.back_end()?],
         policy: Policy {
-            protection: protection(),
+            protection: protection(scenario),
             request_life_ms: request_life_ms(),
             ..Policy::default()
         },
-        calendar: calendar(),
+        calendar: calendar(scenario),
         simulated_clock: false,
         clock_offset_ms: 0,
         keys: Vec::new(),
@@ -118,7 +130,7 @@ pub(crate) fn founding(callers: &Callers) -> Option<Founding> {
     })
 }
 
-/// Returns the bootstrap record of a cluster restored from this backup, on the same machines.
+/// Returns the initial configuration of a cluster restored from this backup, on the same machines.
 pub(crate) fn restored(stored: &StoredBackup, now: UnixMs) -> Option<Founding> {
     let restored = Restored {
         backup: stored.backup.clone(),
@@ -130,6 +142,6 @@ pub(crate) fn restored(stored: &StoredBackup, now: UnixMs) -> Option<Founding> {
     Some(Founding {
         policy: stored.state.policy().clone(),
         restored: Some(Box::new(restored)),
-        ..founding(&edge::RESTORED)?
+        ..founding(&edge::RESTORED, None)?
     })
 }

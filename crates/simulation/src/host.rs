@@ -18,7 +18,7 @@ use crate::world::net;
 use crate::world::{Shared, base_file, data};
 use crate::{edge, operator};
 
-/// A machine's clock, including its faulty offset but not the time that the simulation skips.
+/// A machine's clock. It includes any injected error, but excludes the simulation's jumps forward.
 struct MachineClock {
     shared: Arc<Shared>,
     offset_ms: Arc<AtomicI64>,
@@ -31,8 +31,8 @@ impl Clock for MachineClock {
     }
 }
 
-/// The node's production `HoldoverClock`. Skipped time is added to its result, so that it does not
-/// detect a skip as a clock step.
+/// The clock that a node reads: the production `HoldoverClock`, plus the time that the simulation
+/// has skipped. That time is added last, or `HoldoverClock` would treat each skip as a clock fault.
 struct HostClock {
     shared: Arc<Shared>,
     holdover: HoldoverClock<MachineClock>,
@@ -81,13 +81,13 @@ async fn run_node(id: u64, shared: &Arc<Shared>) -> Result<String, String> {
         base_clock: Arc::new(clock),
         mails_notices: false,
         versions: Versions::default(),
-        // Approvals have no signatures here.
+        // Simulated operators do not sign their approvals, so skip the verification.
         order_verifier: Arc::new(|_, _| Ok(())),
     };
     let node = Node::open(config)
         .await
         .map_err(|error| error.to_string())?;
-    // The edge stops only with its process.
+    // The gRPC handlers never get a stop signal. They end with the node's process.
     let (_stop, stopping) = tokio::sync::watch::channel(false);
     let edge = edge::open(node.clone(), shared, stopping)?;
     shared.begin(id, node.clone());
@@ -104,7 +104,7 @@ async fn run_node(id: u64, shared: &Arc<Shared>) -> Result<String, String> {
         .serve_with_incoming(incoming);
     tokio::select! {
         served = served => Err(format!("{served:?}")),
-        served = edge::serve(&edge) => Err(format!("its edge stopped: {served:?}")),
+        served = edge::serve(&edge, shared.scenario()) => Err(format!("its edge stopped: {served:?}")),
         failed = main_line_failure(&node) => Ok(failed),
         new_id = node.membership().replacement_id() => {
             shared.operators().wiped.insert(node.id(), node.main().reference().epoch);
@@ -132,7 +132,8 @@ async fn main_line_failure(node: &Node) -> String {
     }
 }
 
-/// Compacts a log at random intervals, and the main line's whenever the fault injector requests it.
+/// Compacts one of the node's Raft logs at random intervals. Also compacts the main line's log
+/// whenever the fault injector requests it.
 async fn compact(node: Node, shared: Arc<Shared>) {
     loop {
         let pause = Duration::from_millis(dice::between(2_000, 15_000));
@@ -147,7 +148,7 @@ async fn compact(node: Node, shared: Arc<Shared>) {
 async fn compact_some(node: &Node) {
     let branch = node.branch().filter(|_| dice::once_in(3));
     let line = branch.unwrap_or_else(|| node.main());
-    // This fails if the line has stopped.
+    // Ignore the error, which means that the line has stopped.
     let _stopped = line.trigger_snapshot().await;
     tokio::time::sleep(Duration::from_millis(dice::between(50, 500))).await;
     if let Some(upto) = line.snapshot_index().filter(|_| dice::once_in(2)) {

@@ -1,26 +1,30 @@
-//! Bugs that can be planted to test the checks, each with its expected symptoms. A run that fails
-//! in another way, such as a timeout, has not detected the bug.
+//! Deliberate bugs that test the simulation's checks, each with its expected failure messages. A
+//! run that fails in another way, such as a timeout, has not detected the bug.
 
 use domain::apply::planted::Fault;
 
-/// A plantable bug and the failure messages that reveal it.
+/// A deliberate bug that `--plant` can enable, and the failure messages that reveal it.
 pub(crate) struct PlantedBug {
     pub(crate) name: &'static str,
     pub(crate) fault: Fault,
-    /// The failure message must contain one of these.
+    /// The run has detected the bug only if its failure message contains one of these strings.
     symptoms: &'static [&'static str],
 }
 
-/// An assertion failed in openraft, recognised by its source path.
+/// Symptom: an assertion failed in openraft. The panic message then has that crate's source path.
 const ENGINE: &str = "openraft";
-/// Two nodes applied different entries at the same index.
+/// Symptom: two nodes applied different entries at the same index.
 const LOGS: &str = "one log";
-/// An acknowledged write was lost when no such loss was allowed.
+/// Symptom: an acknowledged write was lost when no such loss was allowed.
 const LOST: &str = "I11";
-/// A node applied an entry that does not continue its audit trail.
+/// Symptom: a node applied an entry whose audit record does not follow the node's previous one.
 const TRAILS: &str = "does not belong to this trail";
-/// A read returned a stale value, or one that was never committed.
+/// Symptom: a read returned a stale value, or one that was never committed.
 const ORDER: &str = "is not linearizable";
+/// Symptom: a single-use value, such as a one-time code, was accepted twice.
+const REUSED: &str = "I6: accepted twice";
+/// Symptom: a token was active after a logout, a password change or a suspension.
+const REVIVED: &str = "had ended";
 
 const fn planted(
     name: &'static str,
@@ -34,7 +38,7 @@ const fn planted(
     }
 }
 
-pub(crate) static ALL: [PlantedBug; 21] = [
+pub(crate) static ALL: [PlantedBug; 26] = [
     planted(
         "early-acknowledgement",
         Fault::EarlyAcknowledgement,
@@ -91,6 +95,27 @@ pub(crate) static ALL: [PlantedBug; 21] = [
         "eviction-without-floor",
         Fault::EvictionWithoutFloor,
         &["ran twice"],
+    ),
+    planted("uncarried-steps", Fault::UncarriedSteps, &[REUSED]),
+    planted(
+        "promotion-keeps-tokens",
+        Fault::PromotionKeepsTokens,
+        &["survived a promotion", REUSED, REVIVED],
+    ),
+    planted(
+        "missed-without-promises",
+        Fault::MissedWithoutPromises,
+        &["both centres serve"],
+    ),
+    planted(
+        "shadow-ends-tokens",
+        Fault::ShadowEndsTokens,
+        &["for no reason"],
+    ),
+    planted(
+        "shadow-ignores-main-line",
+        Fault::ShadowIgnoresMainLine,
+        &[REVIVED],
     ),
 ];
 

@@ -19,15 +19,19 @@ use crate::planted::{self, PlantedBug};
 use crate::world::trace::Trace;
 use crate::world::{World, all};
 
-/// The range of the fault injection phase's length.
+/// The shortest and longest time for which a run injects faults.
 const CHAOS_MS: (u64, u64) = (15_000, 60_000);
-/// The odds that a run with a backup continues with a restore, and the length of its fault phase.
+/// The shortest and longest time for which a `Scenario` run injects faults. It is long enough for
+/// two or three drills or promotions.
+const CHAOS_SCENARIO_MS: (u64, u64) = (50_000, 70_000);
+/// One in this many runs that took a backup goes on to restore it. The restored cluster then gets
+/// faults for a time within `CHAOS_RESTORED_MS`.
 const RESTORES_ONCE_IN: u64 = 6;
 const CHAOS_RESTORED_MS: (u64, u64) = (5_000, 25_000);
-/// One seed in this many ends with all clocks ahead, unless it ends with a restore.
+/// One run in this many ends by setting all clocks ahead, unless it ends by restoring a backup.
 const CLOCK_INCIDENT_ONCE_IN: u64 = 4;
 const EIGHT_HOURS_MS: i64 = 8 * 3_600_000;
-/// The latest time after a restore at which some nodes lose power.
+/// After a restore, some nodes lose power within this time.
 const FIRST_CUT_MS_MAX: u64 = 1_500;
 /// The deadline for initialising the cluster.
 const INITIALISED_MS_MAX: u64 = 60_000;
@@ -35,9 +39,9 @@ const INITIALISED_MS_MAX: u64 = 60_000;
 const IDLE_MS_MAX: u64 = 120_000;
 /// The deadline for serving every client after the operators have finished.
 const SERVED_MS_MAX: u64 = 60_000;
-/// The deadline for all nodes to converge after the last request.
+/// The time that all nodes have, after the last request, to apply the same log entry.
 const SETTLED_MS_MAX: u64 = 60_000;
-/// The interval between comparisons of the nodes.
+/// The interval at which the invariants are checked on all running nodes.
 const CHECK_EVERY_MS: u64 = 20;
 /// The interval between linearizability checks.
 const LINEARIZE_EVERY_MS: u64 = 10_000;
@@ -67,8 +71,8 @@ fn options() -> Option<RunOptions> {
     })
 }
 
-/// Sends the nodes' logs to stderr. Call this on a separate thread: a thread seeds its hash maps on
-/// first use, and the run's hash order must not depend on whether logging is on.
+/// Sends the nodes' logs to stderr. Call this on a separate thread. Setting up logging creates hash
+/// maps, which would change the main thread's hash seeds, and so the course of the run.
 fn log() {
     tracing_subscriber::fmt()
         .with_env_filter(tracing_subscriber::EnvFilter::from_default_env())
@@ -77,7 +81,8 @@ fn log() {
         .init();
 }
 
-/// Runs the given seed and prints the verdict on the last line, or lists the plantable bugs.
+/// Runs the given seed and prints the verdict on the last line. With `--faults`, lists the
+/// deliberate bugs that `--plant` can enable instead.
 pub(crate) fn main() -> ExitCode {
     if std::env::args().any(|argument| argument == "--faults") {
         for planted in &planted::ALL {
@@ -99,11 +104,11 @@ pub(crate) fn main() -> ExitCode {
         default_hook(panic);
         report(seed, planted, &panic.to_string());
         println!("seed {seed}: violated; by a panic");
-        // Otherwise the runtime would continue without the panicked task.
+        // Exit here, or the runtime would continue without the task that panicked.
         std::process::exit(1);
     }));
-    // Replace the system's randomness and clock: they decide hash map order, and when HTTP/2
-    // forgets a reset stream.
+    // Replace the system's randomness and clock, to keep the run deterministic. They decide the
+    // order of hash maps, and the time at which HTTP/2 forgets a reset stream.
     mad_turmoil::rand::set_rng(StdRng::seed_from_u64(seed));
     let _clocks = SimClocksGuard::init();
     domain::apply::planted::plant(planted.map(|planted| planted.fault));
@@ -134,7 +139,8 @@ pub(crate) fn main() -> ExitCode {
     }
 }
 
-/// Prints the violation, whether a planted bug explains it, and the command to replay the run.
+/// Prints the violation and the command to replay the run. If a deliberate bug is enabled, also
+/// prints whether it explains the violation.
 fn report(seed: u64, planted: Option<&PlantedBug>, why: &str) {
     println!("seed {seed}: DOES NOT HOLD: {why}");
     let mut plant = String::new();
@@ -173,11 +179,15 @@ impl Run {
         if now.is_multiple_of(LINEARIZE_EVERY_MS) {
             let claims = self.observations.promotions.claims(&self.world)?;
             checks::linear(&self.world.shared.record().history, &claims)?;
+            if self.world.shared.scenario().is_some() {
+                checks::people(&self.world, &claims)?;
+            }
         }
         Ok(())
     }
 
-    /// Advances the simulation until `holds` succeeds. On timeout, reports its last error.
+    /// Advances the simulation until `holds` succeeds. On timeout, reports the last error from
+    /// `holds`.
     fn until(
         &mut self,
         what: &str,
@@ -206,6 +216,9 @@ impl Run {
 
     fn execute(&mut self, seed: u64) -> Result<(), String> {
         self.wait_until_initialised()?;
+        if self.world.shared.scenario().is_some() {
+            return self.run_with_faults(CHAOS_SCENARIO_MS);
+        }
         self.run_with_faults(CHAOS_MS)?;
         let stored = one_of(&self.world.shared.operators().backups);
         match stored.filter(|_| dice::once_in(RESTORES_ONCE_IN)) {
@@ -215,8 +228,9 @@ impl Run {
         }
     }
 
-    /// All clocks run eight hours ahead for a few seconds. Running nodes must ignore that. Nodes that
-    /// start with the wrong time cannot detect it, so an operator must then repair the clock.
+    /// Sets all clocks eight hours ahead for a few seconds. A running node must ignore the jump.
+    /// With `from_start`, the nodes restart with the wrong time and cannot detect it, so an
+    /// operator must repair the main line's clock.
     fn clock_incident(&mut self, from_start: bool) -> Result<(), String> {
         let shared = Arc::clone(&self.world.shared);
         shared.count(&format!("fault:AllClocksAhead:from-start={from_start}"));
@@ -359,7 +373,7 @@ impl Run {
             SETTLED_MS_MAX,
             checks::settled,
         )?;
-        // A final read of each register reveals lost writes.
+        // Read each test value of the linearizability check once more, to reveal any lost write.
         let settled = self.world.shared.record().history.moment();
         self.until("every register is read", SETTLED_MS_MAX, move |world| {
             let is_read = world.shared.record().history.is_read_since(settled);
@@ -369,6 +383,7 @@ impl Run {
         let claims = self.observations.promotions.claims(&self.world)?;
         let lost = checks::marks(&self.world, &claims)?;
         checks::people(&self.world, &claims)?;
+        self.observations.floors.check_pauses(&self.world)?;
         checks::backups(&self.world)?;
         self.observations.check_boundary_outcomes(&self.world)?;
         let operations = checks::linear(&self.world.shared.record().history, &claims)?;

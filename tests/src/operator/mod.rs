@@ -7,3 +7,4 @@ pub mod migration;
 pub mod participant;
 pub mod policy;
 pub mod session;
+pub mod shadow;

@@ -59,6 +59,7 @@ impl Cluster {
         let session = S2.parse().unwrap();
         let named = match plan_act {
             PlanAct::Abandon => domain::schedule::session::Act::Abandon(session),
+            PlanAct::Resume => domain::schedule::session::Act::Resume(session),
             PlanAct::Open | PlanAct::Unspecified => domain::schedule::session::Act::Open(session),
         };
         let act = Act::Session(named, plan.plan_digest.parse().unwrap());

@@ -125,7 +125,7 @@ async fn account_is_created_and_deleted_and_its_id_cannot_be_reused_r10() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn password_reset_needs_the_channel_and_channel_reset_needs_the_password_s26() {
+async fn resetting_one_login_factor_requires_the_user_to_prove_the_other_factor_s26() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let maker = cluster.with_card(&CHEUNG).await;
@@ -215,7 +215,7 @@ async fn password_reset_needs_the_channel_and_channel_reset_needs_the_password_s
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn email_change_delays_codes_and_blocks_resets_by_its_maker_and_checker() {
+async fn administrators_who_changed_an_email_cannot_immediately_reset_that_password() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let maker = cluster.with_card(&CHEUNG).await;

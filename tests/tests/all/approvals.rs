@@ -74,7 +74,7 @@ fn open_operation(id: &str, plan: &str) -> Act {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn s34_approval_counts_only_if_signed_by_its_sender_for_that_operation() {
+async fn s34_approval_counts_only_if_its_sender_signed_it_for_that_exact_operation() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.shut_at("2023-06-10 20:01").await;
     let plan = plan_digest_for(&cluster, S2).await;
@@ -230,6 +230,7 @@ async fn register(
     let flags = caller::Register {
         certificate: certificate.to_path_buf(),
         portal: Vec::new(),
+        drill: false,
         connection: connection(cluster, "profile.toml", Some(name)),
         change: change(),
     };
@@ -247,9 +248,11 @@ pub(super) async fn issue_and_register(cluster: &Cluster, caller: &str, kind: &s
 async fn grant(cluster: &Cluster, name: &str, runs: u32) -> Result<(), Failure> {
     let flags = script::Grant {
         script: "saturday".to_owned(),
-        session: S2.to_owned(),
+        session: Some(S2.to_owned()),
+        shadow: false,
+        participants: Vec::new(),
         acts: vec![script::Act::Open, script::Act::Close, script::Act::Rollover],
-        from: "2023-06-10 20:00".to_owned(),
+        from: Some("2023-06-10 20:00".to_owned()),
         until: "2023-06-11 02:00".to_owned(),
         runs: Some(runs),
         connection: connection(cluster, "profile.toml", Some(name)),
@@ -389,7 +392,7 @@ async fn script_can_run_only_the_operations_that_two_operators_granted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn retired_caller_is_rejected_within_a_second_and_its_tokens_are_revoked_s32() {
+async fn deregistered_caller_is_rejected_by_every_node_within_a_second_s32() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let token = cluster.with_card(&CHAN).await;
@@ -402,11 +405,13 @@ async fn retired_caller_is_rejected_within_a_second_and_its_tokens_are_revoked_s
         holder,
         key,
         portals: Vec::new(),
+        drill: false,
     });
     let taken = Act::Register(RegistrationTerms {
         holder: CallerId::Script("night".parse().unwrap()),
         key: first_key(&cluster).await,
         portals: Vec::new(),
+        drill: false,
     });
     for (operation, key, expected) in [
         (&operation, first_key(&cluster).await, "APPROVAL_DIFFERS"),

@@ -44,7 +44,7 @@ async fn list(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_filter_returns_exactly_the_matching_records() {
+async fn each_audit_filter_returns_exactly_the_matching_records() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.with_card(&NG).await;
@@ -191,7 +191,7 @@ fn is_event(line: &str, kind: &str) -> impl Fn(&str, &What) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn administrator_reads_only_own_participant_and_each_read_is_recorded_once() {
+async fn administrator_can_read_only_the_audit_records_of_their_own_firm() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let token = cluster.with_card(&CHEUNG).await;
@@ -240,7 +240,7 @@ async fn administrator_reads_only_own_participant_and_each_read_is_recorded_once
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn watch_resumes_from_its_position_and_reports_branch_start_and_end() {
+async fn audit_stream_resumes_from_a_saved_position_and_follows_a_branch_from_start_to_end() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let endpoint = cluster.operators_at("west").into_iter().next().unwrap();
@@ -316,7 +316,7 @@ async fn watch_resumes_from_its_position_and_reports_branch_start_and_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn checkpoint_verifies_with_the_cluster_public_key() {
+async fn signed_audit_checkpoint_verifies_with_the_cluster_public_key() {
     let cluster = Box::pin(Cluster::start()).await;
     let mut keys = Vec::new();
     for endpoint in cluster.operators(1) {
@@ -363,7 +363,7 @@ async fn export_error(endpoint: &Endpoint, line: &str) -> Option<Status> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn export_error_for_a_damaged_checkpoint_names_its_folder() {
+async fn audit_export_error_for_a_damaged_checkpoint_names_its_folder() {
     let cluster = Box::pin(Cluster::start()).await;
     let endpoint = &cluster.operators(1)[0];
     let trails = cluster

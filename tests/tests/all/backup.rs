@@ -187,7 +187,7 @@ async fn assert_old_certificates_rejected(old: &Cluster, new: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn restored_node_starts_only_with_its_own_image_and_data() {
+async fn restored_node_refuses_to_start_with_a_missing_altered_or_foreign_restore_image() {
     let mut old = Box::pin(Cluster::start()).await;
     let first = settled(|| old.backup("one")).await.unwrap();
     old.serves_at("2023-06-10 18:00").await;

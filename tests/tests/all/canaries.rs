@@ -41,9 +41,11 @@ async fn grant(cluster: &Cluster) {
     for operator in ["alice", "bob"] {
         let flags = script::args::Script::Grant(script::args::Grant {
             script: "saturday".to_owned(),
-            session: S2.to_owned(),
+            session: Some(S2.to_owned()),
             acts: vec![script::args::Act::Canary],
-            from: "2023-06-10 17:00".to_owned(),
+            shadow: false,
+            participants: Vec::new(),
+            from: Some("2023-06-10 17:00".to_owned()),
             until: "2023-06-11 02:00".to_owned(),
             runs: None,
             connection: connection(cluster, "profile.toml", Some(operator)),
@@ -135,7 +137,7 @@ async fn wait_for_login(cluster: &Cluster, prober: &Prober, dir: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn canary_and_prober_follow_a_drill_across_restarts() {
+async fn canary_login_probes_track_the_serving_centre_through_a_drill_and_restarts() {
     let cluster = Box::pin(Cluster::start()).await;
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path();
@@ -207,11 +209,10 @@ async fn canary_and_prober_follow_a_drill_across_restarts() {
     assert_eq!((evidence.forgotten_count, evidence.answered.len()), (1, 0));
     cluster.at("2023-06-10 23:02").await;
     let checks = canary(&cluster, dir).verify_after_rollover().await.unwrap();
-    assert_eq!(
-        checks.iter().filter(|it| it.passed).count(),
-        3,
-        "{checks:?}"
-    );
+    assert!(checks.iter().all(|it| it.passed), "{checks:?}");
+    // The branch's token is an hour old, so its refusal proves nothing.
+    let untested: Vec<bool> = checks.iter().map(|it| it.untested.is_some()).collect();
+    assert_eq!(untested, [false, false, true], "{checks:?}");
     wait_for_login(&cluster, &prober, dir).await;
     prober.stop().await.unwrap();
     assert_eq!(cluster.matrix().await, []);
@@ -240,7 +241,7 @@ async fn canary_and_prober_follow_a_drill_across_restarts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn canary_calls_need_two_operators_and_a_grant_and_reach_no_real_account() {
+async fn canary_rpcs_are_rejected_until_two_operators_enable_them_and_authorise_the_script() {
     let cluster = Box::pin(Cluster::start()).await;
     let folder = tempfile::tempdir().unwrap();
     cluster.serves_at("2023-06-10 18:00").await;
@@ -301,7 +302,7 @@ async fn canary_calls_need_two_operators_and_a_grant_and_reach_no_real_account()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn prober_finds_the_writes_that_the_secondary_never_received() {
+async fn canary_probes_detect_acknowledged_writes_that_the_secondary_never_received() {
     let mut cluster = Box::pin(Cluster::start()).await;
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path();
@@ -311,13 +312,16 @@ async fn prober_finds_the_writes_that_the_secondary_never_received() {
     canary(&cluster, dir).set_up().await.unwrap();
     cluster.at("2023-06-10 22:00").await;
     let prober = Prober::start(&canary(&cluster, dir), Prober::INTERVAL).unwrap();
-    wait_for_login(&cluster, &prober, dir).await;
+    assert!(prober.wait_for_canary(LIMIT).await);
+    // The session is due but not open, so a person would have been refused.
+    let refused = Measurements::read(dir).unwrap().samples;
+    assert_eq!(refused[0].error.as_deref(), Some("SESSION_CLOSED"));
 
     // Replication degrades, and the primary acknowledges a login alone.
     for node in 4..=6 {
         cluster.stop(node).await;
     }
-    assert!(prober.wait_for_login(LIMIT).await);
+    assert!(prober.wait_for_canary(LIMIT).await);
     cluster.stop_all_and_start(&[4, 5, 6]).await;
     cluster.send_to(WEST);
     until("the secondary opens the session", async || {
@@ -332,8 +336,9 @@ async fn prober_finds_the_writes_that_the_secondary_never_received() {
     let mut survived: Vec<bool> = measured.writes.iter().map(|it| it.survived).collect();
     survived.dedup();
     assert_eq!(survived, [true, false], "{measured:?}");
-    let failed = |it: &Sample| it.probe == Probe::Login && it.error.is_some();
-    assert!(measured.samples.iter().any(failed), "{measured:?}");
+    let served = |it: &&Sample| it.probe == Probe::Login && it.error.is_none();
+    let first = measured.samples.iter().find(served).unwrap();
+    assert_eq!(first.centre, WEST, "{measured:?}");
     assert_eq!(measured.notes, [] as [&str; 0], "the prober never paused");
     cluster.end().await;
 }

@@ -113,7 +113,7 @@ async fn switchover_moves_logins_and_keeps_tokens_valid() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_switchover_is_refused_while_a_check_fails_and_changes_nothing() {
+async fn switchover_is_rejected_and_changes_nothing_while_a_pre_flight_check_fails() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     wait_until_protected(&cluster).await;
@@ -231,7 +231,7 @@ async fn two_operators_promote_the_other_centre_when_the_primary_is_lost() {
     cluster.with_card(&WONG).await;
     assert!(
         !cluster.is_valid(&token, token.scope()).await,
-        "a promotion must end all tokens"
+        "a promotion that may have lost writes must end all tokens"
     );
     // After a restart, the old primary receives the promotion order and stops serving.
     cluster.restart(1).await;
@@ -287,7 +287,7 @@ pub(crate) async fn release(cluster: &Cluster, node: u64) -> Result<Vec<u64>, St
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn releasing_a_promotion_assessment_leaves_the_primary_unaffected() {
+async fn cancelling_a_promotion_after_its_assessment_leaves_the_primary_serving() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     wait_until_protected(&cluster).await;
@@ -313,7 +313,7 @@ async fn releasing_a_promotion_assessment_leaves_the_primary_unaffected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn primary_frozen_by_an_interrupted_promotion_serves_again_after_release() {
+async fn primary_frozen_by_an_interrupted_promotion_serves_again_once_it_is_unfrozen() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     wait_until_protected(&cluster).await;

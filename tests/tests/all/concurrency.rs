@@ -34,7 +34,7 @@ async fn submit(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_of_a_hundred_submissions_of_a_valid_code_succeeds_s5_s6() {
+async fn only_one_of_a_hundred_concurrent_logins_with_the_same_totp_code_succeeds_s5_s6() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;

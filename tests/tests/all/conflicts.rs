@@ -158,7 +158,7 @@ fn assert_reason_in(refusal: Status, reasons: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_of_two_identical_concurrent_switchovers_gets_already_so() {
+async fn only_one_of_two_identical_concurrent_switchovers_succeeds() {
     let cluster = Box::pin(Cluster::start()).await;
     wait_for_checks(&cluster, WEST).await;
     let (alice, bob) = tokio::join!(
@@ -359,7 +359,7 @@ async fn only_one_of_a_concurrent_promotion_and_switchover_succeeds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn concurrent_promotions_at_two_nodes_produce_one_promotion_order() {
+async fn promotions_started_concurrently_at_two_nodes_result_in_a_single_promotion() {
     let cluster = Box::pin(Cluster::start()).await;
     wait_for_checks(&cluster, WEST).await;
     let both = tokio::join!(promote_west(&cluster, 4), promote_west(&cluster, 5));
@@ -392,7 +392,7 @@ async fn concurrent_promotions_at_two_nodes_produce_one_promotion_order() {
 
 /// Bob unfreezes the nodes while both operators start a promotion.
 #[tokio::test(flavor = "multi_thread")]
-async fn promotion_racing_a_release_completes_or_leaves_all_nodes_unfrozen() {
+async fn promotion_racing_an_unfreeze_either_completes_or_leaves_all_nodes_unfrozen() {
     let cluster = Box::pin(Cluster::start()).await;
     wait_for_checks(&cluster, WEST).await;
     let (released, promotion) = tokio::join!(release(&cluster, 5), promote_west(&cluster, 4));
@@ -439,7 +439,7 @@ async fn promotion_racing_a_release_completes_or_leaves_all_nodes_unfrozen() {
 /// Releases east's nodes at varying times: before the promotion reads them, before the promotion
 /// order, and after it. The reported loss must cover every write that east acknowledged alone.
 #[tokio::test(flavor = "multi_thread")]
-async fn reported_loss_is_an_upper_bound_when_old_primary_is_released_concurrently_i11() {
+async fn reported_loss_covers_all_lost_writes_even_if_the_old_primary_is_unfrozen_meanwhile_i11() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     wait_until_protected(&cluster).await;

@@ -69,7 +69,7 @@ async fn finalised_evidence(cluster: &Cluster) -> Evidence {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn promotion_during_a_drill_is_no_slower_and_finalises_the_branch_evidence() {
+async fn promotion_during_a_drill_is_no_slower_than_without_a_drill() {
     let mut baseline = Box::pin(Cluster::start()).await;
     baseline.serves_at("2023-06-10 18:00").await;
     wait_until_protected(&baseline).await;
@@ -172,7 +172,7 @@ async fn promotion_during_a_drill_is_no_slower_and_finalises_the_branch_evidence
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn drill_is_abandoned_and_monday_opens_after_the_secondary_is_lost() {
+async fn drill_can_be_abandoned_after_the_secondary_is_lost_so_the_next_business_day_opens() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.session_2().await;
     let token = cluster.with_card(&WONG).await;
@@ -184,10 +184,10 @@ async fn drill_is_abandoned_and_monday_opens_after_the_secondary_is_lost() {
     cluster.send_to(EAST);
     let abandon = async |cluster: &Cluster| {
         let message = AbandonSessionRequest {
-            validate_only: false,
             request_id: cluster.id(),
             session: S2.to_owned(),
             reason: "the west is on fire".to_owned(),
+            ..AbandonSessionRequest::default()
         };
         send(
             &cluster.operators_at(EAST),

@@ -48,7 +48,7 @@ fn is_degraded(cluster: &Cluster, node: u64) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn strict_mode_serves_clients_and_status_shows_the_round_trip() {
+async fn status_shows_the_round_trip_time_of_a_slow_link_between_the_centres() {
     let (cluster, link) = serving(Mode::Strict).await;
     link.set_round_trip(FAR);
     let token = cluster.with_card(&CHAN).await;
@@ -81,7 +81,7 @@ async fn strict_mode_serves_clients_and_status_shows_the_round_trip() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_strict_read_takes_one_round_trip_even_while_another_read_is_pending() {
+async fn read_under_strict_replication_takes_one_round_trip_even_behind_another_read() {
     let (cluster, link) = serving(Mode::Strict).await;
     link.set_round_trip(BEYOND_HEARTBEATS);
     let follower = cluster.main_leader().await % 3 + 1;
@@ -115,7 +115,7 @@ async fn a_strict_read_takes_one_round_trip_even_while_another_read_is_pending()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sync_recovers_from_a_degrade_while_writes_continue() {
+async fn degraded_replication_recovers_over_a_slow_link_while_writes_continue() {
     let (mut cluster, link) = serving(Mode::Sync).await;
     cluster.stop_together(&[5, 6]).await;
     cluster.create_firm("C00091").await.unwrap();
@@ -140,7 +140,7 @@ async fn sync_recovers_from_a_degrade_while_writes_continue() {
 
 /// During a switchover, a new leader needs votes and heartbeats from both centres.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_switchover_survives_its_leader_stopping_while_both_centres_vote() {
+async fn switchover_over_a_slow_link_completes_if_the_leader_crashes_while_both_centres_vote() {
     let (mut cluster, link) = serving(Mode::Async).await;
     let token = cluster.with_card(&CHAN).await;
     link.set_round_trip(FAR);
@@ -172,7 +172,7 @@ async fn a_switchover_survives_its_leader_stopping_while_both_centres_vote() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_switchover_and_a_promotion_back_lose_nothing() {
+async fn switchover_and_a_promotion_back_lose_no_write_over_a_slow_link() {
     let (cluster, link) = serving(Mode::Strict).await;
     link.set_round_trip(FAR);
     assert_eq!(switch(&cluster, 1, WEST).await.unwrap().primary, WEST);
@@ -192,7 +192,7 @@ async fn a_switchover_and_a_promotion_back_lose_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn drill_opens_reports_changes_to_the_primary_and_rolls_over() {
+async fn drill_runs_from_opening_to_rollover_over_a_slow_link() {
     let (cluster, link) = serving(Mode::Strict).await;
     link.set_round_trip(FAR);
     cluster.shut_at("2023-06-10 20:01").await;
@@ -214,7 +214,7 @@ async fn drill_opens_reports_changes_to_the_primary_and_rolls_over() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_stops_finishes_the_writes_that_wait_for_the_secondary() {
+async fn leader_that_shuts_down_first_completes_the_writes_that_wait_for_the_secondary() {
     let (cluster, link) = serving(Mode::Strict).await;
     link.set_round_trip(FAR / 2);
     until_ok("the write has a known outcome", async || {

@@ -7,7 +7,7 @@ use tests::cluster::refused;
 use tests::{By, Cluster};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_cluster_accepts_the_next_code_five_seconds_early_and_only_once_s8() {
+async fn by_default_a_totp_code_is_accepted_up_to_five_seconds_before_its_time_step_s8() {
     let cluster = Cluster::start().await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;

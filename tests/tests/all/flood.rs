@@ -106,7 +106,7 @@ async fn log_in_during_flood(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn flood_through_one_front_end_does_not_block_another_front_end() {
+async fn login_flood_through_one_front_end_does_not_block_another_front_end() {
     let cluster = Box::pin(Cluster::with_cost(TIMETABLE, Params::STANDARD)).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let other = cluster.dial_front("web-2", 1);
@@ -119,7 +119,7 @@ async fn flood_through_one_front_end_does_not_block_another_front_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn flood_from_one_address_does_not_block_the_same_front_end() {
+async fn login_flood_from_one_ip_address_does_not_block_other_users_of_that_front_end() {
     let cluster = Box::pin(Cluster::with_cost(TIMETABLE, Params::STANDARD)).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let same = cluster.dial_front("web-1", 1);
@@ -132,7 +132,7 @@ async fn flood_from_one_address_does_not_block_the_same_front_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn flood_on_one_account_does_not_block_the_same_front_end() {
+async fn login_flood_on_one_account_does_not_block_other_users_of_that_front_end() {
     let cluster = Box::pin(Cluster::with_cost(TIMETABLE, Params::STANDARD)).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let same = cluster.dial_front("web-1", 1);
@@ -256,7 +256,7 @@ async fn call_unauthenticated_rpcs(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rate_limited_address_neither_fills_the_log_nor_blocks_others_s13_s23() {
+async fn flood_from_a_rate_limited_ip_address_does_not_fill_the_raft_log_s13_s23() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let channel = cluster.dial_front("web-1", 1);
@@ -315,7 +315,7 @@ fn first_endpoint(cluster: &Cluster) -> [Endpoint; 1] {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn attempts_before_the_session_opens_do_not_use_up_the_rate_limit() {
+async fn login_attempts_before_the_session_opens_do_not_use_up_the_rate_limit() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.at("2023-06-10 17:59").await;
     let endpoint = first_endpoint(&cluster);
@@ -337,7 +337,7 @@ async fn attempts_before_the_session_opens_do_not_use_up_the_rate_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn started_login_completes_after_its_address_is_rate_limited() {
+async fn login_in_progress_completes_even_if_its_ip_address_becomes_rate_limited() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let endpoint = first_endpoint(&cluster);

@@ -74,7 +74,7 @@ async fn administrator_cannot_grant_access_without_a_step_up_s24_s34() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_two_operators_can_register_a_card_password_hash_s25() {
+async fn registering_a_card_and_its_password_hash_takes_two_operators_s25() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let maker = cluster.with_card(&CHEUNG).await;
@@ -116,7 +116,7 @@ async fn only_two_operators_can_register_a_card_password_hash_s25() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn operator_cannot_issue_a_code_for_a_user_who_has_an_administrator_r9() {
+async fn operator_cannot_issue_an_activation_code_to_a_user_whose_firm_has_an_administrator_r9() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let operator = Admin::Operator(1);

@@ -28,7 +28,7 @@ async fn hash_count(cluster: &Cluster) -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_password_is_hashed_without_the_mailed_code_or_during_back_off_s13() {
+async fn no_password_is_hashed_for_a_caller_who_lacks_the_emailed_code_or_is_rate_limited_s13() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let card = cluster.with_card(&CHAN).await;
@@ -74,7 +74,7 @@ async fn no_password_is_hashed_without_the_mailed_code_or_during_back_off_s13() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn card_signature_replaces_the_card_password_for_one_mailed_code_s24() {
+async fn initiation_accepts_a_card_signature_in_place_of_the_card_password_s24() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let app = Channel::Authenticator;
@@ -118,6 +118,7 @@ async fn restrict_to_users(cluster: &Cluster, front_end: &str) {
         let flags = args::Caller::Register(args::Register {
             certificate: cluster.folder().join(&certificate),
             portal: vec![args::Portal::Ccms],
+            drill: false,
             connection: connection(cluster, "profile.toml", Some(name)),
             change: change(),
         });

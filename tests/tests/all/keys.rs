@@ -30,7 +30,7 @@ async fn set_up() -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn s22_s39_key_rotation_requires_a_proof_from_every_node() {
+async fn s22_s39_key_rotation_waits_until_every_node_proves_that_it_holds_the_new_key() {
     let mut cluster = set_up().await;
     assert_all_log_in(&cluster).await;
     let unknown = cluster.use_key(3).await;
@@ -139,7 +139,7 @@ async fn new_key_cannot_be_used_while_a_node_is_down() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn node_cannot_prove_a_key_for_another_node_or_without_holding_it() {
+async fn node_cannot_fake_proof_that_it_or_another_node_holds_a_key() {
     let cluster = Box::pin(Cluster::start()).await;
     let file = cluster.with_new_key(3, Purpose::Seal);
     cluster.install_key_file(&file, [1, 2, 3]);
@@ -242,7 +242,7 @@ async fn re_encryption_continues_after_the_leader_stops() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn i10_branch_serves_and_rolls_over_across_a_key_rotation() {
+async fn i10_branch_keeps_serving_and_rolls_over_when_the_encryption_key_is_rotated_meanwhile() {
     let cluster = set_up().await;
     cluster.session_2().await;
     cluster.rotate(3, Purpose::Seal).await;
@@ -264,7 +264,7 @@ async fn i10_branch_serves_and_rolls_over_across_a_key_rotation() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn digest_key_rotation_keeps_logins_working_and_retains_the_old_key() {
+async fn logins_keep_working_after_the_hmac_key_is_rotated() {
     let cluster = set_up().await;
     let before = cluster.key(2).await.checkpoint_key;
     assert_eq!(before.len(), 64);

@@ -11,7 +11,7 @@ use tests::{By, Cluster};
 use crate::migration::serial;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn revocation_list_of_200_000_serials_set_on_a_branch_is_repeated_at_rollover_s36() {
+async fn crl_with_200_000_serials_loaded_on_a_branch_is_repeated_at_rollover_s36() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.session_2().await;

@@ -13,7 +13,7 @@ use tests::token::ADDRESS;
 use tests::{By, Cluster};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn s1_initiations_work_in_s2_and_on_monday_despite_leader_stops_i3_i9() {
+async fn initiations_at_the_primary_survive_a_drill_with_leader_failures_in_every_phase_i3_i9() {
     let mut cluster = Box::pin(Cluster::start()).await;
 
     // Session 1.

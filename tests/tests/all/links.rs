@@ -65,7 +65,7 @@ async fn set(cluster: &Cluster, timetable: String) -> Result<(), Status> {
 const GUIDES: [&str; 2] = ["information-pack", "guide-users"];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn landing_pages_show_a_link_only_from_its_release_date_r7() {
+async fn login_page_shows_a_configured_web_link_only_from_its_release_date_r7() {
     let cluster = Box::pin(Cluster::with_timetable(&format!("{TIMETABLE}{MONDAY}"))).await;
     assert_eq!(ids(&cluster, Portal::Ccms).await, GUIDES);
     let administrators = ["information-pack", "guide-delegated-administrators"];
@@ -91,7 +91,7 @@ async fn landing_pages_show_a_link_only_from_its_release_date_r7() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_operator_sets_links_with_the_timetable_and_gets_them_back_r7() {
+async fn web_links_set_in_the_timetable_are_returned_when_the_timetable_is_read_r7() {
     let cluster = Box::pin(Cluster::start()).await;
     let original = timetable(&cluster).await;
     assert_eq!(original.matches("[[link]]").count(), 3, "{original}");

@@ -134,7 +134,7 @@ async fn read_errors(cluster: &Cluster, by: Admin<'_>, firm: &str, person: &Pers
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn administrators_read_only_their_own_firm_and_users_read_nothing_r9_r47() {
+async fn administrators_can_read_only_their_own_firm_and_users_cannot_read_any_account_r9_r47() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let mak = cluster.with_card(&MAK).await;
@@ -481,7 +481,7 @@ async fn retire(cluster: &Cluster, caller: &str) -> Result<(), Status> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn firms_and_callers_are_listed_page_by_page_and_by_filter() {
+async fn firms_and_registered_callers_can_be_listed_with_paging_and_filters() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.suspend_firm("C00003", false).await.unwrap();

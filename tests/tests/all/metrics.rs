@@ -38,7 +38,7 @@ async fn wait_for_metric(cluster: &Cluster, node: u64, name: &str, wanted: f64) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metrics_count_degradations_and_responses() {
+async fn metrics_count_rpc_responses_and_replication_degradations() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     for node in 1..=3 {

@@ -36,7 +36,7 @@ async fn advance_to_monday(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_an_approved_go_live_smartcards_are_refused_with_a_clear_text_r1_r2_r3() {
+async fn smartcard_login_is_rejected_with_a_clear_message_after_the_cutover_to_otp_r1_r2_r3() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;
@@ -111,7 +111,7 @@ async fn after_an_approved_go_live_smartcards_are_refused_with_a_clear_text_r1_r
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn go_live_without_the_regulators_approval_has_no_effect_r1() {
+async fn cutover_to_otp_has_no_effect_without_the_recorded_approval_of_the_regulator_r1() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let past = cluster.schedule_go_live(1, "2023-06-10").await;
@@ -129,7 +129,7 @@ async fn go_live_without_the_regulators_approval_has_no_effect_r1() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn otp_disabled_service_wide_is_rejected_before_credentials_are_checked_r55() {
+async fn otp_login_that_is_disabled_for_everyone_is_rejected_before_credentials_are_checked_r55() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;
@@ -154,7 +154,7 @@ async fn otp_disabled_service_wide_is_rejected_before_credentials_are_checked_r5
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn method_disabled_per_firm_or_account_is_revealed_only_after_authentication() {
+async fn login_method_disabled_for_a_firm_or_account_is_reported_only_after_authentication() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;
@@ -222,7 +222,7 @@ async fn method_disabled_per_firm_or_account_is_revealed_only_after_authenticati
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn session_admits_only_participants_that_enrolled_by_the_deadline_r5_r6() {
+async fn enrolment_only_session_admits_only_firms_that_enrolled_by_the_deadline_r5_r6() {
     let enrol_by = |day: &str| {
         let only = format!(
             "closes = \"20:00\"\nenrolled_only = true\nenrol_by = \"{day}\"\n\
@@ -267,7 +267,7 @@ async fn session_admits_only_participants_that_enrolled_by_the_deadline_r5_r6() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn readiness_report_counts_each_stage_by_participant_r8_r10() {
+async fn readiness_report_counts_the_accounts_of_each_firm_by_2fa_set_up_stage_r8_r10() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let firm_row = |rows: Vec<proto::admin::v1::ParticipantReadiness>| {
@@ -322,7 +322,7 @@ pub(crate) fn serial(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_revoked_card_does_not_log_in_and_an_overdue_list_stops_all_cards_s36() {
+async fn card_login_is_rejected_if_the_card_is_revoked_or_the_crl_has_expired_s36() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;

@@ -138,12 +138,12 @@ async fn switch_over_and_back(mode: Mode) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sync_switchovers_lose_nothing_and_only_one_centre_serves_i11_i12() {
+async fn sync_mode_switchovers_lose_no_write_and_never_let_both_centres_serve_i11_i12() {
     switch_over_and_back(Mode::Sync).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn strict_switchovers_lose_nothing_and_only_one_centre_serves_i11_i12() {
+async fn strict_mode_switchovers_lose_no_write_and_never_let_both_centres_serve_i11_i12() {
     switch_over_and_back(Mode::Strict).await;
 }
 
@@ -258,7 +258,7 @@ pub(crate) async fn promote_west(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn promotion_replaces_dead_primary_within_10_s_and_lists_lost_writes_i11_i12() {
+async fn promotion_after_the_primary_dies_restores_logins_within_ten_seconds_i11_i12() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     wait_until_protected(&cluster).await;
@@ -304,7 +304,7 @@ async fn promotion_replaces_dead_primary_within_10_s_and_lists_lost_writes_i11_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fenced_primary_stops_serving_and_all_its_lost_writes_are_listed_i11_i12() {
+async fn every_acknowledged_write_lost_by_fencing_a_live_primary_is_listed_i11_i12() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     wait_until_protected(&cluster).await;
@@ -400,7 +400,7 @@ async fn strict_mode_promotion_loses_no_acknowledged_write_i11_i12() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn long_list_of_dropped_records_is_complete_retained_and_without_secrets_i12() {
+async fn report_of_over_a_thousand_writes_lost_in_a_promotion_is_complete_i12() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     wait_until_protected(&cluster).await;

@@ -14,7 +14,7 @@ use tests::{By, Cluster};
 use crate::migration::serial;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn access_removed_on_the_branch_is_repeated_at_rollover_r44_s36() {
+async fn rollover_reapplies_on_the_main_line_the_removals_of_access_made_on_the_branch_r44_s36() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;

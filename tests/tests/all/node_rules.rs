@@ -4,11 +4,11 @@
 use client::rpc;
 use proto::operator::v1::node_service_client::NodeServiceClient;
 use proto::operator::v1::{
-    ChangeNodesRequest, DeadNodes, Loss, NodePlace, NodesChange, PromotionTerms,
+    CentreRole, ChangeNodesRequest, DeadNodes, Loss, NodePlace, NodesChange, PromotionTerms,
 };
 use tests::Cluster;
 use tests::calls::send;
-use tests::cluster::{EAST, WEST, refused};
+use tests::cluster::{EAST, WEST, refused, until};
 
 use crate::centres::{assess, promote, wait_until_protected};
 
@@ -53,7 +53,7 @@ async fn assert_refused(cluster: &Cluster, node: u64, terms: &PromotionTerms, wh
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_minority_is_promoted_only_if_both_operators_declare_the_other_nodes_dead() {
+async fn minority_of_nodes_is_promoted_only_if_both_operators_declare_the_others_dead() {
     let mut cluster = started().await;
     cluster.stop_together(&[5, 6]).await;
     let terms = assessed(&cluster).await;
@@ -75,10 +75,21 @@ async fn a_minority_is_promoted_only_if_both_operators_declare_the_other_nodes_d
     };
     let done = promote(&cluster, 2, 4, &released).await.unwrap();
     assert_eq!(done.primary, WEST);
+
+    // A node that returns although it was declared dead must not report the old primary.
+    cluster.start_node(5).await.unwrap();
+    let status = until("node 5 learns of the promotion", async || {
+        Some(cluster.status(5).await).filter(|status| status.promoted_centre == WEST)
+    })
+    .await;
+    assert!(status.summary.contains("without this node"), "{status:?}");
+    let mut centres = status.centres.iter();
+    let primary = centres.find(|centre| centre.role() == CentreRole::Primary);
+    assert_eq!(primary.unwrap().centre, WEST);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn altered_promotion_terms_are_rejected_and_do_not_fence_the_primary() {
+async fn promotion_with_tampered_parameters_is_rejected_and_does_not_fence_the_primary() {
     let cluster = started().await;
     let terms = assessed(&cluster).await;
 

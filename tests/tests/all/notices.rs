@@ -41,7 +41,7 @@ async fn change_card_password(cluster: &Cluster, person: &'static Person) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn branch_change_is_notified_as_a_drill_and_later_as_discarded_s28() {
+async fn user_is_emailed_about_a_branch_change_and_again_when_rollover_discards_it_s28() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     change_card_password(&cluster, &TAM).await;
@@ -96,7 +96,7 @@ async fn branch_change_is_notified_as_a_drill_and_later_as_discarded_s28() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_stopped_between_commit_and_mail_loses_no_notice() {
+async fn notification_email_is_still_sent_if_the_leader_stops_between_commit_and_sending() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let leader = cluster.main_leader().await;
@@ -128,7 +128,7 @@ async fn a_leader_stopped_between_commit_and_mail_loses_no_notice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mail_that_is_down_for_an_hour_delays_notices_and_loses_none() {
+async fn hour_long_mail_outage_delays_notification_emails_but_loses_none() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     for node in 1..=6 {
@@ -169,7 +169,7 @@ async fn mail_that_is_down_for_an_hour_delays_notices_and_loses_none() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn branch_is_deleted_only_after_its_notices_are_mailed() {
+async fn branch_is_deleted_only_after_its_notification_emails_are_sent() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.session_2().await;
     for node in 4..=6 {
@@ -202,7 +202,7 @@ async fn branch_is_deleted_only_after_its_notices_are_mailed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mail_that_is_down_for_an_hour_across_a_rollover_loses_no_notice_of_either_line() {
+async fn mail_outage_across_a_rollover_loses_no_notification_of_the_branch_or_the_main_line() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.session_2().await;
     for node in 1..=6 {

@@ -39,7 +39,7 @@ fn ports(fronts: &[SocketAddr]) -> Vec<u16> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_configured_once_logs_in_at_either_centre_r4() {
+async fn client_logs_in_at_either_centre_without_changing_its_configuration_r4() {
     let cluster = Box::pin(Cluster::start()).await;
     let fronts = fronts(&cluster);
     let (east, west) = (&fronts[EAST], &fronts[WEST]);

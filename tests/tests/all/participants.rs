@@ -169,7 +169,7 @@ async fn firm_suspension_is_immediate_and_revealed_only_after_authentication_s23
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn resuming_a_firm_needs_two_operators_and_deletion_is_permanent_s34() {
+async fn resuming_or_deleting_a_firm_takes_two_operators_s34() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let before = cluster.with_card(&CHAN).await;
@@ -299,7 +299,7 @@ async fn firm_suspension_on_a_branch_can_be_repeated_at_rollover_r44() {
 
 /// Like any fact about an account or firm, a disabled method is revealed only after authentication.
 #[tokio::test(flavor = "multi_thread")]
-async fn disabled_method_is_audited_and_revealed_only_after_authentication_s23() {
+async fn disabled_login_method_is_reported_only_after_authentication_s23() {
     use proto::account::v1::{Method, MethodState};
     use tests::administration::Admin;
     let cluster = Box::pin(Cluster::start()).await;

@@ -80,9 +80,12 @@ pub(crate) async fn wait_until_healthy(cluster: &Cluster, after: &str) {
         for node in 1..=6 {
             let status = status(cluster, node).await;
             let status = status.ok_or_else(|| format!("node {node} does not respond"))?;
-            // Ignore calendar warnings, which persist after the primary moves, and pending reviews.
+            // Ignore calendar warnings, which persist after the primary moves, pending reviews, and
+            // the pause of codes after a promotion.
             let is_ignorable = |reason: &String| {
-                reason.starts_with("calendar: ") || reason.contains("of access await")
+                reason.starts_with("calendar: ")
+                    || reason.starts_with("CODES_PAUSED")
+                    || reason.contains("of access await")
             };
             let is_healthy = status.reasons.iter().all(is_ignorable) && !status.digests_differ;
             if !is_healthy || status.nodes.iter().any(|node| !node.reachable) {

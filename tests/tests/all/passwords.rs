@@ -118,7 +118,7 @@ async fn password_rules_apply_to_initiation_and_password_change_s15_s17_s18_s19(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wrong_current_passwords_share_the_login_rate_limit_s13_s19_s37() {
+async fn wrong_passwords_in_a_password_change_count_towards_the_login_rate_limit_s13_s19_s37() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let token: Token = cluster.with_card(&CHAN).await;
@@ -210,7 +210,7 @@ async fn assert_one_code_per_login(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mailed_code_works_once_for_its_own_login_and_expires_s10_s11() {
+async fn emailed_code_works_only_once_only_for_its_own_login_and_only_until_it_expires_s10_s11() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let longest = Policy::for_new_cluster();
@@ -275,7 +275,7 @@ async fn mailed_code_works_once_for_its_own_login_and_expires_s10_s11() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn default_channel_is_the_app_and_tokens_record_their_channel_s40() {
+async fn otp_channel_defaults_to_the_authenticator_app_s40() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.request_activation(&WONG).await.unwrap();

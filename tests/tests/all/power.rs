@@ -216,7 +216,7 @@ async fn node_with_a_failed_disk_exits_and_no_acknowledged_write_is_lost_i11() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs loop devices: scripts/power test"]
-async fn node_with_a_corrupt_byte_reports_it_or_matches_the_other_nodes_i4() {
+async fn node_with_a_corrupt_byte_on_disk_reports_it_or_has_the_same_state_as_its_peers_i4() {
     let (rounds, mut rng) = rounds_and_rng();
     let cluster = started().await;
     let clients = start_clients(&cluster).await;

@@ -33,7 +33,11 @@ async fn cluster_in(mode: Mode) -> Cluster {
     cluster
 }
 
-fn accepting(found: &AssessPromotionResponse, loss: Loss, entries: u64) -> PromotionTerms {
+pub(crate) fn accepting(
+    found: &AssessPromotionResponse,
+    loss: Loss,
+    entries: u64,
+) -> PromotionTerms {
     let node_ids = found.terms.clone().unwrap().left_out_node_ids;
     PromotionTerms {
         dead_nodes: Some(DeadNodes { node_ids }),
@@ -143,7 +147,7 @@ async fn promotion_is_rejected_if_unreplicated_writes_exceed_the_accepted_loss_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn strict_loss_is_zero_with_two_nodes_and_unknown_with_one_i11() {
+async fn promotion_in_strict_mode_reports_zero_loss_only_if_a_secondary_majority_responds_i11() {
     let mut cluster = cluster_in(Mode::Strict).await;
     cluster.stop(6).await;
     cluster.suspend_serving(&LAU).await.unwrap();
@@ -188,7 +192,7 @@ async fn strict_loss_is_zero_with_two_nodes_and_unknown_with_one_i11() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sync_loss_is_always_unknown_when_the_primary_is_dead_i11() {
+async fn promotion_in_sync_mode_reports_the_loss_as_unknown_if_the_primary_is_dead_i11() {
     let mut cluster = cluster_in(Mode::Sync).await;
     cluster.stop(6).await;
     cluster.suspend_serving(&LAU).await.unwrap();
@@ -241,7 +245,7 @@ async fn sync_loss_is_always_unknown_when_the_primary_is_dead_i11() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn loss_is_unknown_when_a_degraded_primary_is_destroyed_i11() {
+async fn promotion_reports_the_loss_as_unknown_if_the_destroyed_primary_had_degraded_i11() {
     let mut cluster = cluster_in(Mode::Sync).await;
     cluster.stop(5).await;
     cluster.stop(6).await;
@@ -282,7 +286,7 @@ async fn send_order(cluster: &Cluster, node: u64, order: &PromotionOrder) -> Res
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn forged_promotion_order_fences_no_node_s34() {
+async fn promotion_with_forged_approvals_fences_no_node_s34() {
     let cluster = cluster_in(Mode::Sync).await;
     let found = assess(&cluster, 4).await.unwrap();
     let wanted = terms::read(&accepting(&found, Loss::Unknown, 0)).unwrap();
@@ -383,7 +387,7 @@ async fn forged_promotion_order_fences_no_node_s34() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn freeze_request_for_another_main_line_is_rejected() {
+async fn node_rejects_a_request_to_freeze_that_names_a_different_main_line() {
     let cluster = cluster_in(Mode::Sync).await;
     let request = SealRequest {
         cluster: cluster.node(4).lines().cluster().0.to_vec().into(),

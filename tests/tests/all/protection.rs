@@ -182,7 +182,7 @@ fn login_codes(cluster: &Cluster, person: &Person) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn strict_login_without_the_secondary_is_rejected_and_mails_no_code() {
+async fn in_strict_mode_a_login_fails_without_emailing_a_code_if_the_secondary_is_down() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_mail(&LEE).await;

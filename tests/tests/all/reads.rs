@@ -233,7 +233,7 @@ async fn own_tokens(endpoint: &Endpoint, token: &Token) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_read_that_can_name_a_person_leaves_one_record_and_no_other_does() {
+async fn read_rpc_is_audited_exactly_once_if_it_can_return_personal_data_and_otherwise_not() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let token = cluster.with_card(&CHEUNG).await;

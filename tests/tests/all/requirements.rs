@@ -22,7 +22,7 @@ use tidemark::render::refusal;
 const NOT_AVAILABLE: &str = "Function not available";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn saturday_drill_and_monday_meet_the_circular_r8_to_r57() {
+async fn full_drill_and_the_next_business_day_meet_the_requirements_of_the_circular_r8_to_r57() {
     let cluster = Box::pin(Cluster::start()).await;
     r15_no_login_is_served_before_18_00(&cluster).await;
     r8_an_account_without_email_is_in_the_readiness_report(&cluster).await;
@@ -60,7 +60,7 @@ async fn saturday_drill_and_monday_meet_the_circular_r8_to_r57() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn r42_a_timetable_may_deny_initiation_in_session_2() {
+async fn r42_timetable_can_forbid_initiation_in_a_session_at_the_secondary() {
     let timetable = TIMETABLE.replace("initiation = \"allow\"", "initiation = \"deny\"");
     assert_ne!(timetable, TIMETABLE);
     let cluster = Box::pin(Cluster::with_timetable(&timetable)).await;

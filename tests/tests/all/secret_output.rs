@@ -22,7 +22,7 @@ async fn start_initiation(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn initiation_returns_a_qr_code_that_debug_output_hides() {
+async fn totp_qr_code_and_secret_returned_by_initiation_are_hidden_in_debug_output() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let begun = start_initiation(&cluster, &WONG, Channel::Authenticator).await;

@@ -225,7 +225,7 @@ fn add_codes_and_keys(cluster: &Cluster, secrets: &mut Secrets) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn r52_no_secret_of_a_full_run_is_in_any_file_nor_in_the_log() {
+async fn r52_no_plaintext_secret_appears_in_any_file_or_log_after_a_full_drill() {
     let log = capture_log();
     let mut secrets = Secrets::default();
     let cluster = Box::pin(Cluster::start()).await;

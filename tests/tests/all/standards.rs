@@ -175,6 +175,8 @@ async fn failure_counters_survive_a_switchover_and_a_promotion_s14() {
     assert_eq!(done.primary, EAST);
     cluster.send_to(EAST);
     assert_rate_limited(&cluster, "after a promotion").await;
+    // The loss is unknown, so no code is checked or counted for up to two steps.
+    cluster.until(cluster.now().await.plus(60_000)).await;
     submit_wrong_codes(&cluster, CONSECUTIVE_FAILURES_MAX - 70).await;
     assert_app_is_disabled(&cluster).await;
     // Other users are unaffected, and the back-off ends on time.
@@ -211,7 +213,7 @@ fn no_administrator_rpc_accepts_or_returns_a_password_s25() {
 }
 
 #[test]
-fn there_are_no_hints_and_no_secret_questions_s27() {
+fn login_api_has_no_fields_for_password_hints_or_secret_questions_s27() {
     for field in secret_fields("tidemark.auth.v1") {
         assert!(
             !field.contains("hint") && !field.contains("question"),
@@ -221,7 +223,7 @@ fn there_are_no_hints_and_no_secret_questions_s27() {
 }
 
 #[test]
-fn every_login_option_is_listed_in_the_security_page_s37() {
+fn every_login_option_is_listed_in_the_security_documentation_s37() {
     let listed = include_str!("../../../docs/security.md");
     for option in LANDING_OPTIONS {
         let row = format!("| `{}` |", option.id());

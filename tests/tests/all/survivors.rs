@@ -61,7 +61,7 @@ async fn promotion_order(cluster: &Cluster, requested: &PromotionTerms) -> Promo
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn promotion_retried_after_fencing_has_known_loss_and_no_conflict_i12() {
+async fn promotion_retried_after_the_primary_was_fenced_can_still_report_its_data_loss_i12() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     wait_until_protected(&cluster).await;
@@ -106,7 +106,7 @@ async fn promotion_retried_after_fencing_has_known_loss_and_no_conflict_i12() {
 /// The node that collected the approvals stops, so they are lost. The next assessment leaves that
 /// node out of the promotion terms.
 #[tokio::test(flavor = "multi_thread")]
-async fn losing_the_promoting_node_after_fencing_requires_a_release_before_retry_i12() {
+async fn if_the_promoting_node_dies_after_fencing_a_retry_needs_the_nodes_unfrozen_first_i12() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     wait_until_protected(&cluster).await;
@@ -178,7 +178,7 @@ async fn add_east_node(cluster: &Cluster, out: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reinstatement_lists_dropped_writes_from_a_single_surviving_node_i12() {
+async fn reinstatement_lists_lost_writes_even_if_only_one_node_of_the_old_primary_survives_i12() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     wait_until_protected(&cluster).await;

@@ -247,7 +247,7 @@ fn every_ignored_test_names_the_script_that_runs_it() {
 }
 
 #[test]
-fn every_name_in_the_list_of_suites_is_a_test_or_a_module() {
+fn every_name_in_the_test_suites_config_file_is_an_existing_test_or_module() {
     let sources = sources();
     for name in names_in_suites() {
         let (test, module) = (format!("fn {name}("), format!("mod {name};"));
@@ -258,7 +258,7 @@ fn every_name_in_the_list_of_suites_is_a_test_or_a_module() {
 
 /// See `consensus::boxed` for the reason.
 #[test]
-fn public_async_functions_of_consensus_are_boxed() {
+fn public_async_functions_in_the_consensus_crate_return_boxed_futures() {
     for (path, text) in sources() {
         if !path.starts_with(root().join("crates/consensus/src")) {
             continue;

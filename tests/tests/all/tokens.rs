@@ -31,7 +31,7 @@ const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
 const EVENT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The back-end endpoints of the serving centre, one per node.
-fn back_endpoints(cluster: &Cluster) -> Vec<Endpoint> {
+pub(crate) fn back_endpoints(cluster: &Cluster) -> Vec<Endpoint> {
     drill::scenario::at(cluster.back(), &cluster.centre())
 }
 
@@ -105,7 +105,7 @@ async fn logout_suspension_deletion_and_revocation_end_tokens_on_every_node_s32_
     cluster.end().await;
 }
 
-async fn watch(
+pub(crate) async fn watch(
     endpoint: &Endpoint,
     position: &str,
 ) -> Result<Streaming<WatchRevocationsResponse>, Status> {
@@ -117,7 +117,7 @@ async fn watch(
     Ok(client.watch_revocations(message).await?.into_inner())
 }
 
-async fn next(
+pub(crate) async fn next(
     stream: &mut Streaming<WatchRevocationsResponse>,
 ) -> Result<WatchRevocationsResponse, Status> {
     let received = tokio::time::timeout(EVENT_TIMEOUT, stream.message()).await;
@@ -125,7 +125,9 @@ async fn next(
 }
 
 /// Returns the next revocation event, skipping heartbeats.
-async fn next_event(stream: &mut Streaming<WatchRevocationsResponse>) -> WatchRevocationsResponse {
+pub(crate) async fn next_event(
+    stream: &mut Streaming<WatchRevocationsResponse>,
+) -> WatchRevocationsResponse {
     loop {
         let received = next(stream).await.unwrap();
         if received.event.is_some() {
@@ -134,7 +136,7 @@ async fn next_event(stream: &mut Streaming<WatchRevocationsResponse>) -> WatchRe
     }
 }
 
-fn is_revocation_of(token: &Token, received: &WatchRevocationsResponse) -> bool {
+pub(crate) fn is_revocation_of(token: &Token, received: &WatchRevocationsResponse) -> bool {
     let parsed = credential::secret::Token::parse(&token.text).ok().unwrap();
     match received.event.as_ref().unwrap() {
         Event::TokenEnded(ended) => ended.token_digest == parsed.digest().to_string(),
@@ -143,7 +145,7 @@ fn is_revocation_of(token: &Token, received: &WatchRevocationsResponse) -> bool 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn revocation_watch_resumes_on_another_node_and_reports_a_line_change() {
+async fn token_revocation_stream_resumes_on_another_node_without_missing_events() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let chan = cluster.with_card(&CHAN).await;
@@ -203,7 +205,7 @@ async fn revocation_watch_resumes_on_another_node_and_reports_a_line_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn watch_sends_heartbeats_and_ends_soon_after_losing_the_leader_s32() {
+async fn token_revocation_stream_ends_soon_after_its_node_loses_the_leader_s32() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let chan = cluster.with_card(&CHAN).await;
@@ -254,7 +256,7 @@ async fn watch_sends_heartbeats_and_ends_soon_after_losing_the_leader_s32() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn local_introspection_is_at_most_one_second_stale_s32() {
+async fn token_check_served_from_local_state_is_at_most_one_second_stale_s32() {
     const AGE_MAX: Duration = Duration::from_secs(1);
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
@@ -368,7 +370,7 @@ async fn assert_bound_to_front_end(cluster: &Cluster, token: &Token) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn people_list_and_end_their_own_tokens_and_nobody_elses() {
+async fn users_can_list_and_revoke_their_own_tokens_but_not_those_of_others() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;
@@ -429,7 +431,7 @@ async fn batch(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn token_is_valid_only_for_its_portal_and_scope_and_until_idle_s31() {
+async fn token_is_valid_only_for_its_application_and_scope_and_until_its_idle_timeout_s31() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let busy = cluster.with_card(&CHAN).await;

@@ -74,7 +74,7 @@ fn label(uri: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn key_enrolled_on_a_branch_has_its_own_label_under_the_configured_issuer() {
+async fn totp_key_enrolled_on_a_branch_is_labelled_as_temporary_in_the_authenticator_app() {
     let mut cluster = Box::pin(Cluster::start()).await;
     for node in 4..=6 {
         let config = cluster.folder().join(format!("nodes/{node}/node.toml"));

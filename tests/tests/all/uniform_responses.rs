@@ -74,7 +74,7 @@ async fn failed_login(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn failed_logins_get_identical_responses_at_both_steps_s23() {
+async fn failed_logins_get_identical_responses_whatever_the_cause_s23() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;
@@ -148,7 +148,7 @@ fn normalise_activation(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn activation_requests_get_identical_responses_for_all_users_r8_s23() {
+async fn activation_request_gets_the_same_response_whether_or_not_the_user_is_eligible_r8_s23() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;

@@ -106,7 +106,7 @@ async fn primary_off(cluster: &mut Cluster) -> (u64, Session) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn r41_unplanned_session_serves_every_login_method_and_rolls_over_normally() {
+async fn r41_unplanned_session_serves_every_login_method_while_the_primary_is_down() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;
@@ -139,17 +139,17 @@ async fn r41_unplanned_session_serves_every_login_method_and_rolls_over_normally
         "{reported:?}"
     );
 
-    // Log in by card, by e-mail, and by app once its next code is valid.
+    // Log in by card, and by e-mail and app once codes are no longer paused.
     cluster.with_card(&CHAN).await;
     println!(
         "unplanned open: first login after {:?}",
         opened_at.elapsed()
     );
+    wait_for_fresh_totp_step(&cluster).await;
     cluster
         .log_in(&LEE, LEE.otp_option(), OTP, By::Mail)
         .await
         .unwrap();
-    wait_for_fresh_totp_step(&cluster).await;
     let token = cluster.with_app(&WONG).await;
     assert!(cluster.is_valid(&token, token.scope()).await, "R41");
     let changed = cluster.change_password(&token, OTP, OTP_S2).await;
@@ -269,7 +269,7 @@ async fn cli_rollover(cluster: &Cluster) -> Result<(), Failure> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn boundary_missing_from_the_main_line_is_reported_with_exit_code_6() {
+async fn session_report_exits_with_code_6_if_the_main_line_lost_the_boundary_of_the_branch() {
     let mut cluster = Box::pin(Cluster::start()).await;
     cluster.shut_at("2023-06-10 20:01").await;
     cluster.at("2023-06-10 21:50").await;

@@ -47,7 +47,7 @@ struct BranchLeftovers {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_serving_write_works_in_session_2_and_none_leaves_a_trace_r46_i6() {
+async fn every_kind_of_write_works_on_a_branch_and_none_survives_rollover_r46_i6() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     for person in [&WONG, &LAU, &TAM, &CHEUNG] {

@@ -18,6 +18,7 @@ fn certificate_caller_token_script_and_abandon_commands_work() {
     callers(&cluster);
     tokens(&cluster);
     scripts(&cluster);
+    standing_grants(&cluster);
     abandon_session(&cluster);
 }
 
@@ -258,6 +259,48 @@ fn scripts(cluster: &Cluster) {
     cluster.expect(&withdraw(&id), ALREADY, &[]);
     cluster.expect(&["script", "list"], 0, &["withdrawn"]);
     as_script(cluster, &open, REFUSED, &["NOT_GRANTED"]);
+}
+
+/// Grants without a session. The operators give no `--from`, yet must sign the same terms.
+fn standing_grants(cluster: &Cluster) {
+    let grant = ["script", "grant", "saturday", "--reason", "drills"];
+    let shadow = with(&grant, &["--shadow", "--until"]);
+    let too_long = with(&shadow, &["2024-06-12"]);
+    cluster.expect(&too_long, PRE_CHECK, &["at most 366 days"]);
+    let shadow = with(&shadow, &["2024-06-10"]);
+    let with_people = with(&shadow, &["--participant", "C00001"]);
+    cluster.expect(&with_people, PRE_CHECK, &["at most 31 days"]);
+    cluster.expect(&with(&shadow, &["--act", "open"]), USAGE, &[]);
+    cluster.expect_two_approvals(&shadow, 0, "done, 2 of 2");
+    cluster.expect(&shadow, ALREADY, &[]);
+
+    let month = with(&grant, &["--until", "2023-06-30 12:00"]);
+    let open = with(&month, &["--act", "open"]);
+    cluster.expect(&open, PRE_CHECK, &["must name its session"]);
+    let failover = with(&month, &["--act", "switchover", "--act", "canary"]);
+    cluster.expect_two_approvals(&failover, 0, "done, 2 of 2");
+    let with_people = with(&month, &["--shadow", "--participant", "C00001"]);
+    cluster.expect(&with_people, 0, &["participants C00001", "1 of 2"]);
+
+    let listed = cluster.expect(&["script", "list"], 0, &[]);
+    for words in [
+        [
+            "(standing)",
+            "canary,shadow",
+            "2024-06-10 00:00",
+            "unlimited",
+        ],
+        ["(standing)", "switchover,canary", "0 of 2", " open "],
+        [
+            "1 participant",
+            "canary,shadow",
+            "2023-06-30 12:00",
+            "waits",
+        ],
+    ] {
+        let has_all = |row: &str| words.iter().all(|word| row.contains(word));
+        assert!(listed.lines().any(has_all), "no {words:?} in:\n{listed}");
+    }
 }
 
 /// Sets the simulated clock with a harmless drill step. `refused` is its expected error, if any.

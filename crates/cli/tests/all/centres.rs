@@ -44,7 +44,13 @@ fn primary_moves_by_switchover_and_by_promotion_after_a_centre_is_lost() {
         let report = centre_report(&cluster, &["--skip", skip, "--rpo", "0s"], 0);
         assert_eq!(report["plan"][0][1], primary, "{report}");
     }
-    centre_report(&cluster, &["--rto", "0s"], LOSS);
+    // No session was due, so nobody waited, and no target could have been missed.
+    let report = centre_report(&cluster, &["--rto", "0s"], 0);
+    let rto = report["claims"].as_array().unwrap().last().unwrap();
+    assert!(
+        rto["id"] == "rto" && rto["result"] == "NOT_TESTED",
+        "{report}"
+    );
 
     cluster.kill(&[1, 2, 3]);
     // A node counts as reachable for a few seconds after its last contact.
@@ -118,7 +124,7 @@ fn assert_commands_skip_the_stopped_primary(cluster: &Cluster) {
     cluster.expect(
         &named,
         REFUSED,
-        &["west is serving now", "CENTRE_NOT_SERVING"],
+        &["west has that role now", "CENTRE_NOT_SERVING"],
     );
 }
 

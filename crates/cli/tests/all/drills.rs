@@ -144,7 +144,12 @@ fn planned_drill_script_resumes_after_a_kill_and_is_idempotent() {
     expect(&cluster, "planned-drill", &[S2], ALREADY, &again);
     assert!(report(&cluster).exists());
     let listed = cluster.expect(&["drill", "list"], 0, &["planned", S2, "script/saturday"]);
-    assert_eq!(listed.matches("PASS").count(), 1, "{listed}");
+    // Nobody logged in, so the drill does not count as passed.
+    assert_eq!(listed.matches(S2).count(), 1, "{listed}");
+    assert!(
+        listed.contains("not tested") && !listed.contains("PASS"),
+        "{listed}"
+    );
     assert!(grants(&cluster).contains("2 of 2"));
 }
 
@@ -295,7 +300,7 @@ fn a_must_repeat_item_stops_the_script_until_an_operator_decides_it() {
         "planned-drill",
         &[S2],
         ALREADY,
-        &["PASS  Planned"],
+        &["not tested  Planned"],
     );
-    cluster.expect(&["drill", "list"], 0, &[S2, "PASS"]);
+    cluster.expect(&["drill", "list"], 0, &[S2, "not tested"]);
 }

@@ -78,6 +78,19 @@ fn session_bundle_signature_is_valid_until_the_file_is_altered() {
         code == MISMATCH && text.contains("signature: valid"),
         "{text}"
     );
+    for (cluster, expected) in [
+        (
+            assessment.cluster.as_str(),
+            format!("cluster: {} (", assessment.cluster),
+        ),
+        (
+            "00000000-0000-0000-0000-000000000000",
+            "not of 00000000-".to_owned(),
+        ),
+    ] {
+        let (code, text) = code_and_text(&tidemark(&with(&verify, &["--cluster", cluster])));
+        assert!(code == MISMATCH && text.contains(&expected), "{text}");
+    }
     let mut bytes = std::fs::read(&path).unwrap();
     bytes[100] ^= 1;
     std::fs::write(&path, bytes).unwrap();

@@ -1,6 +1,6 @@
 //! Tests the fence hook on six processes (replication.md, "Promotion", 5). The hook receives the
-//! old primary's name, and the promotion proceeds only if it succeeds. The example hook in
-//! `deploy/` is tested with a fake `ipmitool`.
+//! old primary's name, and the promotion proceeds only if it succeeds. `session abandon --fence`
+//! runs it against the secondary. The example hook in `deploy/` is tested with a fake `ipmitool`.
 
 use std::fs;
 use std::io::Read as _;
@@ -12,8 +12,8 @@ use tests::cast::LAU;
 use tests::cluster::{EAST, WEST};
 use tests::record::{ClientAttempt, Durability};
 
-use crate::cluster::{ALL, Cluster, PRIMARY, SECONDARY, TIDEMARK, repository, until};
-use crate::exit::{LOSS, REFUSED, UNKNOWN};
+use crate::cluster::{ALL, Cluster, PRIMARY, SECONDARY, TIDEMARK, repository, until, with};
+use crate::exit::{ALREADY, LOSS, PRE_CHECK, REFUSED, UNKNOWN, USAGE};
 use crate::grpc_clients::GrpcClients;
 
 /// Writes a hook that records its arguments and exits with the code in the file `verdict`. If the
@@ -60,6 +60,78 @@ fn assert_not_promoted(cluster: &Cluster) {
         assert!(output.contains("main, epoch 1"), "{output}");
         assert!(output.contains("east    primary"), "{output}");
     }
+}
+
+/// Starts an always-open service with one node per centre and a hook at the primary, and opens the
+/// drill `d`.
+fn cluster_in_a_drill() -> Cluster {
+    let london = repository("deploy/london/timetable.toml");
+    let cluster = Cluster::start_nodes(&[1, 2], || {
+        let cluster = Cluster::initialise_with(&london, &["--nodes", "1"]);
+        write_hook(&cluster.path("hook"));
+        let file = cluster.path("nodes/1/node.toml");
+        let text = fs::read_to_string(&file).unwrap();
+        fs::write(&file, format!("fence_hook = \"../../hook\"\n{text}")).unwrap();
+        cluster
+    });
+    wait_for_stage(&cluster, "open", "open");
+    let file = cluster.parent().join("timetable.toml");
+    let drill = "zone = 'Europe/London'\nalways_open = true\n[[day]]\ndate = 2023-06-10\n\
+                 [[day.session]]\nid = 'd'\ncentre = 'west'\npurpose = 'drill'\n\
+                 opens = '17:00'\ncloses = '23:00'\n";
+    fs::write(&file, drill).unwrap();
+    cluster.expect(&["calendar", "set", file.to_str().unwrap()], 0, &[]);
+    wait_for_stage(&cluster, "open", "closed");
+    cluster.expect_two_approvals(&["session", "approve", "d"], 0, "2 of 2");
+    cluster.expect(&["session", "open", "d", "--confirm", "d"], 0, &[]);
+    wait_for_stage(&cluster, "d", "open");
+    cluster
+}
+
+fn wait_for_stage(cluster: &Cluster, session: &str, stage: &str) {
+    until(&format!("{session} is {stage}"), || {
+        let (_, shown) = cluster.operator(&["session", "show", session]);
+        shown.contains(&format!("), {stage}\n"))
+    });
+}
+
+#[test]
+fn abandon_with_fence_resumes_the_primary_only_after_approvals_and_a_successful_hook() {
+    let mut cluster = cluster_in_a_drill();
+    cluster.kill(&[2]);
+    let way_out = ["session abandon d", "--fence or --accept-split-brain"];
+    let close = ["session", "close", "d", "--confirm", "d"];
+    cluster.expect(&close, PRE_CHECK, &way_out);
+    let abandon = ["session", "abandon", "d", "--confirm", "d"];
+    let abandon = with(&abandon, &["--reason", "west is down"]);
+    cluster.expect(&abandon, REFUSED, &way_out);
+    let fence = with(&abandon, &["--fence"]);
+    cluster.expect(&with(&fence, &["--accept-split-brain"]), USAGE, &[]);
+
+    set_hook_exit_code(&cluster, "0");
+    cluster.expect(&fence, REFUSED, &["NOT_APPROVED", "--act abandon"]);
+    let approve = ["session", "approve", "d", "--act", "abandon"];
+    cluster.expect_two_approvals(&approve, LOSS, "2 of 2");
+    let split_brain = with(&abandon, &["--accept-split-brain"]);
+    cluster.expect(&split_brain, REFUSED, &["NOT_APPROVED", "--act resume"]);
+    cluster.expect(&with(&fence, &["--dry-run"]), 0, &["would fence west"]);
+    assert_eq!(hook_calls(&cluster), "");
+
+    set_hook_exit_code(&cluster, "1");
+    cluster.expect(&fence, REFUSED, &["NOT_FENCED", "has not resumed"]);
+    assert_eq!(hook_calls(&cluster), "1 west\n");
+    wait_for_stage(&cluster, "d", "open");
+
+    set_hook_exit_code(&cluster, "0");
+    let words = [
+        "d is abandoned (secondary fenced)",
+        "one-time passwords are paused for",
+        "suspensions made on the branch are unknown",
+    ];
+    cluster.expect(&fence, LOSS, &words);
+    wait_for_stage(&cluster, "open-2023-06-10-2200Z", "open");
+    cluster.expect(&fence, ALREADY, &[]);
+    assert_eq!(hook_calls(&cluster), "1 west\n1 west\n");
 }
 
 #[test]

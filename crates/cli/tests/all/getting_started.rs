@@ -28,13 +28,6 @@ fn now_seconds() -> u64 {
     u64::try_from(jiff::Timestamp::now().as_second()).unwrap()
 }
 
-/// Waits until midnight in Hong Kong has passed, if it is near. The page's steps fail then.
-fn wait_out_midnight() {
-    while !(60..86_400 - 300).contains(&((now_seconds() + 8 * 3_600) % 86_400)) {
-        std::thread::sleep(Duration::from_secs(1));
-    }
-}
-
 /// A shell in its own process group. Dropping it also kills the nodes that it started.
 struct Shell(Child);
 
@@ -79,7 +72,6 @@ impl Person {
 
 /// Runs the script, which must succeed, and returns its stdout and stderr.
 fn run(script: &str) -> String {
-    wait_out_midnight();
     let folder = tempfile::tempdir().unwrap();
     let init = format!("tidemark init --port {}", free_ports());
     let script = script.replace("tidemark init", &init);
@@ -132,8 +124,8 @@ fn getting_started_commands_complete_a_login_and_a_drill() {
     let expected = [
         "cannot be used to log in",
         "logged in as participants/C00001/delegatedAdmins/ADA",
-        "ADA  Drill Name",
-        "ADA  Ada Chan",
+        "PASS  Shadow drill",
+        "script/drill",
     ];
     assert_in_order(&run(&blocks("sh").concat()), &expected);
 }

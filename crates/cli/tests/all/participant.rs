@@ -75,7 +75,7 @@ fn a_participant_is_suspended_by_one_operator_and_resumed_or_deleted_by_two_s34(
     let delete = ["participant", "delete", FIRM, "--reason", "has left"];
     cluster.expect(&delete, USAGE, &["--confirm C00001"]);
     let dry = with(&delete, &["--dry-run"]);
-    cluster.expect(&dry, 0, &["would say: delete"]);
+    cluster.expect(&dry, 0, &["would delete participants/"]);
     let delete = with(&delete, &["--confirm", FIRM]);
     cluster.expect(&delete, 0, &["1 of 2 operators"]);
     cluster.expect(&show, 0, &["active"]);

@@ -1,6 +1,6 @@
 //! Tests the London timetable: local times, an overnight drill, and resuming service afterwards.
 
-use crate::cluster::{Cluster, repository, until_ok};
+use crate::cluster::{Cluster, code_and_text, repository, tidemark, until_ok};
 
 fn wait_for(cluster: &Cluster, words: &str) {
     until_ok(words, || {
@@ -20,6 +20,25 @@ fn an_always_open_london_cluster_resumes_after_its_drill() {
     cluster.expect(&["status"], 0, &["clock 2023-06-10 17:5", "+01:00"]);
     let window = ["2030-06-08 23:00:00+01:00"];
     cluster.expect(&["calendar", "show"], 0, &window);
+
+    // A backup's header names no zone, so only its decrypted state gives London time offline.
+    let (backup, keys) = (
+        cluster.path("main.backup"),
+        cluster.path("nodes/1/keys.toml"),
+    );
+    let (backup, keys) = (backup.to_str().unwrap(), keys.to_str().unwrap());
+    let take = ["backup", "take", "--out", backup, "--reason", "a test"];
+    let offline = |arguments: &[&str]| code_and_text(&tidemark(arguments)).1;
+    for (text, offset) in [
+        (cluster.operator(&take).1, "+01:00"),
+        (
+            offline(&["backup", "verify", backup, "--keys", keys]),
+            "+01:00",
+        ),
+        (offline(&["backup", "show", backup]), "+00:00"),
+    ] {
+        assert!(text.contains(offset) && !text.contains("+08:00"), "{text}");
+    }
 
     let file = cluster.parent().join("timetable.toml");
     let set = ["calendar", "set", file.to_str().unwrap()];

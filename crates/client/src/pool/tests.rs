@@ -72,6 +72,7 @@ async fn rejections_are_not_retried() {
     for (code, reason) in [
         (Code::Aborted, "LINE_CHANGED"),
         (Code::ResourceExhausted, "RATE_LIMITED"),
+        (Code::FailedPrecondition, "CODES_PAUSED"),
         (Code::Unauthenticated, "CREDENTIALS_REJECTED"),
     ] {
         let (result, attempts) = run(&pool(), vec![rejection(code, reason)]).await;

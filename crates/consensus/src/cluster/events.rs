@@ -10,8 +10,8 @@ use domain::{CentreName, Command, SessionId};
 use crate::replication::machine::Hook;
 use crate::storage::store::Log;
 
-/// Returns an apply hook that logs each event once. Entries that are already in `log` are replayed
-/// at start-up, so they are not logged again.
+/// Returns a hook that logs an event when its entry is applied. It skips the entries that are
+/// already in `log`, so that replaying them at start-up does not log them twice.
 pub(super) fn hook(log: &Log) -> Hook {
     let (_, replayed) = log.bounds();
     Arc::new(move |at, envelope, outcome, state| {
@@ -47,7 +47,11 @@ pub(super) fn session_event(command: &session::Command) -> Option<(&SessionId, &
         C::Close { session } => (session, "session closed"),
         C::RollOver { session, .. } => (session, "rollover completed"),
         C::Abandon { session, .. } => (session, "session abandoned"),
-        C::Approve { .. } | C::AnswerHolds { .. } => return None,
+        C::OpenShadow { session, .. } => (session, "shadow drill opening: boundary set"),
+        C::CancelShadow { session, .. } => (session, "shadow drill cancelled"),
+        C::Miss { session, .. } => (session, "session missed: the primary resumes"),
+        C::Resume { session, .. } => (session, "session abandoned without the secondary"),
+        C::Approve { .. } | C::AnswerHolds { .. } | C::DeferResume { .. } => return None,
     })
 }
 

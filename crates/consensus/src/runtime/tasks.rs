@@ -1,7 +1,7 @@
 //! Supervision of long-lived background tasks.
 //!
 //! A task that panics is not restarted, because it may have left shared state half updated. Its
-//! set records the failure, and the owner of the node stops the process.
+//! `TaskSet` records the failure, and the code that opened the node then stops the process.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, resume_unwind};
@@ -61,7 +61,7 @@ impl TaskSet {
         self.failure.get().cloned()
     }
 
-    /// As [`Self::failure`], for a set whose tasks must not return either.
+    /// Like [`Self::failure`], but a task that has returned also counts as failed.
     #[must_use]
     pub fn failure_or_exit(&self) -> Option<TaskFailure> {
         let exited = lock(&self.tasks).iter().find_map(|(task, handle)| {
@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_panic_is_reported_with_its_task_and_message() {
+    async fn panic_in_a_background_task_is_reported_with_the_task_name_and_message() {
         let tasks = TaskSet::default();
         tasks.spawn("healthy", async {});
         tasks.spawn("broken", async { panic!("index out of range") });
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_return_is_a_failure_only_where_tasks_must_not_return() {
+    async fn background_task_that_exits_is_a_failure_only_if_it_was_expected_to_run_forever() {
         let tasks = TaskSet::default();
         tasks.spawn("listener", async {});
         tokio::task::yield_now().await;
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stuck_task_is_cancelled_after_the_grace_period_and_is_no_failure() {
+    async fn task_still_running_after_the_shutdown_grace_period_is_cancelled_without_an_error() {
         let tasks = TaskSet::default();
         tasks.spawn("stuck", std::future::pending());
         tasks.join_within(Duration::from_millis(1)).await;

@@ -1,8 +1,8 @@
 //! The frame around every record on disk: `[version][crc32c][payload]`.
 //!
-//! The checksum covers the version, the record's context (its key or kind) and the payload. A
-//! record in the wrong position therefore counts as damaged. In a file, a length precedes each
-//! frame.
+//! The checksum covers the version, the payload, and a context that the caller supplies, such as
+//! the record's key or kind. A record in the wrong position therefore counts as damaged. In a file,
+//! a length precedes each frame.
 //!
 //! Future versions must keep this layout. The checksum is verified first, because it distinguishes
 //! a newer version's record from a damaged record.
@@ -39,7 +39,8 @@ pub enum Unreadable {
 }
 
 fn checksum(version: u8, context: &[u8], payload: &[u8]) -> u32 {
-    // The seed is 0 only in the first version, so the checksum also covers the version byte.
+    // Seeding the checksum with the version makes it cover the version byte. The first version's
+    // seed is 0.
     let start = u32::from(version ^ FIRST);
     crc32c::crc32c_append(crc32c::crc32c_append(start, context), payload)
 }
@@ -172,7 +173,8 @@ pub fn read(from: &mut impl Read, context: &[u8]) -> io::Result<Next> {
     })
 }
 
-/// The unverified frame that `write` put at this offset of a loaded file, if its length fits.
+/// Returns the frame at this offset of a loaded file, without verifying it. `None` if its length
+/// prefix points past the end of the file.
 pub(crate) fn at(file: &[u8], offset: usize) -> Option<&[u8]> {
     let (length, rest) = file.get(offset..)?.split_first_chunk()?;
     rest.get(..usize::try_from(u32::from_le_bytes(*length)).ok()?)
@@ -219,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn any_flipped_bit_is_detected() {
+    fn any_flipped_bit_in_a_checksummed_frame_is_detected() {
         let framed = wrap(b"kind", b"payload");
         assert_eq!(open(b"kind", &framed).unwrap(), b"payload");
         for bit in 0..framed.len() * 8 {
@@ -245,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn record_read_with_wrong_context_is_reported_as_damaged() {
+    fn record_read_from_a_different_location_than_it_was_written_for_fails_its_checksum() {
         let framed = wrap(b"here", b"payload");
         assert!(matches!(
             open(b"there", &framed),

@@ -69,8 +69,9 @@ pub enum Error {
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Identity {
     cluster: ClusterId,
-    /// Stored as `owner`, so that releases up to 0.2.0, which require `node`, reject the folder as
-    /// written by a newer version. They would otherwise start with an empty log.
+    /// Stored under the name `owner`, on purpose. Releases up to 0.2.0 require the name `node`, so
+    /// they reject the folder. They cannot read its log format, and would otherwise start with an
+    /// empty log.
     #[serde(rename = "owner", alias = "node")]
     node: NodeId,
 }
@@ -171,7 +172,7 @@ mod tests {
     use crate::storage::sample;
 
     #[test]
-    fn a_folder_of_another_cluster_or_node_is_refused() {
+    fn data_folder_of_another_cluster_or_node_is_rejected() {
         let folder = tempfile::tempdir().unwrap();
         let cluster = ClusterId([7; 16]);
         claim(folder.path(), cluster, NodeId(1)).unwrap();
@@ -201,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn identity_from_newer_version_is_not_reported_as_damage() {
+    fn node_identity_file_from_a_newer_version_is_reported_as_newer_and_not_as_damaged() {
         let folder = tempfile::tempdir().unwrap();
         let mine = Identity {
             cluster: ClusterId([7; 16]),

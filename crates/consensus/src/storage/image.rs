@@ -26,7 +26,7 @@ const BATCH_ROWS: usize = 256;
 /// The maximum number of batches queued for that thread.
 const BATCHES: usize = 4;
 
-/// The purpose of an image.
+/// The purpose for which a state was written to a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Kind {
     /// A Raft snapshot, from which a node restarts or a peer catches up.
@@ -52,7 +52,7 @@ impl Kind {
     }
 }
 
-/// The first record of an image.
+/// The first record of a state file (an image).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
     /// The version of the format.
@@ -84,7 +84,7 @@ impl Header {
     }
 }
 
-/// The last record of an image.
+/// The last record of a state file (an image).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Footer {
     rows: u64,
@@ -105,7 +105,7 @@ enum Piece {
     Footer(Footer),
 }
 
-/// An image that has been read and verified.
+/// The contents of a state file that has been read and verified.
 #[derive(Debug, Clone)]
 pub struct Image {
     /// The image's header.
@@ -116,7 +116,7 @@ pub struct Image {
     pub digests: Digests,
 }
 
-/// Why an image file cannot be used.
+/// Why a state file (an image) cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A record is corrupt.
@@ -279,7 +279,8 @@ pub fn read_from(path: &Path, mut from: impl Read) -> Result<Image, Error> {
     read_image(path, &mut from)
 }
 
-/// Not generic, so that the decoder of the whole state is compiled once.
+/// Reads and verifies an image. It is not generic, so that the large state decoder is compiled
+/// once.
 fn read_image(path: &Path, from: &mut dyn Read) -> Result<Image, Error> {
     let mut pieces = RecordReader::new(path, from);
     let header = pieces.header()?;
@@ -454,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn image_from_newer_version_is_not_reported_as_damage() {
+    fn state_snapshot_from_a_newer_version_is_reported_as_newer_and_not_as_damaged() {
         let state = State::unfounded();
         let whole = written(FORMAT, &state);
         read_from(Path::new("whole"), whole.as_slice()).unwrap();

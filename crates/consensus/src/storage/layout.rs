@@ -40,7 +40,7 @@ pub fn old_store(data: &Path) -> PathBuf {
     data.join("store")
 }
 
-/// The folder that exists while the old store is migrated.
+/// The work folder in which the log of a release up to 0.2.0 is converted to the current format.
 #[must_use]
 pub fn migration(data: &Path) -> PathBuf {
     data.join("migration")
@@ -92,7 +92,7 @@ pub fn branch_snapshots(data: &Path, session: &SessionId) -> Vec<PathBuf> {
         .collect()
 }
 
-/// The genesis file of a session's branch. It is outside `snapshots/`, which is cleaned up.
+/// The genesis file of a session's branch. It is outside `snapshots/`, where old files are deleted.
 #[must_use]
 pub fn genesis(data: &Path, session: &SessionId) -> PathBuf {
     data.join("genesis").join(format!("{session}.genesis"))
@@ -122,7 +122,7 @@ pub fn audit(data: &Path, line: &LineRef) -> PathBuf {
     audit_root(data).join(line_name(line))
 }
 
-/// The session in a branch's [`line_name`]; none for any other name.
+/// Extracts the session id from a branch's [`line_name`]. Returns `None` for any other name.
 #[must_use]
 pub fn branch_session(name: &str) -> Option<SessionId> {
     let mut parts = name.strip_prefix("branch.")?.rsplitn(3, '.');
@@ -135,27 +135,27 @@ pub fn branch_session(name: &str) -> Option<SessionId> {
 /// The name prefix of trails that hold rows dropped by a promotion. No line name starts with it.
 const DROPPED: &str = "dropped.";
 
-/// The name of the trail that holds the dropped rows of an old main line.
+/// The name of the audit trail that holds an old main line's rows that a promotion dropped.
 #[must_use]
 pub fn dropped_name(tail: &DroppedTail) -> String {
     let head: String = tail.head.hash.to_string().chars().take(16).collect();
     format!("{DROPPED}e{}.{head}", tail.epoch)
 }
 
-/// Whether `name` is a valid name for a trail of dropped rows.
+/// Whether `name` is a valid name for an audit trail of rows that a promotion dropped.
 #[must_use]
 pub fn is_dropped(name: &str) -> bool {
     let allowed = |one: char| one.is_ascii_alphanumeric() || one == '.';
     name.starts_with(DROPPED) && name.chars().all(allowed)
 }
 
-/// The folder of the named trail of dropped rows.
+/// The folder of the named audit trail of rows that a promotion dropped.
 #[must_use]
 pub fn dropped(data: &Path, name: &str) -> PathBuf {
     data.join("audit").join(name)
 }
 
-/// The file of dropped log entries, in the folder of the named trail.
+/// The file of the log entries that a promotion dropped. It is in the folder of their audit trail.
 #[must_use]
 pub fn dropped_log(data: &Path, name: &str) -> PathBuf {
     dropped(data, name).join("entries.log")
@@ -198,7 +198,7 @@ pub fn former_node_ids(data: &Path) -> io::Result<BTreeSet<NodeId>> {
     Ok(ids)
 }
 
-/// The file of signed checkpoints in a trail's folder.
+/// The file in which signed statements of an audit trail's latest hash (checkpoints) are kept.
 #[must_use]
 pub fn checkpoints(trail: &Path) -> PathBuf {
     trail.join("checkpoints")
@@ -293,7 +293,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_largest_snapshot_is_found_among_all_lines() {
+    fn size_of_the_largest_snapshot_file_is_taken_over_the_main_line_and_all_branches() {
         let data = tempfile::tempdir().unwrap();
         assert_eq!(largest_snapshot_bytes(data.path()), 0);
         for (name, bytes) in [("main/1", 3), ("main/2", 5), ("branch/1", 7)] {

@@ -27,7 +27,7 @@ async fn has_whole_history(cluster: &Cluster, node: u64) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn node_added_after_a_drill_and_a_promotion_gets_both_trails() {
+async fn new_node_receives_the_audit_trails_of_past_drills_and_earlier_epochs() {
     let mut drill = Drill::running().await;
     drill.open_session_2().await;
     drill.serve_session_2().await;
@@ -61,7 +61,7 @@ async fn node_added_after_a_drill_and_a_promotion_gets_both_trails() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn closed_branch_is_read_from_peers_before_it_is_copied() {
+async fn audit_trail_of_a_closed_branch_is_read_from_peers_until_it_is_copied_locally() {
     let drill = Drill::running().await;
     let genesis = drill.open_session_2().await;
     drill.serve_session_2().await;

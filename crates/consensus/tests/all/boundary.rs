@@ -72,7 +72,7 @@ async fn open(cluster: &Cluster) -> LogId {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_node_keeps_the_state_at_the_boundary() {
+async fn every_node_writes_the_state_at_the_boundary_to_disk_as_the_genesis() {
     let mut cluster = saturday_cluster().await;
     for id in 1..=6 {
         cluster.start(id).await;
@@ -97,7 +97,7 @@ async fn each_node_keeps_the_state_at_the_boundary() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unwritten_genesis_is_rebuilt_after_snapshot_and_purge() {
+async fn node_that_failed_to_write_the_genesis_rebuilds_it_after_log_compaction() {
     let mut cluster = saturday_cluster().await;
     for id in 1..=6 {
         cluster.start(id).await;
@@ -185,13 +185,13 @@ async fn assert_all_rebuild_genesis() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_nodes_rebuild_genesis_after_snapshot_purge_and_restart_i9() {
+async fn all_nodes_rebuild_the_genesis_after_log_compaction_and_a_restart_i9() {
     assert_all_rebuild_genesis().await;
 }
 
 #[test]
 #[ignore = "a planted fault affects its whole process: scripts/check runs it"]
-fn planted_fault_skipping_genesis_pin_is_detected() {
+fn test_detects_an_injected_bug_that_compacts_log_entries_needed_for_the_genesis() {
     let fault = domain::apply::planted::Fault::SkipGenesisPin;
     assert!(crate::harness::is_detected(
         fault,

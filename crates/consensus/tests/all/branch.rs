@@ -14,7 +14,7 @@ fn west() -> BTreeSet<NodeId> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_branch_runs_beside_the_main_line() {
+async fn branch_and_main_line_accept_writes_independently_on_the_same_nodes() {
     let cluster = Cluster::six_running().await;
     cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     cluster.assert_nodes_agree().await;
@@ -85,7 +85,7 @@ async fn a_branch_runs_beside_the_main_line() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn genesis_is_fetched_only_if_its_digest_matches() {
+async fn genesis_is_fetched_from_a_peer_only_if_its_digest_matches() {
     let mut cluster = Cluster::six_running().await;
     let boundary = cluster.main(4).propose(mark_proposal(1)).await.unwrap().at;
     let session = SessionId::parse("s2").unwrap();
@@ -154,7 +154,7 @@ async fn genesis_is_fetched_only_if_its_digest_matches() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_late_node_gets_a_snapshot_and_the_audit_rows_before_it() {
+async fn node_that_starts_late_receives_a_snapshot_and_all_earlier_audit_rows() {
     let mut cluster = Cluster::six().await;
     for id in 1..=5 {
         cluster.start(id).await;

@@ -18,7 +18,7 @@ use tonic::Code;
 const YEAR_MS: i64 = 31_536_000_000;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_proposal_through_any_node_is_applied_on_all() {
+async fn write_submitted_to_any_node_is_applied_on_all_nodes() {
     let cluster = Cluster::six_running().await;
     for id in 1..=6 {
         let main = cluster.main(id);
@@ -38,7 +38,7 @@ async fn a_proposal_through_any_node_is_applied_on_all() {
 
 /// A follower forwards concurrent proposals to the leader in one message.
 #[tokio::test(flavor = "multi_thread")]
-async fn concurrent_proposals_each_get_their_own_outcome() {
+async fn each_of_many_concurrent_writes_through_a_follower_gets_its_own_result() {
     let cluster = Cluster::six_running().await;
     let leader = cluster.wait_leader().await;
     let follower = (1..=3).find(|id| *id != leader).unwrap();
@@ -95,7 +95,7 @@ async fn state_and_membership_survive_a_restart_of_all_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_of_another_cluster_epoch_or_line_are_refused() {
+async fn raft_messages_for_another_cluster_epoch_or_line_are_rejected() {
     let cluster = Cluster::six_running().await;
     let before = cluster.assert_nodes_agree().await;
     let mine = cluster.main(1).reference();
@@ -160,7 +160,7 @@ async fn messages_of_another_cluster_epoch_or_line_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_folder_of_another_cluster_is_refused() {
+async fn node_refuses_to_start_on_the_data_folder_of_another_cluster() {
     let mut cluster = Cluster::six().await;
     cluster.start(1).await;
     cluster.stop(1).await;
@@ -187,7 +187,7 @@ async fn a_folder_of_another_cluster_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn node_with_clock_a_year_ahead_neither_leads_nor_proposes() {
+async fn node_whose_clock_is_a_year_ahead_cannot_become_leader_or_submit_writes() {
     let mut cluster = Cluster::six().await;
     cluster.clocks[&2].set_offset_ms(YEAR_MS);
     for id in 1..=6 {
@@ -239,7 +239,7 @@ async fn leader_transfers_leadership_when_its_clock_jumps() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn entries_never_get_timestamps_from_a_clock_that_just_jumped() {
+async fn log_entries_never_get_timestamps_from_a_leader_whose_clock_just_jumped() {
     let cluster = Cluster::six_running().await;
     let first = cluster.wait_leader().await;
     // Until the next clock comparison, only the leader can detect the jump.
@@ -291,7 +291,7 @@ async fn writes_and_reads_fail_without_a_quorum() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn line_accepts_proposals_after_an_idle_hour() {
+async fn cluster_accepts_writes_after_an_hour_without_any() {
     const HOUR_MS: i64 = 3_600_000;
     let cluster = Cluster::six_running().await;
     let before = cluster.main(4).propose(mark_proposal(1)).await.unwrap();
@@ -341,7 +341,7 @@ async fn leader_backs_off_from_a_node_that_refuses_connections() {
 /// The test writes nothing, so no log lags. Only the canary, the leader's periodic measurement of
 /// replication delay, can reveal that a node receives nothing.
 #[tokio::test(flavor = "multi_thread")]
-async fn canary_age_grows_for_node_without_replication_on_an_idle_line() {
+async fn replication_delay_metric_grows_for_a_cut_off_node_even_when_there_are_no_writes() {
     const OLD: Duration = Duration::from_secs(4);
     let mut cluster = Cluster::six_running().await;
     let is_old = |cluster: &Cluster, id| {

@@ -103,7 +103,7 @@ async fn both_halves_of_a_split_secondary_stop_if_both_were_promoted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn chosen_half_continues_and_the_other_half_rejoins_wiped() {
+async fn after_a_split_brain_the_half_that_operators_choose_continues_and_the_other_is_wiped() {
     let mut cluster = healed_split_brain().await;
     wait_until_both_lines_stop(&cluster).await;
     // A new promotion order resolves the conflict. It excludes node 4, which has the other line.
@@ -153,7 +153,7 @@ async fn chosen_half_continues_and_the_other_half_rejoins_wiped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn minority_half_can_be_chosen_and_the_majority_rejoins_wiped() {
+async fn after_a_split_brain_operators_can_keep_the_minority_half_and_wipe_the_majority() {
     let mut cluster = healed_split_brain().await;
     wait_until_both_lines_stop(&cluster).await;
     let epoch = cluster.main(4).reference().epoch + 1;
@@ -194,7 +194,7 @@ async fn minority_half_can_be_chosen_and_the_majority_rejoins_wiped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn second_promotion_order_for_the_same_voters_is_rejected() {
+async fn nodes_that_accepted_one_promotion_reject_a_second_promotion_for_the_same_epoch() {
     let mut cluster = six(Mode::Sync).await;
     for id in 1..=3 {
         cluster.stop(id).await;

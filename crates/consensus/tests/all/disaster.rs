@@ -7,7 +7,7 @@ use domain::schedule::session::unplanned::BoundaryOutcome;
 use domain::schedule::session::{AccessTarget, Evidence, Phase, Plan};
 use domain::{AccountId, NodeId, SessionId};
 
-use crate::harness::drill::{Drill, account_id, at, id};
+use crate::harness::drill::{Drill, account_id, as_recorded, at, id};
 use crate::harness::until;
 use crate::promotion::{freeze_west, send_order, signed_order, wait_for_epoch};
 use crate::unplanned;
@@ -106,7 +106,7 @@ async fn monday(drill: &Drill) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn promotion_during_session_finalises_branch_evidence_and_session_continues() {
+async fn promotion_during_a_branch_session_records_the_branch_evidence_on_the_new_main_line() {
     let mut drill = Drill::running().await;
     let genesis = drill.open_session_2().await;
     drill.serve_session_2().await;
@@ -140,7 +140,7 @@ async fn promotion_during_session_finalises_branch_evidence_and_session_continue
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn branch_serves_and_closes_on_time_while_its_nodes_are_frozen() {
+async fn branch_keeps_serving_and_closes_on_time_while_its_nodes_are_frozen_for_promotion() {
     let mut drill = Drill::running().await;
     drill.open_session_2().await;
     stop_primary(&mut drill).await;
@@ -160,7 +160,7 @@ async fn branch_serves_and_closes_on_time_while_its_nodes_are_frozen() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn i9_promotion_between_close_and_rollover_finalises_evidence_despite_restarts() {
+async fn i9_promotion_between_branch_close_and_rollover_keeps_the_evidence_despite_restarts() {
     let mut drill = Drill::running().await;
     drill.open_session_2().await;
     drill.serve_session_2().await;
@@ -186,14 +186,14 @@ async fn i9_promotion_between_close_and_rollover_finalises_evidence_despite_rest
         drill.cluster.start(node).await;
     }
     wait_for_epoch(&drill.cluster, &[4, 5, 6], 2).await;
-    assert_eq!(finalised(&drill).await, expected);
+    assert_eq!(finalised(&drill).await, as_recorded(&expected));
     assert_eq!(must_repeat_accounts(&expected), [account_id(3)]);
     assert_branch_dropped(&drill, &expected).await;
     monday(&drill).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn node_drops_a_branch_that_the_old_primary_opened_after_promotion() {
+async fn node_deletes_a_branch_that_the_old_primary_opened_after_the_promotion() {
     let mut drill = Drill::running().await;
     drill.end_session_1().await;
     // Nodes 5 and 6 promote their centre while all other nodes are down.
@@ -229,7 +229,7 @@ async fn node_drops_a_branch_that_the_old_primary_opened_after_promotion() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn r41_promotion_adopts_an_unplanned_session_and_finalises_its_evidence() {
+async fn r41_promotion_records_the_evidence_of_a_branch_that_was_opened_without_the_primary() {
     let mut drill = unplanned::approved().await;
     unplanned::primary_off(&mut drill).await;
     let order = unplanned::order(&drill, 5).await.unwrap();
@@ -251,7 +251,8 @@ async fn r41_promotion_adopts_an_unplanned_session_and_finalises_its_evidence() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn node_without_genesis_completes_the_branch_trail_before_dropping_the_branch() {
+async fn node_that_lost_its_genesis_file_copies_the_branch_audit_trail_before_deleting_the_branch()
+{
     let mut drill = Drill::running().await;
     drill.open_session_2().await;
     drill.serve_session_2().await;
@@ -281,7 +282,7 @@ async fn node_without_genesis_completes_the_branch_trail_before_dropping_the_bra
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sole_survivor_records_an_evidence_gap_instead_of_empty_evidence() {
+async fn single_surviving_node_reports_branch_evidence_as_missing_rather_than_as_empty() {
     let mut drill = Drill::running().await;
     drill.open_session_2().await;
     drill.serve_session_2().await;

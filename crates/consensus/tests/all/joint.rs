@@ -82,11 +82,11 @@ async fn assert_promotion_works(centre: &str, here: [u64; 3], there: [u64; 3]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_west_is_promoted_when_the_link_stays_dead_in_the_joint_phase() {
+async fn switchover_target_can_be_promoted_if_the_link_fails_during_raft_joint_consensus() {
     assert_promotion_works("west", [4, 5, 6], [1, 2, 3]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_east_is_promoted_when_the_link_stays_dead_in_the_joint_phase() {
+async fn original_primary_can_be_promoted_if_the_link_fails_in_the_middle_of_a_switchover() {
     assert_promotion_works("east", [1, 2, 3], [4, 5, 6]).await;
 }

@@ -21,7 +21,7 @@ use crate::unplanned::{order, primary_on, wait_until_primary_unreachable};
 
 /// The old primary replaces node 6 while the west is down. The west is promoted without that entry.
 #[tokio::test(flavor = "multi_thread")]
-async fn node_replaced_only_on_old_line_joins_after_new_line_replaces_it() {
+async fn node_replacement_that_a_promotion_lost_can_be_repeated_on_the_new_main_line() {
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     cluster.assert_nodes_agree().await;
@@ -59,7 +59,7 @@ async fn node_replaced_only_on_old_line_joins_after_new_line_replaces_it() {
 
 /// Cut off from the new line, the old primary continued alone and changed the west's membership.
 #[tokio::test(flavor = "multi_thread")]
-async fn old_primary_stops_even_after_replacing_a_node_of_promoted_centre_i9() {
+async fn old_primary_is_fenced_even_if_it_changed_the_membership_of_the_promoted_centre_i9() {
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     for id in 1..=3 {
@@ -103,7 +103,7 @@ async fn reinstate(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn node_reinstated_under_its_current_id_reports_fenced_until_replaced() {
+async fn fenced_node_that_is_reinstated_without_a_new_id_stays_fenced_until_it_is_replaced() {
     let mut cluster = six(Mode::Sync).await;
     cluster.assert_nodes_agree().await;
     let found = freeze_west(&cluster, 4).await;
@@ -183,7 +183,7 @@ async fn promote_without(cluster: &Cluster, third: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn promotion_excludes_a_node_that_does_not_know_it_was_replaced_i9() {
+async fn promotion_excludes_a_node_that_has_not_yet_learned_that_it_was_replaced_i9() {
     let mut cluster = six(Mode::Sync).await;
     cluster.assert_nodes_agree().await;
     cluster.stop(6).await;
@@ -195,7 +195,7 @@ async fn promotion_excludes_a_node_that_does_not_know_it_was_replaced_i9() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn promotion_excludes_a_replaced_node_whose_peers_missed_the_replacement_i9() {
+async fn promotion_excludes_a_replaced_node_even_if_its_peers_missed_the_replacement_i9() {
     let mut cluster = six(Mode::Async).await;
     cluster.assert_nodes_agree().await;
     for id in 4..=5 {
@@ -233,7 +233,7 @@ async fn in_the_second_epoch() -> Drill {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cleanup_after_promotion_keeps_genesis_of_an_undecided_unplanned_open_i9() {
+async fn cleanup_keeps_the_genesis_of_a_session_still_being_opened_without_the_primary_i9() {
     let mut drill = in_the_second_epoch().await;
     drill.end_session_1().await;
     drill.approve().await;
@@ -259,7 +259,7 @@ async fn cleanup_after_promotion_keeps_genesis_of_an_undecided_unplanned_open_i9
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unplanned_open_accepted_while_cleanup_is_queued_keeps_its_genesis_i9() {
+async fn queued_cleanup_keeps_the_genesis_of_a_session_just_opened_without_the_primary_i9() {
     let drill = in_the_second_epoch().await;
     drill.end_session_1().await;
     drill.approve().await;
@@ -329,7 +329,7 @@ async fn two_epochs_missed() -> (Cluster, PromotionOrder, PromotionOrder) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn late_promotion_order_does_not_replace_a_newer_order_i12() {
+async fn delayed_message_about_an_older_promotion_does_not_override_a_newer_promotion_i12() {
     let (cluster, second, third) = two_epochs_missed().await;
     let late = cluster.node(6);
     assert!(late.failover().accept(third.clone()).await.unwrap().fenced);
@@ -339,7 +339,7 @@ async fn late_promotion_order_does_not_replace_a_newer_order_i12() {
 
 /// Single-threaded, so that both promotion orders arrive in sequence, before the line begins.
 #[tokio::test]
-async fn node_fenced_before_starting_a_new_line_never_starts_it_i12() {
+async fn node_fenced_by_a_later_promotion_never_starts_the_main_line_of_an_earlier_one_i12() {
     let (cluster, second, third) = two_epochs_missed().await;
     let late = cluster.node(6);
     let (begins, stops) = tokio::join!(

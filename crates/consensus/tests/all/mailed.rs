@@ -61,7 +61,7 @@ fn all_keep(drill: &Drill, session: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unsent_branch_mail_survives_the_next_session_without_delaying_it() {
+async fn unsent_mail_of_one_branch_is_kept_through_the_next_drill_without_delaying_that_drill() {
     let drill = Box::pin(rolled_over_unmailed()).await;
     drill.set_clocks(at(15));
     // Approvals expire 30 minutes after the line's time, so advance that time with a write.

@@ -209,7 +209,7 @@ async fn node_with_empty_disk_does_not_start_while_peers_are_unreachable_i11() {
 
 /// The first node must start even if no peer responds, or no cluster could bootstrap.
 #[tokio::test(flavor = "multi_thread")]
-async fn first_node_does_not_vote_after_losing_its_disk_i11() {
+async fn bootstrap_node_refuses_to_vote_after_losing_its_disk_i11() {
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     cluster.stop(1).await;
@@ -240,7 +240,7 @@ async fn first_node_does_not_vote_after_losing_its_disk_i11() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn node_replaced_while_running_wipes_everything_except_its_audit() {
+async fn node_replaced_while_running_wipes_all_its_data_except_the_audit_trail() {
     let mut cluster = six(Mode::Strict).await;
     cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     let address = address_of(&cluster, 1, 5);
@@ -275,7 +275,7 @@ async fn added_node_joins_and_removed_nodes_leave_the_raft_group() {
 }
 
 /// Replaces node 6 with an empty machine that has not started, and waits until the west knows.
-async fn replace_node_6(cluster: &mut Cluster) {
+pub(crate) async fn replace_node_6(cluster: &mut Cluster) {
     cluster.stop(6).await;
     cluster.lose_disk(6);
     let address = address_of(cluster, 1, 6);
@@ -310,7 +310,7 @@ async fn promote_west(cluster: &mut Cluster, frozen: usize) {
 
 /// The node has no state against which it could validate the promotion order.
 #[tokio::test(flavor = "multi_thread")]
-async fn node_with_an_empty_log_joins_the_new_line_after_promotion() {
+async fn node_with_an_empty_log_joins_the_new_main_line_after_a_promotion() {
     let mut cluster = six(Mode::Sync).await;
     replace_node_6(&mut cluster).await;
     cluster.inject_fault(6, "Append", RpcFault::Refuses);
@@ -322,7 +322,7 @@ async fn node_with_an_empty_log_joins_the_new_line_after_promotion() {
 
 /// The node has only a snapshot from before the entry that added it.
 #[tokio::test(flavor = "multi_thread")]
-async fn node_missing_from_its_own_snapshot_joins_new_line_after_promotion() {
+async fn new_node_whose_snapshot_predates_its_own_membership_still_joins_after_a_promotion() {
     let mut cluster = six(Mode::Sync).await;
     let before = cluster.assert_nodes_agree().await;
     for id in 1..=3 {
@@ -375,7 +375,7 @@ fn participants_in_dropped_log(cluster: &Cluster, id: u64, tail: &DroppedTail) -
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn old_primary_is_reinstated_with_its_dropped_writes_archived_and_reported_i11() {
+async fn reinstating_the_old_primary_archives_and_reports_the_writes_lost_in_the_promotion_i11() {
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     let found = freeze_west(&cluster, 4).await;
@@ -481,7 +481,7 @@ async fn old_primary_is_reinstated_with_its_dropped_writes_archived_and_reported
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unfenced_primary_refuses_to_report_a_dropped_tail() {
+async fn primary_that_is_not_fenced_refuses_to_list_writes_as_lost_in_a_promotion() {
     let cluster = six(Mode::Sync).await;
     let found = cluster
         .node(4)

@@ -183,7 +183,7 @@ async fn protected_writes_survive_promotion_after_the_primary_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn old_primary_stops_permanently_after_receiving_the_promotion_order() {
+async fn old_primary_stops_permanently_once_it_learns_of_the_promotion() {
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     let reports = freeze_west(&cluster, 4).await;
@@ -212,7 +212,7 @@ async fn old_primary_stops_permanently_after_receiving_the_promotion_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn releasing_a_freeze_resumes_the_line_and_invalidates_the_promotion_order() {
+async fn unfreezing_the_secondary_nodes_invalidates_a_promotion_that_was_already_signed() {
     let cluster = six(Mode::Sync).await;
     let reports = freeze_west(&cluster, 4).await;
     let order = signed_order(&cluster, 4, &reports);
@@ -242,7 +242,7 @@ async fn releasing_a_freeze_resumes_the_line_and_invalidates_the_promotion_order
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn promotion_keeps_the_latest_write_and_a_lagging_node_joins_later() {
+async fn promotion_without_a_lagging_node_keeps_the_latest_write_and_that_node_joins_later() {
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     // Node 6 misses the last write, and is down while the other two are frozen.
@@ -273,7 +273,7 @@ async fn promotion_keeps_the_latest_write_and_a_lagging_node_joins_later() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn old_primary_reports_degraded_even_if_that_entry_is_unapplied_i11() {
+async fn old_primary_reports_a_degradation_that_it_logged_but_had_not_yet_applied_i11() {
     let mut cluster = six(Mode::Sync).await;
     let leader = cluster.wait_leader().await;
     let reports = freeze_west(&cluster, 4).await;
@@ -307,7 +307,7 @@ async fn old_primary_reports_degraded_even_if_that_entry_is_unapplied_i11() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn freeze_report_lists_entries_not_known_to_be_committed() {
+async fn node_frozen_for_promotion_reports_the_log_entries_not_known_to_be_committed() {
     let mut cluster = six(Mode::Async).await;
     let leader = cluster.wait_leader().await;
     cluster
@@ -344,7 +344,7 @@ async fn freeze_report_lists_entries_not_known_to_be_committed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn freeze_report_ignores_an_uncommitted_change_to_a_stricter_mode_i11() {
+async fn node_frozen_for_promotion_ignores_an_uncommitted_switch_to_strict_replication_i11() {
     let mut cluster = six(Mode::Sync).await;
     let leader = cluster.wait_leader().await;
     let main = cluster.main(leader);
@@ -461,7 +461,7 @@ async fn promotion_prefers_a_higher_term_to_a_longer_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn line_can_be_promoted_after_an_idle_hour() {
+async fn secondary_can_be_promoted_after_an_hour_without_writes() {
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     cluster.assert_nodes_agree().await;
@@ -483,7 +483,7 @@ async fn line_can_be_promoted_after_an_idle_hour() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn frozen_node_installs_no_snapshot_from_the_old_line() {
+async fn node_frozen_for_promotion_installs_no_snapshot_from_the_old_primary() {
     let mut cluster = six(Mode::Sync).await;
     cluster.stop(6).await;
     for mark in 1..=3 {
@@ -535,7 +535,7 @@ async fn frozen_node_installs_no_snapshot_from_the_old_line() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn promotion_order_with_expired_signatures_must_be_signed_again() {
+async fn promotion_with_expired_operator_signatures_is_rejected_until_it_is_signed_again() {
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     for id in 1..=3 {

@@ -74,7 +74,7 @@ async fn strict_mode_acknowledges_nothing_that_the_secondary_has_not_persisted()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn losing_leadership_while_waiting_for_the_secondary_returns_outcome_unknown() {
+async fn write_reports_an_unknown_outcome_if_leadership_is_lost_while_awaiting_the_secondary() {
     let mut cluster = six(Mode::Strict).await;
     cut_off(&mut cluster).await;
     let leader = cluster.wait_leader().await;
@@ -97,7 +97,7 @@ async fn losing_leadership_while_waiting_for_the_secondary_returns_outcome_unkno
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_stops_tries_the_next_voter_if_the_first_refuses() {
+async fn stopping_leader_transfers_leadership_to_another_voter_if_the_first_choice_refuses() {
     let cluster = six(Mode::Sync).await;
     cluster.assert_nodes_agree().await;
     let leader = cluster.wait_leader().await;
@@ -116,7 +116,7 @@ async fn a_leader_that_stops_tries_the_next_voter_if_the_first_refuses() {
 
 /// A promoted secondary could have changed the data, so even a read must contact the secondary.
 #[tokio::test(flavor = "multi_thread")]
-async fn strict_mode_rejects_reads_while_an_up_to_date_secondary_is_unreachable_i12() {
+async fn strict_replication_rejects_reads_while_the_secondary_is_unreachable_i12() {
     let mut cluster = six(Mode::Strict).await;
     let written = cluster.main(2).propose(mark_proposal(1)).await;
     assert!(matches!(written.unwrap().result, ApplyResult::Done(_)));
@@ -139,7 +139,7 @@ async fn strict_mode_rejects_reads_while_an_up_to_date_secondary_is_unreachable_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn duplicate_rejection_waits_until_the_first_write_is_protected() {
+async fn duplicate_write_is_not_rejected_until_the_original_write_is_protected() {
     let mut cluster = six(Mode::Strict).await;
     cut_off(&mut cluster).await;
     let first = cluster.main(1).propose(mark_proposal(1)).await;
@@ -156,7 +156,7 @@ async fn duplicate_rejection_waits_until_the_first_write_is_protected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn retried_request_waits_until_its_stored_response_is_protected() {
+async fn retried_request_gets_its_cached_response_only_after_the_original_write_is_protected() {
     let mut cluster = six(Mode::Strict).await;
     cut_off(&mut cluster).await;
     let now = cluster.node(1).time().0;
@@ -204,7 +204,7 @@ async fn retried_request_waits_until_its_stored_response_is_protected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sync_mode_degrades_before_responding_without_the_secondary_and_recovers() {
+async fn sync_replication_degrades_while_the_secondary_is_down_and_recovers_when_it_returns() {
     let mut cluster = six(Mode::Sync).await;
     // On a busy machine, the line may already have degraded during start-up.
     let before = protection_state(&cluster, 2).degraded_count;

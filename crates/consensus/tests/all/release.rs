@@ -13,7 +13,7 @@ use crate::promotion::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn promotion_after_a_released_attempt_reports_known_loss_and_no_conflict() {
+async fn promotion_retried_after_an_aborted_attempt_does_not_conflict_with_that_attempt() {
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     let east: Vec<NodeId> = (1..=3).map(NodeId).collect();
@@ -81,7 +81,7 @@ async fn promotion_after_a_released_attempt_reports_known_loss_and_no_conflict()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn old_primary_released_after_its_assessment_rejects_the_promotion_order_i11() {
+async fn old_primary_that_resumed_after_its_data_loss_was_assessed_rejects_the_promotion_i11() {
     let cluster = six(Mode::Sync).await;
     cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     let east: Vec<NodeId> = (1..=3).map(NodeId).collect();
@@ -134,7 +134,7 @@ async fn old_primary_released_after_its_assessment_rejects_the_promotion_order_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn freeze_and_release_complete_even_if_the_caller_cancels() {
+async fn freezing_and_unfreezing_a_node_complete_even_if_the_caller_cancels_the_request() {
     let cluster = six(Mode::Sync).await;
     let node = cluster.node(4);
     let id = FreezeId([7; 16]);

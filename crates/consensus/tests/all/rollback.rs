@@ -67,7 +67,7 @@ async fn wait_for_rollback_stop(cluster: &Cluster, id: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn voter_and_learner_on_an_older_copy_stop_until_they_are_replaced() {
+async fn node_restored_from_an_outdated_disk_copy_stops_until_it_is_replaced() {
     let mut cluster = six(Mode::Sync).await;
     for (id, centre) in [(2, "east"), (5, "west")] {
         let snapshot = snapshot_then_write(&mut cluster, id).await;
@@ -99,7 +99,7 @@ async fn voter_and_learner_on_an_older_copy_stop_until_they_are_replaced() {
 /// Nodes 1 and 2 commit entries that node 3 lacks. After node 2's rollback, nodes 2 and 3 could
 /// elect a leader without them. No leader is left to notice; only a restarted learner can.
 #[tokio::test(flavor = "multi_thread")]
-async fn voter_on_an_older_copy_elects_no_leader_that_lacks_committed_entries_i11() {
+async fn voter_restored_from_an_outdated_disk_copy_cannot_help_elect_a_stale_leader_i11() {
     let mut cluster = six(Mode::Sync).await;
     cluster.stop(3).await;
     let snapshot = snapshot_then_write(&mut cluster, 2).await;
@@ -131,7 +131,7 @@ async fn voter_on_an_older_copy_elects_no_leader_that_lacks_committed_entries_i1
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leader_notices_lost_entries_that_no_status_report_covered() {
+async fn leader_detects_a_node_restored_from_an_outdated_disk_copy_through_replication_alone() {
     let mut cluster = six(Mode::Sync).await;
     cluster.inject_fault(6, "GetNodeStatus", RpcFault::Refuses);
     let snapshot = snapshot_then_write(&mut cluster, 6).await;

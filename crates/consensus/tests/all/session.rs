@@ -12,7 +12,7 @@ use domain::schedule::session::{AccessTarget, Command, Phase, Reply};
 use domain::topology::protection::Mode;
 use domain::{LineId, NodeId};
 #[tokio::test(flavor = "multi_thread")]
-async fn saturday_drill_and_monday_follow_the_timetable() {
+async fn drill_runs_from_opening_through_rollover_to_the_next_business_day() {
     let drill = Drill::running().await;
     drill.open_session_2().await;
     drill.serve_session_2().await;
@@ -47,7 +47,7 @@ async fn saturday_drill_and_monday_follow_the_timetable() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn evidence_covers_only_durable_audit_rows() {
+async fn audit_rows_that_branch_evidence_refers_to_are_already_on_disk() {
     let drill = Drill::running().await;
     drill.open_session_2().await;
     drill.serve_session_2().await;
@@ -75,7 +75,7 @@ async fn evidence_covers_only_durable_audit_rows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn audit_rows_are_copied_from_another_node_if_one_refuses() {
+async fn branch_audit_rows_are_copied_from_another_node_if_the_first_one_refuses() {
     let drill = Drill::running().await;
     drill
         .cluster
@@ -87,7 +87,7 @@ async fn audit_rows_are_copied_from_another_node_if_one_refuses() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn node_that_was_down_completes_its_branch_trail() {
+async fn node_that_was_down_during_a_drill_copies_the_branch_audit_rows_that_it_missed() {
     let mut drill = Drill::running().await;
     drill.open_session_2().await;
     drill.serve_session_2().await;
@@ -116,7 +116,7 @@ async fn node_that_was_down_completes_its_branch_trail() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn late_node_returns_evidence_only_after_filling_its_audit_gap() {
+async fn lagging_node_gives_branch_evidence_only_after_it_has_fetched_its_missing_audit_rows() {
     let mut drill = Drill::running().await;
     drill.end_session_1().await;
     drill.cluster.stop(6).await;
@@ -159,7 +159,7 @@ async fn late_node_returns_evidence_only_after_filling_its_audit_gap() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_branch_has_failed_still_follows_the_plan() {
+async fn node_whose_branch_raft_group_has_stopped_still_deletes_the_branch_after_rollover() {
     let mut drill = Drill::running().await;
     drill.end_session_1().await;
     // Node 4 starts the branch without a majority, and keeps retrying.
@@ -245,7 +245,7 @@ async fn branch_closes_and_rolls_over_automatically_before_the_next_session() {
 /// A promotion could start from nodes that lack the rollover entry, and would need the branch's
 /// evidence.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_branch_stays_until_its_rollover_is_protected_i9() {
+async fn branch_is_not_deleted_until_its_rollover_is_protected_i9() {
     let mut drill = Drill::begin().await;
     drill.cluster.founding.policy.protection = Mode::Strict;
     let mut drill = Box::pin(drill.started()).await;
@@ -306,7 +306,8 @@ async fn late_node_starts_from_the_boundary() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn late_node_starts_branch_from_the_boundary_not_its_current_state_i1() {
+async fn node_that_starts_the_branch_late_uses_the_state_at_the_boundary_not_its_current_state_i1()
+{
     Box::pin(late_node_starts_from_the_boundary()).await;
 }
 
@@ -326,7 +327,7 @@ mod faults {
 
     #[test]
     #[ignore = "a planted fault affects its whole process: scripts/check runs it"]
-    fn planted_fault_skipping_boundary_wait_is_detected() {
+    fn test_detects_an_injected_bug_that_starts_a_branch_before_the_boundary_is_applied() {
         let fault = Fault::SkipBoundaryWait;
         assert!(crate::harness::is_detected(
             fault,
@@ -336,7 +337,7 @@ mod faults {
 
     #[test]
     #[ignore = "a planted fault affects its whole process: scripts/check runs it"]
-    fn planted_fault_skipping_discard_is_detected() {
+    fn test_detects_an_injected_bug_that_fails_to_discard_the_branch_at_rollover() {
         assert!(crate::harness::is_detected(
             Fault::SkipDiscard,
             assert_branch_is_discarded
@@ -376,7 +377,7 @@ async fn node_with_a_wrong_clock_does_not_become_branch_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn abandoned_session_keeps_its_branch_until_the_evidence_is_attached() {
+async fn branch_of_an_abandoned_session_is_kept_until_its_evidence_is_on_the_main_line() {
     let mut drill = Drill::running().await;
     drill.open_session_2().await;
     drill.serve_session_2().await;
@@ -422,7 +423,7 @@ async fn abandoned_session_keeps_its_branch_until_the_evidence_is_attached() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_that_closed_before_it_was_confirmed_rolls_over() {
+async fn session_that_ends_before_its_branch_is_confirmed_open_can_still_roll_over() {
     let drill = Drill::running().await;
     drill.end_session_1().await;
     drill.approve_and_open().await;

@@ -118,7 +118,7 @@ async fn two_node_cluster_promotes_the_secondary_and_reinstates_the_old_primary(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn single_centre_serves_in_every_mode_and_rejects_a_switchover() {
+async fn cluster_without_a_secondary_centre_accepts_writes_in_every_replication_mode() {
     for mode in [Mode::Async, Mode::Sync, Mode::Strict] {
         let mut cluster = running(1, 0, mode).await;
         mark(&cluster, 1, 1).await;
@@ -137,7 +137,7 @@ async fn single_centre_serves_in_every_mode_and_rejects_a_switchover() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn single_centre_of_three_survives_losing_a_node_and_replaces_it() {
+async fn single_centre_of_three_nodes_keeps_serving_while_a_lost_node_is_replaced() {
     let mut cluster = running(3, 0, Mode::Strict).await;
     mark(&cluster, 2, 1).await;
     let leader = cluster.wait_leader().await;

@@ -178,7 +178,7 @@ async fn switchover_to_a_lagging_centre_is_cancelled() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn switchover_completes_after_an_outage_during_the_joint_phase() {
+async fn switchover_completes_after_the_target_centre_was_down_during_raft_joint_consensus() {
     let mut cluster = six(Mode::Async).await;
     let main = cluster.main(2);
     main.propose(mark_proposal(1)).await.unwrap();

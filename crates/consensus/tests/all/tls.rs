@@ -4,7 +4,7 @@ use crate::harness::{Certificates, Cluster, mark_proposal, name_of, until};
 use domain::NodeId;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_line_runs_over_mutual_tls() {
+async fn nodes_replicate_a_write_over_mutual_tls() {
     let mut cluster = Cluster::six().await;
     cluster.certificates = Some(Certificates::new(|id| name_of(NodeId(id))));
     for id in 1..=6 {

@@ -52,7 +52,7 @@ fn block_replication(drill: &Drill) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn open_order_without_a_majority_is_superseded_by_later_main_line_writes_i3() {
+async fn retry_of_a_failed_opening_without_the_primary_includes_later_main_line_writes_i3() {
     let mut drill = approved().await;
     let last = interrupt_unplanned_open(&mut drill, RpcFault::Refuses).await;
     primary_on(&mut drill, last).await;
@@ -65,7 +65,7 @@ async fn open_order_without_a_majority_is_superseded_by_later_main_line_writes_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rebuilt_genesis_replaces_genesis_of_interrupted_unplanned_open_i9() {
+async fn planned_opening_replaces_the_stale_genesis_of_a_failed_opening_without_the_primary_i9() {
     let mut drill = approved().await;
     let last = interrupt_unplanned_open(&mut drill, RpcFault::LosesResponse).await;
     // A file blocks the `genesis` folder's path, so node 4 cannot write the next genesis.
@@ -89,7 +89,7 @@ async fn rebuilt_genesis_replaces_genesis_of_interrupted_unplanned_open_i9() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leader_without_the_boundary_digest_confirms_no_stale_genesis_i1() {
+async fn restarted_leader_does_not_confirm_a_stale_genesis_left_by_an_interrupted_opening_i1() {
     let mut drill = approved().await;
     let last = interrupt_unplanned_open(&mut drill, RpcFault::LosesResponse).await;
     block_replication(&drill);
@@ -113,7 +113,7 @@ async fn leader_without_the_boundary_digest_confirms_no_stale_genesis_i1() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn secondary_fetches_the_genesis_if_a_snapshot_skips_the_boundary_i9() {
+async fn secondary_fetches_the_genesis_from_a_peer_if_log_compaction_removed_the_boundary_i9() {
     let mut drill = approved().await;
     for node in 4..=6 {
         drill.cluster.stop(node).await;

@@ -99,7 +99,7 @@ async fn unconfirmed_drill() -> Drill {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn switchover_during_unreported_unplanned_session_drops_its_branch_and_monday_opens() {
+async fn switchover_deletes_a_branch_that_the_secondary_opened_unknown_to_the_primary() {
     let mut drill = approved().await;
     open_unknown_to_primary(&mut drill).await;
     drill.operator("op1", switchover_command("west")).await;
@@ -118,7 +118,7 @@ async fn switchover_during_unreported_unplanned_session_drops_its_branch_and_mon
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn session_opened_during_unreported_session_begins_after_that_session_rolls_over() {
+async fn second_session_waits_for_the_rollover_of_a_branch_that_the_primary_did_not_know_about() {
     let drill = two_pending_sessions().await;
     drill.plan(drill.rollover_command("S2").await).await;
     drill.set_clocks(at(6));
@@ -128,7 +128,7 @@ async fn session_opened_during_unreported_session_begins_after_that_session_roll
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn promotion_that_drops_two_branches_finalises_the_branch_that_served() {
+async fn promotion_with_two_pending_branches_records_the_evidence_of_the_one_that_served_logins() {
     let mut drill = two_pending_sessions().await;
     stop_primary(&mut drill).await;
     promote(&drill).await;
@@ -139,7 +139,7 @@ async fn promotion_that_drops_two_branches_finalises_the_branch_that_served() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unplanned_boundary_is_found_on_the_main_line_even_after_a_purge() {
+async fn boundary_of_a_branch_opened_without_the_primary_is_recognised_after_log_compaction() {
     let mut drill = approved().await;
     let leader = leader_leaves_a_tail(&mut drill).await;
     let order = order(&drill, 4).await.unwrap();
@@ -170,7 +170,7 @@ async fn unplanned_boundary_is_found_on_the_main_line_even_after_a_purge() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn branch_abandoned_before_confirmation_is_kept_until_its_evidence_is_attached() {
+async fn branch_abandoned_before_it_was_confirmed_open_is_kept_until_its_evidence_is_recorded() {
     let drill = unconfirmed_drill().await;
     drill.abandon_session_2().await;
     drill.wait_for_phase("S2", Phase::Abandoned).await;
@@ -184,7 +184,7 @@ async fn branch_abandoned_before_confirmation_is_kept_until_its_evidence_is_atta
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unconfirmed_branch_is_finalised_even_if_only_one_node_has_its_genesis() {
+async fn promotion_records_branch_evidence_even_if_only_one_node_still_has_the_genesis() {
     let mut drill = unconfirmed_drill().await;
     until("the genesis files are written", async || {
         (4..=6).all(|node| !drill.cluster.node(node).branches().geneses().is_empty())
@@ -213,7 +213,7 @@ async fn unconfirmed_branch_is_finalised_even_if_only_one_node_has_its_genesis()
 /// Nodes 4 and 6 hold the branch's writes, and the primary replaces node 6. The replacement and
 /// node 5, which was down, could form a majority without those writes.
 #[tokio::test(flavor = "multi_thread")]
-async fn node_replaced_during_unplanned_open_does_not_recreate_branch_group_i11() {
+async fn replacement_node_does_not_bootstrap_a_second_raft_group_for_a_running_branch_i11() {
     let mut drill = approved().await;
     drill.cluster.stop(5).await;
     open_unknown_to_primary(&mut drill).await;

@@ -10,6 +10,7 @@ use domain::{Actor, OperatorId, audit};
 use crate::harness::drill::{Drill, at, id};
 use crate::harness::fault::RpcFault;
 use crate::harness::{mark_proposal, until};
+use crate::nodes::replace_node_6;
 
 async fn order_by(name: &str, drill: &Drill, node: u64) -> Result<Order, String> {
     let target = drill.cluster.node(node);
@@ -129,7 +130,7 @@ pub(crate) async fn adopted(drill: &Drill) -> Unplanned {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn r41_session_opened_without_primary_is_adopted_and_rolled_over_later() {
+async fn r41_session_opened_without_the_primary_rolls_over_after_the_primary_returns() {
     let mut drill = approved().await;
     let before = drill.cluster.main(4).state().digests();
     let last = primary_off(&mut drill).await;
@@ -181,7 +182,7 @@ async fn r41_session_opened_without_primary_is_adopted_and_rolled_over_later() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn r41_concurrent_opens_start_one_session_that_closes_without_the_primary() {
+async fn r41_concurrent_requests_to_open_a_session_without_the_primary_start_only_one_session() {
     let mut drill = approved().await;
     let last = primary_off(&mut drill).await;
     let order = order_at_once(&drill, [4, 6]).await;
@@ -201,7 +202,7 @@ async fn r41_concurrent_opens_start_one_session_that_closes_without_the_primary(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unplanned_open_is_rejected_if_primary_reachable_unapproved_or_node_frozen() {
+async fn opening_a_session_without_the_primary_is_rejected_unless_all_its_preconditions_hold() {
     let mut drill = Drill::running().await;
     drill.set_clocks(at(0));
     drill.wait_for_phase("S1", Phase::Open).await;
@@ -230,7 +231,7 @@ async fn unplanned_open_is_rejected_if_primary_reachable_unapproved_or_node_froz
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn i9_interrupted_unplanned_open_resumes_with_the_original_order() {
+async fn i9_interrupted_opening_without_the_primary_resumes_with_its_original_paxos_proposal() {
     let mut drill = approved().await;
     primary_off(&mut drill).await;
     for node in 5..=6 {
@@ -276,7 +277,7 @@ async fn i9_interrupted_unplanned_open_resumes_with_the_original_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn entries_overwritten_by_the_returning_main_line_are_listed_as_lost() {
+async fn writes_that_a_branch_inherited_but_the_returning_primary_overwrote_are_listed_as_lost() {
     let mut drill = approved().await;
     let leader = leader_leaves_a_tail(&mut drill).await;
     // Both requests get the same ballot at node 4.
@@ -303,4 +304,22 @@ async fn entries_overwritten_by_the_returning_main_line_are_listed_as_lost() {
     drill.roll_over().await;
     drill.wait_for_branch_removal().await;
     drill.monday().await;
+}
+
+/// The node may have replaced one that promised not to open the session.
+#[tokio::test(flavor = "multi_thread")]
+async fn replacement_node_that_has_not_caught_up_takes_no_part_in_an_unplanned_opening() {
+    let mut drill = approved().await;
+    Box::pin(replace_node_6(&mut drill.cluster)).await;
+    for method in ["Append", "InstallSnapshot"] {
+        drill.cluster.inject_fault(6, method, RpcFault::Refuses);
+    }
+    drill.cluster.start(6).await;
+    primary_off(&mut drill).await;
+    drill.cluster.stop(5).await;
+    let error = order(&drill, 4).await.unwrap_err();
+    assert!(error.contains("has not caught up"), "{error}");
+    for node in [4, 6].map(|node| drill.cluster.node(node)) {
+        assert!(node.order_store().orders().is_empty() && node.branch().is_none());
+    }
 }

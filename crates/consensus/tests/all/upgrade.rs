@@ -44,7 +44,7 @@ fn start_writer(cluster: &Cluster, at: u64) -> (Arc<AtomicBool>, Arc<AtomicU64>)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rolling_upgrade_raises_the_rules_version_after_the_last_node_r55() {
+async fn rolling_upgrade_enables_the_new_rules_version_only_after_the_last_node_is_upgraded_r55() {
     let mut cluster = six(Mode::Sync).await;
     let (ended, done) = start_writer(&cluster, 6);
     // Upgrade the secondary first, except node 6, which serves the client and comes last.
@@ -99,7 +99,7 @@ async fn rolling_upgrade_raises_the_rules_version_after_the_last_node_r55() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn node_without_a_common_protocol_is_rejected_while_the_others_continue() {
+async fn node_with_an_incompatible_protocol_version_is_rejected_while_the_others_keep_working() {
     let mut cluster = six(Mode::Async).await;
     cluster.stop(5).await;
     cluster.versions.insert(

@@ -71,7 +71,7 @@ fn open(keyring: &Keyring, file: &[u8]) -> Result<Vec<u8>, io::Error> {
 }
 
 #[test]
-fn backup_decrypts_with_its_key_and_checksum_verifies_without_one() {
+fn backup_decrypts_with_its_key_and_its_checksum_verifies_without_the_key() {
     let file = parts(&keyring(1), 4, 1).concat();
     assert_eq!(open(&keyring(1), &file).unwrap(), PIECES.concat());
     assert_eq!(check(file.as_slice()).unwrap(), backup_at(4));
@@ -118,7 +118,7 @@ fn truncated_or_extended_backup_is_rejected() {
 }
 
 #[test]
-fn tampered_pieces_are_detected_despite_a_valid_checksum() {
+fn tampered_backup_chunks_fail_decryption_even_with_a_recomputed_checksum() {
     let ours = keyring(1);
     let mut whole = parts(&ours, 4, 1);
     whole.pop();
@@ -159,7 +159,8 @@ fn tampered_pieces_are_detected_despite_a_valid_checksum() {
             );
         }
     }
-    // Truncate after each piece, then also append the original last piece.
+    // Cut the file off after each piece. It must fail to decrypt, even with the real last piece
+    // appended.
     for length in 1..whole.len() - 1 {
         let mut parts = whole[..length].to_vec();
         assert!(
@@ -175,11 +176,11 @@ fn tampered_pieces_are_detected_despite_a_valid_checksum() {
 }
 
 #[test]
-fn replaced_header_fails_decryption() {
+fn backup_whose_header_was_swapped_for_another_fails_decryption() {
     let ours = keyring(1);
     let mut whole = parts(&ours, 4, 1);
     whole.pop();
-    // The same salt gives the same file key.
+    // Swap in a header with the same salt, so that the file's key stays the same.
     whole[0].clone_from(&parts(&ours, 5, 1)[0]);
     let file = with_checksum(&whole);
     assert_eq!(check(file.as_slice()).unwrap(), backup_at(5));

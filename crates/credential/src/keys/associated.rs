@@ -1,7 +1,9 @@
-//! Associated data that binds an encrypted value to its row (S22, S39).
+//! Associated data (AES-GCM) that ties each encrypted secret to the row of the state that stores it
+//! (S22, S39).
 //!
-//! A value copied to another row fails to decrypt. The line is not included, because a branch must
-//! decrypt the rows that it inherits from the main line.
+//! A secret that is copied to another row, such as another account's, fails to decrypt. The data
+//! does not name the line, because a branch must decrypt the rows that it inherits from the main
+//! line.
 
 use domain::access::keys::SecretLocation;
 use domain::auth::factor::Method;
@@ -15,17 +17,18 @@ const PURPOSE: &str = "tidemark sealed row v1";
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AssociatedData(Vec<u8>);
 
-/// One of the two halves of an activation code.
+/// One half of an activation code. A person needs this code for initiation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ActivationHalf {
-    /// The half that is mailed to the registered address.
+    /// The half that is mailed to the account's registered e-mail address.
     Mailed,
-    /// The half that the administrator passes on.
+    /// The half that an administrator gives to the person by voice.
     Spoken,
 }
 
 impl AssociatedData {
-    /// For one of an account's password hashes.
+    /// Returns the associated data for an account's password hash. Each login method has its own
+    /// password.
     #[must_use]
     pub fn verifier(account: &AccountId, method: Method) -> Self {
         let method = match method {
@@ -35,25 +38,28 @@ impl AssociatedData {
         Self::row("verifier", account, method.as_bytes())
     }
 
-    /// For an account's TOTP seed, both during and after set-up.
+    /// Returns the associated data for an account's TOTP seed. It is the same during and after
+    /// set-up.
     #[must_use]
     pub fn seed(account: &AccountId) -> Self {
         Self::row("seed", account, &[])
     }
 
-    /// For the code mailed for a login. Binds the code to that login (S10).
+    /// Returns the associated data for a mailed login code, so that the code works only for that
+    /// login (S10).
     #[must_use]
     pub fn login_code(account: &AccountId, login: LoginId) -> Self {
         Self::row("login code", account, &login.0)
     }
 
-    /// For the code mailed for an initiation, a channel replacement or a step-up (S10).
+    /// Returns the associated data for a mailed code that confirms an initiation, a new OTP channel
+    /// or a step-up. `procedure` identifies that operation (S10).
     #[must_use]
     pub fn procedure_code(account: &AccountId, procedure: ProcedureId) -> Self {
         Self::row("procedure code", account, &procedure.0)
     }
 
-    /// For one half of an account's activation code (S24).
+    /// Returns the associated data for one half of an account's activation code (S24).
     #[must_use]
     pub fn activation(account: &AccountId, half: ActivationHalf) -> Self {
         let half = match half {
@@ -63,7 +69,7 @@ impl AssociatedData {
         Self::row("activation", account, half.as_bytes())
     }
 
-    /// For the encrypted value stored at `location`.
+    /// Returns the associated data for the secret that is stored at `location`.
     #[must_use]
     pub fn for_place(location: &SecretLocation) -> Self {
         match location {
@@ -85,13 +91,15 @@ impl AssociatedData {
         }
     }
 
-    /// For the ticket that sends a browser to the card listener.
+    /// Returns the associated data for a card ticket: the encrypted token that a browser takes to
+    /// the smartcard listener.
     #[must_use]
     pub fn card_ticket() -> Self {
         Self(Statement::new("tidemark card ticket v1").finish())
     }
 
-    /// For the proof that the card listener returns to a front end.
+    /// Returns the associated data for a card proof: the encrypted token with which the smartcard
+    /// listener confirms that a browser presented a valid card.
     #[must_use]
     pub fn card_proof() -> Self {
         Self(Statement::new("tidemark card proof v1").finish())
@@ -119,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn s22_each_row_has_distinct_associated_data() {
+    fn s22_aead_associated_data_differs_for_every_account_and_kind_of_secret() {
         let one = AccountId::parse("C001USER1").unwrap();
         let other = AccountId::parse("C001USER2").unwrap();
         let names = [

@@ -1,4 +1,5 @@
-//! Signed checkpoints, which prove the origin and length of an audit chain offline.
+//! Audit checkpoints: signatures over an audit trail's length and latest hash. With them, an
+//! auditor can verify offline that the trail is this cluster's and has not been shortened.
 //!
 //! The signing key is derived from the key file, so all nodes of a cluster share it.
 
@@ -23,9 +24,9 @@ const PUBLIC_KEY_BYTES: usize = 32;
 /// Identifies an audit trail.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Trail {
-    /// A line's trail of operations and attempts, which is identical on every node.
+    /// A line's audit trail of operations and login attempts. It is identical on every node.
     Line(LineRef),
-    /// One node's trail of reads.
+    /// One node's audit trail of the read requests that it has served.
     Reads {
         /// The cluster.
         cluster: ClusterId,
@@ -70,20 +71,21 @@ impl Trail {
     }
 }
 
-/// The kind of a checkpoint. The kind is signed, so an export that is truncated at an intermediate
-/// checkpoint cannot pass as complete.
+/// The kind of a checkpoint: intermediate, or the end of an export. The kind is signed, so nobody
+/// can cut an export off at an intermediate checkpoint and present it as complete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Claim {
-    /// An intermediate checkpoint: the chain had this head, and may continue.
+    /// An intermediate checkpoint: the trail had reached the signed record, and more may follow.
     End,
-    /// An export's final checkpoint: the export holds exactly the rows from `first` to this head.
+    /// An export's final checkpoint: the export holds exactly the records from `first` to the
+    /// signed one.
     Export {
         /// The sequence number of the export's first row.
         first: u64,
     },
 }
 
-/// The signed content of a checkpoint: a trail's head at a given time.
+/// The signed content of a checkpoint: an audit trail's length and latest hash at a given time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckpointBody {
     /// The audit trail.
@@ -117,7 +119,7 @@ impl CheckpointBody {
 pub struct Checkpoint {
     /// The signed content.
     pub seen: CheckpointBody,
-    /// The id of the key from which the signing key is derived.
+    /// The id of the key-file entry from which the signing key is derived.
     pub key: u32,
     /// The Ed25519 signature.
     #[serde(with = "serde_bytes")]
@@ -181,7 +183,7 @@ impl Signer {
     }
 
     pub(crate) fn public(&self) -> PublicKey {
-        // An Ed25519 public key and a digest are both 32 bytes long.
+        // `digest_of` only copies 32 bytes, which is also the length of an Ed25519 public key.
         PublicKey(crate::digest::digest_of(self.0.public_key()).0)
     }
 
@@ -237,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn checkpoint_verifies_only_with_its_own_key() {
+    fn audit_checkpoint_verifies_only_with_the_public_key_of_its_signer() {
         let (ours, theirs) = (keyring(1), keyring(2));
         let checkpoint = ours.sign_checkpoint(body()).unwrap();
         let (_, public) = ours.checkpoint_keys().next().unwrap();

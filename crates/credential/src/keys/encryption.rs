@@ -1,6 +1,8 @@
-//! Encrypts stored secrets with AES-256-GCM, bound to their row (S22, S39).
+//! Encrypts stored secrets with AES-256-GCM. Each is tied to its row of the state, and fails to
+//! decrypt in any other (S22, S39).
 //!
-//! Nonces are random, so a key must be rotated well before 2^32 values: see [`Keyring::reencrypt`].
+//! Nonces are random and could eventually repeat, so rotate a key well before it has encrypted 2^32
+//! values. See [`Keyring::reencrypt`].
 
 use ring::aead::{Aad, NONCE_LEN, Nonce};
 use zeroize::Zeroizing;
@@ -36,7 +38,8 @@ pub enum Error {
 }
 
 impl Keyring {
-    /// Encrypts a value with the active key, bound to its row.
+    /// Encrypts a value with the active key. It can be decrypted only with the same `associated`
+    /// data.
     ///
     /// # Errors
     /// [`Error::TooLong`].
@@ -70,7 +73,7 @@ impl Keyring {
         })
     }
 
-    /// Decrypts a value that is bound to this row.
+    /// Decrypts a stored value. `associated` must identify the row for which it was encrypted.
     ///
     /// # Errors
     /// [`Error`] if the key is not loaded, or the value was altered or belongs to another row.
@@ -139,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn s22_encrypted_value_decrypts_only_in_its_own_row() {
+    fn s22_encrypted_secret_decrypts_only_for_the_account_and_field_it_was_encrypted_for() {
         let keyring = keyring(1);
         let sealed = keyring
             .encrypt(b"secret", &row(), &SeededEntropy::new(2))
@@ -217,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn s39_value_is_reencrypted_after_key_rotation() {
+    fn s39_re_encryption_moves_a_value_to_the_new_key_after_a_key_rotation() {
         let entropy = SeededEntropy::new(2);
         let mut text = generate(UnixMs(0), &entropy);
         add(&mut text, 3, UnixMs(0), Purpose::Seal, &entropy);

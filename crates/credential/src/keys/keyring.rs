@@ -1,7 +1,8 @@
 //! The keys that a node has loaded, and which of them are active.
 //!
-//! A separate key is derived for each use, so an encryption key never signs. The oldest key of a
-//! purpose is active until the cluster activates another (`Keyring::set_active_keys`).
+//! The key file holds encryption keys, and digest keys for keyed hashes and signatures. A separate
+//! subkey is derived for each use, so no subkey both encrypts and signs. The oldest key of each
+//! kind is active until the cluster activates another (`Keyring::set_active_keys`).
 //! `Keyring::reload` adds the file's new keys, and keeps removed keys that are still needed.
 
 use std::collections::BTreeMap;
@@ -62,7 +63,7 @@ pub(crate) struct Key {
     digest: hmac::Key,
     proof: hmac::Key,
     signer: Signer,
-    /// The root from which each backup file's key is derived.
+    /// The HKDF key from which each backup file's own key is derived.
     backup: hkdf::Prk,
 }
 
@@ -75,7 +76,8 @@ pub struct Keyring {
     schedule: RwLock<Vec<(UnixMs, u32)>>,
 }
 
-/// Proof of a key. The cluster's bootstrap record stores these, and each node checks them at start.
+/// A key's fingerprint: a MAC that identifies the key without revealing it. The cluster stores one
+/// for each key, so that a starting node can check that it has the right key file.
 pub use domain::topology::cluster::KeyProof as Proof;
 
 /// A digest that only holders of the key file can compute.
@@ -91,7 +93,7 @@ impl Keyring {
     /// Parses a key file.
     ///
     /// # Errors
-    /// [`Malformed`] if the text is invalid, or has no key for one of the purposes.
+    /// [`Malformed`] if the text is invalid, or lacks an encryption key or a digest key.
     pub fn parse(text: &str) -> Result<Self, Malformed> {
         let mut keys = BTreeMap::new();
         for row in key_file::parse(text)? {
@@ -113,8 +115,9 @@ impl Keyring {
         })
     }
 
-    /// Merges a freshly parsed key file. Drops keys that are no longer in the file, unless they are
-    /// active or `needed`. A changed key keeps its loaded value.
+    /// Updates the loaded keys from a newly parsed key file. A key that has left the file is
+    /// dropped, unless it is active or `needed`. If the file has changed a key, the loaded value is
+    /// kept.
     ///
     /// # Errors
     /// The first [`Error::Missing`] or [`Error::Changed`]. All other keys are still updated.
@@ -148,8 +151,8 @@ impl Keyring {
         first_error.map_or(Ok(()), Err)
     }
 
-    /// Activates the cluster's encryption key, and the digest key that its schedule gives for
-    /// `now`. If the cluster names no key for a purpose, the active key stays.
+    /// Activates `encryption_key`, and the digest key that is due at `now`. `schedule` lists each
+    /// digest key's activation time. If either gives no key, the active key of that kind stays.
     ///
     /// # Errors
     /// [`Error::Missing`] if this node lacks one of the keys. The other is still activated.
@@ -171,7 +174,8 @@ impl Keyring {
         done.into_iter().collect()
     }
 
-    /// Activates a key for its purpose. Call this only once every node is known to have the key.
+    /// Makes this the active encryption key or digest key. Call it only once every node is known to
+    /// have the key.
     ///
     /// # Errors
     /// [`Error::Missing`] if this node lacks the key.
@@ -207,14 +211,14 @@ impl Keyring {
         self.digest_key.load(Ordering::Acquire)
     }
 
-    /// Returns a proof for each loaded key.
+    /// Returns the fingerprint (`Proof`) of each loaded key.
     #[must_use]
     pub fn proofs(&self, cluster: ClusterId) -> Vec<Proof> {
         let loaded = self.loaded().into_iter();
         loaded.map(|(id, key)| key.prove(cluster, id)).collect()
     }
 
-    /// Returns the proof of one key, or `None` if the key is not loaded.
+    /// Returns the fingerprint (`Proof`) of one key, or `None` if the key is not loaded.
     #[must_use]
     pub fn proof(&self, cluster: ClusterId, id: u32) -> Option<Proof> {
         Some(self.get(id)?.prove(cluster, id))
@@ -229,7 +233,8 @@ impl Keyring {
         Some(digest_of(hmac::sign(&key.proof, &statement)))
     }
 
-    /// Verifies a node's proof of a key. Returns `None` if this node lacks the key.
+    /// Verifies the MAC from `node_proof`, which shows that `node` holds the key. Returns `None` if
+    /// the local node lacks the key.
     #[must_use]
     pub fn verify_node_proof(
         &self,
@@ -243,8 +248,8 @@ impl Keyring {
         Some(hmac::verify(&key.proof, &statement, &code.0).is_ok())
     }
 
-    /// Verifies the loaded keys against the cluster's proofs. Extra keys are allowed, because a new
-    /// key reaches the file before the cluster knows it.
+    /// Checks that the loaded keys match the cluster's key fingerprints (`proofs`). Extra keys are
+    /// allowed, because a new key is added to the file before the cluster is told about it.
     ///
     /// # Errors
     /// [`Error::Missing`] or [`Error::Wrong`] for the first mismatch. The node must not start.
@@ -258,8 +263,9 @@ impl Keyring {
         Ok(())
     }
 
-    /// Computes a keyed digest, for example of an unknown user id, which is often a mistyped
-    /// password. `context` provides domain separation.
+    /// Computes a keyed hash of a value that must not be stored in clear. One example is an unknown
+    /// user id, which is often a password typed into the wrong field. `context` provides domain
+    /// separation.
     #[must_use]
     pub fn digest(&self, context: &str, value: &[u8]) -> KeyedDigest {
         self.digest_by(self.digest_key_id(), context, value)
@@ -275,7 +281,8 @@ impl Keyring {
         self.digest_by(key, context, value)
     }
 
-    /// Returns the value's digest under each inactive key of the schedule, newest first.
+    /// Hashes the value with each scheduled digest key except the active one, newest first. The
+    /// results match digests that were stored before a key rotation.
     #[must_use]
     pub fn former_digests(&self, context: &str, value: &[u8]) -> Vec<KeyedDigest> {
         let schedule = self.schedule.read().unwrap_or_else(PoisonError::into_inner);
@@ -312,7 +319,8 @@ impl Keyring {
         digest_keys.map(|(id, key)| (id, key.signer.public()))
     }
 
-    /// Signs the bytes of a statement that has a purpose label, with the checkpoint key.
+    /// Signs `statement` with the key that signs audit checkpoints. It must begin with a label that
+    /// names its purpose.
     pub(crate) fn sign_labelled(&self, statement: &[u8]) -> Option<Vec<u8>> {
         let key = self.get(self.digest_key_id())?;
         Some(key.signer.sign_labelled(statement))
@@ -393,7 +401,7 @@ impl Key {
     }
 }
 
-/// The key that a sorted schedule makes active at time `at`.
+/// Returns the id of the digest key that is active at time `at`. `schedule` must be sorted by time.
 fn scheduled_key(schedule: &[(UnixMs, u32)], at: UnixMs) -> Option<u32> {
     let latest = schedule.iter().rev().find(|(from, _)| *from <= at);
     latest.map(|(_, id)| *id)
@@ -444,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_or_missing_key_fails_the_proof_check() {
+    fn key_file_with_a_wrong_or_missing_key_fails_the_comparison_with_the_cluster_keys() {
         let (ours, theirs) = (keyring(&file(1)), keyring(&file(2)));
         let proofs = ours.proofs(CLUSTER);
         assert_eq!(ours.check(CLUSTER, &proofs), Ok(()));
@@ -478,7 +486,7 @@ mod tests {
     }
 
     #[test]
-    fn node_proof_is_bound_to_the_node_and_the_key() {
+    fn proof_of_key_possession_verifies_only_for_the_same_node_and_key() {
         let (ours, theirs) = (keyring(&file(1)), keyring(&file(2)));
         let (one, two) = (NodeId(1), NodeId(2));
         let code = ours.node_proof(CLUSTER, 1, one).unwrap();
@@ -489,7 +497,8 @@ mod tests {
         assert_eq!(verify(&ours, 2, one), Some(false));
         assert_eq!(verify(&theirs, 1, one), Some(false));
         assert_eq!(verify(&ours, 3, one), None);
-        // The public proof in the replicated state is not valid as a node's proof.
+        // The key's fingerprint is public, so it must not count as evidence that a node holds the
+        // key.
         let public_proof = ours.proof(CLUSTER, 1).unwrap().code;
         let copied = ours.verify_node_proof(CLUSTER, 1, one, &public_proof);
         assert_eq!(copied, Some(false));
@@ -497,7 +506,7 @@ mod tests {
     }
 
     #[test]
-    fn reload_adds_and_drops_keys_but_keeps_needed_ones() {
+    fn reloading_the_key_file_cannot_drop_or_change_a_key_that_is_still_needed() {
         let loaded = keyring(&file(1));
         let needed = |id| id <= 2;
         let read = |text: &str| loaded.reload(keyring(text), needed);
@@ -515,7 +524,7 @@ mod tests {
     }
 
     #[test]
-    fn digest_at_uses_the_key_that_was_active_at_that_time() {
+    fn hmac_for_a_given_time_uses_the_key_that_was_active_at_that_time() {
         let loaded = keyring(&with_third(1, Purpose::Digest));
         let at = |ms| loaded.digest_at(UnixMs(ms), "request", b"body").key;
         assert_eq!(at(50), 2);

@@ -15,12 +15,13 @@ pub const CODE_DIGITS: usize = 8;
 pub const CODE_DIGITS_MIN: usize = 6;
 /// The maximum number of digits in a code.
 pub const CODE_DIGITS_MAX: usize = 10;
-/// Symbols in each half of an activation code: 50 bits.
+/// The number of symbols in each half of an activation code. Ten base-32 symbols hold 50 bits.
 pub const HALF_SYMBOLS: usize = 10;
 /// The number of symbols in each hyphen-separated group.
 pub const GROUP_SYMBOLS: usize = 5;
 
-/// The maximum input size of a code. A full-width symbol or space takes three bytes.
+/// The maximum size of a typed code, in bytes. It allows for full-width characters, which take
+/// three bytes each.
 const WIRE_BYTES_MAX: usize = 256;
 
 /// Crockford's base 32. It omits I, L, O and U, which are easily confused when read out.
@@ -64,22 +65,24 @@ impl Code {
         self.0.as_bytes().ct_eq(other.0.as_bytes()).into()
     }
 
-    /// The digits, for the mail that carries them.
+    /// Returns the digits as text, to put in an e-mail.
     #[must_use]
     pub fn text(&self) -> &str {
         &self.0
     }
 
-    /// The digits, for encryption. A hash of so few digits would be easy to reverse.
+    /// Returns the digits as bytes, to be encrypted. Codes are not stored as hashes, because a hash
+    /// of so few digits is easy to reverse.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         self.0.as_bytes()
     }
 }
 
-/// One half of an activation code; both are needed (S24). One is mailed to the registered address.
-/// The other is shown once to the issuing administrator, who passes it on by voice. Each half
-/// is generated and encrypted separately, and has its own expiry time.
+/// One half of an activation code, which a person needs for initiation. Both halves are required
+/// (S24). One is mailed to the account's e-mail address. The other is shown once to the issuing
+/// administrator, who passes it on by voice. Each half is generated and encrypted separately, and
+/// has its own expiry time.
 pub struct Half(Zeroizing<String>);
 
 impl Half {
@@ -242,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn s24_activation_code_halves_differ_and_round_trip() {
+    fn s24_emailed_and_spoken_parts_of_an_activation_code_are_generated_independently() {
         let entropy = SeededEntropy::new(3);
         let (mailed, spoken) = (Half::random(&entropy), Half::random(&entropy));
         assert!(!mailed.matches(&spoken));
@@ -253,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn activation_half_parsing_tolerates_case_and_lookalike_letters() {
+    fn activation_code_parsing_tolerates_lower_case_and_lookalike_letters() {
         let half = Half::parse("0123456789").unwrap();
         assert!(Half::parse("oI23 4-56789").unwrap().matches(&half));
         assert!(Half::parse("Ol23456789").unwrap().matches(&half));

@@ -1,8 +1,8 @@
 //! Time-based one-time passwords (RFC 6238) over HOTP (RFC 4226).
 //!
-//! [`matched_step`] finds a code's time step by the server's clock (S8). `domain` prevents replay
-//! by accepting only steps above both the account's last used step and the cluster-wide minimum
-//! step, the TOTP floor (S5, S6).
+//! [`matched_step`] finds the 30-second time step of a code, by the server's clock (S8). `domain`
+//! prevents replay: the step must be later than the account's last used step, and later than a
+//! minimum that applies to all accounts (S5, S6).
 
 use totp_rs::{Algorithm, Builder, Totp};
 use zeroize::Zeroizing;
@@ -22,12 +22,12 @@ pub const LABEL_CHARACTERS_MAX: usize = 128;
 /// The length of a code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Digits {
-    /// Six, which every app supports.
+    /// Six digits, which every authenticator app supports.
     #[default]
     Six,
-    /// Seven.
+    /// Seven digits.
     Seven,
-    /// Eight, as in the test vectors of RFC 6238.
+    /// Eight digits, as in the test vectors of RFC 6238.
     Eight,
 }
 
@@ -47,7 +47,7 @@ impl Digits {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Parameters {
     /// The HMAC algorithm. Only SHA-1, the default, is reliably supported by authenticator apps.
-    /// Its collisions do not matter here (RFC 4226, B.2).
+    /// The collision attacks on SHA-1 do not affect HMAC (RFC 4226, B.2).
     pub algorithm: Algorithm,
     /// The length of a code.
     pub digits: Digits,
@@ -67,8 +67,8 @@ pub enum Error {
     },
 }
 
-/// Computes the code that an authenticator app shows at a time step. For simulations and tests; the
-/// service only compares codes.
+/// Computes the code that an authenticator app shows at a time step. Drills, simulations and tests
+/// use it to act as the app.
 ///
 /// # Errors
 /// [`Error::Seed`] if the library rejects the seed.
@@ -76,8 +76,8 @@ pub fn code(seed: &Seed, parameters: Parameters, step: u64) -> Result<Code, Erro
     code_at(&hotp(seed, parameters)?, step)
 }
 
-/// Returns the time step that produced `given`: the current step or one of the `lookback` before
-/// it, never a future one (S8). Always compares every candidate, in constant time.
+/// Returns the time step whose code equals `given`. It tries the current step and the `lookback`
+/// steps before it, never a future one (S8). It always compares all of them, in constant time.
 ///
 /// # Errors
 /// [`Error::Seed`] if the library rejects the seed.
@@ -100,8 +100,8 @@ pub fn matched_step(
     Ok(matched)
 }
 
-/// Computes a code from a throwaway seed. A login without an OTP channel is compared with this
-/// code, so that it takes as long as any other (S23).
+/// Computes a dummy code from a random seed. If an account has no OTP channel, the typed code is
+/// compared with this one, so that the response time does not reveal the missing channel (S23).
 ///
 /// # Errors
 /// [`Error::Seed`] if the library rejects the seed.
@@ -149,7 +149,8 @@ fn label(what: &'static str, name: &str) -> Result<String, Error> {
     Ok(escaped)
 }
 
-/// Builds an HOTP generator: with a one-second step, the library's time is RFC 4226's counter.
+/// Builds an HOTP generator from the TOTP library. With a one-second step, the time that the
+/// library takes is simply RFC 4226's counter.
 fn hotp(seed: &Seed, parameters: Parameters) -> Result<Totp, Error> {
     Builder::new()
         .with_algorithm(parameters.algorithm)
@@ -176,7 +177,7 @@ mod tests {
         digits: Digits::Six,
     };
 
-    /// The RFC's seeds: the same digits, repeated to the length of the hash.
+    /// Builds a test seed of RFC 6238: the digits `1234567890`, repeated to the length of the hash.
     fn rfc_seed(length: usize) -> Seed {
         let bytes: Vec<u8> = b"1234567890".iter().copied().cycle().take(length).collect();
         Seed::from_bytes(Zeroizing::new(bytes)).unwrap()
@@ -211,25 +212,25 @@ mod tests {
     }
 
     #[test]
-    fn s2_totp_gives_the_vectors_of_rfc_6238_at_59() {
+    fn s2_totp_matches_the_rfc_6238_test_vectors_for_unix_time_59() {
         rfc_6238(59, ["94287082", "46119246", "90693936"]);
     }
 
     #[test]
-    fn s3_totp_gives_the_vectors_of_rfc_6238_at_1111111109_and_1111111111() {
+    fn s3_totp_matches_the_rfc_6238_test_vectors_for_unix_times_in_2005() {
         rfc_6238(1_111_111_109, ["07081804", "68084774", "25091201"]);
         rfc_6238(1_111_111_111, ["14050471", "67062674", "99943326"]);
     }
 
     #[test]
-    fn s4_totp_gives_the_vectors_of_rfc_6238_at_later_times() {
+    fn s4_totp_matches_the_rfc_6238_test_vectors_for_unix_times_from_2009_on() {
         rfc_6238(1_234_567_890, ["89005924", "91819424", "93441116"]);
         rfc_6238(2_000_000_000, ["69279037", "90698825", "38618901"]);
         rfc_6238(20_000_000_000, ["65353130", "77737706", "47863826"]);
     }
 
     #[test]
-    fn s8_only_the_current_and_previous_time_steps_match() {
+    fn s8_totp_code_matches_only_in_its_own_time_step_and_the_following_one() {
         let seed = Seed::random(&SeededEntropy::new(5));
         let now = UnixMs(1_686_391_200_000);
         let current = domain::auth::totp::step(now);
@@ -244,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn s8_code_expires_by_the_server_clock() {
+    fn s8_totp_code_expires_one_time_step_after_its_own_by_the_server_clock() {
         let seed = Seed::random(&SeededEntropy::new(5));
         let given = code(&seed, SIX, 100).unwrap();
         let at = |ms: u64| matched_step(&seed, SIX, &given, UnixMs(ms), LOOKBACK_STEPS).unwrap();
@@ -255,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_code_of_another_length_never_matches() {
+    fn eight_digit_totp_code_never_matches_when_six_digits_are_configured() {
         let seed = Seed::random(&SeededEntropy::new(5));
         let eight = Parameters {
             digits: Digits::Eight,
@@ -269,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn s23_successive_decoy_codes_differ() {
+    fn s23_dummy_totp_codes_used_for_constant_time_logins_differ_on_each_call() {
         let entropy = SeededEntropy::new(5);
         let now = UnixMs(100 * STEP_MS);
         let (one, two) = (decoy(&entropy, now).unwrap(), decoy(&entropy, now).unwrap());
@@ -295,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn a_label_that_would_break_the_uri_is_refused() {
+    fn provisioning_uri_rejects_an_issuer_or_account_that_is_empty_too_long_or_has_a_colon() {
         let seed = rfc_seed(SHA1_BYTES);
         for bad in ["", "a:b", &"x".repeat(LABEL_CHARACTERS_MAX + 1)] {
             assert!(uri(&seed, SIX, bad, "C001USER1").is_err(), "{bad}");

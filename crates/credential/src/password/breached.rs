@@ -42,7 +42,8 @@ pub enum Error {
         /// The list's path.
         path: PathBuf,
     },
-    /// Other users can write to the file, so they could remove a password from it.
+    /// Other Unix users can write to the file, so they could remove a breached password from the
+    /// list.
     #[error("{path} is writable by other users: run chmod go-w {path}")]
     Writable {
         /// The list's path.
@@ -179,7 +180,8 @@ impl BreachedPasswords {
     fn line_from(&self, offset: u64) -> Result<Option<Line>, Error> {
         let begins = match offset.checked_sub(1) {
             None => 0,
-            // Start one byte earlier, in case that byte ends the previous line.
+            // Search for the newline from one byte earlier, so that a line that starts exactly at
+            // `offset` is not skipped.
             Some(before) => {
                 let read = self.read(before)?;
                 match read.iter().position(|byte| *byte == b'\n') {
@@ -287,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn s18_every_password_on_the_list_is_found_and_no_other() {
+    fn s18_lookup_finds_every_password_in_the_breached_list_and_no_other() {
         let hashes: Vec<String> = (0..3_000).map(|n| hex(&format!("stolen-{n}"))).collect();
         for (name, end) in [
             ("plain", "\n"),
@@ -305,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn s18_search_handles_mixed_line_lengths_and_no_final_newline() {
+    fn s18_breached_list_lookup_handles_mixed_line_lengths_and_a_missing_final_newline() {
         for count in 1..40 {
             let ends = ["", ":1", ":123456789"];
             let hashes: Vec<String> = (0..count)
@@ -322,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn s18_a_list_is_searched_for_the_normalised_password() {
+    fn s18_breached_list_lookup_uses_the_unicode_normalised_password() {
         // The SHA-1 of `password`, as it appears in the Pwned Passwords download.
         let text = "5BAA61E4C9B93F3F0682250B6CF8331B7EE68FD8:9545824\n";
         let opened = BreachedPasswords::open(&write_file("one", text)).unwrap();
@@ -333,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_list_is_rejected_with_the_byte_offset() {
+    fn invalid_breached_password_list_is_rejected_with_the_byte_offset_of_the_error() {
         let hashes: Vec<String> = (0..100).map(|n| hex(&format!("{n}"))).collect();
         let sorted = list(&hashes, "\n");
         let backwards: Vec<&str> = sorted.lines().rev().collect();

@@ -1,7 +1,7 @@
 //! Hashes and verifies passwords with Argon2id (S20, S21). A stored hash is called a verifier.
 //!
 //! One hash takes 19 MiB and tens of milliseconds, so callers use a bounded thread pool and reuse
-//! one [`Memory`] per thread. Verifiers are encrypted before they are stored (S22).
+//! one [`Memory`] per thread. Password hashes are encrypted before they are stored (S22).
 
 pub mod breached;
 pub mod foreign;
@@ -31,12 +31,13 @@ pub enum Error {
     Argon2(argon2::Error),
 }
 
-/// The result of checking a password against a verifier.
+/// The result of checking a password against a stored hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
     /// The normalised password matches.
     Right,
-    /// The password matches only as typed: another system hashed it without normalising it.
+    /// The password matches only without Unicode normalisation, because the system that made the
+    /// hash did not normalise.
     RightAsTyped,
     /// The password does not match.
     Wrong,
@@ -77,8 +78,8 @@ impl Verifier {
         Self::parse(std::str::from_utf8(bytes).map_err(|_| HashError::UnknownScheme)?)
     }
 
-    /// Creates a verifier that matches no password. Logins with unknown user ids are checked
-    /// against it, so that response time does not reveal whether an account exists (S23).
+    /// Creates a hash that matches no password. Logins with unknown user ids are checked against
+    /// it, so that response time does not reveal whether an account exists (S23).
     ///
     /// # Errors
     /// [`Error`], as for [`hash`].
@@ -96,13 +97,15 @@ impl Verifier {
         self.text.as_bytes()
     }
 
-    /// Whether the hash is in a form that release 0.1.0 cannot verify.
+    /// Whether this is an imported hash in another system's format, which release 0.1.0 cannot
+    /// verify.
     #[must_use]
     pub fn is_foreign(&self) -> bool {
         matches!(self.hash, ParsedHash::Foreign(_))
     }
 
-    /// The Argon2 work of one guess: memory times passes, in KiB.
+    /// The cost of checking one password against this hash: Argon2's memory in KiB times its
+    /// passes.
     #[must_use]
     pub fn work_kib(&self) -> u64 {
         match &self.hash {
@@ -111,8 +114,9 @@ impl Verifier {
         }
     }
 
-    /// Whether the next successful login should replace this hash (S21): it is foreign, or has less
-    /// memory, fewer passes, or a shorter salt or hash than a new one.
+    /// Whether the next successful login should replace this hash (S21). That is so if it is in
+    /// another system's format, or has less memory, fewer passes, or a shorter salt or output than
+    /// a new hash.
     #[must_use]
     pub fn needs_rehash(&self, wanted: &Params) -> bool {
         match &self.hash {
@@ -143,7 +147,8 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// Allocates enough memory for `params`. It grows if a verifier needs more, and never shrinks.
+    /// Allocates enough memory for `params`. The buffer grows if a stored hash needs more, and
+    /// never shrinks.
     ///
     /// # Errors
     /// [`Error::OutOfMemory`].
@@ -153,7 +158,8 @@ impl Memory {
         Ok(memory)
     }
 
-    /// The total Argon2 work done so far, in KiB. Shows that all checks cost the same (S23).
+    /// The total cost (KiB times passes) of the hashes computed in this memory. Tests use it to
+    /// show that all password checks cost the same (S23).
     #[must_use]
     pub fn worked_kib(&self) -> u64 {
         self.worked_kib
@@ -215,10 +221,11 @@ pub fn hash(
     })
 }
 
-/// Checks a password against a verifier, both normalised and as typed.
+/// Checks a password against a stored hash, both with and without Unicode normalisation.
 ///
-/// An imported Argon2id hash looks the same as a native one, so both forms are always tried. The
-/// time then depends only on the input, not on the account or the verdict (S23).
+/// Another system may have hashed the password without normalising it, and its Argon2id hashes look
+/// like ours. So both forms are always tried, and the time depends only on the input, not on the
+/// account or the result (S23).
 ///
 /// # Errors
 /// [`Error`] if the memory cannot be allocated. The password was then not checked.
@@ -239,7 +246,8 @@ pub fn verify(
     Ok(verdict)
 }
 
-/// Computes a hash and discards it. Pads a cheap check so that all checks cost the same (S23).
+/// Computes a hash and discards it. Call it after checking a cheap hash, so that every password
+/// check takes the same time (S23).
 ///
 /// # Errors
 /// [`Error`] if the memory cannot be allocated.
@@ -297,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn s20_a_verifier_is_argon2id_with_19_mib_and_two_passes() {
+    fn s20_password_hash_is_argon2id_with_19_mib_and_two_passes() {
         let mut memory = Memory::new(Params::STANDARD).unwrap();
         let made = hash(
             &password("correct horse"),
@@ -315,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn s21_each_verifier_has_a_unique_128_bit_salt() {
+    fn s21_each_password_hash_has_a_unique_128_bit_salt() {
         let entropy = SeededEntropy::new(1);
         let mut memory = Memory::new(cheap()).unwrap();
         let mut made = || hash(&password("correct horse"), cheap(), &entropy, &mut memory).unwrap();
@@ -344,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn s21_weaker_verifier_needs_rehash() {
+    fn s21_password_hash_with_weaker_parameters_needs_a_rehash() {
         let salt = "c29tZXNhbHRzb21lc2FsdA";
         let hash = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
         let stale = |start: &str| {
@@ -360,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn reused_memory_gives_the_same_verdicts() {
+    fn reusing_one_argon2_buffer_across_hashes_of_different_sizes_verifies_correctly() {
         let entropy = SeededEntropy::new(1);
         let mut memory = Memory::new(cheap()).unwrap();
         let small = hash(&password("one"), cheap(), &entropy, &mut memory).unwrap();
@@ -383,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn s16_composed_and_decomposed_unicode_forms_match_the_same_verifier() {
+    fn s16_composed_and_decomposed_unicode_forms_of_a_password_match_the_same_hash() {
         let mut memory = Memory::new(cheap()).unwrap();
         let made = hash(
             &password("caf\u{e9}"),
@@ -396,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn s23_dummy_verifier_has_normal_cost_and_matches_no_password() {
+    fn s23_dummy_password_hash_has_the_normal_cost_and_matches_no_password() {
         let mut memory = Memory::new(cheap()).unwrap();
         let dummy = Verifier::dummy(cheap(), &SeededEntropy::new(1), &mut memory).unwrap();
         assert_eq!(dummy.work_kib(), cheap().work_kib());

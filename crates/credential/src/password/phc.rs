@@ -1,8 +1,8 @@
-//! Verifiers as PHC strings: `$argon2id$v=19$m=19456,t=2,p=1$salt$hash` (S21).
+//! Password hashes in the PHC string format: `$argon2id$v=19$m=19456,t=2,p=1$salt$hash` (S21).
 //!
-//! This is the native form: Argon2id that costs no more than `Params::STANDARD`. Checking a cheaper
-//! hash is padded with extra work, so that all checks take the same time (S23). `foreign` parses
-//! every other form.
+//! This is tidemark's own (native) format: Argon2id that costs no more than `Params::STANDARD`.
+//! Extra work follows the check of a cheaper hash, so that all checks take the same time (S23).
+//! `foreign` parses every other format.
 
 use std::fmt::Write as _;
 
@@ -12,12 +12,13 @@ use zeroize::Zeroizing;
 
 /// The maximum length of a PHC string.
 pub const TEXT_BYTES_MAX: usize = 256;
-/// The maximum number of passes. Many passes over little memory would run in the processor's cache,
-/// and so be faster than the same work over more memory.
+/// The maximum number of Argon2 passes. Many passes over little memory would run in the processor's
+/// cache, and so finish faster than their nominal cost suggests.
 pub const PASSES_MAX: u32 = 5;
-/// The maximum number of lanes.
+/// The maximum number of Argon2 lanes (parallelism).
 pub const LANES_MAX: u32 = 8;
-/// The maximum work (memory times passes, in KiB): that of `Params::STANDARD`.
+/// The maximum cost of a hash (memory in KiB times passes). It equals the cost of
+/// `Params::STANDARD`.
 pub const WORK_KIB_MAX: u64 = Params::STANDARD.work_kib();
 /// The length of a new salt: 128 bits (S21).
 pub const SALT_BYTES: usize = 16;
@@ -81,8 +82,8 @@ impl Params {
         self.memory_kib as u64 * self.passes as u64
     }
 
-    /// Returns parameters for the work that remains after a check of `done_kib`, to pad the check
-    /// to this cost. Returns `None` if the remainder is below Argon2's minimum.
+    /// Returns the parameters of a dummy hash that brings a cheaper check, which cost `done_kib`,
+    /// up to the cost of `self`. Returns `None` if the difference is below Argon2's minimum.
     #[must_use]
     pub fn padding_after(&self, done_kib: u64) -> Option<Self> {
         let missing = self.work_kib().saturating_sub(done_kib);
@@ -102,7 +103,7 @@ impl Params {
         self.memory_kib
     }
 
-    /// Passes over the memory.
+    /// The number of passes that Argon2 makes over its memory.
     #[must_use]
     pub fn passes(&self) -> u32 {
         self.passes
@@ -115,7 +116,7 @@ impl Params {
     }
 }
 
-/// The fields of a native Argon2id hash.
+/// The fields of an Argon2id hash in tidemark's own format.
 pub(crate) struct NativeHash {
     pub(crate) params: Params,
     pub(crate) salt: Vec<u8>,
@@ -123,7 +124,8 @@ pub(crate) struct NativeHash {
 }
 
 impl NativeHash {
-    /// Parses a native hash; `None` for any other text. `phc` limits the salt to 8 to 48 bytes.
+    /// Parses a hash in tidemark's own format, or returns `None`. The PHC parser accepts salts of 8
+    /// to 48 bytes.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let parsed = PasswordHash::new(text).ok()?;
         let param = |name| parsed.params.get_decimal(name);
@@ -132,7 +134,8 @@ impl NativeHash {
             salt: parsed.salt?.to_vec(),
             hash: Zeroizing::new(parsed.hash?.as_bytes().to_vec()),
         };
-        // Only our exact encoding is native. This pins the algorithm, version and parameter order.
+        // Accept the text only if re-encoding reproduces it. That checks the algorithm, the version
+        // and the parameter order at once.
         let is_native = parts.hash.len() >= HASH_BYTES_MIN && *parts.text() == text;
         is_native.then_some(parts)
     }
@@ -173,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn s21_a_verifier_reads_and_writes_as_a_phc_string() {
+    fn s21_password_hash_round_trips_through_a_phc_string() {
         let text = format!("$argon2id$v=19$m=19456,t=2,p=1${SALT}${HASH}");
         let parts = NativeHash::parse(&text).unwrap();
         assert_eq!(parts.params, Params::STANDARD);
@@ -181,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn parameters_outside_the_cost_limits_are_rejected() {
+    fn argon2_parameters_outside_the_cost_limits_are_rejected() {
         for (memory, passes, lanes, what) in [
             (4_194_304, 1, 1, "memory"),
             (7, 2, 1, "memory"),
@@ -196,8 +199,8 @@ mod tests {
     }
 
     #[test]
-    fn native_verifier_is_limited_and_padded_to_the_standard_cost_s23() {
-        // Common library defaults, which cost more than ours.
+    fn cheaper_argon2_parameters_are_padded_with_extra_work_up_to_the_standard_cost_s23() {
+        // These are common library defaults. They cost more than `Params::STANDARD`.
         for costlier in ["m=19457,t=2,p=1", "m=65536,t=3,p=4", "m=47104,t=1,p=1"] {
             assert_refused(&with(costlier));
         }
@@ -221,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn non_canonical_phc_string_is_not_parsed_as_native() {
+    fn non_canonical_phc_string_is_rejected_by_the_strict_argon2id_parser() {
         for text in [
             "",
             "hunter2",
@@ -257,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn salt_has_8_to_48_bytes_and_hash_16_to_64() {
+    fn phc_string_needs_a_salt_of_8_to_48_bytes_and_a_hash_of_16_to_64() {
         let zeros = |length| BASE64_NOPAD.encode(&vec![0; length]);
         for (salt, hash) in (0..70).flat_map(|length| [(length, 32), (16, length)]) {
             let text = format!("$argon2id$v=19$m=8,t=1,p=1${}${}", zeros(salt), zeros(hash));

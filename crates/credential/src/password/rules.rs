@@ -11,8 +11,8 @@ use crate::secret::Password;
 pub const LENGTH_MIN: usize = 8;
 /// The minimum length in code points, if the password is the only factor (S15).
 pub const LENGTH_MIN_ALONE: usize = 15;
-/// An id or address of at least this length must not occur in the password. A shorter one would
-/// often occur by chance, so it is rejected only if it is the whole password.
+/// A password must not contain a user id, participant id or e-mail address of at least this length.
+/// A shorter one could occur by chance, so it is rejected only if it is the whole password.
 pub const NAME_LENGTH_MIN: usize = 4;
 
 /// Common passwords, in lower case and sorted by bytes. See `common-passwords.LICENSE`.
@@ -77,7 +77,7 @@ pub fn check(password: &Password, strength: Strength, person: &Person<'_>) -> Re
     if password.length() < min {
         return Err(Refusal::TooShort { min });
     }
-    // Case folded, so that `Password1` is as common as `password1`.
+    // Ignore case, so that `Password1` counts as the common password `password1`.
     let folded = folded(password.text());
     if is_common(&folded) {
         return Err(Refusal::Common);
@@ -109,7 +109,8 @@ fn contains(folded_password: &str, name: &str) -> bool {
     folded_password.contains(&**name)
 }
 
-/// Applies NFKC and lower-cases. Allocates once, so that no copy is left in freed memory.
+/// Normalises the text (NFKC) and converts it to lower case. Allocates only once, so that no copy
+/// of the password is left in freed memory.
 fn folded(text: &str) -> Zeroizing<String> {
     let points = || text.nfkc().flat_map(char::to_lowercase);
     let bytes = points().map(char::len_utf8).sum();
@@ -158,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn s18_at_least_the_3000_most_common_passwords_are_on_the_list() {
+    fn s18_built_in_blocklist_has_at_least_3000_common_passwords() {
         assert!(COMMON.len() >= 3_000, "{}", COMMON.len());
         assert!(COMMON.is_sorted(), "the search needs the list sorted");
         assert!(COMMON.iter().all(|line| *line == folded(line).as_str()));
@@ -168,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn s18_a_common_password_is_refused_in_any_case_or_width() {
+    fn s18_common_password_is_rejected_in_any_letter_case_and_in_full_width_characters() {
         for wire in [
             "password1",
             "PassWord1",
@@ -201,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn password_may_contain_a_very_short_id() {
+    fn password_may_contain_an_id_shorter_than_four_characters() {
         assert_eq!(checked("gxb01rtkq"), Ok(()));
     }
 }

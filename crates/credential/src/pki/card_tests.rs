@@ -12,12 +12,12 @@ use domain::line::{LineId, LineRef};
 use domain::primitives::id::{ClusterId, SessionId};
 use domain::{Digest, UnixMs};
 
-/// 2020 to 2040.
+/// A validity period from 2020 to 2040.
 const VALIDITY: Validity = Validity {
     not_before: UnixMs(1_577_836_800_000),
     not_after: UnixMs(2_208_988_800_000),
 };
-/// 10 June 2023, 18:00 in Hong Kong.
+/// The tests' current time: 10 June 2023, 18:00 in Hong Kong.
 const NOW: UnixMs = UnixMs(1_686_391_200_000);
 
 struct Fixture {
@@ -142,7 +142,7 @@ fn s36_signature_is_valid_for_one_challenge_only() {
 }
 
 #[test]
-fn s36_signed_challenge_starts_with_the_card_login_label() {
+fn s36_card_challenge_starts_with_a_domain_separation_prefix() {
     let bytes = challenge().to_bytes();
     assert!(bytes.starts_with(b"tidemark card login v1\0"));
 }
@@ -177,7 +177,7 @@ fn s36_ca_certificate_in_the_presented_chain_is_not_trusted() {
 }
 
 #[test]
-fn card_verifies_through_intermediates_that_each_have_a_revocation_list_s36() {
+fn card_verifies_through_a_chain_of_intermediate_cas_that_can_each_publish_a_crl_s36() {
     let root = Authority::create_root("test root CA", VALIDITY).unwrap();
     let middle = root
         .create_intermediate("test middle CA", VALIDITY)
@@ -208,7 +208,7 @@ fn card_verifies_through_intermediates_that_each_have_a_revocation_list_s36() {
         assert!(anchors.has(list.anchor));
     }
 
-    // Without any one intermediate, there is no path to the anchor.
+    // If any intermediate certificate is missing, the card no longer chains to the trust anchor.
     for lost in 1..above.len() {
         let mut chain = card.chain().to_vec();
         chain.remove(lost);
@@ -217,7 +217,7 @@ fn card_verifies_through_intermediates_that_each_have_a_revocation_list_s36() {
 }
 
 #[test]
-fn another_cards_signature_is_refused() {
+fn signature_made_by_a_different_card_is_rejected() {
     let mut fixture = fixture();
     let challenge = challenge();
     let signature = fixture.signed(&challenge);
@@ -238,7 +238,7 @@ fn another_cards_signature_is_refused() {
 }
 
 #[test]
-fn challenge_is_rejected_from_its_expiry_time() {
+fn card_challenge_is_rejected_once_it_expires() {
     let fixture = fixture();
     let challenge = challenge();
     let signature = fixture.signed(&challenge);
@@ -264,7 +264,7 @@ fn card_validity_is_checked_against_cluster_time() {
 }
 
 #[test]
-fn card_and_its_revocation_list_have_the_same_issuer_and_serial_s36() {
+fn crl_entry_for_a_card_has_the_same_issuer_id_and_serial_as_the_verified_card_s36() {
     let (ours, theirs) = (fixture(), fixture());
     let challenge = challenge();
     let verified_card = ours.verify(&challenge, &ours.signed(&challenge)).unwrap();

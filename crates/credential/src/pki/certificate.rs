@@ -54,7 +54,8 @@ pub enum Holder {
     BackEnd(BackEndId),
     /// A member of the institution's staff.
     Operator(OperatorId),
-    /// A program that runs approved plans unattended.
+    /// An unattended program, such as a drill script, that runs operations which operators have
+    /// approved.
     Script(ScriptId),
 }
 
@@ -150,8 +151,8 @@ pub fn peer(der: &[u8]) -> Result<Peer, Error> {
     })
 }
 
-/// Returns the SHA-256 of the certificate's SubjectPublicKeyInfo. Registered callers are pinned by
-/// this fingerprint.
+/// Returns the SHA-256 of the certificate's SubjectPublicKeyInfo. A caller's registration stores
+/// this fingerprint, and only a matching key is accepted.
 ///
 /// # Errors
 /// [`Error::Unreadable`].
@@ -209,7 +210,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn identity_round_trips_through_its_uri() {
+    fn certificate_identity_round_trips_through_its_uri_form() {
         let cluster = ClusterId([0xab; 16]);
         for holder in [
             Holder::Node(NodeId(6)),

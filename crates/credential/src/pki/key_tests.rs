@@ -42,7 +42,7 @@ fn statement() -> Statement {
 }
 
 #[test]
-fn every_supported_key_requests_a_certificate_and_signs_approvals() {
+fn every_supported_key_type_can_request_a_certificate_and_sign_approvals() {
     let ca = Authority::create("test", VALIDITY).unwrap();
     for (name, pem) in fixtures("can_approve") {
         let key = PrivateKey::from_pem(&pem).unwrap();
@@ -77,7 +77,7 @@ fn unsupported_keys_cannot_sign_approvals() {
 }
 
 #[test]
-fn every_supported_key_loads_as_a_ca_only_with_its_own_certificate() {
+fn ca_key_of_every_supported_type_loads_only_with_its_matching_certificate() {
     let other = Authority::create("other", VALIDITY).unwrap();
     let leaf = PrivateKey::generate().unwrap();
     for (name, pem) in fixtures("can_approve") {
@@ -99,7 +99,7 @@ fn every_supported_key_loads_as_a_ca_only_with_its_own_certificate() {
 }
 
 #[test]
-fn certificate_request_supplies_only_its_key_and_must_be_self_signed() {
+fn csr_must_be_validly_self_signed_and_contributes_only_its_public_key() {
     let request = &fixtures("requests")["p384"];
     let public = PublicKey::from_request(request).unwrap();
     let key = PrivateKey::from_pem(&fixtures("can_approve")["p384-sec1"]).unwrap();

@@ -1,8 +1,10 @@
-//! Canary accounts: a fixed pool of accounts with which a granted script tests logins.
+//! Canary accounts: a fixed pool of accounts with which an authorised script tests logins.
 //!
-//! Their ids are outside the syntax that users can type, so no other call can name them. They have
+//! Canary ids are not valid as ordinary user ids, so ordinary calls cannot name them. Canaries have
 //! no e-mail address, so they get no mail. Their logins and tokens belong to a reserved front end
-//! that cannot be registered, so neither a real front end nor introspection accepts them.
+//! id that cannot be registered, so production front ends and back ends never accept them. A front
+//! end that is registered for drills may log them in during a shadow drill, in which a branch runs
+//! while the primary keeps serving.
 
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -10,7 +12,7 @@ use std::sync::LazyLock;
 use crate::access::script::{self, Grant, ScriptOperation};
 use crate::apply::envelope::{Actor, Command};
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::{Context, Effect};
+use crate::apply::{Context, Effect, rules};
 use crate::audit::{Event, Kind};
 use crate::auth::factor::{Method, Sealed};
 use crate::auth::initiation::Activation;
@@ -22,13 +24,14 @@ use crate::line::LineId;
 use crate::primitives::id::{AccountId, FrontEndId, ParticipantId, ScriptId};
 use crate::primitives::time::UnixMs;
 use crate::schedule::calendar::{Initiation, Purpose, Session};
+use crate::schedule::session::shadow;
 use crate::state::State;
 
-/// The number of canary accounts. An account can log in once per 30-second TOTP step, so this many
-/// accounts allow one login per second and leave one account for the drill's proofs.
+/// The number of canary accounts. Each can log in once per 30-second TOTP step, so 33 allow one
+/// login per second, with one account set aside for the drill's own checks.
 pub const ACCOUNTS: u8 = 33;
 
-/// The front end that canaries' logins, initiations and tokens are bound to.
+/// The reserved front end id that owns all canary logins, initiations and tokens.
 pub(crate) static FRONT_END: LazyLock<FrontEndId> = LazyLock::new(FrontEndId::canary);
 
 /// Returns the ids of all canary accounts.
@@ -53,7 +56,7 @@ pub fn is_enabled(state: &State) -> bool {
     participant.is_some_and(Participant::active)
 }
 
-/// Returns the grant that lets the script use canaries now.
+/// Returns the grant (the operators' authorisation) that lets the script use canaries now.
 ///
 /// # Errors
 /// The reason why the script has no valid grant.
@@ -68,8 +71,9 @@ pub fn token<'a>(state: &'a State, id: &TokenId, now: UnixMs) -> Option<&'a Toke
     token.filter(|token| token.account.is_canary())
 }
 
-/// Whether a script may send the command as a canary. A password change and the second step of a
-/// login or initiation name no account, but can only reach records bound to [`FRONT_END`].
+/// Whether a script may send the command on behalf of a canary. A password change and the second
+/// step of a login or initiation name no account. They are still safe, because they can reach only
+/// records that belong to [`FRONT_END`].
 pub(crate) fn covers(command: &Command) -> bool {
     if let Command::Login(login::Command::Begin { subject, .. })
     | Command::Initiation(initiation::Command::Begin { subject, .. }) = command
@@ -87,7 +91,7 @@ pub(crate) fn covers(command: &Command) -> bool {
     )
 }
 
-/// Checks that canaries are enabled and that the script has a grant for them.
+/// Checks that canaries are enabled and that operators have authorised the script to use them.
 pub(crate) fn authorise(state: &State, script: &ScriptId) -> Result<(), Rejection> {
     if !is_enabled(state) {
         return Err(Rejection::ScriptMayNot);
@@ -95,14 +99,17 @@ pub(crate) fn authorise(state: &State, script: &ScriptId) -> Result<(), Rejectio
     grant(state, state.header.clock, script).map(drop)
 }
 
-/// Returns the session in which the actor may log in or change factors: normally the open one.
+/// Returns the session in which the sender may log in or change credentials: normally the open one.
 ///
-/// Scripts are exempt from the session's restrictions on people, and may use the main line between
-/// sessions until their grant ends. A paused line and a closed branch reject everyone.
+/// A script is exempt from the session's restrictions on people. While its authorisation lasts, it
+/// may also use the main line between sessions. A paused line and a closed branch reject everyone.
 pub(crate) fn admitting_session<'a>(
     state: &'a State,
     context: &Context<'_>,
 ) -> Result<Cow<'a, Session>, Rejection> {
+    if state.header.line == LineId::Main && shadow::is_drill_caller(state, context.actor) {
+        return shadow::session_for_people(state, context.now).map(Cow::Borrowed);
+    }
     let open = state.open_session(context.now).map(|plan| &plan.session);
     let Actor::Script(script) = context.actor else {
         return open.map(Cow::Borrowed);
@@ -110,15 +117,29 @@ pub(crate) fn admitting_session<'a>(
     let session = match open {
         Err(Rejection::SessionClosed { .. }) if state.header.line == LineId::Main => {
             let terms = &grant(state, context.now, script)?.terms;
+            let granted = match terms.is_standing() {
+                true => {
+                    let primary = state.primary().ok_or(Rejection::NotFounded)?.name.clone();
+                    let (id, window) = (terms.session.clone(), context.now..terms.until);
+                    Session::shadow(id, primary, &state.calendar.zone, window)?
+                }
+                false => script::planned(state, &terms.session)?,
+            };
             Session {
                 closes: terms.until,
-                ..script::planned(state, &terms.session)?
+                ..granted
             }
         }
+        // Let the canary's token outlive the session. Otherwise it would simply expire, and the
+        // drill could not prove that rollover ends it.
+        Ok(open) if state.header.line != LineId::Main && state.has_rules(rules::V5) => Session {
+            closes: open.closes.plus(state.policy.token_life_ms),
+            ..open.clone()
+        },
         other => other?.clone(),
     };
     Ok(Cow::Owned(Session {
-        // A login in a business session leaves no completion record.
+        // With this purpose, a canary's login is not audited as a completed connectivity test.
         purpose: Purpose::Business,
         business_functions_open: false,
         enrolled_only: false,
@@ -140,8 +161,8 @@ pub(crate) fn admit_method(
     migration::admit(state, method, context.now)
 }
 
-/// Creates the account or removes its factors and tokens, and stores both halves of an activation
-/// code for it.
+/// Creates the canary account, or removes its credentials and tokens. Then stores the two-part
+/// activation code with which the script can initiate it.
 pub(crate) fn reset(
     state: &mut State,
     context: &Context<'_>,

@@ -1,7 +1,10 @@
-//! Grants, with which two operators let a script run a session's operations.
+//! Grants: the authorisations with which two operators let a script run operations, such as opening
+//! a session.
 //!
-//! A grant names the script, the plan digest, the operations, a time window and a number of runs.
-//! It can never cover promotion, policy, keys, real accounts or approvals.
+//! A grant names the script, a session and the hash of its settings, the operations, a time window
+//! and a number of uses. A standing grant names no session. It allows only switchovers, or shadow
+//! drills (in which a branch runs while the primary keeps serving). No grant can cover promotion,
+//! policy, keys, real accounts or approvals.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +20,7 @@ use crate::auth::factor::Sealed;
 use crate::drill;
 use crate::line::LineId;
 use crate::primitives::digest::Digest;
-use crate::primitives::id::{AccountId, OperatorId, ScriptId, SessionId};
+use crate::primitives::id::{AccountId, OperatorId, ParticipantId, ScriptId, SessionId};
 use crate::primitives::table::{Expires, Record};
 use crate::primitives::time::UnixMs;
 use crate::schedule::calendar;
@@ -27,7 +30,15 @@ use crate::topology::cluster::may_set;
 
 /// Maximum length of a grant's time window: 31 days.
 pub const WINDOW_MS_MAX: u64 = 31 * 24 * 3_600_000;
-/// Maximum number of runs in a grant.
+/// A grant's time window may last a year if it allows only shadow drills (drills that leave the
+/// primary serving) and only canaries log in.
+pub const SHADOW_WINDOW_MS_MAX: u64 = 366 * 24 * 3_600_000;
+/// Maximum number of participants in a grant.
+pub const PARTICIPANTS_MAX: usize = 1_000;
+/// The placeholder in `Terms::session` for a standing grant, which is tied to no session. Such a
+/// grant's `plan` digest is zero.
+pub const STANDING: &str = "standing";
+/// Maximum number of operations that one grant can allow a script to run.
 pub const RUNS_MAX: u32 = 100;
 /// Maximum number of stored grants.
 pub const GRANTS_MAX: usize = 1_000;
@@ -47,8 +58,11 @@ pub enum ScriptOperation {
     OpenUnplanned,
     /// A switchover between the centres, in either direction.
     SwitchOver,
-    /// Acting as a canary account. It uses no runs.
+    /// Acting as a canary account. This does not count towards the grant's `runs` limit.
     Canary,
+    /// Running shadow drills, which leave the primary serving: open, close and rollover. These do
+    /// not count towards the grant's `runs` limit.
+    Shadow,
 }
 
 impl ScriptOperation {
@@ -62,18 +76,19 @@ impl ScriptOperation {
             Self::OpenUnplanned => "open-unplanned",
             Self::SwitchOver => "switchover",
             Self::Canary => "canary",
+            Self::Shadow => "shadow",
         }
     }
 }
 
-/// The terms of a grant, which two operators approve.
+/// The permissions that two operators give a script, and their limits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Terms {
     /// The script that receives the grant.
     pub script: ScriptId,
     /// The session that the grant covers.
     pub session: SessionId,
-    /// The digest of the session's plan.
+    /// The hash of the session's settings. If they change, the grant stops working.
     pub plan: Digest,
     /// The operations that the script may run.
     pub deeds: BTreeSet<ScriptOperation>,
@@ -83,21 +98,73 @@ pub struct Terms {
     pub until: UnixMs,
     /// The total number of operations that the script may run.
     pub runs: u32,
+    /// The participants whose people may log in during a shadow drill (a drill that leaves the
+    /// primary serving).
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub participants: BTreeSet<ParticipantId>,
 }
 
 impl Terms {
     /// Returns the arguments that operators see and sign.
     pub(crate) fn arguments(&self) -> Vec<(&'static str, String)> {
         let deeds: Vec<&str> = self.deeds.iter().map(|deed| deed.name()).collect();
-        vec![
+        let runs = match self.is_shadow() {
+            true => "unlimited".to_owned(),
+            false => self.runs.to_string(),
+        };
+        let mut arguments = vec![
             ("script", self.script.to_string()),
             ("session", self.session.to_string()),
             ("plan", self.plan.to_string()),
             ("acts", deeds.join(",")),
             ("from", self.from.0.to_string()),
             ("until", self.until.0.to_string()),
-            ("runs", self.runs.to_string()),
-        ]
+            ("runs", runs),
+        ];
+        if !self.participants.is_empty() {
+            let ids: Vec<&str> = self
+                .participants
+                .iter()
+                .map(ParticipantId::as_str)
+                .collect();
+            arguments.push(("participants", ids.join(",")));
+        }
+        arguments
+    }
+
+    /// Whether this is a standing grant: one that is not tied to a particular session.
+    #[must_use]
+    pub fn is_standing(&self) -> bool {
+        self.plan == Digest::ZERO && self.session.as_str() == STANDING
+    }
+
+    /// Whether the grant allows shadow drills, in which a branch runs while the primary keeps
+    /// serving.
+    #[must_use]
+    pub fn is_shadow(&self) -> bool {
+        self.deeds.contains(&ScriptOperation::Shadow)
+    }
+
+    pub(crate) fn needs_rules_v5(&self) -> bool {
+        self.is_standing() || self.is_shadow() || !self.participants.is_empty()
+    }
+
+    fn scope_problem(&self) -> Option<&'static str> {
+        let only = |main| {
+            let mut deeds = self.deeds.iter();
+            deeds.all(|deed| [main, ScriptOperation::Canary].contains(deed))
+        };
+        if self.is_shadow() && !(self.is_standing() && only(ScriptOperation::Shadow)) {
+            Some("a grant for shadow drills names no session, and no other act than canary")
+        } else if self.is_standing() && !self.is_shadow() && !only(ScriptOperation::SwitchOver) {
+            Some("a grant to open, close or roll over must name its session")
+        } else if !self.participants.is_empty() && !self.is_shadow() {
+            Some("only a grant for shadow drills names participants")
+        } else if self.participants.len() > PARTICIPANTS_MAX {
+            Some("a grant names at most 1,000 participants")
+        } else {
+            None
+        }
     }
 
     /// Returns the grant's id, which is the digest that operators sign.
@@ -114,9 +181,17 @@ impl Terms {
         if self.from >= self.until || self.until <= now {
             problems.push("the window ends after it begins, and after now".to_owned());
         }
-        if self.until.since(self.from) > WINDOW_MS_MAX || self.until.since(now) > WINDOW_MS_MAX {
-            problems.push("the window is at most 31 days long, and ends within 31 days".to_owned());
+        let window_ms = match self.is_shadow() && self.participants.is_empty() {
+            true => SHADOW_WINDOW_MS_MAX,
+            false => WINDOW_MS_MAX,
+        };
+        if self.until.since(self.from) > window_ms || self.until.since(now) > window_ms {
+            let days = window_ms / (24 * 3_600_000);
+            problems.push(format!(
+                "the window is at most {days} days long, and ends within {days} days"
+            ));
         }
+        problems.extend(self.scope_problem().map(str::to_owned));
         if !(1..=RUNS_MAX).contains(&self.runs) {
             problems.push(format!("a grant has 1 to {RUNS_MAX} runs"));
         }
@@ -133,7 +208,7 @@ pub struct Grant {
     pub approvals: approval::ApprovalMap,
     /// When the grant was approved.
     pub granted_at: UnixMs,
-    /// The number of runs used so far.
+    /// The number of operations that the script has run so far, out of `terms.runs`.
     pub used: u32,
     /// The operator who withdrew the grant, and when; `None` unless it is withdrawn.
     pub withdrawn: Option<(OperatorId, UnixMs)>,
@@ -170,7 +245,8 @@ pub enum Command {
         /// The reason, for the audit trail.
         reason: String,
     },
-    /// Uses one run of a grant on the main line, for an operation that executes on a branch.
+    /// Counts one operation against a grant's `runs` limit. The main line keeps that count, so this
+    /// command is sent there when the operation itself runs on a branch.
     Run {
         /// The session that the operation applies to.
         session: SessionId,
@@ -181,12 +257,13 @@ pub enum Command {
     ResetCanary {
         /// The canary account.
         account: AccountId,
-        /// The encrypted half of the activation code that a person would get by mail.
+        /// The activation code has two halves. This is the one that a person would get by mail,
+        /// encrypted.
         mailed: Sealed,
-        /// The encrypted half that an administrator would issue.
+        /// The half of the activation code that an administrator would hand over, encrypted.
         issued: Sealed,
     },
-    /// Records a drill's result. It uses no runs.
+    /// Records a drill's result. This does not count towards the grant's `runs` limit.
     RecordDrill(drill::DrillResult),
 }
 
@@ -282,11 +359,18 @@ fn validate_terms(state: &State, now: UnixMs, terms: &Terms) -> Result<(), Rejec
     state
         .registered(&CallerId::Script(terms.script.clone()))
         .ok_or(Rejection::NoSuchCaller)?;
-    let session = planned(state, &terms.session)?;
-    if Plan::digest_of(&session) != terms.plan {
-        return Err(Rejection::PlanDiffers);
+    check_plan(state, terms)?;
+    if let Some(id) = terms
+        .participants
+        .iter()
+        .find(|id| state.firm(id).is_none())
+    {
+        return Err(Rejection::BadValues(vec![format!(
+            "there is no participant {id}"
+        )]));
     }
-    // Even a withdrawn grant cannot be granted again under its id: that would reset its used runs.
+    // Reject terms that were already granted, even if withdrawn. They would get the same id, and
+    // storing them again would reset the count of operations used.
     if state.grants.get(&terms.id(), now).is_some() {
         return Err(Rejection::AlreadySo);
     }
@@ -296,7 +380,8 @@ fn validate_terms(state: &State, now: UnixMs, terms: &Terms) -> Result<(), Rejec
     Ok(())
 }
 
-/// Returns the session from its plan if it has been opened, or else from the calendar.
+/// Returns the session's settings: as stored when it opened, or from the calendar if it has not
+/// opened yet.
 pub(crate) fn planned(state: &State, session: &SessionId) -> Result<calendar::Session, Rejection> {
     match state.plan(session) {
         Some(plan) => Ok(plan.session.clone()),
@@ -304,10 +389,17 @@ pub(crate) fn planned(state: &State, session: &SessionId) -> Result<calendar::Se
     }
 }
 
-/// Whether the session's plan still matches the grant. If not, the script is rejected.
+/// Whether the session's settings are still those that the operators approved. If not, the script's
+/// commands are rejected.
 #[must_use]
 pub fn is_planned_as(state: &State, terms: &Terms) -> bool {
-    planned(state, &terms.session).is_ok_and(|session| Plan::digest_of(&session) == terms.plan)
+    check_plan(state, terms).is_ok()
+}
+
+fn check_plan(state: &State, terms: &Terms) -> Result<(), Rejection> {
+    let matches =
+        terms.is_standing() || Plan::digest_of(&planned(state, &terms.session)?) == terms.plan;
+    matches.then_some(()).ok_or(Rejection::PlanDiffers)
 }
 
 /// Withdraws a grant. A paused main line accepts this too, because it only removes access.
@@ -339,11 +431,12 @@ fn withdraw(state: &mut State, context: &Context<'_>, id: &Digest, reason: &str)
     Effect::done(Answer::Nothing, event)
 }
 
-/// Returns the valid grant for this operation that expires first. A switchover belongs to no
-/// session, so `session` is `None` and any grant that lists the operation qualifies.
+/// Of the valid grants for this operation, returns the one that expires first. A switchover belongs
+/// to no session, so `session` is `None` and any grant that lists the operation qualifies.
 ///
 /// # Errors
-/// The reason why no grant is valid. If several match, the reason is that of the last one.
+/// The reason why no grant is valid. If several grants cover the operation, the error is that of
+/// the last one checked.
 pub(crate) fn granted<'a>(
     state: &'a State,
     now: UnixMs,
@@ -351,11 +444,38 @@ pub(crate) fn granted<'a>(
     session: Option<&SessionId>,
     deed: ScriptOperation,
 ) -> Result<&'a Grant, Rejection> {
+    let plan = session.and_then(|id| state.plan(id));
+    if plan.is_some_and(|plan| plan.shadow.is_some()) {
+        return shadow_grant(state, now, script, false);
+    }
+    let covers = |terms: &Terms| session.is_none_or(|session| terms.session == *session);
+    find_grant(state, now, script, deed, covers)
+}
+
+/// Returns a valid grant for shadow drills (drills that leave the primary serving). If real people
+/// take part, the grant must name participants.
+pub(crate) fn shadow_grant<'a>(
+    state: &'a State,
+    now: UnixMs,
+    script: &ScriptId,
+    with_participants: bool,
+) -> Result<&'a Grant, Rejection> {
+    let covers = |terms: &Terms| !with_participants || !terms.participants.is_empty();
+    find_grant(state, now, script, ScriptOperation::Shadow, covers)
+}
+
+fn find_grant<'a>(
+    state: &'a State,
+    now: UnixMs,
+    script: &ScriptId,
+    deed: ScriptOperation,
+    covers: impl Fn(&Terms) -> bool,
+) -> Result<&'a Grant, Rejection> {
     let mut refused = Rejection::NotGranted;
     let mut found: Option<&Grant> = None;
     let own = state.grants.iter().filter(|grant| {
         grant.terms.script == *script
-            && session.is_none_or(|session| grant.terms.session == *session)
+            && covers(&grant.terms)
             && grant.terms.deeds.contains(&deed)
             && grant.withdrawn.is_none()
     });
@@ -384,11 +504,9 @@ fn check_grant_valid(
             until: terms.until,
         });
     }
-    if Plan::digest_of(&planned(state, &terms.session)?) != terms.plan {
-        return Err(Rejection::PlanDiffers);
-    }
-    // Canary operations are allowed with no runs left, because the final canary checks follow the
-    // rollover, which uses the last run.
+    check_plan(state, terms)?;
+    // Allow canary operations even at the `runs` limit. Rollover reaches that limit, and the
+    // drill's final canary checks come after it.
     if grant.used >= terms.runs && deed != ScriptOperation::Canary {
         return Err(Rejection::RunsUsed { runs: terms.runs });
     }
@@ -408,7 +526,7 @@ pub(crate) fn check_granted(
     }
 }
 
-/// If the actor is a script, uses up one run of its grant.
+/// If the sender is a script, counts one operation against its grant's `runs` limit.
 pub(crate) fn use_run(
     state: &mut State,
     actor: &Actor,
@@ -420,7 +538,8 @@ pub(crate) fn use_run(
         return;
     };
     let found = granted(state, at, script, session, deed);
-    if let Ok(id) = found.map(Record::key) {
+    let counted = found.ok().filter(|grant| !grant.terms.is_shadow());
+    if let Some(id) = counted.map(Record::key) {
         state.grants.change(&id, |grant| {
             grant.used = grant.used.saturating_add(1);
         });

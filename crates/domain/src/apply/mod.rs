@@ -13,6 +13,7 @@ use crate::access::{keys, registration, script};
 use crate::apply::envelope::{Actor, Command, Envelope};
 use crate::apply::outcome::{Answer, Outcome, Rejection};
 use crate::apply::request::{ExecutedRequest, RequestLookup, RequestStatus};
+use crate::audit::disruption::{self, ServiceBefore};
 use crate::audit::{self, Event, Kind, Verdict};
 use crate::auth::token::TokenId;
 use crate::auth::{change, initiation, login, token};
@@ -36,23 +37,25 @@ const REMOVALS_PER_ENTRY: usize = 64;
 pub struct Applied {
     /// The outcome that is returned to the caller.
     pub outcome: Outcome,
-    /// The audit records; empty if the line could not accept the entry, as after a branch's close.
+    /// The audit records. Empty if the line could not accept the entry, for example because it is a
+    /// closed branch.
     pub audit: Vec<audit::Row>,
 }
 
 /// The inputs of a command handler, apart from the state and the command.
 pub(crate) struct Context<'a> {
-    /// The line's clock, including this entry's timestamp.
+    /// The current time: the later of the line's clock and this entry's timestamp.
     pub(crate) now: UnixMs,
     /// The id of the entry being applied.
     pub(crate) at: LogId,
     /// The sender of the command.
     pub(crate) actor: &'a Actor,
-    /// The actor's name in request records and audit records.
+    /// The sender's name, as written in request deduplication records and audit records.
     caller: Arc<str>,
     /// The operator's signed approval, if the command has one.
     pub(crate) approval: Option<&'a Approval>,
-    /// The state's full digest before this entry, if it starts a branch, a restore or a promotion.
+    /// The digest of the whole state before this entry. Set only if the entry starts a branch,
+    /// restores a backup or promotes a centre.
     pub(crate) genesis: Option<Digest>,
 }
 
@@ -62,7 +65,8 @@ pub(crate) struct Effect {
     pub(crate) events: Vec<Event>,
     /// The token that the command issued, if any.
     pub(crate) token: Option<TokenId>,
-    /// Whether the server's response contains a secret. Request records never store secrets.
+    /// Whether the server's response contains a secret. Secrets are never stored for deduplication,
+    /// so such a response cannot be repeated for a retry.
     pub(crate) holds_secret: bool,
 }
 
@@ -113,7 +117,7 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
         },
         audit: Vec::new(),
     };
-    // A closed branch's evidence is final, so nothing may change, not even the clock.
+    // A closed branch's state is recorded as evidence, so nothing may change, not even the clock.
     if state.header.ended {
         return unapplied(state, Rejection::LineEnded);
     }
@@ -124,10 +128,11 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
         return unapplied(state, Rejection::LineChanged);
     }
     let clock = state.header.clock;
-    // Take the genesis digest before this entry advances the clock (I1).
+    // Hash the starting state now, before this entry changes it by advancing the clock (I1).
     let begins = starts_branch(envelope) || restores(envelope) || promotes(envelope);
     let genesis = begins.then(|| state.digests().full);
-    // Proposers' clocks differ; the line's clock never runs backwards.
+    // Timestamps come from different nodes' clocks, so take the maximum: the line's clock must
+    // never run backwards.
     let now = clock.max(envelope.at);
     let (command, approval) = if let Command::Signed(signed) = &envelope.command {
         (&signed.command, Some(&signed.approval))
@@ -147,14 +152,25 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
         Effect::rejected(Rejection::ClockJump, Event::new(kind_of(command)))
     } else {
         state.header.clock = now;
-        // Never lower `requests_from`: a longer TTL must not cover records already dropped.
+        // Request ids up to `requests_from` are refused, because their deduplication records may be
+        // gone. Never lower it, even if `request_life_ms` grows, or a retry could run twice.
         let expired_before = now.minus(state.policy.request_life_ms);
         state.header.requests_from = state.header.requests_from.max(expired_before);
         remove_ended(state, now);
-        let effect = execute(state, line, &context, envelope, command);
+        let before = ServiceBefore::capture(state, command);
+        let mut effect = execute(state, line, &context, envelope, command);
+        if let Some(before) = before {
+            before.compare(state, &mut effect.events);
+        }
+        session::shadow::cancel_for_real_work(state, &context, &mut effect);
         state.erase_some();
         effect
     };
+    // In a shadow drill the main line keeps serving and sends the mail, so the branch must send
+    // none.
+    if session::shadow::is_branch(state) {
+        state.outbox = notice::Outbox::default();
+    }
     state
         .outbox
         .enqueue_staged(at, state.header.clock, &state.calendar.zone);
@@ -207,8 +223,9 @@ fn is_for_line(state: &State, line: &LineId, envelope: &Envelope) -> bool {
         && (state.header.line == *line || (is_genesis && starts_branch(envelope)))
 }
 
-/// Whether the envelope is exempt from `clock_jump_ms`: bootstrap, a promotion, a valid clock
-/// advance, or a branch's first entry (no clock advance can be applied to a genesis before it).
+/// Whether the entry may move the clock further than `clock_jump_ms`. This holds for bootstrap, a
+/// promotion, a valid `AdvanceClock`, and a branch's first entry (which no `AdvanceClock` can
+/// precede).
 fn may_jump(state: &State, envelope: &Envelope) -> bool {
     state.founding.is_none()
         || starts_branch(envelope)
@@ -328,8 +345,9 @@ fn execute(
 }
 
 fn remove_ended(state: &mut State, now: UnixMs) {
+    let tokens_until = disruption::tokens_removable_until(state, now);
     let short = &mut state.short_lived;
-    short.tokens.remove_ended(now, REMOVALS_PER_ENTRY);
+    short.tokens.remove_ended(tokens_until, REMOVALS_PER_ENTRY);
     short.logins.remove_ended(now, REMOVALS_PER_ENTRY);
     short.activations.remove_ended(now, REMOVALS_PER_ENTRY);
     short.procedures.remove_ended(now, REMOVALS_PER_ENTRY);
@@ -340,6 +358,7 @@ fn remove_ended(state: &mut State, now: UnixMs) {
     state.grants.remove_ended(now, REMOVALS_PER_ENTRY);
     state.outbox.remove_ended(now, REMOVALS_PER_ENTRY);
     state.unknown.remove_ended(now, REMOVALS_PER_ENTRY);
+    state.used_steps.remove_ended(now, REMOVALS_PER_ENTRY);
     state
         .requests
         .remove_ended(&state.header, REMOVALS_PER_ENTRY);
@@ -401,8 +420,8 @@ fn record_request(
     held_secret: bool,
 ) {
     let Some(key) = envelope.request else { return };
-    // Keep no record if the request id itself was rejected: the id may already have a record with
-    // another body, or on another line.
+    // Store no deduplication record if the request id itself was rejected. The id may already have
+    // a record for a different request body, or on another line.
     let refused = match &outcome.result {
         outcome::Result::Rejected(
             Rejection::LineChanged
@@ -412,7 +431,9 @@ fn record_request(
             | Rejection::RequestBodyDiffers
             | Rejection::AlreadyDone
             | Rejection::TooMany
-            // The person is unauthenticated, so a record would use memory and protect nothing.
+            | Rejection::CodesPaused { .. }
+            // These two errors mean that the person is unauthenticated and nothing changed, so a
+            // deduplication record would only use memory.
             | Rejection::ProcedureEnded
             | Rejection::TokenEnded,
         ) => true,
@@ -473,7 +494,7 @@ fn kind_of(command: &Command) -> Kind {
     }
 }
 
-/// Formats the keyed digest of an unknown user id for the audit trail.
+/// Formats the keyed hash that stands in the audit trail for a user id that matches no account.
 pub(crate) fn unknown_id_label(id: &Digest) -> String {
     format!("unknown user id {id}")
 }

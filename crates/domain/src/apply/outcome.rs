@@ -27,7 +27,8 @@ pub struct Outcome {
 pub enum Result {
     /// The command succeeded.
     Done(Answer),
-    /// An authentication attempt failed. Failure counters and the login or procedure may change.
+    /// An authentication attempt failed. Failure counters may change, and so may the login or other
+    /// operation in progress.
     FailedAttempt(Answer),
     /// The command was rejected. No account, factor, token or policy changed.
     Rejected(Rejection),
@@ -38,28 +39,31 @@ pub enum Result {
 pub enum Answer {
     /// No response data.
     Nothing,
-    /// A login started, whether or not the password was right. Only the server sees `send_code`.
+    /// A login started, whether or not the password was right. `send_code` is never revealed to the
+    /// caller.
     LoginOpened {
         /// When the login expires.
         ends_at: UnixMs,
         /// Whether the server should mail the code that it generated.
         send_code: bool,
     },
-    /// A factor was wrong.
+    /// The password, code or smartcard was wrong.
     CredentialsRejected,
-    /// The factors were right, but the login is not allowed. The one-time code is used up.
+    /// The credentials were right, but the login is not allowed. The one-time code is used up.
     Refused(Box<Rejection>),
     /// A token was issued.
     TokenIssued(Box<IssuedToken>),
-    /// An activation request was recorded.
+    /// A request for an activation code was recorded.
     ActivationNoted {
         /// Whether the server should mail the activation code. Never revealed to the caller.
         send_code: bool,
-        /// When a code requested now would expire. The value does not depend on the account.
+        /// When the activation code expires. It is set even if no code is sent, so it reveals
+        /// nothing about the account.
         #[serde(default)]
         ends_at: UnixMs,
     },
-    /// A procedure started or advanced. If it has an e-mail code, the server should send it.
+    /// A 2FA set-up, step-up or channel replacement started or advanced. If it has an e-mail code,
+    /// the server should send it.
     ProcedureOpened {
         /// When the procedure expires.
         ends_at: UnixMs,
@@ -69,9 +73,9 @@ pub enum Answer {
         /// Whether the change survives rollover.
         carry: Carry,
     },
-    /// The administrator's half of an activation code was issued.
+    /// An administrator issued one half of an activation code. The other half goes by e-mail.
     HalfIssued {
-        /// When the issued half expires.
+        /// When the administrator's half of the code expires.
         ends_at: UnixMs,
         /// Whether the change survives rollover.
         carry: Carry,
@@ -87,7 +91,8 @@ pub enum Answer {
     Reminded {
         /// The number of reminders queued.
         count: u32,
-        /// The last account listed in the command, reminded or not; `None` if it listed none.
+        /// The last account in the command's list, whether or not it got a reminder; `None` if the
+        /// list was empty.
         through: Option<AccountId>,
     },
     /// Tokens were ended.
@@ -95,11 +100,11 @@ pub enum Answer {
         /// The number of tokens ended.
         count: u32,
     },
-    /// A session's plan advanced.
+    /// A session moved to another phase, such as open or closed.
     Plan {
         /// The session's id.
         session: SessionId,
-        /// The plan's current phase.
+        /// The session's current phase.
         phase: Phase,
     },
     /// An approval was recorded.
@@ -113,7 +118,8 @@ pub enum Answer {
     ClockAdvanced,
     /// Values were re-encrypted.
     Resealed {
-        /// The number replaced. Values that changed after they were read are skipped.
+        /// The number of values replaced. A value is skipped if it changed after the leader read
+        /// it.
         count: u32,
     },
 }
@@ -125,7 +131,7 @@ pub struct IssuedToken {
     pub account: AccountId,
     /// The account's participant.
     pub participant: ParticipantId,
-    /// User or delegated administrator.
+    /// Whether the account is a user or a delegated administrator.
     pub class: Class,
     /// The portal used.
     pub portal: Portal,
@@ -150,9 +156,11 @@ pub struct IssuedToken {
 pub enum BusinessFunctions {
     /// Business functions are available.
     Open,
-    /// "Function not available" is shown, and the connectivity test is complete (R27).
+    /// The session only tests access: the person sees "Function not available", which completes the
+    /// test (R27).
     NotAvailable,
-    /// The connectivity test is complete, with no message. Used for DMS (R28).
+    /// The session only tests access, and the login completes the test without a message. Used for
+    /// DMS (R28).
     Completed,
 }
 
@@ -163,7 +171,8 @@ pub enum Rejection {
     NotFounded,
     /// The cluster has already been bootstrapped.
     AlreadyFounded,
-    /// The entry was meant for another line, or the request id predates the last line change.
+    /// The entry was meant for another line, or the request id was created before logins last moved
+    /// between lines.
     LineChanged,
     /// The line is a branch that has closed.
     LineEnded,
@@ -177,11 +186,11 @@ pub enum Rejection {
     RequestBodyDiffers,
     /// The request already succeeded, but its response held a secret and cannot be repeated.
     AlreadyDone,
-    /// The envelope's time is too far ahead of the line's clock.
+    /// The log entry's timestamp is too far ahead of the line's clock.
     ClockJump,
-    /// The cluster's clock is not simulated.
+    /// The command needs a simulated clock, but this cluster uses real time.
     ClockNotSimulated,
-    /// No online session is open.
+    /// No session is open, so nobody can log in.
     SessionClosed {
         /// The next planned session and its opening time, if any.
         next: Option<(SessionId, UnixMs)>,
@@ -226,9 +235,11 @@ pub enum Rejection {
     },
     /// 2FA cannot be initiated in this session (R42).
     InitiationDenied,
-    /// The credentials were valid, but the account belongs to the other portal (R50).
+    /// The credentials were valid, but a user tried the administrators' portal, or the reverse
+    /// (R50).
     WrongPortal,
-    /// The credentials were valid, but the participant is not enrolled for this session (R5).
+    /// The credentials were valid, but the session admits only participants that signed up for it,
+    /// and this one did not (R5).
     NotEnrolled {
         /// The message to show, if the timetable defines one.
         text: Option<String>,
@@ -244,35 +255,37 @@ pub enum Rejection {
         /// When the method will be enabled, if that is scheduled.
         until: Option<UnixMs>,
     },
-    /// The card is rejected because its authority has no current revocation list (S36).
+    /// The smartcard is rejected because its certificate authority's revocation list is missing or
+    /// overdue (S36).
     RevocationsOverdue {
         /// When the list's next update was due; `None` if there is no list.
         since: Option<UnixMs>,
     },
-    /// The line already has an equally new or newer revocation list from this authority.
+    /// The line already has a revocation list from this certificate authority that is at least as
+    /// new.
     RevocationListOlder {
         /// The CRL number of the stored list.
         number: u64,
     },
-    /// No go-live is planned.
+    /// No go-live (the date on which smartcard logins end) is planned.
     NoGoLive,
-    /// Go-live is already scheduled, and the command conflicts with its date.
+    /// Go-live (the end of smartcard logins) already has a date, and the command conflicts with it.
     GoLiveScheduled {
         /// The scheduled date.
         date: Day,
     },
-    /// The enrolment deadline has passed (R6).
+    /// The deadline for signing a participant up for the session has passed (R6).
     EnrolmentClosed {
         /// The session's id.
         session: SessionId,
         /// The last day for enrolment (inclusive), in the cluster's time zone.
         last: Day,
     },
-    /// The front end does not serve the portal.
+    /// The front end is not registered for the requested portal.
     PortalNotRegistered,
     /// The token is unknown or has ended.
     TokenEnded,
-    /// The login or procedure is unknown or has ended.
+    /// The login, 2FA set-up, step-up or channel replacement is unknown or has ended.
     ProcedureEnded,
     /// The operation needs a verified step-up.
     StepUpRequired,
@@ -286,7 +299,7 @@ pub enum Rejection {
     ParticipantSuspended,
     /// The participant id belonged to a deleted participant and cannot be reused.
     ParticipantIdUsed,
-    /// The account or participant does not exist, or is outside the caller's participant.
+    /// The account or participant does not exist, or belongs to a firm other than the caller's.
     OtherParticipant,
     /// An operator tried to manage a user. Users are managed by their participant's delegated
     /// administrators, and operators manage only those administrators (R9).
@@ -301,7 +314,8 @@ pub enum Rejection {
     MakerIsChecker,
     /// The maker of the change request is no longer authorised.
     MakerNotActive,
-    /// Since the change request was made, its target has changed or the account has lost access.
+    /// The change request is out of date: after it was made, its target changed or the account lost
+    /// access.
     ChangeRequestOutdated,
     /// The account already exists.
     AccountExists,
@@ -309,14 +323,14 @@ pub enum Rejection {
     IdUsedBefore,
     /// The card belongs to another account.
     CardInUse,
-    /// The e-mail address changed recently. It receives no codes yet, and nobody involved in the
-    /// change may reset the account.
+    /// The e-mail address changed recently. For now, no codes are sent to it, and nobody who took
+    /// part in the change may reset the account.
     EmailJustChanged {
         /// When these restrictions end.
         until: UnixMs,
     },
-    /// The caller chose the e-mail address of this never-initiated account, and so may not issue
-    /// the other half of its activation code.
+    /// The caller chose this uninitiated account's e-mail address, which receives one half of the
+    /// activation code. Issuing the other half could give one person the whole code.
     IssuerChoseEmail,
     /// The account does not exist. Returned only to operators.
     NoSuchAccount,
@@ -366,7 +380,8 @@ pub enum Rejection {
     ApprovalTooLong,
     /// The approval was not signed with the operator's registered key.
     ApprovalOtherKey,
-    /// The approval is for another operation, other arguments, or a state the operator never saw.
+    /// The approval is for another operation or other arguments, or names a log index that does not
+    /// exist yet.
     ApprovalDiffers,
     /// The caller has been retired.
     CallerRetired,
@@ -388,36 +403,39 @@ pub enum Rejection {
         /// The minimum number of operators.
         need: u32,
     },
-    /// No script may do this.
+    /// Scripts are not allowed to send this command.
     ScriptMayNot,
-    /// The script has no grant for this operation.
+    /// Operators have not authorised the script to run this operation.
     NotGranted,
-    /// The time is outside the grant's window.
+    /// The current time is outside the period for which the script is authorised.
     OutsideWindow {
         /// When the window begins.
         from: UnixMs,
         /// When the window ends.
         until: UnixMs,
     },
-    /// The grant's runs are used up.
+    /// The script has already run as many operations as the operators allowed.
     RunsUsed {
-        /// The number of runs that the grant allowed.
+        /// The number of operations that were allowed.
         runs: u32,
     },
-    /// The approval or grant does not match the session's current plan.
+    /// The session's settings differ from those that the operators approved.
     PlanDiffers,
-    /// The session's plan is in the wrong phase for this command.
+    /// The session is in the wrong phase for this command.
     WrongPhase {
         /// The current phase.
         phase: Phase,
     },
-    /// The evidence belongs to another boundary.
+    /// The command's evidence or starting digest does not match the session or state that it is
+    /// applied to.
     EvidenceDiffers,
-    /// Some must-repeat items are neither repeated nor waived. Lists their branch sequence numbers.
+    /// Some must-repeat items are neither repeated nor waived. Lists their sequence numbers in the
+    /// branch's audit trail.
     Unanswered(Vec<u64>),
-    /// An item is marked as repeated, but the main line does not show the change.
+    /// An operator reported a must-repeat item as repeated, but the main line does not show the
+    /// change.
     NotRepeated {
-        /// The item's sequence number on the branch.
+        /// The item's sequence number in the branch's audit trail.
         item: u64,
     },
     /// No such key was announced.
@@ -434,7 +452,7 @@ pub enum Rejection {
     KeyNotProved {
         /// The key's id.
         key: u32,
-        /// The nodes whose proof is missing.
+        /// The nodes that have not yet shown that they have the key.
         nodes: Vec<NodeId>,
     },
     /// The key is still in use.
@@ -443,7 +461,7 @@ pub enum Rejection {
         key: u32,
         /// The number of values still encrypted under the key.
         values: u64,
-        /// When the key will no longer be needed, if that only takes time.
+        /// When the key can be retired, if it only has to wait for records to expire.
         until: Option<UnixMs>,
     },
     /// The key was retired.
@@ -451,12 +469,19 @@ pub enum Rejection {
         /// The key's id.
         key: u32,
     },
-    /// The review item does not exist, or the caller may not see it.
+    /// The operation to be reviewed does not exist, or the caller may not see it.
     NoSuchReview,
-    /// The command needs a rules version that the line does not have yet.
+    /// The command is too new for the line: its rules version (see `apply::rules`) must be raised
+    /// first.
     UpgradeIncomplete {
         /// The required rules version.
         needed: u32,
+    },
+    /// One-time passwords are briefly refused, because the current code may already have been used
+    /// on another line. The attempt does not count as a failure.
+    CodesPaused {
+        /// When authenticator apps start to show a code that can be accepted.
+        until: UnixMs,
     },
 }
 

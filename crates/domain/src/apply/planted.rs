@@ -1,5 +1,5 @@
-//! Planted faults: switches that a test turns on to prove that it detects the fault. They exist only
-//! with the `planted-faults` feature, which tests and the simulation enable.
+//! Planted faults: deliberate bugs that a test turns on to prove that it detects them. They exist
+//! only with the `planted-faults` feature, which tests and the simulation enable.
 
 use crate::apply::envelope::Command;
 use crate::apply::request::{LIMITS, RecordLimits};
@@ -10,7 +10,7 @@ use crate::state::State;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Fault {
-    /// The TOTP floor is not raised when service moves to another line.
+    /// When logins move to another line, TOTP codes that were already used stay valid there.
     NoTotpFloor = 1,
     /// A branch's command is applied to the main line.
     LeakFromBranch = 2,
@@ -18,7 +18,8 @@ pub enum Fault {
     SkipDiscard = 3,
     /// A node starts the branch before it has applied the boundary.
     SkipBoundaryWait = 4,
-    /// The log and snapshot before the boundary can be purged before the genesis is durable.
+    /// The log and snapshot that are needed to rebuild the genesis can be purged before the genesis
+    /// is on disk.
     SkipGenesisPin = 5,
     /// The store acknowledges a write before writing it.
     EarlyAcknowledgement = 6,
@@ -26,9 +27,10 @@ pub enum Fault {
     SkipSync = 7,
     /// A Raft vote is kept only in memory.
     VoteNotPersisted = 8,
-    /// A message for a branch that this node does not run is delivered to the main line.
+    /// A node that does not run a branch delivers that branch's messages to the main line.
     BranchOnMainLine = 9,
-    /// In a promotion, a node reads its log's tail before it freezes its main line.
+    /// In a promotion, a node reads its last log entries before it freezes its main line, so it can
+    /// miss later ones.
     ReadBeforeSeal = 10,
     /// A promotion continues from the longest log instead of the most up-to-date one.
     LongestLog = 11,
@@ -36,9 +38,10 @@ pub enum Fault {
     SkipFence = 12,
     /// A promotion continues from the last applied entry and drops the rest of the log.
     PromotionWithoutTail = 13,
-    /// The report of an old primary's dropped records omits some of them.
+    /// The report of the audit records that a promotion lost omits some of them.
     ForgetTail = 14,
-    /// A response is sent before the log records that replication has degraded.
+    /// A response is sent without waiting for the secondary, before the switch to asynchronous
+    /// replication is in the log.
     LateDegrade = 15,
     /// A read returns data that the secondary does not have yet.
     UnprotectedRead = 16,
@@ -46,7 +49,8 @@ pub enum Fault {
     StaleRead = 17,
     /// A request is executed, or its result replayed, although it was first sent to another line.
     AnyLine = 18,
-    /// A branch's evidence is finalised before the branch closes and both centres have its records.
+    /// A branch's evidence is finalised without waiting for the branch to close, or for both
+    /// centres to store its audit records.
     EarlyEvidence = 19,
     /// A node changes the genesis after verifying it, and starts the branch from the result.
     AlteredGenesis = 20,
@@ -56,26 +60,41 @@ pub enum Fault {
     UnloggedAccountChange = 22,
     /// Password changes are missing from the list of changes that a rollover discards.
     UnlistedPasswordChange = 23,
-    /// A closed branch keeps its tokens, is not dropped, and still serves calls.
+    /// A closed branch keeps its tokens, is not deleted, and still serves calls.
     ClosedBranchServes = 24,
     /// One node applies one login with a different token expiry than the others.
     DivergentToken = 25,
     /// One node applies one login with a different account record than the others.
     DivergentAccount = 26,
-    /// A login in a connectivity test leaves no completion record in the audit trail.
+    /// A login in a connectivity test (a session in which people test their access) is not audited
+    /// as completing the test.
     MissingCompletionRecord = 27,
     /// The main line never confirms that a session at the secondary has opened.
     StuckOpening = 28,
     /// A node's state machine changes an account after a rollover, outside `apply`.
     UnloggedRolloverChange = 29,
-    /// A request record is evicted, and its id is still accepted.
+    /// A request's deduplication record is evicted but its id is still accepted, so a retry runs
+    /// twice.
     EvictionWithoutFloor = 30,
-    /// The coordinator promotes although the loss exceeds what the operators signed.
+    /// A promotion goes ahead although it loses more writes than the operators accepted.
     SkipLossCheck = 31,
+    /// Rollover forgets which TOTP codes were used on the branch, so they can be used again.
+    UncarriedSteps = 32,
+    /// A promotion keeps tokens and codes although writes may have been lost.
+    PromotionKeepsTokens = 33,
+    /// The primary resumes serving, although the secondary's nodes have not promised to leave their
+    /// scheduled session unopened.
+    MissedWithoutPromises = 34,
+    /// Opening a shadow drill, which must leave the primary undisturbed, ends the main line's
+    /// tokens.
+    ShadowEndsTokens = 35,
+    /// In a shadow drill, where both lines run at once, the branch serves an account that the main
+    /// line has suspended or changed.
+    ShadowIgnoresMainLine = 36,
 }
 
-/// Turns on the fault with this name, for a node that runs as a process. It does nothing without
-/// the `planted-faults` feature, and then does not call `name`.
+/// Turns on a fault by name, for tests that run a node as a separate process. Without the
+/// `planted-faults` feature, it does nothing and does not call `name`.
 pub fn plant_named(name: impl FnOnce() -> Option<String>) {
     #[cfg(feature = "planted-faults")]
     if let Some(name) = name() {
@@ -84,6 +103,7 @@ pub fn plant_named(name: impl FnOnce() -> Option<String>) {
             Fault::RolloverLosesInitiations,
             Fault::UnlistedPasswordChange,
             Fault::UnloggedRolloverChange,
+            Fault::ShadowEndsTokens,
         ];
         plant(faults.into_iter().find(|one| format!("{one:?}") == name));
     }
@@ -94,7 +114,7 @@ pub fn plant_named(name: impl FnOnce() -> Option<String>) {
 #[cfg(feature = "planted-faults")]
 static PLANTED: std::sync::atomic::AtomicU8 = std::sync::atomic::AtomicU8::new(0);
 
-/// Turns a fault on for this process; none turns it off.
+/// Turns a fault on for this process. Passing `None` turns the current fault off.
 #[cfg(feature = "planted-faults")]
 pub fn plant(fault: Option<Fault>) {
     PLANTED.store(
@@ -138,14 +158,14 @@ pub(crate) const fn take(_fault: Fault) -> bool {
 #[cfg(feature = "planted-faults")]
 static REQUEST_LIMITS: std::sync::OnceLock<RecordLimits> = std::sync::OnceLock::new();
 
-/// Lowers the limits on request records for the rest of this process, so that a simulation reaches
-/// them. Only the first call counts.
+/// Lowers the limits on request deduplication records for the rest of this process, so that a
+/// simulation reaches them. Later calls have no effect.
 #[cfg(feature = "planted-faults")]
 pub fn lower_request_limits(limits: RecordLimits) {
     REQUEST_LIMITS.get_or_init(|| limits);
 }
 
-/// The limits on request records.
+/// Returns the limits on the number of request deduplication records.
 #[must_use]
 pub fn request_limits() -> RecordLimits {
     #[cfg(feature = "planted-faults")]
@@ -155,7 +175,8 @@ pub fn request_limits() -> RecordLimits {
     LIMITS
 }
 
-/// Applies [`Fault::AlteredGenesis`] if it is on. Other crates cannot change a state themselves.
+/// Applies [`Fault::AlteredGenesis`] if it is on. This function is here because other crates cannot
+/// modify a `State` directly.
 pub fn alter_genesis(genesis: &mut State) {
     if is(Fault::AlteredGenesis) {
         genesis.header.generation = genesis.header.generation.saturating_add(1);

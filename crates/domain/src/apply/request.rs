@@ -1,9 +1,10 @@
 //! Request deduplication: a repeated request id returns the first result and is not executed again.
 //!
-//! A record lives for the policy's `request_life_ms`, and the number of records is limited. From
-//! rules version 4 on, a caller at a limit loses its oldest record, and its [`RequestFloor`] rises
-//! to that id's time. Ids at or below the floor are refused, so no request runs twice. Earlier
-//! rules refuse new requests instead.
+//! Each executed request has a record, which lives for the policy's `request_life_ms`. The number
+//! of records is limited. From rules version 4 on, reaching a limit evicts a caller's oldest
+//! record, and its [`RequestFloor`] stores the time in the evicted id. The caller's ids from that
+//! time or earlier are refused, so no request runs twice. Earlier versions refuse new requests
+//! instead.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -22,12 +23,12 @@ use crate::primitives::table::{Expires, Expiring, Record};
 use crate::primitives::time::UnixMs;
 use crate::state::Header;
 
-/// Limits on the number of request records.
+/// Limits on the number of records kept for request deduplication.
 #[derive(Debug, Clone, Copy)]
 pub struct RecordLimits {
     /// The limit for one caller.
     pub per_caller: usize,
-    /// The limit for a line.
+    /// The limit for all callers on a line together.
     pub total: usize,
 }
 
@@ -36,8 +37,8 @@ pub const LIMITS: RecordLimits = RecordLimits {
     per_caller: 100_000,
     total: 1_000_000,
 };
-/// How far a request id's timestamp may be ahead of the line's clock. It is short because an id
-/// dated after a line change is indistinguishable from one created after the change.
+/// How far a request id's timestamp may be ahead of the line's clock. Keep it short: after logins
+/// move to another line, a future-dated id looks new there, although it may already have run.
 pub const AHEAD_MS_MAX: u64 = 5_000;
 
 /// Identifies a request for deduplication.
@@ -49,7 +50,7 @@ pub struct Key {
     pub body: Digest,
 }
 
-/// The name of a method. Only names that were read from a snapshot are allocated.
+/// The name of an API method. It borrows a static string, unless it was read from a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct MethodName(pub(crate) Cow<'static, str>);
@@ -75,7 +76,8 @@ pub struct ExecutedRequest {
     pub line: LineId,
     /// The outcome, without any secret.
     pub outcome: Outcome,
-    /// The token that was issued. A retry ends it, because the caller never received it.
+    /// The token that the request issued, if any. A retry ends this token, because it shows that
+    /// the caller never received the response.
     pub token: Option<TokenId>,
     /// Whether the response contained a secret, which is not stored.
     pub held_secret: bool,
@@ -83,8 +85,9 @@ pub struct ExecutedRequest {
     pub ends_at: UnixMs,
 }
 
-/// Caller, id, method. A UUIDv7 begins with its time, so a caller's records sort by age. Cloning a
-/// key must not allocate, because the maps copy whole nodes of keys.
+/// A record's map key: caller, request id and method. A UUIDv7 begins with its time, so a caller's
+/// records sort by age. Cloning a key must not allocate, because the persistent maps clone every
+/// key in a tree node when they change it.
 type RecordKey = (Arc<str>, RequestId, MethodName);
 
 impl Record for ExecutedRequest {
@@ -101,7 +104,8 @@ impl Expires for ExecutedRequest {
     }
 }
 
-/// The latest creation time of a caller's request ids whose records were dropped early.
+/// A caller's cut-off time for request ids. Ids created at or before it are refused, because their
+/// deduplication records may have been evicted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RequestFloor {
     caller: Arc<str>,
@@ -116,7 +120,8 @@ impl Record for RequestFloor {
     }
 }
 
-/// A floor expires when `Header::requests_from` reaches it, because it is then redundant.
+/// A caller's cut-off becomes redundant once the line-wide cut-off, `Header::requests_from`,
+/// reaches it.
 impl Expires for RequestFloor {
     fn expires(&self) -> UnixMs {
         self.through
@@ -174,7 +179,8 @@ impl Requests {
     pub(crate) fn look_up(&self, header: &Header, lookup: &RequestLookup<'_>) -> RequestStatus<'_> {
         let any_line = planted::is(Fault::AnyLine);
         let key = (lookup.caller.clone(), lookup.key.id, lookup.method.into());
-        // An expired record raises the floor only when it is removed, so it counts until then.
+        // Match expired records too. An id is refused as too old only once its record has been
+        // removed, so ignoring the record earlier could let a retry run twice.
         let as_of = if evicts(header) {
             UnixMs(0)
         } else {
@@ -197,7 +203,8 @@ impl Requests {
             Some(minted) if minted.since(header.clock) > AHEAD_MS_MAX => {
                 Some(Rejection::RequestFromTheFuture)
             }
-            // An id from before the line began may have been sent to another line first.
+            // Refuse an id that was created before this line took over: the request may already
+            // have run on another line.
             Some(minted) if minted < header.line_since && !any_line => Some(Rejection::LineChanged),
             Some(_) if evicts(header) => None,
             Some(_) => (self.records.len() >= LIMITS.total
@@ -207,7 +214,8 @@ impl Requests {
         refused.map_or(RequestStatus::New, RequestStatus::Refused)
     }
 
-    /// Returns the time at or before which the caller's ids may have lost their records.
+    /// Returns the caller's cut-off time. Ids created at or before it may have lost their
+    /// deduplication records.
     fn floor(&self, header: &Header, caller: &Arc<str>) -> UnixMs {
         let own = self.floors.get(caller, header.requests_from);
         own.map_or(header.requests_from, |floor| floor.through)
@@ -234,7 +242,8 @@ impl Requests {
         } else if self.count(&caller) > limits.per_caller {
             Some(caller)
         } else if self.records.len() > limits.total {
-            // Evict from the largest caller, so that it cannot push out others' records.
+            // Evict from the caller with the most records, so that it cannot push out other
+            // callers' records.
             let largest = self.counts.iter().max_by_key(|(_, count)| **count);
             largest.map(|(caller, _)| caller.clone())
         } else {
@@ -269,8 +278,9 @@ impl Requests {
         self.floors.remove_ended(header.requests_from, limit);
     }
 
-    /// Drops the records and floors that a wrong clock has put beyond `horizon`. They would
-    /// otherwise fill a caller's quota, or refuse all its ids, until that time comes.
+    /// Drops the records and per-caller cut-off times that a wrong clock dated after `horizon`.
+    /// Until real time caught up, they would fill a caller's quota or cause all its ids to be
+    /// refused.
     pub(crate) fn drop_beyond(&mut self, header: &Header, horizon: UnixMs) {
         if !evicts(header) {
             return;
@@ -287,7 +297,8 @@ impl Requests {
         self.floors = floors.cloned().collect();
     }
 
-    /// Updates the count for a removed record, and raises the floor to reject its id.
+    /// Lowers the caller's record count, and raises its cut-off time so that the removed record's
+    /// id is refused from now on.
     fn on_removed(&mut self, header: &Header, record: &ExecutedRequest) {
         let caller = record.caller.clone();
         match self.count(&caller).saturating_sub(1) {
@@ -329,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn full_table_evicts_from_the_largest_caller_only() {
+    fn full_idempotency_table_evicts_records_only_from_the_callers_that_have_the_most() {
         let header = Header {
             rules_version: rules::V4,
             ..State::unfounded().header().clone()

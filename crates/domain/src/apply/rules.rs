@@ -1,8 +1,9 @@
-//! Rules versions: the behaviour of `apply` on a line, and the version that each command needs.
+//! Rules versions. Each line stores a version number that selects how `apply` behaves, and each
+//! command needs a minimum version.
 //!
-//! Nodes of two releases replicate one log during an upgrade, and old entries must replay to the
-//! same digests. So `apply` follows the version in the state, and a command that an older node
-//! could not decode, or would apply differently, is refused until the version has been raised.
+//! During an upgrade, nodes of two releases replicate one log, and old entries must replay to the
+//! same digests. So `apply` follows the version in the state. If an older node could not decode a
+//! command, or would apply it differently, the command is refused until the version is raised.
 
 use crate::access::script::{self, ScriptOperation};
 use crate::access::{keys, registration};
@@ -15,6 +16,7 @@ use crate::auth::{migration, token};
 use crate::directory::account::{self, Imported};
 use crate::directory::change_request::{self, Act};
 use crate::directory::{notice, participant};
+use crate::drill::DrillKind;
 use crate::schedule::session;
 use crate::topology::{centre, cluster, protection};
 
@@ -24,19 +26,23 @@ pub const V1: u32 = 1;
 pub const V2: u32 = 2;
 /// Adds canary accounts, drill records, and the settings that adapt a cluster to an institution.
 pub const V3: u32 = 3;
-/// Evicts a caller's oldest request records at a limit, instead of refusing its new requests.
+/// At the limit on deduplication records, evicts a caller's oldest instead of refusing its new
+/// requests.
 pub const V4: u32 = 4;
-/// Adds typed facts to audit records.
+/// Adds structured data in audit records, drills that leave the primary serving, and script grants
+/// that name no session. The primary can resume before a secondary session ends. When logins move
+/// between lines, only TOTP codes that may have been used are refused.
 pub const V5: u32 = 5;
 
 impl Command {
-    /// The lowest rules version under which this command may enter a log.
+    /// The lowest rules version that a line needs before it accepts this command.
     ///
-    /// Every sub-command is named, so that a new one does not compile until it has a version.
+    /// The match has no wildcard arm, so a new sub-command does not compile until it has a version.
     #[must_use]
     pub fn rules_needed(&self) -> u32 {
         match self {
             Self::Signed(signed) => signed.command.rules_needed(),
+            Self::SetCalendar(calendar) if calendar.roles_undecided => V5,
             Self::SetCalendar(calendar) if calendar.needs_rules_v3() => V3,
             Self::SetCalendar(calendar) => needed_if(calendar.needs_rules_v2(), V2),
             Self::SetPolicy { policy, seen: _ } => {
@@ -48,21 +54,42 @@ impl Command {
             Self::Centre(centre::Command::ChangeNodes { change, .. }) => {
                 needed_if(change.moved.is_some(), V3)
             }
-            // Commands that act as a canary need no version: they are refused until canaries have
-            // been enabled.
+            // Enabling or disabling canaries needs version 3. A canary's logins and credential
+            // changes need no check here, because they are refused until canaries are enabled.
             Self::Participant(participant::Command::Suspend { participant, .. }) => {
                 needed_if(participant.is_canary(), V3)
             }
             Self::Participant(participant::Command::Say { act, .. }) => {
                 needed_if(act.participant.is_canary(), V3)
             }
+            Self::Script(script::Command::Grant { terms, .. }) if terms.needs_rules_v5() => V5,
+            Self::Script(script::Command::RecordDrill(result))
+                if result.kind == DrillKind::Shadow =>
+            {
+                V5
+            }
+            Self::Registration(registration::Command::Register { registering, .. }) => {
+                needed_if(registering.drill, V5)
+            }
+            Self::Session(
+                session::Command::Approve {
+                    act: session::Act::Resume(_),
+                    ..
+                }
+                | session::Command::OpenShadow { .. }
+                | session::Command::CancelShadow { .. }
+                | session::Command::DeferResume { .. }
+                | session::Command::Miss { .. }
+                | session::Command::Resume { .. },
+            ) => V5,
             Self::Script(script::Command::Grant { terms, .. }) => {
                 needed_if(terms.deeds.contains(&ScriptOperation::Canary), V3)
             }
             Self::Script(script::Command::ResetCanary { .. } | script::Command::RecordDrill(_)) => {
                 V3
             }
-            // Release 0.1.0 would refuse to decode, or would ignore, some card data.
+            // Some smartcard data needs version 2, because release 0.1.0 would ignore it or fail to
+            // decode it.
             Self::Account(account::Command::Import { accounts, .. }) => {
                 accounts.iter().map(for_new_account).max().unwrap_or(V1)
             }
@@ -84,7 +111,8 @@ impl Command {
                 StepUpProof::RejectedCard(_) => V2,
                 StepUpProof::Code(_) => V1,
             },
-            // A new command does not belong here, because older nodes could not decode it.
+            // These commands date from version 1. Do not add a new one here: older nodes could not
+            // decode it.
             Self::Cluster(
                 cluster::Command::Found(_)
                 | cluster::Command::AdvanceClock { .. }
@@ -144,9 +172,7 @@ impl Command {
                 | notice::Command::Sent { .. },
             )
             | Self::Registration(
-                registration::Command::Register { .. }
-                | registration::Command::Retire { .. }
-                | registration::Command::Delete { .. },
+                registration::Command::Retire { .. } | registration::Command::Delete { .. },
             )
             | Self::Script(script::Command::Withdraw { .. } | script::Command::Run { .. })
             | Self::Keys(

@@ -1,12 +1,14 @@
-//! The typed facts of an audit record, which verifiers read instead of its English text.
+//! Structured data in an audit record, so that verification tools need not parse its English text.
 
 use serde::{Deserialize, Serialize};
 
+use super::Disruption;
 use crate::primitives::digest::Digest;
 use crate::topology::cluster::KeyPin;
 use crate::topology::promotion::Loss;
 
-/// The facts of one record. Records have them from rules version 5.
+/// The structured data of one audit record. It is written from rules version 5 on (see
+/// `apply::rules`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Facts {
     /// A switchover completed.
@@ -18,18 +20,24 @@ pub enum Facts {
     Promotion {
         /// The new primary centre.
         primary: String,
-        /// The loss that the operators accepted.
+        /// The loss of writes that the operators accepted.
         loss: Loss,
+        /// The effect on users; `None` if the promotion ended no tokens and blocked no one-time
+        /// passwords.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        disruption: Option<Disruption>,
     },
-    /// An old primary was reinstated, and the operators signed the list of its dropped records.
+    /// An old primary was reinstated. The operators signed the list of its audit records that the
+    /// promotion lost.
     Reinstatement {
         /// The old main line's epoch.
         epoch: u64,
-        /// The number of dropped records.
+        /// The number of audit records that the promotion lost.
         records: u64,
-        /// The hash of the old primary's last record.
+        /// The hash of the old primary's last audit record.
         head: Digest,
-        /// Whether a majority of the old primary's nodes was read, so that the list is complete.
+        /// Whether the list of lost records is known to be complete, because a majority of the old
+        /// primary's nodes were read.
         complete: bool,
     },
     /// A change request was made or decided.
@@ -41,7 +49,23 @@ pub enum Facts {
     Registration {
         /// The caller, such as `operator/alice`.
         holder: String,
-        /// The caller's key. `None` only where an older record's text does not give it.
+        /// The fingerprint of the caller's key. `None` only if these facts were parsed from an
+        /// older record whose text omits the key.
         key: Option<KeyPin>,
     },
+    /// The log entry ended all tokens, paused the line, or briefly blocked one-time passwords.
+    Disruption(Disruption),
+}
+
+impl Facts {
+    pub(super) fn disruption(&self) -> Option<Disruption> {
+        match self {
+            Self::Disruption(disruption) => Some(*disruption),
+            Self::Promotion { disruption, .. } => *disruption,
+            Self::Switchover { .. }
+            | Self::Reinstatement { .. }
+            | Self::ChangeRequest { .. }
+            | Self::Registration { .. } => None,
+        }
+    }
 }

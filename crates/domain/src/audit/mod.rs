@@ -1,11 +1,14 @@
-//! Audit records, hash-chained per line. The state holds only the head. Records hold no secrets.
+//! Audit records, which form one hash chain per line. The state holds only the chain's length and
+//! last hash. Records hold no secrets.
 
+pub(crate) mod disruption;
 mod facts;
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub use disruption::Disruption;
 pub use facts::Facts;
 
 use crate::access::approval::{self, Approval};
@@ -44,7 +47,7 @@ pub enum Kind {
     Founded,
     /// The clock was moved.
     ClockAdvanced,
-    /// The line's rules version was raised.
+    /// The line's rules version, which selects how commands are applied, was raised.
     RulesRaised,
     /// The calendar was set.
     CalendarSet,
@@ -64,13 +67,13 @@ pub enum Kind {
     Promoted,
     /// A centre's set of nodes was changed.
     NodesChanged,
-    /// A node change completed: only the secondary's new nodes count for replication.
+    /// A change of nodes completed: only the secondary's new nodes now count towards protection.
     NodesSettled,
     /// An operator approved an operation.
     ActApproved,
     /// A session at the secondary was opened. This entry is the boundary.
     SessionOpened,
-    /// The start of a session's branch was confirmed.
+    /// The main line recorded that a session's branch has started.
     SessionConfirmed,
     /// A branch began.
     BranchStarted,
@@ -82,9 +85,9 @@ pub enum Kind {
     RolledOver,
     /// A session was abandoned.
     SessionAbandoned,
-    /// The main line adopted a session that was opened without the primary.
+    /// The main line recorded a session that the secondary had opened without the primary.
     SessionAdopted,
-    /// Must-repeat items on hold were repeated or waived.
+    /// Must-repeat items that were still unanswered after a rollover were repeated or waived.
     HoldsAnswered,
     /// Participants and accounts were imported.
     AccountsImported,
@@ -128,23 +131,25 @@ pub enum Kind {
     ChangeRejected,
     /// A change request was withdrawn.
     ChangeWithdrawn,
-    /// An operator approved a change to go-live or to a login method.
+    /// An operator approved a change to a login method, or to the date on which smartcard logins
+    /// end.
     MigrationProposed,
-    /// Go-live was planned, approved, postponed or withdrawn.
+    /// Go-live (the end of smartcard logins) was scheduled, approved, postponed or cancelled.
     GoLiveSet,
     /// A login method was enabled or disabled.
     MethodsSet,
-    /// A participant was enrolled for a session, or withdrawn from it.
+    /// A participant was signed up for a session, or its sign-up was withdrawn.
     EnrolmentSet,
     /// A newer revocation list was set.
     RevocationListSet,
-    /// The second half of an activation code was issued.
+    /// An administrator issued one half of an activation code. The other half goes by e-mail.
     ActivationIssued,
     /// An administrator ended tokens.
     TokensEnded,
     /// A second person reviewed an operation that removed access.
     ActReviewed,
-    /// An operation that removed access left the review list without being reviewed.
+    /// An operation that removed access was dropped from the review queue before a second person
+    /// reviewed it.
     ActUnreviewed,
     /// A login was started.
     LoginBegun,
@@ -152,10 +157,11 @@ pub enum Kind {
     CodeResent,
     /// A login's second factor was checked.
     LoginVerified,
-    /// A count of attempts that were rejected without being checked. Outside a session, no line
-    /// accepts the entry, so the count goes to the node's own read trail.
+    /// A count of login attempts that were rejected without being checked. Outside a session, no
+    /// line accepts this record, so it goes to the node's local audit trail of reads.
     AttemptsUnheard,
-    /// A login completed a connectivity test (R27, R28, R51).
+    /// A person logged in during a test session, which completes their connectivity test (R27, R28,
+    /// R51).
     ConnectivityCompleted,
     /// A person logged out, or ended their own tokens.
     LoggedOut,
@@ -207,28 +213,36 @@ pub enum Kind {
     CallerRetired,
     /// A retired caller was permanently deleted.
     CallerDeleted,
-    /// An operator approved a script's grant.
+    /// An operator approved a script's grant: its authorisation to run certain operations.
     ScriptGrantApproved,
-    /// A script's grant took effect.
+    /// A script's authorisation took effect, because enough operators approved it.
     ScriptGranted,
-    /// A script's grant was withdrawn.
+    /// A script's authorisation was withdrawn.
     ScriptGrantWithdrawn,
-    /// A script used a run of its grant for an operation on a branch.
+    /// A script's operation on a branch was counted against the number that it is allowed.
     ScriptRun,
     /// A backup of the main line was taken.
     BackupTaken,
     /// The cluster was bootstrapped from another cluster's backup.
     Restored,
-    /// Audit records or accounts were read. Recorded only in the serving node's read trail.
+    /// Audit records or accounts were read. Recorded only in the serving node's local audit trail
+    /// of reads.
     Read,
-    /// A watch began. Recorded only in a node's read trail.
+    /// A caller opened a stream of events. Recorded only in the node's local audit trail of reads.
     WatchBegun,
-    /// A watch ended. Recorded only in a node's read trail.
+    /// A caller's stream of events ended. Recorded only in the node's local audit trail of reads.
     WatchEnded,
-    /// An operator set the line's clock back to the nodes' time.
+    /// The line's clock was ahead, and an operator set it back to the nodes' time.
     ClockRepaired,
     /// A drill's result was recorded.
     DrillRecorded,
+    /// A shadow drill (a drill that leaves the primary serving) was cancelled.
+    ShadowCancelled,
+    /// Nobody opened a scheduled session at the secondary, so the primary resumed.
+    SessionMissed,
+    /// A drill script stopped the primary from resuming, while it waited for that centre to be
+    /// switched off.
+    ResumeDeferred,
 }
 
 impl fmt::Display for Kind {
@@ -241,6 +255,9 @@ impl Kind {
     /// Whether this kind of event changes an account. On a branch, rollover discards the change.
     #[must_use]
     pub fn changes_account(self) -> bool {
+        if self == Self::PasswordChanged && planted::is(Fault::UnlistedPasswordChange) {
+            return false;
+        }
         match self {
             Self::AccountsImported
             | Self::AccountSuspended
@@ -326,6 +343,9 @@ impl Kind {
             | Self::ScriptGrantWithdrawn
             | Self::ScriptRun
             | Self::DrillRecorded
+            | Self::ShadowCancelled
+            | Self::SessionMissed
+            | Self::ResumeDeferred
             | Self::KeyAnnounced
             | Self::KeyProved
             | Self::KeyUsed
@@ -358,7 +378,7 @@ pub enum RepeatReason {
     Suspension,
     /// The participant was suspended.
     ParticipantSuspension,
-    /// The OTP password and channel were revoked.
+    /// The password for OTP logins and the OTP channel were revoked.
     OtpRevocation,
     /// The card was revoked.
     CardRevocation,
@@ -445,7 +465,8 @@ impl Event {
         self
     }
 
-    /// Like `approved`, but also attaches approvals that have no audit records of their own.
+    /// Attaches the digest of the approved operation, and also the approvals, which have no audit
+    /// records of their own.
     pub(crate) fn approved_by(mut self, act: Digest, by: &approval::ApprovalMap) -> Self {
         let by = by.values().cloned().collect();
         self.approved = Some(Approved { act, by });
@@ -463,7 +484,7 @@ impl Event {
     }
 }
 
-/// The approved operation whose execution an audit record describes.
+/// Identifies the approved operation that an audit record reports as executed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Approved {
     /// The digest of the operation and its arguments, which each approver signed.
@@ -498,7 +519,7 @@ pub struct Row {
     pub account: Option<AccountId>,
     /// The affected participant.
     pub participant: Option<ParticipantId>,
-    /// The affected account's class.
+    /// Whether the affected account is a user or a delegated administrator.
     pub class: Option<Class>,
     /// The portal used.
     pub portal: Option<Portal>,
@@ -514,7 +535,8 @@ pub struct Row {
     /// The approved operation, if this record describes its execution.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approved: Option<Box<Approved>>,
-    /// The facts that verifiers need, from rules version 5.
+    /// Structured data for verification tools. Written from rules version 5 on (see
+    /// `apply::rules`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub facts: Option<Box<Facts>>,
 }
@@ -529,20 +551,23 @@ impl Row {
     /// Whether the record is a successful change to an account, or another removal of access.
     #[must_use]
     pub fn is_change(&self) -> bool {
-        if planted::is(Fault::UnlistedPasswordChange) && self.kind == Kind::PasswordChanged {
-            return false;
-        }
         let takes_away = self.repeat.is_some();
         self.verdict == Verdict::Done && (self.kind.changes_account() || takes_away)
     }
 
-    /// The head of a chain that ends with this record.
+    /// Returns how the record's log entry disrupted users, if it did.
+    #[must_use]
+    pub fn disruption(&self) -> Option<Disruption> {
+        self.facts.as_ref()?.disruption()
+    }
+
+    /// Returns the length and last hash of a chain that ends with this record.
     #[must_use]
     pub fn head(&self) -> Head {
         self.head_from_encoding(&encoding::encode(self))
     }
 
-    /// As `head`, for a caller that has already encoded the record.
+    /// Like `head`, but takes the record's encoded bytes, to avoid encoding it again.
     #[must_use]
     pub fn head_from_encoding(&self, encoded: &[u8]) -> Head {
         Head {

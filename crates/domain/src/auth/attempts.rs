@@ -1,7 +1,7 @@
 //! Throttles failed logins without letting an attacker lock people out (S12, S13).
 //!
-//! An address with a recent success has its own counter and all others share one, so an attack does
-//! not delay people at their usual address.
+//! An IP address with a recent successful login has its own failure counter, and all other
+//! addresses share one. So an attack from elsewhere does not delay people at their usual address.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,20 +12,23 @@ use crate::primitives::time::UnixMs;
 
 /// The number of failures at which throttling starts.
 pub const FREE_FAILURES: u32 = 10;
-/// The first wait; each further failure doubles it.
+/// The first wait that throttling imposes. Each further failure doubles it.
 pub const WAIT_MS_FIRST: u64 = 60_000;
-/// The longest wait.
+/// The longest wait that throttling imposes.
 pub const WAIT_MS_MAX: u64 = 15 * 60_000;
-/// The back-off restarts after this long without a failure. The consecutive count is kept.
+/// Throttling starts from zero after this long without a failure. The count of consecutive
+/// failures, which can lock the password, is not reset.
 pub const FORGOTTEN_AFTER_MS: u64 = 24 * 3_600_000;
 /// The number of consecutive failures that locks a factor until it is unlocked or reset (S12).
 pub const CONSECUTIVE_FAILURES_MAX: u32 = 100;
 /// How long an address keeps its own counter after a successful login.
 pub const KNOWN_FOR_MS: u64 = 30 * 24 * 3_600_000;
-/// Maximum number of known addresses per password. The least recently successful is evicted.
+/// Maximum number of addresses with their own failure counter, per password. The one with the
+/// oldest successful login is evicted first.
 pub const KNOWN_MAX: usize = 8;
 
-/// The failure counter of one known address, or of all unknown addresses together.
+/// The failure counter of one IP address with a recent successful login, or of all other addresses
+/// together.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailureCounter {
     /// Failures since the last success, or since the counter was last reset.
@@ -57,16 +60,16 @@ impl FailureCounter {
 pub struct KnownAddress {
     /// The time of the last successful login.
     pub succeeded_at: UnixMs,
-    /// The failures from this address since then.
+    /// The failures from this address since its last successful login.
     pub count: FailureCounter,
 }
 
 /// The failure counters of one password.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attempts {
-    /// The counter that all unknown addresses share.
+    /// The counter shared by all IP addresses without a recent successful login.
     pub strangers: FailureCounter,
-    /// The counters of known addresses.
+    /// The separate counters of IP addresses with a recent successful login.
     pub known: BTreeMap<IpAddr, KnownAddress>,
     /// Failures from any address since the last success.
     pub consecutive: u32,
@@ -106,7 +109,8 @@ impl Attempts {
             && self.known.values().all(|known| known.count == none)
     }
 
-    /// Clears all failure counters. Known addresses stay known.
+    /// Clears all failure counters. Addresses with a recent successful login keep their separate
+    /// counters.
     pub fn unlock(&mut self, now: UnixMs) {
         self.unlocked_at = Some(now);
         self.consecutive = 0;
@@ -123,7 +127,8 @@ impl Attempts {
         counts.any(|count| count.failed_at > now)
     }
 
-    /// Moves failures that are dated after `now`, and their waits, back by `ms`.
+    /// Corrects for a clock that was ahead: moves each failure dated after `now` back by `ms`,
+    /// together with the end of its wait.
     pub(crate) fn set_back(&mut self, now: UnixMs, ms: u64) {
         let known = self.known.values_mut().map(|known| &mut known.count);
         for count in known.chain([&mut self.strangers]) {
@@ -144,10 +149,11 @@ impl Attempts {
         }
     }
 
-    /// Records a success: resets the consecutive count and marks the address as known.
+    /// Records a successful login: resets the count of consecutive failures, and gives the address
+    /// its own counter.
     ///
-    /// The shared counter is reset only if the address was unknown. Otherwise each login by the
-    /// owner would give an attacker ten more attempts.
+    /// The counter that other addresses share is reset only if this address was using it. Otherwise
+    /// each login by the account's owner would give an attacker ten more attempts.
     pub fn succeed(&mut self, address: Option<IpAddr>, now: UnixMs) {
         self.consecutive = 0;
         if self.known(address, now).is_none() {
@@ -185,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn wait_doubles_from_one_to_fifteen_minutes_s13() {
+    fn delay_after_repeated_login_failures_doubles_from_one_to_fifteen_minutes_s13() {
         let mut attempts = Attempts::default();
         let now = UnixMs(0);
         let mut waits = Vec::new();
@@ -202,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_from_unknown_addresses_do_not_throttle_known_address_s13() {
+    fn login_failures_from_new_ip_addresses_do_not_throttle_a_previously_used_address_s13() {
         let mut attempts = Attempts::default();
         attempts.succeed(usual_address(), UnixMs(0));
         for _ in 0..30 {

@@ -12,3 +12,4 @@ pub mod portal;
 pub mod revocation;
 pub mod token;
 pub mod totp;
+pub mod used_steps;

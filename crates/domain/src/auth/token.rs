@@ -22,7 +22,7 @@ use crate::state::State;
 pub const TOKENS_PER_ACCOUNT_MAX: usize = 16;
 /// Maximum number of live tokens on a line.
 pub const TOKENS_MAX: usize = 1_000_000;
-/// The number of recent token endings that the state keeps for watchers.
+/// The number of recent "token ended" events that the state keeps for callers that stream them.
 pub const ENDINGS_KEPT: usize = 10_000;
 /// The minimum interval between two extensions of a token's idle timeout.
 pub const ACTIVITY_MS_MIN: u64 = 60_000;
@@ -39,22 +39,22 @@ pub struct Token {
     pub account: AccountId,
     /// The account's participant.
     pub participant: ParticipantId,
-    /// User or delegated administrator.
+    /// Whether the account is a user or a delegated administrator.
     pub class: Class,
-    /// The landing option used for the login.
+    /// The option that the person chose on the login page.
     pub option: LandingOption,
     /// The channel of the one-time password, if one was used (S40).
     pub channel: Option<ChannelKind>,
-    /// The front end that obtained it; no other may use it.
+    /// The front end that obtained the token. No other front end may use it.
     pub front_end: FrontEndId,
     /// The session in which the token was issued.
     pub session: SessionId,
     /// The person's IP address at login, as reported by the front end.
     pub address: Option<IpAddr>,
-    /// The token's step-up or channel replacement in progress. It can have only one.
+    /// The step-up or channel replacement that is in progress for this token. There is at most one.
     pub procedure: Option<ProcedureId>,
-    /// The participant's `endings` count when the token was issued. Raising that count ends all of
-    /// the participant's tokens.
+    /// A copy of `Participant::endings` from when the token was issued. The token is valid only
+    /// while they are equal, so raising that counter ends all of the participant's tokens.
     #[serde(default)]
     pub endings: u64,
     /// When the token was issued.
@@ -109,23 +109,36 @@ pub enum Ending {
     Participant(ParticipantId),
 }
 
-/// The recent token endings, as stored in a snapshot.
+/// The recent "token ended" events, as stored in a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Endings {
-    /// The total number of endings on this line.
+    /// The total number of "token ended" events on this line.
     pub ended: u64,
-    /// The running hash of all endings.
+    /// The running hash of all "token ended" events.
     pub hash: Digest,
-    /// The most recent endings.
+    /// The most recent "token ended" events, oldest first.
     pub latest: Vec<Ending>,
 }
 
-/// The live tokens, and the latest endings.
+/// The position in the stream of "token ended" events at a promotion that kept all tokens valid. It
+/// lets callers resume that stream in the new epoch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeptTokens {
+    /// The epoch that the promotion ended.
+    pub epoch: u64,
+    /// `Header::generation` at the promotion. That counter rises whenever all tokens are ended.
+    pub generation: u64,
+    /// The total number of "token ended" events at the time of the promotion.
+    pub ended: u64,
+}
+
+/// The live tokens, and the most recent "token ended" events.
 #[derive(Debug, Clone)]
 pub struct Tokens {
     live: Expiring<Token>,
     by_account: OrdSet<(AccountId, UnixMs, TokenId)>,
-    /// How often each participant's tokens were all ended. Derived from the participant table.
+    /// For each participant, the number of times that all its tokens were ended at once. Derived
+    /// from the participant table.
     endings_of: OrdMap<ParticipantId, u64>,
     endings: Vector<Ending>,
     ended: u64,
@@ -164,7 +177,8 @@ impl Tokens {
             .filter(|token| self.is_current(token))
     }
 
-    /// Whether the token was issued after its participant's tokens were last ended.
+    /// Whether the token is newer than the last operation that ended all of its participant's
+    /// tokens.
     fn is_current(&self, token: &Token) -> bool {
         let endings = self.endings_of.get(&token.participant);
         token.endings == endings.copied().unwrap_or_default()
@@ -182,8 +196,8 @@ impl Tokens {
             .filter_map(move |(_, _, id)| self.get(id, now))
     }
 
-    /// Returns the endings from position `from`, and the next position. Returns `None` if `from` is
-    /// older than the oldest ending kept.
+    /// Returns the "token ended" events from position `from` on, and the position at which to
+    /// continue. Returns `None` if the event at `from` is no longer kept.
     #[must_use]
     pub fn endings_from(&self, from: u64) -> Option<(Vec<Ending>, u64)> {
         let remembered = self.endings.len() as u64;
@@ -195,7 +209,7 @@ impl Tokens {
         ))
     }
 
-    /// Returns the total number of endings on this line.
+    /// Returns the total number of "token ended" events on this line.
     #[must_use]
     pub fn ended(&self) -> u64 {
         self.ended
@@ -231,7 +245,8 @@ impl Tokens {
         self.endings = endings.latest.into();
     }
 
-    /// Ends all tokens. Watchers notice this from `Header::generation`, not from single endings.
+    /// Ends all tokens, without recording an event for each. Callers that stream those events see
+    /// `Header::generation` change instead.
     pub(crate) fn end_all(&mut self) {
         *self = Self {
             ended: self.ended.saturating_add(self.live.len() as u64),
@@ -263,7 +278,8 @@ impl Tokens {
         self.live.set(token);
     }
 
-    /// Sets the token's procedure in progress, and returns the previous one.
+    /// Records the token's step-up or channel replacement in progress, and returns the id of the
+    /// one that it replaces.
     pub(crate) fn set_procedure(
         &mut self,
         id: &TokenId,
@@ -312,8 +328,8 @@ impl Tokens {
         u32::try_from(own.len()).unwrap_or(u32::MAX)
     }
 
-    /// Ends all of a participant's tokens without visiting them, by setting its count to `endings`.
-    /// Their records are removed as they expire.
+    /// Ends all of a participant's tokens at once, by setting the counter that they must match to
+    /// `endings`. The token records stay until they expire.
     pub(crate) fn end_participant(&mut self, participant: &ParticipantId, endings: u64) {
         self.set_endings_of(participant, endings);
         let id = participant.as_str().as_bytes();
@@ -321,7 +337,7 @@ impl Tokens {
         self.note(Ending::Participant(participant.clone()));
     }
 
-    /// Sets the `endings` count that the participant's tokens must have to be valid.
+    /// Sets the value that `Token::endings` must have for this participant's tokens to be valid.
     pub(crate) fn set_endings_of(&mut self, participant: &ParticipantId, endings: u64) {
         self.endings_of.insert(participant.clone(), endings);
     }
@@ -385,7 +401,7 @@ impl Command {
     }
 }
 
-/// Returns the live token, if the actor is the front end that obtained it.
+/// Returns the live token, if the sender is the front end that obtained it.
 ///
 /// # Errors
 /// `TokenEnded`, even if the token is live but belongs to another front end.

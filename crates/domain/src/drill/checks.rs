@@ -3,9 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use super::statement::{ChangedAccounts, Discards, Initiations, LISTED_MAX};
+use super::statement::{ChangedAccounts, Discards, Initiations, LISTED_MAX, Tally};
+use crate::access::keys::{SecretLocation, encrypted_values};
 use crate::audit::{Kind, Row, Verdict};
-use crate::auth::factor::{Card, Otp, Password};
+use crate::auth::factor::{Card, Otp, Password, Sealed};
 use crate::directory::account::{Account, Email};
 use crate::primitives::id::AccountId;
 use crate::primitives::time::UnixMs;
@@ -25,7 +26,8 @@ impl InitiationCheck {
         let (Some(account), Verdict::Done) = (&row.account, &row.verdict) else {
             return;
         };
-        // Resetting one factor revokes both if the other is already reset.
+        // A reset of the password or the channel can undo an initiation too, if the other one is
+        // already reset.
         let may_revoke = matches!(
             row.kind,
             Kind::OtpRevoked | Kind::AccountDeleted | Kind::PasswordReset | Kind::ChannelReset
@@ -37,7 +39,8 @@ impl InitiationCheck {
         }
     }
 
-    /// Compares with the state that follows the last record added.
+    /// Compares the audited initiations with `state`, which must be the state right after the last
+    /// audit record that was added.
     #[must_use]
     pub fn finish(self, state: &State) -> Initiations {
         let mut result = Initiations {
@@ -46,7 +49,7 @@ impl InitiationCheck {
         };
         for id in self.initiated {
             let account = state.account(&id);
-            // Deleting a participant leaves no record for each of its accounts.
+            // Skip deleted accounts: deleting a participant writes no audit record per account.
             if account.is_some_and(|account| state.is_deleted(account)) {
                 continue;
             }
@@ -61,20 +64,124 @@ impl InitiationCheck {
     }
 }
 
-/// Checks that a branch's discard list names every change on the branch (I5).
+/// Checks that every encrypted value in the state can be decrypted.
+pub fn check_secrets(
+    state: &State,
+    decrypt: impl Fn(&SecretLocation, &Sealed) -> Result<(), String>,
+) -> Tally {
+    let mut tally = Tally::default();
+    for (place, sealed) in encrypted_values(state, |_| true) {
+        tally.add(decrypt(&place, sealed).map_err(|why| format!("{}: {why}", owner(&place))));
+    }
+    tally
+}
+
+fn owner(place: &SecretLocation) -> &AccountId {
+    match place {
+        SecretLocation::Verifier { account, .. }
+        | SecretLocation::Seed { account }
+        | SecretLocation::MailedHalf { account }
+        | SecretLocation::IssuedHalf { account }
+        | SecretLocation::AskedFor { account, .. }
+        | SecretLocation::ProcedureSeed { account, .. }
+        | SecretLocation::ProcedureCode { account, .. }
+        | SecretLocation::LoginCode { account, .. } => account,
+    }
+}
+
+/// The kinds of audit record that describe nothing for a rollover to discard. Every other kind
+/// counts as a change.
+///
+/// The list of a branch's discarded changes is built from `Kind::changes_account`. `NOT_CHANGES` is
+/// deliberately independent of that function, so that a mistake in either one fails the check.
+const NOT_CHANGES: &[Kind] = &[
+    Kind::Founded,
+    Kind::ClockAdvanced,
+    Kind::ClockRepaired,
+    Kind::RulesRaised,
+    Kind::CalendarSet,
+    Kind::PolicySet,
+    Kind::ProtectionDegraded,
+    Kind::ProtectionRecovered,
+    Kind::Promoted,
+    Kind::NodesChanged,
+    Kind::NodesSettled,
+    Kind::SwitchStarted,
+    Kind::SwitchDone,
+    Kind::SwitchGivenUp,
+    Kind::ActApproved,
+    Kind::SessionOpened,
+    Kind::SessionConfirmed,
+    Kind::BranchStarted,
+    Kind::SessionStarted,
+    Kind::SessionClosed,
+    Kind::RolledOver,
+    Kind::SessionAbandoned,
+    Kind::SessionAdopted,
+    Kind::HoldsAnswered,
+    Kind::ChangeApproved,
+    Kind::MigrationProposed,
+    Kind::GoLiveSet,
+    Kind::RevocationListSet,
+    Kind::ActivationIssued,
+    Kind::TokensEnded,
+    Kind::ActReviewed,
+    Kind::ActUnreviewed,
+    Kind::LoginBegun,
+    Kind::CodeResent,
+    Kind::LoginVerified,
+    Kind::AttemptsUnheard,
+    Kind::ConnectivityCompleted,
+    Kind::LoggedOut,
+    Kind::TokenTouched,
+    Kind::ActivationRequested,
+    Kind::InitiationBegun,
+    Kind::PasswordRehashed,
+    Kind::StepUpBegun,
+    Kind::StepUpVerified,
+    Kind::ReplacementBegun,
+    Kind::Repeated,
+    Kind::RemindersSent,
+    Kind::ForgottenTold,
+    Kind::NoticeSent,
+    Kind::NoticeGivenUp,
+    Kind::RegistrationApproved,
+    Kind::CallerRegistered,
+    Kind::CallerRetired,
+    Kind::CallerDeleted,
+    Kind::ScriptGrantApproved,
+    Kind::ScriptGranted,
+    Kind::ScriptGrantWithdrawn,
+    Kind::ScriptRun,
+    Kind::DrillRecorded,
+    Kind::ShadowCancelled,
+    Kind::SessionMissed,
+    Kind::ResumeDeferred,
+    Kind::KeyAnnounced,
+    Kind::KeyProved,
+    Kind::KeyUsed,
+    Kind::ValuesResealed,
+    Kind::KeyRetired,
+    Kind::BackupTaken,
+    Kind::Restored,
+    Kind::Read,
+    Kind::WatchBegun,
+    Kind::WatchEnded,
+];
+
+/// Checks that every change on a branch is on the list of changes that the rollover discards (I5).
 #[derive(Debug, Default)]
 pub struct DiscardCheck {
     audited: u64,
     listed_accounts: BTreeSet<AccountId>,
-    /// An import's record does not name the accounts that it creates.
+    /// Whether the branch had an import, whose audit record does not name the accounts it created.
     lists_import: bool,
 }
 
 impl DiscardCheck {
     /// Adds the next audit record of the branch.
     pub fn add(&mut self, row: &Row) {
-        // Do not use `Row::is_change` here: it builds the list that this check verifies.
-        let changes = row.kind.changes_account() || row.repeat.is_some();
+        let changes = !NOT_CHANGES.contains(&row.kind) || row.repeat.is_some();
         self.audited += u64::from(changes && row.verdict == Verdict::Done);
         if row.is_change() {
             self.listed_accounts.extend(row.account.clone());
@@ -82,7 +189,9 @@ impl DiscardCheck {
         }
     }
 
-    /// Compares the trail with the discard list's length, and with the branch's states if given.
+    /// Compares the number of audited changes with `listed`, the number reported as discarded. If
+    /// `states` (the branch's first and last state) is given, also checks that every changed
+    /// account was reported.
     #[must_use]
     pub fn finish(self, listed: u64, states: Option<(&State, &State)>) -> Discards {
         Discards {
@@ -96,7 +205,7 @@ impl DiscardCheck {
         let mut result = ChangedAccounts::default();
         for account in closed.accounts() {
             let before = genesis.account(&account.id);
-            if before.is_some_and(|before| stable_fields(before) == stable_fields(account)) {
+            if before.is_some_and(|before| is_unchanged(before, account)) {
                 continue;
             }
             result.changed += 1;
@@ -111,8 +220,13 @@ impl DiscardCheck {
     }
 }
 
-/// Returns the parts of an account that only a listed change may alter. A login can alter the
-/// others: failure counters, the last code used, and a rehashed verifier.
+/// Whether two versions of an account differ only in what a login can change.
+pub(crate) fn is_unchanged(before: &Account, after: &Account) -> bool {
+    stable_fields(before) == stable_fields(after)
+}
+
+/// Returns the fields of an account that only an audited change may alter. A mere login can alter
+/// the others: failure counters, the last code used, and the password hash (by rehashing).
 fn stable_fields(account: &Account) -> impl PartialEq + '_ {
     let Account {
         id: _, // Both accounts were looked up by it.

@@ -1,4 +1,4 @@
-//! The main line's record of past drills, and the checks that nodes run for a drill's proofs.
+//! The main line's record of past drills, and the checks with which nodes verify a drill's outcome.
 
 pub mod checks;
 pub mod statement;
@@ -15,7 +15,8 @@ use crate::primitives::digest::Digest;
 use crate::primitives::id::SessionId;
 use crate::primitives::table::Record;
 use crate::primitives::time::UnixMs;
-use crate::schedule::session::{Phase, REASON_BYTES_MAX};
+use crate::schedule::calendar::{Purpose, Session};
+use crate::schedule::session::{PLANS_MAX, Phase, REASON_BYTES_MAX};
 use crate::state::State;
 
 /// Maximum number of drill records. The oldest is dropped first.
@@ -24,17 +25,24 @@ pub const RECORDS_MAX: usize = 400;
 /// The scenario that a drill rehearses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DrillKind {
-    /// A session at the secondary, opened through the primary.
+    /// A session at the secondary, opened normally by an entry on the main line.
     Planned,
     /// A session at the secondary, opened while the primary is off.
     PrimaryOff,
     /// A switchover to the secondary and back.
     FailoverAndReturn,
+    /// A shadow drill: a branch runs at the secondary while the primary goes on serving.
+    Shadow,
 }
 
 impl DrillKind {
     /// Every kind.
-    pub const ALL: [Self; 3] = [Self::Planned, Self::PrimaryOff, Self::FailoverAndReturn];
+    pub const ALL: [Self; 4] = [
+        Self::Planned,
+        Self::PrimaryOff,
+        Self::FailoverAndReturn,
+        Self::Shadow,
+    ];
 
     /// The stable name in flags, reports and the API.
     #[must_use]
@@ -43,6 +51,7 @@ impl DrillKind {
             Self::Planned => "planned",
             Self::PrimaryOff => "primary-off",
             Self::FailoverAndReturn => "failover-and-return",
+            Self::Shadow => "shadow",
         }
     }
 
@@ -53,16 +62,17 @@ impl DrillKind {
     }
 }
 
-/// A drill's result, as its runner reports it. The evidence bundle is the proof.
+/// A drill's result, as reported by the operator or script that ran it. The supporting evidence is
+/// stored separately, in the evidence bundle.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DrillResult {
     /// The scenario that was rehearsed.
     pub kind: DrillKind,
-    /// The session. A failover-and-return needs none.
+    /// The drill's session. A `FailoverAndReturn` drill needs none.
     pub session: Option<SessionId>,
-    /// Whether every proof passed and every target was met.
+    /// Whether every check of the drill passed and every target was met.
     pub passed: bool,
-    /// The digest of the evidence bundle.
+    /// The hash of the evidence bundle, which holds the drill's signed check results.
     pub bundle: Digest,
     /// Why the drill failed; empty if it passed.
     pub detail: String,
@@ -73,12 +83,16 @@ pub struct DrillResult {
 pub struct DrillRecord {
     /// The record's sequence number in this cluster, starting at 1.
     pub number: u64,
-    /// When the drill ended. Recording an old drill again does not make it recent.
+    /// When the drill ended, not when it was recorded, so an old drill cannot be made to look
+    /// recent.
     pub at: UnixMs,
     /// The operator or script that reported the drill.
     pub by: String,
     /// The reported result.
     pub result: DrillResult,
+    /// Whether the drill was scheduled but never opened. Such a drill has no evidence bundle.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub missed: bool,
 }
 
 impl Record for DrillRecord {
@@ -94,6 +108,30 @@ pub fn records(state: &State) -> impl Iterator<Item = &DrillRecord> {
     state.drills.iter()
 }
 
+/// Returns the scheduled drills that the main line never opened. Each comes with the time at which
+/// it was missed or abandoned, or else its closing time. Sessions are left out if they predate the
+/// cluster, or are so old that their records may have been evicted.
+pub fn never_opened(state: &State, now: UnixMs) -> impl Iterator<Item = (&Session, UnixMs)> {
+    let known_from = match state.plans.len() < PLANS_MAX {
+        true => state.registrations().map(|caller| caller.since).min(),
+        false => state.plans().map(|plan| plan.opened_at).min(),
+    };
+    let primary = state.primary().map(|primary| &primary.name);
+    let drills = (state.calendar.timetable.iter()).filter(move |session| match session.purpose {
+        Purpose::Drill => true,
+        Purpose::ConnectivityTest => Some(&session.centre) != primary,
+        Purpose::Business => false,
+    });
+    drills.filter_map(move |session| {
+        let at = match state.plan(&session.id) {
+            Some(plan) => plan.closed_at.filter(|_| plan.was_never_opened())?,
+            None if known_from? <= session.opens && session.closes <= now => session.closes,
+            None => return None,
+        };
+        Some((session, at))
+    })
+}
+
 /// Applies [`script::Command::RecordDrill`].
 pub(crate) fn record(state: &mut State, context: &Context<'_>, result: &DrillResult) -> Effect {
     let event = Event::new(Kind::DrillRecorded).detail(format!(
@@ -107,18 +145,35 @@ pub(crate) fn record(state: &mut State, context: &Context<'_>, result: &DrillRes
         Ok(at) => at,
         Err(rejection) => return Effect::rejected(rejection, event),
     };
+    append(state, context, at, result.clone(), false);
+    Effect::done(Answer::Nothing, event)
+}
+
+/// Records that nobody opened the scheduled session.
+pub(crate) fn record_missed(state: &mut State, context: &Context<'_>, id: &SessionId, why: &str) {
+    let result = DrillResult {
+        kind: DrillKind::Planned,
+        session: Some(id.clone()),
+        passed: false,
+        bundle: Digest::ZERO,
+        detail: why.to_owned(),
+    };
+    append(state, context, context.now, result, true);
+}
+
+fn append(state: &mut State, context: &Context<'_>, at: UnixMs, result: DrillResult, missed: bool) {
     let last = records(state).last().map_or(0, |last| last.number);
     let number = last.saturating_add(1);
     state.drills.set(DrillRecord {
         number,
         at,
         by: context.actor.to_string(),
-        result: result.clone(),
+        result,
+        missed,
     });
     state
         .drills
         .remove(&number.saturating_sub(RECORDS_MAX as u64));
-    Effect::done(Answer::Nothing, event)
 }
 
 /// Checks the result against the state, and returns when the drill ended.
@@ -142,6 +197,9 @@ fn validate(
         return Ok(latest);
     }
     let plan = result.session.as_ref().and_then(|id| state.plan(id));
+    // The kind must match the session: a shadow drill does not pause the main line, so it cannot
+    // count as a drill that does, nor the reverse.
+    let plan = plan.filter(|plan| plan.shadow.is_some() == (result.kind == DrillKind::Shadow));
     let plan = plan.ok_or(Rejection::NoSuchSession)?;
     match &plan.sealed {
         Some(sealed) if plan.phase == Phase::RolledOver => Ok(sealed.at),
@@ -150,8 +208,9 @@ fn validate(
     }
 }
 
-/// The latest time at which the actor can have run this drill. A script may report after its
-/// grant's window, because a must-repeat item can delay the end of a drill until the next day.
+/// Returns the latest time at which the actor was authorised to run this drill. A script may still
+/// report after its permission (grant) has expired, because a must-repeat item can delay the end of
+/// a drill until the next day.
 fn authorised_until(
     state: &State,
     context: &Context<'_>,
@@ -168,6 +227,7 @@ fn authorised_until(
         DrillKind::Planned | DrillKind::PrimaryOff => {
             result.session.as_ref() == Some(&grant.terms.session)
         }
+        DrillKind::Shadow => grant.terms.is_shadow(),
         DrillKind::FailoverAndReturn => {
             grant.terms.deeds.contains(&ScriptOperation::SwitchOver) && grant.used > 0
         }

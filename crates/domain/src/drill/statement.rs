@@ -1,16 +1,17 @@
-//! Statements that nodes sign for a drill's proofs: digests, counts and user ids, but no secrets.
+//! Statements that nodes sign as evidence of a drill. They hold digests, counts and user ids, but
+//! no secrets.
 //!
-//! Evidence bundles store statements as JSON, so their field names must not change.
+//! A drill's saved evidence holds statements as JSON, so their field names must not change.
 
 use serde::{Deserialize, Serialize};
 
 use crate::line::LogId;
 use crate::primitives::time::UnixMs;
 
-/// Maximum number of accounts in one list of a statement.
+/// Maximum number of accounts that any list in a statement names.
 pub const LISTED_MAX: usize = 100;
 
-/// One node's finding.
+/// One node's report of a check that it ran for a drill.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Statement {
     /// The cluster's uuid.
@@ -31,13 +32,14 @@ pub struct Statement {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Finding {
-    /// The full digests that must be equal at a session's boundary.
+    /// The digests of the whole state at a session's boundary, from three sources. They must be
+    /// equal.
     Boundary {
         /// The boundary entry.
         entry: LogId,
-        /// The digest in the session's plan, once it is confirmed.
+        /// The digest that the main line recorded for the session, once the secondary confirmed it.
         recorded: Option<String>,
-        /// The digest of this node's main line after that entry, if the node still has it.
+        /// The digest of this node's main line at the boundary, if the node still has it.
         main: Option<String>,
         /// The digest of the branch's first state. Only nodes of the session's centre have it.
         branch: Option<String>,
@@ -46,9 +48,9 @@ pub enum Finding {
     Digests {
         /// The entry after which the digests were taken.
         entry: LogId,
-        /// The account digest.
+        /// The digest of the account data only: participants, accounts and change requests.
         account: String,
-        /// The full digest.
+        /// The digest of the whole state.
         full: String,
         /// Every registered node, so that a missing statement can be detected.
         nodes: Vec<u64>,
@@ -57,34 +59,94 @@ pub enum Finding {
     Replay {
         /// The last entry replayed.
         entry: LogId,
-        /// The snapshot from which the replay started; none for the line's first entry.
+        /// The snapshot from which the replay started; `None` if it started at the line's first
+        /// entry.
         snapshot: Option<LogId>,
-        /// The account digest of the replayed state.
+        /// The digest of the account data in the replayed state.
         account: String,
     },
-    /// The audited initiations, compared with the state.
+    /// The result of checking that every initiation in the audit trail is also in the state.
     Initiations(Initiations),
-    /// The discard list, compared with the branch.
+    /// The result of checking that every change on the branch is listed as discarded.
     Discards(Discards),
+    /// Whether a node of the secondary could serve a real failover.
+    Readiness(Box<Readiness>),
+    /// The files of a finished branch that are still on the node's disk.
+    BranchFiles(BranchFiles),
 }
 
-/// The initiations in the main line's audit trail that nobody has revoked since.
+/// The checks of everything that a node needs in order to serve logins.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Readiness {
+    /// Every node of the centre, so that a missing statement can be detected.
+    pub nodes: Vec<u64>,
+    /// Every account's encrypted secrets, which must decrypt with this node's keys.
+    pub secrets: Tally,
+    /// The node's certificates and the cluster's root certificates, which must be valid now.
+    pub certificates: Tally,
+    /// The root certificates and revocation lists of the smartcard issuers, which must be valid
+    /// now.
+    pub cards: Tally,
+    /// The mail relay, which must accept a connection made in the same way as for real mail.
+    pub mail: Tally,
+}
+
+/// The results of running one check on several items. If `checked` is 0, nothing was tested.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tally {
+    /// The number of items that were checked.
+    pub checked: u64,
+    /// The number of checked items that failed.
+    pub failed: u64,
+    /// The first failures, as text.
+    pub problems: Vec<String>,
+}
+
+impl Tally {
+    /// Maximum number of failures that are described.
+    pub const PROBLEMS_MAX: usize = 5;
+
+    /// Counts one item.
+    pub fn add(&mut self, result: Result<(), String>) {
+        self.checked += 1;
+        if let Err(problem) = result {
+            self.failed += 1;
+            if self.problems.len() < Self::PROBLEMS_MAX {
+                self.problems.push(problem);
+            }
+        }
+    }
+}
+
+/// The files that a node still has from a branch that was rolled over or cancelled.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BranchFiles {
+    /// Every registered node, so that a missing statement can be detected.
+    pub nodes: Vec<u64>,
+    /// The branch's log, snapshots and genesis that are still on the node's disk.
+    pub left: Vec<String>,
+    /// Whether the node has the branch's audit trail; none if it did not run the branch.
+    pub has_audit_trail: Option<bool>,
+}
+
+/// Compares the initiations in the main line's audit trail with its state. Initiations that were
+/// later revoked do not count.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Initiations {
     /// The time of the first audit record that was read.
     pub since: UnixMs,
     /// The number of initiations in the audit trail.
     pub audited: u64,
-    /// How many of them are in the state.
+    /// The number of audited initiations that are also in the state.
     pub found: u64,
     /// The first accounts whose initiation is missing from the state.
     pub lost: Vec<String>,
 }
 
-/// A closed branch's changes.
+/// Compares the changes listed as discarded with the changes that a closed branch really made.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Discards {
-    /// The number of changes in the discard list.
+    /// The number of changes that are listed as discarded.
     pub listed: u64,
     /// The number of changes in the branch's audit trail.
     pub audited: u64,
@@ -97,8 +159,8 @@ pub struct Discards {
 pub struct ChangedAccounts {
     /// The number of accounts that differ.
     pub changed: u64,
-    /// How many of them the discard list names.
+    /// The number of differing accounts that the list of discarded changes names.
     pub listed: u64,
-    /// The first changed accounts that the discard list omits.
+    /// The first few differing accounts that the list of discarded changes omits.
     pub unlisted: Vec<String>,
 }

@@ -1,8 +1,9 @@
 //! Digests: a plain hash, and a multiset hash that is updated one record at a time.
 //!
 //! The multiset hash is LtHash with 1,024 lanes of 16 bits over BLAKE3 (Bellare and Micciancio
-//! 1997; Lewi et al., 2019). Adding or removing a record is one vector addition. Unlike with a sum
-//! of short hashes, finding a collision is as hard as a short-vector problem.
+//! 1997; Lewi et al., 2019). Adding or removing a record is one vector addition. Finding a
+//! collision is as hard as a lattice short-vector problem, which is not true of a plain sum of
+//! short hashes.
 
 use std::fmt;
 use std::sync::Arc;
@@ -169,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn set_hash_ignores_order_and_removed_records() {
+    fn set_hash_depends_only_on_the_current_records_and_not_on_their_order() {
         let mut one = SetHash::default();
         one.add(b"a");
         one.add(b"b");
@@ -183,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn set_hash_counts_duplicate_records() {
+    fn set_hash_changes_when_the_same_record_is_added_twice() {
         let mut once = SetHash::default();
         once.add(b"a");
         let mut twice = once.clone();
@@ -192,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn digest_depends_on_part_boundaries_and_round_trips_as_text() {
+    fn digest_differs_when_the_same_bytes_are_split_into_different_parts() {
         assert_ne!(
             Digest::of("t", &[b"ab", b"c"]),
             Digest::of("t", &[b"a", b"bc"])

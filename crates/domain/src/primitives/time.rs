@@ -38,8 +38,9 @@ impl UnixMs {
 }
 
 impl fmt::Display for UnixMs {
-    /// Always at UTC+8, as `2023-06-10 18:00:00+08:00`: audit records of older clusters hold this
-    /// text. Use the calendar's `Zone` to show a time in the cluster's own zone.
+    /// Always formats at UTC+8, as `2023-06-10 18:00:00+08:00`, because older clusters' audit
+    /// records hold times in that form. Use the calendar's `Zone` to show a time in the cluster's
+    /// own zone.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shown = i64::try_from(self.0)
             .ok()
@@ -57,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_shown_in_hong_kong_r14() {
+    fn timestamps_are_displayed_in_hong_kong_time_r14() {
         // 10:00Z is 18:00 in Hong Kong.
         assert_eq!(
             UnixMs(1_686_391_200_000).to_string(),

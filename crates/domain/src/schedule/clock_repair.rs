@@ -1,8 +1,9 @@
 //! Sets a line's clock back after wrong machine clocks have moved it ahead.
 //!
-//! The line's clock never moves back by itself, so one entry with a future time makes every request
-//! id and every authenticator code look too old. This is the only operation that sets it back. It
-//! ends all tokens and short-lived codes, and keeps used authenticator codes unusable.
+//! A line's clock is the latest timestamp of any applied entry. One entry with a future time
+//! therefore makes every request id and every authenticator code look too old. This is the only
+//! operation that sets the clock back. It ends all tokens and single-use codes, and keeps used
+//! authenticator codes unusable.
 
 use std::ops::RangeInclusive;
 
@@ -21,16 +22,17 @@ use crate::primitives::time::UnixMs;
 use crate::schedule::session::Plan;
 use crate::state::State;
 
-/// How far a line's clock may be ahead of a node's, beyond the policy's clock skew, before it
-/// counts as wrong. Within this tolerance, current authenticator codes still match.
+/// A line's clock counts as wrong if it is ahead of a node's clock by more than this plus the
+/// policy's clock skew. Within that margin, current authenticator codes still match.
 pub const TOLERANCE_MS: u64 = totp::STEP_MS;
 
 /// The command that repairs a line's clock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClockRepair {
-    /// The correct time, from a node whose peers confirm its clock.
+    /// The correct time, taken from a node whose clock agrees with its peers' clocks.
     pub to: UnixMs,
-    /// The earliest time after `to` at which an authenticator code may have been accepted.
+    /// The start of the wrong times: the earliest time after `to` that the line's clock can have
+    /// shown when it accepted an authenticator code.
     pub wrong_from: UnixMs,
     /// The operator's reason, for the audit.
     pub reason: String,
@@ -49,13 +51,16 @@ impl ClockRepair {
         let from = header.clock;
         header.clock_repaired_from = header.clock_repaired_from.max(Some(from));
         header.clock = self.to;
-        // Records of earlier requests may have expired while the clock was wrong.
+        // Refuse older request ids: the records that detect their retries may have expired while
+        // the clock was wrong.
         header.requests_from = self.to;
         header.line_since = self.to;
         header.totp_floor = 0;
+        header.resume_deferred = None;
         let horizon = self.to.plus(state.policy.request_life_ms);
         state.requests.drop_beyond(&state.header, horizon);
-        line::end_short_lived(state, self.to);
+        state.used_steps = crate::primitives::table::Expiring::default();
+        line::end_with_floor(state, self.to);
         self.repair_accounts(state, ahead_ms);
         self.repair_unknown_ids(state, ahead_ms);
         if state.header.line == LineId::Main {
@@ -69,7 +74,7 @@ impl ClockRepair {
     /// Scans all accounts, and rewrites only those that were used while the clock was wrong.
     fn repair_accounts(&self, state: &mut State, ahead_ms: u64) {
         let floor = state.header.totp_floor;
-        let first = state.totp_window(self.wrong_from).first.max(floor + 1);
+        let first = crate::auth::used_steps::first_step(state, self.wrong_from).max(floor + 1);
         let affected = |account: &&Account| {
             let mut attempts = account.attempts.values();
             attempts.any(|attempts| attempts.failed_after(self.to))
@@ -94,7 +99,8 @@ impl ClockRepair {
         }
     }
 
-    /// Unknown user ids must wait exactly as long as known ones (S23).
+    /// Sets back the login delays of user ids that do not exist. They must match the delays of real
+    /// accounts, or they would reveal which ids exist (S23).
     fn repair_unknown_ids(&self, state: &mut State, ahead_ms: u64) {
         let affected = state.unknown.iter();
         let affected = affected.filter(|unknown| unknown.attempts.failed_after(self.to));
@@ -104,8 +110,8 @@ impl ClockRepair {
         }
     }
 
-    /// Undoes the openings and closings at the primary that the wrong time triggered. The leader
-    /// then starts the session that is due. A closed branch stays closed.
+    /// Undoes the session openings and closings that the wrong time triggered at the primary. The
+    /// leader then starts the session that is really due. A closed branch stays closed.
     fn repair_plans(&self, state: &mut State) {
         let now = self.to;
         for mut plan in state.plans().cloned().collect::<Vec<Plan>>() {
@@ -113,7 +119,10 @@ impl ClockRepair {
             let timed_out = plan
                 .closed_at
                 .is_some_and(|closed| closed >= plan.session.closes && plan.session.closes > now);
-            if plan.boundary.is_none() && (timed_out || plan.session.opens > now) {
+            // A session recorded as missed (never opened) is not undone, because the secondary's
+            // nodes have promised permanently not to open it.
+            let is_at_primary = plan.boundary.is_none() && !plan.was_never_opened();
+            if is_at_primary && (timed_out || plan.session.opens > now) {
                 state.plans.remove(&id);
                 state.header.current.take_if(|current| *current == id);
             } else if timed_out && plan.served_on_main_line() {
@@ -122,6 +131,8 @@ impl ClockRepair {
             }
         }
         let reached = state.plans().filter_map(|plan| match plan.boundary {
+            Some(_) if plan.shadow.is_some() => None,
+            None if plan.was_never_opened() => None,
             None => Some(plan.session.day),
             Some(_) if plan.branch_is_over() => state.calendar.next_business_day(plan.session.day),
             Some(_) => None,
@@ -130,7 +141,8 @@ impl ClockRepair {
     }
 }
 
-/// Extends `spent` to include an earlier repair's TOTP steps, if those are still in the future.
+/// Merges `spent`, a range of used authenticator (TOTP) time steps, with the range that an earlier
+/// clock repair stored. The earlier range is dropped if `floor` already rejects all its steps.
 fn merged(
     spent: RangeInclusive<u64>,
     earlier: Option<RangeInclusive<u64>>,

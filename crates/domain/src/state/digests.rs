@@ -1,4 +1,4 @@
-//! Computes the state's account digest and full digest.
+//! Computes a state's two digests: one of the account data, and one of the whole state.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,18 +10,19 @@ use crate::primitives::encoding;
 /// The two digests of a state (replication.md, "Digests").
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Digests {
-    /// The digest of participants, accounts, factors and change requests.
+    /// The digest of the account data: participants, accounts with their credentials, and change
+    /// requests.
     pub account: Digest,
     /// The digest of everything except the audit records.
     pub full: Digest,
 }
 
-/// The inputs of a state's digests. They are cheap to capture after every entry, so that the
-/// digests are computed only on demand.
+/// The values from which a state's digests are computed. Capturing them after every log entry is
+/// cheap, and lets the digests be computed later, on demand.
 #[derive(Debug, Clone)]
 pub struct DigestInputs {
     account: [SetHash; 4],
-    rest: [SetHash; 20],
+    rest: [SetHash; 21],
     header: Header,
     founding: Digest,
     centres: Digest,
@@ -74,6 +75,7 @@ impl DigestInputs {
             holds,
             drills,
             unknown,
+            used_steps,
             requests,
             outbox,
             short_lived,
@@ -107,6 +109,7 @@ impl DigestInputs {
             holds.hash(),
             drills.hash(),
             unknown.hash(),
+            used_steps.hash(),
             requests,
             request_floors,
             tokens.live().hash(),

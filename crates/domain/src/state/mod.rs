@@ -1,4 +1,4 @@
-//! The in-memory state of a line. It uses persistent maps, so a clone is O(1).
+//! The in-memory state of a line. It uses copy-on-write maps, so a clone is O(1).
 
 use std::sync::Arc;
 
@@ -23,13 +23,12 @@ use crate::apply::request::Requests;
 use crate::apply::rules;
 use crate::audit;
 use crate::auth::change::Procedure;
-use crate::auth::factor::TotpWindow;
 use crate::auth::initiation::Activation;
 use crate::auth::login::{Login, MailCounter, Unknown, UnknownId};
 use crate::auth::migration::{Migration, ParticipantTerms, Proposal};
 use crate::auth::revocation;
-use crate::auth::token::Tokens;
-use crate::auth::totp;
+use crate::auth::token::{KeptTokens, Tokens};
+use crate::auth::used_steps::{self, UsedStep};
 use crate::directory::account::review::Review;
 use crate::directory::account::{Account, Class};
 use crate::directory::change_request::ChangeRequests;
@@ -49,26 +48,29 @@ use crate::topology::cluster::Founding;
 use crate::topology::promotion::PromotionOrder;
 use crate::topology::protection::Protection;
 
-/// The newest rules version in this binary. The leader raises a line to it once all nodes have it.
+/// The newest rules version (the version of `apply`'s behaviour) that this binary supports. The
+/// leader moves a line to it once every node supports it.
 pub const RULES_VERSION: u32 = rules::V5;
 
 /// A line's metadata: identity, clock, log position and similar small values.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
-    /// The rules version under which entries are applied.
+    /// The version of `apply`'s behaviour that this line uses, so that all nodes apply entries
+    /// alike.
     pub rules_version: u32,
     /// The line that this state belongs to.
     pub line: LineId,
-    /// The time of the last line change or clock repair. Request ids from before it are rejected,
-    /// because they may have been sent to another line.
+    /// When service last moved between lines, or the clock was last repaired. Request ids created
+    /// earlier are rejected, because another line may already have executed them.
     pub line_since: UnixMs,
     /// The main line's epoch.
     pub epoch: u64,
-    /// Increases each time that all short-lived records are ended.
+    /// Increases each time that all tokens and single-use codes are ended together.
     pub generation: u64,
-    /// Requests with ids from this time or earlier may have lost their deduplication records.
+    /// If a request id was created at or before this time, the record that would detect a retry of
+    /// it may have been dropped.
     pub requests_from: UnixMs,
-    /// TOTP steps at or below this value are rejected.
+    /// Authenticator (TOTP) codes are rejected if their time step is at or below this value.
     pub totp_floor: u64,
     /// The line's clock: the latest timestamp of any applied entry.
     pub clock: UnixMs,
@@ -91,10 +93,21 @@ pub struct Header {
     /// The latest time that the line's clock showed before a repair set it back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_repaired_from: Option<UnixMs>,
+    /// The unfinished shadow drill, if any: a session whose branch runs without pausing the main
+    /// line. The field is also set on that branch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shadow: Option<SessionId>,
+    /// A session that a drill will open once the primary is switched off, and the time until which
+    /// the primary must not record that session as missed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resume_deferred: Option<(SessionId, UnixMs)>,
+    /// Set if tokens stayed valid across the last promotion.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept_tokens: Option<KeptTokens>,
 }
 
-/// All single-use and short-lived records. They are outside the account digest, and all end when
-/// service moves to another line.
+/// Tokens, unfinished logins and other records that are used once or expire soon. All of them end
+/// when service moves to another line. The digest of the account data does not cover them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ShortLived {
     pub(crate) tokens: Tokens,
@@ -176,6 +189,7 @@ pub struct State {
     pub(crate) holds: Table<Hold>,
     pub(crate) drills: Table<DrillRecord>,
     pub(crate) unknown: Expiring<Unknown>,
+    pub(crate) used_steps: Expiring<UsedStep>,
     pub(crate) requests: Requests,
     pub(crate) outbox: Outbox,
     pub(crate) short_lived: ShortLived,
@@ -210,6 +224,9 @@ impl State {
                 business_day: None,
                 protection: Protection::default(),
                 clock_repaired_from: None,
+                shadow: None,
+                resume_deferred: None,
+                kept_tokens: None,
             },
             founding: None,
             centres: None,
@@ -237,6 +254,7 @@ impl State {
             holds: Table::default(),
             drills: Table::default(),
             unknown: Expiring::default(),
+            used_steps: Expiring::default(),
             requests: Requests::default(),
             outbox: Outbox::default(),
             short_lived: ShortLived::default(),
@@ -249,7 +267,7 @@ impl State {
         &self.header
     }
 
-    /// Returns the bootstrap configuration, or `None` before the first entry.
+    /// Returns the cluster's initial configuration, or `None` before the line's first entry.
     #[must_use]
     pub fn founding(&self) -> Option<&Founding> {
         self.founding.as_deref()
@@ -333,36 +351,40 @@ impl State {
         &self.change_requests
     }
 
-    /// Returns the service-wide go-live and login method settings.
+    /// Returns the service-wide settings of the migration to 2FA: go-live date and login methods.
     #[must_use]
     pub fn migration(&self) -> &Migration {
         &self.migration
     }
 
-    /// Returns the participant's login method settings and enrolments; `None` means the defaults.
+    /// Returns the participant's login method settings and the sessions for which it has enrolled.
+    /// `None` means the defaults.
     #[must_use]
     pub fn terms(&self, participant: &ParticipantId) -> Option<&ParticipantTerms> {
         self.terms.get(participant)
     }
 
-    /// Iterates over the migration changes that are waiting for more approvals.
+    /// Iterates over the changes to the 2FA migration's settings that are waiting for more
+    /// approvals.
     pub fn proposals(&self, now: UnixMs) -> impl Iterator<Item = &Proposal> {
         let proposals = self.proposals.iter();
         proposals.filter(move |proposal| now < proposal.ends_at)
     }
 
-    /// Iterates over operations waiting for more approvals, such as policy changes and grants.
+    /// Iterates over operations that are waiting for more approvals, such as policy changes and
+    /// permissions for scripts.
     pub fn pending(&self, now: UnixMs) -> impl Iterator<Item = &PendingApproval> {
         let pending = self.pending.iter();
         pending.filter(move |pending| now < pending.ends_at)
     }
 
-    /// Iterates over all registered callers, including retired ones.
+    /// Iterates over all registered callers (operators, front ends, back ends and scripts),
+    /// including retired ones.
     pub fn registrations(&self) -> impl Iterator<Item = &Registration> {
         self.registrations.iter()
     }
 
-    /// The caller, if it is registered and not retired.
+    /// Returns the caller's registration, unless there is none or it has been retired.
     #[must_use]
     pub fn registered(&self, holder: &CallerId) -> Option<&Registration> {
         let known = self.registrations.get(holder)?;
@@ -375,29 +397,32 @@ impl State {
         live.filter(|known| matches!(known.holder, CallerId::Operator(_)))
     }
 
-    /// Iterates over script grants, including recently expired and withdrawn ones.
+    /// Iterates over the permissions granted to scripts, including recently expired or withdrawn
+    /// ones.
     pub fn grants(&self) -> impl Iterator<Item = &Grant> {
         self.grants.iter()
     }
 
-    /// The revocation lists of smartcards, one for each authority and partition.
+    /// Iterates over the smartcard revocation lists. Each certificate authority has one, or several
+    /// if it partitions its list.
     pub fn revocations(&self) -> impl Iterator<Item = &revocation::List> {
         self.revocations.iter().map(|kept| &kept.list)
     }
 
-    /// Returns one of this authority's revocation lists: the complete list, if it has one.
+    /// Returns one of this certificate authority's revocation lists, preferring the complete list
+    /// to a partition.
     #[must_use]
     pub fn revocation_list(&self, issuer: &revocation::IssuerId) -> Option<&revocation::List> {
         revocation::issuer_lists(self, *issuer).next()
     }
 
-    /// Returns the session's plan, if the session has been opened.
+    /// Returns the session's plan (the record of its life cycle), if the session has been opened.
     #[must_use]
     pub fn plan(&self, session: &SessionId) -> Option<&Plan> {
         self.plans.get(session)
     }
 
-    /// All plans.
+    /// Iterates over the plans, which are the records of opened sessions.
     pub fn plans(&self) -> impl Iterator<Item = &Plan> {
         self.plans.iter()
     }
@@ -425,13 +450,13 @@ impl State {
         self.short_lived.logins.get(id, now)
     }
 
-    /// The account's activation codes.
+    /// Returns the account's unexpired activation codes, with which its owner sets up 2FA.
     #[must_use]
     pub fn activation(&self, account: &AccountId, now: UnixMs) -> Option<&Activation> {
         self.short_lived.activations.get(account, now)
     }
 
-    /// Returns the procedure with this id, if it is in progress.
+    /// Returns the 2FA set-up, step-up or channel replacement with this id, if it is in progress.
     #[must_use]
     pub fn procedure(
         &self,
@@ -447,7 +472,7 @@ impl State {
         &self.outbox
     }
 
-    /// The failures of an unknown user id.
+    /// Returns the failed login attempts made with a user id that does not exist.
     #[must_use]
     pub fn unknown(&self, id: &UnknownId, now: UnixMs) -> Option<&Unknown> {
         self.unknown.get(id, now)
@@ -472,8 +497,9 @@ impl State {
     /// Returns the session that is serving logins on this line at `now`.
     ///
     /// # Errors
-    /// `CentreNotServing` on a paused line, `CentreSwitching` during a switchover, and
-    /// `SessionClosed` if no session is open or its closing time has passed, whatever the log says.
+    /// `CentreNotServing` on a paused line, and `CentreSwitching` during a switchover.
+    /// `SessionClosed` if no session is open, or if its closing time has passed, even though no log
+    /// entry has closed it yet.
     pub fn open_session(&self, now: UnixMs) -> Result<&Plan, Rejection> {
         if let (Some(_), Some(serving)) = (&self.header.fence, self.serving_centre()) {
             return Err(Rejection::CentreNotServing {
@@ -495,16 +521,6 @@ impl State {
             .ok_or_else(|| Rejection::SessionClosed {
                 next: self.next_opening(now),
             })
-    }
-
-    /// The TOTP steps that can be accepted at `now`.
-    pub(crate) fn totp_window(&self, now: UnixMs) -> TotpWindow {
-        let skew_ms = self.policy.clock_skew_ms;
-        TotpWindow {
-            floor: self.header.totp_floor,
-            first: totp::step(now.minus(skew_ms)).saturating_sub(totp::STEPS_BACK),
-            last: self.policy.latest_totp_step(now),
-        }
     }
 
     fn next_opening(&self, now: UnixMs) -> Option<(SessionId, UnixMs)> {
@@ -544,7 +560,11 @@ impl State {
             }
         }
         if let Some(former) = &former {
+            let used = used_steps::newly_used(self, former, stored);
             self.outbox.note_change(former, stored);
+            if let Some(used) = used {
+                self.used_steps.set(used);
+            }
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Queries on the state that combine several records, and the upkeep of participants.
+//! Queries that combine several of the state's records, and the code that stores participants and
+//! erases the accounts of deleted ones.
 
 use super::{DigestInputs, Digests, State};
 use crate::access::keys::{Key, Purpose, SecretLocation, Stage, encrypted_values};
@@ -17,7 +18,7 @@ use crate::topology::cluster::Centre;
 use crate::topology::promotion::PromotionOrder;
 use crate::{CentreName, NodeId, Rejection, SessionId, UnixMs};
 
-/// Maximum number of deleted participants' accounts that one entry erases.
+/// Each log entry erases at most this many accounts that belong to deleted participants.
 pub const ERASED_PER_ENTRY: usize = 64;
 
 impl State {
@@ -33,12 +34,12 @@ impl State {
         DigestInputs::from_state(self)
     }
 
-    /// The keys, by id.
+    /// Iterates over the metadata of the cluster's cryptographic keys, in id order.
     pub fn keys(&self) -> impl Iterator<Item = &Key> {
         self.keys.iter()
     }
 
-    /// The key with this id.
+    /// Returns the metadata of the cryptographic key with this id.
     #[must_use]
     pub fn key(&self, id: u32) -> Option<&Key> {
         self.keys.get(&id)
@@ -52,7 +53,8 @@ impl State {
             .find(|key| key.purpose == purpose && key.stage == Stage::InUse)
     }
 
-    /// Returns the nodes that must prove an announced key: all nodes of both centres.
+    /// Returns the nodes that must show that they hold a new key before it is used: all nodes of
+    /// both centres.
     #[must_use]
     pub fn key_holders(&self) -> Vec<NodeId> {
         let centres = self.centres().into_iter();
@@ -79,16 +81,17 @@ impl State {
         encrypted_values(self, move |by| by != key)
     }
 
-    /// Returns the session whose branch the secondary should run; it runs one at a time. A session
-    /// opened without the primary has priority until its rollover. Otherwise the result is the
-    /// session for which this line is paused.
+    /// Returns the session whose branch the secondary should run, which is never more than one. A
+    /// session opened without the primary has priority until its rollover. Otherwise the result is
+    /// the session for which this line is paused.
     #[must_use]
     pub fn active_branch(&self) -> Option<&SessionId> {
         let unplanned = self.unplanned().next().map(|plan| &plan.session.id);
         unplanned.or(self.header.fence.as_ref())
     }
 
-    /// The plans that were opened without the primary and are not rolled over yet.
+    /// Iterates over the sessions that were opened without the primary and have not ended yet in a
+    /// rollover or abandonment.
     pub fn unplanned(&self) -> impl Iterator<Item = &Plan> {
         self.plans()
             .filter(|plan| plan.is_unplanned_and_unfinished())
@@ -138,22 +141,25 @@ impl State {
         }
     }
 
-    /// Returns the promotion order that started this main line; `None` in the first epoch.
+    /// Returns the signed order of the promotion that started this main line; `None` in the first
+    /// epoch.
     #[must_use]
     pub fn promotion_order(&self) -> Option<&PromotionOrder> {
         self.promotion_order.as_deref()
     }
 
-    /// Whether this line applies entries by `version` or a later one.
+    /// Whether this line's rules version (the version of `apply`'s behaviour) is at least
+    /// `version`.
     #[must_use]
     pub fn has_rules(&self, version: u32) -> bool {
         self.header.rules_version >= version
     }
 
-    /// Checks that this line applies entries by `version` or a later one.
+    /// Checks that this line's rules version (the version of `apply`'s behaviour) is at least
+    /// `version`.
     ///
     /// # Errors
-    /// `UpgradeIncomplete` if it does not.
+    /// `UpgradeIncomplete` if the line's version is older.
     pub fn require_rules(&self, version: u32) -> Result<(), Rejection> {
         self.has_rules(version)
             .then_some(())
@@ -166,7 +172,8 @@ impl State {
         all.filter(move |review| now < review.expires())
     }
 
-    /// How far the line's clock is ahead of a node's time, if that is enough to stop logins.
+    /// Returns how far the line's clock is ahead of `now`, a node's time. Returns `None` if the
+    /// difference is too small to make logins fail.
     #[must_use]
     pub fn clock_ahead_ms(&self, now: UnixMs) -> Option<u64> {
         let ahead_ms = self.header.clock.since(now);
@@ -186,7 +193,16 @@ impl State {
         account.deleted() || firm.is_some_and(Participant::deleted)
     }
 
-    /// Stores a new or changed participant, and ends its tokens if its `endings` count changed.
+    /// Whether a hold on the account, or on its participant, blocks its logins.
+    #[must_use]
+    pub fn is_held(&self, account: &Account) -> bool {
+        let own = AccessTarget::Account(account.id.clone());
+        let firm = AccessTarget::Participant(account.participant.clone());
+        self.holds.get(&own).is_some() || self.holds.get(&firm).is_some()
+    }
+
+    /// Stores a new or changed participant. A change to its `endings` counter, as in a suspension,
+    /// ends all its tokens.
     pub(crate) fn put_participant(&mut self, firm: Participant) {
         let (id, endings) = (firm.id.clone(), firm.endings);
         if firm.deleted() && self.has_accounts(&id) {
@@ -218,7 +234,8 @@ impl State {
         self.erasing = left.map(|firm| firm.id.clone()).collect();
     }
 
-    /// Restores a participant from a snapshot. Token endings are restored from their own rows.
+    /// Loads a participant from a snapshot. Unlike `put_participant`, this does not record that its
+    /// tokens ended, because the snapshot has a separate row for that.
     pub(super) fn restore_participant(&mut self, firm: Participant) {
         self.short_lived
             .tokens
@@ -226,8 +243,9 @@ impl State {
         self.participants.set(firm);
     }
 
-    /// Erases a bounded number of deleted participants' accounts, and pauses while the notice queue
-    /// is long. Runs only on the main line, because a branch is discarded anyway.
+    /// Erases up to `ERASED_PER_ENTRY` accounts of a deleted participant. Erasing queues notices,
+    /// so it waits while the notice queue is long. It runs only on the main line, because a branch
+    /// is discarded anyway.
     pub(crate) fn erase_some(&mut self) {
         if self.header.line != LineId::Main || self.outbox.len() > REMINDERS_ROOM {
             return;

@@ -15,6 +15,7 @@ use crate::auth::login::{Login, MailCounter, Unknown};
 use crate::auth::migration::{Migration, ParticipantTerms, Proposal};
 use crate::auth::revocation;
 use crate::auth::token::{Endings, Token};
+use crate::auth::used_steps::UsedStep;
 use crate::directory::account::Account;
 use crate::directory::account::review::Review;
 use crate::directory::change_request::ChangeRequest;
@@ -32,11 +33,11 @@ use crate::topology::promotion::PromotionOrder;
 pub enum Row {
     /// The line's metadata.
     Header(Header),
-    /// The bootstrap configuration.
+    /// The configuration with which the cluster was initialised.
     Founding(Box<Founding>),
     /// The current centres and their nodes.
     Centres(Box<Centres>),
-    /// The promotion order that started this main line.
+    /// The signed order of the promotion that started this main line.
     Certificate(Box<PromotionOrder>),
     /// The policy.
     Policy(Policy),
@@ -48,33 +49,33 @@ pub enum Row {
     Account(Box<Account>),
     /// A change request.
     ChangeRequest(Box<ChangeRequest>),
-    /// The service-wide go-live and login method settings.
+    /// The service-wide settings of the migration to 2FA: go-live date and login methods.
     Migration(Migration),
-    /// A participant's login method settings and enrolments.
+    /// A participant's login method settings, and the sessions for which it has enrolled.
     Terms(ParticipantTerms),
-    /// A migration change that is waiting for more approvals.
+    /// A change to the 2FA migration's settings that is waiting for more approvals.
     Proposal(Box<Proposal>),
     /// A smartcard revocation list.
     Revocations(Box<revocation::StoredList>),
-    /// A session's plan.
+    /// The record of an opened session's life cycle.
     Plan(Box<Plan>),
     /// The approvals of a session operation.
     Approvals(Approvals),
     /// A hold for unresolved must-repeat items.
     Hold(Hold),
-    /// The failures of an unknown user id.
+    /// The failed login attempts made with a user id that does not exist.
     Unknown(Unknown),
     /// The deduplication record of an executed request.
     Request(Box<ExecutedRequest>),
     /// A live token.
     Token(Box<Token>),
-    /// The recent token endings.
+    /// The list of recently ended tokens.
     Endings(Endings),
     /// A login in progress.
     Login(Box<Login>),
     /// An account's activation codes.
     Activation(Box<Activation>),
-    /// A procedure in progress.
+    /// A 2FA set-up, step-up or channel replacement in progress.
     Procedure(Box<Procedure>),
     /// The rate-limit counter for codes mailed to an account.
     Mailed(MailCounter),
@@ -86,18 +87,21 @@ pub enum Row {
     NoticeCounts(Counts),
     /// An operation that is waiting for more approvals.
     Pending(Box<PendingApproval>),
-    /// A caller's registration.
+    /// The registration of an operator, front end, back end or script.
     Registration(Box<Registration>),
-    /// A script's grant.
+    /// A permission that operators have granted to a script.
     Grant(Box<Grant>),
-    /// A key's metadata.
+    /// A cryptographic key's metadata.
     Key(Box<Key>),
     /// An operation that removed access, with its review status.
     Review(Box<Review>),
     /// A past drill.
     Drill(Box<DrillRecord>),
-    /// The time up to which a caller's request ids are refused.
+    /// A cut-off time for one caller. Request ids created up to that time are refused, because the
+    /// records that would detect their retries were dropped.
     RequestFloor(RequestFloor),
+    /// The time step of the latest authenticator (TOTP) code that an account used on a branch.
+    UsedStep(UsedStep),
 }
 
 /// The reason why rows do not form a usable state.
@@ -149,6 +153,7 @@ impl State {
             holds,
             drills,
             unknown,
+            used_steps,
             requests,
             outbox,
             short_lived,
@@ -183,6 +188,7 @@ impl State {
             .chain(boxed(keys.iter(), Row::Key))
             .chain(approvals.iter().cloned().map(Row::Approvals))
             .chain(holds.iter().cloned().map(Row::Hold))
+            .chain(used_steps.iter().cloned().map(Row::UsedStep))
             .chain(unknown.iter().cloned().map(Row::Unknown))
             .chain(boxed(requests.records().iter(), Row::Request))
             .chain(requests.floors().cloned().map(Row::RequestFloor))
@@ -229,6 +235,7 @@ impl State {
                 Row::Key(key) => drop(state.keys.set(*key)),
                 Row::Approvals(approvals) => drop(state.approvals.set(approvals)),
                 Row::Hold(hold) => drop(state.holds.set(hold)),
+                Row::UsedStep(used) => state.used_steps.set(used),
                 Row::Unknown(unknown) => state.unknown.set(unknown),
                 Row::Request(request) => state.requests.restore(*request),
                 Row::RequestFloor(floor) => state.requests.restore_floor(floor),

@@ -1,7 +1,7 @@
 //! Backup metadata, and initialising a cluster from a backup.
 //!
 //! A restored cluster is a new one, with its own UUID, nodes and certificates, and a log that
-//! starts at entry 0. Its first entry ends all tokens and short-lived codes from the backup.
+//! starts at entry 0. Its first entry ends all tokens and single-use codes from the backup.
 
 use serde::{Deserialize, Serialize};
 
@@ -44,11 +44,11 @@ pub struct Backup {
     pub epoch: u64,
     /// The last log entry in the backup.
     pub log: LogId,
-    /// The line's clock after that entry.
+    /// The line's clock after the backup's last log entry.
     pub clock: UnixMs,
-    /// The state's digests after that entry.
+    /// The state's digests after the backup's last log entry.
     pub digests: Digests,
-    /// The head of the audit chain after that entry.
+    /// The head of the audit chain after the backup's last log entry.
     pub audit: audit::Head,
     /// The number of accounts.
     pub accounts: u64,
@@ -56,7 +56,7 @@ pub struct Backup {
     pub taken_at: UnixMs,
     /// The node that took the backup.
     pub node: NodeId,
-    /// The operator who requested it.
+    /// The operator who requested the backup.
     pub by: OperatorId,
     /// The ids of the keys needed to restore. The first encrypts the backup file.
     pub keys: Vec<u32>,
@@ -98,7 +98,7 @@ pub struct BackupOrigin {
     pub at: UnixMs,
     /// The node that takes the backup.
     pub node: NodeId,
-    /// The operator who requested it.
+    /// The operator who requested the backup.
     pub by: OperatorId,
 }
 
@@ -107,9 +107,9 @@ pub struct BackupOrigin {
 pub struct Restored {
     /// The backup's metadata.
     pub backup: Backup,
-    /// The full digest of the main line's first state.
+    /// The digest of the whole state from which the restored main line starts.
     pub base: Digest,
-    /// The time at which the bootstrap record was created.
+    /// When the restored cluster's initial configuration was created.
     pub at: UnixMs,
     /// The operator who restored the backup.
     pub by: OperatorId,
@@ -117,9 +117,10 @@ pub struct Restored {
     pub reason: String,
 }
 
-/// Returns the first state of a restored main line: the backup without its bootstrap record,
-/// centres and promotion order, so that it accepts only a new bootstrap entry. The epoch is reset
-/// to 1 to match the new line, which would otherwise reject that entry.
+/// Returns the state from which a restored main line starts. The backup's initial configuration,
+/// centres and promotion order are removed, so the only entry that it accepts is one that
+/// initialises the cluster. The epoch is reset to the new line's epoch, 1, or that entry would be
+/// rejected.
 #[must_use]
 pub fn base(backup: &State) -> State {
     let mut base = backup.clone();
@@ -152,7 +153,9 @@ pub(crate) fn record_backup(
     }
 }
 
-/// Checks that the state matches the bootstrap record, and that the record has every needed key.
+/// Checks that the line starts from the state that its initial configuration (`founding`) expects:
+/// an empty one, or the named backup. The configuration must also list every key that the backup
+/// needs.
 pub(crate) fn check(
     state: &State,
     context: &Context<'_>,
@@ -184,9 +187,9 @@ fn proof(founding: &Founding, id: u32) -> Option<&KeyProof> {
     founding.keys.iter().find(|proof| proof.id == id)
 }
 
-/// Applies a restored cluster's first entry. Ends tokens and short-lived codes, and clears what
-/// belongs to the old cluster: registered callers, approvals, key proofs and any session at its
-/// secondary.
+/// Applies a restored cluster's first entry, which ends all tokens and single-use codes. It also
+/// clears the old cluster's registered callers, its approvals, its record of which nodes hold each
+/// key, and any session at its secondary.
 pub(crate) fn begin(
     state: &mut State,
     context: &Context<'_>,
@@ -213,7 +216,7 @@ pub(crate) fn begin(
         .detail(detail);
     let mut effect = Effect::done(Answer::Nothing, event);
     effect.events.extend(end_sessions(state, context));
-    line::end_short_lived(state, context.now);
+    line::end_with_floor(state, context.now);
     state.header.line = LineId::Main;
     state.header.line_since = context.now;
     state.header.ended = false;
@@ -236,6 +239,8 @@ pub(crate) fn begin(
 fn end_sessions(state: &mut State, context: &Context<'_>) -> Vec<Event> {
     let open: Vec<_> = state
         .plans()
+        // Skip shadow drills: `shadow::cancel_for_real_work` cancels them after a restore.
+        .filter(|plan| plan.shadow.is_none())
         .filter(|plan| match plan.phase {
             Phase::Opening | Phase::Open => true,
             Phase::Closed => plan.boundary.is_some(),
@@ -263,7 +268,8 @@ fn end_sessions(state: &mut State, context: &Context<'_>) -> Vec<Event> {
     events
 }
 
-/// Replaces the key proofs, which are bound to the cluster's id. The keys stay the same.
+/// Replaces the MACs with which nodes show that they hold each key, because those MACs cover the
+/// cluster's id. The keys themselves stay the same.
 fn replace_key_proofs(state: &mut State, founding: &Founding) {
     let known: Vec<u32> = state.keys().map(|key| key.id).collect();
     for id in known {

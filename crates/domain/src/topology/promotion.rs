@@ -1,8 +1,9 @@
 //! Promotion (failover): the secondary starts a new main line without the old primary.
 //!
-//! Two operators sign the terms. The signed `PromotionOrder` starts the new line and fences any old
-//! node that receives it. This module also assesses the data loss. Stored names call the order a
-//! "certificate", and a node's freeze a "seal".
+//! The secondary's nodes are first frozen, so that their logs stop changing. Two operators then
+//! sign the promotion's terms. The signed `PromotionOrder` starts the new line, and fences any node
+//! of the old primary that receives it. This module also assesses the data loss. Stored field names
+//! call the order a "certificate", and a node's freeze a "seal".
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -13,8 +14,10 @@ use crate::access::approval::{self, Act, ApprovalMap};
 use crate::access::registration::validate_reason;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::{Context, Effect};
+use crate::apply::planted::{self, Fault};
+use crate::apply::{Context, Effect, rules};
 use crate::audit::{Event, Facts, Kind};
+use crate::auth::token::KeptTokens;
 use crate::line::{self, LineId, LogId};
 use crate::primitives::digest::Digest;
 use crate::primitives::encoding;
@@ -26,7 +29,8 @@ use crate::topology::centre::{self, Centres, RetiredNode};
 use crate::topology::cluster::Centre;
 use crate::topology::protection::{self, Mode, Protection};
 
-/// Identifies one freeze of a node. A node that is released and frozen again gets a new id.
+/// Identifies one freeze of a node, which stops its log from changing before a promotion. A node
+/// that is released and frozen again gets a new id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FreezeId(#[serde(with = "serde_bytes")] pub [u8; 16]);
 
@@ -98,20 +102,21 @@ pub struct Terms {
     pub centre: CentreName,
     /// The epoch of the new main line: one more than the old one's.
     pub epoch: u64,
-    /// The last entry of the old line that the new line includes.
+    /// The last entry of the old main line that the new main line includes.
     pub boundary: LogId,
-    /// The full digest of the state at the boundary, from which the new line starts.
+    /// The digest of the whole state at `boundary`, from which the new line starts.
     pub genesis: Digest,
-    /// The new line's voters, each with the id of its freeze.
+    /// The new line's voters: the nodes that were frozen for this promotion, each with its freeze
+    /// id.
     pub voters: BTreeMap<NodeId, FreezeId>,
-    /// The centre's nodes that were not frozen.
+    /// The promoted centre's nodes that were not frozen, and so are not among the voters.
     pub left_out: BTreeSet<NodeId>,
     /// The data loss that the operators accept.
     pub accepted_loss: Loss,
     /// Whether to start the new line even if the old primary is not known to be fenced.
     pub accepts_split_brain: bool,
-    /// Identifies the old main line, since its epoch may have had several lines. `None` for the
-    /// first epoch.
+    /// Identifies the old main line. The epoch alone is not enough, because rival promotions can
+    /// start two lines in one epoch. `None` for the first epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub old: Option<Digest>,
     /// The operators' reason.
@@ -133,7 +138,8 @@ impl Terms {
     }
 
     /// Whether starting a line with these terms rules out ever starting one with `others`. A node
-    /// accepts only one order, and too few nodes would remain for a majority of `others`.
+    /// accepts only one promotion order. So this is true if, once a majority of these voters has
+    /// accepted, too few nodes remain for a majority of the voters of `others`.
     #[must_use]
     pub fn excludes(&self, others: &Self) -> bool {
         let only_here = self.voters.keys();
@@ -144,9 +150,9 @@ impl Terms {
         left < majority(others.voters.len())
     }
 
-    /// Whether `others` can never start a line, because these terms show that too many of its
-    /// voters were released and frozen again. A node has one freeze at a time, and cannot be frozen
-    /// again once it has accepted an order.
+    /// Whether these terms show that `others` can never start a line. That is so if half or more of
+    /// its voters appear here with another freeze id. Those nodes were released and frozen again,
+    /// which is impossible after accepting an order, and their earlier freeze is void.
     #[must_use]
     pub fn replaces(&self, others: &Self) -> bool {
         let voters = others.voters.iter();
@@ -186,7 +192,7 @@ impl Terms {
 /// A promotion's terms with the operators' signatures.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PromotionOrder {
-    /// The terms.
+    /// The conditions of the promotion that the operators approved.
     pub terms: Terms,
     /// The operators' signed approvals.
     pub by: ApprovalMap,
@@ -197,25 +203,26 @@ pub struct PromotionOrder {
 pub struct LossEvidence {
     /// The number of nodes at the centre being promoted.
     pub nodes: usize,
-    /// The number of those nodes that are frozen.
+    /// The number of that centre's nodes that were frozen for the promotion.
     pub frozen: usize,
-    /// The replication mode, according to the most advanced node's state.
+    /// The replication mode, according to the state of the most up-to-date node.
     pub mode: Mode,
-    /// Whether replication is degraded in that state.
+    /// Whether replication is degraded, according to the state of the most up-to-date node.
     pub degraded: bool,
-    /// The old primary's report, or `None` unless a majority of its nodes is fenced.
+    /// The report from the old primary. It is present only if a majority of its nodes is fenced.
     pub stopped: Option<FencedPrimaryReport>,
-    /// Whether two lines started in the old epoch. The other line's writes are missing here.
+    /// Whether two rival main lines started in the old epoch. If so, the promoted centre lacks the
+    /// writes of the other one.
     pub contested: bool,
 }
 
 /// The report from a fenced majority of the old primary's nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FencedPrimaryReport {
-    /// Whether replication degraded after the secondary's last entry.
+    /// Whether the old primary degraded replication after the last entry that the secondary has.
     pub had_degraded: bool,
-    /// The maximum number of their entries that the new line lacks, or `None` if the logs cannot be
-    /// compared.
+    /// The most log entries that the fenced nodes can have and the new line lacks. `None` if the
+    /// logs cannot be compared.
     pub extra_entries: Option<u64>,
 }
 
@@ -230,7 +237,8 @@ impl LossEvidence {
             );
         }
         let (loss, why) = self.zero_or_unknown_loss();
-        // Any majority of the old primary's nodes has every committed entry.
+        // A majority of the old primary's nodes has every committed entry, so the extra entries on
+        // the fenced nodes bound the loss.
         match (loss, self.stopped.and_then(|stopped| stopped.extra_entries)) {
             (Loss::Unknown, Some(entries)) => (Loss::AtMost(entries), why),
             (loss, _) => (loss, why),
@@ -238,7 +246,8 @@ impl LossEvidence {
     }
 
     fn zero_or_unknown_loss(&self) -> (Loss, &'static str) {
-        // With fewer frozen nodes, a quorum of the others may hold a write that no frozen node has.
+        // The frozen nodes must overlap every quorum. Otherwise the other nodes may hold an
+        // acknowledged write that no frozen node has.
         let enough = self
             .nodes
             .saturating_sub(protection::quorum(self.nodes))
@@ -323,8 +332,9 @@ fn may_follow(state: &State, terms: &Terms) -> Result<(), Rejection> {
     }
 }
 
-/// Checks that the order is for the next epoch and has enough approvals. Does not verify
-/// signatures, nor the node list: a state that lags behind the boundary may know other nodes.
+/// Checks that the promotion order is for the next epoch and has enough approvals. It does not
+/// verify signatures. Nor does it check the node list, because a lagging state may have an outdated
+/// one.
 ///
 /// # Errors
 /// `BadValues`, `ApprovalDiffers`, `ApprovalOtherKey`, `NotApproved`.
@@ -333,8 +343,8 @@ pub fn check_order(state: &State, certificate: &PromotionOrder) -> Result<(), Re
     check_approvals(state, certificate, state.header.epoch)
 }
 
-/// Checks that enough known operators approved an order that is more than one epoch ahead. A node
-/// with this state has missed a promotion, and can only stop.
+/// Checks that enough known operators approved a promotion order that is more than one epoch ahead
+/// of `state`. A node that gets such an order has missed a promotion, and can only stop.
 ///
 /// # Errors
 /// As `check_order`.
@@ -402,9 +412,9 @@ fn may_begin(
     after(centres, &certificate.terms).ok_or(Rejection::NoSuchCentre)
 }
 
-/// Returns the centres after the promotion. The old primary's nodes are retired, to return under
-/// new ids. Nodes that were left out are retired too, unless the voters are a majority of the
-/// centre.
+/// Returns the centres after the promotion. The old primary's nodes are retired, and can return
+/// only under new ids. If the voters are not a majority of the promoted centre, its other nodes are
+/// retired too.
 fn after(centres: &Centres, terms: &Terms) -> Option<Centres> {
     let mut primary = centres.named(&terms.centre)?.clone();
     if terms.voters.len() <= primary.nodes.len() / 2 {
@@ -451,6 +461,14 @@ fn unfinished_branch_plan(state: &State) -> Option<Plan> {
     state.plan(session).cloned()
 }
 
+/// Whether the new line knows every token that was ended and every code that was used. It does if
+/// the promotion loses no writes, and no branch may have served without its evidence reaching the
+/// main line.
+fn has_whole_history(state: &State, terms: &Terms, now: UnixMs) -> bool {
+    let is_lossless = terms.accepted_loss == Loss::None || planted::is(Fault::PromotionKeepsTokens);
+    state.has_rules(rules::V5) && is_lossless && !session::branch_may_have_served(state, now)
+}
+
 fn apply_promotion(
     state: &mut State,
     context: &Context<'_>,
@@ -458,6 +476,7 @@ fn apply_promotion(
     centres: Centres,
 ) -> Effect {
     let terms = &certificate.terms;
+    let keeps_logins = has_whole_history(state, terms, context.now);
     let moved = match state.primary().map(|former| former.name.clone()) {
         Some(former) if former != terms.centre => {
             centre::move_business_sessions(state, &former, &terms.centre, context.now)
@@ -481,6 +500,7 @@ fn apply_promotion(
         .facts(Facts::Promotion {
             primary: terms.centre.to_string(),
             loss: terms.accepted_loss,
+            disruption: None,
         })
         .approved_by(act, &certificate.by);
     let mut effect = Effect::done(Answer::Nothing, event);
@@ -491,7 +511,14 @@ fn apply_promotion(
         effect.events.push(event);
         session::end_without_evidence(state, context, plan, session::DROPPED);
     }
-    line::end_short_lived(state, context.now);
+    state.header.kept_tokens = keeps_logins.then_some(KeptTokens {
+        epoch: state.header.epoch,
+        generation: state.header.generation,
+        ended: state.tokens().ended(),
+    });
+    if !keeps_logins {
+        line::end_with_floor(state, context.now);
+    }
     state.header.epoch = terms.epoch;
     state.header.line_since = context.now;
     let has_other = centres.secondary.is_some();

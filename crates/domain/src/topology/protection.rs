@@ -1,7 +1,8 @@
 //! The replication mode: whether acknowledging a write waits for the secondary.
 //!
 //! A write is protected once a quorum of the secondary's nodes has persisted it. The state holds
-//! the mode, whether replication is degraded, and the last entry covered by a stricter mode.
+//! the mode, whether replication is degraded, and the log entries at which the mode was last
+//! relaxed.
 
 use serde::{Deserialize, Serialize};
 
@@ -20,10 +21,10 @@ use crate::state::State;
 pub enum Mode {
     /// Waits only for the primary's quorum.
     Async,
-    /// Also waits for the secondary, but degrades to asynchronous if that is unreachable.
+    /// Waits for both centres, but degrades to asynchronous if the secondary is unreachable.
     #[default]
     Sync,
-    /// Also waits for the secondary. If that is unreachable, the line stops responding.
+    /// Waits for both centres. If the secondary is unreachable, the line stops responding.
     Strict,
 }
 
@@ -48,17 +49,17 @@ pub struct Protection {
     pub degraded_count: u64,
     /// The total length of the degraded periods that have ended.
     pub degraded_ms: u64,
-    /// The index of the entry that ended `strict`, or 0. The secondary assumes `strict` until it
-    /// has this entry, so responses wait for it.
+    /// The index of the log entry that left `strict` mode, or 0. Until the secondary has this
+    /// entry, it assumes that it has every acknowledged write, so responses wait until it does.
     pub strict_until: u64,
-    /// The index of the entry that switched to `async`, or 0. Responses wait for it too, unless
-    /// replication is degraded.
+    /// The index of the log entry that switched to `async` mode, or 0. Responses wait until the
+    /// secondary has this entry, unless replication is degraded.
     pub sync_until: u64,
 }
 
 impl Protection {
-    /// Returns the index that the secondary's quorum must have persisted before a response that
-    /// depends on entry `index` is sent. 0 means no wait.
+    /// A response depends on the log entry at `index`. Returns the index that a quorum of the
+    /// secondary must have persisted before that response is sent. 0 means no wait.
     #[must_use]
     pub fn needed(&self, mode: Mode, index: u64) -> u64 {
         match (mode, self.degraded_since) {
@@ -68,8 +69,9 @@ impl Protection {
         }
     }
 
-    /// Whether replication may degrade, given that the secondary has persisted up to `persisted`.
-    /// It may not while the secondary could still assume `strict`.
+    /// Whether replication may degrade, given that the secondary has the log up to index
+    /// `persisted`. It may not in `strict` mode, nor until the secondary has the entry that left
+    /// that mode.
     #[must_use]
     pub fn may_degrade(&self, mode: Mode, persisted: u64) -> bool {
         mode != Mode::Strict && self.degraded_since.is_none() && persisted >= self.strict_until
@@ -93,7 +95,8 @@ impl Protection {
     }
 }
 
-/// Returns the number of the secondary's nodes needed to protect a write: a majority, or 0 of 0.
+/// Returns how many of the secondary's nodes must have a write to protect it: a majority, or 0 if
+/// the secondary has no nodes.
 #[must_use]
 pub fn quorum(nodes: usize) -> usize {
     if nodes == 0 { 0 } else { nodes / 2 + 1 }
@@ -109,7 +112,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// Returns the method name that is stored in request records.
+    /// Returns the command's name, as stored in the records that deduplicate retried requests.
     #[must_use]
     pub fn method(&self) -> &'static str {
         match self {
@@ -161,8 +164,8 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: Command) 
     }
 }
 
-/// Applies a new policy's mode. The old mode's guarantee holds until the secondary has the change.
-/// Switching to `strict` ends a degraded period at once.
+/// Applies the replication mode of a new policy. The old mode's guarantee holds until the secondary
+/// has the change. Switching to `strict` ends a degraded period at once.
 pub(crate) fn policy_changes(state: &mut State, context: &Context<'_>, to: &Policy) {
     let from = state.policy.protection;
     let protection = &mut state.header.protection;
@@ -179,13 +182,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn protection_quorum_is_a_majority_of_the_secondary() {
+    fn change_is_protected_once_a_majority_of_the_secondary_nodes_has_it() {
         let needed: Vec<usize> = (0..=6).map(quorum).collect();
         assert_eq!(needed, [0, 1, 2, 2, 3, 3, 4]);
     }
 
     #[test]
-    fn weaker_mode_applies_only_after_the_secondary_has_the_change() {
+    fn change_to_a_weaker_replication_mode_applies_only_once_the_secondary_has_stored_it() {
         let mut protection = Protection::default();
         protection.note_mode(Mode::Strict, Mode::Async, 40);
         assert_eq!(protection.needed(Mode::Async, 90), 40);
@@ -209,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn response_waits_for_its_entry_in_strict_and_healthy_sync_mode() {
+    fn response_waits_for_the_secondary_only_in_strict_mode_or_undegraded_sync_mode() {
         let mut protection = Protection::default();
         assert_eq!(protection.needed(Mode::Sync, 90), 90);
         assert_eq!(protection.needed(Mode::Strict, 90), 90);

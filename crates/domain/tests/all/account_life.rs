@@ -2,6 +2,7 @@
 //!
 //! No random sequence of operations may:
 //! - make an invalidated or discarded secret work,
+//! - make a code that the branch accepted work again after the rollover, or an unused one fail,
 //! - complete an initiation with the mailed code alone,
 //! - move an account to a stage that its current stage does not lead to,
 //! - let a maker approve their own request, or an administrator change another firm's account,
@@ -140,6 +141,7 @@ fn check(history: &History, coverage: &Coverage) -> TestCaseResult {
         coverage,
     )?;
     invariants::old_passwords_fail(&branch, &branch_model, &passwords, coverage)?;
+    invariants::only_used_codes_fail_after_rollover(&main, &branch, coverage)?;
     branch.close("S2", SATURDAY_2300);
     let evidence = branch.evidence();
     main.close("S2", SATURDAY_2300);
@@ -168,7 +170,7 @@ fn config() -> Config {
 }
 
 #[test]
-fn no_sequence_grants_unauthorised_access_or_skips_a_stage_r9_r10_s24_s34_i6() {
+fn random_operations_never_grant_access_or_skip_account_set_up_steps_r9_r10_s24_s34_i6() {
     let coverage = Coverage::default();
     let ran = runner(config()).run(&histories(), |history| check(&history, &coverage));
     if let Err(failure) = ran {

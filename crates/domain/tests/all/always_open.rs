@@ -59,7 +59,7 @@ fn after_drill(end: UnixMs) -> World {
 }
 
 #[test]
-fn a_token_outlives_midnight_and_the_business_day_follows_the_date() {
+fn always_open_service_keeps_users_logged_in_when_the_business_day_changes_at_midnight() {
     let mut world = serving(ALWAYS);
     world.at(SATURDAY_2300.plus(55 * MINUTE));
     log_in(&mut world);
@@ -73,7 +73,7 @@ fn a_token_outlives_midnight_and_the_business_day_follows_the_date() {
 }
 
 #[test]
-fn service_resumes_after_the_rollover_even_if_the_drill_ends_early() {
+fn always_open_service_resumes_right_after_rollover_even_if_the_drill_ended_early() {
     for end in [SATURDAY_2300, SATURDAY_2200.plus(10 * MINUTE)] {
         let mut world = after_drill(end);
         log_in(&mut world);
@@ -85,7 +85,7 @@ fn service_resumes_after_the_rollover_even_if_the_drill_ends_early() {
 }
 
 #[test]
-fn unopened_drill_closes_the_service_until_it_ends_or_is_removed() {
+fn scheduled_drill_suspends_an_always_open_service_even_if_nobody_starts_the_drill() {
     let mut world = serving(&with_drill());
     world.close("open", SATURDAY_2200);
     let due = |world: &World, at| due_session(&world.state, at).unwrap().id;
@@ -98,7 +98,7 @@ fn unopened_drill_closes_the_service_until_it_ends_or_is_removed() {
 }
 
 #[test]
-fn adding_and_removing_drills_logs_nobody_out() {
+fn adding_or_removing_future_drills_in_the_timetable_logs_nobody_out() {
     let mut world = after_drill(SATURDAY_2300);
     log_in(&mut world);
     let next = ALWAYS.to_owned() + &drill_on("2023-06-12", "S3", "08:00", "09:00");
@@ -111,7 +111,7 @@ fn adding_and_removing_drills_logs_nobody_out() {
 }
 
 #[test]
-fn a_drill_that_has_begun_closes_the_continuous_session() {
+fn adding_a_drill_whose_start_time_has_passed_closes_the_always_open_session() {
     let mut world = after_drill(SATURDAY_2300);
     world.at(MONDAY_0800.plus(MINUTE));
     let now = ALWAYS.to_owned() + &drill_on("2023-06-12", "S3", "08:00", "09:00");
@@ -120,7 +120,7 @@ fn a_drill_that_has_begun_closes_the_continuous_session() {
 }
 
 #[test]
-fn a_service_that_an_operator_closed_reopens_only_on_request() {
+fn always_open_service_closed_by_an_operator_stays_closed_until_explicitly_reopened() {
     let mut world = serving(ALWAYS);
     world.close("open", SATURDAY_2000);
     world.done(&operator("ann"), set(ALWAYS));
@@ -137,7 +137,7 @@ fn a_service_that_an_operator_closed_reopens_only_on_request() {
 }
 
 #[test]
-fn a_cluster_changes_between_business_hours_and_always_open_without_a_logout() {
+fn switching_between_business_hours_and_always_open_service_logs_nobody_out() {
     let mut world = World::founded();
     world.start("day-2023-06-12", MONDAY_0800);
     log_in(&mut world);
@@ -149,7 +149,7 @@ fn a_cluster_changes_between_business_hours_and_always_open_without_a_logout() {
 }
 
 #[test]
-fn settings_that_contradict_always_open_are_refused() {
+fn always_open_timetable_rejects_conflicting_settings_such_as_weekly_opening_hours() {
     for (rest, expected) in [
         (weekly("08:00", "20:00"), "remove [[weekly]]"),
         ("[[day]]\ndate = 2023-12-25".to_owned(), "cannot be closed"),

@@ -54,7 +54,7 @@ fn opening(world: &World) -> Act {
 }
 
 #[test]
-fn rsa_sized_signature_is_rejected_only_under_rules_version_1() {
+fn rsa_sized_approval_signature_is_rejected_only_by_a_cluster_still_on_rules_version_1() {
     let rejection = |mut world: World| {
         let mut approval = world.approval("ann", &opening(&world));
         approval.signature = vec![1; 512];
@@ -127,7 +127,7 @@ fn s34_invalid_approval_is_rejected_and_not_counted() {
 }
 
 #[test]
-fn s34_approval_is_invalid_for_another_session_or_operation() {
+fn s34_approval_signed_for_another_session_or_operation_is_rejected() {
     let mut world = evening();
     let other = Act::Session(session::Act::Open(session("S3")), plan_digest(&world));
     let approval = world.approval("ann", &other);
@@ -197,7 +197,7 @@ fn s34_audit_record_includes_the_signed_approval_statement() {
 }
 
 #[test]
-fn pending_approvals_survive_a_snapshot() {
+fn approvals_still_waiting_for_a_second_operator_survive_a_snapshot() {
     let mut world = evening();
     let command = approve_opening(&world);
     world.done(&operator("ann"), command);
@@ -225,6 +225,7 @@ pub(crate) fn register(holder: CallerId, key: u8, portals: &[Portal]) -> Command
             holder,
             key: KeyPin([key; 32]),
             portals: portals.to_vec(),
+            drill: false,
         },
         reason: "test".to_owned(),
     })
@@ -248,7 +249,7 @@ pub(crate) fn operator_holder(name: &str) -> CallerId {
 }
 
 #[test]
-fn registration_needs_two_operators_and_an_unused_key_s34() {
+fn registering_a_caller_needs_two_operators_and_a_public_key_that_is_not_in_use_s34() {
     let mut world = World::founded();
     let cat = operator_holder("cat");
     let one = world.done(&operator("ann"), register(cat.clone(), 60, &[]));
@@ -277,7 +278,7 @@ fn registration_needs_two_operators_and_an_unused_key_s34() {
 }
 
 #[test]
-fn retiring_an_operator_is_immediate_but_two_must_remain() {
+fn operator_cannot_be_retired_if_fewer_than_two_operators_would_remain() {
     let mut world = evening();
     world.done(&operator("ann"), retire(operator_holder("dan")));
     let need = Rejection::LastOperators { need: 2 };
@@ -307,7 +308,7 @@ pub(crate) fn delete(holder: CallerId) -> Command {
 }
 
 #[test]
-fn operator_can_register_again_only_with_same_key_and_if_not_deleted() {
+fn retired_operator_can_register_again_only_with_the_same_key_and_if_not_deleted() {
     let mut world = World::founded();
     let ann = operator("ann");
     let dan = operator_holder("dan");
@@ -359,7 +360,7 @@ fn operator_can_register_again_only_with_same_key_and_if_not_deleted() {
 }
 
 #[test]
-fn retiring_a_front_end_ends_its_tokens_and_blocks_its_logins_s32() {
+fn deregistering_a_front_end_revokes_its_tokens_and_rejects_its_logins_s32() {
     let mut world = World::in_session_1();
     world.login("AU1", LandingOption::SmartcardOnlineAndReports, "friday");
     let token = world.tokens[0];
@@ -387,6 +388,7 @@ pub(crate) fn terms(world: &World) -> Terms {
         from: SATURDAY_2000,
         until: SATURDAY_2300.plus(HOUR),
         runs: 3,
+        participants: BTreeSet::new(),
     }
 }
 

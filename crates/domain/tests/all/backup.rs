@@ -72,7 +72,7 @@ fn bootstrap(founding: Founding, base: State, at: UnixMs) -> (State, domain::App
     (state, applied)
 }
 
-fn restored(world: &mut World, at: UnixMs) -> (State, domain::Applied) {
+pub(crate) fn restored(world: &mut World, at: UnixMs) -> (State, domain::Applied) {
     let backup = take_backup(world);
     let founding = restore_record(&backup, &world.state);
     let (state, applied) = bootstrap(founding, backup::base(&world.state), at);
@@ -129,7 +129,7 @@ fn restore_keeps_accounts_and_invalidates_tokens_and_codes() {
 }
 
 #[test]
-fn restore_keeps_a_primary_session_open_within_its_window() {
+fn session_at_the_primary_is_still_open_after_a_restore_within_its_scheduled_hours() {
     let mut world = World::in_session_1();
     let soon = world.now.plus(MINUTE);
     let (state, _) = restored(&mut world, soon);
@@ -138,7 +138,7 @@ fn restore_keeps_a_primary_session_open_within_its_window() {
 }
 
 #[test]
-fn restored_cluster_has_only_the_callers_of_its_bootstrap_record() {
+fn restored_cluster_trusts_only_the_callers_named_at_restore_and_not_those_in_the_backup() {
     let mut world = World::in_session_1();
     let at = world.now;
     let (state, _) = restored(&mut world, at);
@@ -183,7 +183,7 @@ fn deleted_operator_stays_deleted_after_restore() {
 }
 
 #[test]
-fn restore_abandons_an_open_branch_and_unpauses_the_main_line() {
+fn restoring_a_backup_taken_during_a_drill_abandons_the_drill_and_resumes_the_main_line() {
     let mut world = World::in_session_1();
     world.close("S1", SATURDAY_2000);
     world.open_session_2(SATURDAY_2000.plus(MINUTE));
@@ -203,7 +203,7 @@ fn restore_abandons_an_open_branch_and_unpauses_the_main_line() {
 }
 
 #[test]
-fn restore_keeps_pending_notices_and_gives_them_new_ids() {
+fn restore_keeps_unsent_notification_emails_and_gives_them_new_ids() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     world.initiate("AU2", "first", true);
@@ -221,7 +221,7 @@ fn restore_keeps_pending_notices_and_gives_them_new_ids() {
 }
 
 #[test]
-fn restore_needs_a_new_proof_for_every_key() {
+fn restore_is_rejected_unless_it_supplies_a_check_value_for_every_key_in_the_backup() {
     let key = |id, purpose, code| KeyProof {
         id,
         purpose,
@@ -262,7 +262,7 @@ fn restore_needs_a_new_proof_for_every_key() {
 }
 
 #[test]
-fn restore_needs_the_matching_base_state_and_applies_only_once() {
+fn restore_is_rejected_unless_the_loaded_state_is_the_state_of_the_backup() {
     let mut world = World::in_session_1();
     let backup = take_backup(&mut world);
     let founding = restore_record(&backup, &world.state);
@@ -288,7 +288,7 @@ fn restore_needs_the_matching_base_state_and_applies_only_once() {
 }
 
 #[test]
-fn backup_needs_an_operator_a_reason_and_the_main_line() {
+fn backup_is_accepted_only_on_the_main_line_from_an_operator_who_gives_a_reason() {
     let mut world = World::in_session_1();
     let command = |reason: &str| {
         Command::Cluster(cluster::Command::BackUp {

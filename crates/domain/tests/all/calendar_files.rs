@@ -56,7 +56,7 @@ fn has_finding(calendar: &Calendar, code: &str) -> bool {
 }
 
 #[test]
-fn drill_day_keeps_its_business_session_unless_business_is_false() {
+fn day_with_a_drill_keeps_its_normal_business_session_unless_the_timetable_disables_it() {
     let evening = with_drill("", "21:00", "22:00");
     assert_eq!(
         tuesday(&evening),
@@ -72,7 +72,7 @@ fn drill_day_keeps_its_business_session_unless_business_is_false() {
 }
 
 #[test]
-fn drill_within_business_hours_splits_the_business_session() {
+fn drill_during_business_hours_splits_the_business_session_in_two() {
     let midday = with_drill("", "12:00", "13:00");
     assert_eq!(
         tuesday(&midday),
@@ -88,7 +88,7 @@ fn drill_within_business_hours_splits_the_business_session() {
 }
 
 #[test]
-fn weekly_rule_applies_to_the_weekend_days_that_it_lists() {
+fn weekly_schedule_that_lists_saturday_makes_saturday_a_business_day() {
     let mut calendar = read(&WEEKLY.replace("Tue", "Sat"));
     let (friday, saturday) = (day("2023-06-16"), day("2023-06-17"));
     assert_eq!(calendar.sessions_on(saturday, &east()).len(), 1);
@@ -104,7 +104,7 @@ fn weekly_rule_applies_to_the_weekend_days_that_it_lists() {
 }
 
 #[test]
-fn a_day_has_a_date_or_a_heading_and_they_must_agree() {
+fn timetable_day_is_rejected_if_its_date_is_missing_or_contradicts_its_heading() {
     for keys in [
         "date = 2026-12-26",
         "date = '2026-12-26'\ntitle = 'Boxing Day'",
@@ -130,7 +130,7 @@ fn a_day_has_a_date_or_a_heading_and_they_must_agree() {
 }
 
 #[test]
-fn a_change_lists_the_sessions_that_it_adds_moves_and_removes() {
+fn timetable_diff_lists_the_added_moved_and_removed_sessions() {
     let changes = |new: &Calendar| -> Vec<String> {
         let changes = read(WEEKLY).changes_to(new, MONDAY_0800, &east());
         let shown = changes.iter().map(|change| match change {

@@ -20,11 +20,11 @@ use domain::{
     AccountId, Command, Digest, FrontEndId, LoginId, Outcome, ParticipantId, ProcedureId, Rejection,
 };
 
-fn first() -> AccountId {
+pub(crate) fn first() -> AccountId {
     AccountId::canary(0)
 }
 
-fn enable() -> Command {
+pub(crate) fn enable() -> Command {
     Command::Participant(participant::Command::Say {
         act: canary::enabling(),
         reason: "weekly drills".to_owned(),
@@ -89,7 +89,7 @@ fn begin_initiation(procedure: ProcedureId, account: &AccountId) -> Command {
     })
 }
 
-fn initiate(world: &mut World, account: &AccountId) {
+pub(crate) fn initiate(world: &mut World, account: &AccountId) {
     world.at(world.now.plus(MINUTE));
     let procedure = ProcedureId(world.next_id());
     world.done(&script_actor(), reset(account));
@@ -103,7 +103,7 @@ fn initiate(world: &mut World, account: &AccountId) {
 }
 
 /// The result of the server's password check for the first canary.
-fn verdict(world: &World, password: &str) -> Verdict {
+pub(crate) fn verdict(world: &World, password: &str) -> Verdict {
     let stored = world.state.account(&first()).unwrap();
     let stored = stored.password(Method::Otp).unwrap();
     match stored.verifier == sealed(password) {
@@ -145,7 +145,7 @@ fn log_in_now(world: &mut World, password: &str) -> (Outcome, TokenId) {
 }
 
 /// Logs in with a fresh code.
-fn log_in(world: &mut World, password: &str) -> Option<TokenId> {
+pub(crate) fn log_in(world: &mut World, password: &str) -> Option<TokenId> {
     world.at(world.now.plus(MINUTE));
     let (outcome, token) = log_in_now(world, password);
     issued(&outcome).then_some(token)
@@ -170,7 +170,7 @@ fn refusal(world: &mut World, command: Command) -> Rejection {
 }
 
 #[test]
-fn reserved_ids_load_from_storage_but_are_rejected_as_input() {
+fn reserved_canary_ids_load_from_storage_but_are_rejected_as_user_input() {
     assert!(AccountId::parse("_CANARY-00").is_err());
     assert!(ParticipantId::parse("_CANARY").is_err());
     assert!(FrontEndId::parse("_CANARY").is_err());
@@ -181,7 +181,7 @@ fn reserved_ids_load_from_storage_but_are_rejected_as_input() {
 }
 
 #[test]
-fn two_operators_enable_canaries_and_one_disables_them() {
+fn enabling_canaries_takes_two_operators_and_disabling_them_takes_one() {
     let mut world = scripted();
     let terms = canary_terms(&world);
     granted(&mut world, &terms);
@@ -211,7 +211,7 @@ fn two_operators_enable_canaries_and_one_disables_them() {
 }
 
 #[test]
-fn canary_commands_need_rules_version_3() {
+fn canary_commands_need_a_cluster_upgraded_to_rules_version_3() {
     let world = scripted();
     let canary_grant = grant(&canary_terms(&world));
     for command in [enable(), disable(), reset(&first()), canary_grant] {
@@ -221,7 +221,7 @@ fn canary_commands_need_rules_version_3() {
 }
 
 #[test]
-fn script_needs_a_canary_grant_that_is_valid_now() {
+fn drill_script_can_use_canaries_only_while_operators_have_authorised_it_to() {
     let mut world = enabled();
     let other_acts = terms(&world);
     granted(&mut world, &other_acts);
@@ -247,7 +247,7 @@ fn script_needs_a_canary_grant_that_is_valid_now() {
 }
 
 #[test]
-fn canary_logs_in_between_sessions_and_people_do_not() {
+fn canary_can_log_in_outside_a_session_but_a_real_user_cannot() {
     let mut world = ready();
     initiate(&mut world, &first());
     assert!(log_in(&mut world, "old").is_some());
@@ -261,7 +261,7 @@ fn canary_logs_in_between_sessions_and_people_do_not() {
 }
 
 #[test]
-fn canary_token_has_no_scope_and_needs_no_offered_option() {
+fn token_issued_to_a_canary_has_no_scopes() {
     let mut world = ready();
     initiate(&mut world, &first());
     let token = log_in(&mut world, "old").unwrap();
@@ -277,7 +277,7 @@ fn canary_token_has_no_scope_and_needs_no_offered_option() {
 }
 
 #[test]
-fn canary_ignores_session_restrictions_and_its_branch_changes_are_discarded() {
+fn canary_password_changed_on_a_branch_is_discarded_at_rollover() {
     let mut main = enabled();
     let restricted = "id = \"S2\"\ninitiation = \"deny\"\nenrolled_only = true";
     let timetable = Timetable::parse(&TIMETABLE.replace("id = \"S2\"", restricted)).unwrap();
@@ -322,7 +322,7 @@ fn canary_ignores_session_restrictions_and_its_branch_changes_are_discarded() {
 }
 
 #[test]
-fn script_and_front_end_cannot_reach_each_others_accounts() {
+fn drill_script_cannot_use_real_accounts_and_a_front_end_cannot_use_canaries() {
     let mut main = ready();
     initiate(&mut main, &first());
     main.done(&script_actor(), open());
@@ -383,7 +383,7 @@ fn script_and_front_end_cannot_reach_each_others_accounts() {
 }
 
 #[test]
-fn repeated_drills_do_not_grow_the_state() {
+fn repeated_canary_set_up_and_logins_do_not_accumulate_accounts_or_tokens() {
     let mut world = ready();
     let people = world.state.accounts_count();
     for _ in 0..2 {

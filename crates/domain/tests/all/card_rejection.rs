@@ -102,7 +102,7 @@ fn card_rejection_reason_is_audited_but_hidden_from_the_caller_s23() {
 }
 
 #[test]
-fn audited_card_rejection_does_not_reveal_whether_the_password_was_correct() {
+fn audit_record_of_a_rejected_card_does_not_reveal_whether_the_password_was_correct() {
     let mut world = World::in_session_1();
     let mut detail = |card: &str, password: &str| {
         assert_eq!(world.login_with("AU1", card, password).result, REJECTED);
@@ -113,7 +113,7 @@ fn audited_card_rejection_does_not_reveal_whether_the_password_was_correct() {
 }
 
 #[test]
-fn rules_1_records_no_reason_and_refuses_what_release_0_1_0_cannot_decode() {
+fn card_rejection_reason_is_not_audited_until_the_cluster_upgrades_from_rules_version_1() {
     let incomplete = ApplyResult::Rejected(Rejection::UpgradeIncomplete { needed: rules::V2 });
     for present in USES {
         let mut world = World::in_session_1().under_rules_1();
@@ -139,7 +139,7 @@ fn rules_1_records_no_reason_and_refuses_what_release_0_1_0_cannot_decode() {
 }
 
 #[test]
-fn a_card_registered_by_its_upn_logs_in() {
+fn card_registered_by_its_user_principal_name_can_log_in() {
     let mut world = World::in_session_1();
     let (number, password) = ("Ida@Bank.example".parse().unwrap(), sealed("monday"));
     world.apply_change("AU3", Act::RegisterCard { number, password });

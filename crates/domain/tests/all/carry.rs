@@ -341,7 +341,7 @@ fn check_all_histories() -> Result<(), String> {
 }
 
 #[test]
-fn branch_changes_are_discarded_and_main_line_changes_stay_i1_i4_i5_i7_i10() {
+fn rollover_discards_branch_changes_and_keeps_main_line_changes_i1_i4_i5_i7_i10() {
     if let Err(failure) = check_all_histories() {
         panic!("{failure}");
     }
@@ -363,7 +363,7 @@ mod faults {
 
     #[test]
     #[ignore = "a planted fault affects its whole process: scripts/check runs it"]
-    fn command_leaked_from_branch_to_main_line_is_detected() {
+    fn property_test_detects_an_injected_bug_that_leaks_a_branch_command_to_the_main_line() {
         assert_detected(planted::Fault::LeakFromBranch);
     }
 }

@@ -19,14 +19,14 @@ fn centre(name: &str) -> CentreName {
     CentreName::parse(name).unwrap()
 }
 
-fn start(to: &str) -> domain::Command {
+pub(crate) fn start(to: &str) -> domain::Command {
     domain::Command::Centre(Command::SwitchStart {
         to: centre(to),
         reason: "a test".to_owned(),
     })
 }
 
-fn done(to: &str) -> domain::Command {
+pub(crate) fn done(to: &str) -> domain::Command {
     domain::Command::Centre(Command::SwitchDone { to: centre(to) })
 }
 
@@ -74,7 +74,7 @@ fn aborted_switchover_keeps_the_primary_and_resumes_service() {
 }
 
 #[test]
-fn switchover_is_rejected_for_bad_target_wrong_caller_degradation_or_open_branch() {
+fn switchover_is_rejected_when_any_of_its_preconditions_is_not_met() {
     let mut world = World::in_session_1();
     assert_eq!(
         world.rejected(&operator("ann"), start("east")),
@@ -138,6 +138,16 @@ pub(crate) fn begin(order: PromotionOrder) -> domain::Command {
     domain::Command::Promote(Box::new(Begin { certificate: order }))
 }
 
+/// Promotes the west, with this loss accepted.
+pub(crate) fn promote(world: &mut World, accepted_loss: Loss) {
+    let terms = Terms {
+        accepted_loss,
+        ..terms(world)
+    };
+    let order = signed_order(world, terms, &["ann", "ben"]);
+    world.done(&node(), begin(order));
+}
+
 #[test]
 fn promotion_moves_the_primary_invalidates_tokens_and_abandons_the_branch() {
     let (mut world, _branch) = drill();
@@ -174,7 +184,7 @@ fn promotion_moves_the_primary_invalidates_tokens_and_abandons_the_branch() {
 }
 
 #[test]
-fn promoting_a_single_node_retires_all_other_nodes() {
+fn promoting_a_single_node_removes_all_other_nodes_from_the_cluster() {
     let mut world = World::in_session_1();
     let alone = Terms {
         voters: BTreeMap::from([(NodeId(5), FreezeId([7; 16]))]),
@@ -190,7 +200,7 @@ fn promoting_a_single_node_retires_all_other_nodes() {
 }
 
 #[test]
-fn invalid_promotion_order_is_rejected_and_changes_nothing_s34() {
+fn promotion_with_missing_approvals_or_invalid_parameters_changes_nothing_s34() {
     let world = World::in_session_1();
     let right = terms(&world);
     let refused = |order: PromotionOrder, who| {
@@ -234,7 +244,7 @@ fn invalid_promotion_order_is_rejected_and_changes_nothing_s34() {
 }
 
 #[test]
-fn zero_loss_is_reported_only_if_no_acknowledged_write_can_be_missing_i11() {
+fn promotion_reports_zero_data_loss_only_if_no_acknowledged_write_can_be_missing_i11() {
     let found = LossEvidence {
         nodes: 3,
         frozen: 2,
@@ -301,7 +311,7 @@ fn zero_loss_is_reported_only_if_no_acknowledged_write_can_be_missing_i11() {
 }
 
 #[test]
-fn accepted_loss_covers_only_equal_or_smaller_losses() {
+fn data_loss_accepted_by_operators_covers_only_an_equal_or_smaller_actual_loss() {
     let rising = [Loss::None, Loss::AtMost(3), Loss::AtMost(9), Loss::Unknown];
     for (at, accepted) in rising.iter().enumerate() {
         for (other, found) in rising.iter().enumerate() {
@@ -327,7 +337,7 @@ fn log_ids_are_ordered_by_term_and_leader_before_index() {
 }
 
 #[test]
-fn started_promotion_excludes_others_that_need_its_voters() {
+fn started_promotion_rules_out_a_second_promotion_only_if_their_quorums_must_overlap() {
     let world = World::in_session_1();
     let terms_for = |voters: &[u64]| Terms {
         voters: voters
@@ -366,7 +376,7 @@ fn started_promotion_excludes_others_that_need_its_voters() {
 }
 
 #[test]
-fn promotion_terms_replace_earlier_ones_that_can_no_longer_reach_quorum() {
+fn new_promotion_supersedes_an_earlier_one_only_if_that_one_can_no_longer_reach_quorum() {
     let world = World::in_session_1();
     let terms_for = |voters: &[(u64, u8)]| Terms {
         voters: voters
@@ -395,7 +405,7 @@ fn at(id: u64) -> Node {
     }
 }
 
-fn nodes(add: &[u64], remove: &[u64]) -> Change {
+pub(crate) fn nodes(add: &[u64], remove: &[u64]) -> Change {
     Change {
         centre: centre("west"),
         add: add.iter().copied().map(at).collect(),
@@ -405,7 +415,7 @@ fn nodes(add: &[u64], remove: &[u64]) -> Change {
     }
 }
 
-fn change_nodes(change: &Change) -> domain::Command {
+pub(crate) fn change_nodes(change: &Change) -> domain::Command {
     domain::Command::Centre(Command::ChangeNodes {
         change: Box::new(change.clone()),
         reason: "a disk is lost".to_owned(),
@@ -413,7 +423,7 @@ fn change_nodes(change: &Change) -> domain::Command {
 }
 
 #[test]
-fn two_operators_replace_a_node_with_its_next_incarnation_s34() {
+fn two_operators_can_replace_a_node_with_a_successor_that_has_a_new_id_s34() {
     let mut world = World::in_session_1();
     let change = nodes(&[1_005], &[5]);
     world.done(&operator("ann"), change_nodes(&change));
@@ -458,7 +468,7 @@ fn two_operators_replace_a_node_with_its_next_incarnation_s34() {
 
 /// The quorum check runs before the proposal, so it holds only for the nodes at that time.
 #[test]
-fn node_change_approved_before_another_node_change_is_rejected_i11() {
+fn membership_change_is_rejected_if_another_one_was_applied_after_its_approval_i11() {
     let mut world = World::in_session_1();
     let replaced = |id: u64| Change {
         centre: centre("east"),
@@ -493,7 +503,7 @@ fn node_change_approved_before_another_node_change_is_rejected_i11() {
 }
 
 #[test]
-fn invalid_node_change_is_rejected_with_its_reason() {
+fn invalid_membership_change_is_rejected_with_the_reason() {
     let mut world = World::in_session_1();
     let mut elsewhere = nodes(&[8], &[]);
     elsewhere.add[0].address = "somewhere".to_owned();

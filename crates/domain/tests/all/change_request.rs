@@ -75,7 +75,7 @@ fn granting_access_needs_a_maker_and_a_different_checker_s34() {
 }
 
 #[test]
-fn approval_is_idempotent_and_final() {
+fn approved_change_request_is_applied_only_once_and_cannot_be_withdrawn() {
     let (mut world, maker, checker) = two_admins();
     let (request, _) = world.make(&front(), Some(maker), "AU5", new_user("A", "AU5"));
     world.approve_change(&front(), Some(checker), request);
@@ -92,7 +92,7 @@ fn approval_is_idempotent_and_final() {
 }
 
 #[test]
-fn admins_manage_only_their_own_users_and_operators_manage_admins_r9() {
+fn administrators_manage_only_users_of_their_firm_and_operators_manage_administrators_r9() {
     let (mut world, maker, _) = two_admins();
     for (who, act) in [
         ("BU1", Act::Delete),
@@ -117,7 +117,7 @@ fn admins_manage_only_their_own_users_and_operators_manage_admins_r9() {
 }
 
 #[test]
-fn operator_may_approve_only_if_the_firm_has_no_second_administrator() {
+fn operator_may_approve_a_change_to_a_user_only_if_the_firm_has_no_second_administrator() {
     let (mut world, maker, _) = two_admins();
     let (request, _) = world.make(&front(), Some(maker), "AU5", new_user("A", "AU5"));
     let early = world.approve_change(&operator("ann"), None, request);
@@ -129,7 +129,7 @@ fn operator_may_approve_only_if_the_firm_has_no_second_administrator() {
 }
 
 #[test]
-fn request_cannot_be_approved_after_expiry_or_suspension_of_its_maker() {
+fn change_request_cannot_be_approved_once_it_expires_or_its_maker_is_suspended() {
     let (mut world, maker, checker) = two_admins();
     let (request, _) = world.make(&front(), Some(maker), "AU5", new_user("A", "AU5"));
     world.suspend(&operator("ann"), None, "AD1");
@@ -204,7 +204,7 @@ fn non_administrator_cannot_make_a_change_request() {
 }
 
 #[test]
-fn a_deleted_account_leaves_a_tombstone_and_its_id_is_not_used_again() {
+fn id_of_a_deleted_account_cannot_be_used_again() {
     let (mut world, maker, checker) = two_admins();
     let token = world.card_token("AU1");
     let (request, _) = world.make(&front(), Some(maker), "AU1", Act::Delete);
@@ -256,7 +256,7 @@ fn a_deleted_account_leaves_a_tombstone_and_its_id_is_not_used_again() {
 }
 
 #[test]
-fn a_card_belongs_to_one_account() {
+fn smartcard_cannot_be_registered_to_two_accounts() {
     let mut world = World::in_session_1();
     let ann = operator("ann");
     let register = |number: &str| Act::RegisterCard {
@@ -276,7 +276,7 @@ fn a_card_belongs_to_one_account() {
 }
 
 #[test]
-fn email_change_temporarily_blocks_codes_and_resets_by_the_same_admins() {
+fn administrators_who_changed_an_email_address_cannot_reset_that_account_for_a_while() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", true);
     let maker = world.card_token("AD1");
@@ -319,7 +319,7 @@ fn first_email_address_of_an_account_receives_codes_immediately_r8() {
 }
 
 #[test]
-fn unlock_clears_failed_attempts_and_is_rejected_if_there_are_none() {
+fn unlocking_an_account_lifts_the_login_delay_caused_by_wrong_passwords() {
     let (mut world, maker, checker) = two_admins();
     for _ in 0..10 {
         world.begin_login("AU1", LandingOption::SmartcardOnlineAndReports, "wrong");
@@ -514,7 +514,7 @@ fn check_steps(steps: Vec<(u8, u8, u8)>, done: &RefCell<Vec<Kind>>) -> TestCaseR
 }
 
 #[test]
-fn no_sequence_allows_self_approval_or_changes_to_another_firm_s34_r9() {
+fn random_requests_never_allow_self_approval_or_changes_to_another_firm_s34_r9() {
     let config = Config {
         failure_persistence: None,
         ..Config::default()

@@ -37,7 +37,7 @@ fn repair_command(to: UnixMs, wrong_from: UnixMs) -> Command {
 }
 
 /// Corrects the machines' clocks to `to`, and repairs the line.
-fn repair(world: &mut World, to: UnixMs) {
+pub(crate) fn repair(world: &mut World, to: UnixMs) {
     let wrong_from = world.now;
     world.now = to;
     world.done(&operator("ann"), repair_command(to, wrong_from));
@@ -60,7 +60,7 @@ fn submit_with_key(world: &mut World, key: request::Key) -> ApplyResult {
 }
 
 #[test]
-fn repair_restores_logins_without_reviving_tokens_codes_or_requests() {
+fn resetting_the_cluster_clock_restores_logins_without_reviving_old_tokens_or_codes() {
     let mut world = monday();
     let token = *world.tokens.last().unwrap();
     let executed = world.key("before");
@@ -94,7 +94,7 @@ fn repair_restores_logins_without_reviving_tokens_codes_or_requests() {
 }
 
 #[test]
-fn a_code_used_at_the_wrong_time_stays_used_when_that_time_comes() {
+fn totp_code_used_while_the_clock_was_ahead_cannot_be_replayed_after_the_clock_is_reset() {
     let mut world = monday();
     let wrong = NINE.plus(8 * HOUR);
     world.at(wrong);
@@ -109,7 +109,7 @@ fn a_code_used_at_the_wrong_time_stays_used_when_that_time_comes() {
 }
 
 #[test]
-fn sessions_follow_the_timetable_again_after_a_repair() {
+fn sessions_follow_the_timetable_again_after_the_cluster_clock_is_reset() {
     let mut world = monday();
     let tuesday = NINE.plus(24 * HOUR);
     world.close(MONDAY, tuesday);
@@ -123,7 +123,7 @@ fn sessions_follow_the_timetable_again_after_a_repair() {
 }
 
 #[test]
-fn a_session_that_an_operator_closed_stays_closed() {
+fn session_closed_by_an_operator_stays_closed_after_the_cluster_clock_is_reset() {
     let mut world = monday();
     world.close(MONDAY, NINE);
     world.at(NINE.plus(8 * HOUR));
@@ -137,7 +137,7 @@ fn a_session_that_an_operator_closed_stays_closed() {
 }
 
 #[test]
-fn repair_shortens_login_delays_equally_for_known_and_unknown_ids_s23() {
+fn clock_reset_shortens_login_delays_equally_for_existing_and_unknown_user_ids_s23() {
     let mut world = monday();
     world.at(NINE.plus(8 * HOUR));
     let subjects = [world.subject("AU1"), Subject::Unknown(Digest([7; 32]))];
@@ -163,7 +163,7 @@ fn repair_shortens_login_delays_equally_for_known_and_unknown_ids_s23() {
 }
 
 #[test]
-fn branch_closed_by_a_wrong_clock_rolls_over_without_raising_the_totp_floor() {
+fn rollover_after_a_clock_reset_does_not_mark_future_totp_codes_as_used() {
     let (mut main, mut branch) = drill();
     let wrong = SATURDAY_2200.plus(8 * HOUR);
     branch.close("S2", wrong);
@@ -176,7 +176,7 @@ fn branch_closed_by_a_wrong_clock_rolls_over_without_raising_the_totp_floor() {
 }
 
 #[test]
-fn repair_needs_an_operator_and_a_clock_that_is_ahead() {
+fn only_an_operator_can_reset_the_cluster_clock_and_only_if_it_is_ahead() {
     let mut world = monday();
     let token = *world.tokens.last().unwrap();
     let near = repair_command(NINE.minus(10_000), NINE);

@@ -81,7 +81,7 @@ fn code_is_mailed_only_after_a_correct_password() {
 }
 
 #[test]
-fn mailed_codes_are_limited_per_account_and_hour() {
+fn number_of_emailed_codes_per_account_is_limited_per_hour() {
     let mut world = with_short_codes();
     let begins = |world: &mut World, who: &str| {
         let (_, begun) = world.open_login(who, LandingOption::OtpOnline, "first", None);
@@ -116,7 +116,7 @@ fn mailed_codes_are_limited_per_account_and_hour() {
 }
 
 #[test]
-fn expired_code_can_be_resent_within_the_same_login_s10() {
+fn user_can_request_a_new_emailed_code_in_the_same_login_after_the_first_expires_s10() {
     let mut world = with_short_codes();
     let login = opened(&mut world);
     let sent = world.now;
@@ -146,7 +146,7 @@ fn mailed_code_works_only_once_s10() {
 }
 
 #[test]
-fn mailed_codes_for_step_up_and_channel_replacement_expire_s10() {
+fn emailed_codes_for_step_up_and_for_changing_the_otp_channel_expire_s10() {
     let mut world = World::in_session_1();
     world.set_policy(Policy {
         code_life_ms: MINUTE,
@@ -211,7 +211,7 @@ fn mailed_codes_for_step_up_and_channel_replacement_expire_s10() {
 }
 
 #[test]
-fn policy_limits_codes_to_ten_minutes_and_step_ups_to_five_s10() {
+fn policy_rejects_code_lifetimes_over_ten_minutes_and_step_up_lifetimes_over_five_s10() {
     let most = 10 * MINUTE;
     let ten = Policy {
         code_life_ms: most,
@@ -248,7 +248,7 @@ fn policy_limits_codes_to_ten_minutes_and_step_ups_to_five_s10() {
 }
 
 #[test]
-fn disabled_channel_works_again_only_after_reset_and_new_set_up_s12() {
+fn otp_channel_locked_by_wrong_codes_works_again_only_after_it_is_set_up_again_s12() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     let wrong = || Proof::Code(CodeProof::Step(None));
@@ -320,7 +320,7 @@ fn fails(world: &mut World, who: &str, option: LandingOption, address: Option<Ip
 }
 
 #[test]
-fn every_login_option_locks_after_100_failures_until_two_people_unlock_s12_s37() {
+fn every_kind_of_login_locks_after_100_failures_until_two_people_unlock_it_s12_s37() {
     for option in LANDING_OPTIONS {
         let mut world = World::in_session_1();
         let (who, password) = match (option.portal().class(), option.method()) {

@@ -1,8 +1,6 @@
 //! A promotion during a drill. It drops the branch, and the new main line records the branch's
 //! evidence (replication.md).
 
-use std::collections::BTreeMap;
-
 use crate::centre::{begin, signed_order, terms};
 use crate::notice::notify_all_discarded;
 use crate::unplanned::{adopt, order_by};
@@ -24,12 +22,7 @@ fn promoted(world: &mut World) {
 }
 
 fn record_evidence(evidence: &Evidence) -> Command {
-    Command::Session(Plan::RollOver {
-        session: session("S2"),
-        evidence: Box::new(evidence.clone()),
-        replies: BTreeMap::new(),
-        gap_accepted: None,
-    })
+    roll_over(evidence.clone())
 }
 
 fn start() -> Command {
@@ -60,7 +53,7 @@ fn lost_in_session_2() -> (World, World) {
 }
 
 #[test]
-fn new_main_line_records_dropped_branch_evidence_and_places_holds_i2_i5() {
+fn after_promotion_must_repeat_items_of_the_abandoned_branch_put_accounts_on_hold_i2_i5() {
     let (mut main, mut branch) = lost_in_session_2();
     assert_eq!(plan(&main).phase, Phase::Abandoned);
     assert!(plan(&main).awaits_evidence_of_dropped(&main.state));
@@ -83,7 +76,11 @@ fn new_main_line_records_dropped_branch_evidence_and_places_holds_i2_i5() {
         "a code used at 22:11 must not work again"
     );
     let sealed = plan(&main).sealed.unwrap();
-    assert_eq!(sealed.evidence.as_ref(), Some(&evidence));
+    let recorded = Evidence {
+        used_steps: None,
+        ..evidence.clone()
+    };
+    assert_eq!(sealed.evidence, Some(recorded));
     assert_eq!(
         sealed.gap_accepted.as_deref(),
         Some("dropped by a promotion")
@@ -107,7 +104,7 @@ fn new_main_line_records_dropped_branch_evidence_and_places_holds_i2_i5() {
 }
 
 #[test]
-fn session_continues_after_promotion_with_main_line_passwords_i6() {
+fn branch_session_continues_on_the_main_line_after_promotion_without_branch_changes_i6() {
     let (mut main, mut branch) = lost_in_session_2();
     main.done(&node(), start());
     assert_eq!(current(&main), Some(session("S2")));
@@ -170,7 +167,7 @@ fn session_abandoned_before_a_promotion_does_not_restart() {
 }
 
 #[test]
-fn unconfirmed_dropped_branch_must_be_confirmed_before_its_evidence_is_accepted() {
+fn after_promotion_branch_evidence_is_accepted_only_once_the_genesis_digest_is_recorded() {
     let mut main = World::in_session_1();
     main.close("S1", SATURDAY_2000);
     main.open_session_2(SATURDAY_2000);
@@ -200,7 +197,7 @@ fn opened_unplanned() -> (World, World, domain::schedule::session::unplanned::Or
 }
 
 #[test]
-fn promotion_drops_an_unplanned_branch_that_did_not_pause_the_main_line() {
+fn promotion_abandons_a_branch_that_was_opened_while_the_primary_was_unreachable() {
     let (mut main, mut branch, order) = opened_unplanned();
     branch.close("S2", SATURDAY_2300);
     // While cut off, the primary started session 3.
@@ -216,7 +213,7 @@ fn promotion_drops_an_unplanned_branch_that_did_not_pause_the_main_line() {
 }
 
 #[test]
-fn unplanned_branch_adopted_after_promotion_is_dropped_and_its_evidence_recorded_r41() {
+fn branch_opened_without_the_primary_is_abandoned_if_reported_only_after_a_promotion_r41() {
     for begun in [false, true] {
         let (mut main, mut branch, order) = opened_unplanned();
         main.now = SATURDAY_2200.plus(10 * MINUTE);

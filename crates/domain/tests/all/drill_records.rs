@@ -23,7 +23,7 @@ fn record(kind: DrillKind, passed: bool, bundle: usize) -> Command {
 }
 
 #[test]
-fn script_records_only_its_granted_drill_and_a_pass_only_after_rollover() {
+fn drill_script_cannot_record_an_unauthorised_or_unfinished_drill_as_passed() {
     let mut world = scripted();
     let failed = || record(DrillKind::Planned, false, 1);
     assert_eq!(
@@ -53,7 +53,7 @@ fn script_records_only_its_granted_drill_and_a_pass_only_after_rollover() {
 }
 
 #[test]
-fn late_drill_record_keeps_the_rollover_time_and_survives_a_snapshot() {
+fn drill_result_recorded_an_hour_late_is_dated_at_the_time_of_the_rollover() {
     let (mut main, mut branch) = drill();
     close_both(&mut main, &mut branch);
     main.roll_over(branch.evidence(), BTreeMap::new());
@@ -70,7 +70,7 @@ fn late_drill_record_keeps_the_rollover_time_and_survives_a_snapshot() {
 }
 
 #[test]
-fn drill_records_and_settings_need_rules_version_3() {
+fn recording_drill_results_needs_a_cluster_upgraded_to_rules_version_3() {
     let mut world = World::founded().under_rules_1();
     let policy = Policy {
         drill_rpo_ms: Some(0),
@@ -84,7 +84,7 @@ fn drill_records_and_settings_need_rules_version_3() {
 }
 
 #[test]
-fn an_initiation_is_lost_only_if_no_audit_record_revokes_it() {
+fn drill_check_reports_a_missing_initiation_as_lost_unless_the_audit_shows_a_revocation() {
     let check = |rows: &[domain::audit::Row], state: &State| {
         let mut check = InitiationCheck::default();
         rows.iter().for_each(|row| check.add(row));
@@ -101,7 +101,38 @@ fn an_initiation_is_lost_only_if_no_audit_record_revokes_it() {
 }
 
 #[test]
-fn a_changed_account_must_be_in_the_discard_list_but_a_login_need_not() {
+fn a_late_close_records_the_tokens_that_expired_with_the_session() {
+    let mut world = World::in_session_1();
+    world.at(SATURDAY_2000.minus(60_000));
+    world.card_token("AU1");
+    assert!(world.rows.iter().all(|row| row.disruption().is_none()));
+    // An entry between the closing time and the close must not remove the token uncounted.
+    world.at(SATURDAY_2000.plus(100));
+    world.close("S1", SATURDAY_2000.plus(500));
+    let expected = domain::audit::Disruption {
+        since: SATURDAY_2000,
+        tokens_ended: 1,
+        codes_paused_until: None,
+    };
+    assert_eq!(world.rows.last().unwrap().disruption(), Some(expected));
+}
+
+#[test]
+fn an_abandonment_records_how_long_codes_are_paused() {
+    let (mut main, _) = drill();
+    main.approve(domain::schedule::session::Act::Abandon(session("S2")));
+    let refused = main.state.secondary_nodes().collect();
+    main.done(&operator("ann"), abandon(refused));
+    let until = domain::auth::used_steps::paused_until(&main.state, main.state.header().clock);
+    let recorded = main.rows.last().unwrap().disruption().unwrap();
+    assert!(
+        until.is_some() && recorded.codes_paused_until == until,
+        "{recorded:?}"
+    );
+}
+
+#[test]
+fn drill_check_reports_an_account_that_changed_on_the_branch_without_an_audit_record() {
     let (_, mut branch) = drill();
     let (genesis, first) = (branch.state.clone(), branch.rows.len());
     branch.card_token("AU1");

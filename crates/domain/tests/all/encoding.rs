@@ -166,7 +166,7 @@ fn every_stored_field_of_an_account_affects_the_digest_i4() {
 }
 
 #[test]
-fn state_survives_a_round_trip_through_encoded_rows() {
+fn state_is_unchanged_after_it_is_serialised_and_loaded_again() {
     let world = busy();
     let rows: Vec<Row> = world
         .state
@@ -186,7 +186,7 @@ fn state_survives_a_round_trip_through_encoded_rows() {
 }
 
 #[test]
-fn state_with_a_newer_rules_version_is_rejected() {
+fn state_written_by_a_newer_software_version_is_rejected_on_load() {
     let rows: Vec<Row> = World::founded()
         .state
         .rows()

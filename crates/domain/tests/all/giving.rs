@@ -30,7 +30,7 @@ fn two_admins() -> (World, Digest, Digest) {
 }
 
 #[test]
-fn administrator_approval_needs_a_fresh_step_up_for_that_request() {
+fn administrator_needs_a_fresh_step_up_for_each_change_request_that_they_approve() {
     let (mut world, maker, checker) = two_admins();
     let email = |address: &str| Act::SetEmail(address.to_owned());
     let (first, _) = world.make(&front(), Some(maker), "AU1", email("a@example.com"));
@@ -163,7 +163,7 @@ fn with_a_card(firm: &str, new: &str) -> [(String, Act); 2] {
 }
 
 #[test]
-fn delegated_administrator_cannot_register_a_card_s25() {
+fn delegated_administrator_cannot_register_a_smartcard_s25() {
     let (mut world, maker, checker) = two_admins();
     for (who, act) in with_a_card("A", "AU9") {
         let (request, made) = world.make(&front(), Some(maker), &who, act);
@@ -192,7 +192,7 @@ fn delegated_administrator_cannot_register_a_card_s25() {
 }
 
 #[test]
-fn card_approval_signs_the_digest_of_the_password_verifier_s25_s34() {
+fn approval_of_a_card_registration_is_bound_to_the_hash_of_the_card_password_s25_s34() {
     for (who, mut act) in with_a_card("A", "AD9") {
         // Operators create only administrators' accounts, but register cards for anyone.
         if let Act::Create(new) = &mut act {
@@ -242,7 +242,7 @@ fn card_approval_signs_the_digest_of_the_password_verifier_s25_s34() {
 }
 
 #[test]
-fn operator_cannot_grant_access_to_users_with_an_active_administrator_r9() {
+fn operator_cannot_grant_access_to_a_user_whose_firm_has_an_active_administrator_r9() {
     let (mut world, admin, _) = two_admins();
     let ann = operator("ann");
     let rename = account::Command::SetTitle {

@@ -12,7 +12,7 @@ use domain::schedule::session;
 use domain::{Answer, Command, Rejection, ScriptId, UnixMs};
 
 #[test]
-fn granted_script_opens_closes_and_rolls_over_using_one_run_each() {
+fn each_drill_step_that_a_script_performs_counts_against_its_authorised_number_of_runs() {
     let mut world = scripted();
     let refused = world.rejected(&script_actor(), open());
     assert_eq!(refused, Rejection::NotGranted);
@@ -80,7 +80,7 @@ fn script_cannot_roll_over_a_branch_with_must_repeat_items() {
 }
 
 #[test]
-fn script_is_limited_to_the_granted_window_runs_and_plan() {
+fn script_is_rejected_outside_the_time_window_run_count_and_timetable_approved_for_it() {
     let outside = |world: &mut World| {
         let refused = world.rejected(&script_actor(), open());
         let Rejection::OutsideWindow { from, until } = refused else {
@@ -189,7 +189,7 @@ fn script_cannot_send_administrative_commands() {
 }
 
 #[test]
-fn grant_with_invalid_limits_or_unknown_script_is_rejected() {
+fn script_authorisation_with_invalid_limits_or_for_an_unknown_script_is_rejected() {
     let mut world = scripted();
     type Change = fn(&mut Terms);
     let changes: [Change; 6] = [

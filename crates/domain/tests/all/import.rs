@@ -90,7 +90,7 @@ fn one_operator_alone_cannot_import_accounts_s34() {
 }
 
 #[test]
-fn import_accepts_only_the_approved_rows_at_their_part_index_s34() {
+fn import_batch_is_rejected_unless_its_rows_and_position_match_what_was_approved_s34() {
     let mut world = World::founded();
     let first = [own_administrator("AD8", "A")];
     let second = [own_administrator("CD1", "C")];
@@ -161,6 +161,7 @@ fn import_ignores_expired_approvals_and_those_of_retired_operators_s34() {
         holder: CallerId::Operator(domain::OperatorId::parse("cat").unwrap()),
         key: domain::topology::cluster::KeyPin([77; 32]),
         portals: Vec::new(),
+        drill: false,
     };
     for who in ["ann", "ben"] {
         let registering = cat.clone();
@@ -182,7 +183,7 @@ fn import_ignores_expired_approvals_and_those_of_retired_operators_s34() {
 }
 
 #[test]
-fn number_of_pending_import_parts_is_limited() {
+fn number_of_import_batches_awaiting_approval_is_limited() {
     let mut world = World::founded();
     let with_parts = |parts: usize| Terms {
         participants: 0,
@@ -213,7 +214,7 @@ fn number_of_pending_import_parts_is_limited() {
 }
 
 #[test]
-fn old_import_entry_without_approvals_decodes_but_is_rejected() {
+fn import_log_entry_in_the_old_format_without_approvals_is_decoded_but_rejected() {
     let path = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/tests/golden/import-unapproved.txt"

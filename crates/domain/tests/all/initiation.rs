@@ -51,7 +51,7 @@ fn begin(world: &mut World, who: &str, code_matched: bool, second: SecondProof) 
 }
 
 #[test]
-fn initiation_sets_password_and_channel_together_r30_r31() {
+fn initiation_sets_up_two_factor_authentication_with_either_an_app_or_email_r30_r31() {
     for (who, by_mail) in [("AU1", false), ("AU2", true), ("AU3", true), ("AD1", false)] {
         let mut world = World::in_session_1();
         assert_eq!(world.initiate(who, "first", by_mail).result, CARRIED);
@@ -72,7 +72,7 @@ fn initiation_does_not_change_the_card_password_r3() {
 }
 
 #[test]
-fn account_without_email_gets_the_usual_response_but_no_code_r8() {
+fn activation_request_for_an_account_without_email_looks_normal_but_sends_no_code_r8() {
     let mut world = World::in_session_1();
     assert!(request(&mut world, "AU1"));
     assert!(!request(&mut world, "AU4"));
@@ -85,7 +85,7 @@ fn account_without_email_gets_the_usual_response_but_no_code_r8() {
 }
 
 #[test]
-fn initiation_needs_both_the_mailed_code_and_a_second_proof_s24() {
+fn initiation_needs_the_emailed_code_plus_a_card_or_a_code_from_an_administrator_s24() {
     let mut world = World::in_session_1();
     request(&mut world, "AU1");
     let wrong_card = SecondProof::CardPassword(Verdict::Wrong);
@@ -110,7 +110,7 @@ fn initiation_needs_both_the_mailed_code_and_a_second_proof_s24() {
 }
 
 #[test]
-fn a_password_is_not_reset_by_e_mail_alone_s26() {
+fn access_to_the_mailbox_alone_is_not_enough_to_reset_a_password_s26() {
     for who in ["AU2", "AU3"] {
         let mut world = World::in_session_1();
         assert_eq!(world.initiate(who, "first", true).result, CARRIED);
@@ -192,7 +192,7 @@ fn activation_codes_are_limited_to_three_per_hour() {
 }
 
 #[test]
-fn initiation_by_signature_needs_the_mailed_code_and_the_accounts_card_s24() {
+fn initiation_by_smartcard_needs_the_emailed_code_and_a_signature_from_the_right_card_s24() {
     let mut world = World::in_session_1();
     request(&mut world, "AU1");
     // The card's challenge is stored with the mailed code, and expires with it.
@@ -220,7 +220,7 @@ fn initiation_by_signature_needs_the_mailed_code_and_the_accounts_card_s24() {
 }
 
 #[test]
-fn initiation_rejects_a_card_revoked_after_the_servers_check_s36() {
+fn initiation_rejects_a_card_revoked_after_its_signature_was_verified_s36() {
     let mut world = World::in_session_1();
     request(&mut world, "AU1");
     let list = revocation_list(1, 1, world.now, &[7]);
@@ -230,7 +230,7 @@ fn initiation_rejects_a_card_revoked_after_the_servers_check_s36() {
 }
 
 #[test]
-fn initiation_rejects_a_card_whose_issuer_lacks_a_required_revocation_list_s36() {
+fn initiation_rejects_a_card_if_crls_are_required_and_its_issuer_has_none_s36() {
     let mut world = World::in_session_1();
     let mut policy = world.state.policy().clone();
     policy.revocation_list_required = true;
@@ -250,7 +250,7 @@ fn initiation_rejects_a_card_whose_issuer_lacks_a_required_revocation_list_s36()
 }
 
 #[test]
-fn admins_who_changed_an_email_cannot_issue_codes_during_the_hold_s24() {
+fn administrators_who_changed_an_email_cannot_issue_its_activation_code_for_a_while_s24() {
     let mut world = World::in_session_1();
     let admin = |world: &mut World, name: &str| Some(world.card_token(name));
     // Set the account up first, so that the old address is notified of the change.
@@ -298,7 +298,7 @@ fn assert_choosers_cannot_issue(
 }
 
 #[test]
-fn admins_who_chose_the_first_email_cannot_issue_its_activation_code_s24_s34() {
+fn administrators_who_chose_the_first_email_cannot_issue_its_activation_code_s24_s34() {
     let mut world = World::in_session_1();
     let [one, two] = ["AD1", "AD2"].map(|name| world.card_token(name));
     let admins = [one, two].map(|token| (front(), Some(token)));
@@ -359,7 +359,7 @@ fn second_initiation_is_rejected_and_changes_nothing() {
 }
 
 #[test]
-fn password_change_applies_only_to_the_tokens_login_method() {
+fn changing_the_card_password_leaves_the_otp_login_password_unchanged() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     world.login("AU1", LandingOption::SmartcardOnlineAndReports, "friday");
@@ -382,7 +382,7 @@ fn password_change_applies_only_to_the_tokens_login_method() {
 }
 
 #[test]
-fn channel_replacement_needs_a_verified_step_up_s19() {
+fn changing_the_otp_channel_needs_a_completed_step_up_s19() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     world.at(world.now.plus(MINUTE));
@@ -441,7 +441,7 @@ fn channel_replacement_needs_a_verified_step_up_s19() {
 }
 
 #[test]
-fn password_change_ends_the_accounts_other_tokens() {
+fn password_change_revokes_all_other_tokens_of_the_account() {
     let mut world = World::in_session_1();
     for _ in 0..2 {
         world.login("AU1", LandingOption::SmartcardOnlineAndReports, "friday");
@@ -453,7 +453,7 @@ fn password_change_ends_the_accounts_other_tokens() {
 }
 
 #[test]
-fn rate_limited_password_change_does_not_count_as_a_failure_s13() {
+fn password_change_rejected_by_the_rate_limit_does_not_count_as_a_failed_attempt_s13() {
     let mut world = World::in_session_1();
     let card = LandingOption::SmartcardOnlineAndReports;
     world.login("AU1", card, "friday");
@@ -471,7 +471,7 @@ fn rate_limited_password_change_does_not_count_as_a_failure_s13() {
 }
 
 #[test]
-fn rate_limit_is_revealed_only_after_a_correct_mailed_code_s23() {
+fn initiation_reveals_the_rate_limit_only_to_a_caller_with_the_correct_emailed_code_s23() {
     let mut world = World::in_session_1();
     let card = LandingOption::SmartcardOnlineAndReports;
     for _ in 0..domain::auth::attempts::FREE_FAILURES {
@@ -510,7 +510,7 @@ fn wrong_mailed_code_does_not_count_as_a_card_password_failure_s13() {
 }
 
 #[test]
-fn initiation_begun_before_an_otp_revocation_cannot_be_confirmed() {
+fn initiation_in_progress_cannot_complete_after_the_otp_credentials_are_revoked() {
     let mut world = World::in_session_1();
     request(&mut world, "AU1");
     let second = SecondProof::CardPassword(world.verdict(

@@ -57,7 +57,7 @@ fn scopes(world: &World, who: &str) -> Vec<String> {
 }
 
 #[test]
-fn preset_has_the_released_options_and_scopes_r22_r23_r24() {
+fn default_settings_keep_the_login_options_and_scopes_of_earlier_releases_r22_r23_r24() {
     let preset = Institution::preset();
     assert_eq!(preset.problems(), Vec::<String>::new());
     let options: Vec<_> = preset.offers().map(Offer::option).collect();
@@ -107,7 +107,7 @@ fn invalid_institution_settings_are_reported_and_rejected() {
 }
 
 #[test]
-fn token_has_its_options_scopes_and_survives_a_snapshot() {
+fn token_gets_the_scopes_of_the_login_option_that_the_user_chose() {
     let mut world = in_london();
     log_in(&mut world, "AU1", "margin-otp-view");
     log_in(&mut world, "AD1", "member-admin-otp");
@@ -125,7 +125,7 @@ fn token_has_its_options_scopes_and_survives_a_snapshot() {
 }
 
 #[test]
-fn changing_an_option_permanently_ends_only_its_own_tokens() {
+fn editing_a_login_option_revokes_only_the_tokens_issued_through_that_option() {
     let view = "[\"margin-calls\"]";
     for (old, new) in [
         (view, "[\"margin-calls\", \"collateral-transfers\"]"),
@@ -155,7 +155,7 @@ fn changing_an_option_permanently_ends_only_its_own_tokens() {
 }
 
 #[test]
-fn renaming_the_preset_institution_keeps_its_tokens() {
+fn renaming_the_default_institution_does_not_revoke_tokens() {
     let mut world = World::in_session_1();
     log_in(&mut world, "AD1", "dms-smartcard-security");
     world.set_policy(policy(Institution {
@@ -168,7 +168,7 @@ fn renaming_the_preset_institution_keeps_its_tokens() {
 }
 
 #[test]
-fn login_neither_finishes_nor_begins_through_a_removed_option() {
+fn removing_a_login_option_rejects_both_new_and_unfinished_logins_that_use_it() {
     let mut world = in_london();
     let view = option(&world, "margin-otp-view");
     world.begin_login("AU1", view, "friday");
@@ -185,7 +185,7 @@ fn login_neither_finishes_nor_begins_through_a_removed_option() {
 }
 
 #[test]
-fn policy_that_omits_the_institution_is_refused() {
+fn policy_update_cannot_drop_institution_settings_that_were_already_configured() {
     let mut world = in_london();
     let rejection = world.rejected(&operator("ann"), set(Policy::default()));
     assert!(matches!(rejection, Rejection::BadValues(_)));
@@ -193,7 +193,7 @@ fn policy_that_omits_the_institution_is_refused() {
 }
 
 #[test]
-fn institution_needs_rules_version_3() {
+fn custom_institution_settings_need_a_cluster_upgraded_to_rules_version_3() {
     let founding = cluster::Founding {
         rules_version: Some(rules::V2),
         ..founding()

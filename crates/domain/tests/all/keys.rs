@@ -107,7 +107,7 @@ fn stage(world: &World, key: u32) -> Stage {
 }
 
 #[test]
-fn bootstrap_keys_are_in_use_from_the_first_entry() {
+fn keys_given_at_cluster_creation_are_active_immediately() {
     let world = founded();
     assert_eq!(world.state.keys().count(), 2);
     let key_for = |purpose| world.state.key_in_use(purpose).map(|key| key.id);
@@ -119,7 +119,7 @@ fn bootstrap_keys_are_in_use_from_the_first_entry() {
 }
 
 #[test]
-fn a_key_is_used_only_after_every_node_of_both_centres_proved_it() {
+fn new_key_is_activated_only_after_every_node_has_proved_that_it_holds_the_key() {
     let mut world = founded();
     let unknown = ApplyResult::Rejected(Rejection::NoSuchKey { key: 3 });
     assert_eq!(use_key(&mut world, 3), unknown);
@@ -153,7 +153,7 @@ fn a_key_is_used_only_after_every_node_of_both_centres_proved_it() {
 }
 
 #[test]
-fn key_proofs_from_unknown_nodes_or_changed_after_the_check_are_rejected() {
+fn key_is_not_activated_if_a_node_changed_its_proof_of_possession_after_verification() {
     let mut world = founded();
     announce(&mut world, 3, Purpose::Seal);
     let stranger = prove(&mut world, 3, 7);
@@ -173,7 +173,7 @@ fn key_proofs_from_unknown_nodes_or_changed_after_the_check_are_rejected() {
 }
 
 #[test]
-fn key_management_needs_an_operator_and_the_main_line() {
+fn only_operators_can_manage_keys_and_only_on_the_main_line() {
     let mut world = founded();
     announce(&mut world, 3, Purpose::Seal);
     for actor in [front(), back(), node()] {
@@ -197,7 +197,7 @@ fn key_management_needs_an_operator_and_the_main_line() {
 }
 
 #[test]
-fn key_id_is_never_reused() {
+fn id_of_an_encryption_key_can_never_be_used_for_another_key() {
     let mut world = founded();
     announce(&mut world, 3, Purpose::Seal);
     let again = announce(&mut world, 3, Purpose::Seal);
@@ -280,7 +280,7 @@ fn re_encryption_finds_every_encrypted_value_in_the_state() {
 }
 
 #[test]
-fn s39_re_encryption_covers_every_value_and_changes_nothing_else() {
+fn s39_re_encryption_moves_every_secret_to_the_new_key_without_changing_its_plaintext() {
     let mut world = full();
     put_to_use(&mut world, 3, Purpose::Seal);
     let notices = world.state.outbox().len();
@@ -374,7 +374,7 @@ fn re_encryption_skips_values_that_changed_after_they_were_read() {
 }
 
 #[test]
-fn key_is_retired_only_when_unused_and_then_accepts_no_values() {
+fn encryption_key_can_be_retired_only_when_no_stored_value_uses_it() {
     let mut world = full();
     put_to_use(&mut world, 3, Purpose::Seal);
     let values = world.state.values_encrypted_by(1);
@@ -455,7 +455,7 @@ fn deleted_account_keeps_no_encrypted_credentials() {
 }
 
 #[test]
-fn old_key_can_be_used_again_without_new_proofs() {
+fn previous_encryption_key_can_be_reactivated_without_nodes_proving_possession_again() {
     let mut world = full();
     put_to_use(&mut world, 3, Purpose::Seal);
     assert_eq!(use_key(&mut world, 1), ApplyResult::Done(Answer::Nothing));
@@ -467,7 +467,7 @@ fn old_key_can_be_used_again_without_new_proofs() {
 }
 
 #[test]
-fn digest_key_rotation_is_delayed_and_keeps_the_old_key_for_a_day() {
+fn replaced_hmac_key_cannot_be_retired_until_a_day_after_the_rotation() {
     let mut world = in_session_1();
     put_to_use(&mut world, 3, Purpose::Digest);
     let from = world.state.header().clock.plus(keys::DIGEST_LEAD_MS);

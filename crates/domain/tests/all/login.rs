@@ -29,7 +29,7 @@ fn a_login_before_the_session_opens_is_refused_r15() {
 }
 
 #[test]
-fn login_after_closing_time_is_rejected_even_without_a_close_entry_r15() {
+fn login_after_closing_time_is_rejected_even_before_the_session_close_is_logged_r15() {
     let mut world = World::in_session_1();
     world.at(domain::UnixMs(SATURDAY_2000.0 - 1));
     let in_time = world.login("AU1", LandingOption::SmartcardOnlineAndReports, "friday");
@@ -43,7 +43,7 @@ fn login_after_closing_time_is_rejected_even_without_a_close_entry_r15() {
 }
 
 #[test]
-fn card_login_grants_both_scopes_and_completes_the_connectivity_test_r22_r27_r51() {
+fn card_login_in_a_test_session_is_audited_as_a_completed_connectivity_test_r22_r27_r51() {
     let mut world = World::in_session_1();
     let outcome = world.login("AU1", LandingOption::SmartcardOnlineAndReports, "friday");
     let response = issued_of(&outcome);
@@ -83,7 +83,7 @@ fn login_with_a_token_id_already_in_use_is_rejected_s30() {
 }
 
 #[test]
-fn administrator_login_completes_the_test_without_the_unavailable_message_r28() {
+fn administrator_login_in_a_test_session_reports_the_connectivity_test_as_completed_r28() {
     let mut world = World::in_session_1();
     let outcome = world.login("AD1", LandingOption::SmartcardSecurity, "friday");
     assert_eq!(issued_of(&outcome).functions, BusinessFunctions::Completed);
@@ -91,7 +91,7 @@ fn administrator_login_completes_the_test_without_the_unavailable_message_r28() 
 }
 
 #[test]
-fn users_and_administrators_cannot_use_each_others_portal_r50() {
+fn users_and_administrators_cannot_log_in_to_the_application_meant_for_the_other_role_r50() {
     let mut world = World::in_session_1();
     let user = world.login("AU1", LandingOption::SmartcardSecurity, "friday");
     let wrong_portal =
@@ -108,7 +108,7 @@ fn users_and_administrators_cannot_use_each_others_portal_r50() {
 }
 
 #[test]
-fn a_used_code_is_rejected_s5() {
+fn totp_code_cannot_be_used_for_a_second_login_s5() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     world.at(world.now.plus(MINUTE));
@@ -141,7 +141,7 @@ fn a_used_code_is_rejected_s5() {
 }
 
 #[test]
-fn code_that_confirmed_initiation_cannot_be_used_to_log_in_s9() {
+fn totp_code_that_confirmed_initiation_cannot_be_reused_to_log_in_s9() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     assert!(!issued(&world.login(
@@ -158,7 +158,7 @@ fn code_that_confirmed_initiation_cannot_be_used_to_log_in_s9() {
 }
 
 #[test]
-fn code_submitted_a_hundred_times_is_accepted_once_s6() {
+fn totp_code_submitted_a_hundred_times_is_accepted_only_once_s6() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     world.at(world.now.plus(MINUTE));
@@ -172,7 +172,7 @@ fn code_submitted_a_hundred_times_is_accepted_once_s6() {
 }
 
 #[test]
-fn a_code_failure_counts_only_after_the_right_password_s12() {
+fn wrong_otp_counts_towards_the_lockout_only_if_the_password_was_correct_s12() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     let failures = |world: &World| {
@@ -251,7 +251,7 @@ fn guess(world: &mut World, number: usize) -> ApplyResult {
 }
 
 #[test]
-fn flood_of_unknown_ids_does_not_lift_their_rate_limit_s23() {
+fn flood_of_made_up_user_ids_does_not_reset_the_rate_limit_of_an_unknown_user_id_s23() {
     let mut world = World::in_session_1();
     let waits = |result: &ApplyResult| {
         matches!(result, ApplyResult::Rejected(Rejection::RateLimited { .. }))
@@ -272,7 +272,7 @@ fn flood_of_unknown_ids_does_not_lift_their_rate_limit_s23() {
 }
 
 #[test]
-fn a_login_with_another_option_leaves_the_first_token_alive_r23() {
+fn second_login_with_a_different_scope_leaves_the_first_token_valid_r23() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     world.at(world.now.plus(MINUTE));
@@ -313,7 +313,7 @@ fn token_is_valid_only_at_the_front_end_that_obtained_it() {
 }
 
 #[test]
-fn suspension_ends_tokens_and_logins_fail_like_a_wrong_password_s23_s32() {
+fn suspended_account_loses_its_tokens_and_gets_the_wrong_password_response_at_login_s23_s32() {
     let mut world = World::in_session_1();
     world.login("AU1", LandingOption::SmartcardOnlineAndReports, "friday");
     world.login("AD1", LandingOption::SmartcardSecurity, "friday");
@@ -380,7 +380,7 @@ fn resending_a_code_does_not_reveal_whether_the_password_was_correct_s23() {
 }
 
 #[test]
-fn method_that_is_not_set_up_is_rate_limited_too_s23() {
+fn login_method_that_the_account_has_not_set_up_is_still_rate_limited_s23() {
     let mut world = World::in_session_1();
     for _ in 0..FREE_FAILURES {
         world.begin_login("AU4", LandingOption::OtpOnline, "guess");
@@ -430,7 +430,7 @@ fn pending_login_fails_after_a_password_change() {
 }
 
 #[test]
-fn a_code_proved_at_the_wrong_portal_is_used_up_s5() {
+fn totp_code_entered_at_the_wrong_application_cannot_be_used_again_s5() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     world.at(world.now.plus(MINUTE));
@@ -458,7 +458,7 @@ fn totp_code_of_a_future_step_is_rejected_s8() {
 }
 
 #[test]
-fn correct_code_of_a_suspended_account_is_not_counted_as_a_failure() {
+fn correct_otp_for_a_suspended_account_does_not_count_towards_the_lockout() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     world.at(world.now.plus(MINUTE));
@@ -473,7 +473,7 @@ fn correct_code_of_a_suspended_account_is_not_counted_as_a_failure() {
 }
 
 #[test]
-fn a_rehash_replaces_the_verifier_and_nothing_else_s21() {
+fn password_rehash_changes_only_the_stored_hash_and_keeps_tokens_valid_s21() {
     let mut world = World::in_session_1();
     let card = LandingOption::SmartcardOnlineAndReports;
     world.login("AU1", card, "friday");
@@ -497,7 +497,7 @@ fn a_rehash_replaces_the_verifier_and_nothing_else_s21() {
 }
 
 #[test]
-fn rehash_is_rejected_for_a_stale_or_wrong_password_or_closed_session_s21() {
+fn rehash_is_rejected_if_the_password_is_wrong_or_changed_or_the_session_is_closed_s21() {
     let mut world = World::in_session_1();
     let card = LandingOption::SmartcardOnlineAndReports;
     world.login("AU1", card, "friday");

@@ -116,7 +116,7 @@ fn monday(world: &mut World) {
 }
 
 #[test]
-fn card_logins_after_go_live_are_rejected_whatever_the_password_r2() {
+fn card_login_is_rejected_after_the_cutover_to_otp_even_with_the_right_password_r2() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     approve_by_both(&mut world, schedule("2023-06-12"));
@@ -145,7 +145,7 @@ fn card_logins_after_go_live_are_rejected_whatever_the_password_r2() {
 }
 
 #[test]
-fn unapproved_go_live_does_not_disable_cards_r1() {
+fn scheduled_cutover_to_otp_does_not_disable_cards_until_it_is_approved_r1() {
     let mut world = World::in_session_1();
     approve_by_both(&mut world, schedule("2023-06-12"));
     world.close("S1", SATURDAY_2000);
@@ -165,7 +165,7 @@ fn unapproved_go_live_does_not_disable_cards_r1() {
 }
 
 #[test]
-fn go_live_starts_at_local_midnight_and_disabled_methods_fail_pending_logins_r2_r14() {
+fn cutover_to_otp_disables_cards_at_local_midnight_on_the_scheduled_date_r2_r14() {
     let timetable = r#"
 [[day]]
 heading = "11 June 2023 (Sunday)"
@@ -223,7 +223,7 @@ purpose = "drill"
 }
 
 #[test]
-fn cards_keep_working_if_go_live_is_postponed_or_withdrawn_r1_r3() {
+fn cards_keep_working_if_the_cutover_to_otp_is_postponed_or_cancelled_r1_r3() {
     let mut world = World::in_session_1();
     approve_by_both(&mut world, schedule("2023-06-12"));
     approve_by_both(&mut world, approve("2023-06-12"));
@@ -247,7 +247,7 @@ fn cards_keep_working_if_go_live_is_postponed_or_withdrawn_r1_r3() {
 }
 
 #[test]
-fn postponing_an_active_go_live_enables_cards_again_r3() {
+fn postponing_the_cutover_to_otp_after_it_took_effect_enables_cards_again_r3() {
     let mut world = World::in_session_1();
     approve_by_both(&mut world, schedule("2023-06-12"));
     approve_by_both(&mut world, approve("2023-06-12"));
@@ -259,7 +259,7 @@ fn postponing_an_active_go_live_enables_cards_again_r3() {
 }
 
 #[test]
-fn migration_change_needs_two_matching_unexpired_approvals_s34() {
+fn scheduling_the_cutover_to_otp_needs_matching_unexpired_approvals_by_two_operators_s34() {
     let mut world = World::in_session_1();
     let one = ApplyResult::Done(Answer::Approved { have: 1, need: 2 });
     assert_eq!(
@@ -298,7 +298,7 @@ fn migration_change_needs_two_matching_unexpired_approvals_s34() {
 }
 
 #[test]
-fn migration_change_needs_an_operator_and_the_unpaused_main_line() {
+fn only_operators_can_schedule_the_cutover_to_otp_and_not_while_a_branch_is_open() {
     let mut world = World::in_session_1();
     let command = Command::Migration(MigrationCommand::Say {
         change: schedule("2023-06-12"),
@@ -322,7 +322,7 @@ fn migration_change_needs_an_operator_and_the_unpaused_main_line() {
 }
 
 #[test]
-fn firms_disabled_method_is_revealed_only_after_authentication() {
+fn login_method_disabled_for_a_firm_is_reported_only_after_correct_credentials() {
     let mut world = World::in_session_1();
     world.initiate("AU2", "first", false);
     world.at(world.now.plus(MINUTE));
@@ -372,7 +372,7 @@ fn firms_disabled_method_is_revealed_only_after_authentication() {
 }
 
 #[test]
-fn otp_can_be_disabled_globally_but_cards_only_through_go_live_r55() {
+fn otp_login_can_be_switched_off_for_the_whole_service_but_card_login_cannot_r55() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     world.at(world.now.plus(MINUTE));
@@ -399,7 +399,7 @@ fn otp_can_be_disabled_globally_but_cards_only_through_go_live_r55() {
 
 /// A per-account migration change would bypass the maker and checker rules for accounts.
 #[test]
-fn migration_change_cannot_target_a_single_account_s34() {
+fn command_that_switches_login_methods_for_a_firm_cannot_name_a_single_account_s34() {
     let subject = |name: &str, whose: &str| {
         serde_json::from_value::<Subject>(serde_json::json!({ name: whose }))
     };
@@ -444,7 +444,7 @@ fn enrol(who: &str, wanted: Enrolment) -> Command {
 }
 
 #[test]
-fn enrolment_is_accepted_until_the_end_of_the_deadline_day_r6() {
+fn firm_can_enrol_for_a_test_session_until_the_end_of_the_deadline_day_r6() {
     let mut world = enrolling("2023-06-02 20:00");
     let ann = operator("ann");
     world.at(local("2023-06-02 23:59"));
@@ -469,7 +469,7 @@ fn enrolment_is_accepted_until_the_end_of_the_deadline_day_r6() {
 }
 
 #[test]
-fn unenrolled_firm_gets_the_not_enrolled_message_only_after_authentication_r5() {
+fn user_learns_that_their_firm_is_not_enrolled_only_after_correct_credentials_r5() {
     let mut world = enrolling("2023-06-02 20:00");
     world.done(&operator("ann"), enrol("A", Enrolment::Enrolled));
     world.start("S1", SATURDAY_1800);
@@ -494,7 +494,7 @@ fn unenrolled_firm_gets_the_not_enrolled_message_only_after_authentication_r5() 
 }
 
 #[test]
-fn migration_survives_a_snapshot_and_deletion_clears_an_accounts_methods() {
+fn otp_cutover_date_and_session_enrolments_survive_a_snapshot() {
     let mut world = World::in_session_1();
     let list = Box::new(revocation_list(1, 7, world.now, &[1]));
     world.done(&operator("ann"), Command::SetRevocationList(list));
@@ -524,7 +524,7 @@ fn migration_survives_a_snapshot_and_deletion_clears_an_accounts_methods() {
 }
 
 #[test]
-fn timetable_parses_and_validates_enrolment_deadline_and_message_r5_r6() {
+fn timetable_validates_the_enrolment_deadline_and_rejection_message_of_a_session_r5_r6() {
     let timetable = Timetable::parse(ENROLLED).unwrap();
     let read = &timetable.sessions[0];
     assert_eq!(read.last_day_to_enrol(), day("2023-06-02"));

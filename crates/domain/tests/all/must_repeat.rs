@@ -55,7 +55,7 @@ fn email() -> Act {
 }
 
 #[test]
-fn rollover_accepts_a_repeated_reply_only_if_the_change_was_repeated() {
+fn must_repeat_item_can_be_marked_as_repeated_only_if_the_main_line_has_the_change() {
     for (act, kind) in [
         (Act::Delete, RepeatReason::Deletion),
         (Act::ResetBoth, RepeatReason::OtpRevocation),
@@ -87,7 +87,7 @@ fn rollover_accepts_a_repeated_reply_only_if_the_change_was_repeated() {
 }
 
 #[test]
-fn routine_changes_need_no_repeat_except_full_reset_and_deletion() {
+fn routine_changes_are_not_on_the_must_repeat_list_except_full_resets_and_deletions() {
     for (act, items) in [
         (Act::ResetPassword, 0),
         (Act::ResetChannel, 0),
@@ -147,7 +147,7 @@ fn closed_after_many(of_a: u64) -> (World, Evidence) {
 }
 
 #[test]
-fn excess_items_are_combined_into_one_that_puts_the_whole_firm_on_hold() {
+fn overflowing_must_repeat_items_are_merged_into_one_item_that_blocks_the_whole_firm() {
     let max = MUST_REPEAT_MAX as u64;
     let (_, evidence) = closed_after_many(max - 3);
     assert_eq!(evidence.must_repeat.len(), MUST_REPEAT_MAX);
@@ -179,7 +179,7 @@ fn excess_items_are_combined_into_one_that_puts_the_whole_firm_on_hold() {
 
 /// A log entry is limited to 2 MiB, and must also fit a revocation list of up to 900 KiB.
 #[test]
-fn full_must_repeat_list_with_replies_fits_in_one_log_entry() {
+fn largest_must_repeat_list_with_operator_answers_fits_in_one_raft_log_entry() {
     let (_, mut evidence) = closed_after_many(MUST_REPEAT_MAX as u64 - 3);
     for item in &mut evidence.must_repeat {
         item.by = "b".repeat(100);
@@ -208,7 +208,7 @@ fn card_logs_in(world: &mut World, serial: u8) -> bool {
 }
 
 #[test]
-fn card_revoked_only_on_the_branch_is_blocked_until_an_operator_answers_s36() {
+fn card_revoked_on_a_branch_stays_blocked_after_rollover_until_an_operator_decides_s36() {
     let (mut main, mut branch) = drill();
     let newer = revocation_list(1, 2, branch.now, &[3]);
     let set = |list: &List| Command::SetRevocationList(Box::new(list.clone()));
@@ -247,7 +247,7 @@ fn card_revoked_only_on_the_branch_is_blocked_until_an_operator_answers_s36() {
 }
 
 #[test]
-fn revocation_list_set_on_both_lines_counts_as_repeated() {
+fn crl_loaded_on_both_the_branch_and_the_main_line_satisfies_its_must_repeat_item() {
     let (mut main, mut branch) = drill();
     let newer = revocation_list(1, 2, main.now, &[3]);
     for line in [&mut main, &mut branch] {
@@ -262,7 +262,7 @@ fn revocation_list_set_on_both_lines_counts_as_repeated() {
 }
 
 #[test]
-fn revoking_otp_does_not_repeat_a_compromised_card_password_change() {
+fn revoking_otp_does_not_satisfy_the_must_repeat_item_for_a_compromised_card_password() {
     let (mut main, mut branch) = drill();
     branch.login("AU1", CARD, "friday");
     let token = *branch.tokens.last().unwrap();

@@ -33,7 +33,7 @@ fn command(change: Change) -> domain::Command {
 }
 
 #[test]
-fn two_operators_who_sign_the_same_address_change_only_that_address() {
+fn node_address_changes_only_when_two_operators_approve_the_same_new_address() {
     let mut world = World::in_session_1();
     let mut expected = world.state.centres().unwrap().clone();
     world.done(&operator("ann"), command(moving(5, NEW)));
@@ -50,7 +50,7 @@ fn two_operators_who_sign_the_same_address_change_only_that_address() {
 }
 
 #[test]
-fn invalid_move_is_rejected_and_changes_nothing() {
+fn invalid_change_of_a_node_address_is_rejected_and_changes_nothing() {
     let mut world = World::in_session_1();
     for who in ["ann", "ben"] {
         world.done(&operator(who), command(moving(4, NEW)));
@@ -77,7 +77,7 @@ fn invalid_move_is_rejected_and_changes_nothing() {
 }
 
 #[test]
-fn move_needs_rules_version_3_and_other_changes_keep_their_encoding() {
+fn changing_a_node_address_needs_a_cluster_upgraded_to_rules_version_3() {
     let founding = cluster::Founding {
         rules_version: Some(rules::V2),
         ..founding()

@@ -48,7 +48,7 @@ fn notice_for(account: &str, kind: Kind) -> (String, String, Kind) {
 }
 
 #[test]
-fn each_credential_change_queues_a_notice_in_the_same_entry_s28() {
+fn every_credential_change_atomically_queues_a_notification_email_s28() {
     let mut world = World::in_session_1();
     assert!(waiting(&world).is_empty(), "an import sends no notice");
     world.initiate("AD1", "first", false);
@@ -147,7 +147,7 @@ fn email_change_notifies_the_old_address_then_the_new_one_s29() {
 }
 
 #[test]
-fn failed_attempts_and_the_lock_each_cause_one_notice_s28() {
+fn account_holder_gets_one_email_after_ten_failed_logins_and_one_at_lockout_s28() {
     let mut world = World::in_session_1();
     let option = LandingOption::SmartcardOnlineAndReports;
     for failure in 1..=100 {
@@ -188,7 +188,7 @@ fn reopened(world: &World) -> State {
 }
 
 #[test]
-fn notices_about_failed_attempts_are_rate_limited() {
+fn warning_emails_about_failed_logins_are_rate_limited() {
     let mut world = World::in_session_1();
     let option = LandingOption::SmartcardOnlineAndReports;
     for _ in 0..3 {
@@ -217,7 +217,7 @@ fn notices_about_failed_attempts_are_rate_limited() {
 }
 
 #[test]
-fn notice_stays_in_the_outbox_until_a_node_reports_its_delivery() {
+fn notification_stays_queued_until_a_node_reports_it_as_sent_or_undeliverable() {
     let mut world = World::in_session_1();
     world.suspend(&operator("ann"), None, "AU1");
     world.suspend(&operator("ann"), None, "AU2");
@@ -252,7 +252,7 @@ fn notice_stays_in_the_outbox_until_a_node_reports_its_delivery() {
 }
 
 #[test]
-fn outbox_survives_a_snapshot_and_affects_only_the_full_digest() {
+fn queued_notification_emails_survive_a_snapshot() {
     let mut world = World::in_session_1();
     let empty = world.state.digests();
     world.suspend(&operator("ann"), None, "AU1");
@@ -272,7 +272,7 @@ fn outbox_survives_a_snapshot_and_affects_only_the_full_digest() {
 }
 
 #[test]
-fn branch_starts_with_an_empty_outbox_and_main_line_keeps_its_notices() {
+fn branch_does_not_inherit_the_unsent_notification_emails_of_the_main_line() {
     let (main, branch) = drill();
     assert_eq!(waiting(&main), [notice_for("AU1", Kind::Initiated)]);
     assert!(branch.state.outbox().is_empty());
@@ -282,7 +282,7 @@ fn branch_starts_with_an_empty_outbox_and_main_line_keeps_its_notices() {
 }
 
 #[test]
-fn account_holders_are_notified_of_their_discarded_changes() {
+fn account_holders_are_emailed_about_their_branch_changes_that_rollover_discarded() {
     let (mut main, mut branch) = drill();
     mailed(&mut main);
     branch.login("AU1", LandingOption::OtpOnline, "first");
@@ -322,6 +322,7 @@ fn account_holders_are_notified_of_their_discarded_changes() {
     let not_carried = |kind: audit::Kind, at: domain::UnixMs| Kind::NotCarriedForward {
         session: session("S2"),
         changes: BTreeMap::from([(kind, at)]),
+        restriction: None,
     };
     let at = SATURDAY_2200.plus(14 * MINUTE);
     assert_eq!(
@@ -369,7 +370,7 @@ pub(crate) fn notify_all_discarded(
 }
 
 #[test]
-fn discard_notices_reach_25000_accounts_exactly_once() {
+fn each_of_25000_accounts_with_discarded_changes_is_notified_exactly_once() {
     const PEOPLE: usize = 25_000;
     let (mut main, mut branch) = drill();
     mailed(&mut main);
@@ -412,7 +413,7 @@ fn discard_notices_reach_25000_accounts_exactly_once() {
 }
 
 #[test]
-fn only_nodes_submit_discard_notices_in_limited_ordered_batches() {
+fn emails_about_discarded_changes_are_queued_only_by_nodes_and_in_bounded_batches() {
     let (mut main, mut branch) = drill();
     for who in ["AU1", "AU2", "BU1"] {
         branch.suspend(&operator("ann"), None, who);
@@ -454,7 +455,7 @@ fn only_nodes_submit_discard_notices_in_limited_ordered_batches() {
 }
 
 #[test]
-fn full_outbox_drops_and_counts_its_oldest_notice() {
+fn full_email_queue_drops_its_oldest_notification_and_counts_the_loss() {
     let mut world = World::in_session_1();
     world.suspend(&operator("ann"), None, "AU1");
     let first = world.state.outbox().iter().next().unwrap().clone();

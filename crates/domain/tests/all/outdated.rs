@@ -42,7 +42,7 @@ fn request_with_a_stale_etag_is_rejected() {
 }
 
 #[test]
-fn old_resume_request_does_not_lift_a_later_suspension_s34() {
+fn pending_request_to_resume_an_account_cannot_lift_a_later_suspension_s34() {
     let (mut world, maker, checker) = two_admins();
     world.suspend(&operator("ann"), None, "AU1");
     let (forgotten, _) = world.make(&front(), Some(maker), "AU1", Act::Resume);
@@ -161,7 +161,7 @@ const OUTDATED_CASES: [OutdatedCase; 7] = [
 ];
 
 #[test]
-fn request_is_outdated_once_its_target_field_changes_s34() {
+fn change_request_cannot_be_approved_once_the_field_that_it_targets_has_changed_s34() {
     for (at, (act, prepare, invalidate)) in OUTDATED_CASES.into_iter().enumerate() {
         let (mut world, _, _) = two_admins();
         world.initiate("AU1", "first", false);

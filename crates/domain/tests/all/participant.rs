@@ -123,7 +123,7 @@ fn firm_suspension_needs_an_operator_and_a_reason() {
 }
 
 #[test]
-fn firm_suspension_ends_all_its_tokens_with_one_record_s32() {
+fn suspending_a_firm_revokes_all_its_tokens_with_a_single_revocation_event_s32() {
     let mut world = World::in_session_1();
     let mut own = Vec::new();
     for who in ["AU1", "AU2", "AU3"] {
@@ -373,7 +373,7 @@ fn close_both(main: &mut World, branch: &mut World) {
 }
 
 #[test]
-fn firm_suspension_on_a_branch_is_discarded_and_must_be_repeated_r44() {
+fn firm_suspended_on_a_branch_goes_on_the_must_repeat_list_r44() {
     let (mut main, mut branch) = in_session_2();
     branch.login("AU1", CARD, "friday");
     let token = *branch.tokens.last().unwrap();
@@ -432,7 +432,7 @@ fn firm_suspension_on_the_paused_main_line_survives_rollover() {
 }
 
 #[test]
-fn automatic_rollover_holds_the_firm_until_an_operator_answers() {
+fn firm_suspended_on_a_branch_stays_on_hold_after_automatic_rollover_until_it_is_decided() {
     let (mut main, mut branch) = in_session_2();
     branch.suspend_firm("ann", "A");
     close_both(&mut main, &mut branch);

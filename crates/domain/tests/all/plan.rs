@@ -17,7 +17,7 @@ fn open() -> Command {
 }
 
 #[test]
-fn a_session_is_not_opened_before_the_earlier_one_closed_r17() {
+fn session_cannot_be_opened_until_the_previous_session_has_closed_r17() {
     let mut world = World::in_session_1();
     world.approve(Act::Open(session("S2")));
     let rejection = world.rejected(&operator("ann"), open());
@@ -66,7 +66,7 @@ fn a_session_at_the_secondary_takes_two_operators_s34() {
 }
 
 #[test]
-fn boundary_ends_every_token_and_pauses_the_main_line_r18() {
+fn opening_a_branch_revokes_every_token_and_pauses_the_main_line_r18() {
     let mut world = World::in_session_1();
     world.login("AU1", LandingOption::SmartcardOnlineAndReports, "friday");
     world.close("S1", SATURDAY_2000);
@@ -101,7 +101,7 @@ fn policy_change_is_rejected_on_both_lines_while_a_branch_is_open() {
 }
 
 #[test]
-fn set_up_from_session_1_works_in_session_2_and_on_monday_r33_r34_r39() {
+fn otp_set_up_at_the_primary_works_on_the_branch_and_on_the_next_business_day_r33_r34_r39() {
     let (mut main, mut branch) = drill();
     assert!(issued(&branch.login(
         "AU1",
@@ -119,7 +119,7 @@ fn set_up_from_session_1_works_in_session_2_and_on_monday_r33_r34_r39() {
 }
 
 #[test]
-fn changes_from_session_2_are_gone_on_monday_r44_r45_r53() {
+fn credentials_changed_on_the_branch_are_gone_on_the_next_business_day_r44_r45_r53() {
     let (mut main, mut branch) = drill();
     for (who, option, current) in [
         ("AU1", LandingOption::OtpOnline, "first"),
@@ -156,7 +156,7 @@ fn changes_from_session_2_are_gone_on_monday_r44_r45_r53() {
 }
 
 #[test]
-fn code_used_on_the_branch_is_rejected_on_the_main_line_i6() {
+fn totp_code_used_on_the_branch_cannot_be_replayed_on_the_main_line_i6() {
     let (mut main, mut branch) = drill();
     branch.at(SATURDAY_2300.minus(1));
     assert!(issued(&branch.login(
@@ -183,9 +183,11 @@ fn code_used_on_the_branch_is_rejected_on_the_main_line_i6() {
 
 #[test]
 #[ignore = "a planted fault affects its whole process: scripts/check runs it"]
-fn missing_totp_floor_is_detected() {
+fn test_detects_an_injected_bug_that_allows_totp_replay_after_rollover() {
     domain::apply::planted::plant(Some(domain::apply::planted::Fault::NoTotpFloor));
-    let seen = std::panic::catch_unwind(code_used_on_the_branch_is_rejected_on_the_main_line_i6);
+    let seen = std::panic::catch_unwind(
+        totp_code_used_on_the_branch_cannot_be_replayed_on_the_main_line_i6,
+    );
     assert!(seen.is_err());
 }
 
@@ -200,7 +202,7 @@ fn closed_branch_rejects_further_commands() {
 }
 
 #[test]
-fn emergency_suspension_must_be_sent_to_each_line_separately() {
+fn suspension_on_the_main_line_does_not_take_effect_on_an_open_branch() {
     let (mut main, mut branch) = drill();
     branch.login("AU1", LandingOption::OtpOnline, "first");
     let token = branch.tokens[0];
@@ -216,7 +218,7 @@ fn emergency_suspension_must_be_sent_to_each_line_separately() {
 }
 
 #[test]
-fn two_operators_abandon_a_lost_branch_and_monday_opens() {
+fn two_operators_can_abandon_a_lost_branch_so_that_the_next_business_day_opens() {
     let (mut main, _) = drill();
     main.at(SATURDAY_2200);
     main.approve(Act::Abandon(session("S2")));
@@ -246,7 +248,7 @@ fn two_operators_abandon_a_lost_branch_and_monday_opens() {
 }
 
 #[test]
-fn confirming_an_opening_needs_a_majority_of_the_secondarys_nodes() {
+fn branch_is_confirmed_open_only_if_a_majority_of_secondary_nodes_verified_its_genesis() {
     let mut main = World::in_session_1();
     main.close("S1", SATURDAY_2000);
     main.open_session_2(SATURDAY_2000);
@@ -280,7 +282,7 @@ fn rollover_starts_the_next_business_day_r49() {
 }
 
 #[test]
-fn a_branch_may_begin_long_after_its_boundary_i9() {
+fn branch_can_start_an_hour_after_its_boundary_was_committed_i9() {
     let mut main = World::in_session_1();
     main.close("S1", SATURDAY_2000);
     main.open_session_2(SATURDAY_2000);
@@ -324,7 +326,7 @@ fn one_operator_cannot_lower_the_number_of_approvals_to_one_s34() {
 }
 
 #[test]
-fn policy_change_with_a_stale_digest_is_rejected_but_a_retry_succeeds() {
+fn policy_update_based_on_an_outdated_version_of_the_policy_is_rejected() {
     let mut world = World::founded();
     let before = world.state.policy().clone();
     let policy = |contact: &str| domain::access::policy::Policy {

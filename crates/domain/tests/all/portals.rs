@@ -31,7 +31,7 @@ fn login(world: &mut World, who: &str, option: LandingOption) -> Command {
 }
 
 #[test]
-fn users_front_end_cannot_log_in_an_administrator_r50() {
+fn front_end_registered_only_for_users_cannot_log_in_an_administrator_r50() {
     let mut world = World::in_session_1();
     let terminal = terminal(&mut world);
     let user = login(&mut world, "AU1", LandingOption::SmartcardOnlineAndReports);
@@ -43,7 +43,7 @@ fn users_front_end_cannot_log_in_an_administrator_r50() {
 }
 
 #[test]
-fn users_front_end_silently_sends_no_activation_code_to_an_administrator_r8_r50() {
+fn front_end_registered_only_for_users_sends_no_activation_code_to_an_administrator_r8_r50() {
     let mut world = World::in_session_1();
     let terminal = terminal(&mut world);
     let ends_at = world.now.plus(world.state.policy().activation_life_ms);
@@ -56,7 +56,7 @@ fn users_front_end_silently_sends_no_activation_code_to_an_administrator_r8_r50(
 }
 
 #[test]
-fn users_front_end_cannot_initiate_an_administrator_even_with_a_valid_code_r50() {
+fn front_end_registered_only_for_users_cannot_initiate_an_administrator_r50() {
     let mut world = World::in_session_1();
     let terminal = terminal(&mut world);
     world.request_activation("AD1");

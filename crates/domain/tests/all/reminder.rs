@@ -42,7 +42,7 @@ fn reminded(world: &mut World, accounts: &[&str]) -> (Vec<String>, u32) {
 }
 
 #[test]
-fn only_accounts_that_can_still_initiate_are_reminded_r1_r8() {
+fn initiation_reminders_go_only_to_active_uninitiated_accounts_with_an_email_r1_r8() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     world.suspend(&operator("ann"), None, "AU2");
@@ -96,7 +96,7 @@ fn account_is_reminded_at_most_once_per_local_day() {
 }
 
 #[test]
-fn reminders_need_an_operator_a_reason_and_the_unpaused_main_line() {
+fn only_an_operator_with_a_reason_can_send_reminders_and_not_while_a_branch_is_open() {
     let mut world = World::in_session_1();
     for other in [front(), back(), node()] {
         let refused = world.rejected(&other, remind(&["AU1"]));
@@ -125,7 +125,7 @@ fn reminders_need_an_operator_a_reason_and_the_unpaused_main_line() {
 }
 
 #[test]
-fn reminders_are_limited_per_entry_and_never_fill_the_outbox() {
+fn reminders_are_rejected_before_they_can_fill_the_email_queue() {
     let mut world = World::in_session_1();
     let many: Vec<AccountId> = (0..=REMINDED_MAX).map(|n| id(&format!("X{n}"))).collect();
     let all = |accounts: &[AccountId]| {

@@ -41,7 +41,7 @@ fn retried_request_returns_the_same_result_and_runs_once() {
 }
 
 #[test]
-fn a_request_id_with_another_body_is_refused() {
+fn request_id_reused_with_a_different_request_body_is_rejected() {
     let mut world = World::in_session_1();
     let key = world.key("suspend AU1");
     send(&mut world, key, suspend("AU1"));
@@ -92,7 +92,7 @@ fn request_from_before_the_boundary_cannot_be_retried_after_it() {
 
 #[test]
 #[ignore = "a planted fault affects its whole process: scripts/check runs it"]
-fn request_accepted_by_the_wrong_line_is_detected() {
+fn test_detects_an_injected_bug_that_lets_a_request_be_retried_across_a_boundary() {
     domain::apply::planted::plant(Some(domain::apply::planted::Fault::AnyLine));
     let seen =
         std::panic::catch_unwind(request_from_before_the_boundary_cannot_be_retried_after_it);
@@ -100,7 +100,7 @@ fn request_accepted_by_the_wrong_line_is_detected() {
 }
 
 #[test]
-fn old_and_future_request_ids_are_refused() {
+fn request_id_with_a_timestamp_too_old_or_in_the_future_is_rejected() {
     let mut world = World::in_session_1();
     let old = world.key("old");
     world.at(world.now.plus(10 * MINUTE));
@@ -128,7 +128,7 @@ fn old_and_future_request_ids_are_refused() {
 }
 
 #[test]
-fn retried_login_ends_the_token_from_the_lost_response() {
+fn retrying_a_completed_login_revokes_the_token_that_its_lost_response_carried() {
     let mut world = World::in_session_1();
     world.begin_login("AU1", LandingOption::SmartcardOnlineAndReports, "friday");
     let Some((_, begun)) = world.log.last().cloned() else {
@@ -160,7 +160,7 @@ fn retried_login_ends_the_token_from_the_lost_response() {
 }
 
 #[test]
-fn request_records_are_deleted_when_they_expire() {
+fn idempotency_records_are_deleted_when_they_expire() {
     let mut world = World::in_session_1();
     let key = world.key("a");
     send(&mut world, key, suspend("AU1"));
@@ -208,7 +208,7 @@ fn operator_cannot_advance_a_clock_that_is_not_simulated() {
 }
 
 #[test]
-fn rules_are_raised_by_a_node_on_the_main_line_and_never_lowered() {
+fn only_a_node_on_the_main_line_can_upgrade_the_rules_version_and_never_downgrade_it() {
     let mut world = World::in_session_1();
     let to = |rules| Command::Cluster(domain::topology::cluster::Command::RaiseRules { to: rules });
     let rules = world.state.header().rules_version;
@@ -230,7 +230,7 @@ fn rules_are_raised_by_a_node_on_the_main_line_and_never_lowered() {
 }
 
 #[test]
-fn the_clock_never_runs_backwards_i7() {
+fn command_with_an_earlier_timestamp_does_not_move_the_cluster_clock_backwards_i7() {
     let mut world = World::in_session_1();
     let before = world.state.header().clock;
     world.now = UnixMs(before.0 - MINUTE);
@@ -239,7 +239,7 @@ fn the_clock_never_runs_backwards_i7() {
 }
 
 #[test]
-fn an_envelope_for_another_line_is_not_applied() {
+fn command_addressed_to_another_line_is_not_applied() {
     let mut world = World::in_session_1();
     let before = world.state.digests();
     let envelope = Envelope {
@@ -281,7 +281,7 @@ fn commands_before_bootstrap_are_rejected() {
 }
 
 #[test]
-fn audit_is_one_hash_chain_with_a_record_for_every_entry() {
+fn every_log_entry_adds_a_record_to_one_unbroken_audit_hash_chain() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", true);
     world.suspend(&operator("ann"), None, "NOBODY");
@@ -301,7 +301,7 @@ fn audit_is_one_hash_chain_with_a_record_for_every_entry() {
 }
 
 #[test]
-fn oversized_import_reports_only_the_row_limit() {
+fn import_with_too_many_rows_reports_the_row_limit_and_no_other_errors() {
     let mut world = World::founded();
     let before = world.state.digests();
     let row = |number: usize| {

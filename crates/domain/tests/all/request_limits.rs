@@ -44,7 +44,7 @@ fn count(state: &State, is_wanted: fn(&Row) -> bool) -> usize {
 }
 
 #[test]
-fn caller_beyond_its_limit_is_served_and_no_request_runs_twice() {
+fn caller_that_exceeds_its_idempotency_record_limit_is_served_without_double_execution() {
     let mut world = World::in_session_1();
     let (busy, quiet) = (world.key("busy"), world.key("quiet"));
     assert!(matches!(
@@ -73,7 +73,7 @@ fn caller_beyond_its_limit_is_served_and_no_request_runs_twice() {
 }
 
 #[test]
-fn limit_refuses_new_requests_until_the_rules_are_raised() {
+fn full_idempotency_table_rejects_new_requests_until_the_cluster_upgrades_to_version_4() {
     let founding = cluster::Founding {
         rules_version: Some(rules::V3),
         ..founding()
@@ -91,7 +91,7 @@ fn limit_refuses_new_requests_until_the_rules_are_raised() {
 }
 
 #[test]
-fn longer_request_ttl_does_not_revive_an_expired_id() {
+fn raising_the_request_id_ttl_does_not_let_an_expired_request_run_again() {
     for (version, expected) in [(rules::V3, RAN_AGAIN), (rules::V4, TOO_OLD)] {
         let founding = cluster::Founding {
             rules_version: Some(version),
@@ -113,7 +113,7 @@ fn longer_request_ttl_does_not_revive_an_expired_id() {
 }
 
 #[test]
-fn clock_repair_removes_a_request_id_floor_set_by_the_wrong_clock() {
+fn new_request_ids_are_not_rejected_as_too_old_after_the_cluster_clock_is_set_back() {
     let mut world = World::in_session_1();
     let right = world.now.plus(MINUTE);
     world.at(right.plus(HOUR));

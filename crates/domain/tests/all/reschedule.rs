@@ -34,7 +34,7 @@ fn is_open(world: &World, hour: u64) -> bool {
 }
 
 #[test]
-fn an_open_session_is_extended_and_shortened() {
+fn timetable_update_can_extend_or_shorten_the_session_that_is_currently_open() {
     let mut world = monday_noon();
     world.done(&operator("ann"), set(&weekly("08:00", "22:00")));
     assert!(is_open(&world, 21) && !is_open(&world, 22));
@@ -45,7 +45,7 @@ fn an_open_session_is_extended_and_shortened() {
 }
 
 #[test]
-fn a_day_entry_takes_over_from_the_weekly_session_and_nobody_is_logged_out() {
+fn overriding_the_hours_of_the_current_day_in_the_timetable_logs_nobody_out() {
     for (closes, last_hour) in [("22:00", 21), ("14:00", 13)] {
         let mut world = monday_noon();
         let day = format!(
@@ -69,7 +69,7 @@ fn a_day_entry_takes_over_from_the_weekly_session_and_nobody_is_logged_out() {
 }
 
 #[test]
-fn a_session_that_has_just_closed_opens_again_when_it_is_extended() {
+fn session_that_just_closed_can_reopen_when_the_timetable_extends_its_hours() {
     let mut world = monday_noon();
     world.close(MONDAY, monday_at(20));
     world.done(&operator("ann"), set(&weekly("08:00", "22:00")));
@@ -78,7 +78,7 @@ fn a_session_that_has_just_closed_opens_again_when_it_is_extended() {
 }
 
 #[test]
-fn a_change_that_cannot_apply_is_refused_and_changes_nothing() {
+fn timetable_update_that_conflicts_with_the_current_session_is_rejected() {
     let closed_day = weekly("08:00", "20:00") + "[[day]]\ndate = 2023-06-12";
     let elsewhere = weekly("08:00", "20:00") + "centre = 'west'";
     for (timetable, closed_by_operator, cause) in [

@@ -106,7 +106,7 @@ fn noted(world: &mut World, actor: &Actor, act: Command) -> Review {
 }
 
 #[test]
-fn every_removal_of_access_by_one_person_is_listed_for_review() {
+fn every_removal_of_access_by_a_single_person_is_queued_for_review_by_another() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     let admin = world.card_token("AD1");
@@ -167,7 +167,7 @@ fn every_removal_of_access_by_one_person_is_listed_for_review() {
 }
 
 #[test]
-fn change_approved_by_two_people_needs_no_review_s34() {
+fn removal_of_access_that_two_people_approved_is_not_queued_for_later_review_s34() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     let (maker, checker) = (world.card_token("AD1"), world.card_token("AD2"));
@@ -202,7 +202,7 @@ fn change_approved_by_two_people_needs_no_review_s34() {
 }
 
 #[test]
-fn item_is_reviewed_once_and_never_by_its_author_r50() {
+fn removal_of_access_cannot_be_reviewed_by_the_person_who_made_it_r50() {
     let mut world = World::in_session_1();
     let [one, two] = [world.card_token("AD1"), world.card_token("AD2")];
     let (user, stranger) = (world.card_token("AU1"), world.card_token("BD1"));
@@ -257,7 +257,7 @@ fn item_is_reviewed_once_and_never_by_its_author_r50() {
 }
 
 #[test]
-fn operators_review_any_item_and_administrators_only_their_users_items_r9() {
+fn administrators_can_review_removals_of_access_only_for_users_of_their_own_firm_r9() {
     let mut world = World::in_session_1();
     let [one, two] = [world.card_token("AD1"), world.card_token("AD2")];
     let of_admin = noted(&mut world, &front(), suspend("AU1", Some(one))).id;
@@ -302,7 +302,7 @@ fn filled(mut world: World, half_reviewed: bool) -> World {
 }
 
 #[test]
-fn full_review_list_evicts_its_oldest_item_with_an_audit_record() {
+fn full_review_queue_evicts_its_oldest_item_and_audits_the_eviction() {
     let mut world = filled(World::in_session_1(), false);
     let oldest = waiting(&world)[0].clone();
     let admin = world.card_token("AD1");
@@ -329,7 +329,7 @@ fn full_review_list_evicts_its_oldest_item_with_an_audit_record() {
 }
 
 #[test]
-fn firm_that_fills_the_review_list_evicts_only_its_own_items() {
+fn firm_that_floods_the_review_queue_evicts_only_its_own_items() {
     let mut world = World::in_session_1();
     let other = noted(&mut world, &operator("ann"), suspend("AU1", None)).id;
     let mut world = filled(world, false);
@@ -355,7 +355,7 @@ fn firm_that_fills_the_review_list_evicts_only_its_own_items() {
 }
 
 #[test]
-fn reviewed_items_are_evicted_before_unreviewed_ones() {
+fn full_review_queue_evicts_reviewed_items_before_unreviewed_ones() {
     let mut world = filled(World::in_session_1(), true);
     let waits = waiting(&world).len();
     let before = world.rows.len();
@@ -370,7 +370,7 @@ fn reviewed_items_are_evicted_before_unreviewed_ones() {
 }
 
 #[test]
-fn branch_has_its_own_review_list_that_rollover_discards_r44() {
+fn review_queue_items_added_on_a_branch_are_discarded_at_rollover_r44() {
     let mut world = World::in_session_1();
     let main = noted(&mut world, &operator("ann"), suspend("AU1", None)).id;
     world.close("S1", SATURDAY_2000);
@@ -435,7 +435,7 @@ fn branch_has_its_own_review_list_that_rollover_discards_r44() {
 }
 
 #[test]
-fn review_list_survives_a_snapshot_and_older_snapshots_still_load() {
+fn review_queue_survives_a_snapshot() {
     let mut world = World::in_session_1();
     let act = noted(&mut world, &operator("ann"), suspend("AU1", None)).id;
     noted(&mut world, &operator("ann"), suspend_firm("B"));
@@ -463,7 +463,7 @@ fn review_list_survives_a_snapshot_and_older_snapshots_still_load() {
 }
 
 #[test]
-fn review_encoding_is_stable_and_older_end_tokens_entries_decode() {
+fn encoding_of_the_review_command_matches_golden_bytes() {
     let command = review(ReviewId(812), None);
     let text = serde_json::to_string(&command).unwrap();
     assert_eq!(text, r#"{"Account":{"Review":{"act":812,"token":null}}}"#);

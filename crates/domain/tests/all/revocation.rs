@@ -33,7 +33,7 @@ fn revealed_rejection(outcome: &Outcome) -> Rejection {
 }
 
 #[test]
-fn list_must_be_sorted_newer_and_from_an_authorised_caller_s36() {
+fn crl_is_rejected_if_it_is_outdated_or_unsorted_or_sent_by_an_unauthorised_caller_s36() {
     let mut world = World::in_session_1();
     let ann = operator("ann");
     let seventh = List {
@@ -62,7 +62,7 @@ fn list_must_be_sorted_newer_and_from_an_authorised_caller_s36() {
 }
 
 #[test]
-fn list_affects_only_its_own_authority_s36() {
+fn crl_revokes_only_cards_issued_by_its_own_ca_s36() {
     let mut world = World::in_session_1();
     let ann = operator("ann");
     // Authority 2 succeeds authority 1, and numbers its lists from 1 again.
@@ -85,7 +85,7 @@ fn list_affects_only_its_own_authority_s36() {
 }
 
 #[test]
-fn overdue_list_blocks_only_its_own_authoritys_cards_s36() {
+fn expired_crl_blocks_only_cards_issued_under_its_own_ca_s36() {
     let mut world = World::in_session_1();
     let mut policy = world.state.policy().clone();
     policy.revocation_grace_ms = 0;
@@ -126,7 +126,7 @@ fn overdue_list_blocks_only_its_own_authoritys_cards_s36() {
 }
 
 #[test]
-fn card_is_rejected_if_its_authority_lacks_a_required_list() {
+fn card_is_rejected_if_crls_are_required_and_its_ca_has_none() {
     let mut world = World::in_session_1();
     let mut policy = world.state.policy().clone();
     policy.revocation_list_required = true;
@@ -139,7 +139,7 @@ fn card_is_rejected_if_its_authority_lacks_a_required_list() {
 }
 
 #[test]
-fn list_count_is_limited_but_existing_lists_can_still_be_replaced() {
+fn at_the_maximum_number_of_crls_an_existing_one_can_be_replaced_but_none_added() {
     let ann = operator("ann");
     for (mut world, limit) in [
         (World::in_session_1().under_rules_1(), LISTS_MAX_V1),
@@ -162,7 +162,7 @@ fn list_count_is_limited_but_existing_lists_can_still_be_replaced() {
 }
 
 #[test]
-fn total_size_of_a_branchs_lists_must_fit_in_its_evidence() {
+fn branch_rejects_a_crl_that_would_exceed_its_limit_on_total_crl_size() {
     let (mut main, mut branch) = drill();
     let ann = operator("ann");
     let more_than_half = 0..u32::try_from(BRANCH_BYTES_MAX / 2 / 32).unwrap();
@@ -188,7 +188,7 @@ fn total_size_of_a_branchs_lists_must_fit_in_its_evidence() {
 }
 
 #[test]
-fn every_list_set_on_a_branch_must_be_repeated_on_the_main_line() {
+fn every_crl_loaded_on_a_branch_must_be_repeated_on_the_main_line() {
     let mut main = World::in_session_1();
     let ann = operator("ann");
     let before = revocation_list(3, 1, main.now, &[3]);
@@ -219,7 +219,7 @@ fn every_list_set_on_a_branch_must_be_repeated_on_the_main_line() {
 }
 
 #[test]
-fn a_node_sets_a_list_only_under_rules_3_and_never_an_older_one() {
+fn node_can_store_a_crl_only_from_rules_version_3_and_never_an_older_crl() {
     let mut world = World::in_session_1();
     let seventh = revocation_list(1, 7, world.now, &[1]);
     world.done(&node(), set(&seventh));

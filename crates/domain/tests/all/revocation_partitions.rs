@@ -69,7 +69,7 @@ fn with_entries(count: usize, now: UnixMs) -> List {
 }
 
 #[test]
-fn a_list_replaces_only_its_own_partition_s36() {
+fn new_crl_replaces_only_the_crl_for_the_same_distribution_point_s36() {
     let mut world = World::in_session_1();
     let now = world.now;
     set(&mut world, &partition(1, 5, now, &[3]));
@@ -85,7 +85,7 @@ fn a_list_replaces_only_its_own_partition_s36() {
 }
 
 #[test]
-fn an_overdue_partition_stops_only_the_cards_that_it_covers_s36() {
+fn expired_crl_blocks_only_cards_that_name_its_distribution_point_s36() {
     let mut world = without_grace(false);
     let (now, next_update) = (world.now, world.now.plus(HOUR));
     let short = List {
@@ -109,7 +109,7 @@ fn an_overdue_partition_stops_only_the_cards_that_it_covers_s36() {
 }
 
 #[test]
-fn required_lists_must_cover_the_cards_point_kind_and_every_reason() {
+fn if_crls_are_required_a_card_is_rejected_until_they_cover_all_its_revocation_reasons() {
     let mut world = without_grace(true);
     let now = world.now;
     let limited = |scope, reasons| {
@@ -149,7 +149,7 @@ fn crl_numbers_of_up_to_20_octets_are_ordered_by_value() {
 }
 
 #[test]
-fn the_largest_list_fits_the_size_that_the_log_allows_for_it() {
+fn largest_accepted_crl_fits_the_space_reserved_for_it_in_the_raft_log() {
     let mut world = World::in_session_1();
     let mut list = with_entries(REVOKED_MAX + 1, world.now);
     let refused = world.rejected(&operator("ann"), command(&list));
@@ -161,7 +161,7 @@ fn the_largest_list_fits_the_size_that_the_log_allows_for_it() {
 }
 
 #[test]
-fn rules_1_refuses_lists_that_release_0_1_0_would_apply_differently() {
+fn partitioned_or_very_large_crls_are_rejected_by_a_cluster_still_on_rules_version_1() {
     let mut world = World::in_session_1().under_rules_1();
     let now = world.now;
     let long = List {
@@ -181,7 +181,7 @@ fn rules_1_refuses_lists_that_release_0_1_0_would_apply_differently() {
 }
 
 #[test]
-fn another_partition_does_not_count_as_repeating_a_branchs_list() {
+fn must_repeat_item_for_a_crl_is_not_satisfied_by_a_crl_for_another_distribution_point() {
     let (mut main, mut branch) = drill();
     let list = partition(1, 1, branch.now, &[3]);
     set(&mut branch, &list);

@@ -63,7 +63,7 @@ fn rollover_needs_every_must_repeat_item_repeated_or_waived() {
 }
 
 #[test]
-fn rehash_on_a_branch_is_discarded_and_not_counted_as_a_change_r44_s21() {
+fn password_rehash_on_a_branch_is_discarded_without_being_reported_as_a_change_r44_s21() {
     let (mut main, mut branch) = drill();
     let method = domain::auth::factor::Method::Smartcard;
     let kept = main.state.account(&id("AU1")).cloned();
@@ -83,7 +83,7 @@ fn rehash_on_a_branch_is_discarded_and_not_counted_as_a_change_r44_s21() {
 }
 
 #[test]
-fn invalid_reply_is_reported_before_unanswered_or_unrepeated_items() {
+fn rollover_reports_an_invalid_waiver_before_it_reports_unresolved_must_repeat_items() {
     let (mut main, mut branch) = drill();
     branch.suspend(&operator("ann"), None, "AU1");
     branch.suspend(&operator("ann"), None, "AU2");
@@ -129,7 +129,7 @@ fn invalid_reply_is_reported_before_unanswered_or_unrepeated_items() {
 }
 
 #[test]
-fn automatic_rollover_places_holds_for_unanswered_items() {
+fn automatic_rollover_puts_accounts_with_unanswered_must_repeat_items_on_hold() {
     let (mut main, mut branch) = drill();
     branch.suspend(&operator("ann"), None, "AU2");
     close_both(&mut main, &mut branch);
@@ -169,7 +169,7 @@ fn automatic_rollover_places_holds_for_unanswered_items() {
 }
 
 #[test]
-fn evidence_of_another_boundary_is_refused() {
+fn rollover_rejects_branch_evidence_that_names_a_different_boundary() {
     let (mut main, mut branch) = drill();
     close_both(&mut main, &mut branch);
     let mut evidence = branch.evidence();
@@ -182,7 +182,7 @@ fn evidence_of_another_boundary_is_refused() {
 }
 
 #[test]
-fn compromised_card_password_counts_as_repeated_after_a_suspension() {
+fn suspending_the_account_satisfies_the_must_repeat_item_for_a_stolen_card_password() {
     let (mut main, mut branch) = drill();
     let card = LandingOption::SmartcardOnlineAndReports;
     branch.login("AU2", card, "friday");
@@ -220,7 +220,7 @@ fn same_change_made_ten_times_gives_one_must_repeat_item() {
 }
 
 #[test]
-fn evidence_found_after_an_abandonment_is_attached_with_its_items() {
+fn must_repeat_items_of_an_abandoned_branch_still_become_holds_if_they_arrive_later() {
     let (mut main, mut branch) = drill();
     branch.suspend(&operator("ann"), None, "AU2");
     close_both(&mut main, &mut branch);
@@ -243,7 +243,7 @@ fn evidence_found_after_an_abandonment_is_attached_with_its_items() {
 }
 
 #[test]
-fn evidence_with_a_closing_time_far_in_the_future_is_rejected() {
+fn rollover_rejects_branch_evidence_whose_closing_time_is_far_in_the_future() {
     let (mut main, mut branch) = drill();
     close_both(&mut main, &mut branch);
     let mut evidence = branch.evidence();

@@ -23,7 +23,7 @@ fn under_version_1() -> World {
 }
 
 #[test]
-fn commands_of_version_2_wait_until_the_rules_are_raised() {
+fn commands_added_in_rules_version_2_are_rejected_until_the_cluster_upgrades_to_it() {
     let drill = "[[day]]\ndate = 2023-06-12\n[[day.session]]\nid = 'd'\ncentre = 'west'\n\
                  opens = '21:00'\ncloses = '22:00'\npurpose = 'drill'";
     let policy = Command::SetPolicy {
@@ -47,7 +47,7 @@ fn commands_of_version_2_wait_until_the_rules_are_raised() {
 }
 
 #[test]
-fn audit_records_have_typed_facts_only_from_version_5() {
+fn audit_records_get_structured_fields_only_after_the_upgrade_to_rules_version_5() {
     for (to, expected) in [(rules::V4, false), (rules::V5, true)] {
         let mut world = under_version_1();
         let raise = cluster::Command::RaiseRules { to };
@@ -68,7 +68,7 @@ fn audit_records_have_typed_facts_only_from_version_5() {
 }
 
 #[test]
-fn version_1_replays_a_timetable_change_without_moving_the_open_session() {
+fn cluster_on_rules_version_1_does_not_apply_a_timetable_update_to_the_open_session() {
     let mut world = under_version_1();
     world.start("day-2023-06-12", MONDAY_0800);
     world.done(&operator("ann"), set(&weekly("08:00", "09:00")));
@@ -76,13 +76,14 @@ fn version_1_replays_a_timetable_change_without_moving_the_open_session() {
 }
 
 #[test]
-fn next_totp_step_is_accepted_only_as_early_as_the_policy_allows_s8() {
+fn next_totp_code_is_accepted_early_only_within_the_clock_skew_that_the_policy_allows_s8() {
     for (early_ms, before_step_ms, accepted) in [
         (0, 4_000, false),
         (5_000, 4_000, true),
         (5_000, 8_000, false),
     ] {
-        let mut world = World::in_session_1();
+        // Only versions before 5 raise the floor at a close.
+        let mut world = World::in_session_1_under(rules::V4);
         world.set_policy(Policy {
             totp_early_ms: early_ms,
             ..Policy::default()

@@ -56,7 +56,7 @@ fn outside(terms: &Terms) -> Rejection {
 }
 
 #[test]
-fn script_switches_over_and_back_using_one_run_each() {
+fn each_switchover_by_a_script_counts_against_its_authorised_number_of_runs() {
     let mut world = scripted();
     let both = terms_for(&world, ScriptOperation::SwitchOver, 2);
     granted(&mut world, &both);
@@ -84,7 +84,7 @@ fn script_switches_over_and_back_using_one_run_each() {
 }
 
 #[test]
-fn script_switchover_needs_a_current_grant_for_the_same_plan() {
+fn script_cannot_switch_over_without_a_current_authorisation_for_that_operation() {
     let refused = |world: &mut World| {
         let refused = world.rejected(&script_actor(), switch("west"));
         assert!(world.state.centres().unwrap().switch.is_none());
@@ -124,7 +124,7 @@ fn script_switchover_needs_a_current_grant_for_the_same_plan() {
 }
 
 #[test]
-fn switchover_invalidates_a_grant_for_a_session_without_a_fixed_centre() {
+fn switchover_voids_a_script_authorisation_for_a_session_that_follows_the_primary() {
     let mut world = scripted();
     let monday = session("day-2023-06-12");
     let east = CentreName::parse("east").unwrap();
@@ -141,7 +141,7 @@ fn switchover_invalidates_a_grant_for_a_session_without_a_fixed_centre() {
 }
 
 #[test]
-fn r41_unplanned_open_by_a_script_uses_one_run_at_adoption() {
+fn r41_script_that_opens_a_session_without_the_primary_uses_up_one_authorised_run() {
     let mut main = scripted();
     let once = terms_for(&main, ScriptOperation::OpenUnplanned, 1);
     granted(&mut main, &once);
@@ -156,7 +156,7 @@ fn r41_unplanned_open_by_a_script_uses_one_run_at_adoption() {
 }
 
 #[test]
-fn unplanned_open_by_a_script_is_rejected_outside_its_grant() {
+fn script_cannot_open_a_session_without_the_primary_unless_authorised_for_that() {
     let refused = |world: &World, at| order_by(script_actor(), &world.state, at).unwrap_err();
     let mut world = scripted();
     assert_eq!(refused(&world, SATURDAY_2200), Rejection::NotGranted);

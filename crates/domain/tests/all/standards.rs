@@ -106,7 +106,7 @@ fn new_cluster_has_no_default_accounts_s27() {
 }
 
 #[test]
-fn token_lifetime_is_limited_by_idle_timeout_session_and_policy_s31() {
+fn token_expires_when_idle_for_too_long_or_when_the_session_ends_s31() {
     let mut world = World::in_session_1();
     let policy = world.state.policy().clone();
     assert_eq!(policy.token_idle_ms, 15 * MINUTE);
@@ -170,7 +170,7 @@ fn administrator_can_end_tokens_only_within_the_same_firm_s33() {
 }
 
 #[test]
-fn login_needs_the_second_factor_of_its_own_method_s38() {
+fn card_login_rejects_an_otp_as_second_factor_and_otp_login_rejects_a_card_s38() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     for (option, password) in [
@@ -192,7 +192,7 @@ fn login_needs_the_second_factor_of_its_own_method_s38() {
 }
 
 #[test]
-fn each_token_records_the_channel_of_its_one_time_password_s40() {
+fn token_records_whether_its_otp_came_from_an_app_or_from_email_s40() {
     let mut world = World::in_session_1();
     world.initiate("AU1", "first", false);
     world.initiate("AU2", "first", true);
@@ -211,7 +211,7 @@ fn each_token_records_the_channel_of_its_one_time_password_s40() {
 }
 
 #[test]
-fn every_login_option_has_the_same_rate_limit_s37() {
+fn every_kind_of_login_has_the_same_rate_limit_s37() {
     let mut waits = Vec::new();
     for option in LANDING_OPTIONS {
         let mut world = World::in_session_1();
@@ -235,7 +235,7 @@ fn every_login_option_has_the_same_rate_limit_s37() {
 }
 
 #[test]
-fn each_portal_offers_a_phishing_resistant_card_login_s35() {
+fn both_the_user_and_the_administrator_application_offer_smartcard_login_s35() {
     for portal in [Portal::Ccms, Portal::Dms] {
         let by_card = LANDING_OPTIONS
             .iter()

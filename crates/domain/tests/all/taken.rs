@@ -40,7 +40,7 @@ fn switch(world: &World, who: &str) -> Switch {
 }
 
 #[test]
-fn disabling_a_method_takes_one_person_and_enabling_it_takes_two() {
+fn disabling_a_login_method_takes_one_person_and_enabling_it_takes_two() {
     let mut world = World::in_session_1();
     let (maker, checker) = (world.card_token("AD1"), world.card_token("AD2"));
     world.done(&front(), disable_card("AU1", Some(maker), None));
@@ -79,7 +79,7 @@ fn disabling_a_method_takes_one_person_and_enabling_it_takes_two() {
 }
 
 #[test]
-fn admin_disables_only_own_users_methods_and_cannot_postpone_it_afterwards() {
+fn administrator_can_disable_login_methods_only_for_users_of_their_own_firm() {
     let mut world = World::in_session_1();
     let admin = world.card_token("AD1");
     for who in ["BU1", "AD2", "NOBODY"] {
@@ -104,7 +104,7 @@ fn admin_disables_only_own_users_methods_and_cannot_postpone_it_afterwards() {
 }
 
 #[test]
-fn a_method_switched_off_on_a_branch_must_be_repeated() {
+fn login_method_disabled_on_a_branch_goes_on_the_must_repeat_list() {
     let mut world = World::in_session_1();
     world.close("S1", SATURDAY_2000);
     world.open_session_2(SATURDAY_2000);
@@ -116,7 +116,7 @@ fn a_method_switched_off_on_a_branch_must_be_repeated() {
 }
 
 #[test]
-fn ending_one_token_leaves_all_other_tokens_valid_s33() {
+fn revoking_one_token_leaves_all_other_tokens_valid_s33() {
     let mut world = World::in_session_1();
     let admin = world.card_token("AD1");
     let [one, two] = [world.card_token("AU1"), world.card_token("AU1")];
@@ -195,7 +195,7 @@ fn branch_and_main_line_have_separate_revocation_lists() {
 }
 
 #[test]
-fn unchecked_login_attempts_are_audited_as_counts_per_address() {
+fn login_attempts_rejected_without_a_password_check_are_audited_as_counts_per_ip_address() {
     let mut world = World::in_session_1();
     let at: IpAddr = "203.0.113.9".parse().unwrap();
     let counts = vec![(Some(at), 17), (None, 4)];

@@ -62,7 +62,7 @@ fn windows(calendar: &Calendar, date: &str) -> Vec<(UnixMs, UnixMs)> {
 }
 
 #[test]
-fn stored_offsets_match_the_tz_database_in_every_zone() {
+fn stored_utc_offsets_match_the_tz_database_in_every_time_zone() {
     for name in jiff::tz::db().available() {
         let (zone, expected) = (
             Zone::named(name.as_str()).unwrap(),
@@ -93,7 +93,7 @@ fn stored_offsets_match_the_tz_database_in_every_zone() {
 }
 
 #[test]
-fn weekly_time_skipped_by_daylight_saving_maps_to_the_clock_change() {
+fn weekly_session_time_in_the_daylight_saving_gap_moves_to_the_moment_the_clocks_change() {
     // On 29 March 2026, London's clocks go from 01:00 to 02:00.
     let rules = [
         rule("a", "Sun", "00:00", "01:15"),
@@ -110,7 +110,7 @@ fn weekly_time_skipped_by_daylight_saving_maps_to_the_clock_change() {
 }
 
 #[test]
-fn dated_session_time_skipped_by_daylight_saving_is_rejected() {
+fn session_on_a_fixed_date_is_rejected_if_its_time_falls_in_the_daylight_saving_gap() {
     let file = LONDON.to_owned() + &drill_on("2026-03-28", "d", "23:00", "01:30");
     assert_eq!(
         refusal(&file),
@@ -146,7 +146,7 @@ fn an_overnight_session_is_an_hour_shorter_in_spring_and_longer_in_autumn() {
 }
 
 #[test]
-fn a_day_whose_midnight_is_skipped_starts_at_the_change() {
+fn day_starts_at_one_am_when_daylight_saving_skips_midnight() {
     let zone = Zone::named("America/Sao_Paulo").unwrap();
     let start = zone.start_of(day("2018-11-04")).unwrap();
     assert_eq!(zone.format(start), "2018-11-04 01:00:00-02:00");
@@ -154,7 +154,7 @@ fn a_day_whose_midnight_is_skipped_starts_at_the_change() {
 }
 
 #[test]
-fn a_drill_after_midnight_interrupts_the_overnight_session() {
+fn drill_after_midnight_splits_the_overnight_business_session_in_two() {
     let file = rule("n", "Mon", "22:00", "06:00") + &drill_on("2023-06-13", "d", "01:00", "02:00");
     let calendar = parsed(&file);
     let (mut at, mut ids) = (MONDAY_0800, Vec::new());
@@ -172,7 +172,7 @@ fn a_drill_after_midnight_interrupts_the_overnight_session() {
 }
 
 #[test]
-fn overnight_sessions_are_explicit_and_do_not_overlap_the_next_day() {
+fn session_that_crosses_midnight_must_be_marked_overnight_and_not_overlap_the_next_one() {
     let night = rule("n", "Sun", "22:00", "06:00");
     assert!(refusal(&night.replace("true", "false")).contains("add overnight = true"));
     assert!(refusal(&night.replace("06:00", "23:00")).contains("more than a day"));
@@ -182,7 +182,7 @@ fn overnight_sessions_are_explicit_and_do_not_overlap_the_next_day() {
 }
 
 #[test]
-fn the_weekend_decides_the_next_business_day() {
+fn next_business_day_skips_the_configured_weekend_days() {
     let thursday = day("2026-01-01");
     for (weekend, next) in [("['Fri', 'Sat']", "2026-01-04"), ("[]", "2026-01-02")] {
         let calendar = parsed(&format!("weekend = {weekend}"));
@@ -195,7 +195,7 @@ fn the_weekend_decides_the_next_business_day() {
 }
 
 #[test]
-fn naming_the_defaults_does_not_change_the_stored_calendar() {
+fn timetable_that_spells_out_the_default_settings_equals_one_that_omits_them() {
     let named = "zone = 'Asia/Hong_Kong'\nweekend = ['Sun', 'Sat']\nalways_open = false\n";
     let calendar = parsed(&format!("{named}{TIMETABLE}"));
     assert_eq!(calendar, crate::world::calendar());
@@ -203,7 +203,7 @@ fn naming_the_defaults_does_not_change_the_stored_calendar() {
 }
 
 #[test]
-fn new_timetable_keys_need_rules_version_3() {
+fn time_zone_and_overnight_settings_need_a_cluster_upgraded_to_rules_version_3() {
     let mut world = World::empty();
     let founding = Box::new(cluster::Founding {
         rules_version: Some(rules::V2),
@@ -227,7 +227,7 @@ fn new_timetable_keys_need_rules_version_3() {
 }
 
 #[test]
-fn outdated_zone_rules_apply_with_a_warning_until_the_timetable_is_replaced() {
+fn stored_time_zone_offsets_that_differ_from_the_tz_database_stay_in_use_with_a_warning() {
     let current = parsed(&(LONDON.to_owned() + &rule("day", "Mon", "08:00", "20:00")));
     let mut stored = current.clone();
     let Zone::Rules(rules) = &mut stored.zone else {
@@ -248,7 +248,7 @@ fn outdated_zone_rules_apply_with_a_warning_until_the_timetable_is_replaced() {
 }
 
 #[test]
-fn links_and_holidays_begin_at_local_midnight() {
+fn holidays_and_web_link_release_dates_begin_at_midnight_in_the_configured_time_zone() {
     let link = "[[link]]\nid = 'a'\ntext = 'A'\nurl = 'https://example.com/'\nfrom = 2026-06-02";
     let calendar = parsed(&format!("{LONDON}{link}"));
     let midnight = utc("2026-06-01T23:00");
@@ -261,7 +261,7 @@ fn links_and_holidays_begin_at_local_midnight() {
 }
 
 #[test]
-fn times_in_a_message_are_converted_and_other_text_is_kept() {
+fn timestamps_inside_a_message_are_converted_to_the_configured_time_zone() {
     let zone = Zone::named("america/st_johns").unwrap();
     assert_eq!(zone.name(), "America/St_Johns");
     assert_eq!(

@@ -108,7 +108,7 @@ fn business_sessions_follow_the_primary_through_switchovers() {
 }
 
 #[test]
-fn a_session_at_a_lost_centre_is_an_error_until_it_is_moved() {
+fn timetable_check_reports_sessions_scheduled_at_a_lost_centre_until_they_are_moved() {
     let mut world = with_a_monday();
     assert_eq!(centre_findings(&world), []);
     promoted(&mut world);
@@ -137,7 +137,7 @@ fn a_session_at_a_lost_centre_is_an_error_until_it_is_moved() {
 }
 
 #[test]
-fn past_and_started_sessions_are_neither_moved_nor_reported() {
+fn promotion_neither_moves_nor_warns_about_sessions_that_are_past_or_already_started() {
     let mut world = with_a_monday();
     world.start("S1", SATURDAY_1800);
     world.close("S1", SATURDAY_2000);
@@ -149,7 +149,7 @@ fn past_and_started_sessions_are_neither_moved_nor_reported() {
 }
 
 #[test]
-fn a_session_at_a_centre_without_nodes_is_neither_approved_nor_opened() {
+fn session_at_a_centre_that_has_no_nodes_cannot_be_approved_or_opened() {
     let mut world = with_a_monday();
     promoted(&mut world);
     let before = world.state.digests().account;

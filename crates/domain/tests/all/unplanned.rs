@@ -66,7 +66,7 @@ fn phase(world: &World) -> Phase {
 }
 
 #[test]
-fn i1_unplanned_branch_starts_from_current_state_and_invalidates_tokens() {
+fn i1_branch_opened_without_the_primary_starts_from_the_current_main_line_state() {
     let mut main = World::in_session_1();
     let card = domain::auth::portal::LandingOption::SmartcardOnlineAndReports;
     main.login("AU1", card, "friday");
@@ -101,7 +101,7 @@ fn i1_unplanned_branch_starts_from_current_state_and_invalidates_tokens() {
 }
 
 #[test]
-fn unplanned_start_is_rejected_for_wrong_genesis_line_or_caller() {
+fn opening_a_branch_without_the_primary_rejects_a_wrong_genesis_digest_or_caller() {
     let mut main = approved();
     let order = order(&main.state, SATURDAY_2200).unwrap();
     assert_eq!(main.rejected(&node(), begin(&order)), Rejection::BranchOnly);
@@ -121,7 +121,7 @@ fn unplanned_start_is_rejected_for_wrong_genesis_line_or_caller() {
 }
 
 #[test]
-fn unplanned_open_needs_approvals_valid_at_last_contact_with_primary_s34() {
+fn opening_without_the_primary_needs_approvals_that_were_valid_at_last_contact_s34() {
     let mut main = World::in_session_1();
     main.close("S1", SATURDAY_2000);
     let none = Rejection::NotApproved { have: 0, need: 2 };
@@ -137,7 +137,7 @@ fn unplanned_open_needs_approvals_valid_at_last_contact_with_primary_s34() {
 }
 
 #[test]
-fn main_line_adopts_an_unplanned_session_once_and_rolls_it_over_i4_i8_i10() {
+fn session_opened_without_the_primary_is_later_recorded_once_and_rolled_over_i4_i8_i10() {
     let mut main = approved();
     let order = order(&main.state, SATURDAY_2200).unwrap();
     let mut branch = serving(&main, &order);
@@ -185,7 +185,7 @@ fn main_line_adopts_an_unplanned_session_once_and_rolls_it_over_i4_i8_i10() {
 }
 
 #[test]
-fn adoption_does_not_interrupt_a_session_at_the_primary() {
+fn learning_of_a_branch_opened_while_cut_off_does_not_interrupt_the_session_at_the_primary() {
     let mut main = approved();
     let order = order(&main.state, SATURDAY_2200).unwrap();
     let mut branch = serving(&main, &order);
@@ -214,7 +214,7 @@ fn adoption_does_not_interrupt_a_session_at_the_primary() {
 }
 
 #[test]
-fn adoption_overrides_the_primarys_own_opening_unless_it_was_confirmed() {
+fn branch_opened_without_the_primary_overrides_an_unconfirmed_opening_by_the_primary() {
     let mut main = approved();
     let order = order(&main.state, SATURDAY_2200).unwrap();
     main.at(SATURDAY_2200);
@@ -252,7 +252,7 @@ fn adoption_overrides_the_primarys_own_opening_unless_it_was_confirmed() {
 }
 
 #[test]
-fn entries_missing_from_the_main_line_are_reported_in_plan_and_audit() {
+fn entries_that_a_branch_started_from_but_the_main_line_lacks_are_reported_as_lost() {
     let mut main = approved();
     let kept = order(&main.state, SATURDAY_2200).unwrap();
     let used = |index| UncommittedChange {

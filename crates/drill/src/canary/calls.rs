@@ -1,4 +1,4 @@
-//! The calls of `CanaryService`, sent to whichever centre serves.
+//! The calls of `CanaryService`, sent to whichever centre serves, or to a shadow branch.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,7 +14,10 @@ use proto::operator::v1::{
     ChangeCanaryPasswordRequest, ConfirmCanaryInitiationRequest, GetCanariesRequest,
     GetCanariesResponse, LogInCanaryRequest, LogInCanaryResponse, ServedBy,
 };
-use tonic::Status;
+use server::transport::gate;
+use tonic::metadata::MetadataValue;
+use tonic::transport::Channel;
+use tonic::{Request, Response, Status};
 
 use super::secrets::Credentials;
 use toolkit::args::Connection;
@@ -30,6 +33,8 @@ pub(crate) struct CanaryClient {
     /// Follows the cluster's clock, because TOTP codes and request ids must fit it.
     ids: RequestIds,
     clock_known: Arc<AtomicBool>,
+    /// Whether calls go to a shadow drill's branch instead of the serving line.
+    is_shadow: bool,
 }
 
 impl CanaryClient {
@@ -49,6 +54,7 @@ impl CanaryClient {
             pool: Pool::new(endpoints),
             ids: RequestIds::default(),
             clock_known: Arc::default(),
+            is_shadow: false,
         })
     }
 
@@ -65,6 +71,32 @@ impl CanaryClient {
         }
     }
 
+    /// The connections to `centre`, for calls to the shadow branch that runs there.
+    pub(super) fn on_shadow_branch(&self, centre: &str) -> Self {
+        Self {
+            pool: self.pool.in_centre(centre),
+            is_shadow: true,
+            ..self.clone()
+        }
+    }
+
+    async fn send<M, T, F, Fut>(&self, pool: &Pool, message: M, call: F) -> Result<T, Error>
+    where
+        M: Clone,
+        F: Fn(Channel, Request<M>) -> Fut,
+        Fut: Future<Output = Result<Response<T>, Status>>,
+    {
+        let is_shadow = self.is_shadow;
+        let addressed = move |channel: Channel, mut request: Request<M>| {
+            if is_shadow {
+                let line = MetadataValue::from_static(gate::SHADOW);
+                request.metadata_mut().insert(gate::LINE, line);
+            }
+            call(channel, request)
+        };
+        pool.send(message, addressed).await
+    }
+
     /// The cluster's time.
     pub(crate) fn now(&self) -> UnixMs {
         UnixMs(self.ids.now_ms())
@@ -74,7 +106,7 @@ impl CanaryClient {
     pub(crate) async fn status(&self, token: Option<&str>) -> Result<GetCanariesResponse, Error> {
         let pool = token.map_or_else(|| self.pool.clone(), |token| self.pool.with_token(token));
         let call = rpc!(CanaryServiceClient::get_canaries);
-        let status = pool.send(GetCanariesRequest {}, call).await?;
+        let status = self.send(&pool, GetCanariesRequest {}, call).await?;
         let time = wire::unix_ms(status.clock_time.as_ref()).0;
         // A slow response must not set the clock back.
         match self.clock_known.swap(true, Ordering::Relaxed) {
@@ -93,7 +125,7 @@ impl CanaryClient {
             user_id: user_id.to_owned(),
         };
         let call = rpc!(CanaryServiceClient::begin_canary_initiation);
-        self.pool.send(message, call).await
+        self.send(&self.pool, message, call).await
     }
 
     pub(super) async fn confirm_initiation(
@@ -109,7 +141,7 @@ impl CanaryClient {
             new_password: account.password.clone(),
         };
         let call = rpc!(CanaryServiceClient::confirm_canary_initiation);
-        self.pool.send(message, call).await.map(drop)
+        self.send(&self.pool, message, call).await.map(drop)
     }
 
     /// Logs in with `password` and the account's code for `step`.
@@ -126,7 +158,7 @@ impl CanaryClient {
             code: code(account, step)?,
         };
         let call = rpc!(CanaryServiceClient::log_in_canary);
-        self.pool.at_most_once().send(message, call).await
+        self.send(&self.pool.at_most_once(), message, call).await
     }
 
     pub(super) async fn change_password(
@@ -142,11 +174,12 @@ impl CanaryClient {
         };
         let pool = self.pool.with_token(token);
         let call = rpc!(CanaryServiceClient::change_canary_password);
-        pool.send(message, call).await.map(drop)
+        self.send(&pool, message, call).await.map(drop)
     }
 }
 
-fn code(account: &Credentials, step: u64) -> Result<String, Error> {
+/// The code that the account's authenticator shows during `step`.
+pub(super) fn code(account: &Credentials, step: u64) -> Result<String, Error> {
     let code = Seed::parse(&account.seed)
         .ok()
         .and_then(|seed| totp::code(&seed, Parameters::default(), step).ok());

@@ -4,8 +4,10 @@
 //! Each step reads the serving line before it acts and saves its result, so it can be killed at any
 //! point and run again.
 
+mod browser;
 pub(super) mod calls;
 pub(super) mod secrets;
+mod shadow;
 
 use std::path::Path;
 use std::time::Duration;
@@ -13,32 +15,35 @@ use std::time::Duration;
 use credential::SystemEntropy;
 use credential::secret::Token;
 use domain::access::canary::ACCOUNTS;
-use domain::auth::totp::{STEP_MS, step};
+use domain::auth::totp::step;
 use domain::{AccountId, UnixMs};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use proto::operator::v1::{GetCanariesResponse, LogInCanaryResponse};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
+pub(crate) use self::browser::DrillPortal;
 use self::calls::{CanaryClient, account_in, is_main};
-use self::secrets::{Credentials, Secrets, SecretsFile};
+use self::secrets::{Credentials, HeldToken, Secrets, SecretsFile};
+use evidence::Proof;
 use toolkit::args::Connection;
 use toolkit::exit::Failure;
 use toolkit::render::refusal::{self, RequestKind};
-use toolkit::render::wire;
 
 /// Added to `--timeout`: a step may have to wait twice for the next 30-second TOTP code.
 const TOTP_WAIT: Duration = Duration::from_secs(75);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// How long to watch for another drill's prober, which logs in every second.
+const IN_USE_WATCH: Duration = Duration::from_secs(3);
 /// How many accounts are set up at once.
 const SET_UP_CONCURRENCY: usize = 4;
-/// The previous step's code is used only while it stays valid for at least this long.
-const CODE_MARGIN_MS: u64 = 10_000;
+const MAY_HAVE_EXPIRED: &str = "the token may have expired by then";
 /// Refusals that end when the serving line has settled, or that a new request id avoids.
-const TEMPORARY_REASONS: [&str; 8] = [
+const TEMPORARY_REASONS: [&str; 9] = [
     "ALREADY_DONE",
     "BRANCH_OPEN",
     "CENTRE_NOT_SERVING",
+    "CODES_PAUSED",
     "HASHING_QUEUE_FULL",
     "LINE_CHANGED",
     "PROCEDURE_ENDED",
@@ -57,6 +62,28 @@ pub struct CanaryCheck {
     pub detail: String,
     /// When, by the cluster's clock.
     pub at: UnixMs,
+    /// Why the check could not have failed, if so. It then proves nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub untested: Option<String>,
+}
+
+impl CanaryCheck {
+    /// The check as a claim of the evidence.
+    #[must_use]
+    pub fn to_proof(&self) -> Proof {
+        let proof = Proof::from_check(&self.name, &self.detail, self.passed);
+        match &self.untested {
+            Some(why) => proof.not_tested(why),
+            None => proof,
+        }
+    }
+
+    fn untested_if(self, is_untested: bool, why: &str) -> Self {
+        Self {
+            untested: is_untested.then(|| why.to_owned()),
+            ..self
+        }
+    }
 }
 
 /// Why one attempt at a step did not finish.
@@ -129,6 +156,26 @@ impl Canary {
         Ok(())
     }
 
+    /// Refuses if another drill's runner, on any machine, is setting the canaries up or logging
+    /// them in. Both spend TOTP steps, so it watches those. It changes nothing.
+    pub(crate) async fn require_unused(&self) -> Result<(), Failure> {
+        let before = self.used_steps().await?;
+        // A set-up spends the previous step, and the next step may have begun since.
+        let recent = step(self.client.now()).saturating_sub(2);
+        if before.values().all(|used| *used < recent) {
+            return Ok(());
+        }
+        sleep(IN_USE_WATCH).await;
+        if self.used_steps().await? == before {
+            return Ok(());
+        }
+        let what = "another drill is using the canaries; nothing was changed";
+        Err(Failure::pre_check(what).next(
+            "wait for that drill to end, or cancel a shadow drill with tidemark session abandon; \
+             then run this command again",
+        ))
+    }
+
     /// Before the boundary: resets all canaries on the main line and sets up their 2FA.
     ///
     /// # Errors
@@ -147,6 +194,7 @@ impl Canary {
             proof,
             branch_password: new_password(),
             branch_token: None,
+            main_token: None,
             pool,
             set_up: self.check("canary-set-up", true, detail),
             on_branch: None,
@@ -170,6 +218,14 @@ impl Canary {
             ..self.file.require()?
         })?;
         Ok(check)
+    }
+
+    /// At the close: keeps a later token from the branch, whose refusal expiry cannot explain.
+    pub(crate) fn keep_branch_token(&self, token: HeldToken) -> Result<(), Failure> {
+        self.file.save(&Secrets {
+            branch_token: Some(token),
+            ..self.file.require()?
+        })
     }
 
     /// After the rollover: the old password must work, and the new one and the token must fail.
@@ -204,9 +260,10 @@ impl Canary {
         self.file.dir()
     }
 
-    /// The accounts that the prober uses. The checks use a separate one.
+    /// The accounts that the prober uses. The checks use others, so that no code is spent twice.
     pub(super) fn pool(&self) -> Result<Vec<Credentials>, Failure> {
-        Ok(self.file.require()?.pool)
+        let accounts = self.file.require()?.pool.into_iter();
+        Ok(accounts.skip(shadow::RESERVED_ACCOUNTS).collect())
     }
 
     /// Boxed, so that the callers' futures stay small.
@@ -231,6 +288,7 @@ impl Canary {
             passed,
             detail,
             at: self.client.now(),
+            untested: None,
         }
     }
 
@@ -258,12 +316,21 @@ impl Canary {
             seed: begun.secret_base32,
         };
         // Confirming with the previous step leaves the current one for the first login.
-        let earliest = step(self.client.now().plus(CODE_MARGIN_MS).minus(STEP_MS));
-        let step = earliest.max(floor + 1);
-        self.client
-            .confirm_initiation(begun.initiation_id, &account, step)
-            .await?;
-        Ok(account)
+        let previous = step(self.client.now()).saturating_sub(1).max(floor + 1);
+        let confirm = self
+            .client
+            .confirm_initiation(begun.initiation_id, &account, previous);
+        let Err(error) = confirm.await else {
+            return Ok(account);
+        };
+        // The code is too old if the next step has begun meanwhile. The read updates the clock.
+        self.client.status(None).await?;
+        if step(self.client.now()) > previous + 1 {
+            return Err(StepError::not_yet(
+                "the authenticator code expired before it was checked",
+            ));
+        }
+        Err(error.into())
     }
 
     /// The current TOTP step, once it is above `spent`.
@@ -293,7 +360,7 @@ impl Canary {
         match self.client.log_in(account, password, step).await {
             Ok(login) => Ok(Some(login)),
             Err(error) if error.is("CREDENTIALS_REJECTED") => {
-                // A session may have closed in the meantime, which invalidates the current code.
+                // Before rules version 5, a raised floor is reported like a wrong code.
                 if self.client.status(None).await?.totp_floor >= step {
                     return Err(StepError::not_yet("the serving line keeps changing"));
                 }
@@ -309,7 +376,7 @@ impl Canary {
         let mut secrets = self.file.require()?;
         let account = secrets.proof.clone();
         let user_id = &account.user_id;
-        let held = secrets.branch_token.clone().map(|(token, _)| token);
+        let held = secrets.branch_token.as_ref().map(|it| it.text().to_owned());
         let status = self.client.status(held.as_deref()).await?;
         if is_main(status.served_by.as_ref()) {
             return Err(no_branch());
@@ -324,6 +391,7 @@ impl Canary {
                     true => &secrets.branch_password,
                     false => &account.password,
                 };
+                let began = self.client.now();
                 let Some(login) = self.log_in(&account, password, step).await? else {
                     let detail = format!("the login of {user_id} was rejected {place}");
                     return Ok(self.check(NAME, false, detail));
@@ -332,8 +400,7 @@ impl Canary {
                 if is_main(login.served_by.as_ref()) {
                     return Err(no_branch());
                 }
-                let expires = wire::unix_ms(login.expire_time.as_ref());
-                secrets.branch_token = Some((login.access_token.clone(), expires));
+                secrets.branch_token = Some(HeldToken::from_login(&login, began));
                 self.file.save(&secrets)?;
                 login.access_token
             }
@@ -357,8 +424,7 @@ impl Canary {
 
     async fn try_after_rollover(&self, secrets: &Secrets) -> Result<Vec<CanaryCheck>, StepError> {
         let (account, held) = (&secrets.proof, secrets.branch_token.as_ref());
-        let token = held.map(|(token, _)| token.as_str());
-        let status = self.client.status(token).await?;
+        let status = self.client.status(held.map(HeldToken::text)).await?;
         let checked_at = self.client.now();
         if !is_main(status.served_by.as_ref()) {
             return Err(StepError::not_yet("the branch still serves logins"));
@@ -372,21 +438,18 @@ impl Canary {
             let result = if accepted { "accepted" } else { "rejected" };
             format!("{subject} was {result} {}", place(&status))
         };
-        let mut token_detail = observed("the branch's token", status.token_active);
-        match held {
-            None => "the branch issued no token to test".clone_into(&mut token_detail),
-            Some((_, expires)) if *expires <= checked_at => {
-                token_detail.push_str("; its lifetime had also ended");
-            }
-            Some(_) => {}
-        }
+        let token_detail = observed("the branch's token", status.token_active);
+        let token = self.check("canary-branch-token", !status.token_active, token_detail);
+        let token = match held {
+            None => token.untested_if(true, "the branch issued none"),
+            Some(held) => token.untested_if(held.may_have_expired(checked_at), MAY_HAVE_EXPIRED),
+        };
         let old_detail = observed("the password from before the boundary", old);
         let new_detail = observed("the password from the branch", new);
-        let token_refused = held.is_some() && !status.token_active;
         Ok(vec![
             self.check("canary-old-password", old, old_detail),
             self.check("canary-new-password", !new, new_detail),
-            self.check("canary-branch-token", token_refused, token_detail),
+            token,
         ])
     }
 }

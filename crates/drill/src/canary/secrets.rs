@@ -6,14 +6,18 @@ use std::path::{Path, PathBuf};
 use std::{fmt, fs};
 
 use domain::UnixMs;
+use proto::operator::v1::LogInCanaryResponse;
 use serde::{Deserialize, Serialize};
 
 use super::CanaryCheck;
 use toolkit::exit::{Failure, file_failure};
+use toolkit::render::wire;
 
 const FILE_NAME: &str = "canary-secrets.json";
 const TEMPORARY_NAME: &str = "canary-secrets.json.new";
 const FILE_BYTES_MAX: u64 = 1 << 20;
+/// The shortest idle timeout that a policy can set.
+const TOKEN_IDLE_MS_MIN: u64 = 120_000;
 
 /// One canary's credentials.
 #[derive(Clone, Serialize, Deserialize)]
@@ -30,6 +34,34 @@ impl fmt::Debug for Credentials {
     }
 }
 
+/// A token, and the earliest time at which it can expire by itself.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct HeldToken(String, UnixMs);
+
+impl HeldToken {
+    /// `began` is a time before the login was sent.
+    pub(crate) fn from_login(login: &LogInCanaryResponse, began: UnixMs) -> Self {
+        let ends = wire::unix_ms(login.expire_time.as_ref());
+        let idle = began.plus(TOKEN_IDLE_MS_MIN);
+        Self(login.access_token.clone(), ends.min(idle))
+    }
+
+    pub(super) fn text(&self) -> &str {
+        &self.0
+    }
+
+    /// Whether expiry could explain that the token is inactive at `now`.
+    pub(super) fn may_have_expired(&self, now: UnixMs) -> bool {
+        self.1 <= now
+    }
+}
+
+impl fmt::Debug for HeldToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("HeldToken")
+    }
+}
+
 /// Everything that a restarted runner needs. It exists once the set-up is complete.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Secrets {
@@ -39,9 +71,12 @@ pub(super) struct Secrets {
     pub(super) password_version: u64,
     /// The password that it sets on the branch.
     pub(super) branch_password: String,
-    /// Its token from the branch, and when that expires.
-    pub(super) branch_token: Option<(String, UnixMs)>,
-    /// The prober's accounts.
+    /// Its token from the branch. After the close, the prober's last one.
+    pub(super) branch_token: Option<HeldToken>,
+    /// In a shadow drill, a main-line token from before the boundary.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) main_token: Option<HeldToken>,
+    /// The other accounts: first those of a shadow drill's checks, then the prober's.
     pub(super) pool: Vec<Credentials>,
     /// The result of each finished step.
     pub(super) set_up: CanaryCheck,

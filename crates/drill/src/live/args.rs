@@ -12,12 +12,15 @@ use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use domain::drill::DrillKind;
 use toolkit::args::{Connection, duration};
+use url::Url;
+
+use crate::canary::DrillPortal;
 
 /// Flags of `drill start`.
 #[derive(Debug, Clone, Args)]
 pub struct Start {
-    /// The session at the secondary. Default: the one whose grant is valid now. For a
-    /// failover-and-return, it only names the work folder.
+    /// The session at the secondary. Default: the granted one that is running or comes next. A
+    /// shadow drill makes its own. For a failover-and-return, it only names the work folder.
     pub session: Option<String>,
     /// The kind of drill.
     #[arg(long, default_value = "planned", value_parser = kinds())]
@@ -38,9 +41,19 @@ pub struct Start {
     #[arg(long, value_name = "TIME", value_parser = duration_or_zero)]
     pub rpo: Option<Duration>,
     /// Close the session once it has served this long and the canary is done. Needs a grant for
-    /// `close`. Default: the timetable closes it.
+    /// `close`. Default: the timetable closes it, and a shadow drill closes at once.
     #[arg(long, value_name = "TIME", value_parser = duration_or_zero)]
     pub close_after: Option<Duration>,
+    /// shadow: also log a canary in through the drill's portal at this address.
+    #[arg(long, value_name = "URL", value_parser = DrillPortal::parse_url)]
+    pub via: Option<Url>,
+    /// shadow: the authorities to trust at `--via`, in PEM. Default: the public ones.
+    #[arg(long, value_name = "FILE", requires = "via")]
+    pub via_ca: Option<PathBuf>,
+    /// shadow: let the participants that the grant names log in on the branch, until
+    /// `--close-after`.
+    #[arg(long, requires = "close_after")]
+    pub with_participants: bool,
     /// primary-off: start while the primary is on, so that the canary can take part, and wait this
     /// long for it to be switched off.
     #[arg(long, value_name = "TIME", value_parser = duration)]

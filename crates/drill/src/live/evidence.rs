@@ -5,20 +5,24 @@ use std::path::{Path, PathBuf};
 use domain::UnixMs;
 use domain::drill::DrillKind;
 use domain::schedule::session::REASON_BYTES_MAX;
-use proto::operator::v1::{DrillResult, RecordDrillRequest};
+use proto::operator::v1::{DrillResult, PlanStage, RecordDrillRequest, Session};
 
 use super::journal::Outcome;
 use super::operation::change;
 use super::probing::{self, Probing};
 use super::proofs::boundary_failed;
 use super::runner::Runner;
+use super::session::window;
 use crate::report::{Subject, publish};
 use evidence::{Assessment, Verdict};
 use toolkit::exit::{Exit, Failure, file_failure};
-use toolkit::operator::queries::fetch_evidence;
+use toolkit::operator::queries::{entries, fetch_evidence};
 use toolkit::operator::{Operator, write_response};
 use toolkit::poll::timed_out;
 use toolkit::render::wire;
+
+/// Business that waits for a rollover starts within this time of it.
+const RESUME_MS: u64 = 10_000;
 
 /// The folder of the bundle and its reports. The work folder itself has `session report`'s files.
 pub(super) fn folder(runner: &Runner<'_>) -> PathBuf {
@@ -30,15 +34,18 @@ pub(super) async fn write(
     runner: &mut Runner<'_>,
     probing: &mut Probing,
 ) -> Result<Assessment, Failure> {
+    probing.stop(runner).await?;
     let closed = unscheduled(runner).await?;
-    let measured = probing.finish(runner, &closed).await?;
+    let measured = probing::measurements(runner, &closed)?;
     let mut record = runner.journal.record.clone();
     record.finished = runner.now();
     record.samples = measured.samples;
     record.writes = measured.writes;
     record.notes.extend(measured.notes);
     let subject = match runner.kind() {
-        DrillKind::Planned | DrillKind::PrimaryOff => Subject::Session(runner.session.clone()),
+        DrillKind::Planned | DrillKind::PrimaryOff | DrillKind::Shadow => {
+            Subject::Session(runner.session.clone())
+        }
         DrillKind::FailoverAndReturn => Subject::Period,
     };
     let (path, mut poller) = (folder(runner), runner.poller(runner.flags.settle));
@@ -62,34 +69,58 @@ pub(super) async fn write(
 }
 
 /// The periods in which no login is meant to succeed: before the session's opening time, and from
-/// its close to its rollover.
+/// its close until business is due again.
 async fn unscheduled(runner: &Runner<'_>) -> Result<Vec<(UnixMs, UnixMs)>, Failure> {
     let started = runner.journal.record.started;
     let mut periods = Vec::from_iter(runner.journal.service_due.map(|due| (started, due)));
-    if runner.journal.has_canary && !runner.session.is_empty() && !boundary_failed(runner) {
+    let pauses = matches!(runner.kind(), DrillKind::Planned | DrillKind::PrimaryOff);
+    let is_rolled_over = !boundary_failed(runner) && !runner.was_cut_short();
+    if pauses && runner.journal.has_canary && is_rolled_over {
         let node = Operator::connect(&runner.flags.connection).await?;
         let evidence = fetch_evidence(&node, &runner.session).await?;
         let times = [evidence.closed_time, evidence.rolled_over_time];
         let [closed, rolled_over] = times.map(|time| wire::unix_ms(time.as_ref()));
-        periods.push((closed, rolled_over));
+        let (_, closes) = window(&evidence.session.unwrap_or_default());
+        let sessions = entries(&node).await?.into_iter();
+        let sessions: Vec<Session> = sessions.filter_map(|entry| entry.session).collect();
+        let until = idle_until(&sessions, closes, rolled_over);
+        periods.extend(until.map(|until| (closed, until)));
     }
     Ok(periods)
+}
+
+/// The end of the idle time after a drill whose window ends at `closes`. There is none if business
+/// was waiting for the rollover all along.
+fn idle_until(sessions: &[Session], closes: UnixMs, rolled_over: UnixMs) -> Option<UnixMs> {
+    let served = |session: &&Session| {
+        session.boundary.is_none() && matches!(session.stage(), PlanStage::Open | PlanStage::Closed)
+    };
+    let latest_start = closes.max(rolled_over.plus(RESUME_MS));
+    let mut windows = sessions.iter().filter(served).map(window);
+    match windows.find(|(opens, ends)| *opens <= latest_start && rolled_over < *ends) {
+        None => Some(rolled_over),
+        Some((opens, _)) => (closes < opens && opens < rolled_over).then_some(opens),
+    }
 }
 
 fn outcome(runner: &Runner<'_>, assessment: &Assessment) -> Outcome {
     let exit = assessment.severity().map_or(Exit::Done, Exit::from);
     let mut steps = runner.journal.record.steps.iter();
     let failed = steps.find(|step| step.result == Verdict::Fail);
-    let mut detail = match (failed, exit) {
-        _ if assessment.passed() => String::new(),
-        (Some(step), _) => format!("failed: {}", step.title),
-        (None, Exit::Loss) => "a target was missed, or writes were lost".to_owned(),
-        (None, _) => "a check of the evidence failed".to_owned(),
+    let is_untested = assessment.result == Verdict::NotTested;
+    let mut detail = match (failed, assessment.failed().next()) {
+        // `drill list` recognises this start.
+        (_, None) if is_untested => format!("{}: nobody logged in", Verdict::NotTested.word()),
+        (_, None) => String::new(),
+        (Some(step), _) => format!("failed: {}: {}", step.title, step.detail),
+        (None, Some(claim)) => format!("failed: {}: {}", claim.id, claim.detail),
     };
+    detail = detail.replace(char::is_control, " ");
     detail.truncate(detail.floor_char_boundary(REASON_BYTES_MAX));
     Outcome {
         bundle_digest: assessment.bundle_digest.clone(),
         passed: assessment.passed(),
+        is_untested,
         exit,
         detail,
         finished: false,
@@ -102,7 +133,7 @@ pub(super) async fn record(runner: &mut Runner<'_>, outcome: &Outcome) -> Result
     let result = DrillResult {
         kind: runner.kind().name().to_owned(),
         session: runner.session.clone(),
-        passed: outcome.passed,
+        passed: outcome.passed && !outcome.is_untested,
         bundle_digest: outcome.bundle_digest.clone(),
         detail: outcome.detail.clone(),
     };
@@ -152,7 +183,10 @@ pub(super) fn repeat_result(runner: &Runner<'_>, outcome: &Outcome) -> Result<()
     let text = runner.folder.read("evidence/report.json")?;
     let document = text.and_then(|text| serde_json::from_str(&text).ok());
     let document: serde_json::Value = document.unwrap_or_default();
-    let verdict = Verdict::of(outcome.passed).word();
+    let verdict = match outcome.is_untested {
+        true => Verdict::NotTested.word(),
+        false => Verdict::of(outcome.passed).word(),
+    };
     let summary = || format!("{verdict}  the evidence is in {}", path.display());
     runner.output.data(&document, summary)?;
     match outcome.passed {
@@ -192,4 +226,37 @@ fn junit_without_evidence(failure: Option<&Failure>) -> String {
          <testcase classname=\"drill\" name=\"run\">{error}</testcase></testsuite></testsuites>\n",
         u8::from(failure.is_some())
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MINUTE: u64 = 60_000;
+
+    /// The idle time's end in minutes, after a drill that is scheduled until minute 60.
+    fn idle_minutes(business_opens: u64, stage: PlanStage, rolled_over: u64) -> Option<u64> {
+        let business = Session {
+            open_time: Some(wire::timestamp(UnixMs(business_opens * MINUTE))),
+            close_time: Some(wire::timestamp(UnixMs(1_000 * MINUTE))),
+            stage: stage.into(),
+            ..Session::default()
+        };
+        let (closes, rolled_over) = (UnixMs(60 * MINUTE), UnixMs(rolled_over * MINUTE));
+        idle_until(&[business], closes, rolled_over).map(|until| until.0 / MINUTE)
+    }
+
+    #[test]
+    fn the_time_until_the_rollover_is_an_outage_only_while_business_waits() {
+        assert_eq!(idle_minutes(500, PlanStage::Unspecified, 61), Some(61));
+        // The evidence is written on the next business day.
+        assert_eq!(idle_minutes(500, PlanStage::Open, 61), Some(61));
+        // An always-open service resumes at the rollover, whenever that is.
+        assert_eq!(idle_minutes(61, PlanStage::Open, 61), None);
+        assert_eq!(idle_minutes(10, PlanStage::Open, 10), None);
+        // The session that follows the drill has started early.
+        assert_eq!(idle_minutes(60, PlanStage::Open, 10), None);
+        // The rollover came ten minutes into business.
+        assert_eq!(idle_minutes(90, PlanStage::Open, 100), Some(90));
+    }
 }

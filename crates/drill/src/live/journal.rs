@@ -22,6 +22,8 @@ const JOURNAL: &str = "journal.json";
 pub(super) struct Journal {
     /// The cluster and the drill, so that a folder is never used for another one.
     pub(super) subject: String,
+    /// The id of a shadow drill, which no flag or grant names.
+    pub(super) shadow_session: Option<String>,
     /// The record for the evidence bundle.
     pub(super) record: RunRecord,
     /// The id and time of each request whose outcome is not known yet.
@@ -30,10 +32,16 @@ pub(super) struct Journal {
     pub(super) has_canary: bool,
     /// Whether the canary tried the branch and got an error.
     pub(super) canary_failed: bool,
-    /// The session's opening time, if it was opened ahead of that.
+    /// The session's opening time, if the runner began before that and nobody was being served.
     pub(super) service_due: Option<UnixMs>,
     /// When the runner first saw the session serve.
     pub(super) serving_since: Option<UnixMs>,
+    /// By the prober's clock, a time before a shadow drill's boundary.
+    pub(super) before_boundary: Option<UnixMs>,
+    /// Each canary's latest TOTP step on a shadow branch.
+    pub(super) branch_steps: BTreeMap<String, u64>,
+    /// Whether the prober has seen the drill to its end. A later run does not start it again.
+    pub(super) is_measured: bool,
     /// The result, once the bundle is written.
     pub(super) outcome: Option<Outcome>,
 }
@@ -42,10 +50,14 @@ pub(super) struct Journal {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Outcome {
     pub(super) bundle_digest: String,
+    /// Whether no claim failed.
     pub(super) passed: bool,
+    /// Whether nobody logged in, so that the drill does not count as passed.
+    #[serde(default)]
+    pub(super) is_untested: bool,
     /// The exit code that the evidence calls for.
     pub(super) exit: Exit,
-    /// Why the drill failed.
+    /// Why the drill did not pass.
     pub(super) detail: String,
     /// Whether the run got as far as recording the result in the cluster.
     pub(super) finished: bool,

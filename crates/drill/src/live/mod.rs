@@ -4,20 +4,22 @@
 //! journal, and continues from there.
 
 mod args;
+mod doctor;
 mod evidence;
 mod failover;
+mod grants;
 mod journal;
+mod opening;
 mod operation;
 mod probing;
 mod proofs;
 mod runner;
 mod session;
+mod shadow;
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use domain::drill::DrillKind;
-use proto::operator::v1::{GrantState, PlanStage, ScriptAct};
 
 pub use self::args::Start;
 use self::journal::Folder;
@@ -27,9 +29,8 @@ use crate::report;
 use toolkit::args::accept_if_done;
 use toolkit::exit::{Exit, Failure};
 use toolkit::operator::Operator;
-use toolkit::operator::queries::{entry, fetch_evidence, grants};
-use toolkit::render::session_report;
-use toolkit::render::{Output, wire};
+use toolkit::operator::queries::{entry, fetch_evidence};
+use toolkit::render::{Output, session_report};
 
 /// Runs a drill, or resumes it.
 ///
@@ -57,9 +58,18 @@ async fn prepare(flags: &Start, output: Output) -> Result<Runner<'_>, Failure> {
     if flags.to.is_some() && !is_failover {
         return Err(Failure::usage("--to needs --kind failover-and-return"));
     }
+    if flags.kind == DrillKind::Shadow {
+        let (folder, session) = shadow::folder_and_id(flags).await?;
+        return Runner::new(flags, folder, session, output).await;
+    }
+    if flags.via.is_some() || flags.with_participants {
+        return Err(Failure::usage(
+            "--via and --with-participants need --kind shadow",
+        ));
+    }
     let name = match &flags.session {
         Some(session) => session.clone(),
-        None if !is_failover => granted_session(flags).await?,
+        None if !is_failover => grants::default_session(&flags.connection).await?,
         None if flags.dir.is_some() => String::new(),
         None => {
             return Err(Failure::usage(
@@ -69,31 +79,16 @@ async fn prepare(flags: &Start, output: Output) -> Result<Runner<'_>, Failure> {
     };
     if !is_failover {
         // Before a folder is created for a mistyped id.
-        entry(&Operator::connect(&flags.connection).await?, &name).await?;
+        let found = entry(&Operator::connect(&flags.connection).await?, &name).await?;
+        if found.session.is_some_and(|session| session.shadow) {
+            return Err(Failure::usage(format!(
+                "{name} is a shadow drill; add --kind shadow"
+            )));
+        }
     }
     let folder = Folder::lock(&flags.dir.clone().unwrap_or_else(|| PathBuf::from(&name)))?;
     let session = if is_failover { String::new() } else { name };
     Runner::new(flags, folder, session, output).await
-}
-
-/// The one session whose opening is granted for the present time.
-async fn granted_session(flags: &Start) -> Result<String, Failure> {
-    let node = Operator::connect(&flags.connection).await?;
-    let mut sessions = BTreeSet::new();
-    for grant in grants(&node, None).await? {
-        let holds = matches!(grant.state(), GrantState::Open | GrantState::Used);
-        let terms = grant.terms.unwrap_or_default();
-        let opens =
-            (terms.acts()).any(|act| matches!(act, ScriptAct::Open | ScriptAct::OpenUnplanned));
-        if holds && opens && node.now() < wire::unix_ms(terms.end_time.as_ref()) {
-            sessions.insert(terms.session);
-        }
-    }
-    let count = sessions.len();
-    sessions.pop_first().filter(|_| count == 1).ok_or_else(|| {
-        let what = format!("{count} sessions have a grant for now, and exactly one must");
-        Failure::pre_check(what).next("name the SESSION; tidemark script list shows the grants")
-    })
 }
 
 async fn drive(runner: &mut Runner<'_>) -> Result<(), Failure> {
@@ -112,14 +107,13 @@ async fn drive(runner: &mut Runner<'_>) -> Result<(), Failure> {
             }
             was_done
         }
-        None => {
-            let any = session::read(runner, None).await?;
-            let first = session::read(runner, Some(&any.centre)).await?;
+        None if flags.kind == DrillKind::Shadow => {
             if earlier.is_none() {
-                Box::pin(session::run(runner, &mut probing, &first)).await?;
+                Box::pin(shadow::run(runner, &mut probing)).await?;
             }
-            first.stage() == PlanStage::RolledOver
+            earlier.is_some()
         }
+        None => Box::pin(session::run(runner, &mut probing)).await?,
     };
     let mut assessment = None;
     if !runner.can_attest {
@@ -134,6 +128,7 @@ async fn drive(runner: &mut Runner<'_>) -> Result<(), Failure> {
     }
     let reported = match flags.to {
         Some(_) => Ok(()),
+        None if runner.was_cut_short() => Ok(()),
         None => Box::pin(write_session_report(runner)).await,
     };
     let verdict = match (assessment, outcome) {
@@ -141,7 +136,9 @@ async fn drive(runner: &mut Runner<'_>) -> Result<(), Failure> {
         (None, Some(outcome)) => evidence::repeat_result(runner, &outcome),
         (None, None) => Ok(()),
     };
-    let as_script = was_done && flags.already_if_done;
+    // Report why a drill ended early, not the proofs that it then lacks.
+    let verdict = verdict.map_err(|failure| runner.with_cause(failure));
+    let as_script = was_done && flags.already_if_done && !runner.was_cut_short();
     let verdict = verdict.or_else(
         |failure| match as_script && failure.exit != Exit::Mismatch {
             true => Ok(()),

@@ -4,8 +4,8 @@
 //! even by a later run, cannot use up a second run of the grant.
 
 use proto::operator::v1::{
-    CloseSessionRequest, OpenSessionRequest, OpenUnplannedRequest, RollOverRequest,
-    SwitchoverRequest,
+    AbandonSessionRequest, CloseSessionRequest, OpenSessionRequest, OpenShadowRequest,
+    OpenUnplannedRequest, RollOverRequest, SwitchoverRequest,
 };
 
 use super::runner::Runner;
@@ -18,20 +18,53 @@ const TRIES: u32 = 3;
 /// How long a request id is reused. By default, the cluster remembers one for ten minutes.
 const REQUEST_REUSE_MS: u64 = 9 * 60_000;
 
+/// Cancels a shadow drill that is running, so that a scheduled drill can have the canaries. Returns
+/// whether there was one. This needs the standing grant; without it, the shadow drill goes on.
+pub(super) async fn cancel_other_shadow(runner: &mut Runner<'_>) -> Result<bool, Failure> {
+    let node = Operator::connect(&runner.flags.connection).await?;
+    let Some(shadow) = node.status().await?.shadow else {
+        return Ok(false);
+    };
+    let reason = format!("the drill {} needs the canaries", runner.session);
+    let cancel = Operation::CancelShadow { reason: &reason };
+    if let Err(refusal) = Box::pin(cancel.send(&node, &shadow.session, &change(false, None))).await
+    {
+        runner.note(format!(
+            "{} was not cancelled: {}",
+            shadow.session, refusal.what
+        ));
+    }
+    Ok(true)
+}
+
 /// An operation on the drill's session, or a switchover.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Operation<'a> {
     Open,
-    OpenUnplanned { centre: &'a str },
-    Close { centre: &'a str },
+    OpenUnplanned {
+        centre: &'a str,
+    },
+    OpenShadow {
+        duration_ms: u64,
+        with_participants: bool,
+    },
+    CancelShadow {
+        reason: &'a str,
+    },
+    Close {
+        centre: &'a str,
+    },
     RollOver,
-    Switchover { to: &'a str },
+    Switchover {
+        to: &'a str,
+    },
 }
 
 impl Operation<'_> {
     fn name(self) -> String {
         match self {
-            Self::Open | Self::OpenUnplanned { .. } => "open".to_owned(),
+            Self::Open | Self::OpenUnplanned { .. } | Self::OpenShadow { .. } => "open".to_owned(),
+            Self::CancelShadow { .. } => "cancel".to_owned(),
             Self::Close { .. } => "close".to_owned(),
             Self::RollOver => "rollover".to_owned(),
             Self::Switchover { to } => format!("switchover to {to}"),
@@ -43,9 +76,11 @@ impl Operation<'_> {
             Self::OpenUnplanned { centre } | Self::Close { centre } => {
                 Operator::connect_at(connection, centre).await
             }
-            Self::Open | Self::RollOver | Self::Switchover { .. } => {
-                Operator::connect(connection).await
-            }
+            Self::Open
+            | Self::OpenShadow { .. }
+            | Self::CancelShadow { .. }
+            | Self::RollOver
+            | Self::Switchover { .. } => Operator::connect(connection).await,
         }
     }
 
@@ -68,6 +103,28 @@ impl Operation<'_> {
                 };
                 let request = node.request(message, None);
                 write_response(node.session().open_unplanned(request).await).map(drop)
+            }
+            Self::OpenShadow {
+                duration_ms,
+                with_participants,
+            } => {
+                let message = OpenShadowRequest {
+                    session,
+                    duration_ms,
+                    with_participants,
+                    validate_only,
+                    ..Default::default()
+                };
+                send!(node.session().open_shadow(message), change).map(drop)
+            }
+            Self::CancelShadow { reason } => {
+                let message = AbandonSessionRequest {
+                    session,
+                    reason: reason.to_owned(),
+                    validate_only,
+                    ..Default::default()
+                };
+                send!(node.session().abandon_session(message), change).map(drop)
             }
             Self::Close { .. } => {
                 let message = CloseSessionRequest {
@@ -159,7 +216,7 @@ impl Operation<'_> {
             }
         };
         let change = change(false, Some(id));
-        self.send(&node, &runner.session, &change).await
+        Box::pin(self.send(&node, &runner.session, &change)).await
     }
 
     /// Stops the drill if the operation was committed without the secondary centre.

@@ -7,6 +7,8 @@ use super::runner::Runner;
 use crate::statements::{Attested, Attestors};
 
 const BOUNDARY: &str = "Prove that the branch starts at the boundary";
+pub(super) const READINESS: &str = "Prove that the secondary is ready for a real failover";
+const BRANCH_FILES: &str = "Prove that the branch's files are gone";
 const DISCARDS: &str = "Prove that the discard list is exact";
 const INITIATIONS: &str = "Prove that every initiation is carried forward";
 const AGREEMENT: &str = "Prove that the nodes agree with each other and with a replay";
@@ -24,10 +26,9 @@ async fn prove(
     let nodes = Attestors::new(&flags.connection, &runner.session, flags.settle)?;
     let Attested { statements, proofs } = Box::pin(check(nodes)).await?;
     runner.journal.record.statements.extend(statements);
-    let holds = proofs.iter().all(|proof| proof.result == Verdict::Pass);
     let verdicts = proofs.iter();
     let verdicts = verdicts.map(|proof| format!("{} {}", proof.id, proof.result.word()));
-    runner.end(step, holds, &verdicts.collect::<Vec<_>>().join("; "))
+    runner.end_with_proofs(step, &proofs, &verdicts.collect::<Vec<_>>().join("; "))
 }
 
 /// Whether the boundary proof (I1) failed. The drill then stops, and leaves the session as it is.
@@ -40,6 +41,22 @@ pub(super) fn boundary_failed(runner: &Runner<'_>) -> bool {
 pub(super) async fn boundary(runner: &mut Runner<'_>, centre: &str) -> Result<bool, Failure> {
     prove(runner, BOUNDARY, async |nodes| nodes.boundary(centre).await).await?;
     Ok(!boundary_failed(runner))
+}
+
+/// Proves that the centre's keys, certificates and mail relay work. Its branch must be running.
+pub(super) async fn readiness(runner: &mut Runner<'_>, centre: &str) -> Result<(), Failure> {
+    prove(runner, READINESS, async |nodes| {
+        nodes.readiness(centre).await
+    })
+    .await
+}
+
+/// Proves that no node has kept the branch's files.
+pub(super) async fn branch_files(runner: &mut Runner<'_>) -> Result<(), Failure> {
+    prove(runner, BRANCH_FILES, async |nodes| {
+        nodes.branch_files().await
+    })
+    .await
 }
 
 /// Proves that the discard list is exact (I5).

@@ -10,12 +10,15 @@ use proto::operator::v1::GetStatusResponse;
 use super::args::Start;
 use super::journal::{Folder, Journal};
 use crate::millis;
-use evidence::Verdict;
 use evidence::run::{RunStep, Targets};
-use toolkit::exit::{ESCALATE, Failure};
+use evidence::{Proof, Verdict};
+use toolkit::exit::{ESCALATE, Exit, Failure};
 use toolkit::operator::{Operator, queries};
 use toolkit::poll::Poller;
-use toolkit::render::{Output, wire};
+use toolkit::render::{Output, local_time, wire};
+
+/// The failed step that ends a drill which cannot go on.
+const FINISH: &str = "Finish the drill";
 
 /// One run of `drill start`.
 pub(super) struct Runner<'a> {
@@ -62,7 +65,10 @@ impl<'a> Runner<'a> {
                 return Err(Failure::pre_check(what).next("use a new folder for each drill"));
             }
             Some(mut journal) if journal.subject == subject => {
-                let note = format!("the runner was started again at {now}");
+                let note = format!(
+                    "the runner was started again at {}",
+                    local_time::format(now)
+                );
                 journal.record.notes.push(note);
                 journal
             }
@@ -73,6 +79,7 @@ impl<'a> Runner<'a> {
                 };
                 journal.record.kind = flags.kind.name().to_owned();
                 journal.record.started = now;
+                journal.shadow_session = (flags.kind == DrillKind::Shadow).then(|| session.clone());
                 journal
             }
         };
@@ -116,7 +123,8 @@ impl<'a> Runner<'a> {
 
     /// Prints a line of progress to stderr.
     pub(super) fn report(&self, text: &str) {
-        self.output.note(&format!("{}  {text}", self.now()));
+        let now = local_time::format(self.now());
+        self.output.note(&format!("{now}  {text}"));
     }
 
     /// Reports an unusual event, and keeps it for the evidence.
@@ -143,7 +151,25 @@ impl<'a> Runner<'a> {
 
     /// Records a completed step, saves the journal, and then reports the step.
     pub(super) fn end(&mut self, step: Step, passed: bool, detail: &str) -> Result<(), Failure> {
-        let (result, took_ms) = (Verdict::of(passed), millis(step.began.elapsed()));
+        self.end_as(step, Verdict::of(passed), detail)
+    }
+
+    /// Ends a step that made these proofs. It is not tested if none of them was.
+    pub(super) fn end_with_proofs(
+        &mut self,
+        step: Step,
+        proofs: &[Proof],
+        detail: &str,
+    ) -> Result<(), Failure> {
+        let result = match proofs.iter().all(|it| it.result == Verdict::NotTested) {
+            true => Verdict::NotTested,
+            false => Verdict::of(proofs.iter().all(Proof::holds)),
+        };
+        self.end_as(step, result, detail)
+    }
+
+    fn end_as(&mut self, step: Step, result: Verdict, detail: &str) -> Result<(), Failure> {
+        let took_ms = millis(step.began.elapsed());
         let text = format!("{}  {} ({took_ms} ms): {detail}", result.word(), step.title);
         let steps = &mut self.journal.record.steps;
         steps.retain(|earlier| earlier.title != step.title);
@@ -157,6 +183,33 @@ impl<'a> Runner<'a> {
         self.save()?;
         self.report(&text);
         Ok(())
+    }
+
+    /// Records why the drill cannot go on. Only its evidence and its result are left to write.
+    pub(super) fn cut_short(&mut self, why: &str) -> Result<(), Failure> {
+        let step = self.begin(FINISH);
+        self.end(step, false, why)
+    }
+
+    /// Whether the drill was abandoned, cancelled or given up.
+    pub(super) fn was_cut_short(&self) -> bool {
+        self.has_done(FINISH)
+    }
+
+    /// Replaces a failed drill's message with the reason for which it was cut short, if it was.
+    pub(super) fn with_cause(&self, mut failure: Failure) -> Failure {
+        let mut steps = self.journal.record.steps.iter();
+        let finish = steps.find(|step| step.title == FINISH);
+        // A failed proof matters more.
+        let Some(step) = finish.filter(|_| failure.exit != Exit::Mismatch) else {
+            return failure;
+        };
+        failure.what.clone_from(&step.detail);
+        // An abandoned session has one exit code, with or without evidence.
+        if self.kind() != DrillKind::Shadow {
+            failure.exit = Exit::Refused;
+        }
+        failure.next("check tidemark status, then start a new drill")
     }
 
     pub(super) fn poller(&self, limit: Duration) -> Poller {

@@ -1,18 +1,21 @@
 //! The drill of a session at the secondary: open, probe, close, roll over and prove.
 
-use std::process::Stdio;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use domain::UnixMs;
 use domain::drill::DrillKind;
-use proto::operator::v1::{BoundaryFinding, PlanStage, PreviewRolloverRequest, Session};
+use proto::operator::v1::{
+    Answer, BoundaryFinding, MustRepeat, PlanStage, PreviewRolloverRequest, Session,
+};
 
 use super::operation::Operation;
-use super::probing::Probing;
-use super::proofs;
-use super::runner::{Runner, Step};
+use super::probing::{self, Probing};
+use super::runner::Runner;
+use super::{opening, proofs};
 use crate::millis;
-use toolkit::exit::{Exit, Failure, file_failure};
-use toolkit::operator::queries::entry;
+use toolkit::args::Connection;
+use toolkit::exit::{Exit, Failure};
+use toolkit::operator::queries::{entry, fetch_evidence};
 use toolkit::operator::{Operator, read_response};
 use toolkit::poll::timed_out;
 use toolkit::render::sessions::must_repeat_table;
@@ -20,9 +23,55 @@ use toolkit::render::wire;
 
 /// A session is overdue this long after its closing time.
 const CLOSE_GRACE_MS: u64 = 60_000;
+/// An automatic rollover that is due this soon leaves no time for a person to run one.
+const ROLLOVER_SOON_MS: u64 = 10_000;
+
+/// Runs or resumes the drill. Returns whether its session was rolled over before this run.
+pub(super) async fn run(runner: &mut Runner<'_>, probing: &mut Probing) -> Result<bool, Failure> {
+    if runner.was_cut_short() {
+        return Ok(false);
+    }
+    let attempt = async {
+        let any = read(runner, None).await?;
+        let first = read(runner, Some(&any.centre)).await?;
+        if runner.journal.outcome.is_none() {
+            Box::pin(run_phases(runner, probing, &first)).await?;
+        }
+        Ok::<bool, Failure>(first.stage() == PlanStage::RolledOver)
+    };
+    let result = Box::pin(attempt).await;
+    match result {
+        Err(failure) if failure.exit != Exit::Mismatch => {
+            Box::pin(end_if_abandoned(runner, failure)).await?;
+            Ok(false)
+        }
+        result => result,
+    }
+}
+
+/// Cuts the drill short if its session was abandoned: the step that failed may only have seen an
+/// effect of that. Otherwise returns `failure`, and the drill stays resumable.
+async fn end_if_abandoned(runner: &mut Runner<'_>, failure: Failure) -> Result<(), Failure> {
+    let Ok(node) = Operator::connect(&runner.flags.connection).await else {
+        return Err(failure);
+    };
+    let found = entry(&node, &runner.session).await.ok();
+    let found = found.and_then(|listed| listed.session);
+    let Some(session) = found.filter(|it| it.stage() == PlanStage::Abandoned) else {
+        return Err(failure);
+    };
+    probing::clean_up(runner)?;
+    let cause = abandoned(&session);
+    // The cluster lists a missed drill by itself, and a folder without steps ran no drill.
+    let has_run = session.ending != "missed" && !runner.journal.record.steps.is_empty();
+    if !has_run || !runner.can_attest || runner.journal.outcome.is_some() {
+        return Err(cause);
+    }
+    runner.cut_short(&cause.what)
+}
 
 /// Runs the phases that are left. Returns early, with the session open, if its branch is wrong.
-pub(super) async fn run(
+async fn run_phases(
     runner: &mut Runner<'_>,
     probing: &mut Probing,
     first: &Session,
@@ -30,11 +79,7 @@ pub(super) async fn run(
     let centre = first.centre.as_str();
     probing.resume(runner)?;
     if first.stage() == PlanStage::Unspecified {
-        if runner.flags.kind == DrillKind::PrimaryOff {
-            Box::pin(open_unplanned(runner, probing, first)).await?;
-        } else {
-            Box::pin(open_planned(runner, probing, first)).await?;
-        }
+        Box::pin(opening::open(runner, probing, first)).await?;
     }
     let opened = until_opened(runner, centre).await?;
     let kind = match opened.unplanned {
@@ -45,19 +90,47 @@ pub(super) async fn run(
     if !proofs::boundary(runner, centre).await? {
         return Ok(());
     }
+    Box::pin(close_and_roll_over(runner, probing, centre)).await?;
+    Box::pin(proofs::main_line(runner)).await?;
+    // A person may take hours over the holds, and that time is no part of the measurement.
+    probing.stop(runner).await?;
+    require_no_holds(runner).await
+}
+
+/// Sees an open session through to its rollover, and checks that its changes were discarded.
+pub(super) async fn close_and_roll_over(
+    runner: &mut Runner<'_>,
+    probing: &mut Probing,
+    centre: &str,
+) -> Result<(), Failure> {
     let closed = Box::pin(until_closed(runner, probing, centre)).await?;
+    probing.keep_branch_token()?;
     proofs::discards(runner, centre).await?;
     if closed.stage() != PlanStage::RolledOver {
         until_adopted(runner, centre).await?;
         Box::pin(roll_over(runner, centre)).await?;
     }
-    Box::pin(proofs::main_line(runner)).await?;
+    // Before any slow proof, or the branch's token could expire by itself.
     Box::pin(probing.verify_after_rollover(runner)).await
+}
+
+/// The session's opening and closing times.
+pub(super) fn window(session: &Session) -> (UnixMs, UnixMs) {
+    let opens = wire::unix_ms(session.open_time.as_ref());
+    (opens, wire::unix_ms(session.close_time.as_ref()))
 }
 
 /// Reads the session. Its own centre is the first to know of an unplanned opening or a close.
 pub(super) async fn read(runner: &Runner<'_>, centre: Option<&str>) -> Result<Session, Failure> {
-    let connection = &runner.flags.connection;
+    read_by_id(&runner.flags.connection, &runner.session, centre).await
+}
+
+/// Like `read`, without the runner. An abandoned session is an error with the exit code `Refused`.
+pub(super) async fn read_by_id(
+    connection: &Connection,
+    id: &str,
+    centre: Option<&str>,
+) -> Result<Session, Failure> {
     let there = match centre {
         Some(centre) => Operator::connect_at(connection, centre).await.ok(),
         None => None,
@@ -66,112 +139,33 @@ pub(super) async fn read(runner: &Runner<'_>, centre: Option<&str>) -> Result<Se
         Some(node) => node,
         None => Operator::connect(connection).await?,
     };
-    let session = entry(&node, &runner.session).await?.session;
-    let session = session.unwrap_or_default();
-    if session.stage() == PlanStage::Abandoned {
-        let what = format!("{} was abandoned by operators", runner.session);
-        return Err(Failure::new(Exit::Refused, what));
+    let session = entry(&node, id).await?.session.unwrap_or_default();
+    match session.stage() == PlanStage::Abandoned {
+        true => Err(abandoned(&session)),
+        false => Ok(session),
     }
-    Ok(session)
+}
+
+/// The failure for an abandoned session, with the reason that the cluster recorded.
+fn abandoned(session: &Session) -> Failure {
+    let (id, why) = (&session.session, session.ending_reason.as_str());
+    let what = match session.ending.as_str() {
+        "missed" => format!("{id} was missed: it did not open in time, so the primary resumed"),
+        "cancelled" if why.starts_with("cancelled by") => format!("{id} was {why}"),
+        "cancelled" => format!("{id} was cancelled: {why}"),
+        _ if why.is_empty() => format!("{id} was abandoned"),
+        _ => format!("{id} was abandoned: {why}"),
+    };
+    Failure::new(Exit::Refused, what).next("this drill cannot be resumed; start a new one")
 }
 
 /// Like `read`, but returns `None` if the cluster is unreachable.
-async fn poll(runner: &Runner<'_>, centre: &str) -> Result<Option<Session>, Failure> {
+pub(super) async fn poll(runner: &Runner<'_>, centre: &str) -> Result<Option<Session>, Failure> {
     match read(runner, Some(centre)).await {
         Ok(session) => Ok(Some(session)),
         Err(failure) if failure.exit == Exit::Refused => Err(failure),
         Err(_) => Ok(None),
     }
-}
-
-/// Runs `doctor` in a process of its own, with its table in `doctor.txt`.
-async fn doctor(runner: &mut Runner<'_>) -> Result<(), Failure> {
-    let step = runner.begin("Check the cluster");
-    let connection = &runner.flags.connection;
-    let binary = std::env::current_exe().map_err(|error| {
-        Failure::internal(format!("cannot locate the tidemark binary: {error}"))
-    })?;
-    let mut command = tokio::process::Command::new(&binary);
-    command.args(["doctor", "--output", "table", "--profile"]);
-    command.arg(&connection.profile).stdin(Stdio::null());
-    command.args(connection.operator.iter().flat_map(|name| ["--as", name]));
-    let result = command.kill_on_drop(true).output().await;
-    let result = result.map_err(|error| file_failure("run", &binary, &error))?;
-    runner.folder.write("doctor.txt", &result.stdout)?;
-    let path = runner.folder.path().join("doctor.txt");
-    let exit = match result.status.code() {
-        Some(0) => return runner.end(step, true, "doctor found nothing"),
-        Some(6) => return runner.end(step, true, "doctor has warnings, in doctor.txt"),
-        Some(7) => Exit::Mismatch,
-        Some(_) | None => Exit::PreCheck,
-    };
-    let failure = Failure::new(exit, "doctor found errors; nothing was changed");
-    Err(failure.next(format!("see {}", path.display())))
-}
-
-/// Begins the step that opens the session. Failed logins before its opening time are not an outage.
-fn begin_opening(runner: &mut Runner<'_>, session: &Session, title: &str) -> Step {
-    let opens = wire::unix_ms(session.open_time.as_ref());
-    runner.journal.service_due = (runner.now() < opens).then_some(opens);
-    runner.begin(title)
-}
-
-async fn open_planned(
-    runner: &mut Runner<'_>,
-    probing: &mut Probing,
-    session: &Session,
-) -> Result<(), Failure> {
-    doctor(runner).await?;
-    Operation::Open.validate(runner).await?;
-    probing.set_up(runner).await?;
-    let step = begin_opening(runner, session, "Open the session");
-    Operation::Open.perform(runner).await?;
-    runner.end(step, true, "the main line is paused")?;
-    Operation::Open.require_protected()
-}
-
-/// The canary is set up on the main line, so it takes part only if the primary is still on.
-async fn open_unplanned(
-    runner: &mut Runner<'_>,
-    probing: &mut Probing,
-    session: &Session,
-) -> Result<(), Failure> {
-    let centre = session.centre.as_str();
-    let open = Operation::OpenUnplanned { centre };
-    let is_on = |failure: &Failure| failure.reason.as_deref() == Some("PRIMARY_ANSWERS");
-    match (open.validate(runner).await, runner.flags.wait_for_off) {
-        (Ok(()), _) => probing.skip_set_up(runner, "the primary was already off")?,
-        (Err(failure), Some(limit)) if is_on(&failure) => {
-            doctor(runner).await?;
-            probing.set_up(runner).await?;
-            runner.report("switch the primary off now");
-            let mut poller = runner.poller(limit);
-            loop {
-                match open.validate(runner).await {
-                    Ok(()) => break,
-                    Err(failure) if failure.exit == Exit::Refused => return Err(failure),
-                    Err(failure) if !poller.tick().await => {
-                        return Err(timed_out("the primary to be off", Some(failure)));
-                    }
-                    Err(_) => {}
-                }
-            }
-        }
-        (Err(failure), None) if is_on(&failure) => {
-            return Err(failure.next("switch the primary off first, or add --wait-for-off TIME"));
-        }
-        (Err(failure), _) => return Err(failure),
-    }
-    let step = begin_opening(runner, session, "Open the session without the primary");
-    let mut poller = runner.poller(runner.flags.settle);
-    while let Err(failure) = open.perform(runner).await {
-        // The centre's nodes notice that the primary is off at slightly different times.
-        let is_early = is_on(&failure) || failure.reason.as_deref() == Some("NOT_OPENED");
-        if !(is_early && runner.flags.wait_for_off.is_some() && poller.tick().await) {
-            return Err(failure);
-        }
-    }
-    runner.end(step, true, &format!("{centre} starts the branch"))
 }
 
 async fn until_opened(runner: &Runner<'_>, centre: &str) -> Result<Session, Failure> {
@@ -215,7 +209,7 @@ async fn until_closed(
                 if session.serving && serve(runner, probing, &session).await? {
                     continue;
                 }
-                let closes = wire::unix_ms(session.close_time.as_ref());
+                let (_, closes) = window(&session);
                 (runner.now() >= closes.plus(CLOSE_GRACE_MS), settle)
             }
             None => (true, runner.flags.away),
@@ -240,7 +234,9 @@ async fn serve(
     let now = runner.now();
     let since = *runner.journal.serving_since.get_or_insert(now);
     let is_probed = Box::pin(probing.exercise_branch(runner)).await?;
-    let is_due = (runner.flags.close_after).is_some_and(|time| now >= since.plus(millis(time)));
+    let at_once = (runner.kind() == DrillKind::Shadow).then_some(Duration::ZERO);
+    let close_after = runner.flags.close_after.or(at_once);
+    let is_due = close_after.is_some_and(|time| now >= since.plus(millis(time)));
     if !is_probed || !is_due || runner.has_done(CLOSE) {
         return Ok(false);
     }
@@ -249,9 +245,10 @@ async fn serve(
         runner.note("the early close waits for the primary: switch it on".to_owned());
         return Ok(false);
     }
+    probing.keep_branch_token()?;
     let (step, centre) = (runner.begin(CLOSE), session.centre.as_str());
     Operation::Close { centre }.perform(runner).await?;
-    runner.end(step, true, "before the timetable's closing time")?;
+    runner.end(step, true, "ahead of its closing time")?;
     Ok(true)
 }
 
@@ -290,6 +287,40 @@ async fn must_repeat(runner: &Runner<'_>) -> Result<Option<String>, Failure> {
     Operation::RollOver.validate(runner).await.map(|()| None)
 }
 
+/// Whether a person can still roll over before the leader does. On an always-open service, the
+/// leader does so right after the close.
+async fn has_time_to_decide(runner: &mut Runner<'_>) -> Result<bool, Failure> {
+    let pending = runner.status().await?.and_then(|status| status.rollover);
+    let soon = runner.now().plus(ROLLOVER_SOON_MS);
+    Ok(pending.is_some_and(|it| {
+        it.due_time
+            .is_none_or(|due| wire::unix_ms(Some(&due)) > soon)
+    }))
+}
+
+/// Stops the drill while items of an automatic rollover are unanswered: its result depends on them.
+async fn require_no_holds(runner: &Runner<'_>) -> Result<(), Failure> {
+    let (id, node) = (
+        &runner.session,
+        Operator::connect(&runner.flags.connection).await?,
+    );
+    let items = fetch_evidence(&node, id).await?.answered.into_iter();
+    let held = items.filter(|item| item.answer() == Answer::Unspecified);
+    let held: Vec<MustRepeat> = held.filter_map(|item| item.item).collect();
+    if held.is_empty() {
+        return Ok(());
+    }
+    runner.output.note(&must_repeat_table(&held));
+    let what = format!(
+        "{id} removed access and was rolled over automatically; the accounts above are on hold, \
+         and a person must decide each item"
+    );
+    Err(Failure::pre_check(what).next(format!(
+        "an operator runs tidemark session answer-holds {id} with --repeat ITEM, or --waive ITEM \
+         --reason TEXT; then run this command again"
+    )))
+}
+
 async fn roll_over(runner: &mut Runner<'_>, centre: &str) -> Result<(), Failure> {
     let (id, step) = (runner.session.clone(), runner.begin("Roll over"));
     let mut poller = runner.poller(runner.flags.settle);
@@ -300,14 +331,16 @@ async fn roll_over(runner: &mut Runner<'_>, centre: &str) -> Result<(), Failure>
                 Operation::RollOver.perform(runner).await?;
                 return runner.end(step, true, "the branch is discarded");
             }
-            Ok(Some(items)) => {
+            Ok(Some(items)) if has_time_to_decide(runner).await? => {
                 runner.output.note(&items);
                 let what = format!("{id} removed access, and a person must decide each item above");
                 return Err(Failure::pre_check(what).next(format!(
                     "an operator runs tidemark session rollover {id} with --repeat ITEM or \
-                     --waive ITEM; then run this command again"
+                     --waive ITEM, or after the automatic rollover tidemark session answer-holds \
+                     {id}; then run this command again"
                 )));
             }
+            Ok(Some(_)) => Failure::pre_check("the automatic rollover is due, but has not run"),
             Err(failure) => failure,
         };
         let stage = poll(runner, centre).await?.map(|session| session.stage());
@@ -322,5 +355,5 @@ async fn roll_over(runner: &mut Runner<'_>, centre: &str) -> Result<(), Failure>
         }
         last = Some(failure);
     }
-    Err(timed_out("the main line to record the close", last))
+    Err(timed_out("the rollover", last))
 }

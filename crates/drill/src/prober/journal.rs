@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use evidence::run::{ProbeWrite, Sample, gaps};
 use toolkit::exit::{Failure, file_failure};
+use toolkit::render::local_time;
 
 const FILE_NAME: &str = "probes.jsonl";
 /// Enough for about a day at one probe a second. The prober stops when the file has this size.
@@ -88,6 +89,27 @@ pub struct Measurements {
     pub writes: Vec<ProbeWrite>,
     /// The reasons why the measurements are incomplete.
     pub notes: Vec<String>,
+    /// The writes that no takeover has followed.
+    unchecked: Vec<LoginWrite>,
+}
+
+/// A login that the main line acknowledged.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct LoginWrite {
+    at: UnixMs,
+    user_id: String,
+    step: u64,
+    place: String,
+}
+
+impl LoginWrite {
+    fn check(self, steps: &BTreeMap<String, u64>) -> ProbeWrite {
+        let kept = steps.get(&self.user_id);
+        ProbeWrite {
+            at: self.at,
+            survived: kept.is_some_and(|kept| *kept >= self.step),
+        }
+    }
 }
 
 impl Measurements {
@@ -108,9 +130,14 @@ impl Measurements {
         }
     }
 
+    /// Checks the writes from before a shadow drill's opening against its branch's TOTP steps.
+    pub(crate) fn check_on_branch(&mut self, opening: UnixMs, steps: &BTreeMap<String, u64>) {
+        let copied = self.unchecked.extract_if(.., |write| write.at < opening);
+        self.writes.extend(copied.map(|write| write.check(steps)));
+    }
+
     fn parse(bytes: &[u8]) -> Self {
         let mut found = Self::default();
-        let mut unchecked = Vec::new();
         let mut damaged = 0_u64;
         let lines = bytes.split(|byte| *byte == b'\n');
         for line in lines.filter(|line| !line.is_empty()) {
@@ -121,13 +148,17 @@ impl Measurements {
                     user_id,
                     step,
                     place,
-                }) => unchecked.push((place, at, user_id, step)),
+                }) => found.unchecked.push(LoginWrite {
+                    at,
+                    user_id,
+                    step,
+                    place,
+                }),
                 Ok(Entry::Observation { place, steps }) => {
-                    let taken_over = unchecked.extract_if(.., |write| write.0 != place);
-                    for (_, at, user_id, step) in taken_over {
-                        let survived = steps.get(&user_id).is_some_and(|kept| *kept >= step);
-                        found.writes.push(ProbeWrite { at, survived });
-                    }
+                    let taken_over = found.unchecked.extract_if(.., |write| write.place != place);
+                    found
+                        .writes
+                        .extend(taken_over.map(|write| write.check(&steps)));
                 }
                 Err(_) => damaged += 1,
             }
@@ -150,6 +181,7 @@ impl Measurements {
 /// Reports the times without probes, which are neither available nor an outage.
 fn gap_notes(samples: &[Sample]) -> Vec<String> {
     let note = |(from, ms): (UnixMs, u64)| {
+        let from = local_time::format(from);
         format!("unmeasured: no prober ran for {} s from {from}", ms / 1_000)
     };
     let mut notes: Vec<String> = gaps(samples).into_iter().map(note).collect();
@@ -222,6 +254,22 @@ mod tests {
     }
 
     #[test]
+    fn a_shadow_branch_must_have_only_the_writes_from_before_its_opening() {
+        let dir = tempfile::tempdir().unwrap();
+        let writes = [
+            write(1, "A", 7, "east"),
+            write(2, "B", 7, "east"),
+            write(9, "A", 8, "east"),
+        ];
+        append(dir.path(), &writes);
+        let mut measured = Measurements::read(dir.path()).unwrap();
+        measured.check_on_branch(UnixMs(5), &BTreeMap::from([("A".to_owned(), 7)]));
+        let writes = measured.writes.iter();
+        let writes: Vec<_> = writes.map(|it| (it.at.0, it.survived)).collect();
+        assert_eq!(writes, [(1, true), (2, false)]);
+    }
+
+    #[test]
     fn torn_line_is_reported_and_does_not_damage_the_next_run() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(Measurements::read(dir.path()), Ok(Measurements::default()));
@@ -243,7 +291,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         append(dir.path(), &[sample(1_000), sample(2_000)]);
         append(dir.path(), &[sample(42_000), sample(43_000)]);
-        let from = UnixMs(2_000);
+        let from = local_time::format(UnixMs(2_000));
         let expected = format!("unmeasured: no prober ran for 40 s from {from}");
         assert_eq!(Measurements::read(dir.path()).unwrap().notes, [expected]);
     }

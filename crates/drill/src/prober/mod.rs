@@ -1,5 +1,8 @@
 //! Logs in and checks a token throughout a drill, as a client would, and records each result.
 //!
+//! A probe fails whenever a person with an app would be refused. It uses the current code, and a
+//! canary's success does not count while a session is due but not open.
+//!
 //! A login is also a write: it stores the TOTP step that it used. When another line or centre takes
 //! over, its stored steps show which acknowledged logins were lost.
 
@@ -18,7 +21,7 @@ pub use self::journal::Measurements;
 use self::journal::{Entry, Journal};
 use super::canary::Canary;
 use super::canary::calls::{CanaryClient, account_in, is_main};
-use super::canary::secrets::Credentials;
+use super::canary::secrets::{Credentials, HeldToken};
 use evidence::run::{Probe, Sample};
 use toolkit::exit::Failure;
 
@@ -31,8 +34,17 @@ const INTERVAL_MIN: Duration = Duration::from_millis(100);
 pub struct Prober {
     task: JoinHandle<Result<(), Failure>>,
     stop: Option<oneshot::Sender<()>>,
-    /// When the latest successful login began.
-    last_login: watch::Receiver<Option<Instant>>,
+    logins: watch::Receiver<LatestLogins>,
+}
+
+/// The prober's latest logins.
+#[derive(Debug, Default)]
+struct LatestLogins {
+    /// When the latest one began that the cluster accepted.
+    accepted: Option<Instant>,
+    /// When the latest one began that a person could also have made.
+    served: Option<Instant>,
+    branch_token: Option<HeldToken>,
 }
 
 impl Prober {
@@ -44,7 +56,7 @@ impl Prober {
     /// # Errors
     /// If the canaries have not been set up, or the file cannot be opened.
     pub fn start(canary: &Canary, interval: Duration) -> Result<Self, Failure> {
-        let (logged_in, last_login) = watch::channel(None);
+        let (logged_in, logins) = watch::channel(LatestLogins::default());
         let (stop, stopped) = oneshot::channel();
         let accounts = canary.pool()?.into_iter().map(|account| (account, 0));
         let task = ProbeTask {
@@ -58,15 +70,29 @@ impl Prober {
         Ok(Self {
             task: tokio::spawn(task.run(interval.max(INTERVAL_MIN), stopped)),
             stop: Some(stop),
-            last_login,
+            logins,
         })
     }
 
     /// Waits for a successful login that begins after this call. Returns false after `limit`.
     pub async fn wait_for_login(&self, limit: Duration) -> bool {
-        let (since, mut last_login) = (Some(Instant::now()), self.last_login.clone());
-        let login = async { last_login.wait_for(|began| *began >= since).await.is_ok() };
+        self.wait_for(limit, |logins| logins.served).await
+    }
+
+    /// Like `wait_for_login`, but the canary's login is enough even while people are refused.
+    pub async fn wait_for_canary(&self, limit: Duration) -> bool {
+        self.wait_for(limit, |logins| logins.accepted).await
+    }
+
+    async fn wait_for(&self, limit: Duration, began: fn(&LatestLogins) -> Option<Instant>) -> bool {
+        let (since, mut logins) = (Some(Instant::now()), self.logins.clone());
+        let login = async { logins.wait_for(|it| began(it) >= since).await.is_ok() };
         tokio::time::timeout(limit, login).await.unwrap_or(false)
+    }
+
+    /// The token of the latest login on a branch.
+    pub(crate) fn branch_token(&self) -> Option<HeldToken> {
+        self.logins.borrow().branch_token.clone()
     }
 
     /// Finishes the current probe and stops.
@@ -95,7 +121,7 @@ struct ProbeTask {
     token: Option<String>,
     /// The line, epoch and centre of the latest observation; `None` if a later write went elsewhere.
     observed_at: Option<String>,
-    logged_in: watch::Sender<Option<Instant>>,
+    logged_in: watch::Sender<LatestLogins>,
 }
 
 /// A call's result, with when it began and how long it took.
@@ -115,13 +141,18 @@ impl<T> Timed<T> {
 
     fn sample(&self, probe: Probe, served_by: impl Fn(&T) -> Option<&ServedBy>) -> Sample {
         let served_by = self.result.as_ref().ok().and_then(served_by);
-        let error = self.result.as_ref().err();
+        let error = match &self.result {
+            Err(error) => Some(error.reason().unwrap_or("UNREACHABLE")),
+            Ok(_) if served_by.is_some_and(|it| it.session_due) => Some("SESSION_CLOSED"),
+            Ok(_) => None,
+        };
+        let served_by = served_by.filter(|_| error.is_none());
         Sample {
             at: self.at,
             probe,
             latency_us: u64::try_from(self.took.as_micros()).unwrap_or(u64::MAX),
             centre: served_by.map(|it| it.centre.clone()).unwrap_or_default(),
-            error: error.map(|error| error.reason().unwrap_or("UNREACHABLE").to_owned()),
+            error: error.map(str::to_owned),
         }
     }
 }
@@ -186,6 +217,7 @@ impl ProbeTask {
         };
         let sample = login.sample(Probe::Login, |it| it.served_by.as_ref());
         let acknowledged = at.plus(sample.latency_us / 1_000);
+        let is_served = sample.error.is_none();
         self.journal.append(&Entry::Sample(sample))?;
         let Ok(issued) = login.result else {
             return Ok(());
@@ -203,8 +235,16 @@ impl ProbeTask {
                 place,
             })?;
         }
+        self.logged_in.send_modify(|logins| {
+            logins.accepted = Some(began);
+            if is_served {
+                logins.served = Some(began);
+            }
+            if !is_main(issued.served_by.as_ref()) {
+                logins.branch_token = Some(HeldToken::from_login(&issued, at));
+            }
+        });
         self.token = Some(issued.access_token);
-        self.logged_in.send_replace(Some(began));
         Ok(())
     }
 
@@ -229,7 +269,7 @@ impl ProbeTask {
 
 /// Names the line, epoch and centre. Every takeover changes one of them.
 fn place(served_by: Option<&ServedBy>) -> String {
-    let ServedBy { line, centre } = served_by.cloned().unwrap_or_default();
+    let ServedBy { line, centre, .. } = served_by.cloned().unwrap_or_default();
     let line = line.unwrap_or_default();
     format!("{} e{} {centre}", line.line, line.epoch)
 }

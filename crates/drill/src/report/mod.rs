@@ -44,8 +44,21 @@ fn text(assessment: &Assessment) -> String {
         let (measured, target) = (objective.measured_text(), objective.target_text());
         format!("{measured}, target {target} ({})", objective.method)
     });
+    let effects = assessment.impact.iter().flat_map(|impact| impact.lines());
+    let effects: String = effects
+        .map(|(label, value)| label.to_lowercase() + ": " + &value + "\n")
+        .collect();
+    let owner = match assessment.institution.as_str() {
+        "" => String::new(),
+        name => format!(" of {name}"),
+    };
+    let cluster = format!(
+        "{} ({}){owner}",
+        assessment.cluster, assessment.cluster_title
+    );
     format!(
-        "{}  {}: {}\n{failures}\n{}\n\nRTO: {rto}\nRPO: {rpo}\nsignature: valid, key {}\nsubmitted by {}, signed {}",
+        "{}  {}: {}\ncluster: {cluster}\n{failures}\n{}\n\nRTO: {rto}\nRPO: {rpo}\n{effects}\
+         signature: valid, key {}\nsubmitted by {}, signed {}",
         assessment.result.word(),
         assessment.title,
         assessment.verdict().1.to_lowercase(),

@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use credential::keys::checkpoint::PublicKey;
+use domain::ClusterId;
 use evidence::bundle::BEGINNING;
-use evidence::{Assessment, counted, summary};
+use evidence::{Assessment, Verdict, counted, summary};
 
 use super::{BUNDLE_FILE, finish, publish, read_summary};
 use toolkit::exit::{Exit, Failure, file_failure};
@@ -24,24 +25,45 @@ pub struct Verify {
     /// The cluster's public key, from `tidemark key list`. Required for a bundle; may be repeated.
     #[arg(long = "key", value_name = "HEX")]
     pub keys: Vec<PublicKey>,
+    /// Fail unless the evidence is of this cluster. A restored copy has the same key, but another
+    /// id.
+    #[arg(long, value_name = "ID", value_parser = parse_cluster)]
+    pub cluster: Option<ClusterId>,
     /// Write report.html, report.json and junit.xml from the verified bundle to this directory.
     #[arg(long, value_name = "DIR", requires = "keys")]
     pub dir: Option<PathBuf>,
 }
 
+fn parse_cluster(text: &str) -> Result<ClusterId, &'static str> {
+    text.parse()
+        .map_err(|_| "a cluster's id is a uuid; see `tidemark status --output json`")
+}
+
+fn check_cluster(found: &str, pinned: Option<ClusterId>) -> Result<(), Failure> {
+    match pinned.filter(|pinned| pinned.to_string() != found) {
+        None => Ok(()),
+        Some(pinned) => {
+            let what = format!("the evidence is of cluster {found}, not of {pinned}");
+            Err(Failure::mismatch(what).next("do not use it as evidence for that cluster"))
+        }
+    }
+}
+
 /// Verifies the file.
 ///
 /// # Errors
-/// Exit code 7 if the file was altered or a proof failed; otherwise the code of the drill itself.
+/// Exit code 7 if the file was altered, is of another cluster, or a proof failed; otherwise the
+/// code of the drill itself.
 pub fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
     let path = &flags.report;
     check_file_kind(path, !flags.keys.is_empty())?;
     // With a key, only a signed file passes: an unsigned report cannot stand in for a bundle.
     if flags.keys.is_empty() {
-        return verify_report(path, output);
+        return verify_report(path, flags.cluster, output);
     }
     let file = File::open(path).map_err(|error| file_failure("read", path, &error))?;
     let assessment = publish::assess(&file, path, &flags.keys)?;
+    check_cluster(&assessment.cluster, flags.cluster)?;
     if let Some(folder) = &flags.dir {
         publish::write_reports(&assessment, folder)?;
         output.note(&format!("report: {}", folder.join("report.html").display()));
@@ -108,13 +130,20 @@ fn bundle_advice(folder: &Path) -> String {
     format!("run tidemark drill verify {} --key HEX", bundle.display())
 }
 
-fn verify_report(path: &Path, output: Output) -> Result<(), Failure> {
+fn verify_report(path: &Path, cluster: Option<ClusterId>, output: Output) -> Result<(), Failure> {
     let hint = "for a live drill or a role change, verify its evidence.tmk with --key HEX";
     let report = read_summary(path).map_err(|failure| failure.next(hint))?;
+    check_cluster(&report.cluster, cluster)?;
     let found = report.contradictions();
+    let tested = report
+        .proofs
+        .iter()
+        .filter(|proof| proof.result != Verdict::NotTested)
+        .count();
     let missing = report.missing_proofs();
     let document = serde_json::json!({
         "drill": report.drill, "contradictions": found, "missing_proofs": missing,
+        "cluster": report.cluster,
     });
     output.data(&document, || {
         if !found.is_empty() {
@@ -125,9 +154,11 @@ fn verify_report(path: &Path, output: Output) -> Result<(), Failure> {
             false => format!(" (the drill file skips {})", missing.join(", ")),
         };
         format!(
-            "OK  {}: {} verified{skipped}; this summary is unsigned, so give auditors the bundle",
+            "OK  {}: {} verified{skipped}; this summary is unsigned, so give auditors the bundle\n\
+             cluster: {}",
             report.drill,
-            counted(report.proofs.len(), "proof")
+            counted(tested, "proof"),
+            report.cluster
         )
     })?;
     if found.is_empty() {

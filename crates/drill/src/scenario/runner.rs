@@ -61,7 +61,7 @@ impl<'a> DrillRunner<'a> {
             for step in &part.step {
                 let row = self.run_step(number, step).await?;
                 let detail = match row.result {
-                    Verdict::Pass => String::new(),
+                    Verdict::Pass | Verdict::NotTested => String::new(),
                     Verdict::Fail => format!("\n        {}", row.told),
                 };
                 let verdict = row.result.word();
@@ -214,7 +214,7 @@ impl<'a> DrillRunner<'a> {
         }
         let passed = complete
             && steps.iter().all(|step| step.result == Verdict::Pass)
-            && proofs.iter().all(|proof| proof.result == Verdict::Pass);
+            && proofs.iter().all(Proof::holds);
         Report {
             schema: SCHEMA.to_owned(),
             drill: context.drill.id.clone(),
@@ -264,7 +264,7 @@ async fn write_evidence(
 /// Keeps the summary from passing if the bundle shows a mismatch that no proof step found.
 fn add_failed_claim(assessment: &Assessment, proofs: &mut Vec<Proof>) {
     let mut failed = assessment.failed();
-    if proofs.iter().all(|proof| proof.result == Verdict::Pass)
+    if proofs.iter().all(Proof::holds)
         && let Some(claim) = failed.find(|claim| claim.severity == Severity::Mismatch)
     {
         let what = format!("{}: {}", claim.what, claim.detail);

@@ -2,13 +2,15 @@
 //!
 //! These field names are part of the bundle format.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use domain::access::script::Grant;
 use domain::schedule::session::Plan;
 use domain::topology::promotion::Terms;
-use domain::{CentreName, ClusterId, Digest, NodeId, ParticipantId, UnixMs};
+use domain::{CentreName, ClusterId, Digest, NodeId, ParticipantId, SessionId, UnixMs};
 use serde::{Deserialize, Serialize};
+
+use crate::periods::Periods;
 
 /// Facts that the signing node read itself. The caller chooses only the subject and `run_digest`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,6 +47,40 @@ pub struct ClusterFacts {
     pub participants: BTreeMap<ParticipantId, String>,
     /// The audit records that belong in the bundle but that the node lacks.
     pub gaps: Vec<String>,
+    /// The institution's name; empty if the policy has none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub institution: String,
+    /// The front ends that are registered for drills, as audit records name them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub drill_callers: BTreeSet<String>,
+    /// Absent in bundles of release 0.2.0, which keep the results that they had.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<ServiceFacts>,
+}
+
+impl ClusterFacts {
+    /// The session's plan, if the bundle documents a session.
+    pub(crate) fn plan(&self) -> Option<&Plan> {
+        match &self.subject {
+            BundleSubject::Session(plan) => Some(plan),
+            BundleSubject::Period | BundleSubject::RoleChange { .. } => None,
+        }
+    }
+}
+
+/// The facts, apart from the audit records, from which the effect on people is computed.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceFacts {
+    /// The earliest time at which the event can have kept people from logging in.
+    pub since: UnixMs,
+    /// The time up to which the bundle has the main line's records.
+    pub until: UnixMs,
+    /// The times from `since` on in which a session was due.
+    pub due: Periods,
+    /// The calls of front ends that the signing node refused because a due session was not open.
+    pub refused_calls: u64,
+    /// The latest scheduled drills that never ran, with their opening times.
+    pub missed_drills: Vec<(SessionId, UnixMs)>,
 }
 
 /// The event or period that a bundle documents.

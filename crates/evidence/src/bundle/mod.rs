@@ -13,7 +13,7 @@ use domain::audit::Row;
 use domain::primitives::digest::Hasher;
 use domain::primitives::encoding;
 
-pub use facts::{BundleSubject, ClusterFacts};
+pub use facts::{BundleSubject, ClusterFacts, ServiceFacts};
 
 use credential::keys::attestation::{is_bundle_signature, sign_bundle};
 use credential::keys::checkpoint::PublicKey;

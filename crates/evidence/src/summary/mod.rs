@@ -154,7 +154,7 @@ impl Report {
         let mut found = Vec::new();
         for proof in &self.proofs {
             let holds = proof.equal.is_empty() || all_equal(&proof.equal);
-            if proof.result == Verdict::Pass && !holds {
+            if proof.holds() && !holds {
                 found.push(format!(
                     "{}: the values are not equal: {}",
                     proof.id, proof.what

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Cursor;
 
-use crate::bundle::{self, BundleSubject, BundleWriter, ClusterFacts, Extract};
+use crate::bundle::{self, BundleSubject, BundleWriter, ClusterFacts, Extract, ServiceFacts};
 use credential::SeededEntropy;
 use credential::approval;
 use credential::keys::attestation::Attestation;
@@ -13,7 +13,8 @@ use credential::keys::keyring::Keyring;
 use credential::pki::authority::{Authority, Validity};
 use credential::pki::certificate::{Holder, Identity};
 use data_encoding::BASE64;
-use domain::access::approval::Act;
+use domain::access::approval::{Act, ApprovalMap};
+use domain::access::script::Grant;
 use domain::audit::{Head, Kind, RepeatReason, Row, Verdict};
 use domain::auth::factor::Method;
 use domain::directory::account::Class;
@@ -26,7 +27,7 @@ use crate::Assessment;
 use crate::run::{Probe, ProbeWrite, RunRecord, Sample, Targets};
 
 const CLUSTER: ClusterId = ClusterId([7; 16]);
-const START: UnixMs = UnixMs(1_686_405_600_000);
+pub(super) const START: UnixMs = UnixMs(1_686_405_600_000);
 /// Text that is markup in HTML and XML, and that reverses what follows it.
 pub(super) const HOSTILE: &str = "<script>\"a\" & ]]>\u{202e}\u{1}";
 
@@ -39,17 +40,32 @@ pub(super) fn keys(seed: u64) -> Vec<PublicKey> {
     Vec::from_iter(keyring(seed).checkpoint_keys().map(|(_, key)| key))
 }
 
+/// The time of this second of the drill.
+pub(super) fn at(second: u64) -> UnixMs {
+    START.plus(second * 1_000)
+}
+
 /// Appends a row, a second after the one before it.
-fn append(rows: &mut Vec<Row>, after: Head, kind: Kind, account: Option<usize>) {
-    let head = rows.last().map_or(after, Row::head);
-    rows.push(Row {
-        sequence: head.sequence,
-        previous: head.hash,
-        log: LogId {
-            index: head.sequence,
-            ..LogId::default()
-        },
-        at: START.plus(head.sequence * 1_000),
+fn append(rows: &mut Vec<Row>, first_second: usize, kind: Kind, account: Option<usize>) {
+    rows.push(row((first_second + rows.len()) as u64, kind, account));
+}
+
+/// Links the rows into a hash chain, with one log entry each.
+fn chain(rows: &mut [Row], mut head: Head) {
+    for row in rows {
+        (row.sequence, row.previous) = (head.sequence, head.hash);
+        row.log.index = head.sequence;
+        head = row.head();
+    }
+}
+
+/// A row that is not in a chain yet.
+pub(super) fn row(second: u64, kind: Kind, account: Option<usize>) -> Row {
+    Row {
+        sequence: 0,
+        previous: Digest::ZERO,
+        log: LogId::default(),
+        at: at(second),
         session: None,
         kind,
         verdict: Verdict::Done,
@@ -65,17 +81,17 @@ fn append(rows: &mut Vec<Row>, after: Head, kind: Kind, account: Option<usize>) 
         approval: None,
         approved: None,
         facts: None,
-    });
+    }
 }
 
-fn approvals(session: &Session) -> domain::access::approval::ApprovalMap {
+/// Two operators' signatures.
+pub(super) fn approvals(act: &Act) -> ApprovalMap {
     let valid = Validity {
         not_before: UnixMs(1_577_836_800_000),
         not_after: UnixMs(2_208_988_800_000),
     };
     let authority = Authority::create("operators", valid).unwrap();
-    let open = session::Act::Open(session.id.clone());
-    let statement = Act::Session(open, Plan::digest_of(session)).statement((CLUSTER, 1), 0, START);
+    let statement = act.statement((CLUSTER, 1), 0, START);
     let sign = |name: &str| {
         let identity = Identity {
             cluster: CLUSTER,
@@ -89,7 +105,7 @@ fn approvals(session: &Session) -> domain::access::approval::ApprovalMap {
 }
 
 /// The statements of two nodes that agree at this entry.
-pub(super) fn statements(entry: LogId) -> Vec<String> {
+pub(super) fn statements(session: &str, entry: LogId) -> Vec<String> {
     let digest = || Digest::ZERO.to_string();
     let digests = Finding::Digests {
         entry,
@@ -120,19 +136,22 @@ pub(super) fn statements(entry: LogId) -> Vec<String> {
         (1, Finding::Initiations(Initiations::default())),
         (2, Finding::Discards(Discards::default())),
     ];
-    let sign = |(node, finding): (u64, Finding)| {
-        let statement = Statement {
-            cluster: CLUSTER.to_string(),
-            node,
-            centre: String::new(),
-            session: "S2".to_owned(),
-            at: START,
-            finding,
-        };
-        let signed = Attestation::sign(&keyring(1), serde_json::to_string(&statement).unwrap());
-        BASE64.encode(&serde_json::to_vec(&signed.unwrap()).unwrap())
+    findings
+        .map(|(node, finding)| signed(session, node, finding))
+        .into()
+}
+
+pub(super) fn signed(session: &str, node: u64, finding: Finding) -> String {
+    let statement = Statement {
+        cluster: CLUSTER.to_string(),
+        node,
+        centre: String::new(),
+        session: session.to_owned(),
+        at: START,
+        finding,
     };
-    findings.map(sign).into()
+    let signed = Attestation::sign(&keyring(1), serde_json::to_string(&statement).unwrap());
+    BASE64.encode(&serde_json::to_vec(&signed.unwrap()).unwrap())
 }
 
 pub(super) fn sample(second: u64, is_good: bool) -> Sample {
@@ -151,6 +170,11 @@ pub(super) struct Drill {
     pub(super) main: Vec<Row>,
     pub(super) branch: Vec<Row>,
     pub(super) run: RunRecord,
+    pub(super) grants: Vec<Grant>,
+    /// Replaces the plan as the bundle's subject.
+    pub(super) subject: Option<BundleSubject>,
+    /// Absent as in release 0.2.0.
+    pub(super) service: Option<ServiceFacts>,
 }
 
 impl Drill {
@@ -158,10 +182,10 @@ impl Drill {
     pub(super) fn with_accounts(accounts: usize) -> Self {
         let (mut main, mut branch) = (Vec::new(), Vec::new());
         for account in 0..accounts {
-            append(&mut main, Head::default(), Kind::Initiated, Some(account));
+            append(&mut main, 0, Kind::Initiated, Some(account));
         }
-        append(&mut main, Head::default(), Kind::SessionOpened, None);
-        let (fork, boundary) = main.last().map(|row| (row.head(), row.log)).unwrap();
+        append(&mut main, 0, Kind::SessionOpened, None);
+        let fork = main.len();
         append(&mut branch, fork, Kind::BranchStarted, None);
         for account in 0..accounts {
             append(&mut branch, fork, Kind::LoginVerified, Some(account));
@@ -169,10 +193,25 @@ impl Drill {
         }
         append(&mut branch, fork, Kind::AccountSuspended, Some(0));
         append(&mut branch, fork, Kind::SessionClosed, None);
-        append(&mut main, fork, Kind::RolledOver, None);
+        append(&mut main, 0, Kind::RolledOver, None);
+        Self::from_rows("S2", main, accounts, branch)
+    }
+
+    /// A drill that was rolled over. Its branch continues the main line's row number `last_shared`.
+    pub(super) fn from_rows(
+        id: &str,
+        mut main: Vec<Row>,
+        last_shared: usize,
+        mut branch: Vec<Row>,
+    ) -> Self {
+        chain(&mut main, Head::default());
+        let (fork, boundary) = (main[last_shared].head(), main[last_shared].log);
+        chain(&mut branch, fork);
+        let rollover = main.iter().find(|row| row.kind == Kind::RolledOver);
+        let rollover = rollover.or(main.last()).unwrap();
         let closed = branch.last().unwrap();
         let session: Session = serde_json::from_value(serde_json::json!({
-            "id": "S2", "centre": "west", "day": "2023-06-10", "opens": START, "closes": closed.at,
+            "id": id, "centre": "west", "day": "2023-06-10", "opens": START, "closes": closed.at,
             "purpose": domain::schedule::calendar::Purpose::Drill, "title": HOSTILE,
             "business_functions_open": false,
         }))
@@ -191,23 +230,30 @@ impl Drill {
             accounts: 0,
             must_repeat: Vec::new(),
             revocations: Vec::new(),
+            used_steps: None,
         };
         evidence.count(branch.iter());
-        let reason = HOSTILE.to_owned();
+        let waived = evidence.must_repeat.iter().map(|item| {
+            let reason = HOSTILE.to_owned();
+            (item.sequence, Reply::Waived { reason })
+        });
+        let replies = waived.collect();
         let sealed = BranchRecord {
-            replies: [(evidence.must_repeat[0].sequence, Reply::Waived { reason })].into(),
+            replies,
             evidence: Some(evidence),
             held: BTreeSet::new(),
-            at: closed.at,
-            log: main.last().unwrap().log,
+            at: rollover.at,
+            log: rollover.log,
             gap_accepted: None,
             telling: None,
+            ending: None,
         };
+        let open = session::Act::Open(session.id.clone());
         let plan = Plan {
-            approved_by: approvals(&session),
+            approved_by: approvals(&Act::Session(open, Plan::digest_of(&session))),
             session,
             phase: Phase::RolledOver,
-            opened_at: START,
+            opened_at: main[last_shared].at,
             started_at: None,
             closed_at: Some(closed.at),
             boundary: Some(Boundary {
@@ -217,6 +263,7 @@ impl Drill {
             }),
             sealed: Some(sealed),
             unplanned: None,
+            shadow: None,
         };
         let run = RunRecord {
             targets: Targets {
@@ -228,7 +275,7 @@ impl Drill {
                 at: START,
                 survived: true,
             }],
-            statements: statements(main.last().unwrap().log),
+            statements: statements(id, rollover.log),
             notes: vec![HOSTILE.to_owned()],
             ..RunRecord::default()
         };
@@ -237,6 +284,9 @@ impl Drill {
             main,
             branch,
             run,
+            grants: Vec::new(),
+            subject: None,
+            service: None,
         }
     }
 
@@ -248,6 +298,7 @@ impl Drill {
     pub(super) fn bundle(&self) -> Vec<u8> {
         let run = serde_json::to_vec(&self.run).unwrap();
         let participants = [("C00001", HOSTILE), ("C00002", "Absent Ltd")];
+        let session = BundleSubject::Session(Box::new(self.plan.clone()));
         let mut writer = BundleWriter::new(&ClusterFacts {
             cluster: CLUSTER,
             title: HOSTILE.to_owned(),
@@ -259,14 +310,17 @@ impl Drill {
             run_digest: bundle::run_digest(&run),
             primary: "east".parse().unwrap(),
             secondary: Some("west".parse().unwrap()),
-            subject: BundleSubject::Session(Box::new(self.plan.clone())),
+            subject: self.subject.clone().unwrap_or(session),
             drill_rto_ms: Some(10_000),
             drill_rpo_ms: None,
-            grants: Vec::new(),
+            grants: self.grants.clone(),
             participants: participants
                 .map(|(id, name)| (id.parse().unwrap(), name.to_owned()))
                 .into(),
             gaps: Vec::new(),
+            institution: "Thames Clearing".to_owned(),
+            drill_callers: ["front-end/drills".to_owned()].into(),
+            service: self.service.clone(),
         });
         for (extract, rows) in [(Extract::Main, &self.main), (Extract::Branch, &self.branch)] {
             for row in rows {

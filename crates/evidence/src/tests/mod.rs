@@ -1,12 +1,15 @@
 //! Tests of verifying evidence bundles and of rendering their reports.
 
 mod fixture;
+mod outage;
+mod shadow;
 
 use std::io::Cursor;
 
 use domain::audit::Kind;
 
-use self::fixture::{Drill, keys, sample};
+use self::fixture::{Drill, keys, row, sample};
+use crate::bundle::ServiceFacts;
 use crate::run::{ProbeWrite, RunStep};
 use crate::verify::contents::Participation;
 use crate::verify::recovery::Objective;
@@ -18,6 +21,55 @@ fn failed(drill: &Drill) -> Vec<(String, Severity)> {
     failed
         .map(|claim| (claim.id.clone(), claim.severity))
         .collect()
+}
+
+fn result_of(assessment: &Assessment, id: &str) -> Verdict {
+    let claim = assessment.claims.iter().find(|claim| claim.id == id);
+    claim.unwrap_or_else(|| panic!("no claim {id}")).result
+}
+
+#[test]
+fn the_checks_of_an_idle_drill_are_not_tested_but_a_released_bundle_keeps_its_passes() {
+    let main = [Kind::SessionOpened, Kind::RolledOver].map(|kind| row(1, kind, None));
+    let branch = [Kind::BranchStarted, Kind::SessionClosed].map(|kind| row(1, kind, None));
+    let mut drill = Drill::from_rows("S2", main.into(), 0, branch.into());
+    let released = drill.assess();
+    assert!(
+        released
+            .claims
+            .iter()
+            .all(|claim| claim.result == Verdict::Pass)
+    );
+    assert_eq!((released.result, released.impact), (Verdict::Pass, None));
+
+    drill.service = Some(ServiceFacts::default());
+    let assessment = drill.assess();
+    let ids = Vec::from_iter(assessment.not_tested().map(|claim| claim.id.as_str()));
+    let expected = [
+        "discard-list",
+        "must-repeat",
+        "main-line-paused",
+        "logins",
+        "I3",
+        "I5",
+        "steps",
+    ];
+    assert_eq!(ids, expected);
+    assert_eq!(
+        (assessment.result, assessment.severity()),
+        (Verdict::NotTested, None)
+    );
+    let junit = view::junit(&assessment).unwrap();
+    assert!(junit.contains("skipped=\"7\""), "{junit}");
+    assert_eq!(junit.matches("<skipped").count(), 7);
+    let html = view::html(&assessment).unwrap();
+    for part in [
+        "Completed without any login",
+        "Thames Clearing",
+        ">not tested</td>",
+    ] {
+        assert!(html.contains(part), "{part} is not in {html}");
+    }
 }
 
 #[test]
@@ -94,7 +146,7 @@ fn a_signed_bundle_fails_the_claim_that_its_contents_contradict() {
             drill.main.last_mut().unwrap().kind = Kind::LoginVerified;
         }),
         ("statements", Severity::Mismatch, |drill| {
-            drill.run.statements = fixture::statements(domain::LogId::default());
+            drill.run.statements = fixture::statements("S2", domain::LogId::default());
         }),
         // The policy's target holds, whatever the runner claims.
         ("rto", Severity::Loss, |drill| {

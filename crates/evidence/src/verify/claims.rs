@@ -2,19 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use crate::bundle::{BundleSubject, ClusterFacts};
+use crate::bundle::{BundleSubject, ClusterFacts, Extract};
 use credential::approval;
 use credential::pki::certificate::{self, Holder};
 use domain::access::approval::{Act, Approval};
+use domain::access::script;
 use domain::audit::{Facts, Kind, Row};
-use domain::schedule::session::{self, BranchRecord, Evidence, Phase, Plan};
+use domain::schedule::session::{self, BranchRecord, Ending, Evidence, Fencing, Phase, Plan};
 use domain::topology::promotion::{Loss, Terms};
 use domain::{ClusterId, Digest};
 use serde::Serialize;
 
-use super::extracts::{AuditSummary, ChainCheck};
+use super::extracts::{AuditSummary, ChainCheck, LoginCount};
 use crate::detail;
-use crate::detail::new_primary;
+use crate::detail::{is_step_of, new_primary};
 use crate::proof::{Proof, Severity, Verdict, all_equal};
 
 /// What a reader must trust in order to believe a claim.
@@ -75,7 +76,7 @@ impl Claim {
     /// Compares a proof's values again, instead of trusting its verdict.
     pub(crate) fn from_proof(proof: &Proof, basis: Basis) -> Self {
         let agree = all_equal(&proof.equal);
-        let holds = proof.result == Verdict::Pass && (agree || proof.equal.is_empty());
+        let holds = proof.holds() && (agree || proof.equal.is_empty());
         let detail = match proof.equal.values().next().filter(|_| agree) {
             Some(value) => {
                 let sources: Vec<&str> = proof.equal.keys().map(String::as_str).collect();
@@ -91,17 +92,29 @@ impl Claim {
         if let Some(first) = what.get_mut(..1) {
             first.make_ascii_uppercase();
         }
-        Self::new(&proof.id, &what, basis, found(holds, detail))
+        let result = if holds { proof.result } else { Verdict::Fail };
+        Self {
+            result,
+            ..Self::new(&proof.id, &what, basis, Ok(detail))
+        }
     }
 
     pub(crate) fn with_severity(self, severity: Severity) -> Self {
         Self { severity, ..self }
     }
 
-    /// Whether it holds.
+    /// Turns a pass into "not tested" if the check had nothing to fail on.
+    pub(crate) fn tested_if(mut self, could_fail: bool) -> Self {
+        if self.result == Verdict::Pass && !could_fail {
+            self.result = Verdict::NotTested;
+        }
+        self
+    }
+
+    /// Whether it did not fail: it passed, or was not tested.
     #[must_use]
     pub fn holds(&self) -> bool {
-        self.result == Verdict::Pass
+        self.result != Verdict::Fail
     }
 }
 
@@ -133,6 +146,7 @@ pub(crate) fn from_cluster(facts: &ClusterFacts, audit: &AuditSummary) -> Vec<Cl
                 claims.push(Claim::new("approvals", what, Basis::Recomputed, signed));
             }
             claims.push(there_and_back(audit));
+            claims.extend(logins(facts, audit));
         }
         BundleSubject::RoleChange { terms, .. } => {
             claims.extend(role_change(facts.cluster, terms.as_deref(), audit));
@@ -198,8 +212,16 @@ fn plan_approvals(facts: &ClusterFacts, plan: &Plan) -> Claim {
     let digest = Plan::digest_of(&plan.session);
     let first = plan.approved_by.values().next();
     let by_grant = first.filter(|first| first.statement.act == "script.grant");
+    let covers = |terms: &script::Terms| match &plan.shadow {
+        Some(shadow) => {
+            terms.is_shadow()
+                && shadow.participants.is_subset(&terms.participants)
+                && (terms.from..terms.until).contains(&plan.opened_at)
+        }
+        None => terms.plan == digest,
+    };
     let (arguments, basis) = match (facts.grants.first(), by_grant) {
-        (Some(grant), _) if grant.terms.plan == digest => (grant.terms.id(), Basis::Recomputed),
+        (Some(grant), _) if covers(&grant.terms) => (grant.terms.id(), Basis::Recomputed),
         // The grant has expired from the state. Only the nodes link its digest to this plan.
         (None, Some(first)) => (first.statement.arguments, Basis::Nodes),
         (Some(_), _) | (None, None) => {
@@ -208,15 +230,36 @@ fn plan_approvals(facts: &ClusterFacts, plan: &Plan) -> Claim {
         }
     };
     let signed = signed_by_two(facts.cluster, plan.approved_by.values(), arguments);
-    Claim::new("approvals", "Two operators signed this plan", basis, signed)
+    let what = match plan.shadow {
+        Some(_) => "Two operators signed a grant that allows this shadow drill",
+        None => "Two operators signed this plan",
+    };
+    Claim::new("approvals", what, basis, signed)
+}
+
+/// Describes the end of a session that was not rolled over.
+fn abandonment(plan: &Plan) -> &'static str {
+    match plan.ending() {
+        None => "the session was abandoned",
+        Some(Ending::Missed) => "nobody opened the session, so the primary resumed",
+        Some(Ending::Cancelled) => "the shadow drill was cancelled",
+        Some(Ending::Forced(Fencing::Hook)) => {
+            "operators fenced the secondary and resumed the primary"
+        }
+        Some(Ending::Forced(Fencing::SplitBrainAccepted)) => {
+            "operators resumed the primary, and accepted that the secondary might still serve"
+        }
+    }
 }
 
 fn session(facts: &ClusterFacts, plan: &Plan, audit: &AuditSummary, claims: &mut Vec<Claim>) {
-    claims.push(plan_approvals(facts, plan));
+    if !plan.was_never_opened() {
+        claims.push(plan_approvals(facts, plan));
+    }
     let stage = match plan.phase {
         Phase::Opening | Phase::Open => "the session is still open",
         Phase::Closed => "the session is closed, but not rolled over",
-        Phase::Abandoned => "the session was abandoned",
+        Phase::Abandoned => abandonment(plan),
         Phase::RolledOver => "",
     };
     let rolled_over = match plan.sealed.as_ref().filter(|_| stage.is_empty()) {
@@ -227,6 +270,9 @@ fn session(facts: &ClusterFacts, plan: &Plan, audit: &AuditSummary, claims: &mut
     claims.push(
         Claim::new("rollover", what, Basis::Nodes, rolled_over).with_severity(Severity::Incomplete),
     );
+    if plan.shadow.is_some() {
+        claims.push(primary_undisturbed(plan, audit));
+    }
     let Some(sealed) = &plan.sealed else { return };
     let Some(evidence) = &sealed.evidence else {
         return;
@@ -235,18 +281,62 @@ fn session(facts: &ClusterFacts, plan: &Plan, audit: &AuditSummary, claims: &mut
     claims.push(discard_list(evidence, audit));
     claims.push(must_repeat(sealed, evidence));
     // Without the primary, the main line is not paused until it returns.
-    if plan.unplanned.is_none() && plan.phase == Phase::RolledOver {
-        let (logins, changes) = (audit.logins_while_paused, audit.changed_while_paused.len());
+    if plan.unplanned.is_none() && plan.shadow.is_none() && plan.phase == Phase::RolledOver {
+        let (logins, changes) = (
+            audit.logins_during_branch,
+            audit.changed_during_branch.len(),
+        );
         let detail = format!("until the rollover, logins: {logins}; changes: {changes}");
         let what = "The paused main line served no login";
         let paused = found(logins == 0, detail);
-        claims.push(Claim::new(
-            "main-line-paused",
-            what,
-            Basis::Recomputed,
-            paused,
-        ));
+        let claim = Claim::new("main-line-paused", what, Basis::Recomputed, paused);
+        claims.push(claim.tested_if(audit.secondary_logins.tried > 0));
     }
+    claims.extend(logins(facts, audit));
+}
+
+/// Checks that no entry of a shadow drill paused the main line or its codes, or ended its tokens.
+fn primary_undisturbed(plan: &Plan, audit: &AuditSummary) -> Claim {
+    let id = &plan.session.id;
+    let has_boundary = audit
+        .on_main(Kind::SessionOpened)
+        .any(|row| is_step_of(row, id));
+    let mut rows = audit.disruptions.iter();
+    let own = rows.find(|(extract, row)| *extract == Extract::Main && is_step_of(row, id));
+    let found = match own {
+        Some((_, row)) => Err(format!(
+            "main-line entry {} ({}) disrupted the service",
+            row.log, row.kind
+        )),
+        None if !has_boundary => Err("the boundary's audit record is missing".to_owned()),
+        None if audit.fork.is_none() => Ok("none of its entries did".to_owned()),
+        None => Ok(format!(
+            "meanwhile at the primary, logins: {}; changes: {}",
+            audit.logins_during_branch,
+            audit.changed_during_branch.len()
+        )),
+    };
+    let what = "The drill never paused the primary or its codes, and ended no token there";
+    Claim::new("primary-undisturbed", what, Basis::Recomputed, found)
+}
+
+/// The id of the claim without which a drill as a whole is not tested.
+pub(crate) const LOGINS: &str = "logins";
+
+fn logins(facts: &ClusterFacts, audit: &AuditSummary) -> Option<Claim> {
+    let LoginCount { tried, passed, .. } = audit.secondary_logins;
+    let detail = format!("logins tried: {tried}; passed: {passed}");
+    let what = "A person or a canary logged in at the secondary";
+    let claim = Claim::new(
+        LOGINS,
+        what,
+        Basis::Recomputed,
+        found(passed > 0 || tried == 0, detail),
+    );
+    let claim = claim
+        .with_severity(Severity::Incomplete)
+        .tested_if(tried > 0);
+    facts.service.is_some().then_some(claim)
 }
 
 fn branch_origin(plan: &Plan, evidence: &Evidence, audit: &AuditSummary) -> Claim {
@@ -304,6 +394,7 @@ fn discard_list(evidence: &Evidence, audit: &AuditSummary) -> Claim {
     };
     let what = "The discard and must-repeat lists match the branch's audit trail";
     Claim::new("discard-list", what, Basis::Recomputed, found)
+        .tested_if(!audit.discarded.is_empty())
 }
 
 fn must_repeat(sealed: &BranchRecord, evidence: &Evidence) -> Claim {
@@ -312,7 +403,8 @@ fn must_repeat(sealed: &BranchRecord, evidence: &Evidence) -> Claim {
     let (answered, all) = (answered.count(), evidence.must_repeat.len());
     let detail = found(answered == all, format!("{answered} of {all} items"));
     let what = "An operator repeated or waived every must-repeat item";
-    Claim::new("must-repeat", what, Basis::Nodes, detail).with_severity(Severity::Loss)
+    let claim = Claim::new("must-repeat", what, Basis::Nodes, detail);
+    claim.with_severity(Severity::Loss).tested_if(all > 0)
 }
 
 fn there_and_back(audit: &AuditSummary) -> Claim {

@@ -7,13 +7,14 @@ use domain::access::approval::Approval;
 use domain::audit::{Kind, Row};
 use domain::auth::factor::Method;
 use domain::directory::account::Class;
-use domain::schedule::session::{AccessTarget, Plan, Reply};
+use domain::schedule::session::{AccessTarget, Ending, Phase, Plan, Reply};
 use domain::{Digest, UnixMs};
 use jiff::tz::TimeZone;
 use serde::Serialize;
 
 use super::claims::signer;
 use super::extracts::AuditSummary;
+use crate::counted;
 use crate::detail::new_primary;
 use crate::rows::{Answered, Cell, Change};
 use crate::run::RunRecord;
@@ -127,7 +128,7 @@ impl Contents {
         let mut contents = Self {
             carried: time.changes(&audit.carried),
             discarded: time.changes(&audit.discarded),
-            main_line_changes: time.changes(&audit.changed_while_paused),
+            main_line_changes: time.changes(&audit.changed_during_branch),
             lost: time.changes(&audit.lost),
             ..Self::default()
         };
@@ -205,7 +206,14 @@ impl Contents {
             }
         }
         let (opens, closes) = (time.full(session.opens), time.full(session.closes));
-        self.describe("Scheduled", format!("{opens} to {closes}"));
+        match &plan.shadow {
+            Some(shadow) => {
+                self.describe("Opened", format!("{opens}, until {closes} at the latest"));
+                let enrolled = counted(shadow.participants.len(), "participant");
+                self.describe("Admitted", format!("canaries and {enrolled}"));
+            }
+            None => self.describe("Scheduled", format!("{opens} to {closes}")),
+        }
         self.describe("Plan digest", Plan::digest_of(session));
         if let Some(boundary) = plan.boundary {
             self.describe(
@@ -236,9 +244,19 @@ impl Contents {
             }));
         }
         let Some(sealed) = &plan.sealed else { return };
-        let accepted = sealed.gap_accepted.iter();
+        let label = match plan.phase {
+            Phase::Abandoned => "The session ended without a rollover",
+            Phase::Opening | Phase::Open | Phase::Closed | Phase::RolledOver => {
+                "An operator accepted missing evidence"
+            }
+        };
+        let reasons = sealed.gap_accepted.iter();
         self.notes
-            .extend(accepted.map(|why| format!("An operator accepted missing evidence: {why}")));
+            .extend(reasons.map(|why| format!("{label}: {why}")));
+        if matches!(sealed.ending, Some(Ending::Forced(_))) && sealed.evidence.is_none() {
+            let note = "Suspensions that were made on the branch are unknown.";
+            self.notes.push(note.to_owned());
+        }
         for item in sealed
             .evidence
             .iter()

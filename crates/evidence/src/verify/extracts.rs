@@ -1,22 +1,27 @@
 //! Summarises a bundle's audit records in one pass. It keeps only the rows that a report lists.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::bundle::{BundleSubject, Extract};
+use crate::bundle::{BundleSubject, ClusterFacts, Extract};
 use domain::audit::{Head, Kind, Row, Verdict};
 use domain::auth::factor::Method;
 use domain::directory::account::Class;
-use domain::{AccountId, ParticipantId};
+use domain::{AccountId, ParticipantId, UnixMs};
+
+use crate::detail::is_shadow_step;
 
 /// The events that a timeline shows.
-const MILESTONES: [(Kind, &str); 14] = [
+const MILESTONES: [(Kind, &str); 17] = [
     (Kind::SessionOpened, "Boundary fixed; main line paused"),
     (Kind::SessionAdopted, "Main line adopted the session"),
     (Kind::BranchStarted, "Branch started"),
+    (Kind::SessionConfirmed, "Branch confirmed"),
     (Kind::SessionStarted, "Session started"),
     (Kind::SessionClosed, "Session closed"),
     (Kind::RolledOver, "Rollover; branch discarded"),
     (Kind::SessionAbandoned, "Session abandoned"),
+    (Kind::SessionMissed, "Session missed: nobody opened it"),
+    (Kind::ShadowCancelled, "Shadow drill cancelled"),
     (Kind::SwitchStarted, "Switchover started"),
     (Kind::SwitchDone, "Switchover completed"),
     (Kind::SwitchGivenUp, "Switchover cancelled"),
@@ -26,9 +31,20 @@ const MILESTONES: [(Kind, &str); 14] = [
     (Kind::NodesChanged, "Nodes changed"),
 ];
 
+/// The rejections of a login that mean that the service was not available.
+const UNAVAILABLE: [&str; 4] = [
+    "CentreNotServing",
+    "CentreSwitching",
+    "CodesPaused",
+    "SessionClosed",
+];
+
 /// The timeline's name for an event, if it is a milestone.
-pub(crate) fn milestone(kind: Kind) -> Option<&'static str> {
-    let found = MILESTONES.iter().find(|(listed, _)| *listed == kind);
+pub(crate) fn milestone(row: &Row) -> Option<&'static str> {
+    if row.kind == Kind::SessionOpened && is_shadow_step(row) {
+        return Some("Boundary of a shadow drill fixed");
+    }
+    let found = MILESTONES.iter().find(|(listed, _)| *listed == row.kind);
     found.map(|(_, name)| *name)
 }
 
@@ -57,12 +73,20 @@ impl ChainCheck {
     }
 }
 
-/// One account's logins with one method.
+/// A number of logins, such as one account's with one method.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct LoginCount {
     pub(crate) tried: u32,
     pub(crate) passed: u32,
     pub(crate) completed: bool,
+}
+
+impl LoginCount {
+    fn add(&mut self, row: &Row) {
+        let passed = u32::from(row.verdict == Verdict::Done);
+        self.tried = self.tried.saturating_add(1);
+        self.passed = self.passed.saturating_add(passed);
+    }
 }
 
 /// The audit data that the claims and the report need.
@@ -82,19 +106,30 @@ pub(crate) struct AuditSummary {
     /// Changes on the branch.
     pub(crate) discarded: Vec<Row>,
     /// Changes on the main line between the boundary and the rollover.
-    pub(crate) changed_while_paused: Vec<Row>,
-    pub(crate) logins_while_paused: u64,
+    pub(crate) changed_during_branch: Vec<Row>,
+    pub(crate) logins_during_branch: u64,
     /// Changes among the dropped rows.
     pub(crate) lost: Vec<Row>,
     pub(crate) logins: BTreeMap<(ParticipantId, AccountId, Class, Method), LoginCount>,
+    /// All logins on the branch, or between a drill's two switchovers, including the canaries'.
+    pub(crate) secondary_logins: LoginCount,
+    /// Whether a session was serving on the main line before its first row.
+    pub(crate) served_at_first: bool,
+    /// The rows that ended tokens or paused the service, each with its extract.
+    pub(crate) disruptions: Vec<(Extract, Row)>,
+    /// The times of people's logins that a line refused because it was not available.
+    pub(crate) refusals: Vec<UnixMs>,
+    drill_callers: BTreeSet<String>,
+    is_switched: bool,
     /// The sequence number at which the branch or the new primary's rows start.
     fork_at: Option<u64>,
     is_session: bool,
-    is_paused: bool,
+    has_branch: bool,
 }
 
 impl AuditSummary {
-    pub(crate) fn new(subject: &BundleSubject) -> Self {
+    pub(crate) fn new(facts: &ClusterFacts) -> Self {
+        let subject = &facts.subject;
         let fork_at = match subject {
             BundleSubject::Session(plan) => {
                 let sealed = plan.sealed.as_ref();
@@ -106,6 +141,7 @@ impl AuditSummary {
         };
         Self {
             fork_at,
+            drill_callers: facts.drill_callers.clone(),
             is_session: matches!(subject, BundleSubject::Session(_)),
             ..Self::default()
         }
@@ -113,8 +149,11 @@ impl AuditSummary {
 
     pub(crate) fn add(&mut self, extract: Extract, row: Row) {
         let is_done = row.verdict == Verdict::Done;
-        if is_done && extract != Extract::Dropped && milestone(row.kind).is_some() {
+        if is_done && extract != Extract::Dropped && milestone(&row).is_some() {
             self.milestones.push((extract, row.clone()));
+        }
+        if matches!(extract, Extract::Main | Extract::Branch) {
+            self.note_effect(extract, &row);
         }
         match extract {
             Extract::Selected if row.kind == Kind::Initiated => self.carried.push(row),
@@ -132,27 +171,55 @@ impl AuditSummary {
         }
     }
 
+    fn note_effect(&mut self, extract: Extract, row: &Row) {
+        if row.disruption().is_some() {
+            self.disruptions.push((extract, row.clone()));
+        }
+        let is_login = matches!(row.kind, Kind::LoginBegun | Kind::LoginVerified);
+        if let Verdict::Rejected(code) = &row.verdict
+            && is_login
+            && UNAVAILABLE.contains(&code.as_str())
+            && !row.actor.starts_with("script/")
+        {
+            self.refusals.push(row.at);
+        }
+        let switches = row.kind == Kind::SwitchDone && row.verdict == Verdict::Done;
+        self.is_switched ^= switches && !self.is_session;
+        if row.kind == Kind::LoginVerified && (extract == Extract::Branch || self.is_switched) {
+            self.secondary_logins.add(row);
+        }
+    }
+
     fn add_main(&mut self, row: Row) {
+        if self.main.count == 0 {
+            self.served_at_first = row.session.is_some() && row.kind != Kind::SessionStarted;
+        }
         self.main.follow(&row);
         if self.fork_at == Some(row.sequence.saturating_add(1)) {
             self.fork = Some(row.clone());
         } else if self.fork_at == Some(row.sequence) {
             self.after_fork = Some(row.clone());
-            self.is_paused = self.is_session;
+            self.has_branch = self.is_session;
         }
         let is_before = self.fork_at.is_some_and(|fork| row.sequence < fork);
-        if !self.is_session && !is_before {
+        // The main line checks a shadow drill's logins first. Those that pass reach the branch.
+        let is_for_shadow = self.drill_callers.contains(&row.actor);
+        let counts = match is_for_shadow {
+            true => self.has_branch && row.verdict != Verdict::Done,
+            false => !self.is_session && !is_before,
+        };
+        if counts {
             self.count_login(&row);
         }
-        if row.verdict != Verdict::Done {
+        if row.verdict != Verdict::Done || is_for_shadow {
             return;
         }
         if [Kind::RolledOver, Kind::SessionAbandoned].contains(&row.kind) {
-            self.is_paused = false;
-        } else if self.is_paused && row.kind == Kind::LoginVerified {
-            self.logins_while_paused += 1;
-        } else if self.is_paused && row.is_change() {
-            self.changed_while_paused.push(row);
+            self.has_branch = false;
+        } else if self.has_branch && row.kind == Kind::LoginVerified {
+            self.logins_during_branch += 1;
+        } else if self.has_branch && row.is_change() {
+            self.changed_during_branch.push(row);
         } else if self.is_session && is_before && row.kind == Kind::Initiated {
             self.carried.push(row);
         }
@@ -175,10 +242,7 @@ impl AuditSummary {
         if row.kind == Kind::ConnectivityCompleted {
             count.completed = true;
         } else {
-            count.tried = count.tried.saturating_add(1);
-            count.passed = count
-                .passed
-                .saturating_add(u32::from(row.verdict == Verdict::Done));
+            count.add(row);
         }
     }
 

@@ -5,6 +5,7 @@
 pub(crate) mod claims;
 pub(crate) mod contents;
 mod extracts;
+pub(crate) mod impact;
 pub(crate) mod recovery;
 pub(crate) mod timeline;
 
@@ -15,11 +16,13 @@ use credential::keys::checkpoint::PublicKey;
 use data_encoding::BASE64;
 use domain::audit::Kind;
 use domain::drill::statement::Finding;
+use domain::schedule::session::{Ending, Plan};
 use serde::Serialize;
 
 use self::claims::{Basis, Claim, LossList, found};
 use self::contents::{Contents, LocalTime};
 use self::extracts::AuditSummary;
+use self::impact::Impact;
 use self::recovery::Objective;
 use self::timeline::Timeline;
 use crate::proof::{Severity, Verdict};
@@ -28,6 +31,17 @@ use crate::{counted, statements};
 
 /// The node-signed proofs without which a drill cannot pass.
 const SESSION_PROOFS: &[&str] = &["I1", "I3", "nodes, full", "nodes, account", "I4", "I5"];
+/// One statement gives all the readiness proofs.
+const SHADOW_PROOFS: &[&str] = &[
+    "I1",
+    "readiness-secrets",
+    "I3",
+    "nodes, full",
+    "nodes, account",
+    "I4",
+    "I5",
+    "branch-files",
+];
 const SWITCHOVER_PROOFS: &[&str] = &["nodes, full", "nodes, account"];
 
 /// A verified bundle, with everything that follows from it.
@@ -35,12 +49,16 @@ const SWITCHOVER_PROOFS: &[&str] = &["nodes, full", "nodes, account"];
 pub struct Assessment {
     /// The schema's name and version.
     pub schema: &'static str,
-    /// Whether every claim holds.
+    /// A failure if any claim fails. Otherwise a pass, unless nobody logged in during a drill.
     pub result: Verdict,
     /// The name of the event, such as `Planned drill S2-2023-06-10`.
     pub title: String,
     /// The cluster's uuid.
     pub cluster: String,
+    /// The cluster's title.
+    pub cluster_title: String,
+    /// The institution's name; empty if the bundle has none.
+    pub institution: String,
     /// The BLAKE3 hash of the bundle, in hexadecimal.
     pub bundle_digest: String,
     /// The public key that verified the signature.
@@ -55,6 +73,8 @@ pub struct Assessment {
     pub rto: Objective,
     /// The data loss against its target.
     pub rpo: Objective,
+    /// The effect on people. Bundles of release 0.2.0 lack the facts for it.
+    pub impact: Option<Impact>,
     /// For a promotion: how complete the list of lost changes is.
     pub loss_list: Option<LossList>,
     /// The plan and the lists.
@@ -78,7 +98,7 @@ impl Assessment {
     /// If the bundle cannot be read, or is not exactly what one of the keys signed.
     pub fn from_bundle(source: impl Read + Seek, keys: &[PublicKey]) -> Result<Self, BundleError> {
         let mut bundle = Bundle::open(source, keys)?;
-        let mut audit = AuditSummary::new(&bundle.facts.subject);
+        let mut audit = AuditSummary::new(&bundle.facts);
         bundle.read_rows(|extract, row| audit.add(extract, row))?;
         let mut run: RunRecord =
             serde_json::from_slice(&bundle.run).map_err(|_| BundleError::Unreadable)?;
@@ -86,21 +106,29 @@ impl Assessment {
         let facts = bundle.facts;
 
         let mut claims = claims::from_cluster(&facts, &audit);
-        let mut rto = Objective::probed_outage(&run.samples);
-        let mut rpo = Objective::probed_loss(&run.writes);
+        let time = LocalTime::new(&facts.zone);
+        let impact = Impact::new(&facts, &audit, &run.samples, &time);
+        let is_shadow = facts.plan().is_some_and(|plan| plan.shadow.is_some());
+        let mut rto = Objective::drill_outage(&run.samples, impact.as_ref(), is_shadow);
+        let mut rpo = Objective::drill_loss(&run.writes, is_shadow);
         let mut loss_list = None;
         match (&facts.subject, &audit.after_fork) {
             (BundleSubject::RoleChange { loss_listed, .. }, Some(row)) => {
                 let promoted = row.kind == Kind::Promoted;
                 loss_list = promoted.then(|| LossList::of_promotion(row, *loss_listed, &audit));
                 claims.extend(loss_list.map(|list| list.claim(&audit)));
-                rto = Objective::recorded_outage(row, &audit);
+                rto = Objective::recorded_outage(row, &audit, impact.as_ref());
                 rpo = Objective::recorded_loss(loss_list, &audit);
             }
             (BundleSubject::RoleChange { .. }, None) => {}
             (BundleSubject::Session(plan), _) => {
                 let rollover = plan.sealed.as_ref().map_or(0, |sealed| sealed.log.index);
-                let drill = (plan.session.id.as_str(), SESSION_PROOFS, rollover);
+                let required = if is_shadow {
+                    SHADOW_PROOFS
+                } else {
+                    SESSION_PROOFS
+                };
+                let drill = (plan.session.id.as_str(), required, rollover);
                 add_run_claims(&mut claims, &run, (&facts, keys), drill);
             }
             (BundleSubject::Period, _) => {
@@ -118,13 +146,20 @@ impl Assessment {
         let rpo = rpo.against(target(facts.drill_rpo_ms, run.targets.rpo_ms));
         claims.extend(rto.claim("rto", "The outage was within its target (RTO)"));
         claims.extend(rpo.claim("rpo", "The data loss was within its target (RPO)"));
+        // A bundle of release 0.2.0 keeps its results. That release had no "not tested".
+        for claim in &mut claims {
+            if facts.service.is_none() && claim.holds() {
+                claim.result = Verdict::Pass;
+            }
+        }
 
-        let time = LocalTime::new(&facts.zone);
         Ok(Self {
             schema: Self::SCHEMA,
-            result: Verdict::of(claims.iter().all(Claim::holds)),
+            result: overall(&claims),
             title: title(&facts, &run, loss_list.is_some()),
             cluster: facts.cluster.to_string(),
+            cluster_title: facts.title.clone(),
+            institution: facts.institution.clone(),
             bundle_digest: bundle.digest.to_string(),
             key: bundle.key.to_string(),
             submitted_by: facts.caller.clone(),
@@ -132,6 +167,7 @@ impl Assessment {
             claims,
             rto,
             rpo,
+            impact,
             loss_list,
             contents: Contents::new(&facts, &audit, &run, &time),
             timeline: Timeline::new(&facts, &audit, &run),
@@ -140,15 +176,21 @@ impl Assessment {
         })
     }
 
-    /// Whether every claim holds.
+    /// Whether no claim failed.
     #[must_use]
     pub fn passed(&self) -> bool {
-        self.result == Verdict::Pass
+        self.result != Verdict::Fail
     }
 
     /// The claims that do not hold.
     pub fn failed(&self) -> impl Iterator<Item = &Claim> {
         self.claims.iter().filter(|claim| !claim.holds())
+    }
+
+    /// The claims whose checks could not have failed.
+    pub fn not_tested(&self) -> impl Iterator<Item = &Claim> {
+        let claims = self.claims.iter();
+        claims.filter(|claim| claim.result == Verdict::NotTested)
     }
 
     /// The severity of the worst failed claim, or `None` if all hold.
@@ -163,8 +205,18 @@ impl Assessment {
         let is_drill = !matches!(self.facts.subject, BundleSubject::RoleChange { .. });
         let severity = self.severity();
         match (is_drill, self.loss_list) {
+            (true, _) if self.result == Verdict::NotTested => {
+                ("warn", "Completed without any login")
+            }
             (true, _) if severity.is_none() => ("pass", "Passed"),
-            (true, _) if severity == Some(Severity::Incomplete) => ("fail", "Not completed"),
+            (true, _) if severity == Some(Severity::Incomplete) => {
+                match self.facts.plan().and_then(Plan::ending) {
+                    Some(Ending::Missed) => ("fail", "Missed"),
+                    Some(Ending::Cancelled) => ("fail", "Cancelled"),
+                    Some(Ending::Forced(_)) => ("fail", "Abandoned"),
+                    None => ("fail", "Not completed"),
+                }
+            }
             (true, _) => ("fail", "Failed"),
             (false, _) if severity.is_none() => ("pass", "Completed without loss"),
             (false, _) if severity != Some(Severity::Loss) => ("fail", "Evidence inconsistent"),
@@ -179,10 +231,21 @@ impl Assessment {
     }
 }
 
+fn overall(claims: &[Claim]) -> Verdict {
+    let logins = claims.iter().find(|claim| claim.id == claims::LOGINS);
+    match claims.iter().all(Claim::holds) {
+        true => logins.map_or(Verdict::Pass, |claim| claim.result),
+        false => Verdict::Fail,
+    }
+}
+
 fn title(facts: &ClusterFacts, run: &RunRecord, is_promotion: bool) -> String {
     match &facts.subject {
         BundleSubject::Session(plan) if plan.unplanned.is_some() => {
             format!("Drill with the primary off, session {}", plan.session.id)
+        }
+        BundleSubject::Session(plan) if plan.shadow.is_some() => {
+            format!("Shadow drill, session {}", plan.session.id)
         }
         BundleSubject::Session(plan) => format!("Planned drill, session {}", plan.session.id),
         BundleSubject::Period => {
@@ -224,8 +287,8 @@ fn add_run_claims(
     );
     let steps = found(failed.is_none(), detail);
     let what = "The runner completed its steps";
-    claims
-        .push(Claim::new("steps", what, Basis::Runner, steps).with_severity(Severity::Incomplete));
+    let steps = Claim::new("steps", what, Basis::Runner, steps).tested_if(!run.steps.is_empty());
+    claims.push(steps.with_severity(Severity::Incomplete));
 
     // If the run stopped early, missing proofs are expected and do not count as a mismatch.
     let stopped = |claim: &Claim| !claim.holds() && claim.severity == Severity::Incomplete;

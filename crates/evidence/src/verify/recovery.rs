@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use super::claims::{Basis, Claim, LossList, found};
 use super::extracts::AuditSummary;
+use super::impact::Impact;
 use crate::proof::Severity;
 use crate::run::{Probe, ProbeWrite, Sample};
 
@@ -20,6 +21,9 @@ pub struct Objective {
     pub basis: Basis,
     /// How it was measured, or why it was not.
     pub method: String,
+    /// False if no target could have been missed.
+    #[serde(skip)]
+    is_tested: bool,
 }
 
 impl Objective {
@@ -29,7 +33,62 @@ impl Objective {
             target_ms: None,
             basis,
             method: method.into(),
+            is_tested: true,
         }
+    }
+
+    fn not_tested(self) -> Self {
+        Self {
+            is_tested: false,
+            ..self
+        }
+    }
+
+    /// A drill's outage: the total for people, or the prober's longest wait if that is longer.
+    pub(crate) fn drill_outage(
+        samples: &[Sample],
+        impact: Option<&Impact>,
+        is_shadow: bool,
+    ) -> Self {
+        let probed = Self::probed_outage(samples);
+        let Some(impact) = impact else {
+            return probed;
+        };
+        let total = Self::total_outage(impact);
+        match probed.measured_ms {
+            Some(longest) if impact.is_over => {
+                let method = format!("{}, and at least {}", total.method, probed.method);
+                Self::new(Some(longest.max(impact.outage_ms)), Basis::Runner, method)
+            }
+            Some(_) => total,
+            // The records show that the primary went on serving. Any other drill moves the service,
+            // and only a client can show that it arrived.
+            None if is_shadow && samples.is_empty() => total,
+            None => probed,
+        }
+    }
+
+    fn total_outage(impact: &Impact) -> Self {
+        let (measured, method) = match impact.is_over {
+            true => (
+                Some(impact.outage_ms),
+                "the total time in which a session was due but people with an app could not log in",
+            ),
+            false => (
+                None,
+                "a session was due and nobody served it when the bundle was signed",
+            ),
+        };
+        Self::new(measured, Basis::Recomputed, method)
+    }
+
+    /// A drill's data loss.
+    pub(crate) fn drill_loss(writes: &[ProbeWrite], is_shadow: bool) -> Self {
+        if is_shadow && writes.is_empty() {
+            let method = "a shadow drill moves no writes to another centre";
+            return Self::new(None, Basis::Recomputed, method).not_tested();
+        }
+        Self::probed_loss(writes)
     }
 
     /// The longest time from a failed call to the next successful one of the same kind.
@@ -92,26 +151,41 @@ impl Objective {
     }
 
     /// The outage of a real role change, by the audit trail.
-    pub(crate) fn recorded_outage(change: &Row, audit: &AuditSummary) -> Self {
+    pub(crate) fn recorded_outage(
+        change: &Row,
+        audit: &AuditSummary,
+        impact: Option<&Impact>,
+    ) -> Self {
         let mut starts = audit.on_main(Kind::SwitchStarted);
         let (from, method) = match change.kind == Kind::Promoted {
             true => (
                 audit.fork.as_ref(),
-                "an upper bound: from the old primary's last replicated record to the promotion",
+                "from the old primary's last replicated record to the promotion, without any pause \
+                 of codes after it",
             ),
             false => (
                 starts.rfind(|start| start.sequence < change.sequence),
                 "the pause from the start of the switchover to its completion",
             ),
         };
-        let measured = from.map(|from| change.at.since(from.at));
-        Self::new(measured, Basis::Recomputed, method)
+        let took = from.map(|from| change.at.since(from.at));
+        match impact {
+            None => Self::new(took, Basis::Recomputed, method),
+            Some(impact) if impact.was_due => Self::total_outage(impact),
+            Some(impact) => {
+                let took = took.map_or_else(|| "unknown".to_owned(), duration);
+                let method = format!("no session was due; {method}: {took}");
+                Self::new(Some(impact.outage_ms), Basis::Recomputed, method).not_tested()
+            }
+        }
     }
 
     /// The loss of a real role change. `list` is absent for a switchover.
     pub(crate) fn recorded_loss(list: Option<LossList>, audit: &AuditSummary) -> Self {
         match list {
-            None => Self::new(Some(0), Basis::Nodes, "a switchover keeps the same log"),
+            None => {
+                Self::new(Some(0), Basis::Nodes, "a switchover keeps the same log").not_tested()
+            }
             Some(LossList::NothingLost) => {
                 Self::new(Some(0), Basis::Nodes, "no acknowledged write was lost")
             }
@@ -131,9 +205,10 @@ impl Objective {
         Self { target_ms, ..self }
     }
 
-    /// Whether the target was met; absent without one. An unmeasured target is not met.
+    /// Whether the target was met; absent without one, or if it could not have been missed. An
+    /// unmeasured target is not met.
     pub(crate) fn is_met(&self) -> Option<bool> {
-        let target = self.target_ms?;
+        let target = self.target_ms.filter(|_| self.is_tested)?;
         Some(self.measured_ms.is_some_and(|measured| measured <= target))
     }
 
@@ -153,8 +228,9 @@ impl Objective {
 
     pub(crate) fn claim(&self, id: &str, what: &str) -> Option<Claim> {
         let detail = format!("{}; target {}", self.measured_text(), self.target_text());
-        let claim = Claim::new(id, what, self.basis, found(self.is_met()?, detail));
-        Some(claim.with_severity(Severity::Loss))
+        let found = found(self.is_met() != Some(false), detail);
+        let claim = Claim::new(id, what, self.basis, found).tested_if(self.is_tested);
+        self.target_ms.map(|_| claim.with_severity(Severity::Loss))
     }
 }
 

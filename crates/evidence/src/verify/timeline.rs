@@ -3,9 +3,10 @@
 use crate::bundle::{BundleSubject, ClusterFacts, Extract};
 use domain::UnixMs;
 use domain::audit::{Kind, Row};
+use domain::schedule::session::Ending;
 
 use super::extracts::{AuditSummary, milestone};
-use crate::detail::new_primary;
+use crate::detail::{is_shadow_step, new_primary};
 use crate::run::RunRecord;
 
 /// The state of a centre.
@@ -40,6 +41,19 @@ pub(crate) struct Lane {
     pub(crate) states: Vec<(UnixMs, CentreState)>,
 }
 
+impl Lane {
+    /// Enters the state `to`, if the centre is in one of the states `from`.
+    fn change(&mut self, at: UnixMs, from: &[CentreState], to: CentreState) {
+        if self
+            .states
+            .last()
+            .is_some_and(|(_, now)| from.contains(now))
+        {
+            self.states.push((at, to));
+        }
+    }
+}
+
 /// An audit event on the timeline.
 #[derive(Debug)]
 pub(crate) struct Milestone {
@@ -67,14 +81,24 @@ impl Timeline {
         let mut lanes = lanes(facts, &rows);
         // The lanes are swapped along with the roles, and swapped back at the end.
         let mut swapped = false;
-        let is_unplanned =
-            matches!(&facts.subject, BundleSubject::Session(plan) if plan.unplanned.is_some());
+        let plan = facts.plan();
+        let is_unplanned = plan.is_some_and(|plan| plan.unplanned.is_some());
+        let is_forced = plan.is_some_and(|plan| matches!(plan.ending(), Some(Ending::Forced(_))));
         for (extract, row) in &rows {
             use CentreState::{Branch, Closed, Paused, Primary, Standby, Unreachable};
             let on_branch = *extract == Extract::Branch;
             let [primary, secondary] = &mut lanes;
             let is = |kinds: &[Kind]| kinds.contains(&row.kind);
-            if is(&[Kind::SessionOpened, Kind::SessionAdopted]) {
+            if is(&[Kind::SessionConfirmed]) {
+                // The bundle lacks the branch's own records if the branch was not rolled over.
+                if audit.branch.count == 0 {
+                    secondary.change(row.at, &[Standby], Branch);
+                }
+            } else if is_shadow_step(row) && !on_branch {
+                if is(&[Kind::RolledOver, Kind::ShadowCancelled]) {
+                    secondary.change(row.at, &[Branch, Closed], Standby);
+                }
+            } else if is(&[Kind::SessionOpened, Kind::SessionAdopted]) {
                 primary.states.push((row.at, Paused));
             } else if is(&[Kind::BranchStarted]) {
                 secondary.states.push((row.at, Branch));
@@ -82,7 +106,11 @@ impl Timeline {
                     .states
                     .extend(is_unplanned.then_some((row.at, Unreachable)));
             } else if is(&[Kind::SessionClosed]) && on_branch {
-                secondary.states.push((row.at, Closed));
+                secondary.change(row.at, &[Branch], Closed);
+            } else if is(&[Kind::SessionClosed]) && row.session.is_none() {
+                primary.change(row.at, &[Primary], Closed);
+            } else if is(&[Kind::SessionStarted]) && !on_branch {
+                primary.change(row.at, &[Closed], Primary);
             } else if is(&[Kind::SwitchStarted]) {
                 primary.states.push((row.at, Paused));
             } else if is(&[
@@ -91,7 +119,9 @@ impl Timeline {
                 Kind::SwitchGivenUp,
             ]) {
                 primary.states.push((row.at, Primary));
-                secondary.states.push((row.at, Standby));
+                let is_lost = is_forced && row.kind == Kind::SessionAbandoned;
+                let state = if is_lost { Unreachable } else { Standby };
+                secondary.states.push((row.at, state));
             } else if is(&[Kind::SwitchDone, Kind::Promoted])
                 && new_primary(row) == secondary.centre
             {
@@ -124,7 +154,7 @@ impl Timeline {
         let margin = (last.since(first) / 12).max(500);
         let milestones = rows.iter().map(|(extract, row)| Milestone {
             at: row.at,
-            name: milestone(row.kind).unwrap_or_default(),
+            name: milestone(row).unwrap_or_default(),
             line: if *extract == Extract::Branch {
                 "branch"
             } else {

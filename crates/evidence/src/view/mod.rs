@@ -19,6 +19,7 @@ use crate::run::Probe;
 use crate::verify::Assessment;
 use crate::verify::claims::{Basis, Claim, LossList};
 use crate::verify::contents::{LocalTime, ParticipantRow, Participation};
+use crate::verify::impact::Impact;
 use crate::verify::recovery::{Objective, duration};
 
 /// The most rows of a list of changes. `report.json` has all of them.
@@ -61,14 +62,23 @@ impl HtmlReport<'_> {
     }
 
     fn basis_counts(&self) -> String {
-        let claims = &self.a.claims;
-        let count = |basis| claims.iter().filter(|claim| claim.basis == basis).count();
+        let passed = || {
+            self.a
+                .claims
+                .iter()
+                .filter(|claim| claim.result == Verdict::Pass)
+        };
+        let count = |basis| passed().filter(|claim| claim.basis == basis).count();
         format!(
             "{} recomputed from signed records, {} signed by nodes, {} observed by the runner only",
             count(Basis::Recomputed),
             count(Basis::Nodes),
             count(Basis::Runner)
         )
+    }
+
+    fn effects(&self) -> Vec<(&'static str, String)> {
+        self.a.impact.iter().flat_map(Impact::lines).collect()
     }
 
     fn objectives(&self) -> Vec<(&'static str, &Objective)> {
@@ -182,8 +192,17 @@ impl HtmlReport<'_> {
         matches!(self.a.facts.subject, BundleSubject::Session(_))
     }
 
+    /// False for a branch without evidence. Empty lists would wrongly say that nothing happened.
+    fn has_records(&self) -> bool {
+        let plan = self.a.facts.plan();
+        plan.is_none_or(|plan| plan.sealed.iter().any(|sealed| sealed.evidence.is_some()))
+    }
+
     fn lists(&self) -> Vec<ChangeList<'_>> {
-        let (contents, is_session) = (&self.a.contents, self.is_session());
+        let contents = &self.a.contents;
+        let plan = self.a.facts.plan();
+        let has_evidence = self.is_session() && self.has_records();
+        let is_shadow = plan.is_some_and(|plan| plan.shadow.is_some());
         let loss = match self.a.loss_list {
             None => {
                 "The branch started from these changes, but the main line never committed them."
@@ -213,19 +232,19 @@ impl HtmlReport<'_> {
                 &contents.lost,
             ),
             (
-                is_session,
+                plan.is_some_and(|plan| plan.boundary.is_some()) && !is_shadow,
                 "Carried forward",
                 "Two-factor set-ups at the primary, from its last session to the boundary. They are permanent.",
                 &contents.carried,
             ),
             (
-                is_session,
+                has_evidence,
                 "Discarded at rollover",
                 "Changes made during the test session. None of them reached the main line.",
                 &contents.discarded,
             ),
             (
-                is_session,
+                has_evidence,
                 "Changed on the main line",
                 "Changes between the boundary and the rollover, including the repeated ones.",
                 &contents.main_line_changes,

@@ -1,6 +1,7 @@
 //! Model-checks the protocol: every invariant holds, and every planted fault is detected.
 #![allow(clippy::panic, reason = "a test may fail loudly")]
 
+mod drills;
 mod promotion;
 mod session;
 mod switchover;

@@ -120,7 +120,7 @@ fn promotion_is_safe_when_the_leader_changes() {
 }
 
 #[test]
-fn promotion_is_safe_when_log_tails_differ() {
+fn promotion_is_safe_when_nodes_have_different_uncommitted_log_entries() {
     assert_safe_to_depth(12, tails_differ(Mode::Strict), &[]);
 }
 
@@ -137,7 +137,7 @@ fn promotion_is_safe_when_the_old_primary_is_unfrozen() {
 }
 
 #[test]
-fn checker_detects_stale_report_from_an_unfrozen_node() {
+fn model_checker_catches_a_promotion_that_trusts_the_report_of_a_since_unfrozen_node() {
     assert_detected(
         primary_is_unfrozen(Mode::Sync),
         Fault::StaleReading,
@@ -146,7 +146,7 @@ fn checker_detects_stale_report_from_an_unfrozen_node() {
 }
 
 #[test]
-fn checker_detects_log_report_taken_before_the_freeze() {
+fn model_checker_catches_a_node_that_reports_its_log_before_it_freezes() {
     assert_detected(
         one_node_each(Mode::Strict),
         Fault::ReadBeforeFreeze,
@@ -155,27 +155,27 @@ fn checker_detects_log_report_taken_before_the_freeze() {
 }
 
 #[test]
-fn checker_detects_promotion_from_the_longest_log() {
+fn model_checker_catches_a_promotion_that_picks_the_longest_log_over_the_latest_term() {
     assert_detected(tails_differ(Mode::Strict), Fault::LongestLog, NOTHING_LOST);
 }
 
 #[test]
-fn checker_detects_promotion_that_skips_fencing() {
+fn model_checker_catches_a_promotion_that_skips_fencing() {
     assert_detected(one_node_each(Mode::Sync), Fault::SkippedFence, ONE_LINE);
 }
 
 #[test]
-fn checker_detects_unreplicated_acknowledgement_before_degradation_is_logged() {
+fn model_checker_catches_an_unreplicated_write_acknowledged_before_degradation_is_logged() {
     assert_detected(one_node_each(Mode::Sync), Fault::LateDegrade, NOTHING_LOST);
 }
 
 #[test]
-fn checker_detects_promotion_that_drops_the_log_tail() {
+fn model_checker_catches_a_promotion_that_drops_entries_not_yet_known_to_be_committed() {
     assert_detected(one_node_each(Mode::Strict), Fault::NoTail, NOTHING_LOST);
 }
 
 #[test]
-fn checker_detects_freeze_that_is_lost_in_a_crash() {
+fn model_checker_catches_a_frozen_node_that_forgets_its_freeze_in_a_crash() {
     assert_detected(
         one_node_each(Mode::Strict),
         Fault::PromiseInMemory,
@@ -184,7 +184,7 @@ fn checker_detects_freeze_that_is_lost_in_a_crash() {
 }
 
 #[test]
-fn checker_detects_loss_estimate_based_on_an_uncommitted_mode() {
+fn model_checker_catches_a_loss_estimate_that_trusts_an_uncommitted_replication_mode() {
     for (mode, stronger) in [
         (Mode::Sync, EntryKind::Strict),
         (Mode::Async, EntryKind::Sync),
@@ -195,7 +195,7 @@ fn checker_detects_loss_estimate_based_on_an_uncommitted_mode() {
 }
 
 #[test]
-fn checker_detects_loss_estimate_from_a_node_frozen_too_late() {
+fn model_checker_catches_a_loss_estimate_taken_from_a_node_that_froze_too_late() {
     assert_detected(
         nodes_lag(Mode::Sync),
         Fault::AssessedFromLateNode,
@@ -204,7 +204,7 @@ fn checker_detects_loss_estimate_from_a_node_frozen_too_late() {
 }
 
 #[test]
-fn checker_detects_strict_split_brain_with_too_few_frozen_nodes() {
+fn model_checker_catches_a_split_brain_when_too_few_nodes_are_frozen_in_strict_mode() {
     assert_detected(
         nodes_lag(Mode::Strict),
         Fault::TooFewFrozenInStrict,

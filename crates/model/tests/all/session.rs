@@ -63,12 +63,12 @@ fn a_promotion_during_a_drill_drops_the_branch_and_keeps_its_evidence() {
 /// In a centre of two nodes, one frozen node is enough for a promotion to report no loss. If only
 /// the other node had the rollover and dropped the branch, the branch would lose its majority.
 #[test]
-fn two_node_branch_is_dropped_only_after_its_rollover_is_protected_i9() {
+fn two_node_secondary_deletes_a_branch_only_after_its_rollover_is_protected_i9() {
     assert_safe(running_drill_with_promotion(2), &NOT_VACUOUS[2..4]);
 }
 
 #[test]
-fn checker_detects_branch_dropped_before_its_rollover_is_protected() {
+fn model_checker_catches_a_branch_deleted_before_its_rollover_is_protected() {
     assert_detected(
         running_drill_with_promotion(2),
         Fault::DropUnprotected,
@@ -77,21 +77,21 @@ fn checker_detects_branch_dropped_before_its_rollover_is_protected() {
 }
 
 #[test]
-fn checker_detects_branch_started_from_the_wrong_boundary() {
+fn model_checker_catches_a_branch_started_from_the_wrong_boundary() {
     assert_detected(drill_without_promotion(), Fault::WrongBoundary, SAFE[0]);
 }
 
 #[test]
-fn checker_detects_branch_command_applied_to_the_main_line() {
+fn model_checker_catches_a_branch_command_applied_to_the_main_line() {
     assert_detected(drill_without_promotion(), Fault::LeakFromBranch, SAFE[1]);
 }
 
 #[test]
-fn checker_detects_rollover_without_evidence() {
+fn model_checker_catches_a_rollover_without_evidence() {
     assert_detected(drill_without_promotion(), Fault::NoEvidence, SAFE[2]);
 }
 
 #[test]
-fn checker_detects_rollover_while_the_branch_is_serving() {
+fn model_checker_catches_a_rollover_while_the_branch_is_serving() {
     assert_detected(drill_without_promotion(), Fault::NoEvidence, SAFE[7]);
 }

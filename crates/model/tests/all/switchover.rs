@@ -18,7 +18,7 @@ fn switchover_model(nodes: [usize; 2], changes: u8, degrades: u8) -> Protocol {
 }
 
 #[test]
-fn switchover_keeps_one_centre_serving_and_loses_nothing() {
+fn switchover_loses_no_write_and_never_lets_both_centres_serve() {
     assert_safe(
         switchover_model([1, 1], 2, 1),
         &[NOT_VACUOUS[0], NOT_VACUOUS[4]],
@@ -26,7 +26,7 @@ fn switchover_keeps_one_centre_serving_and_loses_nothing() {
 }
 
 #[test]
-fn switchover_from_one_node_to_two_keeps_one_centre_serving() {
+fn switchover_from_a_one_node_to_a_two_node_centre_never_lets_both_centres_serve() {
     assert_safe(
         switchover_model([1, 2], 1, 0),
         &[NOT_VACUOUS[0], NOT_VACUOUS[4]],

@@ -13,7 +13,7 @@ fn check(rounds: &[u64], fault: Option<PaxosFault>) -> impl Checker<UnplannedOpe
 }
 
 #[test]
-fn two_attempts_choose_at_most_one_order() {
+fn two_competing_paxos_proposers_never_choose_different_values() {
     for rounds in [[1, 2], [1, 1]] {
         let checked = check(&rounds, None);
         checked.assert_properties();
@@ -22,7 +22,7 @@ fn two_attempts_choose_at_most_one_order() {
 }
 
 #[test]
-fn a_vote_that_is_not_stored_or_not_reported_lets_two_orders_be_chosen() {
+fn model_checker_catches_paxos_acceptors_that_forget_or_hide_their_votes() {
     for fault in [
         PaxosFault::PromiseNotStored,
         PaxosFault::AcceptNotStored,

@@ -23,6 +23,7 @@ impl Tag {
             AccountStatus::Active | AccountStatus::Unspecified => Self::new(t.active, Tone::Good),
             AccountStatus::Suspended => Self::new(t.suspended, Tone::Bad),
             AccountStatus::Locked => Self::new(t.locked, Tone::Warning),
+            AccountStatus::Held => Self::new(t.held, Tone::Warning),
             AccountStatus::Deleted => Self::new(t.deleted, Tone::Neutral),
         }
     }

@@ -20,7 +20,7 @@ const SEARCH_PAGES_MAX: usize = 20;
 struct UsersPage<'a> {
     v: &'a Visit,
     t: &'a ConsoleTexts,
-    statuses: [(&'a str, &'a str); 5],
+    statuses: [(&'a str, &'a str); 6],
     rows: Vec<UserRow<'a>>,
     next: Option<String>,
 }
@@ -64,6 +64,7 @@ pub(super) async fn list(v: Visit) -> Reply {
         "active" => AccountStatus::Active,
         "suspended" => AccountStatus::Suspended,
         "locked" => AccountStatus::Locked,
+        "held" => AccountStatus::Held,
         "deleted" => AccountStatus::Deleted,
         _ => AccountStatus::Unspecified,
     };
@@ -104,6 +105,7 @@ pub(super) async fn list(v: Visit) -> Reply {
             ("active", t.active),
             ("suspended", t.suspended),
             ("locked", t.locked),
+            ("held", t.held),
             ("deleted", t.deleted),
         ],
         rows: found

@@ -48,6 +48,7 @@ crate::texts! {
         start_again: "That step has expired or was already completed. Please start again.", "此步驟已逾時或已完成，請重新開始。";
         session_closed: "The service is closed at the moment. The start page shows when it opens.", "服務現已關閉，開放時間請參閱首頁。";
         rate_limited: "There have been too many attempts. Wait a few minutes, then try again.", "嘗試次數過多，請於數分鐘後再試。";
+        codes_paused: "The service has just moved between data centres, so your code was not checked. Wait SECONDS seconds, then enter the current code.", "服務剛切換數據中心，因此未有核對你的驗證碼。請等候 SECONDS 秒，再輸入最新的驗證碼。";
         too_many: "The limit for this action has been reached. Try again later.", "此操作已達次數上限，請稍後再試。";
         wrong_portal: "This account uses the other login page. Users and delegated administrators log in separately.", "此帳戶須使用另一登入頁面。用戶與獲授權管理員須分開登入。";
         bad_user_id: "Enter a valid user ID.", "請輸入有效的用戶識別碼。";

@@ -28,6 +28,7 @@ crate::texts! {
         active: "Active", "正常";
         suspended: "Suspended", "已暫停";
         locked: "Locked", "已鎖定";
+        held: "On hold", "待覆核";
         deleted: "Deleted", "已刪除";
         stage_no_email: "No e-mail address", "未有電郵地址";
         stage_ready: "Not set up yet", "尚未設定";

@@ -50,6 +50,7 @@ crate::texts! {
         not_held: "Not held", "未有舉行";
         opening: "Opening", "開啟中";
         open: "Open", "進行中";
+        not_served: "Due, not served", "已到時，未有服務";
         closed: "Closed", "已結束";
         rolled_over: "Rolled over", "已結轉";
         abandoned: "Abandoned", "已放棄";
@@ -58,6 +59,7 @@ crate::texts! {
         branch: "Branch", "分支";
         no_branch: "No branch is open. All changes are permanent.", "目前沒有分支，所有變更均會保留。";
         main_paused: "Main line (paused)", "主線（已暫停）";
+        main_not_paused: "Main line (not paused)", "主線（未暫停）";
         boundary: "Boundary entry", "分界項目";
         changes: "Changes to discard", "將捨棄的變更";
         must_repeat: "To repeat or waive", "須重做或豁免";

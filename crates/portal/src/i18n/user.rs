@@ -20,6 +20,8 @@ crate::texts! {
         open: "Open", "開放中";
         closed: "Closed", "已關閉";
         closed_title: "The service is closed", "服務現已關閉";
+        interrupted_title: "The service is interrupted", "服務暫時中斷";
+        interrupted_text: "You cannot log in at the moment. Please try again shortly.", "現時未能登入，請稍後再試。";
         opens_at: "It opens at", "下次開放時間：";
         opens: "Opens", "開放";
         closes: "Closes", "關閉";

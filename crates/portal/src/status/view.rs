@@ -76,6 +76,7 @@ struct SessionView<'a> {
 
 struct BranchView<'a> {
     session: &'a str,
+    is_shadow: bool,
     boundary: String,
     changes: String,
     must_repeat: String,
@@ -110,7 +111,14 @@ impl<'a> Overview<'a> {
             .iter()
             .skip(past.saturating_sub(PAST_SESSIONS));
         let zone = &snapshot.zone();
-        let session = |session: &'a Session| SessionView::new(t, zone, session, is_past(session));
+        let unserved = status.session.as_ref().filter(|current| {
+            let has_begun = seconds(current.open_time) <= seconds(status.clock_time);
+            !current.serving && has_begun && !is_past(current)
+        });
+        let session = |session: &'a Session| {
+            let is_unserved = unserved.is_some_and(|current| current.session == session.session);
+            SessionView::new(t, zone, session, is_past(session), is_unserved)
+        };
         Self {
             t,
             status,
@@ -206,13 +214,25 @@ impl NodeView {
 }
 
 impl<'a> SessionView<'a> {
-    fn new(t: &StatusTexts, zone: &TimeZone, session: &'a Session, is_past: bool) -> Self {
+    fn new(
+        t: &StatusTexts,
+        zone: &TimeZone,
+        session: &'a Session,
+        is_past: bool,
+        is_unserved: bool,
+    ) -> Self {
         Self {
             id: &session.session,
             centre: &session.centre,
             opens: format::time(zone, session.open_time),
             closes: format::time(zone, session.close_time),
             stage: match session.stage() {
+                PlanStage::Unspecified | PlanStage::Opening | PlanStage::Open if is_unserved => {
+                    Tag::new(Tone::Bad, t.not_served)
+                }
+                PlanStage::Abandoned if session.ending == "missed" => {
+                    Tag::new(Tone::Warning, t.not_held)
+                }
                 PlanStage::Unspecified if is_past => Tag::new(Tone::Neutral, t.not_held),
                 PlanStage::Unspecified => Tag::new(Tone::Neutral, t.planned),
                 PlanStage::Opening => Tag::new(Tone::Warning, t.opening),
@@ -232,6 +252,7 @@ impl<'a> BranchView<'a> {
         let session = status
             .session
             .iter()
+            .chain(&status.shadow)
             .chain(&snapshot.sessions)
             .find(|session| {
                 session.boundary.is_some()
@@ -243,6 +264,7 @@ impl<'a> BranchView<'a> {
         let rollover = status.rollover.as_ref();
         Some(Self {
             session: &session.session,
+            is_shadow: session.shadow,
             boundary: number(session.boundary.as_ref()?.log_id.map(|entry| entry.index)),
             changes: number(rollover.and_then(|rollover| rollover.forgotten_count)),
             must_repeat: number(rollover.and_then(|rollover| rollover.must_repeat_count)),

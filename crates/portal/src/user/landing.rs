@@ -2,7 +2,7 @@
 
 use askama::Template;
 use proto::account::v1::Method;
-use proto::auth::v1::ListLandingOptionsRequest;
+use proto::auth::v1::{ListLandingOptionsRequest, ListLandingOptionsResponse};
 
 use crate::i18n::UserTexts;
 use crate::web::{Reply, Visit, Width, format};
@@ -25,6 +25,8 @@ struct LandingPage<'a> {
     v: &'a Visit,
     t: &'a UserTexts,
     open: bool,
+    /// A session is due and nobody serves it, so its hours would mislead.
+    interrupted: bool,
     hours: Option<Hours<'a>>,
     logged_in: Option<&'a str>,
     options: Vec<Link<'a>>,
@@ -35,7 +37,11 @@ pub(super) async fn show(v: Visit) -> Reply {
     let (language, config) = (v.language(), v.config());
     let t = UserTexts::get(language);
     let portal = v.area().portal().into();
-    let mut info = v.call(ListLandingOptionsRequest { portal }).await?;
+    let mut info = match v.call(ListLandingOptionsRequest { portal }).await {
+        // A drill's portal gets no options between shadow drills.
+        Err(failure) if failure.is("SESSION_CLOSED") => ListLandingOptionsResponse::default(),
+        listed => listed?,
+    };
     let login = v.login().await.ok();
 
     // A person on the way to an application is offered only the options that reach it.
@@ -64,11 +70,13 @@ pub(super) async fn show(v: Visit) -> Reply {
         label: language.text(link.text.as_ref()),
         hint: "",
     });
+    let session = info.session.as_ref();
     let page = LandingPage {
         v: &v,
         t,
-        open: info.session.as_ref().is_some_and(|session| session.open),
-        hours: info.session.as_ref().map(|session| Hours {
+        open: session.is_some_and(|session| session.open),
+        interrupted: session.is_some_and(|session| session.interrupted),
+        hours: session.map(|session| Hours {
             opens: v.time(session.open_time),
             closes: v.time(session.close_time),
             centre: &session.centre,

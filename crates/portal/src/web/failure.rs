@@ -66,6 +66,13 @@ impl Failure {
     /// Explains the failure. `submitted` is set if the request was meant to change something.
     pub(super) fn notice(&self, language: Language, submitted: bool) -> Notice {
         let texts = CommonTexts::get(language);
+        if let Self::Cluster(error) = self
+            && let Some(wait) = error.codes_paused_for()
+        {
+            let seconds = wait.as_secs().to_string();
+            let text = texts.codes_paused.replace("SECONDS", &seconds);
+            return Notice::new(Tone::Warning, &text);
+        }
         match self {
             Self::Cluster(error) => Notice {
                 reference: error.metadata("reference").unwrap_or_default().to_owned(),

@@ -14,7 +14,8 @@ pub(crate) fn parse(text: &str) -> Option<IpAddr> {
             let has_valid_end = rest.is_empty() || rest.strip_prefix(':').is_some_and(is_port);
             parse_host(host).filter(|_| has_valid_end)?
         }
-        // Without brackets, the last group is a port only if the whole text is not an address.
+        // An IPv6 address also contains colons. So look for a port only if the whole text is not an
+        // address.
         None => parse_host(text).or_else(|| {
             let (host, port) = text.rsplit_once(':')?;
             parse_host(host).filter(|_| is_port(port))
@@ -23,8 +24,9 @@ pub(crate) fn parse(text: &str) -> Option<IpAddr> {
     Some(canonical(address))
 }
 
-/// Returns the rate-limit key for a client address. For IPv6 this is the /64 network, because one
-/// client controls all of it, except in networks that many clients share.
+/// Returns the address under which a client is rate-limited. For IPv6 this is the /64 network,
+/// because one client usually controls all of it. If many clients share that /64, the full address
+/// is used.
 pub(crate) fn rate_limit_key(address: IpAddr) -> IpAddr {
     match canonical(address) {
         IpAddr::V6(address) if !is_in_shared_network(address) => {
@@ -60,17 +62,18 @@ fn canonical(address: IpAddr) -> IpAddr {
     };
     let [.., a, b, c, d] = v6.octets();
     match v6.segments() {
-        // IPv4-mapped, IPv4-translated, and the well-known NAT64 prefix.
+        // These prefixes embed an IPv4 address: IPv4-mapped, IPv4-translated and well-known NAT64.
         [0, 0, 0, 0, 0, 0xffff, ..]
         | [0, 0, 0, 0, 0xffff, 0, ..]
         | [0x64, 0xff9b, 0, 0, 0, 0, ..] => Ipv4Addr::new(a, b, c, d).into(),
-        // IPv4-compatible, which excludes `::` and `::1`.
+        // The IPv4-compatible form `::a.b.c.d`. The guard excludes `::` and `::1`.
         [0, 0, 0, 0, 0, 0, ..] if a != 0 => Ipv4Addr::new(a, b, c, d).into(),
         _ => address,
     }
 }
 
-/// Link-local, Teredo and local-use NAT64 addresses: the /64 does not identify a client.
+/// Whether many clients share this address's /64, as with link-local, Teredo and local-use NAT64
+/// addresses.
 fn is_in_shared_network(address: Ipv6Addr) -> bool {
     address.is_unicast_link_local()
         || matches!(address.segments(), [0x2001, 0, ..] | [0x64, 0xff9b, 1, ..])
@@ -88,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn every_spelling_of_an_address_gives_the_same_address() {
+    fn different_notations_of_one_ip_address_parse_to_the_same_address() {
         assert_all_parse_to(
             "192.0.2.1",
             &[
@@ -119,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn names_lists_and_malformed_addresses_are_refused() {
+    fn host_names_address_lists_and_malformed_text_are_rejected_as_client_addresses() {
         for text in [
             "",
             "unknown",
@@ -141,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_in_a_shared_network_are_limited_separately() {
+    fn clients_behind_a_nat64_teredo_or_link_local_prefix_get_separate_rate_limits() {
         let key = |text| rate_limit_key(parse(text).unwrap());
         for (one, other) in [
             ("::ffff:192.0.2.1", "::ffff:192.0.2.2"),

@@ -1,8 +1,8 @@
 //! Per-address rate limit for unauthenticated calls (S13, S23).
 //!
-//! It stops one address from flooding the log or trying a password on every account. The limit does
-//! not depend on the user id, so it reveals nothing about an account. Many people may share an
-//! address, so the burst is large and a successful login is refunded. Each node counts separately,
+//! It stops one address from flooding the Raft log or trying a password on every account. The limit
+//! does not depend on the user id, so it reveals nothing about an account. Many people may share an
+//! address, so the burst is large and successful logins do not count. Each node counts separately,
 //! in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,28 +17,29 @@ use domain::primitives::id::{AccountId, FrontEndId};
 struct BucketLimit {
     /// The maximum burst of calls.
     burst: u64,
-    /// The time to refill one call.
+    /// The time after which the bucket allows one more call.
     refill_every_ms: u64,
 }
 
-/// The limit for one address: it refills 30 calls a minute.
+/// The limit for one client address: a burst of 600 calls, then 30 calls a minute.
 const PER_ADDRESS_LIMIT: BucketLimit = BucketLimit {
     burst: 600,
     refill_every_ms: 2_000,
 };
-/// The limit shared by all clients for which a front end gives no address. It admits a peak of 50
+/// If a front end does not report its clients' addresses, they all share this limit. It admits 50
 /// logins a second for ten minutes, even if all of them fail.
 const NO_ADDRESS_LIMIT: BucketLimit = BucketLimit {
     burst: 60_000,
     refill_every_ms: 20,
 };
-/// Extra calls refunded for an account's first successful login in an hour. They cover typing
-/// mistakes and the request for an activation code.
+/// The extra calls that an address gets back when an account first logs in successfully in an hour.
+/// They cover typing mistakes and the request for an activation code.
 const BONUS_REFUND: u64 = 4;
-/// The number of free follow-up calls per login or initiation: five codes, two further mails and a
-/// few retries. The login itself does not limit retries, and each one adds a log entry.
+/// How many later calls of one login or initiation are exempt from the rate limit: enough for five
+/// code entries, two resent mails and a few retries. A cap is needed because a login allows
+/// unlimited retries, and each adds a log entry.
 const FREE_FOLLOW_UPS_MAX: u8 = 10;
-/// How long refunds and follow-up calls are remembered.
+/// The period after which `RecentActivity` is cleared: one hour.
 const HOUR_MS: u64 = 3_600_000;
 /// The maximum number of accounts or logins in `RecentActivity`. At this size, it is reset.
 const RECENT_MAX: usize = 100_000;
@@ -57,7 +58,7 @@ impl BucketLimit {
     }
 }
 
-/// The calls spent and not yet refilled, as of the time `at`.
+/// The number of calls that count against a bucket at the time `at`.
 #[derive(Debug, Clone, Copy)]
 struct BucketUsage {
     calls: u64,
@@ -77,7 +78,8 @@ impl BucketUsage {
     }
 }
 
-/// The current hour's refunded accounts and follow-up call counts.
+/// The current hour's activity: the accounts that have earned `BONUS_REFUND`, and the number of
+/// follow-up calls of each login or initiation.
 #[derive(Debug, Default)]
 struct RecentActivity {
     since: UnixMs,
@@ -113,7 +115,7 @@ impl RateLimiter {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Spends one call from the origin's bucket.
+    /// Counts one call against the rate limit of this front end and client address.
     ///
     /// # Errors
     /// The time of the next refill, if the bucket is empty.
@@ -135,11 +137,13 @@ impl RateLimiter {
         Ok(())
     }
 
-    /// Refunds calls to the origin after the account has logged in successfully.
+    /// Gives calls back to the client address's bucket after a successful login, so that the login
+    /// does not count against the limit.
     pub(crate) fn refund(&self, origin: &Origin, account: &AccountId, now: UnixMs) {
         let mut counts = self.counts();
-        // Always refund the login's own call, but grant the bonus only once an hour. Otherwise an
-        // account holder could log in repeatedly to earn guesses at other accounts.
+        // Always give back the login's own call, but add `BONUS_REFUND` only once an hour per
+        // account. Otherwise someone could log in repeatedly to earn password guesses against other
+        // accounts.
         let first = counts.recent.as_of(now).refunded.insert(account.clone());
         let refund_calls = if first { 1 + BONUS_REFUND } else { 1 };
         if let Some(spent) = counts.spent.get_mut(origin) {
@@ -147,7 +151,8 @@ impl RateLimiter {
         }
     }
 
-    /// Counts a follow-up call of a login or initiation, and returns whether it is still free.
+    /// Counts a later call of a login or initiation in progress. Returns whether the call is still
+    /// exempt from the rate limit.
     pub(crate) fn try_free_follow_up(&self, flow_id: [u8; 16], now: UnixMs) -> bool {
         let mut counts = self.counts();
         let calls = counts
@@ -161,8 +166,8 @@ impl RateLimiter {
     }
 }
 
-/// Evicts at least half of the addresses, those with the lowest usage. This loses little, and makes
-/// the next eviction rare.
+/// Forgets the less active half of the addresses, or more if there are ties. Their counts are the
+/// lowest, so this barely loosens the limit, and the table is not full again soon.
 fn evict_least_used(all: &mut BTreeMap<Origin, BucketUsage>, now: UnixMs) {
     let left = |origin: &Origin, spent: &BucketUsage| {
         spent.as_of(now, BucketLimit::for_origin(origin)).calls
@@ -199,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn exhausted_address_is_limited_and_others_are_not_s13() {
+    fn ip_address_that_exceeds_its_rate_limit_does_not_affect_other_addresses_s13() {
         let limiter = RateLimiter::default();
         let (flood, desk) = (at("198.51.100.7"), at("192.0.2.1"));
         let now = UnixMs(1_000_000);
@@ -224,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn shared_address_with_successful_logins_is_never_limited() {
+    fn office_ip_address_shared_by_many_successful_logins_is_never_rate_limited() {
         let limiter = RateLimiter::default();
         let (office, now) = (at("192.0.2.1"), UnixMs(0));
         // Every half hour, 500 people start a login before any of them completes it.
@@ -237,7 +242,8 @@ mod tests {
                 limiter.refund(&office, &person(number), now);
             }
         }
-        // Any number of people can each mistype once.
+        // The limit is never reached if each person mistypes once and then logs in, however many
+        // people there are.
         for number in 0..PER_ADDRESS_LIMIT.burst * 10 {
             for _ in 0..2 {
                 assert_eq!(limiter.spend(office.clone(), now), Ok(()));
@@ -247,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn repeated_logins_earn_no_extra_guesses_at_other_accounts_s13() {
+    fn logging_in_repeatedly_to_one_account_earns_no_unlimited_guesses_at_others_s13() {
         let limiter = RateLimiter::default();
         let (origin, now) = (at("198.51.100.7"), UnixMs(0));
         let mut guesses = 0;
@@ -262,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn peak_load_without_client_addresses_is_not_limited() {
+    fn front_end_that_sends_no_client_addresses_is_not_rate_limited_at_peak_load() {
         let limiter = RateLimiter::default();
         let everybody: Origin = ("web-1".parse().unwrap(), None);
         for second in 0..600 {
@@ -274,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn follow_up_calls_are_free_up_to_a_limit_per_login() {
+    fn limited_number_of_later_steps_of_each_login_is_exempt_from_the_rate_limit() {
         let limiter = RateLimiter::default();
         let free = |flow_id| {
             let calls = (0..100).filter(|_| limiter.try_free_follow_up([flow_id; 16], UnixMs(0)));
@@ -285,14 +291,14 @@ mod tests {
     }
 
     #[test]
-    fn addresses_in_one_ipv6_network_share_a_bucket() {
+    fn addresses_in_one_ipv6_subnet_share_a_rate_limit() {
         assert_eq!(at("2001:db8::1"), at("2001:db8::ffff:1"));
         assert_ne!(at("2001:db8::1"), at("2001:db8:0:1::1"));
         assert_eq!(at("::ffff:192.0.2.1"), at("192.0.2.1"));
     }
 
     #[test]
-    fn eviction_keeps_the_address_with_the_highest_usage() {
+    fn full_rate_limit_table_does_not_evict_the_address_that_used_the_most() {
         let limiter = RateLimiter::default();
         let flood = at("198.51.100.7");
         let now = UnixMs(0);

@@ -1,6 +1,6 @@
-//! Counts refused attempts by address.
+//! Counts refused login attempts by client address, so that they can be audited as totals.
 //!
-//! With one audit record per attempt, anyone could fill the log without a password.
+//! If every attempt got its own audit record, anyone could fill the log without knowing a password.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -8,7 +8,8 @@ use std::sync::{Mutex, PoisonError};
 
 use domain::auth::login::UNCHECKED_ADDRESSES_MAX;
 
-/// The number of attempts per address and interval that get their own audit record.
+/// How many refused attempts from one address get their own audit record each minute. Further ones
+/// are only counted.
 const INDIVIDUAL_RECORDS_MAX: u32 = 60;
 /// The maximum number of addresses tracked per interval. Further addresses share one count.
 const ADDRESSES_MAX: usize = 10_000;
@@ -19,7 +20,7 @@ struct Count {
     aggregated: u32,
 }
 
-/// Refused attempts since the counts were last recorded.
+/// The refused attempts that have not been written to the audit trail yet, by client address.
 #[derive(Debug, Default)]
 pub(crate) struct RefusedAttempts(Mutex<BTreeMap<Option<IpAddr>, Count>>);
 
@@ -59,7 +60,8 @@ impl RefusedAttempts {
         }
     }
 
-    /// Returns and resets the counts, highest first. If there are too many, merges the smallest.
+    /// Returns and resets the counts, highest first. If there are too many addresses for one
+    /// record, the smallest counts are summed into an entry without an address.
     pub(crate) fn take(&self) -> Vec<(Option<IpAddr>, u32)> {
         let counts = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
         let mut totals: Vec<_> = counts
@@ -88,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn attempts_are_recorded_individually_up_to_a_limit_then_aggregated() {
+    fn refused_attempts_from_one_address_are_audited_singly_up_to_a_limit_and_then_counted() {
         let attempts = RefusedAttempts::default();
         let individual =
             (0..INDIVIDUAL_RECORDS_MAX + 7).filter(|_| attempts.record_individually(at(1)));
@@ -102,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn the_most_frequent_addresses_are_named_and_the_others_counted_together() {
+    fn summary_of_refused_attempts_lists_the_top_addresses_and_totals_the_rest() {
         let attempts = RefusedAttempts::default();
         for last in 0..100 {
             for _ in 0..=last {
@@ -118,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn tracked_addresses_are_bounded_and_no_attempt_is_lost() {
+    fn refused_attempts_are_all_counted_even_when_the_address_table_is_full() {
         let attempts = RefusedAttempts::default();
         let addresses = (0..=u32::try_from(ADDRESSES_MAX).unwrap_or(u32::MAX)).map(Ipv4Addr::from);
         for address in addresses {

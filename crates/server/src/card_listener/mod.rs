@@ -1,8 +1,9 @@
 //! The HTTPS listener at which browsers present smartcards through TLS client authentication.
 //!
-//! It exchanges a ticket and a valid card for a proof, and redirects to the front end's return URL.
-//! It never completes a login, so a forwarded link cannot log anyone in: the proof goes to the
-//! browser that holds the card, and only the browser that began the login can use it.
+//! The browser brings a ticket, an encrypted token for the login in progress. If its card is valid,
+//! it is redirected to the front end with a second encrypted token, the proof. This listener never
+//! completes a login, so a forwarded link cannot log anyone in: the proof goes to the browser that
+//! holds the card, but only the browser that began the login can use it.
 
 mod page;
 pub(crate) mod tls;
@@ -108,8 +109,9 @@ fn respond(
     }
 }
 
-/// Exchanges a ticket and card for the return URL with a proof. An error includes the return URL if
-/// the ticket is genuine.
+/// Checks the login's ticket and the card. Returns the front end's return URL, with an encrypted
+/// token (`proof`) that confirms the card. An error also includes the return URL if the ticket is
+/// genuine.
 fn exchange(
     edge: &Edge,
     query: &CardQuery,
@@ -127,7 +129,8 @@ fn exchange(
     let failed = |problem| (problem, Some(back.clone()));
 
     let main = edge.node().main().state();
-    let branch = edge.node().branch().map(|branch| edge.now(&branch.state()));
+    let branch = edge.router().pausing_branch();
+    let branch = branch.map(|branch| edge.now(&branch.state()));
     let now = branch.into_iter().fold(edge.now(&main), Ord::max);
     if now >= ticket.expires_at {
         return Err(failed(CardProblem::BadLink));

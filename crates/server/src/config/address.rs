@@ -11,7 +11,8 @@ use rustls_pki_types::DnsName;
 use serde::Deserialize;
 
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(15);
-/// The maximum length of a DNS name. It leaves room for the port in a registered address.
+/// The maximum length of a DNS name. With a port appended, the name must still fit the limit for a
+/// node's address.
 const NAME_BYTES_MAX: usize = ADDRESS_BYTES_MAX - ":65535".len();
 
 /// An IP address or a DNS name.
@@ -106,7 +107,8 @@ impl HostPort {
         }
     }
 
-    /// The address to bind: a name's first IPv4 address, or else its first IPv6 address.
+    /// Resolves the address to bind. For a DNS name, this is its first IPv4 address, or else its
+    /// first IPv6 address.
     pub(crate) async fn resolve(&self) -> io::Result<SocketAddr> {
         match self {
             Self::Socket(address) => Ok(*address),
@@ -173,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_and_names_print_as_they_were_written() {
+    fn parsed_host_and_port_are_displayed_exactly_as_they_were_written() {
         for text in [
             "10.1.0.1:7446",
             "[fd00::1]:0",
@@ -188,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_address_is_not_parsed_as_a_dns_name() {
+    fn malformed_host_and_port_is_rejected_rather_than_taken_for_a_dns_name() {
         let long = format!("{}example:1", "a.".repeat(122));
         for text in [
             "",

@@ -1,7 +1,8 @@
-//! The label under which an authenticator app lists a key.
+//! The label under which an authenticator app lists a person's TOTP key.
 //!
-//! Some apps overwrite an entry that has the same label. Rollover discards a key enrolled on a
-//! branch and restores the earlier one, so the two must never share a label.
+//! A key that is set up on a branch gets a different label, because some apps overwrite an entry
+//! with the same label. The person would then lose the earlier key, which applies again after
+//! rollover.
 
 use credential::otp::totp::{self, Parameters};
 use credential::secret::Seed;
@@ -9,7 +10,8 @@ use domain::{AccountId, LineId};
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
-/// The maximum issuer length in UTF-8 bytes. The URI holds it twice and must fit in a QR code.
+/// The maximum length of the service's name (the issuer), in UTF-8 bytes. The set-up URI contains
+/// it twice, and must fit in a QR code.
 const ISSUER_BYTES_MAX: usize = 64;
 
 /// The service's name in authenticator apps: `authenticator_issuer` in `node.toml`.
@@ -39,7 +41,8 @@ impl TryFrom<String> for AuthenticatorIssuer {
 }
 
 impl AuthenticatorIssuer {
-    /// Replaces the default issuer with the institution's name, if it has one.
+    /// Returns the institution's `name` as the issuer if no other issuer is configured and the name
+    /// is valid. Otherwise returns `self`.
     #[must_use]
     pub fn or_institution(&self, name: &str) -> Self {
         match Self::try_from(name.to_owned()) {
@@ -48,7 +51,8 @@ impl AuthenticatorIssuer {
         }
     }
 
-    /// The provisioning URI of a key that is enrolled on `line`.
+    /// Builds the URI that adds a TOTP key to an authenticator app. On a branch, the label marks
+    /// the key as temporary.
     ///
     /// # Errors
     /// If the label is invalid. This cannot happen with a valid issuer, user id and session id.
@@ -75,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn longest_label_fits_a_qr_code() {
+    fn longest_totp_issuer_and_account_name_still_fit_in_a_qr_code() {
         let issuer = AuthenticatorIssuer::try_from("é".repeat(ISSUER_BYTES_MAX / 2)).unwrap();
         let id = "X".repeat(NAME_BYTES_MAX);
         let branch = LineId::Branch {
@@ -88,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn issuer_that_would_break_the_label_is_refused() {
+    fn totp_issuer_name_that_is_blank_too_long_or_has_a_colon_or_newline_is_rejected() {
         for bad in [" ", "a:b", "a\nb", &"x".repeat(ISSUER_BYTES_MAX + 1)] {
             let error = AuthenticatorIssuer::try_from(bad.to_owned()).unwrap_err();
             assert!(error.contains("authenticator_issuer"), "{bad}");

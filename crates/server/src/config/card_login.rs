@@ -23,7 +23,8 @@ pub struct CardLoginConfig {
     pub certificate: PathBuf,
     /// The certificate's private key (PEM).
     pub private_key: PathBuf,
-    /// The URL at which each front end receives proofs. A front end without one gets no tickets.
+    /// For each front end, the URL to which browsers return after presenting a card. A front end
+    /// without one cannot use this listener.
     pub return_urls: BTreeMap<FrontEndId, String>,
 }
 
@@ -88,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn proofs_are_returned_only_over_https_or_loopback() {
+    fn card_login_return_url_must_use_https_unless_it_is_a_loopback_address() {
         let url = "url = 'https://card.example.com/'";
         for good in ["https://a.example/card/return", "http://[::1]:80/r"] {
             let origin = resolve(url, good).unwrap().url.unwrap();

@@ -17,9 +17,9 @@ const MIB: u64 = 1024 * KIB;
 /// A kind of input file. `docs/process.md` lists the limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InputFile {
-    /// `node.toml`.
+    /// A node's configuration file, `node.toml`.
     NodeConfig,
-    /// `founding.json`.
+    /// The cluster's bootstrap file, `founding.json`.
     Founding,
     /// A node's key file.
     Keys,
@@ -27,13 +27,13 @@ pub enum InputFile {
     Pem,
     /// One password or password hash.
     Secret,
-    /// A CLI profile.
+    /// A profile with the connection settings of the `tidemark` command.
     Profile,
-    /// A policy.
+    /// The cluster's policy file.
     Policy,
     /// A timetable or a list of holidays.
     Calendar,
-    /// A drill.
+    /// The file that defines a drill.
     Drill,
     /// A drill's `report.json`.
     DrillReport,
@@ -42,7 +42,7 @@ pub enum InputFile {
 }
 
 impl InputFile {
-    /// The size limit in bytes, and the name of the kind in messages.
+    /// Returns the size limit in bytes, and the words for this kind of file in error messages.
     fn limit(self) -> (u64, &'static str) {
         match self {
             Self::NodeConfig => (64 * KIB, "a node configuration"),
@@ -134,7 +134,8 @@ impl InputFile {
 fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> io::Result<String> {
     let (pairs, rest) = bytes.as_chunks();
     let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
-    // UTF-32 has the same first two bytes, and decodes to NULs.
+    // A UTF-32 file can start with the same two bytes as UTF-16. It then decodes to text with NULs,
+    // so reject those.
     text.ok()
         .filter(|text| rest.is_empty() && !text.contains('\0'))
         .ok_or_else(|| wrong_encoding("it is not valid UTF-16"))
@@ -157,20 +158,20 @@ mod tests {
     }
 
     #[test]
-    fn the_limit_is_inclusive_and_named_in_the_error() {
+    fn file_of_exactly_the_size_limit_is_read_and_one_byte_more_is_rejected() {
         assert!(read(InputFile::Secret, &vec![b'x'; 65_536]).is_ok());
         let error = read(InputFile::Secret, &vec![b'x'; 65_537]).unwrap_err();
         assert!(error.to_string().contains("larger than 64 KiB"), "{error}");
     }
 
     #[test]
-    fn an_endless_file_is_refused() {
+    fn endless_input_such_as_dev_zero_is_rejected_as_too_large() {
         let error = InputFile::Policy.read_bytes(Path::new("/dev/zero"));
         assert_eq!(error.unwrap_err().kind(), io::ErrorKind::FileTooLarge);
     }
 
     #[test]
-    fn byte_order_marks_select_the_encoding_and_are_removed() {
+    fn file_with_a_utf8_or_utf16_byte_order_mark_is_decoded_without_the_mark() {
         let marked = "\u{feff}title = \"港\"\r\n";
         let little = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
         let big = marked.encode_utf16().flat_map(u16::to_be_bytes).collect();
@@ -181,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn another_encoding_is_refused_with_its_line_except_in_pem_comments() {
+    fn file_that_is_not_valid_unicode_is_rejected_with_the_line_number_unless_it_is_pem() {
         let latin1 = b"a = 1\n# Z\xfcrich\n";
         let error = read(InputFile::Profile, latin1).unwrap_err();
         assert!(error.to_string().starts_with("line 2 is not"), "{error}");

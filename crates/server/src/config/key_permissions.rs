@@ -28,8 +28,8 @@ pub(super) fn warn_if_exposed(path: &Path, file: &Metadata, holds_key: impl FnOn
     }
 }
 
-/// Returns the `chmod` classes that should lose access. A root-owned file may be group-readable, so
-/// that a service can read a key that it cannot overwrite.
+/// Returns who must lose read access, in `chmod` notation (`go` or `o`). A file that root owns may
+/// stay group-readable, so that a service can read its key but not overwrite it.
 fn exposed_to(mode: u32, owner: u32) -> Option<&'static str> {
     if owner != 0 && mode & 0o040 != 0 {
         return Some("go");
@@ -42,7 +42,7 @@ mod tests {
     use super::exposed_to;
 
     #[test]
-    fn group_readable_key_is_tolerated_only_if_root_owns_it() {
+    fn group_readable_private_key_file_is_tolerated_only_if_root_owns_it() {
         for (mode, owner, expected) in [
             (0o600, 1000, None),
             (0o640, 1000, Some("go")),

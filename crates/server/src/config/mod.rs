@@ -75,18 +75,21 @@ pub enum Error {
 /// A node's validated configuration. Relative paths are resolved against the file's folder.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
-    /// The node slot: its number in `founding.json`, or the number it was registered with.
+    /// The node's number, from `founding.json` or from its later registration. A replacement node
+    /// keeps the number.
     pub node: u64,
-    /// Nodes added after bootstrap. A node with an empty disk contacts these too.
+    /// The nodes that joined after bootstrap, which `founding.json` does not list. A node with an
+    /// empty disk contacts these too.
     pub added_peers: Vec<Peer>,
-    /// Peer addresses to dial instead of the registered ones, by node slot.
+    /// Addresses that override the ones that the cluster stores for other nodes, by node number.
     pub peer_addresses: BTreeMap<NodeId, String>,
     /// The sources of revocation lists.
     pub revocation_lists: RevocationLists,
     /// The data folder. Only one process can use it at a time.
     pub data: PathBuf,
-    /// A program that fences the other centre, and exits with 0 on success. A promotion runs it,
-    /// with the centre's name as argument, if that centre does not confirm that it has stopped.
+    /// A program that stops the other centre for good, and exits with 0 on success. A promotion
+    /// runs it if that centre does not confirm that it has stopped. Its argument is the centre's
+    /// name.
     pub fence_hook: Option<PathBuf>,
     /// The cluster's bootstrap file, `founding.json`.
     pub founding: PathBuf,
@@ -108,7 +111,7 @@ pub struct Config {
     pub card_login: Option<CardLoginConfig>,
     /// The size of the password hashing pool.
     pub hashing: Hashing,
-    /// The optional list of breached passwords, against which new passwords are checked (S18).
+    /// An optional file of breached passwords. A new password must not be in it (S18).
     pub breached_passwords: Option<PathBuf>,
     /// The service's name in authenticator apps.
     pub authenticator_issuer: AuthenticatorIssuer,
@@ -138,15 +141,15 @@ pub struct Listen {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Anchors {
-    /// The CAs for front-end certificates.
+    /// The file of CAs that are trusted to issue front ends' certificates.
     pub front: PathBuf,
-    /// The CAs for back-end certificates.
+    /// The file of CAs that are trusted to issue back ends' certificates.
     pub back: PathBuf,
-    /// The CAs for operator certificates.
+    /// The file of CAs that are trusted to issue operators' certificates.
     pub operator: PathBuf,
-    /// The CAs for node certificates.
+    /// The file of CAs that are trusted to issue nodes' certificates.
     pub peer: PathBuf,
-    /// The CAs for smartcards.
+    /// The file of CAs that are trusted to issue smartcards.
     pub cards: PathBuf,
 }
 
@@ -181,7 +184,8 @@ pub struct Mail {
 /// The delivery method for mail.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MailTransport {
-    /// Write one file per message to a folder, for drills or for a pick-up agent.
+    /// Write each message to a file in this folder. This suits drills, or a separate program that
+    /// forwards the mail.
     Folder(PathBuf),
     /// Send to a mail server.
     Smtp(Smtp),
@@ -212,14 +216,15 @@ pub struct Smtp {
     pub connections: Option<usize>,
 }
 
-/// How the connection to a mail server is secured. TLS is mandatory, because mail holds codes.
+/// How the connection to a mail server is secured. TLS is mandatory, because the mail contains
+/// one-time codes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum SmtpSecurity {
     /// Connect in plain text and upgrade with `STARTTLS`. Nothing is sent if the upgrade fails.
     #[default]
     Starttls,
-    /// TLS from the first byte.
+    /// Start TLS as soon as the connection opens (implicit TLS).
     Tls,
 }
 
@@ -464,7 +469,7 @@ cards = "cards.pem"
     }
 
     #[test]
-    fn an_unknown_field_is_refused_by_name() {
+    fn unknown_field_in_the_node_config_is_rejected_with_the_file_path() {
         for text in [
             format!("tls = false\n{NODE}"),
             format!("{NODE}\n[hashing]\nthread = 4"),

@@ -20,9 +20,9 @@ pub struct RevocationLists {
     pub interval_seconds: u64,
     /// The timeout for a whole download.
     pub timeout_seconds: u64,
-    /// The only authorities to trust for `https` (PEM), instead of the public ones.
+    /// A PEM file of CAs to trust for `https` downloads. If set, it replaces the public CAs.
     pub anchors: Option<PathBuf>,
-    /// Certificates between the lists' signers and the card anchors (PEM).
+    /// A PEM file of the intermediate CAs that link the lists' signers to the trusted card CAs.
     pub intermediates: Option<PathBuf>,
 }
 
@@ -86,7 +86,7 @@ impl ListUrl {
             "https" => (true, 443),
             _ => return None,
         };
-        // Neither form parses with a user name, or with a port that is out of range.
+        // Both attempts to parse fail if the URL has a user name or a port that is out of range.
         let authority = uri.authority()?.as_str();
         let with_default = |_| format!("{authority}:{default_port}").parse::<HostPort>();
         let server = authority.parse::<HostPort>().or_else(with_default).ok()?;
@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn url_gives_the_server_host_and_port() {
+    fn host_and_port_are_extracted_from_a_crl_url() {
         for (url, server) in [
             ("http://crl.example/Card%20CA.crl", "crl.example:80"),
             ("https://crl.example/get?issuer=CN%3Da", "crl.example:443"),
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn unusable_settings_are_refused_by_name() {
+    fn invalid_crl_download_setting_is_rejected_with_the_name_of_its_key() {
         for (text, key) in [
             ("urls = ['ldap://crl.example/a']", "urls"),
             ("urls = ['file:///a.crl']", "urls"),

@@ -16,7 +16,8 @@ pub struct WebOrigins {
 }
 
 impl WebOrigins {
-    /// Validates both settings. Origins are written as browsers send them, and require the header.
+    /// Validates `web_origins` and `web_address_header`. Both must be set, or neither. Each origin
+    /// must be written exactly as a browser sends it.
     ///
     /// # Errors
     /// A message that names the setting and the expected form.
@@ -75,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn origin_must_have_the_exact_form_that_browsers_send() {
+    fn configured_cors_origin_must_have_the_exact_form_that_browsers_send() {
         let parse = |text: &str| WebOrigins::parse(&[text.to_owned()], Some("x-real-ip"));
         for good in ["https://www.ccass.com", "https://localhost:8443"] {
             let origins = parse(good).unwrap();
@@ -102,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn web_origins_and_a_valid_address_header_must_be_set_together() {
+    fn allowed_web_origins_and_the_client_address_header_must_be_configured_together() {
         let page = ["https://www.ccass.com".to_owned()];
         for (origins, header) in [
             (&page[..], None),

@@ -13,7 +13,7 @@ use domain::auth::portal::Portal;
 use domain::directory::account::{Account, Class, SetUp, Stage, Status};
 use domain::primitives::digest::Digest;
 use domain::primitives::id::{AccountId, ParticipantId};
-use domain::{Carry, Digests, LineId, LineRef, LogId, UnixMs};
+use domain::{Carry, Digests, LineId, LineRef, LogId, State, UnixMs};
 use prost_types::{Duration, Timestamp};
 use proto::account::v1 as account;
 use proto::auth::v1 as auth;
@@ -21,7 +21,8 @@ use proto::line::v1 as line;
 
 use crate::convert::status::{Field, Refusal};
 
-/// The exact text shown after a CCMS login while the business functions are closed (R27).
+/// The exact text that a user sees after logging in to CCMS, if the session offers no business
+/// functions (R27).
 pub const FUNCTION_NOT_AVAILABLE: &str = "Function not available";
 
 /// Converts a time to a protobuf timestamp.
@@ -64,7 +65,7 @@ pub fn line_name(line: &LineId) -> String {
     }
 }
 
-/// Converts a line reference to a message.
+/// Converts a line's full identity (cluster, line and epoch) to a protobuf message.
 #[must_use]
 pub fn line_reference(reference: &LineRef) -> line::LineReference {
     line::LineReference {
@@ -94,7 +95,8 @@ pub fn read_log_id(at: line::LogId) -> LogId {
     }
 }
 
-/// Converts a state's account digest and full digest to a message.
+/// Converts a state's two digests to a message. One covers the account data, and the other the
+/// whole state.
 #[must_use]
 pub fn digests(digests: &Digests) -> line::Digests {
     line::Digests {
@@ -129,7 +131,7 @@ pub fn carry(carry: Carry) -> line::CarryForward {
     }
 }
 
-/// Returns the English and Chinese notices that state whether a change survives the rollover.
+/// Returns the English and Chinese texts that tell a person whether a change survives the rollover.
 #[must_use]
 pub fn notice(carry: Carry) -> (&'static str, &'static str) {
     match carry {
@@ -148,7 +150,7 @@ pub fn notice_text(carry: Carry) -> String {
     format!("{english} {chinese}")
 }
 
-/// Converts a portal to its protobuf enum.
+/// Converts a `Portal` (the business or the security application) to its protobuf enum.
 #[must_use]
 pub fn portal(portal: Portal) -> account::Portal {
     match portal {
@@ -191,7 +193,8 @@ pub fn method(method: Method) -> account::Method {
     }
 }
 
-/// Lists the login methods that are off or have a scheduled switch. Omits those that are simply on.
+/// Lists the login methods that are off, or are scheduled to be turned on or off. Omits those that
+/// are on with nothing scheduled.
 #[must_use]
 pub fn method_switches(methods: &Methods) -> Vec<account::MethodSwitch> {
     let to_message = |which: Method| {
@@ -275,7 +278,7 @@ pub fn read_channel(number: i32) -> Result<ChannelKind, Refusal> {
     }
 }
 
-/// Reads the required reason for changing a factor.
+/// Reads the required reason for changing a login factor: routine, or lost or compromised.
 ///
 /// # Errors
 /// `MALFORMED_<FIELD>` if it is unset or unknown.
@@ -308,7 +311,8 @@ pub fn class(class: Class) -> account::AccountClass {
     }
 }
 
-/// Returns `FUNCTION_NOT_AVAILABLE` if the business functions are closed, else an empty string.
+/// Returns `FUNCTION_NOT_AVAILABLE` if the person has logged in but cannot use the application's
+/// business functions. Otherwise returns an empty string.
 #[must_use]
 pub fn function_status(functions: BusinessFunctions) -> String {
     match functions {
@@ -407,7 +411,7 @@ pub fn read_parent(text: &str) -> Result<Option<ParticipantId>, Refusal> {
 
 /// Converts an account to a message, without its secrets.
 #[must_use]
-pub fn account(stored: &Account) -> account::Account {
+pub fn account(state: &State, stored: &Account) -> account::Account {
     let locked = stored
         .otp
         .as_deref()
@@ -417,6 +421,7 @@ pub fn account(stored: &Account) -> account::Account {
     let status = match &stored.status {
         Status::Suspended { .. } => account::AccountStatus::Suspended,
         Status::Deleted { .. } => account::AccountStatus::Deleted,
+        Status::Active if state.is_held(stored) => account::AccountStatus::Held,
         Status::Active if locked => account::AccountStatus::Locked,
         Status::Active => account::AccountStatus::Active,
     };
@@ -505,13 +510,13 @@ mod tests {
     }
 
     #[test]
-    fn timestamps_round_trip() {
+    fn timestamp_round_trips_through_protobuf() {
         let at = UnixMs(1_686_391_200_123);
         assert_eq!(read_time(&time(at)), Some(at));
     }
 
     #[test]
-    fn discard_notice_is_in_english_and_chinese_r12() {
+    fn warning_that_a_change_will_be_discarded_is_in_english_and_chinese_r12() {
         let text = notice_text(Carry::DiscardedAtRollover);
         assert!(text.contains("NOT carried forward"));
         assert!(text.contains("不會保留"));

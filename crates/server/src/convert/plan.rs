@@ -1,8 +1,8 @@
-//! Converts sessions and their plans to messages.
+//! Converts sessions to protobuf messages. A session's plan is the stored record of its progress.
 
 use consensus::Line;
 use domain::schedule::calendar::Session;
-use domain::schedule::session::{Boundary, Phase, Plan};
+use domain::schedule::session::{Boundary, Ending, Fencing, Phase, Plan};
 use domain::{Digests, LineRef, State, UnixMs};
 use proto::line::v1 as line;
 use proto::operator::v1 as operator;
@@ -19,7 +19,17 @@ pub(crate) fn stage(phase: Phase) -> operator::PlanStage {
     }
 }
 
-/// Converts a session to a message, using the main line's state and the local branch's, if any.
+fn ending(ending: Ending) -> &'static str {
+    match ending {
+        Ending::Missed => "missed",
+        Ending::Cancelled => "cancelled",
+        Ending::Forced(Fencing::Hook) => "fenced",
+        Ending::Forced(Fencing::SplitBrainAccepted) => "split-brain",
+    }
+}
+
+/// Converts a session to a message. It reads the main line's state, and the branch's if this node
+/// runs one.
 pub(crate) fn session(
     session: &Session,
     main: &Line,
@@ -29,23 +39,32 @@ pub(crate) fn session(
 ) -> operator::Session {
     let plan = state.plan(&session.id);
     let primary = state.primary().map(|primary| &primary.name);
-    // An open session of the main line moves with the primary. Its plan keeps the centre that
-    // opened it.
+    // If the primary changes while a main-line session is open, the new primary serves that
+    // session. The stored session still names the original centre, so report the current primary
+    // instead.
     let follows_primary = plan.is_some_and(|plan| {
         plan.phase == Phase::Open && plan.boundary.is_none() && plan.unplanned.is_none()
     });
     let centre = primary
         .filter(|_| follows_primary)
         .unwrap_or(&session.centre);
-    let is_primary = primary == Some(centre);
+    let shadow = plan.is_some_and(|plan| plan.shadow.is_some());
+    // Shadow drills (which run beside production) and sessions abandoned before opening belong to
+    // the secondary. Report that role even if their centre has become the primary.
+    let was_at_secondary = shadow || plan.is_some_and(Plan::was_never_opened);
+    let is_primary = primary == Some(centre) && !was_at_secondary;
+    let abandoned = plan.filter(|plan| plan.phase == Phase::Abandoned);
+    let ending_reason = abandoned.and_then(|plan| plan.sealed.as_ref()?.gap_accepted.clone());
     let on_branch = branch.and_then(|branch| branch.plan(&session.id));
-    // A close reaches the branch's state before the main line's.
+    // The branch records that it has closed before the main line does, so trust the branch's
+    // `Closed`.
     let phase = match (
         plan.map(|plan| plan.phase),
         on_branch.map(|plan| plan.phase),
     ) {
         (Some(Phase::Opening | Phase::Open), Some(Phase::Closed)) => Some(Phase::Closed),
-        // An unplanned session that the main line has not recorded yet.
+        // The session was opened while the primary was unreachable, and the main line has not
+        // recorded it yet.
         (None, on_branch) => on_branch,
         (phase, _) => phase,
     };
@@ -59,7 +78,8 @@ pub(crate) fn session(
     } else {
         operator::CentreRole::Secondary
     };
-    // The real start time of a continuous session is only in its plan.
+    // An always-open service fills gaps in the timetable with generated sessions. Only the stored
+    // plan has the time at which such a session really started.
     let started = plan.filter(|_| state.calendar().is_continuous(&session.id));
     let started = started.map_or(session, |plan| &plan.session);
     operator::Session {
@@ -75,10 +95,14 @@ pub(crate) fn session(
         boundary: plan.and_then(|plan| boundary_of(plan, main)),
         serving,
         unplanned: None,
+        shadow,
+        ending: convert::text_or_empty(abandoned.and_then(Plan::ending).map(ending)),
+        ending_reason: ending_reason.unwrap_or_default(),
     }
 }
 
-/// Converts a plan's boundary to a message, with the digests at that entry if this node has them.
+/// Converts a session's boundary to a message. Includes the state's digests at that entry, if this
+/// node has them.
 pub(crate) fn boundary_of(plan: &Plan, main: &Line) -> Option<line::Boundary> {
     let boundary = plan.boundary?;
     let reference = main.reference();

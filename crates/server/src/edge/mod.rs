@@ -19,7 +19,7 @@ use domain::apply::request::Key;
 use domain::auth::institution::Language;
 use domain::directory::account::Email;
 use domain::topology::cluster;
-use domain::{Actor, Answer, Command, Digest, Envelope, LogId, Outcome, SessionId, State, UnixMs};
+use domain::{Actor, Answer, Command, Digest, Envelope, LogId, Outcome, State, UnixMs};
 use tokio::sync::{Mutex, watch};
 use tonic::Status;
 
@@ -46,6 +46,7 @@ pub mod read_log;
 pub mod request;
 mod router;
 mod throttle;
+pub(crate) mod veto;
 
 pub use consensus::cluster::monitor::clock_check::STATUS_AGE_MAX;
 use key_status::KeyStatus;
@@ -74,7 +75,8 @@ pub struct EdgeParts {
     pub anchors_pem: Reloadable<String>,
     /// The part of a card's certificate that identifies the card.
     pub card_identity: credential::pki::card::CardIdentity,
-    /// The URLs for smartcard login in a browser, if this node has a card listener.
+    /// The URLs for smartcard login in a browser. `None` if this node does not listen for such
+    /// logins.
     pub card_urls: Option<browser_card::CardUrls>,
     /// The table of RPCs, with the line that serves each.
     pub table: MethodTable,
@@ -82,7 +84,7 @@ pub struct EdgeParts {
     pub reads: ReadLog,
     /// An executable that fences the other centre during a promotion.
     pub fence_hook: Option<std::path::PathBuf>,
-    /// The settings that backups record for a restore.
+    /// The deployment settings that each backup records, so that a restore can use them.
     pub deployment: Option<Deployment>,
     /// Becomes true when the node starts to shut down.
     pub stopping: watch::Receiver<bool>,
@@ -114,7 +116,7 @@ impl std::fmt::Debug for Edge {
 /// The result of a committed command.
 #[derive(Debug)]
 pub struct AppliedCommand {
-    /// The state machine's result. A failed attempt has one too.
+    /// The state machine's result. A failed attempt, such as a wrong password, also has a result.
     pub answer: Answer,
     /// The id of the command's log entry.
     pub at: LogId,
@@ -158,12 +160,13 @@ impl Edge {
         &self.inner.parts.keyring
     }
 
-    /// The promotion terms that were signed at this node and wait for more approvals.
+    /// The proposed promotion that operators have signed at this node, while it needs more
+    /// approvals.
     pub(crate) fn pending_promotion(&self) -> &PendingPromotion {
         &self.inner.pending_promotion
     }
 
-    /// Selects and reads the line of a call.
+    /// The router, which selects the line that serves a call and reads its state.
     #[must_use]
     pub fn router(&self) -> &LineRouter {
         &self.inner.router
@@ -219,19 +222,21 @@ impl Edge {
         &self.inner.tally
     }
 
-    /// Queues the mail for a code that log entry `entry` stored. `state` must include that entry.
+    /// Queues a mail with a one-time code. `entry` is the log entry that stored the code, and
+    /// `state` must already include it.
     pub fn mail(&self, to: &Email, letter: Letter, state: &State, entry: LogId) {
         let context = MailContext::for_entry(state, entry);
         self.parts().outbox.post(&to.address, letter, context);
     }
 
-    /// The support contact that refusals name (R11).
+    /// The support contact that error messages refer people to (R11).
     #[must_use]
     pub fn support(&self) -> SupportText {
         self.node().main().state().policy().support()
     }
 
-    /// The notice on whether a change survives the rollover, in the institution's languages.
+    /// Returns the text that tells a person whether their change survives the rollover, in the
+    /// institution's languages.
     pub(crate) fn notice_text(&self, carry: domain::Carry) -> String {
         let state = self.node().main().state();
         let languages = &state.policy().institution().languages;
@@ -248,7 +253,8 @@ impl Edge {
         status::from_refusal_in_zone(refusal, &self.support(), &state.calendar().zone)
     }
 
-    /// The first checks of a write by a token holder: the request id, then `admit_token_holder`.
+    /// Runs the first checks on a logged-in person's write: validates the request id, then calls
+    /// `admit_token_holder`. Returns the idempotency key and the client's address.
     pub(crate) fn begin_write<B: prost::Message>(
         &self,
         call: &RpcCall<B>,
@@ -259,14 +265,18 @@ impl Edge {
         Ok((key, self.admit_token_holder(call, client_address)?))
     }
 
-    /// Returns the client's address. A call without a live token counts against its rate limit.
+    /// Returns the client's address. If the call has no valid token, also counts it against the
+    /// rate limit of that address.
     pub(crate) fn admit_token_holder<B>(
         &self,
         call: &RpcCall<B>,
         client_address: &str,
     ) -> Result<Option<IpAddr>, Refusal> {
         let address = call.client_address(client_address)?;
-        let state = self.router().serving_line().state();
+        let state = match call.is_shadow {
+            true => self.router().shadow_line(call)?.state(),
+            false => self.router().serving_line().state(),
+        };
         let has_token = call.live_token(&state, self.now(&state)).is_ok();
         if !has_token && throttle::origin(call, address).is_some() {
             self.router().line(call)?;
@@ -306,7 +316,8 @@ impl Edge {
         into_applied(outcome)
     }
 
-    /// As `propose`, or in validate-only mode applies the command to a copy of the state (AIP-163).
+    /// As `propose`, except that a dry run only applies the command to a copy of the state
+    /// (AIP-163).
     ///
     /// # Errors
     /// As `propose`.
@@ -342,7 +353,7 @@ impl Edge {
         let now = self.now(&state);
         let mut state = State::clone(&state);
         let mut at = state.header().applied;
-        // Advance the clock first, as the leader does for an entry on an idle line.
+        // Advance the copy's clock first, as the leader does before it appends to an idle line.
         let advance = Envelope {
             at: now,
             actor: Actor::Node(self.node().id()),
@@ -366,7 +377,8 @@ impl Edge {
         into_applied(domain::apply(&mut state, &id, at, &envelope).outcome)
     }
 
-    /// Derives 16 secret bytes from a request key, so that a retry gets the same ids and nonces.
+    /// Derives 16 secret bytes from a request's idempotency key, so that a retry gets the same ids
+    /// and nonces.
     #[must_use]
     pub fn derive_bytes(&self, context: &str, key: &Key) -> [u8; 16] {
         let mut value = [0; 48];
@@ -417,15 +429,7 @@ fn into_applied(outcome: Outcome) -> Result<AppliedCommand, Refusal> {
     }
 }
 
-/// Returns the id and opening time of the next session.
-#[must_use]
-pub fn next_opening(state: &State, now: UnixMs) -> Option<(SessionId, UnixMs)> {
-    let primary = &state.primary()?.name;
-    let next = state.calendar().next_session(now, primary)?;
-    Some((next.id, next.opens))
-}
-
-/// The internal error for a result that the command cannot have.
+/// Builds the internal error for a result that the proposed command should never return.
 #[must_use]
 pub fn unexpected(answer: &Answer) -> Refusal {
     Refusal::Internal(format!(
@@ -433,7 +437,8 @@ pub fn unexpected(answer: &Answer) -> Refusal {
     ))
 }
 
-/// `CredentialsRejected` if that is the result, else an internal error.
+/// Converts an `Answer::CredentialsRejected` to its refusal, and any other result to an internal
+/// error.
 #[must_use]
 pub fn rejected_or_unexpected(answer: &Answer) -> Refusal {
     if *answer == Answer::CredentialsRejected {

@@ -1,8 +1,9 @@
-//! The audit trail of reads at this node, hash-chained and signed like a line's.
+//! The read log: an audit trail of the reads at this node, hash-chained and signed like a line's.
 //!
-//! Each node keeps its own, because a log entry per read would cost a Raft round and fail without a
-//! leader. A read that cannot be recorded is refused. Token checks are not recorded. Attempts
-//! refused outside a session are counted here too.
+//! Each node keeps its own read log, because a Raft entry per read would cost a round of
+//! replication and fail without a leader. A read that cannot be recorded is refused. Token checks
+//! are not recorded. The log also counts the attempts that were refused because no session was
+//! open.
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,6 +17,8 @@ use domain::{Actor, LogId, State, UnixMs};
 use crate::convert::status::Refusal;
 use crate::edge::request::RpcCall;
 use crate::identity::Caller;
+
+const OUTSIDE_SESSION: &str = "outside a session: ";
 
 /// The read log of one node. Clones share it.
 #[derive(Debug, Clone)]
@@ -92,6 +95,19 @@ fn row(kind: Kind, actor: &str, detail: String) -> Row {
     }
 }
 
+/// Returns the number of refused attempts that the row records. It is 0 unless
+/// `ReadLog::record_refused` wrote the row.
+pub(crate) fn refused_count(row: &Row) -> u64 {
+    let detail = row
+        .detail
+        .as_deref()
+        .filter(|_| row.kind == Kind::AttemptsUnheard);
+    let counts = detail.and_then(|detail| detail.strip_prefix(OUTSIDE_SESSION));
+    let each = counts.into_iter().flat_map(|counts| counts.split(", "));
+    each.filter_map(|one| one.split(' ').next()?.parse::<u64>().ok())
+        .sum()
+}
+
 /// Tracks a running watch stream. Dropping it records the end of the watch in the read log.
 #[derive(Debug)]
 pub struct WatchRecord {
@@ -137,7 +153,7 @@ impl ReadLog {
         })))
     }
 
-    /// The identifier of this trail in checkpoints.
+    /// The id by which signed checkpoints refer to this audit trail.
     #[must_use]
     pub fn trail(&self) -> checkpoint::Trail {
         self.0.trail_id.clone()
@@ -171,7 +187,7 @@ impl ReadLog {
         Ok(self.search(from, Selector::default(), rows_max).await?.rows)
     }
 
-    /// As `page`, but skips records that the index rules out.
+    /// As `page`, but uses the trail's index to skip records that cannot match `selector`.
     ///
     /// # Errors
     /// `LOG_DAMAGED`.
@@ -192,14 +208,16 @@ impl ReadLog {
             })
     }
 
-    /// Appends a record. It is written to the OS on return, and fsynced within a second.
+    /// Appends a record. The OS has it when this function returns, and it is fsynced within a
+    /// second.
     fn append(&self, mut row: Row) -> Result<(), audit::Error> {
         let now = self.0.node.time();
         let mut last = self.0.last.lock().unwrap_or_else(PoisonError::into_inner);
         let head = self.0.trail.head();
         row.sequence = head.sequence;
         row.previous = head.hash;
-        // Calls may arrive slightly out of order. A larger step back is a corrected clock.
+        // Keep record times in order, although concurrent calls may arrive slightly out of order.
+        // After a larger step back, assume that the clock was corrected, and use the new time.
         let was_ahead = last.since(now) > domain::schedule::clock_repair::TOLERANCE_MS;
         row.at = if was_ahead { now } else { now.max(*last) };
         self.0.trail.append(std::slice::from_ref(&row))?;
@@ -235,7 +253,7 @@ impl ReadLog {
         self.append_or_refuse(reader.row(Kind::Read, account, &detail))
     }
 
-    /// Records a dry run. Its rejections reveal state, so it counts as a read.
+    /// Records a dry run as a read, because its result can reveal stored data.
     pub(crate) fn record_dry_run<B>(
         &self,
         call: &RpcCall<B>,
@@ -244,7 +262,8 @@ impl ReadLog {
         self.record(call, state, "validate only", 1)
     }
 
-    /// Records the start of a watch. Call it before sending the first event.
+    /// Records the start of a streaming read, such as a watch. Call it before sending the first
+    /// event.
     ///
     /// # Errors
     /// As `record`.
@@ -276,7 +295,7 @@ impl ReadLog {
             format!("{count} from {from}")
         });
         let per_address: Vec<String> = per_address.collect();
-        let detail = format!("outside a session: {}", per_address.join(", "));
+        let detail = format!("{OUTSIDE_SESSION}{}", per_address.join(", "));
         let node = Actor::Node(self.0.node.id()).to_string();
         let row = row(Kind::AttemptsUnheard, &node, detail);
         self.append(row)

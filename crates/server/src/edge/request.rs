@@ -26,7 +26,8 @@ use crate::transport::gate::{CallContext, ReadConsistency};
 use crate::transport::grpc_web::ProxiedAddress;
 use crate::transport::method_table::Rpc;
 
-/// The header that carries the reason for an operator's change, if the message has no such field.
+/// The header in which an operator gives the reason for a change, if the request message has no
+/// `reason` field.
 pub const REASON_HEADER: &str = "tidemark-reason-bin";
 /// Maximum length of a reason, in bytes.
 pub const REASON_BYTES_MAX: usize = domain::schedule::session::REASON_BYTES_MAX;
@@ -40,6 +41,8 @@ pub struct RpcCall<B> {
     pub caller: Caller,
     /// The RPC's entry in the method table.
     pub rpc: Arc<Rpc>,
+    /// Whether the call is for the branch of a shadow drill, which runs beside production.
+    pub(crate) is_shadow: bool,
     /// The hash of the person's bearer token, if the call has a well-formed one.
     pub token: Option<TokenId>,
     /// The reason from `REASON_HEADER`, if present.
@@ -50,7 +53,8 @@ pub struct RpcCall<B> {
     pub proxied_address: Option<IpAddr>,
     /// The person's address, set by `client_address`.
     pub(crate) address: OnceLock<IpAddr>,
-    /// The consistency of the call's first `view_main` read. The gate flags the response from it.
+    /// Whether the leader confirmed the call's first `view_main` read. If not, the `gate`
+    /// middleware marks the response as unconfirmed.
     pub(crate) read_consistency: Arc<OnceLock<ReadConsistency>>,
     /// The request message.
     pub body: B,
@@ -60,12 +64,14 @@ impl<B> RpcCall<B> {
     /// Splits a tonic request into caller, metadata and message.
     ///
     /// # Errors
-    /// `Internal` if the call bypassed the gate; `MALFORMED_REASON` for a bad reason header.
+    /// `Internal` if the call bypassed the `gate` middleware; `MALFORMED_REASON` for a bad reason
+    /// header.
     pub fn from_request(request: Request<B>) -> Result<Self, Refusal> {
         let (metadata, extensions, body) = request.into_parts();
         let CallContext {
             caller,
             rpc,
+            is_shadow,
             read_consistency,
         } = call_context(&extensions)?;
         Ok(Self {
@@ -73,6 +79,7 @@ impl<B> RpcCall<B> {
             rpc: rpc.ok_or_else(|| {
                 Refusal::Internal("the method is missing from the method table".to_owned())
             })?,
+            is_shadow,
             token: token(&metadata),
             reason: reason(&metadata)?,
             deadline: deadline(&metadata),
@@ -116,7 +123,8 @@ impl<B> RpcCall<B> {
             .ok_or(Refusal::TokenExpired)
     }
 
-    /// Admits only operators and scripts. The gate has already refused scripts' writes.
+    /// Admits only operators and scripts. The `gate` middleware has already refused any write that
+    /// a script may not make.
     pub(crate) fn require_operator(&self, why: &str) -> Result<(), Refusal> {
         match self.caller {
             Caller::Operator(_) | Caller::Script(_) => Ok(()),
@@ -158,7 +166,8 @@ impl<B> RpcCall<B> {
         Ok(Some(address))
     }
 
-    /// Returns the call's lane in the hashing queue, which is keyed by caller, address and person.
+    /// Returns the key under which the call waits in the password-hashing queue. The queue is
+    /// shared fairly by caller, address and person.
     #[must_use]
     pub fn lane(&self, address: Option<IpAddr>, person: &str) -> Lane {
         Lane {
@@ -174,6 +183,7 @@ impl<B> RpcCall<B> {
         RpcCall {
             caller: self.caller,
             rpc: self.rpc,
+            is_shadow: self.is_shadow,
             token: self.token,
             reason: self.reason,
             deadline: self.deadline,
@@ -186,8 +196,9 @@ impl<B> RpcCall<B> {
 }
 
 impl<B: Message> RpcCall<B> {
-    /// Returns a write's idempotency key: its id and a digest of the RPC, token and message. The
-    /// digest is keyed, because it is stored in the log and the message may hold a password.
+    /// Returns a write's idempotency key: the request id, and a hash of the RPC, token and message.
+    /// The hash uses a secret key, because it is stored in the log and the message may hold a
+    /// password.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` with `MALFORMED_REQUEST_ID` if the id is not a UUIDv7.
@@ -195,8 +206,8 @@ impl<B: Message> RpcCall<B> {
         self.key_of(id, &self.body, keyring)
     }
 
-    /// As `key`, but digests `body` instead of the call's message. Used to leave out the approval,
-    /// which is signed again for a retry.
+    /// As `key`, but hashes `body` instead of the call's message. This lets a caller leave out the
+    /// operator's approval, whose signature changes on a retry.
     ///
     /// # Errors
     /// As `key`.

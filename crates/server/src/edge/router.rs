@@ -1,4 +1,7 @@
 //! Routes each call to the main line or the open branch (R18).
+//!
+//! A shadow drill runs on a branch while the primary keeps serving. That branch gets only the calls
+//! that the `gate` middleware marks with `is_shadow`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,11 +10,11 @@ use std::time::Duration;
 use consensus::replication::line;
 use consensus::{Line, Node};
 use domain::apply::planted::{self, Fault};
-use domain::schedule::session::Phase;
+use domain::schedule::session::{Phase, Plan, shadow};
 use domain::{CentreName, LineId, NodeId, Rejection, SessionId, State, UnixMs};
 use futures::FutureExt;
 
-use super::next_opening;
+use super::monitor::service;
 use crate::admission::refused_attempts::RefusedAttempts;
 use crate::convert::status::Refusal;
 use crate::edge::request::RpcCall;
@@ -21,8 +24,8 @@ use crate::transport::method_table::Target;
 
 /// How long an operator's read waits for the leader before it returns local state.
 const CONFIRM_WAIT_MAX: Duration = Duration::from_secs(1);
-/// The round trips that are added to that wait. A read at the secondary takes two, and may need a
-/// second round if entries arrive meanwhile.
+/// The number of network round trips added to `CONFIRM_WAIT_MAX`. A read at the secondary takes
+/// two, and two more if it must be repeated because new entries arrived.
 const CONFIRM_ROUND_TRIPS: u32 = 4;
 
 /// The main line's state for an operator's read.
@@ -33,7 +36,8 @@ pub(crate) struct StateView {
 }
 
 impl StateView {
-    /// How many audit records may be returned: the confirmed ones, or all that this node has.
+    /// The number of audit records that the read may return: those that the leader confirmed, or,
+    /// without a confirmation, all that this node has.
     pub(crate) fn records(&self) -> u64 {
         match self.consistency {
             ReadConsistency::Confirmed => self.state.header().audit.sequence,
@@ -46,7 +50,8 @@ impl StateView {
 pub struct LineRouter {
     node: Node,
     refused_outside_session: AtomicU64,
-    /// The refusals outside a session, counted by address until they are written to the read log.
+    /// Counts, per address, the calls refused because no session was open. The counts are later
+    /// written to the read log.
     pub(crate) outside_session: RefusedAttempts,
 }
 
@@ -64,14 +69,15 @@ impl LineRouter {
         self.node.time().max(state.header().clock)
     }
 
-    /// Calls refused since the node started because no session was open.
+    /// The number of calls that this process has refused because no session was open.
     #[must_use]
     pub fn refused_outside_session(&self) -> u64 {
         self.refused_outside_session.load(Ordering::Relaxed)
     }
 
-    /// Reads the main line for an operator. Operators need these reads most during an outage, so
-    /// an unconfirmed read returns local state, and the gate flags the response.
+    /// Reads the main line for an operator. Operators need these reads most during an outage, so if
+    /// the leader does not confirm the read, this returns local state. The response is then marked
+    /// as unconfirmed.
     pub(crate) async fn view_main<B>(&self, call: &RpcCall<B>) -> StateView {
         let view = self.view_main_unflagged().await;
         let _first_read_counts = call.read_consistency.set(view.consistency);
@@ -100,11 +106,12 @@ impl LineRouter {
     /// The line that serves the call.
     ///
     /// # Errors
-    /// For the serving line: `CLOCK_OFF`, `CENTRE_NOT_SERVING`, `BRANCH_OPEN`, `CENTRE_CHANGING`,
-    /// and `SESSION_CLOSED` for front ends.
+    /// If the RPC runs on the line that serves logins: `CLOCK_OFF`, `CENTRE_NOT_SERVING`,
+    /// `BRANCH_OPEN`, `CENTRE_CHANGING`, and `SESSION_CLOSED` for front ends.
     pub fn line<B>(&self, call: &RpcCall<B>) -> Result<Line, Refusal> {
         match call.rpc.line {
             Target::Main | Target::None => Ok(self.node.main()),
+            Target::Serving if call.is_shadow => self.shadow_line(call),
             Target::Serving => {
                 let line = self.serving_line();
                 self.admit(&line.state(), call)?;
@@ -123,9 +130,9 @@ impl LineRouter {
         self.read(call, line, state)
     }
 
-    /// Looks up the target of a change in local state, and in the latest state only if that fails.
-    /// This is safe because `apply` validates the change again. Use it only for changes that the
-    /// main line refuses while a branch is open.
+    /// Looks up the record that a call will change. Tries this node's state first, and makes a
+    /// linearizable read only if that fails. A stale result is safe, because `apply` validates the
+    /// change again. Use this only for changes that the main line refuses while a branch is open.
     ///
     /// # Errors
     /// As `read_latest`, or the error of `find`.
@@ -166,14 +173,16 @@ impl LineRouter {
     ) -> Result<(Line, Arc<State>), Refusal> {
         let state = state.map_err(|error| self.line_error(&line, error))?;
         match call.rpc.line {
-            // Admit again: the latest state may include a boundary that the local state lacked.
+            // Check the call again: the latest state may show that a branch has paused the main
+            // line.
+            Target::Serving if call.is_shadow => self.shadow_line(call).map(drop)?,
             Target::Serving => self.admit(&state, call)?,
             Target::Main | Target::None => {}
         }
         Ok((line, state))
     }
 
-    /// The open branch, else the main line.
+    /// Returns the line that serves logins: the open branch if there is one, or else the main line.
     #[must_use]
     pub fn serving_line(&self) -> Line {
         let paused_for = self.node.main().state().header().fence.clone();
@@ -194,6 +203,73 @@ impl LineRouter {
                 }
             })
             .unwrap_or_else(|| self.node.main())
+    }
+
+    /// Returns the branch that runs on this node, unless it belongs to a shadow drill. Such a drill
+    /// runs beside production, so it must not affect the node's health or delay an operation.
+    pub(crate) fn pausing_branch(&self) -> Option<Line> {
+        self.node.branch().filter(|branch| {
+            // Before its first entry, the branch's state is still the main line's.
+            let shadow = branch.state().header().shadow.clone();
+            !matches!(
+                branch.reference().line,
+                LineId::Branch { session, .. } if shadow.as_ref() == Some(&session)
+            )
+        })
+    }
+
+    /// Returns the branch of the running shadow drill (a drill beside production). Calls refused
+    /// here are not counted, because they do not indicate an outage.
+    pub(crate) fn shadow_line<B>(&self, call: &RpcCall<B>) -> Result<Line, Refusal> {
+        let main = self.node.main().state();
+        // Send the client to the secondary first. Only the secondary reports whether a drill is
+        // running.
+        let centres = main.centres();
+        if let Some(secondary) = centres.and_then(|centres| centres.secondary.as_ref())
+            && !self.is_here(&secondary.name)
+        {
+            let centre = secondary.name.clone();
+            return Err(Refusal::ShadowElsewhere { centre });
+        }
+        if !self.node.clock_verdict().is_good() {
+            return Err(Refusal::Line(line::Error::ClockOff));
+        }
+        let is_running = |plan: &&Plan| {
+            plan.closed_at.is_none()
+                && plan.session.holds(self.now(&main))
+                && !self.has_ended(&plan.session.id)
+                // If the secondary has opened a session without the primary, that session's branch
+                // has replaced the drill's, although the main line does not know yet.
+                && self.serving_line().reference().line == LineId::Main
+        };
+        let Some(plan) = shadow::plan(&main).filter(is_running) else {
+            let why = "no shadow drill is running";
+            return Err(Refusal::ShadowClosed { why });
+        };
+        let is_open = |branch: &Line| {
+            let state = branch.state();
+            shadow::is_branch(&state)
+                && state.header().shadow == main.header().shadow
+                && state.open_session(self.now(&state)).is_ok()
+        };
+        let Some(branch) = self.node.branch().filter(is_open) else {
+            let session = plan.session.id.clone();
+            return Err(Refusal::CentreChanging { session });
+        };
+        let is_script = matches!(call.caller, Caller::Script(_));
+        if !is_script && !shadow::is_drill_caller(&branch.state(), &call.caller.actor()) {
+            let why = "the running shadow drill began before this caller was registered for drills";
+            return Err(Refusal::ShadowClosed { why });
+        }
+        Ok(branch)
+    }
+
+    /// The main line and a linearizable read of its state, whichever line serves the call.
+    pub(crate) async fn read_main(&self) -> Result<(Line, Arc<State>), Refusal> {
+        let main = self.node.main();
+        let state = main.read_state().await;
+        let state = state.map_err(|error| self.line_error(&main, error))?;
+        Ok((main, state))
     }
 
     /// Whether the line runs here and has a reachable leader. A leader must itself reach a quorum,
@@ -263,14 +339,20 @@ impl LineRouter {
         }
     }
 
-    /// The promoted centre, if a promotion has replaced the main line that this node has.
+    /// Returns the promoted centre, if a promotion has made this node's main line obsolete.
     #[must_use]
     pub fn superseded(&self) -> Option<CentreName> {
         let standing = self.node.failover().standing();
         let terms = standing.accepted?.terms;
-        let is_before = self.node.main().reference().epoch < terms.epoch;
+        let main = self.node.main();
+        let is_before = main.reference().epoch < terms.epoch;
         let is_elsewhere = !self.is_here(&terms.centre) || standing.apart >= terms.epoch;
-        (is_before && is_elsewhere).then_some(terms.centre)
+        // A node that operators declared dead at the promotion may still start the new epoch's
+        // line, but it never receives that line's first entry.
+        let was_declared_dead = terms.left_out.contains(&self.node.id())
+            && terms.voters.len() <= terms.left_out.len()
+            && main.state().header().epoch < terms.epoch;
+        ((is_before && is_elsewhere) || was_declared_dead).then_some(terms.centre)
     }
 
     /// Converts a line's error. If the other centre was promoted, the refusal names that centre.
@@ -288,8 +370,9 @@ impl LineRouter {
         Refusal::rejected(rejection, self.now(state))
     }
 
-    /// Admits front ends during an open session at this centre, and other callers between sessions
-    /// too. Admits nobody if the clock is off or the main line is paused.
+    /// Checks that this node may serve the call now. A front end needs an open session at this
+    /// centre; operators, scripts and back ends are also served between sessions. Every call is
+    /// refused if this node's clock is wrong or the main line is paused.
     fn admit<B>(&self, state: &State, call: &RpcCall<B>) -> Result<(), Refusal> {
         if !self.node.clock_verdict().is_good() {
             return Err(Refusal::Line(line::Error::ClockOff));
@@ -306,16 +389,16 @@ impl LineRouter {
                 Err(Rejection::SessionClosed { .. }),
                 Caller::Operator(_) | Caller::BackEnd(_) | Caller::Script(_),
             ) => Ok(()),
-            (
-                Err(rejection @ Rejection::SessionClosed { .. }),
-                Caller::FrontEnd(..) | Caller::Node(_),
-            ) => Err(self.refused_outside(call, rejection, state)),
+            (Err(Rejection::SessionClosed { .. }), Caller::FrontEnd(..) | Caller::Node(_)) => {
+                Err(self.refused_outside(call, state))
+            }
             (Err(rejection), _) => Err(self.rejected(rejection, state)),
         }
     }
 
-    /// The refusal while a branch pauses the main line. A call that already ran on the branch would
-    /// run twice here, and the branch's tokens are unknown here.
+    /// Builds the refusal for a call that reaches the main line while a branch pauses it. The main
+    /// line must not serve the call: it does not know the branch's tokens, and it would run again a
+    /// request that the branch has already run.
     fn paused_refusal<B>(&self, state: &State, session: &SessionId, call: &RpcCall<B>) -> Refusal {
         let now = self.now(state);
         let serves = state.plan(session).filter(|plan| match plan.phase {
@@ -335,15 +418,12 @@ impl LineRouter {
                 self.rejected(Rejection::BranchOpen { session }, state)
             }
             // The pause lasts until rollover, but outside the session no centre serves logins.
-            (None, Caller::FrontEnd(..) | Caller::Node(_)) => {
-                let next = next_opening(state, now);
-                self.refused_outside(call, Rejection::SessionClosed { next }, state)
-            }
+            (None, Caller::FrontEnd(..) | Caller::Node(_)) => self.refused_outside(call, state),
         }
     }
 
     /// Whether the session's branch has closed on this node. The main line records the close later.
-    fn has_ended(&self, session: &SessionId) -> bool {
+    pub(super) fn has_ended(&self, session: &SessionId) -> bool {
         self.node.branch().is_some_and(|branch| {
             let state = branch.state();
             let line = &state.header().line;
@@ -353,16 +433,13 @@ impl LineRouter {
         })
     }
 
-    /// Counts the refusal locally, because no line accepts entries outside a session.
-    fn refused_outside<B>(
-        &self,
-        call: &RpcCall<B>,
-        rejection: Rejection,
-        state: &State,
-    ) -> Refusal {
+    /// Refuses a call because no session is open. Counts it on this node, because no line can
+    /// record it outside a session.
+    fn refused_outside<B>(&self, call: &RpcCall<B>, state: &State) -> Refusal {
         self.refused_outside_session.fetch_add(1, Ordering::Relaxed);
         self.outside_session.count(call.address.get().copied());
-        self.rejected(rejection, state)
+        let next = service::next_opening(self, &self.node.main().state(), self.now(state));
+        self.rejected(Rejection::SessionClosed { next }, state)
     }
 }
 

@@ -3,7 +3,8 @@
 use std::net::IpAddr;
 
 use consensus::Node;
-use domain::{AccountId, Rejection};
+use domain::auth::used_steps;
+use domain::{AccountId, Rejection, State};
 
 use crate::admission::client_address::rate_limit_key;
 use crate::admission::rate_limit::{Origin, RateLimiter};
@@ -29,8 +30,8 @@ impl Throttle {
         }
     }
 
-    /// Charges one call to the address, or fails with `RATE_LIMITED`. Call it after the checks
-    /// that refuse everybody, so that those refusals are free.
+    /// Counts one call against the address's rate limit, or fails with `RATE_LIMITED`. Call it
+    /// after the checks that refuse everybody, so that calls refused there do not use up the limit.
     pub(crate) fn charge<B>(
         &self,
         call: &RpcCall<B>,
@@ -46,8 +47,9 @@ impl Throttle {
         })
     }
 
-    /// As `charge`, but the steps of a login or initiation in progress are free, so that others at
-    /// the address cannot block it. `in_progress` must not depend on whether an account exists (S23).
+    /// As `charge`, but does not count the steps of a login or initiation that is in progress.
+    /// Other people at the same address then cannot block it by using up the limit. `in_progress`
+    /// must not depend on whether the account exists (S23).
     pub(crate) fn charge_step<B>(
         &self,
         call: &RpcCall<B>,
@@ -61,7 +63,26 @@ impl Throttle {
         }
     }
 
-    /// Refunds the address after the account's holder has authenticated.
+    /// As `charge_step`, for a step that checks a one-time code from an account's existing channel.
+    /// Nothing is counted while the line temporarily refuses all codes. During that pause, an
+    /// address's first few attempts pass, so that the state machine rejects and audits them. Later
+    /// ones are refused here.
+    pub(crate) fn charge_code<B>(
+        &self,
+        call: &RpcCall<B>,
+        address: Option<IpAddr>,
+        in_progress: [u8; 16],
+        state: &State,
+    ) -> Result<(), Refusal> {
+        let now = self.node.time().max(state.header().clock);
+        match used_steps::paused_until(state, now) {
+            None => self.charge_step(call, address, Some(in_progress)),
+            Some(_) if self.refused.record_individually(address) => Ok(()),
+            Some(until) => Err(Refusal::rejected(Rejection::CodesPaused { until }, now)),
+        }
+    }
+
+    /// Gives back part of the address's rate limit after the account's holder has authenticated.
     pub(crate) fn refund<B>(
         &self,
         call: &RpcCall<B>,

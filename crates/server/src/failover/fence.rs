@@ -1,8 +1,8 @@
 //! Fences the old primary during a promotion.
 //!
-//! Its nodes are first frozen and their logs are read. That is reversible, and bounds the data
-//! loss. If the operators accepted that loss, the nodes then receive the promotion order, which
-//! stops them permanently.
+//! The old primary's nodes are first frozen (stopped reversibly), and their logs are read to bound
+//! the data loss. If the operators have accepted that loss, the nodes then receive the promotion
+//! order: the operators' signed decision. It stops them permanently.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -30,9 +30,10 @@ const HOOK_TIMEOUT: Duration = Duration::from_secs(10);
 pub enum Fencing {
     /// A majority of its nodes confirmed that they have stopped.
     Acknowledged,
-    /// The fence hook reported success.
+    /// The configured fencing program (`fence_hook`) reported success.
     Hook,
-    /// Not fenced: it may still run, and the operators accepted the risk of split brain.
+    /// The old primary was not fenced and may still be running. The operators accepted the risk of
+    /// split brain.
     None,
 }
 
@@ -40,18 +41,34 @@ pub(super) struct FenceOutcome {
     pub(super) fencing: Fencing,
     /// The nodes that confirmed that they have stopped.
     pub(super) fenced: Vec<NodeId>,
-    /// The evidence about data loss; `None` when an accepted order is repeated.
+    /// The facts from which the data loss is assessed. `None` if the call only retries a promotion
+    /// that this node has already accepted.
     pub(super) loss_evidence: Option<LossEvidence>,
 }
 
-/// The promotion order of a rival: a second main line that started in this node's epoch.
+/// Runs the configured fencing program (`hook`) to stop `centre`. After an error, the centre may
+/// still be running.
+pub(crate) async fn run_fence_hook(hook: &Path, centre: &CentreName) -> Result<(), String> {
+    let mut command = Command::new(hook);
+    let run = command.arg(centre.as_str()).kill_on_drop(true).status();
+    match tokio::time::timeout(HOOK_TIMEOUT, run).await {
+        Ok(Ok(status)) if status.success() => Ok(()),
+        Ok(Ok(status)) => Err(status.to_string()),
+        Ok(Err(error)) => Err(error.to_string()),
+        Err(_) => Err(format!("timed out after {} s", HOOK_TIMEOUT.as_secs())),
+    }
+}
+
+/// Detects that two conflicting promotions each started a main line in this node's epoch. If so,
+/// returns the signed order of the other promotion.
 pub(super) fn rival_order(node: &Node) -> Option<PromotionOrder> {
     let standing = node.failover().standing();
     let is_current = standing.is_contested(node.main().reference().epoch);
     standing.conflicting.filter(|_| is_current)
 }
 
-/// Refuses unless the order accepts the data loss that was found.
+/// Refuses the promotion if it may lose more data than the operators accepted in their signed
+/// order.
 pub(super) fn check_loss(
     order: &PromotionOrder,
     loss_evidence: Option<&LossEvidence>,
@@ -68,18 +85,20 @@ pub(super) fn check_loss(
     }
 }
 
-/// The nodes that could still run the old main line, as seen from the coordinating node.
+/// The nodes that a promotion must fence, because they could still run the old main line.
 pub(super) struct OldPrimary<'a> {
     node: &'a Node,
     pub(super) name: CentreName,
     members: BTreeSet<NodeId>,
-    /// Whether it runs a rival line of this epoch, not the line that the promotion continues.
+    /// Whether these nodes belong to a conflicting promotion, which started a second main line in
+    /// the same epoch.
     is_rival: bool,
 }
 
 impl<'a> OldPrimary<'a> {
-    /// The voters of a rival line if there is one, else the centre other than `promoted`. `state`
-    /// must cover the whole log, because unapplied entries may change the membership.
+    /// Finds the nodes to fence. These are normally the centre other than `promoted`. If a
+    /// conflicting promotion started a second main line, they are that line's voters. `state` must
+    /// cover the whole log, because unapplied entries may change the membership.
     pub(super) fn find(node: &'a Node, state: &State, promoted: &CentreName) -> Option<Self> {
         if let Some(order) = rival_order(node) {
             return Some(Self {
@@ -103,7 +122,7 @@ impl<'a> OldPrimary<'a> {
             .map_or_else(|| other(&node.centres()), other)
     }
 
-    /// The members with a recent heartbeat.
+    /// Returns the old primary's nodes from which a heartbeat has arrived recently.
     pub(super) fn reachable(&self) -> Vec<NodeId> {
         let is_recent = |member: &NodeId| {
             let contact = self.node.monitor().statuses().latest(*member);
@@ -112,7 +131,7 @@ impl<'a> OldPrimary<'a> {
         self.members.iter().copied().filter(is_recent).collect()
     }
 
-    /// Whether a majority is reachable.
+    /// Whether a majority of the old primary's nodes is reachable.
     pub(super) fn is_reachable(&self) -> bool {
         self.is_majority(self.reachable().len())
     }
@@ -121,8 +140,8 @@ impl<'a> OldPrimary<'a> {
         count > self.members.len() / 2
     }
 
-    /// Stops the old line, provided that the order accepts the resulting loss. `new` describes the
-    /// new primary's nodes and their best log.
+    /// Stops the old main line, unless more data would be lost than the operators accepted in
+    /// `order`. `new` describes the new primary's nodes and their most up-to-date log.
     pub(super) async fn fence(
         mut self,
         entropy: &dyn Entropy,
@@ -130,8 +149,8 @@ impl<'a> OldPrimary<'a> {
         order: &PromotionOrder,
         new: Option<(LossEvidence, FreezeReport)>,
     ) -> Result<FenceOutcome, Refusal> {
-        // The order stops a node permanently, so send it only if fencing can succeed. A rival line
-        // has stopped already.
+        // The promotion order stops each node that accepts it for good, so send it only if fencing
+        // as a whole can succeed. The nodes of a conflicting promotion have already stopped.
         let has_fallback = hook.is_some() || order.terms.accepts_split_brain;
         if !has_fallback && !self.is_rival && !self.is_reachable() {
             return Err(self.not_fenced(&OrderReplies::default()));
@@ -146,14 +165,16 @@ impl<'a> OldPrimary<'a> {
         }
         let outcome = self.stop(hook, order, loss_evidence, &frozen).await;
         if outcome.is_err() {
-            // Nodes that accepted the order stay stopped.
+            // Fencing failed, so let the frozen nodes resume. Those that have accepted the
+            // promotion order stay stopped.
             self.release(&frozen).await;
         }
         outcome
     }
 
-    /// Freezes the members and reads their logs. Returns the report and the freeze ids. If fewer
-    /// than a majority are frozen, releases them again.
+    /// Freezes the old primary's nodes (stops them reversibly) and reads their logs. Returns a
+    /// summary of the logs, and each node's freeze id. If no majority could be frozen, lets the
+    /// nodes resume.
     async fn freeze(
         &mut self,
         entropy: &dyn Entropy,
@@ -190,9 +211,9 @@ impl<'a> OldPrimary<'a> {
         if !is_acknowledged && hook.is_none() && !accepts_split_brain {
             return Err(self.not_fenced(&replies));
         }
-        // Any majority holds every committed entry, so the logs that were read count only if a
-        // majority stayed frozen until it accepted the order. A node that an operator released
-        // meanwhile refuses the order.
+        // The logs that were read bound the data loss only if a majority stayed frozen until it
+        // accepted the promotion order. Otherwise more entries could have been committed after the
+        // reading. A node that an operator has unfrozen in between refuses the order.
         let stayed = replies.fenced.iter().filter(|id| frozen.contains_key(id));
         let is_reading_valid = self.is_majority(stayed.count());
         if let Some(loss_evidence) = &mut loss_evidence {
@@ -218,7 +239,8 @@ impl<'a> OldPrimary<'a> {
         })
     }
 
-    /// Sends the order to every member. A frozen one accepts only if it was not released since.
+    /// Sends the promotion order to each node of the old primary. A node listed in `frozen` accepts
+    /// it only if it has stayed frozen.
     async fn send_order(
         &self,
         order: &PromotionOrder,
@@ -253,16 +275,11 @@ impl<'a> OldPrimary<'a> {
     }
 
     async fn run_hook(&self, hook: &Path) -> bool {
-        let mut command = Command::new(hook);
-        let run = command.arg(self.name.as_str()).kill_on_drop(true).status();
-        let error = match tokio::time::timeout(HOOK_TIMEOUT, run).await {
-            Ok(Ok(status)) if status.success() => return true,
-            Ok(Ok(status)) => status.to_string(),
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("timed out after {} s", HOOK_TIMEOUT.as_secs()),
-        };
-        tracing::error!(%error, "the fence hook did not stop the old primary");
-        false
+        let result = run_fence_hook(hook, &self.name).await;
+        if let Err(error) = &result {
+            tracing::error!(%error, "the fence hook did not stop the old primary");
+        }
+        result.is_ok()
     }
 
     async fn release(&self, frozen: &BTreeMap<NodeId, FreezeId>) {
@@ -286,7 +303,8 @@ impl<'a> OldPrimary<'a> {
                 stopped: u32::try_from(replies.fenced.len()).unwrap_or(u32::MAX),
             };
         }
-        // An earlier coordinator was lost, with its signatures, after it had fenced these nodes.
+        // An earlier promotion attempt fenced these nodes. The node that coordinated it then
+        // failed, and the operators' signatures were lost with it.
         not_promoted(format!(
             "node {} of {} has stopped for other terms, signed earlier; cancel them with tidemark \
              centre release at this centre, then promote again",
@@ -301,8 +319,8 @@ impl<'a> OldPrimary<'a> {
 struct OrderReplies {
     /// The nodes that have stopped permanently.
     fenced: Vec<NodeId>,
-    /// Whether any of them had degraded to asynchronous replication.
+    /// Whether any node that replied had degraded to asynchronous replication.
     degraded: bool,
-    /// The nodes that stopped for a different order of the same epoch.
+    /// The nodes that a different promotion to the same epoch has already stopped.
     on_other_order: Vec<NodeId>,
 }

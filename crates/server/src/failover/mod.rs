@@ -1,7 +1,7 @@
 //! Failover: promotes the secondary centre, and reinstates the old primary afterwards.
 //!
-//! The RPC handlers and the simulation both call this code. It knows nothing about gRPC requests:
-//! callers verify approvals and write the read log.
+//! The RPC handlers and the simulation both call this code. It knows nothing about gRPC requests,
+//! so its callers must verify approvals and audit reads.
 
 use consensus::Node;
 use domain::{NodeId, Rejection, State};
@@ -16,6 +16,7 @@ mod terms;
 pub(crate) mod verify;
 
 pub use fence::Fencing;
+pub(crate) use fence::run_fence_hook;
 pub use freeze::FreezeReports;
 pub use promotion::{Assessment, Coordinator, Decision, PendingPromotion, Progress};
 pub use terms::declares_dead_nodes;

@@ -1,23 +1,24 @@
-//! Checks the expiry dates of a node's certificates. A file with several certificates has several
-//! entries under one name.
+//! Checks the expiry dates of a node's certificates. Each date is labelled with a name for its
+//! file, such as `node` or `anchor/cards`, so several dates can share a name.
 
 use std::collections::BTreeMap;
 
 use consensus::cluster::monitor::facts::CertificateExpiry;
 use domain::UnixMs;
 
-/// The earliest expiry under each name.
+/// Returns the earliest expiry date in each certificate file.
 pub(crate) fn earliest(all: &[CertificateExpiry]) -> BTreeMap<&str, UnixMs> {
     by_name(all, Ord::min)
 }
 
-/// When the node's own chain expired, if it has. One expired link breaks the chain.
+/// Returns when the node's own certificate chain expired, or `None` if it is still valid. A chain
+/// expires with its earliest certificate.
 pub(crate) fn chain_expired_at(all: &[CertificateExpiry], now: UnixMs) -> Option<UnixMs> {
     earliest(all).remove("node").filter(|at| *at < now)
 }
 
-/// The TLS anchor files in which every anchor has expired. Card anchors are excluded, because they
-/// are checked against the cluster's clock, which may be simulated.
+/// Returns the files of trusted TLS CAs in which every certificate has expired. Smartcard CAs are
+/// skipped, because cards are checked against the cluster's clock, which may be simulated.
 pub(crate) fn expired_anchors(
     all: &[CertificateExpiry],
     now: UnixMs,
@@ -53,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chain_expires_with_its_earliest_certificate_in_any_order() {
+    fn certificate_chain_expires_when_its_earliest_certificate_does_whatever_the_order() {
         for dates in [[5, 7, 9], [9, 5, 7], [9, 7, 5]] {
             let chain = file("node", &dates);
             assert_eq!(chain_expired_at(&chain, UnixMs(5)), None);
@@ -62,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_anchor_beside_a_valid_one_is_not_a_fault() {
+    fn expired_trust_anchor_is_not_a_fault_while_its_bundle_has_a_valid_one() {
         let anchors = file("anchor/front", &[5, 9]);
         assert_eq!(expired_anchors(&anchors, UnixMs(6)).count(), 0);
         assert_eq!(expired_anchors(&anchors, UnixMs(10)).count(), 1);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use consensus::Line;
 use consensus::cluster::monitor::facts::VERSION;
 use consensus::runtime::clock::ClockVerdict;
-use domain::{LineId, UnixMs};
+use domain::{LineId, UnixMs, drill};
 use http::StatusCode;
 use prometheus_client::encoding::{EncodeLabelSet, text};
 use prometheus_client::metrics::counter::ConstCounter;
@@ -18,6 +18,7 @@ use prometheus_client::registry::Registry;
 
 use super::{certificates, probes, rules};
 use crate::edge::Edge;
+use crate::edge::monitor::service::Service;
 use crate::edge::monitor::views::current_branch_plan;
 use crate::transport::plain_http;
 use crate::transport::rpc_metrics::RpcMetrics;
@@ -91,6 +92,13 @@ fn registry(edge: &Edge, rpc_metrics: &RpcMetrics) -> Registry {
         "1 if this node's clock agrees with its peers'",
         i64::from(node.clock_verdict().is_good()),
     );
+    // Omit this gauge if a promotion has replaced this node's main line. The node cannot tell
+    // whether the new primary is serving.
+    if edge.router().superseded().is_none() {
+        let is_down = matches!(Service::current(edge), Service::Down(..));
+        let help = "1 while a session is due and no reachable node serves it";
+        gauge(&mut metrics, "service_down", help, i64::from(is_down));
+    }
     faults(&mut metrics, edge);
     let (now, plan) = (edge.now(&state), current_branch_plan(&state));
     protection(&mut metrics, &state, now);
@@ -100,6 +108,7 @@ fn registry(edge: &Edge, rpc_metrics: &RpcMetrics) -> Registry {
         "1 while a closed branch is past the time of its automatic rollover",
         i64::from(plan.is_some_and(|plan| rules::is_rollover_overdue(plan, &state, now))),
     );
+    drills(&mut metrics, edge, &state, now);
     revocation_lists(&mut metrics, edge);
     lines(&mut metrics, edge);
     peers(&mut metrics, edge);
@@ -163,7 +172,41 @@ fn protection(metrics: &mut Registry, state: &domain::State, now: UnixMs) {
     metrics.register("protection_mode", "The configured replication mode", mode);
 }
 
-/// Registers the earliest deadlines of the revocation lists that card logins depend on, if any.
+/// Registers the drill metrics, such as the time since a drill last passed. A cluster with one
+/// centre cannot run drills, so it has none.
+fn drills(metrics: &mut Registry, edge: &Edge, state: &domain::State, now: UnixMs) {
+    let has_secondary = state
+        .centres()
+        .is_some_and(|centres| centres.secondary.is_some());
+    if !has_secondary {
+        return;
+    }
+    let is_running = state.header().shadow.is_some();
+    let help = "1 during a shadow drill";
+    gauge(metrics, "shadow_drill_running", help, i64::from(is_running));
+    let interval_ms = state.policy().drill_interval_ms.unwrap_or(0);
+    let help = "The policy's longest time between two passed drills; 0 if it sets none";
+    gauge(
+        metrics,
+        "drill_interval_seconds",
+        help,
+        signed(interval_ms / 1_000),
+    );
+    let passed = drill::records(state).filter(|record| record.result.passed);
+    let last = passed.map(|record| record.at).max();
+    if let Some(since) = last.or_else(|| edge.node().audit().backups().began) {
+        let help = "Time since the last passed drill, or without one, since the first audit record";
+        gauge(
+            metrics,
+            "drill_age_seconds",
+            help,
+            signed(now.since(since) / 1_000),
+        );
+    }
+}
+
+/// Registers when the next smartcard revocation list is due, and when card logins will fail without
+/// it. Does nothing if there is no list.
 fn revocation_lists(metrics: &mut Registry, edge: &Edge) {
     let state = edge.router().serving_line().state();
     let (anchors, now) = (edge.parts().anchors.get(), edge.now(&state));
@@ -224,7 +267,9 @@ fn lines(metrics: &mut Registry, edge: &Edge) {
     let node = edge.node();
     for (name, help, value) in all {
         let family: Family<LineLabel, Gauge> = Family::default();
-        for line in std::iter::once(node.main()).chain(node.branch()) {
+        // Skip the branch of a shadow drill, which runs beside production. Its faults must not
+        // trigger production alerts.
+        for line in std::iter::once(node.main()).chain(edge.router().pausing_branch()) {
             let label = match line.reference().line {
                 LineId::Main => "main".to_owned(),
                 LineId::Branch { session, .. } => session.to_string(),

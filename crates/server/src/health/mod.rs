@@ -1,7 +1,8 @@
 //! The `grpc.health.v1` service, computed from the current state at each check.
 //!
-//! Services that depend on a session are SERVING only at the serving centre, so that a load
-//! balancer can route by them (R19). `probes` has the same checks over plain HTTP.
+//! A service that needs an open session reports SERVING only at the centre that serves the session,
+//! so that a load balancer can route calls there (R19). `probes` has the same checks over plain
+//! HTTP.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -19,7 +20,8 @@ pub mod metrics;
 pub mod probes;
 pub mod rules;
 
-/// How often a watch polls. Polling is needed because sessions open by the clock, with no event.
+/// How often a `Watch` call checks the status. It must poll, because a session opens at a set time
+/// without any event.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Returns whether a service is serving, or `None` if this listener does not have it.
@@ -39,7 +41,7 @@ impl std::fmt::Debug for Service {
 }
 
 impl Service {
-    /// Creates a health service backed by `probe`. Its watches end once `stopping` is set.
+    /// Creates a health service backed by `probe`. Its `Watch` streams end once `stopping` is set.
     #[must_use]
     pub fn server(probe: Probe, stopping: watch::Receiver<bool>) -> HealthServer<Self> {
         HealthServer::new(Self { probe, stopping })
@@ -89,7 +91,7 @@ impl Health for Service {
                 Some((Ok(health_response(now)), Some(now)))
             }
         });
-        // An open watch would delay the node's stop.
+        // End the stream at shutdown, because an open stream would delay the node's stop.
         let mut stopping = self.stopping.clone();
         let stopped = async move {
             let _node_gone = stopping.wait_for(|stop| *stop).await;
@@ -108,7 +110,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_watch_reports_each_change_once_and_ends_when_the_node_stops() {
+    async fn grpc_health_watch_streams_each_status_change_once_until_the_node_stops() {
         let serving = Arc::new(AtomicBool::new(false));
         let flag = Arc::clone(&serving);
         let probe: Probe = Arc::new(move |name| (name == "a").then(|| flag.load(Ordering::SeqCst)));

@@ -12,6 +12,7 @@ use proto::health::LAG_MAX;
 
 use super::certificates;
 use crate::edge::Edge;
+use crate::edge::monitor::service::Service;
 use crate::transport::plain_http::{self, TEXT};
 
 /// Why people cannot log in at a node.
@@ -28,12 +29,12 @@ pub enum NotServingReason {
     /// A certificate in the node's own chain has expired.
     #[error("this node's certificate expired at {0}")]
     CertificateExpired(UnixMs),
-    /// A line's clock is ahead of the machine's by this many seconds.
+    /// The time recorded in a line's state is this many seconds ahead of the machine's clock.
     #[error(
         "CLOCK_AHEAD: the line's clock is {0} s ahead of this machine's; run tidemark clock repair"
     )]
     ClockAhead(u64),
-    /// The node has made no progress for this many seconds.
+    /// The node is behind the leader, and has made no progress for this many seconds.
     #[error("this node is behind and has made no progress for {0} s")]
     Stalled(u64),
     /// The node is this many entries behind.
@@ -42,18 +43,22 @@ pub enum NotServingReason {
     /// The node has not applied the cluster's first entry.
     #[error("this node has not joined the cluster yet")]
     NotJoined,
-    /// The node is frozen for a promotion.
+    /// A promotion in progress has frozen this node, so it accepts no entries.
     #[error("this node is frozen for a promotion")]
     Frozen,
-    /// The node has stopped because the named centre was promoted.
-    #[error("{0} was promoted, and this node has stopped")]
+    /// The named centre was promoted without this node.
+    #[error("{0} was promoted, and this node is not part of its main line")]
     Superseded(CentreName),
     /// The named centre serves logins instead.
     #[error("{0} serves")]
     Elsewhere(CentreName),
-    /// The session is changing over: this centre's branch does not serve yet, or no longer does.
+    /// Logins are moving between the centres, so this centre has not started serving yet or has
+    /// just stopped.
     #[error("the session is changing over")]
     Changing,
+    /// The named session should be open now, but no reachable node serves it.
+    #[error("session {0} is due, but no reachable node serves it; run tidemark status")]
+    Down(SessionId),
     /// No session is open.
     #[error("no session is open")]
     Closed,
@@ -66,7 +71,7 @@ pub fn page(edge: &Edge) -> axum::Router {
         let result = match path {
             "/serving" => match open_session(&edge) {
                 Ok(session) => Ok(format!("serving: session {session} is open\n")),
-                Err(why) => Err(format!("not serving: {why}\n")),
+                Err(why) => Err(format!("not serving: {}\n", for_cluster(&edge, why))),
             },
             "/readyz" => match readiness(&edge) {
                 Ok(()) => Ok("ready\n".to_owned()),
@@ -79,6 +84,25 @@ pub fn page(edge: &Edge) -> axum::Router {
             Err(text) => (StatusCode::SERVICE_UNAVAILABLE, text),
         }
     })
+}
+
+/// Refines `why` with the status of the other nodes. The local state shows only which centre should
+/// serve, but that centre may be down or may have closed the session.
+fn for_cluster(edge: &Edge, why: NotServingReason) -> NotServingReason {
+    if !matches!(
+        why,
+        NotServingReason::Elsewhere(_) | NotServingReason::Changing | NotServingReason::Closed
+    ) {
+        return why;
+    }
+    match Service::current(edge) {
+        Service::Served(session) if !edge.router().is_here(&session.centre) => {
+            NotServingReason::Elsewhere(session.centre)
+        }
+        Service::Served(_) | Service::Changing(_) => NotServingReason::Changing,
+        Service::Down(session, _) => NotServingReason::Down(session.id),
+        Service::Closed(_) => NotServingReason::Closed,
+    }
 }
 
 /// Returns the session that people can log in to at this node.
@@ -124,7 +148,8 @@ pub fn readiness(edge: &Edge) -> Result<(), NotServingReason> {
     }
 }
 
-/// Checks for the faults that fail both `/readyz` and `/serving`. `line` is the serving line.
+/// Checks for the faults that fail both `/readyz` and `/serving`. `line` is the line that serves
+/// logins.
 fn check_node(edge: &Edge, line: &Line) -> Result<(), NotServingReason> {
     let node = edge.node();
     let clock = node.clock_verdict();
@@ -148,7 +173,7 @@ fn check_node(edge: &Edge, line: &Line) -> Result<(), NotServingReason> {
             None => NotServingReason::NoLeader,
         });
     }
-    let lines = std::iter::once(node.main()).chain(node.branch());
+    let lines = std::iter::once(node.main()).chain(edge.router().pausing_branch());
     if let Some(ms) = lines.filter_map(|one| node.line_clock_ahead_ms(&one)).max() {
         return Err(NotServingReason::ClockAhead(ms.div_ceil(1_000)));
     }

@@ -1,5 +1,6 @@
-//! The thresholds that `doctor`, the probes, the metrics and the checks before a switchover share.
-//! The rules about nodes' faults are in `proto::health`, where the status page can use them too.
+//! Health thresholds, shared by `tidemark doctor`, the probes, the metrics and the checks before a
+//! switchover. The rules that classify node faults are in `proto::health`, so that the status page
+//! can use them too.
 
 use consensus::cluster::session::reconcile::rollover_due;
 use consensus::runtime::clock::AHEAD_MS_MAX;
@@ -17,17 +18,18 @@ fn grade(is_error: bool, is_warning: bool) -> Verdict {
     }
 }
 
-/// Grades the time until a certificate expires.
+/// Rates a certificate's remaining lifetime as OK, a warning or an error.
 pub fn certificate(left_ms: u64) -> Verdict {
     grade(left_ms <= 2 * 86_400_000, left_ms <= CERTIFICATE_SOON_MS)
 }
 
-/// Grades the offset between two machines' clocks.
+/// Rates the offset between two machines' clocks as OK, a warning or an error.
 pub fn clock_offset(ms: u64) -> Verdict {
     grade(ms > AHEAD_MS_MAX, ms > 500)
 }
 
-/// Grades a disk's free space, in bytes and as a share of its size.
+/// Rates a disk's free space as OK, a warning or an error. Both the free bytes and the free
+/// percentage count.
 pub fn disk(free: u64, total: u64) -> Verdict {
     let share = disk_share(free.saturating_mul(100) / total.max(1));
     share.max(grade(free < 512 << 20, free < 2 << 30))
@@ -52,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_alerts_on_the_metrics_fire_where_the_verdict_changes() {
+    fn prometheus_alert_thresholds_match_the_thresholds_of_the_health_checks() {
         const DAY_MS: u64 = 86_400_000;
         let alerts = include_str!("../../../../deploy/monitoring/alerts.yml");
         let expiry = |days| [days * DAY_MS + 1, days * DAY_MS].map(certificate);
@@ -75,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_has_the_same_name_as_in_the_other_status_reasons() {
+    fn health_checks_format_a_line_name_the_same_way_as_other_status_messages() {
         let branch = LineId::Branch {
             session: SessionId::parse("S2").unwrap(),
             genesis: Digest([7; 32]),

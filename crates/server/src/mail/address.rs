@@ -4,22 +4,23 @@ use domain::directory::account::EMAIL_BYTES_MAX;
 use idna::uts46::{AsciiDenyList, DnsLength, Hyphens, Uts46};
 use lettre::Address;
 
-/// RFC 5321 §4.5.3.1.1.
+/// The maximum length of the part before the `@` (RFC 5321 §4.5.3.1.1).
 const LOCAL_PART_BYTES_MAX: usize = 64;
 
 /// Why mail cannot be delivered to an address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
-    /// Not exactly one `@` with text on both sides, or white space inside.
+    /// The address contains white space, or does not have exactly one `@` with text on both sides.
     #[error("write one address as name@firm.example, without spaces")]
     Form,
-    /// Longer than SMTP allows.
+    /// The address is longer than SMTP allows.
     #[error("use at most {LOCAL_PART_BYTES_MAX} bytes before the @ and {EMAIL_BYTES_MAX} in all")]
     TooLong,
     /// The local part is not ASCII, so every relay would need SMTPUTF8.
     #[error("use only ASCII before the @, because many mail servers refuse other characters")]
     NonAsciiLocalPart,
-    /// The local part is not a dot-atom.
+    /// The part before the `@` has a character or a dot that RFC 5322 does not allow without
+    /// quotes.
     #[error("remove quotes, brackets, commas, colons, semicolons and stray dots before the @")]
     LocalPart,
     /// The domain is malformed, unqualified or an IP address.
@@ -55,7 +56,7 @@ pub fn validate(address: &str) -> Result<(), AddressError> {
     Ok(())
 }
 
-/// [`validate`] for the `email` cell of an import file, which may be empty.
+/// Runs [`validate`] on the `email` cell of an import file. An empty cell is allowed.
 ///
 /// # Errors
 /// The problem to report for the row.
@@ -66,12 +67,14 @@ pub fn validate_cell(cell: &str) -> Result<(), String> {
     validate(cell).map_err(|error| format!("email: {cell:?} cannot receive mail: {error}"))
 }
 
-/// The address as it is sent, with an international domain in Punycode. This accepts more than
-/// [`validate`] does, because earlier releases stored such addresses.
+/// Converts an address to the form that is sent to a mail server, with an international domain in
+/// Punycode. It accepts some addresses that [`validate`] rejects, because earlier releases stored
+/// them.
 #[must_use]
 pub fn wire_form(address: &str) -> Option<Address> {
     let (local, domain) = address.rsplit_once('@')?;
-    // lettre allows control characters in a domain literal, where they could end an SMTP command.
+    // The `lettre` crate allows control characters in a bracketed domain. A line break there could
+    // inject an SMTP command.
     if address.contains(char::is_control) {
         return None;
     }
@@ -103,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn accepted_addresses_are_sent_in_ascii() {
+    fn email_address_with_an_international_domain_is_sent_in_punycode() {
         for (entered, sent) in [
             ("Ida.O'Neil+x@Firm.example", "Ida.O'Neil+x@Firm.example"),
             ("ida@ab--cd.example", "ida@ab--cd.example"),
@@ -156,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_stored_by_earlier_releases_are_still_sent() {
+    fn addresses_that_only_earlier_releases_accepted_can_still_be_used_as_recipients() {
         for stored in ["陳@firm.example", "ida@firm", "\"i da\"@firm.example"] {
             assert_eq!(wire_form(stored).unwrap().to_string(), stored);
         }

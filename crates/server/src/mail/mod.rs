@@ -1,8 +1,9 @@
 //! Outgoing mail: one-time codes, activation codes and notices of changes (docs/mail.md).
 //!
-//! A code is sent after its commit and retried in memory for a few seconds. A notice stays in its
-//! line's state until [`post`] has sent it. Every message is in the institution's languages
-//! (R12) and holds no link (S29). Mail from a branch is marked as drill mail.
+//! A code is mailed after its log entry is committed, and is retried from memory for a few seconds.
+//! A notice stays in its line's state until [`post`] has sent it. Every message is in the
+//! institution's languages (R12) and holds no link (S29). Mail from a branch is labelled as drill
+//! mail.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -38,8 +39,9 @@ pub use notice::Notice;
 use smtp::SmtpRelay;
 pub use stats::DeliveryStats;
 
-/// The maximum number of pending login and confirmation codes. Activation codes, which anyone can
-/// request, have a separate limit of the same size. Further codes are dropped and counted.
+/// The maximum number of login and confirmation codes that wait to be mailed. Activation codes have
+/// a separate limit of the same size, because anyone can request them. Further codes are dropped
+/// and counted.
 pub const PENDING_CODES_MAX: usize = 1_024;
 
 /// The delay before a code is sent, so that the response time does not reveal whether a code was
@@ -48,7 +50,7 @@ const AFTER_RESPONSE: Duration = Duration::from_millis(20);
 
 /// The delays between attempts to send a code.
 const CODE_RETRY_DELAYS_MS: [u64; 7] = [250, 500, 1_000, 2_000, 4_000, 4_000, 4_000];
-/// A code is not retried after this time, however few attempts were made.
+/// The time after which mailing a code is no longer retried, even if attempts remain.
 const CODE_RETRY_WINDOW: Duration = Duration::from_secs(40);
 
 /// An error in the mail configuration.
@@ -78,28 +80,30 @@ pub enum Error {
 /// Classes of mail that have separate limits, so that one cannot crowd out another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Priority {
-    /// Login and confirmation codes. The recipient has passed a check and is waiting.
+    /// Login and confirmation codes. The recipient has already passed an authentication step, and
+    /// is waiting for the code.
     Login,
-    /// Activation codes.
+    /// Activation codes, with which people start initiation. Anyone can request one.
     Activation,
-    /// Notices.
+    /// Notices, which tell people about events on their account.
     Notice,
 }
 
 /// Whether a mail comes from the main line or from a drill.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mark {
-    /// From the main line: the change is permanent.
+    /// The mail comes from the main line, so the change that it reports is permanent.
     Real,
-    /// From a branch: the change is discarded at rollover.
+    /// The mail comes from a branch, so the change that it reports is discarded at rollover.
     Drill,
 }
 
-/// The context of a mail: its reference, sender and support contact (R11).
+/// The details that every mail needs besides its content: a reference number, the sender and the
+/// support contact (R11).
 #[derive(Debug, Clone)]
 pub struct MailContext {
-    /// The log entry that caused the mail. It is shown as a reference, by which a support desk
-    /// finds the audit record.
+    /// The log entry that caused the mail. The mail shows it as a reference number, so that a
+    /// support desk can find the audit record.
     pub entry: LogId,
     /// The line that holds the entry; `None` before the cluster is initialised.
     pub line: Option<LineRef>,
@@ -118,7 +122,8 @@ pub struct MailContext {
 pub struct Sender {
     /// The English name; empty if none is set.
     name: String,
-    /// The name in the Chinese part. `None` if mail has no such part.
+    /// The name for the Chinese part of a mail. `None` if the institution does not send mail in
+    /// Chinese.
     chinese_name: Option<String>,
 }
 
@@ -162,7 +167,7 @@ pub enum Letter {
     ConfirmationCode(Code, UnixMs),
     /// The mailed half of an activation code.
     ActivationCode(Half, UnixMs),
-    /// A notice.
+    /// A notice, which tells a person about an event on their account.
     Notice(Notice),
 }
 
@@ -272,8 +277,9 @@ impl Letter {
     }
 }
 
-/// Identifies cluster, epoch and line in a Message-ID, since each line numbers its own entries.
-/// The derivation must not change: nodes of two releases may send the same notice.
+/// Returns a short hash of the cluster, epoch and line. A Message-ID needs it, because different
+/// lines use the same entry numbers. The hash must not change: nodes of two releases may send the
+/// same notice, and must give it the same id.
 fn line_tag(line: &LineRef) -> String {
     let mut tag = Digest::of("notice line", &[&encoding::encode(line)]).to_string();
     tag.truncate(16);
@@ -348,12 +354,21 @@ impl Outbox {
     /// Reads the mail server's trust anchors and password again.
     ///
     /// # Errors
-    /// [`Error`]; the previous ones then stay in use.
+    /// [`Error`]. The previous trust anchors and password then stay in use.
     pub fn reload(&self) -> Result<(), Error> {
         if let Transport::Smtp(relay) = &*self.transport {
             relay.reload()?;
         }
         Ok(())
+    }
+
+    /// Connects and logs in to the mail server, but sends nothing. Returns `None` if no mail server
+    /// is configured.
+    pub(crate) async fn check_relay(&self) -> Option<Result<(), DeliveryError>> {
+        if let Transport::Smtp(relay) = &*self.transport {
+            return Some(Box::pin(relay.check()).await);
+        }
+        None
     }
 
     /// The results of deliveries so far.
@@ -362,8 +377,8 @@ impl Outbox {
         &self.stats
     }
 
-    /// Sends a code in the background and retries transient failures. The log never names the
-    /// address.
+    /// Mails a code in the background, and retries transient failures. The recipient's address is
+    /// never logged.
     pub fn post(&self, to: &str, letter: Letter, context: MailContext) {
         let pending = match letter.priority() {
             Priority::Login => &self.pending_logins,
@@ -386,8 +401,8 @@ impl Outbox {
         });
     }
 
-    /// Waits up to `limit` until every posted code is delivered or abandoned. Codes are kept only in
-    /// memory, so no other node can send them after this one has stopped.
+    /// Waits up to `limit` until every queued code is mailed or given up. The queue is only in
+    /// memory, so no other node can mail these codes after this one stops.
     pub(crate) async fn flush_codes(&self, limit: Duration) {
         let all = u32::try_from(PENDING_CODES_MAX).unwrap_or(u32::MAX);
         let queues = [&self.pending_logins, &self.pending_others];

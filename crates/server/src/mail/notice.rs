@@ -1,4 +1,5 @@
-//! The texts of notices, in English and Traditional Chinese (R12).
+//! The texts of notices: the mails that tell people about events on their account. Each is in
+//! English and Traditional Chinese (R12).
 //!
 //! Each has the support contact and a reference (R11), and none has a link (S29).
 
@@ -7,12 +8,13 @@ use std::collections::BTreeMap;
 use domain::access::policy::SupportText;
 use domain::audit;
 use domain::auth::factor::Method;
+use domain::directory::notice::forgotten::Restriction;
 use domain::directory::notice::{self, Kind};
 use domain::primitives::id::SessionId;
 use domain::schedule::calendar::Zone;
 use domain::{LineRef, UnixMs};
 
-/// A notice as it is mailed.
+/// A notice about an account, with the Message-ID under which it is mailed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Notice {
     notice: notice::Notice,
@@ -39,6 +41,10 @@ impl Notice {
     pub(super) fn subject(&self) -> (&'static str, &'static str) {
         match &self.notice.kind {
             Kind::SuspiciousAttempts | Kind::Locked => ("Failed logins", "登入失敗通知"),
+            Kind::NotCarriedForward {
+                restriction: Some(Restriction::Held),
+                ..
+            } => ("Your account is on hold", "帳戶待覆核通知"),
             Kind::NotCarriedForward { .. } => {
                 ("A change was not carried forward", "變更不獲保留通知")
             }
@@ -88,7 +94,8 @@ impl Notice {
     }
 }
 
-/// Replaces a support contact that contains a link with the default text.
+/// Mail must contain no link (S29). If the support contact has one, this replaces the contact with
+/// the default text.
 pub(super) fn without_links(support: SupportText) -> SupportText {
     let linked = |text: &str| ["://", "www."].iter().any(|part| text.contains(part));
     let fallback = SupportText::fallback();
@@ -102,7 +109,8 @@ pub(super) fn without_links(support: SupportText) -> SupportText {
     }
 }
 
-/// Derives the Message-ID from cluster, line and notice, so that any node's resend has the same id.
+/// Derives the Message-ID from the cluster, line and notice, so that it stays the same if another
+/// node resends the notice.
 fn message_id(notice: &notice::Notice, line: &LineRef) -> String {
     format!("<notice.{}.{}@tidemark>", notice.id, super::line_tag(line))
 }
@@ -180,8 +188,12 @@ fn describe(kind: &Kind, zone: &Zone) -> Bilingual {
              Ask your administrator to unlock the password or reset the one-time passwords.",
             "由於登入失敗次數過多，你的密碼或一次性密碼已被鎖定。請聯絡管理員解鎖密碼或重設一次性密碼。",
         ),
-        Kind::NotCarriedForward { session, changes } => {
-            return not_carried_forward(session, changes, zone);
+        Kind::NotCarriedForward {
+            session,
+            changes,
+            restriction,
+        } => {
+            return not_carried_forward(session, changes, *restriction, zone);
         }
         Kind::Reminder => (
             "You have not set up two-factor authentication yet. Request an activation code on the \
@@ -192,12 +204,18 @@ fn describe(kind: &Kind, zone: &Zone) -> Bilingual {
     (english.to_owned(), chinese.to_owned())
 }
 
-/// Lists the changes that a rollover discarded, one per line, earliest first.
+/// Lists the changes that a rollover discarded, earliest first. Then tells the person what state
+/// the account is in now.
 fn not_carried_forward(
     session: &SessionId,
     changes: &BTreeMap<audit::Kind, UnixMs>,
+    restriction: Option<Restriction>,
     zone: &Zone,
 ) -> Bilingual {
+    let password_changes = [audit::Kind::PasswordChanged, audit::Kind::PasswordReset];
+    let has_old_password = password_changes
+        .iter()
+        .any(|kind| changes.contains_key(kind));
     let mut changes: Vec<(UnixMs, audit::Kind)> =
         changes.iter().map(|(kind, at)| (*at, *kind)).collect();
     changes.sort_unstable();
@@ -212,10 +230,37 @@ fn not_carried_forward(
             "你於 {session} 節 {time} 作出的變更不獲保留：{zh}。\n"
         ));
     }
-    english.push_str(
-        "Use your earlier password. All other settings are also as they were before that session.",
-    );
-    chinese.push_str("請使用你原有的密碼；其他設定亦與該節之前相同。");
+    let outcome = match restriction {
+        Some(Restriction::Held) => (
+            "Your account is on hold until a change from a session at the secondary data centre \
+             has been reviewed. You cannot log in until then.",
+            "你的帳戶須待後備數據中心時段內的變更完成覆核，期間不能登入。",
+        ),
+        Some(Restriction::Suspended) => (
+            "Your account is suspended, so you cannot log in.",
+            "你的帳戶已被暫停使用，不能登入。",
+        ),
+        Some(Restriction::ParticipantSuspended) => (
+            "Your firm is suspended, so you cannot log in.",
+            "你所屬的機構已被暫停，你不能登入。",
+        ),
+        Some(Restriction::Repeated) => (
+            "Some access that was removed in that session stays removed. A separate notice \
+             describes it.",
+            "於該節被取消的部分權限仍然無效，詳情請參閱另一份通知。",
+        ),
+        None if has_old_password => (
+            "Use your earlier password. All other settings are also as they were before that \
+             session.",
+            "請使用你原有的密碼；其他設定亦與該節之前相同。",
+        ),
+        None => (
+            "Your account is as it was before that session.",
+            "你的帳戶與該節之前相同。",
+        ),
+    };
+    english.push_str(outcome.0);
+    chinese.push_str(outcome.1);
     (english, chinese)
 }
 

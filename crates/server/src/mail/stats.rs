@@ -1,4 +1,4 @@
-//! Delivery counters and recent failures, for the metrics page and for `doctor`.
+//! Counts mail deliveries and keeps recent failures, for the metrics page and `tidemark doctor`.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -51,7 +51,7 @@ impl DeliveryStats {
             failures: Family::default(),
             history: Mutex::default(),
         };
-        // A series that starts at zero lets an alert see its first increase.
+        // Create each series at zero, so that an alert on its increase also sees the first event.
         for kind in Letter::KINDS {
             stats.sent.get_or_create(&[("kind", kind)]).inc_by(0);
             stats.abandoned.get_or_create(&[("kind", kind)]).inc_by(0);
@@ -63,7 +63,8 @@ impl DeliveryStats {
         self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A delivery resolves server-wide failures, and earlier failures of the same message.
+    /// Counts a successful delivery. It also clears the recorded failures of this message, and
+    /// those that affected all mail.
     pub(super) fn record_sent(&self, kind: &'static str, message_id: &str) {
         self.sent.get_or_create(&[("kind", kind)]).inc();
         let open = &mut self.history().open;
@@ -103,7 +104,7 @@ impl DeliveryStats {
         registry.register("mail_abandoned", help, self.abandoned.clone());
     }
 
-    /// The summary in the node's status.
+    /// Returns the summary of mail delivery that the node's status shows.
     #[must_use]
     pub fn status(&self) -> MailDelivery {
         let total = |counters: &Counters<1>| -> u64 {
@@ -133,7 +134,7 @@ mod tests {
     use crate::mail::{DeliveryStep, FailureCause};
 
     #[tokio::test(start_paused = true)]
-    async fn a_failure_is_reported_until_it_is_resolved_or_old() {
+    async fn mail_failure_shows_in_the_status_until_delivery_recovers_or_the_failure_expires() {
         let stats = DeliveryStats::new(false);
         let reported = || stats.status().failure.is_some();
         let fail = |id, step: DeliveryStep| {

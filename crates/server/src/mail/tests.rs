@@ -34,7 +34,7 @@ fn state_with_support(english: &str, chinese: &str) -> domain::State {
     domain::State::from_rows(rows.chain([domain::Row::Policy(policy)])).unwrap()
 }
 
-/// Returns a main-line notice for an event at 22:14 in Hong Kong.
+/// Returns a notice on the main line, about an account event at 22:14 Hong Kong time.
 fn main_notice(kind: Kind) -> Notice {
     notice_on(domain::LineId::Main, kind)
 }
@@ -94,7 +94,7 @@ async fn sent_with_context(letter: &Letter, context: &MailContext) -> String {
 }
 
 #[tokio::test]
-async fn code_mail_is_bilingual_with_support_contact_and_reference_r11_r12_s29() {
+async fn code_email_has_the_support_contact_and_a_reference_in_both_languages_r11_r12_s29() {
     let code = || Code::parse("12345678").ok().unwrap();
     let half = Half::parse("ABCDE-FGHJK").ok().unwrap();
     let shown = half.text().to_string();
@@ -123,7 +123,7 @@ async fn code_mail_is_bilingual_with_support_contact_and_reference_r11_r12_s29()
 }
 
 #[tokio::test]
-async fn a_flush_waits_for_a_code_that_was_just_posted() {
+async fn flushing_the_mail_queue_waits_until_a_just_queued_login_code_is_delivered() {
     let folder = tempfile::tempdir().unwrap();
     let outbox = outbox(folder.path());
     let code = Letter::LoginCode(Code::parse("12345678").ok().unwrap(), AT_2214);
@@ -146,7 +146,7 @@ async fn mail_of_a_branch_is_marked_as_drill_mail() {
 }
 
 #[tokio::test]
-async fn mail_has_the_institutions_name_and_only_its_languages() {
+async fn mail_is_signed_with_the_institution_name_and_uses_only_the_configured_languages() {
     let mut institution = Institution {
         name: "Thames Clearing".to_owned(),
         name_zh_hant: "泰晤士結算".to_owned(),
@@ -206,13 +206,15 @@ fn kinds() -> Vec<Kind> {
         Kind::NotCarriedForward {
             session: "S2-2023-06-10".parse().unwrap(),
             changes: BTreeMap::from(changes),
+            restriction: None,
         },
         Kind::Reminder,
     ]
 }
 
 #[tokio::test]
-async fn notice_is_bilingual_with_support_contact_and_reference_r11_r12_s29() {
+async fn notification_email_has_the_support_contact_and_a_reference_in_both_languages_r11_r12_s29()
+{
     for kind in kinds() {
         let mail = sent(&Letter::Notice(main_notice(kind)), Mark::Real).await;
         let (english, chinese) = mail.split_once("\r\n帳戶 C00001U1").unwrap();
@@ -321,7 +323,7 @@ async fn mail_folder_and_files_are_readable_only_by_their_owner() {
 }
 
 #[tokio::test]
-async fn an_invalid_address_is_a_permanent_failure() {
+async fn sending_to_an_invalid_address_fails_permanently_and_not_transiently() {
     let folder = tempfile::tempdir().unwrap();
     let letter = Letter::Notice(main_notice(Kind::Suspended));
     let sent = outbox(folder.path())
@@ -337,7 +339,7 @@ async fn an_invalid_address_is_a_permanent_failure() {
 }
 
 #[test]
-fn message_ids_of_codes_differ_between_clusters_epochs_and_lines() {
+fn message_ids_of_code_emails_differ_between_clusters_epochs_and_lines() {
     let branch = domain::LineId::Branch {
         session: "S2-2023-06-10".parse().unwrap(),
         genesis: domain::Digest::ZERO,

@@ -69,11 +69,12 @@ pub struct Environment {
     pub entropy: Arc<dyn Entropy>,
     /// The Argon2 cost of new password hashes.
     pub params: Params,
-    /// The backoff for retrying failed notices.
+    /// The backoff between attempts to mail a notice about an account.
     pub mail_pace: post::RetryPace,
-    /// Peer addresses to dial instead of the registered ones, by node slot.
+    /// Addresses that override the ones that the cluster stores for other nodes, by node number.
     pub peer_overrides: BTreeMap<NodeId, String>,
-    /// Called after the listeners are bound, if the start may then wait indefinitely for peers.
+    /// Called if the node has no id yet, and so may wait indefinitely for its peers. The listeners
+    /// are already bound.
     pub on_joining: fn(),
 }
 
@@ -173,7 +174,8 @@ impl Node {
             versions: consensus::replication::transport::versions::Versions::default(),
         })
         .await?;
-        // Check the data folder after opening has confirmed its owner, and before serving from it.
+        // Check the folder's content now: `Node::open` has confirmed that the folder belongs to
+        // this node, and nothing is served yet.
         if let Err(error) = check_folder(&config, &founding, &keyring, &node) {
             node.stop().await;
             return Err(error);
@@ -329,7 +331,8 @@ impl Node {
     /// Waits for a fatal fault, and returns it.
     #[consensus::boxed]
     pub async fn failed(&self) -> Fault {
-        // Poll: branches come and go, and an engine that has already stopped sends no notification.
+        // Poll instead of subscribing: branches start and stop at any time, and a Raft engine that
+        // has already stopped sends no notification.
         let mut ticker = tokio::time::interval(FAULT_POLL_INTERVAL);
         loop {
             ticker.tick().await;
@@ -363,9 +366,11 @@ impl Node {
             return Some(Fault::Task(failure));
         }
         let main = Some(node.main()).filter(|_| !node.failover().is_stopped_for_promotion());
-        // A finished branch is kept only to send its mail. Ignore its faults, or the node would
-        // stop after every restart.
-        let branch = node.branch().filter(|branch| !is_over(node, branch));
+        // Ignore faults in two kinds of branch. One that is rolled over or abandoned is kept only
+        // to send its mail, and its fault would stop the node after every restart. The branch of a
+        // shadow drill runs beside production, so its fault fails only the drill.
+        let branch = self.edge.router().pausing_branch();
+        let branch = branch.filter(|branch| !is_over(node, branch));
         main.into_iter().chain(branch).find_map(|line| {
             if let Some(failure) = line.tasks().failure() {
                 return Some(Fault::Task(failure));
@@ -380,7 +385,8 @@ impl Node {
     }
 }
 
-/// Adds `[peer_addresses]`, and warns about it: a forgotten entry would hide a later `node move`.
+/// Adds the addresses from `[peer_addresses]` to `overrides`. Logs a warning, because a forgotten
+/// entry would override an address that `tidemark node move` sets later.
 fn peer_overrides(
     config: &Config,
     mut overrides: BTreeMap<NodeId, String>,
@@ -485,8 +491,8 @@ fn check_folder(
         })
 }
 
-/// Checks the key file against the proofs that the last run saved in the data folder. On the first
-/// start, uses the proofs in the bootstrap record.
+/// Checks the key file against the key fingerprints that the previous run saved in the data folder.
+/// On the first start, uses the fingerprints in `founding.json`.
 fn check_keys(config: &Config, founding: &Founding, keyring: &Keyring) -> Result<(), Error> {
     let saved_proofs = key_watcher::saved_proofs(&config.data)
         .map_err(|source| Error::read(&config.data, source))?;

@@ -1,4 +1,5 @@
-//! Periodically signs the head of each audit trail, in a file beside the trail.
+//! Periodically signs the length and latest hash of each audit trail. These signatures, called
+//! checkpoints, go in a file beside the trail.
 //!
 //! The signatures reveal records that were later changed or removed.
 
@@ -34,8 +35,9 @@ fn due(signed: Option<u64>, sequence: u64, since: Duration) -> bool {
     }
 }
 
-/// Whether `row`, the last row that a checkpoint covers, still matches the signed head. A line that
-/// continues another may be signed before its own first row; that row must then follow the head.
+/// Whether the audit trail still matches its last checkpoint. `row` is normally the last signed
+/// record. A line that continues another line's trail can be signed before it has a record of its
+/// own; `row` is then its first record, and must chain from the signed hash.
 fn matches_signed_head(signed: &Head, row: Option<&Row>) -> bool {
     row.is_some_and(|row| row.head() == *signed || row.follows(signed))
 }
@@ -248,7 +250,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn checkpoint_is_due_after_enough_records_or_enough_time() {
+    fn audit_checkpoint_is_due_after_enough_new_records_or_enough_time() {
         let (short, long) = (Duration::ZERO, INTERVAL);
         assert!(!due(None, 0, long));
         assert!(due(None, 1, short));
@@ -260,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn signed_head_matches_only_its_own_row_or_the_lines_first_row() {
+    fn signed_audit_checkpoint_matches_only_the_unaltered_row_that_ends_or_follows_it() {
         let end = Head {
             sequence: 7,
             hash: Digest([1; 32]),
@@ -302,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn torn_checkpoint_is_ignored_and_overwritten() {
+    fn partly_written_audit_checkpoint_is_ignored_and_then_overwritten() {
         let file = key_file::generate(UnixMs(0), &SeededEntropy::new(1));
         let keyring = Keyring::parse(&file).ok().unwrap();
         let signed = |sequence| {

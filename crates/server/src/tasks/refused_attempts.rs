@@ -1,7 +1,7 @@
-//! Writes the counts of refused attempts to the audit trail once a minute.
+//! Writes the counts of refused login attempts to the audit trail once a minute.
 //!
-//! Counts go to the serving line. Outside a session no line accepts them, so they go to this node's
-//! read log. A killed node loses at most one minute of counts.
+//! The counts go to the line that serves logins. Outside a session no line accepts them, so they go
+//! to this node's own audit trail of reads. A killed node loses at most one minute of counts.
 
 use std::time::Duration;
 
@@ -13,11 +13,11 @@ use tokio::time::MissedTickBehavior;
 
 use crate::edge::Edge;
 
-const RECORDED_EVERY: Duration = Duration::from_secs(60);
+pub(crate) const RECORDED_EVERY_MS: u64 = 60_000;
 
 /// Records the counts every minute until the node stops. Shutdown records the final counts.
 pub(crate) async fn run(edge: Edge) {
-    let mut every = tokio::time::interval(RECORDED_EVERY);
+    let mut every = tokio::time::interval(Duration::from_millis(RECORDED_EVERY_MS));
     every.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
@@ -29,7 +29,8 @@ pub(crate) async fn run(edge: Edge) {
     }
 }
 
-/// Writes the attempts refused outside a session to this node's read log, as one record.
+/// Writes the counts of attempts that were refused outside a session to this node's audit trail of
+/// reads, as one record.
 pub(crate) fn record_outside_session(edge: &Edge) {
     let counts = edge.router().outside_session.take();
     if counts.is_empty() {
@@ -41,7 +42,7 @@ pub(crate) fn record_outside_session(edge: &Edge) {
     }
 }
 
-/// Proposes the aggregated counts on the serving line.
+/// Writes the counts of refused attempts to the line that serves logins, as one log entry.
 pub(crate) async fn record(edge: &Edge) {
     let counts = edge.throttle().refused.take();
     if counts.is_empty() {

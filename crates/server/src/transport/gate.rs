@@ -1,13 +1,15 @@
 //! The layer that identifies the caller and the method before any service runs.
 //!
-//! Unregistered callers reach no service, not even health or reflection. Responses get an error
-//! reason if tonic gave none, and the `tidemark-protection` header.
+//! Unregistered callers reach no service, not even health or reflection. The layer also adds an
+//! error reason to tonic's own errors, and adds the `tidemark-protection` header to responses that
+//! are not protected.
 
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
+use domain::schedule::session::shadow;
 use domain::topology::cluster::Founding;
 use domain::topology::protection::Mode;
 use domain::{Rejection, State};
@@ -27,18 +29,24 @@ use crate::transport::grpc_web::MissingAddress;
 use crate::transport::method_table::{MethodTable, Rpc, Target};
 use crate::transport::rpc_metrics::RpcMetrics;
 
-/// The response header that flags a result that the secondary centre may lack (replication.md,
-/// "Protection").
+/// The response header that warns that the secondary centre may not have the result yet
+/// (replication.md, "Protection").
 ///
 /// Its value is `degraded`, `async` (the policy does not wait for the secondary) or
-/// [`UNCONFIRMED`]. A line's response without this header is protected. Responses about the node
-/// itself have no such header: its status, clock, landing page options, digests, signatures and
-/// logs.
+/// [`UNCONFIRMED`]. If a response about a line's state lacks the header, it is protected. The
+/// header is never set on responses about the node itself: its status, clock, login page options,
+/// digests, signatures and logs.
 pub const PROTECTION: &str = "tidemark-protection";
-/// The header value for a read of this node's copy of the main line, when no leader could confirm
-/// that the copy is current and protected.
+/// The header's value when this node answered from its own copy of the main line, because no leader
+/// could confirm that the copy is current and protected.
 pub const UNCONFIRMED: &str = "unconfirmed";
-/// Lists the supported encodings in the response to a call that used another.
+/// The request header with which a script directs a `CanaryService` call to a shadow drill, which
+/// runs on a branch beside production.
+pub const LINE: &str = "tidemark-line";
+/// The only value of [`LINE`].
+pub const SHADOW: &str = "shadow";
+/// The response header that lists the supported compression algorithms. It is set if a call used an
+/// unsupported one.
 const ACCEPT_ENCODING: &str = "grpc-accept-encoding";
 
 /// Whether a read of the main line was confirmed by its leader.
@@ -46,7 +54,8 @@ const ACCEPT_ENCODING: &str = "grpc-accept-encoding";
 pub(crate) enum ReadConsistency {
     /// The read includes every acknowledged write.
     Confirmed,
-    /// This node's copy. It may be stale, and entries that the secondary lacks may still be lost.
+    /// The read used this node's own copy. It may be stale, and may include entries that a failover
+    /// would lose.
     Local,
 }
 
@@ -64,14 +73,18 @@ impl SimulatedChain {
     }
 }
 
-/// The caller and method, which the gate attaches to each request.
+/// The authenticated caller and the called method. `Gate` attaches this to each request.
 #[derive(Debug, Clone)]
 pub struct CallContext {
     /// The authenticated caller.
     pub caller: Caller,
     /// The called method; `None` for health and reflection.
     pub rpc: Option<Arc<Rpc>>,
-    /// The consistency of this call's main-line read, set once the read is done.
+    /// Whether the call is for a shadow drill, which runs on a branch beside production. Production
+    /// must not serve such a call.
+    pub(crate) is_shadow: bool,
+    /// Whether the leader confirmed this call's read of the main line. It is set once the read is
+    /// done.
     pub(crate) read_consistency: Arc<OnceLock<ReadConsistency>>,
 }
 
@@ -105,7 +118,8 @@ impl Gate {
         }
     }
 
-    /// Identifies nodes by this bootstrap record, because they connect before any state exists.
+    /// Makes the gate identify other nodes from `founding`, the cluster's bootstrap record. Nodes
+    /// connect to each other before any replicated state exists.
     #[must_use]
     pub(crate) fn with_founding(mut self, founding: Arc<Founding>) -> Self {
         self.founding = Some(founding);
@@ -172,11 +186,50 @@ impl Gate {
             let clock = state.header().clock;
             return Err(refused(Refusal::Rejected { rejection, clock }));
         }
+        let is_shadow = match &rpc {
+            Some(rpc) => is_for_shadow(&state, &caller, rpc, request.headers()).map_err(refused)?,
+            None => false,
+        };
         Ok(CallContext {
             caller,
             rpc,
+            is_shadow,
             read_consistency: Arc::default(),
         })
+    }
+}
+
+/// Whether the call is for a shadow drill, which runs on a branch beside production. It is if the
+/// front end or back end is registered for drills, or if a script sets the [`LINE`] header.
+fn is_for_shadow(
+    main: &State,
+    caller: &Caller,
+    rpc: &Rpc,
+    headers: &HeaderMap,
+) -> Result<bool, Refusal> {
+    if shadow::is_drill_caller(main, &caller.actor()) {
+        return match rpc.allows_drill_callers() {
+            true => Ok(true),
+            false => Err(Refusal::DrillLoginOnly),
+        };
+    }
+    let Some(line) = headers.get(LINE).filter(|_| rpc.line == Target::Serving) else {
+        return Ok(false);
+    };
+    if line.as_bytes() != SHADOW.as_bytes() {
+        let should_be = format!("absent or `{SHADOW}`, in the header {LINE}");
+        return Err(Refusal::malformed(Field::Other("line"), &should_be));
+    }
+    // Refuse the header on any other call. If it were ignored, a call that was meant for a drill
+    // would run in production.
+    match matches!(caller, Caller::Script(_)) && rpc.service.ends_with(".CanaryService") {
+        true => Ok(true),
+        false => Err(Refusal::NotAllowed {
+            why: format!(
+                "only a script's canary calls may set {LINE}; register a front end or back end \
+                 with `tidemark caller register --drill`"
+            ),
+        }),
     }
 }
 
@@ -209,7 +262,7 @@ fn transport_error(headers: &HeaderMap) -> Option<TransportRejection> {
     // Without details, the status can only mean that tonic could not read the request.
     match Code::from_bytes(code.as_bytes()) {
         Code::Internal => Some(TransportRejection::Malformed),
-        // `ResourceExhausted` is the limit on the decompressed message.
+        // tonic returns `ResourceExhausted` if a message is too large after decompression.
         Code::OutOfRange | Code::ResourceExhausted => Some(TransportRejection::TooLarge),
         Code::Unimplemented if headers.contains_key(ACCEPT_ENCODING) => {
             Some(TransportRejection::Compression)
@@ -259,7 +312,7 @@ fn protection_header(
     let mode = state.policy().protection;
     let value = match (mode, header.protection.degraded_since) {
         (Mode::Async, _) => Some(mode.name()),
-        // `strict` is also degraded after a promotion, until the other centre is back.
+        // Even `strict` mode is degraded after a promotion, until the other centre is reinstated.
         (Mode::Sync | Mode::Strict, Some(_)) => Some("degraded"),
         (Mode::Sync | Mode::Strict, None) => None,
     };
@@ -306,7 +359,7 @@ where
     }
 }
 
-/// A service wrapped by a gate.
+/// A gRPC service whose callers `Gate` authenticates first.
 #[derive(Debug, Clone)]
 pub struct GatedService<S> {
     gate: Arc<Gate>,
@@ -332,7 +385,10 @@ where
                     let caller = consensus::cluster::service::Caller(*node);
                     request.extensions_mut().insert(caller);
                 }
-                let (rpc, read_consistency) = (call.rpc.clone(), call.read_consistency.clone());
+                // Leave drill calls that run beside production out of the metrics, and give them no
+                // protection header.
+                let rpc = call.rpc.clone().filter(|_| !call.is_shadow);
+                let read_consistency = call.read_consistency.clone();
                 request.extensions_mut().insert(call);
                 Either::Left(GatedResponse {
                     response: self.inner.call(request),

@@ -27,19 +27,21 @@ const PREFLIGHT_TTL: Duration = Duration::from_secs(600);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProxiedAddress(pub IpAddr);
 
-/// Request extension: a browser call without a usable client address. The gate refuses it with a
-/// gRPC status, so that the page can show the support contact (R11).
+/// Request extension that marks a browser call without a usable client address. `Gate` refuses the
+/// call with a gRPC status, so that the web page can show the support contact (R11).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MissingAddress;
 
 enum ForwardedAddress {
     Valid(IpAddr),
     Malformed,
-    /// No header: the front end's own server is calling, or the proxy is not configured.
+    /// The header is missing. Either the front end's own server is calling, or the proxy does not
+    /// set the header.
     Absent,
 }
 
-/// Takes the last address in the header, because a proxy appends to what the client sent.
+/// Reads the client's address from the proxy's header. Only the last address is trusted: the proxy
+/// appended it, and the client may have forged the earlier ones.
 fn forwarded_address(web: &WebOrigins, headers: &HeaderMap) -> ForwardedAddress {
     let name = web.address_header.as_ref();
     let Some(last) = name.and_then(|name| headers.get_all(name).iter().next_back()) else {
@@ -114,7 +116,7 @@ impl<S> OriginGuard<S> {
 
 type Finish = fn(Response<Body>) -> Response<Body>;
 
-/// Preflights return 204, where `tower-http` would return 200.
+/// Changes the status of a CORS preflight response from `tower-http`'s 200 to 204.
 fn no_content(mut response: Response<Body>) -> Response<Body> {
     *response.status_mut() = StatusCode::NO_CONTENT;
     response
@@ -156,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn last_address_in_the_forwarded_header_is_used() {
+    fn client_address_is_the_last_entry_of_the_x_forwarded_for_header() {
         let pages = WebOrigins::parse(
             &["https://www.ccass.com".to_owned()],
             Some("x-forwarded-for"),

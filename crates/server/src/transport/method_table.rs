@@ -1,6 +1,6 @@
 //! The line that each gRPC method uses, read from its proto options.
 //!
-//! A method without the `line` option stops the node at start.
+//! The node refuses to start if a method lacks the `line` option.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +8,8 @@ use std::sync::Arc;
 use prost_reflect::{DescriptorPool, ExtensionDescriptor, MethodDescriptor};
 use proto::options::v1::Line;
 
-/// The prefix of exempt packages, whose methods name their line in each message instead.
+/// Methods in packages with this prefix need no `line` option, because each of their messages names
+/// its line.
 const EXEMPT: &str = "tidemark.peer.";
 
 /// An error in the compiled proto descriptors.
@@ -41,7 +42,8 @@ pub struct Rpc {
 }
 
 impl Rpc {
-    /// Whether scripts may call this method even though it writes. A grant can cover only these.
+    /// Whether a script may call this method even though it writes. Operators can grant scripts no
+    /// other writing method.
     #[must_use]
     pub fn allows_scripts(&self) -> bool {
         let method = self.path.strip_prefix("/tidemark.operator.v1.");
@@ -49,7 +51,10 @@ impl Rpc {
             method,
             Some(
                 "SessionService/OpenSession"
+                    | "SessionService/OpenShadow"
+                    | "SessionService/DeferResume"
                     | "SessionService/CloseSession"
+                    | "SessionService/AbandonSession"
                     | "SessionService/RollOver"
                     | "SessionService/RecordDrill"
                     | "CentreService/Switchover"
@@ -58,6 +63,23 @@ impl Rpc {
                     | "CanaryService/LogInCanary"
                     | "CanaryService/ChangeCanaryPassword"
             )
+        )
+    }
+
+    /// Whether callers that are registered for drills may call this method. They may only log
+    /// people in and out, and check tokens.
+    pub(crate) fn allows_drill_callers(&self) -> bool {
+        matches!(
+            self.label.as_str(),
+            "auth.v1.AuthService/ListLandingOptions"
+                | "auth.v1.AuthService/BeginLogin"
+                | "auth.v1.AuthService/ResendCode"
+                | "auth.v1.AuthService/VerifyFactor"
+                | "auth.v1.AuthService/Logout"
+                | "auth.v1.AuthService/ListOwnTokens"
+                | "auth.v1.AuthService/EndOwnTokens"
+                | "token.v1.TokenService/IntrospectToken"
+                | "token.v1.TokenService/BatchIntrospectTokens"
         )
     }
 }
@@ -123,8 +145,8 @@ impl MethodTable {
         self.0.values().map(Arc::as_ref)
     }
 
-    /// Whether any method of the service uses the serving line. Such a service is needed only while
-    /// this centre serves.
+    /// Whether any method of the service uses the line that serves logins. Such a service is needed
+    /// only while this centre serves a session.
     #[must_use]
     pub fn follows_sessions(&self, service: &str) -> bool {
         self.rpcs()
@@ -148,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn method_table_has_each_methods_line_and_write_flag() {
+    fn method_table_says_which_line_each_rpc_targets_and_whether_it_writes() {
         let table = MethodTable::read().unwrap();
         let rpc = table
             .get("/tidemark.auth.v1.AuthService/BeginLogin")
@@ -165,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn only_writes_have_a_request_id_except_in_the_token_service() {
+    fn rpc_has_a_request_id_field_exactly_if_it_writes_except_in_the_token_service() {
         let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).unwrap();
         let table = MethodTable::read().unwrap();
         for service in pool.services() {
@@ -174,7 +196,8 @@ mod tests {
                 let Some(rpc) = table.get(&path) else {
                     continue;
                 };
-                // Token calls need no id: they only record activity, at most once a minute.
+                // Token calls need no request id. They only record that a token was used, at most
+                // once a minute, so a repeat is harmless.
                 if rpc.service == "tidemark.token.v1.TokenService" {
                     continue;
                 }

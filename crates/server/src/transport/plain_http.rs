@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn head_and_options_get_the_status_of_get() {
+    async fn http_head_and_options_return_the_same_status_code_as_get() {
         let health = listening().await;
         for status in [StatusCode::SERVICE_UNAVAILABLE, StatusCode::OK] {
             health.set_status(status);
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_connection_takes_one_request_until_the_node_stops() {
+    async fn http_server_closes_each_connection_after_one_request() {
         let health = listening().await;
         health.set_status(StatusCode::OK);
         let response = health

@@ -7,7 +7,6 @@ use consensus::Node;
 use consensus::storage::audit::Trail;
 use consensus::storage::{files, layout};
 use domain::audit::{Kind, Row, Verdict};
-use domain::auth::totp;
 use domain::schedule::session::{Evidence, Phase, Plan};
 use domain::{LineRef, LogId, ParticipantId, SessionId, State};
 use futures::FutureExt as _;
@@ -16,7 +15,8 @@ use super::{PAGE, own_plans};
 use crate::client::{ClientRecord, Mark, MarkStatus, name_of};
 use crate::world::{World, data};
 
-/// Checks each branch's evidence. Returns the number of nodes with a complete trail, by session.
+/// Checks the evidence that the main line recorded about each branch. Returns, for each session,
+/// the number of nodes that have the branch's complete audit trail.
 ///
 /// # Errors
 /// The violated invariant.
@@ -43,13 +43,6 @@ pub(crate) fn branches(world: &World) -> Result<BTreeMap<SessionId, u64>, String
                             plan.session.id
                         ));
                     }
-                    let served_until = evidence.closed_at.min(plan.session.closes);
-                    if state.header().totp_floor < totp::step(served_until) {
-                        return Err(format!(
-                            "I6: codes that were used in {} can be used again at node {id}",
-                            plan.session.id
-                        ));
-                    }
                     let count = complete_trail.entry(plan.session.id.clone()).or_default();
                     *count += u64::from(has_complete_trail(id, &node, evidence, &record)?);
                 }
@@ -71,8 +64,8 @@ pub(crate) fn branches(world: &World) -> Result<BTreeMap<SessionId, u64>, String
     }
 }
 
-/// Checks that the main line knows every branch that acknowledged a write. An unknown branch would
-/// never get its evidence, and no operator would review the changes to repeat (I5).
+/// Checks that the main line knows of every branch that acknowledged a write. Otherwise it would
+/// never record evidence about that branch, and no operator would see its must-repeat list (I5).
 fn check_all_branches_known(
     node: &Node,
     state: &State,
@@ -85,7 +78,9 @@ fn check_all_branches_known(
         ))
     });
     let known: BTreeSet<String> = known.collect();
-    // An abandoned branch is kept only until the next session opens, and may be unreported by then.
+    // Exempt sessions that the primary never confirmed as opened, if a later one has followed.
+    // Nodes delete an abandoned branch when the next session opens, possibly before the main line
+    // has learnt of it.
     let branched = || state.plans().filter(|plan| plan.boundary.is_some());
     let last = branched().map(|plan| plan.opened_at).max();
     let abandoned =
@@ -105,8 +100,8 @@ fn check_all_branches_known(
     }
 }
 
-/// Checks that the entries that open and finalise a branch change no account (I10), if this node
-/// still has their digests.
+/// Checks that no account is changed by the main-line entries that open a session and record its
+/// evidence (I10). Skips an entry if this node no longer has the digests before and after it.
 fn check_accounts_unchanged(node: &Node, plan: &Plan) -> Result<(), String> {
     let main = node.main();
     let Some(boundary) = plan
@@ -131,8 +126,8 @@ fn check_accounts_unchanged(node: &Node, plan: &Plan) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether this node has a finalised branch's complete trail. If so, the trail must match the
-/// evidence and contain every write that the branch acknowledged.
+/// Whether this node has the complete audit trail of a finished branch. If so, the trail must match
+/// the evidence on the main line, and contain every write that the branch acknowledged.
 fn has_complete_trail(
     id: u64,
     node: &Node,
@@ -194,8 +189,8 @@ fn has_complete_trail(
     Ok(true)
 }
 
-/// Reads a finalised branch's trail from this node or an earlier incarnation in its slot. Returns
-/// `None` if no complete trail is found.
+/// Reads a finished branch's audit trail from this node, or from the files that its machine kept
+/// under earlier node ids. Returns `None` if no complete trail is found.
 fn rows(
     id: u64,
     node: &Node,
@@ -228,7 +223,8 @@ fn rows(
     Ok(None)
 }
 
-/// Reads and verifies the records that the evidence covers. Returns `None` if any is missing.
+/// Reads the branch's audit records that the evidence covers, and verifies their hash chain.
+/// Returns `None` if any is missing.
 fn complete_trail(
     branch: &LineRef,
     evidence: &Evidence,
@@ -237,7 +233,7 @@ fn complete_trail(
     let mut rows: Vec<Row> = Vec::new();
     let mut from = evidence.audit_from;
     while from < evidence.audit.sequence {
-        // A node that never ran the branch has no trail for it.
+        // A node that never ran the branch has no audit trail for it.
         let Some(page) = page(from) else {
             return Ok(None);
         };

@@ -1,21 +1,22 @@
-//! Invariants of each line across all nodes: one log, equal states at equal log ids, values that
-//! never decrease, and branches that start from their boundary.
+//! Checks each line across all nodes. Nodes must apply the same log, and have equal states at equal
+//! log ids. Clocks and counters must never decrease, and a branch must start from its boundary.
 
 use std::collections::BTreeMap;
 
 use consensus::{Line, Node};
-use domain::auth::totp;
 use domain::schedule::calendar::Day;
 use domain::{Digest, LineId, LogId, UnixMs};
 
 use super::boundaries::GenesisWatch;
+use super::floors::FloorWatch;
+use super::missed::MissedWatch;
 use super::openings::OpeningWatch;
 use super::own_plans;
 use super::promotions::ObservedPromotions;
 use crate::client::name_of;
 use crate::world::World;
 
-/// The header values that must never decrease along a line (I7).
+/// The clocks and counters in a line's state that must never decrease (I7).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd)]
 struct MonotonicValues {
     clock: UnixMs,
@@ -49,17 +50,9 @@ impl MonotonicValues {
             || self.generation < before.generation
             || (time_decreased && self.repaired_from == before.repaired_from)
     }
-
-    /// Whether the generation rose without the TOTP floor, so that a used code could be replayed.
-    fn allows_code_replay_since(&self, before: &Self) -> bool {
-        // After a clock repair, `before.clock` is invalid. `checks::people` still detects reuse.
-        self.generation > before.generation
-            && self.repaired_from == before.repaired_from
-            && self.totp_floor < totp::step(before.clock)
-    }
 }
 
-/// The observations of one line, from all nodes.
+/// The log ids, digests and counters that the checks have seen for one line, on any node.
 #[derive(Default)]
 struct LineObservations {
     /// The digests of the line's states, in order of observation.
@@ -70,18 +63,19 @@ struct LineObservations {
     latest: Option<(LogId, MonotonicValues)>,
 }
 
-/// The progress of comparing one node with the observed digests.
+/// Tracks which of the digests seen on any node have been compared with one node's own.
 #[derive(Default)]
 struct NodeProgress {
     last: Option<LogId>,
     /// The number of observed digests already compared or moved to `ahead`.
     compared: usize,
-    /// The digests of entries that the node has not applied yet.
+    /// Digests seen on other nodes, for entries that this node has not applied yet.
     ahead: BTreeMap<LogId, Digest>,
 }
 
 impl NodeProgress {
-    /// Compares the node with each new digest up to its last applied entry.
+    /// Compares the node's own digests with those newly seen on any node, up to its last applied
+    /// entry.
     fn compare(&mut self, line: &Line, seen: &[(LogId, Digest)]) -> Result<(), LogId> {
         self.ahead.extend(seen.iter().skip(self.compared).copied());
         self.compared = seen.len();
@@ -104,6 +98,8 @@ pub(crate) struct Observations {
     lines: BTreeMap<String, LineObservations>,
     pub(super) boundaries: GenesisWatch,
     pub(super) openings: OpeningWatch,
+    pub(super) missed: MissedWatch,
+    pub(crate) floors: FloorWatch,
     pub(crate) promotions: ObservedPromotions,
 }
 
@@ -162,11 +158,6 @@ impl Observations {
                         "I7: a value decreased on {name}: node {id} has {values:?} at {at}, after {previous:?} at {before}"
                     ));
                 }
-                if values.allows_code_replay_since(&previous) {
-                    return Err(format!(
-                        "I6: used codes can be replayed on {name}: node {id} has {values:?} at {at}, after {previous:?} at {before}"
-                    ));
-                }
                 observed.latest = Some((at, values));
             }
             Some(_) => {}
@@ -185,8 +176,9 @@ impl Observations {
             return Err(format!("the branch of node {id} is the main line"));
         };
         let (main, state) = (node.main(), branch.state());
-        // Prefer the boundary of an unplanned order. Before the branch's first entry, its state may
-        // still hold the primary's plan, which that order replaced.
+        // If the secondary opened this branch without the primary, use the boundary that its nodes
+        // agreed on. Until its first entry, the branch's state may still name the primary's
+        // boundary.
         let order = node
             .order_store()
             .order(session)
@@ -209,8 +201,8 @@ impl Observations {
         }
     }
 
-    /// Checks that each unplanned session's recorded `BoundaryOutcome` matches the observed main
-    /// log.
+    /// For a session opened without the primary, the main line records whether its own log contains
+    /// that session's boundary (`BoundaryOutcome`). Checks this against the log that nodes applied.
     ///
     /// # Errors
     /// The violated invariant.

@@ -1,21 +1,24 @@
-//! The invariant checks. Some run continuously (`check_nodes`), and others once the cluster has
-//! recovered and is idle (`marks`, `branches`).
+//! The invariant checks. `check_nodes` runs throughout the simulation. Others, such as `marks` and
+//! `branches`, run once the cluster has recovered and is idle.
 
 use std::collections::BTreeMap;
 
 use consensus::Node;
+use consensus::storage::{files, layout};
 use domain::audit::Row;
 use domain::schedule::session::{Phase, Plan};
-use domain::{LineId, LineRef, NodeId, State};
+use domain::{LineId, LineRef, NodeId, SessionId, State};
 
-use crate::world::{World, all};
+use crate::world::{World, all, data};
 
 mod backups;
 mod boundaries;
 mod branches;
+mod floors;
 mod linear;
 mod lines;
 mod marks;
+mod missed;
 mod openings;
 mod people;
 mod promotions;
@@ -30,7 +33,8 @@ pub(crate) use people::{may_be_lost, people, people_since};
 /// The number of audit rows read at once.
 const PAGE: usize = 4096;
 
-/// Returns the plans that this cluster opened itself. Plans from a backup have no logs or trails.
+/// Returns the records of the sessions that this cluster opened itself. Sessions inherited from a
+/// backup are left out, because the cluster has no logs or audit trails for them.
 fn own_plans(state: &State) -> impl Iterator<Item = &Plan> {
     let restored = state
         .founding()
@@ -65,19 +69,26 @@ pub(crate) fn check_nodes(world: &World, observations: &mut Observations) -> Res
     processes(world)?;
     observations.boundaries.check(world)?;
     observations.openings.check(world)?;
+    observations.missed.check(world)?;
     for (id, node) in world.shared.nodes() {
-        observations.check_line(world, id, &node.main())?;
+        let (main, branch) = (node.main(), node.branch());
+        observations.check_line(world, id, &main)?;
         observations.promotions.check_node(world, id, &node)?;
-        if let Some(branch) = node.branch() {
-            observations.check_line(world, id, &branch)?;
-            observations.genesis(id, &node, &branch)?;
+        if let Some(branch) = &branch {
+            observations.check_line(world, id, branch)?;
+            observations.genesis(id, &node, branch)?;
+        }
+        for line in std::iter::once(&main).chain(&branch) {
+            observations
+                .floors
+                .check(world, line, &observations.promotions)?;
         }
     }
-    Ok(())
+    observations.promotions.check_tokens(world)
 }
 
-/// Checks that a mark was acknowledged after `since_ms` through every node of the primary, and
-/// through one node of the secondary.
+/// Checks that a client's write was acknowledged after `since_ms` through every node of the
+/// primary, and through at least one node of the secondary.
 ///
 /// # Errors
 /// The nodes that have not served a client.
@@ -125,15 +136,19 @@ pub(crate) fn settled(world: &World) -> Result<(), String> {
     Err(format!("epoch and entry by node: {applied:?}"))
 }
 
-/// Checks that all six nodes are running and that no operator procedure is unfinished.
+/// Checks that all six nodes are running, and that no drill, switchover, promotion or membership
+/// change is unfinished.
 ///
 /// # Errors
-/// The first unfinished item.
+/// The first node that is down, or the first operation that is unfinished.
 pub(crate) fn idle(world: &World) -> Result<(), String> {
     {
         let operators = world.shared.operators();
         if operators.promotions.is_under_way() {
             return Err("a promotion is unfinished".to_owned());
+        }
+        if let Some(drill) = operators.scenario.unfinished() {
+            return Err(format!("a drill is unfinished: {drill}"));
         }
         if operators.is_acting() {
             return Err("an operator is still acting".to_owned());
@@ -150,12 +165,12 @@ pub(crate) fn idle(world: &World) -> Result<(), String> {
         if Some(node.main().reference().epoch) != latest {
             return Err(format!("node {id} is in an older epoch"));
         }
-        node_idle(node).map_err(|why| format!("node {id} {why}"))?;
+        node_idle(*id, node).map_err(|why| format!("node {id} {why}"))?;
     }
     Ok(())
 }
 
-fn node_idle(node: &Node) -> Result<(), String> {
+fn node_idle(slot: u64, node: &Node) -> Result<(), String> {
     let main = node.main();
     main.running().map_err(|error| error.to_string())?;
     let state = main.state();
@@ -170,8 +185,13 @@ fn node_idle(node: &Node) -> Result<(), String> {
     if centres.former.is_some() {
         return Err("waits for a membership change to finish".to_owned());
     }
-    if let Some(session) = state.active_branch() {
+    if let Some(session) = state.active_branch().or(state.header().shadow.as_ref()) {
         return Err(format!("waits for the end of {session}"));
+    }
+    let drills = state.plans().filter(|plan| plan.shadow.is_some());
+    let mut drills = drills.map(|plan| &plan.session.id);
+    if let Some(session) = drills.find(|session| has_branch_files(slot, session)) {
+        return Err(format!("keeps what has ended: the files of {session}"));
     }
     let mut ordered = node
         .order_store()
@@ -189,20 +209,36 @@ fn node_idle(node: &Node) -> Result<(), String> {
     }
 }
 
-/// Whether an abandoned branch is kept on purpose, because its evidence can still be attached.
+/// Whether the node's disk has the genesis, a snapshot or the log of the session's branch.
+fn has_branch_files(slot: u64, session: &SessionId) -> bool {
+    let data = data(slot);
+    let logs = files::read_dir(layout::wal(&data))
+        .into_iter()
+        .flatten()
+        .flatten();
+    let mut logged = logs.filter_map(|log| layout::branch_session(log.file_name().to_str()?));
+    files::exists(&layout::genesis(&data, session))
+        || !layout::branch_snapshots(&data, session).is_empty()
+        || logged.any(|logged| logged == *session)
+}
+
+/// Whether nodes keep this abandoned branch on purpose, because the main line has not yet recorded
+/// the evidence about it.
 fn is_kept(state: &State, branch: &LineRef) -> bool {
     let LineId::Branch { session, .. } = &branch.line else {
         return false;
     };
     let open = |plan: &Plan| {
         let sealed = plan.sealed.as_ref();
-        plan.phase == Phase::Abandoned && sealed.is_some_and(|sealed| sealed.evidence.is_none())
+        plan.phase == Phase::Abandoned
+            && plan.shadow.is_none()
+            && sealed.is_some_and(|sealed| sealed.evidence.is_none())
     };
     state.plan(session).is_some_and(open)
 }
 
-/// Verifies a node's main-line audit trail against the state's head. Returns the number of records,
-/// or `None` while some are still missing.
+/// Verifies the hash chain of a node's main-line audit trail, up to the latest hash in the line's
+/// state. Returns the number of records, or `None` while some are still missing.
 ///
 /// # Errors
 /// The violated invariant.

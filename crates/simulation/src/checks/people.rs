@@ -1,17 +1,19 @@
-//! Invariants over the responses that people received: single-use values work once, only current
-//! secrets log in, and nobody loses an acknowledged second factor.
+//! Checks the responses that the simulated people received. Single-use values must work only once,
+//! only current credentials may log in, and nobody may lose an acknowledged second factor.
 
 use std::collections::BTreeMap;
 
-use domain::NodeId;
+use domain::{NodeId, SessionId, UnixMs};
 
 use crate::operator::Claim;
 use crate::people::{ALL, AcceptedValue, Event, SUSPENDED, Secrets, ServingLine};
 use crate::world::World;
 
 type Claims = BTreeMap<u64, Claim>;
+type ForcedResumes = BTreeMap<SessionId, UnixMs>;
 
-/// Whether any promotion between the two epochs has no recorded `Claim`, or one that fails `holds`.
+/// Whether any promotion between the two epochs fails the test `holds`. A promotion also fails if
+/// no report of its data loss (`Claim`) was recorded.
 fn any_promotion_fails(
     claims: &Claims,
     (from, to): (u64, u64),
@@ -33,12 +35,29 @@ fn may_have_overlapped(claims: &Claims, one: &ServingLine, other: &ServingLine) 
     one.is_main() && other.is_main() && any_promotion_fails(claims, epochs, old_line_stopped)
 }
 
+/// Whether an accepted split brain explains why a single-use value worked twice. Exactly one use
+/// must be on a branch that operators had abandoned by force before the first use. Both centres may
+/// then serve, and neither knows which codes the other has accepted.
+fn is_split_brain(forced: &ForcedResumes, first: &AcceptedValue, second: &AcceptedValue) -> bool {
+    forced.iter().any(|(session, since)| {
+        let is_on_branch = |one: &AcceptedValue| one.on.is_branch_of(session.as_str());
+        *since <= first.at && is_on_branch(first) != is_on_branch(second)
+    })
+}
+
 /// Describes a single-use value that two different requests used successfully, if there is one.
-fn find_reuse(accepted: &[AcceptedValue], claims: &Claims) -> Option<String> {
+fn find_reuse(
+    accepted: &[AcceptedValue],
+    claims: &Claims,
+    forced: &ForcedResumes,
+) -> Option<String> {
     let mut first = BTreeMap::<&str, &AcceptedValue>::new();
     for one in accepted {
         let before = *first.entry(&one.what).or_insert(one);
-        if before.request != one.request && !may_have_overlapped(claims, &before.on, &one.on) {
+        if before.request != one.request
+            && !may_have_overlapped(claims, &before.on, &one.on)
+            && !is_split_brain(forced, before, one)
+        {
             let (what, on, before) = (&one.what, &one.on, &before.on);
             return Some(format!("{what} on {before:?}, and again on {on:?}"));
         }
@@ -46,8 +65,8 @@ fn find_reuse(accepted: &[AcceptedValue], claims: &Claims) -> Option<String> {
     None
 }
 
-/// Whether a login with these secrets is valid after the events in `before`. Secrets set on a
-/// branch work only there. Replaced secrets fail, unless a promotion may have lost the change.
+/// Whether these credentials may log in, given the person's earlier events. Credentials set on a
+/// branch work only there. Replaced ones must fail, unless a promotion may have lost the change.
 fn may_log_in(before: &[Event], on: &ServingLine, with: &Secrets, claims: &Claims) -> bool {
     for event in before.iter().rev() {
         let Event::Set {
@@ -80,8 +99,9 @@ fn may_log_in(before: &[Event], on: &ServingLine, with: &Secrets, claims: &Claim
 /// # Errors
 /// The violated invariant.
 pub(crate) fn people(world: &World, claims: &Claims) -> Result<(), String> {
+    let forced = world.shared.operators().scenario.forced.clone();
     let people = world.shared.people();
-    if let Some(what) = find_reuse(&people.accepted, claims) {
+    if let Some(what) = find_reuse(&people.accepted, claims, &forced) {
         return Err(format!("I6: accepted twice: {what}"));
     }
     for (who, events) in &people.events {
@@ -100,9 +120,9 @@ pub(crate) fn people(world: &World, claims: &Claims) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks that every node of the primary has served a login since `since_ms`. Everyone whose second
-/// factor the main line had acknowledged by then must also have logged in since, unless a promotion
-/// may have lost it (I3, I11).
+/// Checks that every node of the primary has served a login after `since_ms`. Each person must also
+/// have logged in after that time, if the main line acknowledged their second factor before it and
+/// no promotion may have lost that factor (I3, I11).
 ///
 /// # Errors
 /// The node or person without a login.

@@ -1,7 +1,7 @@
-//! Simulated clients, which write marks through each node and record the responses.
+//! Simulated clients, which send test writes (`Mark`) through each node and record the responses.
 //!
-//! A mark is a traceable write: it creates or suspends a participant. A paused main line rejects a
-//! creation but accepts a suspension.
+//! Each test write creates or suspends a numbered participant, so the checks can find it in a
+//! line's state. A paused main line rejects a creation but accepts a suspension.
 
 pub(crate) mod overload;
 pub(crate) mod registers;
@@ -18,6 +18,7 @@ use domain::apply::outcome;
 use domain::audit::{Kind, Row};
 use domain::directory::account;
 use domain::directory::participant::{self, Participant};
+use domain::schedule::session::shadow;
 use domain::{
     Actor, Command, LineId, LineRef, OperatorId, Outcome, ParticipantId, Rejection, State,
 };
@@ -30,20 +31,20 @@ use crate::world::Shared;
 
 /// The number of main-line clients per node.
 pub(crate) const CLIENTS_PER_NODE: u64 = 2;
-/// A client's maximum pause between two marks.
+/// A client's maximum pause between two writes.
 const PAUSE_MS_MAX: u64 = 800;
-/// The number of concurrent marks in a burst.
+/// The number of writes that a client sends at once to a leader that has just been cut off.
 const BURST: u64 = 300;
-/// The odds (one in N) that a mark has a request id, and that a client resends an earlier request.
+/// The odds (one in N) that a write has a request id, and that a client resends an earlier request.
 const REQUEST_ID_ONCE_IN: u64 = 3;
 const RESEND_ONCE_IN: u64 = 8;
 
-/// The outcome of a mark, as known to its client.
+/// The outcome of a test write, as known to the client that sent it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MarkStatus {
     /// No response yet, or the outcome is unknown.
     Unknown,
-    /// The mark was acknowledged.
+    /// The write was acknowledged.
     Done,
     /// The request was rejected or never executed.
     NotExecuted,
@@ -59,7 +60,8 @@ impl MarkStatus {
     }
 }
 
-/// A traceable write. Each is requested at most once per line.
+/// A test write whose effect the checks can find in a line's state. A client issues each one at
+/// most once per line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Mark {
     /// Creates the participant with this number.
@@ -74,13 +76,13 @@ impl Mark {
         ParticipantId::parse(&format!("MARK{number:06}")).ok()
     }
 
-    /// Whether the mark's participant exists in `state`.
+    /// Whether `state` has the participant that this write creates or suspends.
     fn participant_exists_in(self, state: &State) -> bool {
         let firm = self.firm();
         firm.is_some_and(|firm| state.participant(&firm).is_some())
     }
 
-    /// Whether the mark has been applied to `state`.
+    /// Whether this write has been applied to `state`.
     pub(crate) fn is_in(self, state: &State) -> bool {
         let firm = self.firm().and_then(|firm| state.participant(&firm));
         match self {
@@ -89,7 +91,7 @@ impl Mark {
         }
     }
 
-    /// Returns the mark that an audit record describes, if any.
+    /// Returns the test write that an audit record describes, if any.
     pub(crate) fn from_audit_row(row: &Row) -> Option<Self> {
         let firm = row.participant.as_ref()?.as_str();
         let number = firm.strip_prefix("MARK")?.parse().ok()?;
@@ -115,13 +117,13 @@ impl Mark {
     }
 }
 
-/// Whether this participant is suspended only on branches. The others are suspended only on the
-/// main line, so a suspension shows where it was applied.
+/// Whether clients suspend this participant only on branches. They suspend the others only on the
+/// main line, so the checks can detect a suspension that leaks from a branch to the main line.
 fn is_for_branches(number: u64) -> bool {
     !number.is_multiple_of(3)
 }
 
-/// The marks that were requested on one line.
+/// The test writes that clients sent to one line, with their outcomes.
 #[derive(Default)]
 pub(crate) struct LineMarks {
     /// The line's epoch.
@@ -133,11 +135,12 @@ pub(crate) struct LineMarks {
 #[derive(Default)]
 pub(crate) struct ClientRecord {
     next: u64,
-    /// The marks by line: each epoch's main line, and each branch.
+    /// The test writes sent to each line, by the line's name. Each epoch's main line has its own
+    /// entry.
     pub(crate) lines: BTreeMap<String, LineMarks>,
-    /// The time of the last acknowledged main-line mark, by node.
+    /// The time at which each node last acknowledged a test write on the main line.
     pub(crate) done_at: BTreeMap<u64, u64>,
-    /// The node whose client should send a burst next.
+    /// The node whose client should next send many writes at once.
     pub(crate) burst_at: Option<u64>,
     pub(crate) history: History,
     /// The suspensions sent with request ids, oldest first.
@@ -147,13 +150,13 @@ pub(crate) struct ClientRecord {
     pub(crate) violation: Option<String>,
 }
 
-/// Returns the line's key in the record.
+/// Returns the line's name, which is its key in `ClientRecord::lines`.
 pub(crate) fn name_of(line: &LineRef) -> String {
     format!("{} in epoch {}", line.line, line.epoch)
 }
 
 impl ClientRecord {
-    /// Returns the marks of each epoch's main line.
+    /// Returns the test writes that were sent to each epoch's main line.
     pub(crate) fn main_lines(&self) -> impl DoubleEndedIterator<Item = (&String, &LineMarks)> {
         let main = LineId::Main.to_string();
         self.lines
@@ -184,7 +187,7 @@ impl ClientRecord {
         })
     }
 
-    /// Returns the line's marks that have the given status.
+    /// Returns the test writes that were sent to this line and have the given status.
     pub(crate) fn status(&self, line: &LineRef, wanted: MarkStatus) -> Vec<Mark> {
         let marks = self
             .lines
@@ -197,7 +200,8 @@ impl ClientRecord {
             .collect()
     }
 
-    /// Returns the record for a restored line, which must have exactly the backup's marks.
+    /// Returns the clients' record for a restored cluster. A write counts as acknowledged if the
+    /// backup has it, and otherwise as not executed.
     pub(crate) fn restored(&self, line: &LineRef, backup: &State) -> Self {
         let mut record = Self {
             next: self.next,
@@ -225,8 +229,8 @@ impl ClientRecord {
         Mark::Entered(self.next)
     }
 
-    /// Returns the suspension of the newest participant that may be suspended on the main line,
-    /// unless it was already requested.
+    /// Returns a write that suspends the newest of the participants reserved for suspension on the
+    /// main line. Returns `None` if there is none, or if that write was already sent.
     fn last_to_suspend(&self, state: &State) -> Option<Mark> {
         let entered = self.on_main().rev();
         let mut known = entered.filter_map(|(_, mark, status)| match mark {
@@ -235,7 +239,7 @@ impl ClientRecord {
             }
             Mark::Entered(_) | Mark::Suspended(_) => None,
         });
-        // Skip participants that a promotion has lost.
+        // Skip participants whose creation was lost in a promotion.
         let last = known.find(|mark| mark.participant_exists_in(state))?;
         let mut lines = self.main_lines();
         let is_requested = lines.any(|(_, line_marks)| line_marks.marks.contains_key(&last));
@@ -243,7 +247,7 @@ impl ClientRecord {
     }
 }
 
-/// Writes marks to the main line through a node, for as long as the node runs.
+/// Sends test writes to the main line through a node, for as long as the node runs.
 pub(crate) async fn on_main(id: u64, node: Node, shared: Arc<Shared>) {
     loop {
         tokio::time::sleep(Duration::from_millis(dice::between(5, PAUSE_MS_MAX))).await;
@@ -271,7 +275,7 @@ pub(crate) async fn on_main(id: u64, node: Node, shared: Arc<Shared>) {
     }
 }
 
-/// Sends many marks concurrently.
+/// Sends many test writes concurrently.
 async fn burst(id: u64, line: &Line, shared: &Shared) {
     let marks: Vec<Mark> = {
         let mut record = shared.record();
@@ -285,7 +289,8 @@ async fn burst(id: u64, line: &Line, shared: &Shared) {
     .await;
 }
 
-/// Writes marks to the node's branch whenever it has one.
+/// Sends test writes to the node's branch whenever it has one. Skips the branch of a shadow drill
+/// (one that does not pause the main line), because it accepts no such writes.
 pub(crate) async fn on_branch(id: u64, node: Node, shared: Arc<Shared>) {
     loop {
         tokio::time::sleep(Duration::from_millis(dice::between(5, PAUSE_MS_MAX))).await;
@@ -293,7 +298,8 @@ pub(crate) async fn on_branch(id: u64, node: Node, shared: Arc<Shared>) {
             continue;
         };
         let state = line.state();
-        if state.header().line == LineId::Main || state.header().ended {
+        if state.header().line == LineId::Main || state.header().ended || shadow::is_branch(&state)
+        {
             continue;
         }
         if dice::once_in(RESEND_ONCE_IN) {
@@ -314,7 +320,7 @@ pub(crate) async fn on_branch(id: u64, node: Node, shared: Arc<Shared>) {
             let mut known = known.filter(|mark| is_new(mark) && mark.participant_exists_in(&state));
             let first = known.next();
             drop(known);
-            // Sometimes try a creation, which a branch must reject.
+            // Sometimes try to create a participant instead, which a branch must reject.
             let first = first.filter(|_| !dice::once_in(8));
             first.unwrap_or_else(|| record.new_mark())
         };
@@ -389,8 +395,9 @@ fn status(outcome: &Outcome, line: &LineRef, has_request_id: bool) -> Result<Mar
     };
     let on_branch = line.line != LineId::Main;
     Ok(match refused {
-        // These rejections precede deduplication, so an earlier attempt may have succeeded. A
-        // leader whose clock is behind sees a request as coming from the future.
+        // The line makes these rejections before it looks for a duplicate request id, so an earlier
+        // attempt may have succeeded. `RequestFromTheFuture` comes from a leader whose clock is
+        // behind.
         Rejection::ClockJump
         | Rejection::RequestTooOld
         | Rejection::RequestFromTheFuture
@@ -399,9 +406,9 @@ fn status(outcome: &Outcome, line: &LineRef, has_request_id: bool) -> Result<Mar
         {
             MarkStatus::Unknown
         }
-        // The line was idle, and its clock must be advanced first.
+        // The line was idle for so long that it rejects entries until its clock is advanced.
         Rejection::ClockJump => MarkStatus::NotExecuted,
-        // The serving line changed before it received the request.
+        // The request id dates from before this line took over, so the line did not execute it.
         Rejection::LineChanged if has_request_id => MarkStatus::NotExecuted,
         Rejection::BranchOpen { .. } if !on_branch => MarkStatus::NotExecuted,
         Rejection::MainLineOnly | Rejection::LineEnded if on_branch => MarkStatus::NotExecuted,

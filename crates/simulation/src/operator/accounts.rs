@@ -18,7 +18,7 @@ use crate::edge;
 use crate::people::{self, ServingLine};
 use crate::world::Shared;
 
-/// The odds per turn of suspending the designated account.
+/// The odds (one in N) that an operator's next action is to suspend `people::SUSPENDED`.
 const SUSPENDS_ONCE_IN: u64 = 60;
 
 /// Imports or suspends accounts. Returns `None` if there is nothing to do.
@@ -32,12 +32,13 @@ pub(super) async fn turn(
         return Some(import_people(node).await);
     }
     if mode == OperatorMode::Busy && dice::once_in(SUSPENDS_ONCE_IN) {
-        return Some(suspend(node, shared).await);
+        return Some(suspend(&serving_line(node), shared).await);
     }
     None
 }
 
-/// Returns everyone's import rows and card password verifiers. They are the same on every call.
+/// Returns each simulated person's import row and smartcard password hash. They are the same on
+/// every call.
 fn rows() -> Result<(Vec<Imported>, Vec<Verifier>), ActionError> {
     let entropy = SeededEntropy::new(0);
     let params = server::simulated::params();
@@ -66,8 +67,8 @@ fn rows() -> Result<(Vec<Imported>, Vec<Verifier>), ActionError> {
     Ok((rows, verifiers))
 }
 
-/// Approves and runs the import.
-async fn import_people(node: &Node) -> ActionResult {
+/// Imports the simulated people's accounts, after both operators have approved the import.
+pub(super) async fn import_people(node: &Node) -> ActionResult {
     let (accounts, verifiers) = rows()?;
     let firm = ParticipantId::parse(people::PARTICIPANT).map_err(text)?;
     let firm = Participant::new(firm, "people".to_owned());
@@ -110,9 +111,8 @@ fn serving_line(node: &Node) -> Line {
     branch.unwrap_or_else(|| node.main())
 }
 
-/// Suspends the designated account. Its tokens must then be invalid on that line.
-async fn suspend(node: &Node, shared: &Shared) -> ActionResult {
-    let line = serving_line(node);
+/// Suspends the account `people::SUSPENDED` on `line`. Its tokens must then be invalid there.
+pub(super) async fn suspend(line: &Line, shared: &Shared) -> ActionResult {
     let on = ServingLine::from(&server::convert::line_reference(&line.reference()));
     let suspend = Command::Suspend {
         account: AccountId::parse(people::SUSPENDED).map_err(text)?,

@@ -13,20 +13,23 @@ use server::edge::Edge;
 use super::{ActionResult, OperatorMode, failed, propose_as, propose_as_both, request, request_id};
 use crate::world::Shared;
 
-/// The odds per turn of skipping the rest of the primary's session. Until then, people can log in.
+/// The odds (one in N) that an operator jumps the clocks past the primary's open session. The jump
+/// is rare, so that people have time to log in.
 const SKIP_SESSION_ONCE_IN: u64 = 8;
-/// The odds that a drill runs without the primary.
+/// The odds (one in N) that the primary is taken down for a drill, so the secondary opens it alone.
 const UNPLANNED_ONCE_IN: u64 = 2;
-/// The odds that such a drill is also opened normally, racing with the primary's outage.
+/// The odds (one in N) that operators also open a drill at the primary while it is being taken
+/// down.
 const RACES_ONCE_IN: u64 = 4;
-/// The time after a session's end by which every node treats it as over.
+/// Every node treats a session as over this long after its closing time, despite clock errors.
 const OVER_MS: u64 = 40_000;
 
 fn session_command(command: Command) -> domain::Command {
     domain::Command::Session(command)
 }
 
-/// Returns the secondary's next unopened session, and the time at which the previous one is over.
+/// Returns the secondary's next unopened session, and the time at which all nodes treat the session
+/// before it as over.
 pub(super) fn next(shared: &Shared, state: &State) -> Option<(Session, domain::UnixMs)> {
     let primary = &state.primary()?.name;
     let mut after = shared.time();
@@ -102,8 +105,8 @@ pub(super) async fn advance(
         }
         Phase::Closed => {
             let rolled = roll_over(edge, shared, session).await;
-            // A branch never starts if it was refused, or was not confirmed before the session's
-            // end.
+            // A branch never starts if nodes have promised not to start it, or if the session ended
+            // before a majority of the secondary confirmed that it has the genesis.
             let confirmed = plan.boundary.and_then(|boundary| boundary.digest);
             let never_begins = confirmed.is_none() || shared.operators().refused.contains(session);
             if rolled.is_err() && (never_begins || is_lost(node, shared, plan)) {
@@ -136,7 +139,8 @@ pub(super) async fn advance(
                     session: session.clone(),
                 });
                 propose_as(node, "op2", close).await?;
-                // An impatient operator rolls over before the branch has learnt of the close.
+                // Sometimes roll over at once, before the branch has learnt that the session is
+                // closed.
                 if dice::once_in(2) && roll_over(edge, shared, session).await.is_ok() {
                     return Ok(Some("closed early and rolled over at once"));
                 }
@@ -152,8 +156,9 @@ pub(super) async fn advance(
     }
 }
 
-/// Whether a session is opening and only a fault can delay it: it has not ended, no node was
-/// requested to refuse it, no earlier session occupies the centre, and a majority there is running.
+/// Whether a session has begun to open, and only a fault can delay it. The session must not have
+/// ended, and operators must not have asked nodes to refuse it. Its centre must have a majority of
+/// nodes running, and no earlier session in progress.
 pub(crate) fn must_open(shared: &Shared, state: &State, plan: &Plan) -> bool {
     let (session, nodes) = (&plan.session, shared.nodes());
     let voters: Vec<NodeId> = state.nodes_of(&session.centre).collect();
@@ -169,7 +174,7 @@ pub(crate) fn must_open(shared: &Shared, state: &State, plan: &Plan) -> bool {
         && running.count() > voters.len() / 2
 }
 
-/// Whether most voters of this node's branch have lost their disks, so that it can never close.
+/// Whether the branch on this node can never close, because most of its voters lost their disks.
 fn is_lost(node: &Node, shared: &Shared, plan: &Plan) -> bool {
     node.branch().is_some_and(|branch| {
         let (state, operators) = (branch.state(), shared.operators());
@@ -205,8 +210,8 @@ async fn abandon(node: &Node, shared: &Shared, plan: &Plan, is_over: bool) -> Ac
     Ok(Some("gave up"))
 }
 
-/// Previews the rollover, waives every item, and rolls over.
-async fn roll_over(edge: &Edge, shared: &Shared, session: &SessionId) -> ActionResult {
+/// Fetches the must-repeat list, waives every item on it, and rolls the session over.
+pub(super) async fn roll_over(edge: &Edge, shared: &Shared, session: &SessionId) -> ActionResult {
     let body = operator::PreviewRolloverRequest {
         session: session.to_string(),
         ..Default::default()
@@ -226,7 +231,8 @@ async fn roll_over(edge: &Edge, shared: &Shared, session: &SessionId) -> ActionR
     };
     let call = edge.roll_over(request(edge, "SessionService/RollOver", body)?);
     call.await.map_err(failed)?;
-    // The handler never proposes a second rollover, so propose one directly.
+    // Check that the main line rejects a second rollover. The gRPC handler never proposes one, so
+    // propose it directly.
     let state = edge.node().main().state();
     if let Some(sealed) = state.plan(session).and_then(|plan| plan.sealed.as_ref())
         && let Some(evidence) = &sealed.evidence
@@ -247,7 +253,8 @@ async fn roll_over(edge: &Edge, shared: &Shared, session: &SessionId) -> ActionR
     Ok(Some("rolled over"))
 }
 
-/// Attaches the evidence of the last secondary session, if it was abandoned without any.
+/// Records the evidence about the latest branch on the main line, if operators abandoned its
+/// session and no evidence has been recorded yet.
 pub(super) async fn attach(edge: &Edge, shared: &Shared, state: &State) -> ActionResult {
     let plans = state.plans().filter(|plan| plan.boundary.is_some());
     let last = plans.max_by_key(|plan| plan.opened_at);

@@ -1,5 +1,5 @@
-//! Simulated operators. At each node, a task polls the main line and takes a random action that the
-//! state allows. Only one operator acts at a time.
+//! Simulated operators. They take turns, so only one acts at a time. In its turn, the operator at a
+//! node reads the main line and takes a random action that the state allows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,6 +27,7 @@ mod clock;
 mod drill;
 mod promotion;
 mod reinstate;
+mod scenario;
 mod unplanned;
 
 pub(crate) use backup::StoredBackup;
@@ -34,18 +35,22 @@ pub(crate) use clock::ClockIncident;
 pub(crate) use drill::must_open;
 pub(crate) use promotion::Claim;
 use promotion::Promotions;
+use scenario::ScenarioState;
+pub(crate) use scenario::{SecondaryOutage, served_session};
 
-/// The maximum pause between two turns at a node: normally, and in `OperatorMode::Ending`.
+/// The maximum pause between an operator's actions: normally, and in `OperatorMode::Ending`.
 const PAUSE_MS_MAX: u64 = 3_000;
 const ENDING_MS_MAX: u64 = 600;
-/// The time within which an operator reacts to an alarm.
+/// The time within which an operator reacts to a report that the primary is lost.
 const ALARMED_MS: u64 = 100;
-/// The odds per turn of starting a routine operation under `Theme::Disasters`.
+/// Under `Theme::Disasters`, an idle operator starts a drill or another routine operation only once
+/// in this many opportunities.
 const BEGINS_ONCE_IN: u64 = 16;
-/// The odds per turn of taking a backup.
+/// The odds (one in N) that an operator's next action is a backup.
 const BACKS_UP_ONCE_IN: u64 = 25;
 
-/// The deadline of an operator's call. A rollover spends half of it waiting for the branch's records.
+/// The deadline of an operator's call. A rollover waits up to half of it for the branch's audit
+/// records.
 const CALL_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The operators' level of activity.
@@ -66,19 +71,22 @@ pub(crate) struct OperatorState {
     pub(crate) mode: OperatorMode,
     /// The node at which an operator is currently acting.
     at: Option<u64>,
-    /// Sessions whose branch some node may have promised never to start.
+    /// Sessions that operators began to abandon by asking nodes to promise never to start the
+    /// branch.
     pub(crate) refused: BTreeSet<SessionId>,
     pub(crate) promotions: Promotions,
-    /// The nodes whose disks are lost and that are not replaced yet, by slot.
+    /// The nodes that have lost their disks and are not yet replaced, by machine number.
     pub(crate) lost: BTreeMap<u64, NodeId>,
     /// Nodes whose disk was ever lost or wiped, with the epoch in which that happened. A later
-    /// promotion may undo their replacement.
+    /// promotion may lose the entry that replaced such a node, which makes it a member again.
     pub(crate) wiped: BTreeMap<NodeId, u64>,
     /// Whether the fault injector should take the primary down for an approved drill.
     pub(crate) wants_primary_outage: bool,
     pub(crate) backups: Vec<StoredBackup>,
-    /// The current clock incident. During one, operators do nothing else.
+    /// The phase of the test that sets all clocks ahead, if it is running. Operators then do
+    /// nothing else.
     pub(crate) clock_incident: Option<ClockIncident>,
+    pub(crate) scenario: ScenarioState,
 }
 
 impl OperatorState {
@@ -95,7 +103,7 @@ impl OperatorState {
         self.at.is_some()
     }
 
-    /// Ends the turn of the operator at this node, if there is one.
+    /// Records that the operator at this node is no longer acting, so that another may act.
     pub(crate) fn leave(&mut self, id: u64) {
         self.at = self.at.filter(|at| *at != id);
     }
@@ -121,7 +129,7 @@ fn failed(status: Status) -> ActionError {
     format!("{}: {}", reason.unwrap_or_default(), status.message())
 }
 
-/// An operator's request to a handler of the node; `method` is `Service/Method`.
+/// Builds an operator's request for one of the node's gRPC handlers. `method` is `Service/Method`.
 fn request<B>(edge: &Edge, method: &str, body: B) -> Result<Request<B>, ActionError> {
     let operator = OperatorId::parse("op2").map_err(text)?;
     let mut request = server::simulated::operator_request(edge, operator, method, body);
@@ -157,7 +165,7 @@ pub(crate) async fn run(id: u64, edge: Edge, shared: Arc<Shared>) {
     }
 }
 
-/// Sleeps until the next turn, waking early if there is an alarm.
+/// Sleeps until the operator's next action. Wakes early if the primary is reported lost.
 async fn pause(shared: &Shared) {
     let most_ms = match shared.operators().mode {
         OperatorMode::Away | OperatorMode::Busy => PAUSE_MS_MAX,
@@ -189,10 +197,9 @@ async fn turn(edge: &Edge, shared: &Shared, mode: OperatorMode) -> ActionResult 
     if state.founding().is_none() || state.header().epoch != main.reference().epoch {
         return Ok(None);
     }
-    let secondary_is_empty = state
-        .centres()
-        .and_then(|centres| centres.secondary.as_ref())
-        .is_some_and(|secondary| secondary.nodes.is_empty());
+    if let Some(scenario) = shared.scenario() {
+        return Box::pin(scenario::turn(edge, shared, &state, (scenario, mode))).await;
+    }
     if let Some(result) = unplanned::turn(node, shared, &state, mode).await {
         return result;
     }
@@ -205,17 +212,14 @@ async fn turn(edge: &Edge, shared: &Shared, mode: OperatorMode) -> ActionResult 
     if let Some(session) = state.active_branch() {
         return drill::advance(edge, shared, &state, session, mode).await;
     }
-    if secondary_is_empty {
-        return reinstate::reinstate(node, shared, &state).await;
-    }
-    let lost = shared.operators().lost.values().next().copied();
-    if let Some(lost) = lost.or_else(|| find_stranded_node(shared, &state)) {
-        return centre::replace(node, lost).await;
+    if let Some(result) = repair(node, shared, &state).await {
+        return result;
     }
     if mode == OperatorMode::Ending {
         return drill::attach(edge, shared, &state).await;
     }
-    // Mostly keep the main line serving: a paused one has few writes for a promotion to lose.
+    // Start drills only rarely here. A drill pauses the main line, which leaves few writes for a
+    // promotion to lose, and so little to check.
     if shared.theme() == Theme::Disasters && !dice::once_in(BEGINS_ONCE_IN) {
         return Ok(None);
     }
@@ -229,8 +233,23 @@ async fn turn(edge: &Edge, shared: &Shared, mode: OperatorMode) -> ActionResult 
     }
 }
 
-/// Finds a member of the latest line that cannot take part until it is replaced. Either the old
-/// primary replaced it and a promotion undid that, or it stopped for an abandoned promotion.
+/// Reinstates an old primary, or replaces a lost node. Returns `None` if neither is needed.
+async fn repair(node: &Node, shared: &Shared, state: &State) -> Option<ActionResult> {
+    let secondary_is_empty = state
+        .centres()
+        .and_then(|centres| centres.secondary.as_ref())
+        .is_some_and(|secondary| secondary.nodes.is_empty());
+    if secondary_is_empty {
+        return Some(reinstate::reinstate(node, shared, state).await);
+    }
+    let lost = shared.operators().lost.values().next().copied();
+    let lost = lost.or_else(|| find_stranded_node(shared, state))?;
+    Some(centre::replace(node, lost).await)
+}
+
+/// Finds a member of the latest main line that cannot take part until operators replace it. Either
+/// a promotion lost the entry in which the old primary replaced the node, or the node stopped for a
+/// promotion that was then abandoned.
 fn find_stranded_node(shared: &Shared, state: &State) -> Option<NodeId> {
     let (centres, epoch) = (state.centres()?, state.header().epoch);
     let nodes = shared.nodes();
@@ -259,7 +278,8 @@ fn find_stranded_node(shared: &Shared, state: &State) -> Option<NodeId> {
     })
 }
 
-/// Whether a node of the latest line has stopped for a promotion that was abandoned.
+/// Whether a node in the `latest` epoch has stopped its main line for a promotion that operators
+/// then abandoned.
 pub(crate) fn stopped_for_abandoned_promotion(node: &Node, latest: u64) -> bool {
     let accepted = node.failover().standing().accepted;
     node.main().reference().epoch == latest && accepted.is_some_and(|one| one.terms.epoch > latest)
@@ -276,6 +296,11 @@ async fn propose_as(node: &Node, name: &str, command: Command) -> Result<(), Act
         request: None,
         command,
     };
+    submit(&main, proposal, &what).await
+}
+
+/// Proposes to the main line. `what` describes the command in an error.
+async fn submit(main: &Line, proposal: Proposal, what: &str) -> Result<(), ActionError> {
     let what: String = what.chars().take(60).collect();
     let outcome = main.propose(proposal).await;
     let outcome = outcome.map_err(|error| format!("{what}: {error}"))?;

@@ -1,19 +1,21 @@
-//! Operators open sessions while the primary is unreachable (replication.md, "Opening, unplanned";
-//! R41). An operator at the isolated primary does not know about these sessions.
+//! Operators open sessions at the secondary while the primary is unreachable (replication.md,
+//! "Opening, unplanned"; R41). An operator at the isolated primary does not know about these
+//! sessions.
 
 use consensus::Node;
 use consensus::cluster::session::unplanned::OpenRequest;
 use consensus::simulated::dice;
-use domain::{Actor, OperatorId, State};
+use domain::{Actor, OperatorId, SessionId, State};
 
 use super::{ActionResult, OperatorMode, drill, text};
 use crate::world::Shared;
 
-/// The odds per turn of skipping to an unplanned session's end before the main line records it.
+/// The odds (one in N) that an operator jumps the clocks to the end of a session that was opened
+/// without the primary. The session then ends before the main line has recorded it.
 const ENDS_ONCE_IN: u64 = 8;
 
-/// Opens an approved session, or advances an open one. Returns `None` unless this node is at the
-/// secondary and cannot reach the primary.
+/// Opens an approved session without the primary, or moves time forward in one that is already
+/// open. Returns `None` unless this node is at the secondary and cannot reach the primary.
 pub(super) async fn turn(
     node: &Node,
     shared: &Shared,
@@ -38,15 +40,20 @@ pub(super) async fn turn(
         return Some(Ok(None));
     }
     let (session, _) = drill::next(shared, state)?;
+    open(node, state, session.id).await
+}
+
+/// Opens the session without the primary. Returns `None` if this node's state does not allow it.
+pub(super) async fn open(node: &Node, state: &State, session: SessionId) -> Option<ActionResult> {
     let request = OpenRequest {
-        session: session.id,
+        session,
         by: Actor::Operator(OperatorId::parse("op1").ok()?),
         reason: "chance".to_owned(),
         at: node.time().max(state.header().clock),
     };
-    // The operator service makes the same check.
+    // Check that the session may be opened, as the real operator service does.
     let allowed = domain::schedule::session::may_open_unplanned(
-        &state,
+        state,
         request.at,
         &request.by,
         &request.session,

@@ -1,9 +1,9 @@
 //! Simulated people, who set up 2FA, log in, change passwords and log out through a front end. A
 //! back end introspects their tokens.
 //!
-//! Sometimes a person tries something that must fail: a wrong password, a reused code, or secrets
-//! set on a discarded branch. People run on their own host, which never fails, so they forget
-//! nothing.
+//! Sometimes a person tries something that must fail: a wrong password, a reused code, or
+//! credentials set on a discarded branch. Whenever another line takes over, they resend their last
+//! accepted code to it. People run on their own host, which never fails, so they forget nothing.
 
 use std::sync::Arc;
 
@@ -15,8 +15,9 @@ use domain::{CentreName, State, UnixMs};
 use futures::future::join_all;
 use proto::account::v1::Portal;
 
-use crate::world::{EAST, Shared, WEST, World};
+use crate::world::{EAST, Scenario, Shared, WEST, World};
 
+mod expect;
 mod person;
 mod record;
 mod rpc;
@@ -30,7 +31,7 @@ pub(crate) const PARTICIPANT: &str = "PEOPLE";
 pub(crate) const CARD_PASSWORD: &str = "neap tide at noon";
 /// The range of a person's pause between two actions.
 const PAUSE_MS: (u64, u64) = (300, 2_500);
-/// The time that must be left in a session for people to use it.
+/// If the open session has less time left than this, `skip_to_login_window` jumps to the next one.
 const SESSION_LEFT_MS: u64 = 20 * 60_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,7 +44,7 @@ pub(crate) enum OtpChannel {
 #[derive(Debug)]
 pub(crate) struct Persona {
     pub(crate) id: &'static str,
-    pub(crate) codes: OtpChannel,
+    codes: OtpChannel,
     pub(crate) class: Class,
 }
 
@@ -70,8 +71,18 @@ pub(crate) static ALL: [Persona; 6] = [
 
 /// The account that is suspended during a run.
 pub(crate) const SUSPENDED: &str = "EMIL";
+const ALWAYS_MAILED: &str = "CLEO";
 
 impl Persona {
+    /// Returns how the person gets one-time codes. In a `Scenario`, all but one person use an
+    /// authenticator app, because only app codes can be resent to another line.
+    fn channel(&self, scenario: Option<Scenario>) -> OtpChannel {
+        match scenario {
+            Some(_) if self.id != ALWAYS_MAILED => OtpChannel::App,
+            Some(_) | None => self.codes,
+        }
+    }
+
     fn portal(&self) -> Portal {
         match self.class {
             Class::User => Portal::Ccms,
@@ -79,7 +90,8 @@ impl Persona {
         }
     }
 
-    /// Returns the person's landing page option, and the scope of the resulting tokens.
+    /// Returns the option that the person picks on the login page, and the scope of the resulting
+    /// tokens.
     fn choice(&self) -> (LandingOption, &'static str) {
         match self.class {
             Class::User => (LandingOption::OtpOnline, "online-functions"),
@@ -100,6 +112,12 @@ pub(crate) async fn run(shared: Arc<Shared>) -> turmoil::Result {
     Ok(())
 }
 
+/// Whether the account `SUSPENDED` may be suspended yet. In `Scenario::Shadow`, it must first get a
+/// token from a drill, so that the run checks that the suspension ends that token.
+pub(crate) fn is_time_to_suspend(shared: &Shared) -> bool {
+    shared.scenario() != Some(Scenario::Shadow) || shared.people().has_joined_a_drill(SUSPENDED)
+}
+
 fn slots(centre: &str) -> [u64; 3] {
     match centre {
         "east" => EAST,
@@ -110,14 +128,15 @@ fn slots(centre: &str) -> [u64; 3] {
 /// Checks that every node has the people's accounts.
 ///
 /// # Errors
-/// The first node that does not.
+/// The first node that has no accounts.
 pub(crate) fn accounts_imported(world: &World) -> Result<(), String> {
     let mut nodes = world.shared.nodes().into_iter();
     let empty = nodes.find(|(_, node)| node.main().state().accounts_count() == 0);
     empty.map_or(Ok(()), |(id, _)| Err(format!("node {id} has no accounts")))
 }
 
-/// Skips time to an unused TOTP step, and to a session at the primary that has enough time left.
+/// Jumps the clocks forward so that people can log in: to a TOTP time step with unused codes, and
+/// if necessary to a session at the primary that has enough time left.
 pub(crate) fn skip_to_login_window(world: &World) {
     let shared = &world.shared;
     shared.skip_until(shared.time().plus(domain::auth::totp::STEP_MS));
@@ -143,7 +162,8 @@ pub(crate) fn skip_to_login_window(world: &World) {
 fn next_at(state: &State, primary: &CentreName, mut after: UnixMs) -> Option<Session> {
     loop {
         let session = state.calendar().next_session(after, primary)?;
-        // A session abandoned as a drill does not run, even if its centre became the primary.
+        // Skip a session that was abandoned while its centre was the secondary. It does not run,
+        // even if that centre is now the primary.
         let plan = state.plan(&session.id);
         let takes_place = plan.is_none_or(Plan::continues_without_branch);
         if session.centre == *primary && takes_place {

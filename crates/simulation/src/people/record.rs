@@ -1,16 +1,21 @@
-//! The responses and mail that people received. Both the people and the checks rely only on this.
+//! Records the responses and mail that the simulated people received. People choose their
+//! credentials from this record, and the checks look for violations in it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use consensus::cluster::node::FIRST_EPOCH;
-use domain::LineId;
+use domain::schedule::session::shadow;
+use domain::{LineId, UnixMs};
 use proto::line::v1::LineReference;
 
 use super::ALL;
 use crate::operator::StoredBackup;
 
-/// The number of past secrets that a person remembers.
+/// The number of past credentials that a person remembers and may try.
 const REMEMBERED_MAX: usize = 6;
+/// After a restore, events that the backup cannot contain get this as the name of their line.
+const LOST_LINE: &str = "lost with its cluster";
 
 /// The line that served a request, as named in the response.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,8 +38,23 @@ impl ServingLine {
         self.line == LineId::Main.to_string()
     }
 
-    fn is_branch_of(&self, session: &str) -> bool {
-        self.line.split('/').nth(1) == Some(session)
+    fn session(&self) -> Option<&str> {
+        self.line.split('/').nth(1)
+    }
+
+    pub(crate) fn is_branch_of(&self, session: &str) -> bool {
+        self.session() == Some(session)
+    }
+
+    pub(super) fn is_shadow(&self) -> bool {
+        self.session()
+            .is_some_and(|id| id.starts_with(shadow::ID_PREFIX))
+    }
+
+    /// Whether removing access on this line must also remove it on `other`. That holds for the same
+    /// line, and for the branch of a drill that runs while this main line keeps serving.
+    pub(super) fn governs(&self, other: &Self) -> bool {
+        self == other || (self.is_main() && other.is_shadow() && self.epoch == other.epoch)
     }
 }
 
@@ -49,7 +69,8 @@ pub(crate) struct Secrets {
 /// An outcome that a person observed.
 #[derive(Debug)]
 pub(crate) enum Event {
-    /// The secrets were set or, if `is_known` is false, may have been.
+    /// The person set these credentials. If `is_known` is false, the change may not have taken
+    /// effect.
     Set {
         on: ServingLine,
         secrets: Secrets,
@@ -70,6 +91,17 @@ pub(crate) struct AcceptedValue {
     pub(crate) what: String,
     pub(crate) request: String,
     pub(crate) on: ServingLine,
+    /// The time at which the success was recorded. The response arrived no later than this.
+    pub(crate) at: UnixMs,
+}
+
+/// The result of checking a main-line token after a promotion. An inactive result is recorded only
+/// if nothing but a promotion can have ended the token.
+#[derive(Debug)]
+pub(crate) struct InheritedToken {
+    pub(crate) issued_in: u64,
+    pub(crate) checked_in: u64,
+    pub(crate) is_active: bool,
 }
 
 /// Everything that the simulated people have observed.
@@ -78,6 +110,11 @@ pub(crate) struct PeopleRecord {
     /// Each person's events, in order.
     pub(crate) events: BTreeMap<&'static str, Vec<Event>>,
     pub(crate) accepted: Vec<AcceptedValue>,
+    /// The results of introspecting tokens after a promotion, until the invariant checks examine
+    /// them.
+    pub(crate) inherited_tokens: Vec<InheritedToken>,
+    /// The start and end of each call that was refused with `CODES_PAUSED`.
+    pub(crate) pauses: Vec<Range<UnixMs>>,
     /// The time of the last login, by node.
     pub(crate) served_at: BTreeMap<u64, u64>,
     /// The suspended accounts, each with the line of the suspension.
@@ -90,9 +127,9 @@ pub(crate) struct PeopleRecord {
 }
 
 impl PeopleRecord {
-    /// Updates the record after a restore. Secrets acknowledged before the backup was requested are
-    /// still set, if `survived` is true for their epoch. Secrets set after it was taken are lost.
-    /// Those in between are uncertain.
+    /// Updates the record after a restore. Credentials acknowledged before the backup was requested
+    /// are still set, if `survived` is true for their epoch. Those set after the backup was taken
+    /// are lost. Those set in between may or may not be in the backup.
     pub(crate) fn restored(&mut self, stored: &StoredBackup, survived: impl Fn(u64) -> bool) {
         for events in self.events.values_mut() {
             let mut is_later = false;
@@ -109,14 +146,22 @@ impl PeopleRecord {
                 } => {
                     *is_known &= *at_ms < stored.requested_ms && survived(on.epoch);
                     if is_later || !on.is_main() || on.epoch > stored.backup.epoch {
-                        on.line = "lost with its cluster".to_owned();
+                        on.line = LOST_LINE.to_owned();
                     }
                     on.epoch = FIRST_EPOCH;
                     true
                 }
             });
         }
-        self.accepted.clear();
+        // Keep the first use of each single-use value: the restored cluster must not accept it
+        // again.
+        let mut used = BTreeSet::new();
+        self.accepted.retain(|one| used.insert(one.what.clone()));
+        for one in &mut self.accepted {
+            one.on.line = LOST_LINE.to_owned();
+        }
+        self.inherited_tokens.clear();
+        self.pauses.clear();
         self.suspended.clear();
         self.unaware_of_restore = ALL.iter().map(|who| who.id).collect();
     }
@@ -167,9 +212,9 @@ impl PeopleRecord {
         })
     }
 
-    /// Returns the secrets that may work on the main line or on `branch`, latest first. The list
-    /// ends at the first that is known to be set, unless a promotion up to `epoch` may have lost
-    /// it.
+    /// Returns the person's credentials that may work on the main line or on `branch`, latest
+    /// first. The list ends with the latest acknowledged ones. It continues past those from before
+    /// `epoch`, because a promotion may have lost them.
     pub(super) fn latest(&self, who: &str, branch: Option<&str>, epoch: u64) -> Vec<Secrets> {
         let mut latest = Vec::new();
         for (on, secrets, is_known) in self.set(who).rev() {
@@ -181,6 +226,25 @@ impl PeopleRecord {
             }
         }
         latest
+    }
+
+    /// Whether these are the last credentials that the person set, and the line `on` acknowledged
+    /// them.
+    pub(super) fn are_current(&self, who: &str, on: &ServingLine, secrets: &Secrets) -> bool {
+        self.set(who).next_back() == Some((on, secrets, true))
+    }
+
+    /// Returns the lines that have acknowledged the person's suspension.
+    pub(super) fn suspensions_of(&self, who: &str) -> Vec<ServingLine> {
+        let own = self.suspended.iter().filter(|(id, _)| *id == who);
+        own.map(|(_, on)| on.clone()).collect()
+    }
+
+    /// Whether the person has logged in to a shadow drill, which runs while the main line keeps
+    /// serving.
+    pub(super) fn has_joined_a_drill(&self, who: &str) -> bool {
+        let mut events = self.events.get(who).into_iter().flatten();
+        events.any(|event| matches!(event, Event::LoggedIn { on, .. } if on.is_shadow()))
     }
 
     /// Returns the secrets that the person last set on a branch.

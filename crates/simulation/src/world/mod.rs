@@ -19,9 +19,11 @@ use crate::world::trace::Trace;
 use crate::{edge, people};
 
 pub(crate) mod net;
+mod scenario;
 mod shared;
 pub(crate) mod trace;
 
+pub(crate) use scenario::Scenario;
 pub(crate) use shared::Shared;
 use shared::lock;
 
@@ -30,12 +32,14 @@ pub(crate) const EPOCH_MS: u64 = 1_800_000_000_000;
 /// The nodes of the initial primary, and of the initial secondary.
 pub(crate) const EAST: [u64; 3] = [1, 2, 3];
 pub(crate) const WEST: [u64; 3] = [4, 5, 6];
+/// A margin above any clock's error, except while a run sets all clocks hours ahead.
+pub(crate) const CLOCK_MARGIN_MS: u64 = 35_000;
 /// The maximum message latency within a centre, and between the centres.
 const INSIDE_MS_MAX: u64 = 4;
 const BETWEEN_MS_MAX: u64 = 15;
 /// The possible tick lengths. Most runs use 5 ms, because hosts are idle in most 1 ms ticks.
 const TICKS_MS: [u64; 8] = [1, 5, 5, 5, 5, 5, 5, 5];
-/// The number of TCP segments in flight per connection.
+/// The maximum number of TCP segments in flight per connection.
 const TCP_CAPACITY: usize = 65_536;
 
 pub(crate) fn all() -> impl Iterator<Item = u64> {
@@ -50,19 +54,20 @@ pub(crate) fn data(id: u64) -> PathBuf {
     PathBuf::from(format!("/{}", host(id)))
 }
 
-/// Returns the path of a restored cluster's first state. It survives the loss of a node's disk.
+/// Returns the path of the file from which a restored cluster loads its initial state. The file is
+/// outside the nodes' data folders, so it survives the loss of a node's disk.
 pub(crate) fn base_file() -> PathBuf {
     PathBuf::from("/safe").join(base::FILE)
 }
 
-/// The mix of faults in a run.
+/// The mix of faults in a run without a `Scenario`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Theme {
-    /// Frequent faults of every kind, so few promotions complete.
+    /// Faults of every kind occur often, so few promotions complete.
     Everything,
-    /// Mostly real or apparent losses of the primary.
+    /// The faults concentrate on losing the primary, really or only apparently.
     Disasters,
-    /// Rare faults of every kind, so that drills follow one another.
+    /// Faults of every kind occur rarely, which leaves time for several drills in a row.
     Drills,
 }
 
@@ -75,7 +80,8 @@ pub(crate) struct World {
     /// The highest main-line epoch that any node has reached.
     epoch: u64,
     faulty: BTreeMap<u64, files::Fault>,
-    /// Nodes whose disk has returned errors since they started. A later stall may replace the fault.
+    /// Nodes whose disk has been failing or full since their last start. `faulty` cannot show this,
+    /// because a later slowdown overwrites the node's entry there.
     failed_disks: BTreeSet<u64>,
 }
 
@@ -93,7 +99,7 @@ impl World {
             .min_message_latency(Duration::from_millis(0))
             .max_message_latency(Duration::from_millis(INSIDE_MS_MAX))
             .tcp_capacity(TCP_CAPACITY)
-            // A port whose connection was refused is never released, so use a wide range.
+            // turmoil never frees the local port of a refused connection, so use a wide range.
             .ephemeral_ports(10_000..=65_535)
             .enable_random_order();
         let theme = match dice::below(3) {
@@ -101,7 +107,9 @@ impl World {
             1 => Theme::Drills,
             _ => Theme::Everything,
         };
-        let shared = Arc::new(Shared::new(founding(&edge::FIRST)?, theme, trace));
+        let scenario = Scenario::from_seed(seed);
+        let founding = founding(&edge::FIRST, scenario)?;
+        let shared = Arc::new(Shared::new(founding, theme, scenario, trace));
         let mut world = Self {
             sim: builder.build(),
             shared,
@@ -111,7 +119,10 @@ impl World {
             faulty: BTreeMap::new(),
             failed_disks: BTreeSet::new(),
         };
-        world.shared.note(&format!("theme: {theme:?}"));
+        world.shared.note(&match scenario {
+            Some(scenario) => format!("scenario: {scenario:?}"),
+            None => format!("theme: {theme:?}"),
+        });
         for id in all() {
             let shared = Arc::clone(&world.shared);
             world
@@ -134,7 +145,8 @@ impl World {
             .fetch_add(self.tick_ms, Ordering::Relaxed);
         let restarting = std::mem::take(&mut *lock(&self.shared.pending_restarts));
         for id in restarting {
-            // A node that has crashed meanwhile restarts on its own schedule.
+            // If the node crashed after it requested the restart, the fault injector restarts it
+            // later.
             if self.down.contains(&id) {
                 continue;
             }
@@ -144,13 +156,13 @@ impl World {
         Ok(())
     }
 
-    /// Starts machines whose disk was lost, once their slot has a new node id on the main line. If
-    /// they started earlier, they would run under an id whose Raft promises they have forgotten.
+    /// Starts each machine that lost its disk, once the main line has given it a new node id. If it
+    /// started earlier, it would run under its old id, having forgotten its Raft votes and log.
     pub(crate) fn restart_replaced_nodes(&mut self) {
         let lost = self.shared.operators().lost.clone();
         let nodes = self.shared.nodes();
-        // Only a replacement in the latest epoch counts, even while none of that line's nodes is
-        // running. An isolated old primary may also replace the node.
+        // An isolated old primary may also replace a node, so count only replacements in the latest
+        // epoch. Remember that epoch, because all of its nodes may be down for a while.
         let epochs = nodes.values().map(|node| node.main().reference().epoch);
         self.epoch = epochs.fold(self.epoch, u64::max);
         for (slot, id) in lost {
@@ -159,7 +171,8 @@ impl World {
                 self.boot(slot);
             }
         }
-        // A node stopped for an abandoned promotion rejects this line. Wipe it once it is replaced.
+        // A node that stopped for a promotion that operators then abandoned refuses to rejoin the
+        // current main line. Wipe its disk once operators have replaced the node.
         if !self.shared.operators().promotions.is_under_way() {
             for (slot, node) in nodes {
                 if operator::stopped_for_abandoned_promotion(&node, self.epoch)
@@ -171,7 +184,7 @@ impl World {
         }
     }
 
-    /// Whether the latest main line has a later incarnation in this node's slot.
+    /// Whether the latest main line has given this node's machine a newer node id.
     fn is_replaced(&self, id: NodeId) -> bool {
         self.shared.nodes().values().any(|node| {
             let main = node.main();
@@ -180,7 +193,8 @@ impl World {
             }
             let state = main.state();
             let now = state.centres().and_then(|centres| centres.node_in_slot(id));
-            // A node that has just restarted may have an old state, with an earlier id.
+            // Require a greater id: a node that has just restarted may have an old state, with a
+            // lower id.
             main.running().is_ok() && now.is_some_and(|now| now.id > id)
         })
     }
@@ -232,7 +246,7 @@ impl World {
     /// Destroys both centres with their disks, and bootstraps a new cluster from a backup.
     ///
     /// # Errors
-    /// If the bootstrap record or the first state cannot be created.
+    /// If the new cluster's initial configuration or state file cannot be created.
     pub(crate) fn restore(&mut self, stored: &StoredBackup) -> Result<(), String> {
         for id in all() {
             self.crash(id, true);
@@ -292,7 +306,7 @@ impl World {
         files::set_fault(&data(id), fault);
     }
 
-    /// Clears a node's disk fault, if it is only a stall.
+    /// Clears a node's disk fault if the disk is only slow, and not failing or full.
     pub(crate) fn clear_stall(&mut self, id: u64) {
         if let Some(files::Fault::Stalling(_)) = self.faulty.get(&id) {
             self.set_fault(id, None);
@@ -303,12 +317,13 @@ impl World {
         self.faulty.contains_key(&id)
     }
 
-    /// Whether the node's disk explains its exit. A store stays failed after its disk recovers.
+    /// Whether a disk fault explains why the node exited. Past faults count too, because a node's
+    /// storage stays failed after its disk recovers.
     pub(crate) fn disk_explains_exit(&self, id: u64) -> bool {
         self.is_faulty(id) || self.failed_disks.contains(&id)
     }
 
-    /// Sets the error of a node's clock.
+    /// Sets the offset of a node's clock from the true time.
     pub(crate) fn set_offset(&self, id: u64, offset_ms: i64) {
         self.shared
             .note(&format!("clock of node {id}: {offset_ms} ms"));

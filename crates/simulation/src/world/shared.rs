@@ -8,7 +8,7 @@ use consensus::Node;
 use domain::topology::cluster::Founding;
 use domain::{State, UnixMs};
 
-use super::{EPOCH_MS, Theme, all};
+use super::{EPOCH_MS, Scenario, Theme, all};
 use crate::client::ClientRecord;
 use crate::operator::OperatorState;
 use crate::people;
@@ -19,14 +19,16 @@ use crate::world::trace::Trace;
 pub(crate) struct Shared {
     pub(super) founding: Mutex<Founding>,
     theme: Theme,
+    scenario: Option<Scenario>,
     pub(super) now_ms: AtomicU64,
-    /// The total time skipped for all hosts.
+    /// The total time by which the simulation has jumped all clocks forward.
     skipped_ms: AtomicU64,
     pub(super) offsets_ms: BTreeMap<u64, Arc<AtomicI64>>,
     pub(super) running: Mutex<BTreeMap<u64, Node>>,
     /// The nodes whose process exited by itself, with the reason.
     pub(super) ended: Mutex<BTreeMap<u64, String>>,
-    /// The nodes whose process exited in order to restart under a new id.
+    /// The nodes whose process exited in order to restart under a new node id, after being
+    /// replaced.
     pub(super) pending_restarts: Mutex<BTreeSet<u64>>,
     record: Mutex<ClientRecord>,
     operators: Mutex<OperatorState>,
@@ -43,10 +45,16 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Shared {
-    pub(super) fn new(founding: Founding, theme: Theme, trace: Trace) -> Self {
+    pub(super) fn new(
+        founding: Founding,
+        theme: Theme,
+        scenario: Option<Scenario>,
+        trace: Trace,
+    ) -> Self {
         Self {
             founding: Mutex::new(founding),
             theme,
+            scenario,
             now_ms: AtomicU64::default(),
             skipped_ms: AtomicU64::default(),
             offsets_ms: all().map(|id| (id, Arc::default())).collect(),
@@ -105,6 +113,16 @@ impl Shared {
         self.theme
     }
 
+    pub(crate) fn scenario(&self) -> Option<Scenario> {
+        self.scenario
+    }
+
+    /// Whether every node's clock shows the true simulated time.
+    pub(crate) fn clocks_are_right(&self) -> bool {
+        let mut offsets = self.offsets_ms.values();
+        offsets.all(|offset| offset.load(Ordering::Relaxed) == 0)
+    }
+
     /// Returns the true simulated time, without any node's clock error.
     pub(crate) fn time(&self) -> UnixMs {
         UnixMs(EPOCH_MS + self.now_ms() + self.skipped_ms())
@@ -123,7 +141,7 @@ impl Shared {
         }
     }
 
-    /// Returns the error of a node's clock, in milliseconds.
+    /// Returns the offset of a node's clock from the true time, in milliseconds.
     pub(crate) fn offset_of(&self, id: u64) -> Arc<AtomicI64> {
         self.offsets_ms.get(&id).cloned().unwrap_or_default()
     }
@@ -155,12 +173,12 @@ impl Shared {
         self.quiet.load(Ordering::Relaxed)
     }
 
-    /// Returns the running nodes, by slot.
+    /// Returns the running nodes, by machine number (1 to 6).
     pub(crate) fn nodes(&self) -> BTreeMap<u64, Node> {
         lock(&self.running).clone()
     }
 
-    /// Returns the main line's state at the most advanced running node.
+    /// Returns the main line's state from the running node with the latest epoch and applied entry.
     pub(crate) fn latest(&self) -> Option<Arc<State>> {
         let nodes = self.nodes();
         let known = nodes.values().map(|node| node.main());

@@ -178,6 +178,7 @@ mod tests {
             from: UnixMs(1_686_398_400_000),
             until: UnixMs(1_686_420_000_000),
             runs: 1,
+            participants: BTreeSet::new(),
         }));
         assert_eq!(shown(&act, "from"), "2023-06-10 20:00:00+08:00");
         assert_eq!(shown(&act, "until"), "2023-06-11 02:00:00+08:00");

@@ -43,15 +43,9 @@ impl Mailbox {
 
     /// Waits for the next mail of this kind to this address, and returns its code.
     pub async fn code(&mut self, to: &str, kind: &str) -> Result<String, Failure> {
-        let sent_to = server::mail::address::wire_form(to).map(|address| address.to_string());
         let mut poller = Poller::new(MAIL_TIMEOUT, POLL_INTERVAL);
         while poller.tick().await {
-            let found = self.take_unread().into_iter().rev().find_map(|mail| {
-                (Some(mail.to) == sent_to && mail.kind == kind)
-                    .then_some(mail.code)
-                    .flatten()
-            });
-            if let Some(code) = found {
+            if let Some((_, code)) = self.take_code(Some(to), kind) {
                 return Ok(code);
             }
         }
@@ -59,6 +53,19 @@ impl Mailbox {
             "no {kind} mail reached {to} within {} s",
             MAIL_TIMEOUT.as_secs()
         )))
+    }
+
+    /// Returns the recipient and code of the latest unread mail of this kind to this address, or
+    /// to anyone if `to` is `None`. Marks all mail as read.
+    pub fn take_code(&mut self, to: Option<&str>, kind: &str) -> Option<(String, String)> {
+        let sent_to = match to {
+            Some(to) => Some(server::mail::address::wire_form(to)?.to_string()),
+            None => None,
+        };
+        let mails = self.take_unread().into_iter().rev();
+        mails
+            .filter(|mail| mail.kind == kind && sent_to.as_ref().is_none_or(|to| *to == mail.to))
+            .find_map(|mail| Some((mail.to, mail.code?)))
     }
 
     /// Returns the unread codes, keyed by recipient and kind.
@@ -119,6 +126,27 @@ impl Mail {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_later_mail_to_another_person_is_not_taken() {
+        let folder = tempfile::tempdir().unwrap();
+        for (name, to) in [("1", "lee"), ("2", "wong")] {
+            let text = format!(
+                "To: {to}@harbour.example\r\nX-Tidemark-Kind: login-code\r\n\r\nCode: {name}\r\n"
+            );
+            fs::write(folder.path().join(format!("{name}.eml")), text).unwrap();
+        }
+        let code_for = |to: &str| {
+            let mut mailbox = Mailbox {
+                folders: vec![folder.path().to_owned()],
+                seen: BTreeSet::new(),
+            };
+            let found = mailbox.take_code(Some(to), "login-code");
+            found.map(|(_, code)| code)
+        };
+        assert_eq!(code_for("lee@harbour.example").as_deref(), Some("1"));
+        assert_eq!(code_for("chan@harbour.example"), None);
+    }
 
     #[test]
     fn recipient_kind_and_code_are_parsed() {

@@ -26,12 +26,23 @@ pub fn set_zone(name: &str) {
     }
 }
 
+/// Shows times in UTC, for a file that does not name its cluster's zone.
+pub fn use_utc() {
+    set_zone("UTC");
+}
+
 /// Formats a time with its offset, as `2023-06-10 18:00:00+08:00`.
 pub fn format(at: UnixMs) -> String {
     if at == UnixMs::NEVER {
         return "never".to_owned();
     }
     zone().format(at)
+}
+
+/// Converts the times in a text that were written where the zone is not known.
+pub(super) fn localise(text: &str) -> String {
+    let zone = ZONE.read().unwrap_or_else(PoisonError::into_inner);
+    zone.localise(text)
 }
 
 /// A date and time from the command line, such as `2023-06-10 18:00`.

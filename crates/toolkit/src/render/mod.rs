@@ -103,7 +103,7 @@ impl Output {
         text: impl FnOnce() -> String,
     ) -> Result<(), Failure> {
         let text = match self.format {
-            Format::Table | Format::Csv => lines(&text()).into_owned(),
+            Format::Table | Format::Csv => readable(&text()),
             Format::Json => json(serde_json::to_string_pretty(document))?,
         };
         print_line(&text);
@@ -113,7 +113,7 @@ impl Output {
     /// Prints a progress line to stdout. Prints nothing for JSON and CSV output.
     pub fn progress(self, text: &str) {
         match self.format {
-            Format::Table => print_line(&lines(text)),
+            Format::Table => print_line(&readable(text)),
             Format::Json | Format::Csv => {}
         }
     }
@@ -130,7 +130,7 @@ impl Output {
         let text = if self.json() {
             json(serde_json::to_string(document))?
         } else {
-            lines(&text()).into_owned()
+            readable(&text())
         };
         print_line(&text);
         Ok(())
@@ -138,7 +138,7 @@ impl Output {
 
     /// Replaces the screen's content with the text. Without a terminal, appends it.
     pub fn redraw(self, text: &str) {
-        let text = lines(text);
+        let text = readable(text);
         if io::stdout().is_terminal() {
             print_line(&overwriting(&text));
         } else {
@@ -156,7 +156,7 @@ impl Output {
 
     /// Prints a message to stderr.
     pub fn note(self, text: &str) {
-        logging::write_stderr(&terminated(&lines(text)));
+        logging::write_stderr(&terminated(&readable(text)));
     }
 
     /// Prints a progress line each time a long list passes a multiple of `COUNTED_EACH` rows.
@@ -274,6 +274,11 @@ fn escape_where(
 /// Escapes a character for display, as `\u{1b}`.
 fn escaped(letter: char) -> String {
     letter.escape_default().to_string()
+}
+
+/// Prepares a text for people: times in the cluster's zone, and no misleading characters.
+fn readable(text: &str) -> String {
+    local_time::localise(&lines(text))
 }
 
 /// Escapes control and bidirectional characters, except line ends and tabs.

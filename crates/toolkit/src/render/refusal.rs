@@ -213,6 +213,10 @@ fn known(reason: &str) -> Option<(Exit, &'static str)> {
         "SESSION_CLOSED" | "OUTSIDE_SESSION" => {
             refused("see when a session opens: tidemark calendar show")
         }
+        "CODES_PAUSED" => refused("wait that long, then run the command again with a new code"),
+        "DRILL_LOGIN_ONLY" => {
+            refused("use a caller that is not registered for drills; see tidemark caller list")
+        }
         "CENTRE_NOT_SERVING" => refused(
             "find the serving centre with tidemark status, and choose one of its nodes with --node",
         ),

@@ -6,7 +6,7 @@ use evidence::markdown::markdown_document;
 use proto::operator::v1::{Change, Evidence, PlanStage, Session};
 use serde_json::json;
 
-use super::sessions::{answered, change};
+use super::sessions::{answered, change, stage_text};
 use super::wire::{self, log_position};
 use super::{Table, unplanned};
 use crate::exit::{Exit, Failure, file_failure};
@@ -28,7 +28,9 @@ pub fn write_files(folder: &Path, session: &str, evidence: &Evidence) -> Result<
 
 /// Fails with exit code 6 if the session's evidence or some of its changes are lost.
 pub fn require_complete(session: &str, evidence: &Evidence) -> Result<(), Failure> {
-    let stage = evidence.session.as_ref().map(Session::stage);
+    // A shadow drill changes nothing that could be lost.
+    let pausing = evidence.session.as_ref().filter(|session| !session.shadow);
+    let stage = pausing.map(Session::stage);
     if stage == Some(PlanStage::Abandoned) && !evidence.not_available.is_empty() {
         let what = format!("{session}: {}", evidence.not_available);
         return Err(Failure::new(Exit::Loss, what));
@@ -66,6 +68,7 @@ pub fn document(session: &str, evidence: &Evidence) -> serde_json::Value {
         "audit": { "head": evidence.audit_head, "count": evidence.audit_count },
         "rolled_over_at": wire::local(evidence.rolled_over_time.as_ref()),
         "gap_accepted": evidence.gap_accepted,
+        "ending": evidence.session.as_ref().map(|session| &session.ending),
         "not_available": evidence.not_available,
         "forgotten": evidence.forgotten.iter().map(change).collect::<Vec<_>>(),
         "forgotten_count": evidence.forgotten_count,
@@ -82,6 +85,19 @@ pub fn document(session: &str, evidence: &Evidence) -> serde_json::Value {
 
 /// The report as text.
 pub fn text(session: &str, evidence: &Evidence) -> String {
+    let ended = evidence.session.as_ref();
+    let ended = ended.filter(|found| !found.ending.is_empty() && evidence.closed_time.is_none());
+    if let Some(ended) = ended {
+        let (stage, reason) = (stage_text(ended), &ended.ending_reason);
+        let why = match evidence.not_available.as_str() {
+            "" => "no branch ran",
+            why => why,
+        };
+        return format!(
+            "# Session {session}\n\nStage: {stage}\nReason: {reason}\n\n\
+             The session's changes are not available: {why}"
+        );
+    }
     let boundary = evidence.boundary.clone().unwrap_or_default();
     let mut text = format!(
         "# Session {session}\n\nBoundary {}, digest {}\nClosed {}, rolled over {}\n\

@@ -1,7 +1,7 @@
 //! Converts sessions and discarded changes from API messages to report rows.
 
 use evidence::rows::{Answered, Change, SessionRow};
-use proto::operator::v1::{Answer, Evidence, MustRepeat, SessionEntry};
+use proto::operator::v1::{Answer, Evidence, MustRepeat, Session, SessionEntry};
 
 use crate::render::{Table, wire};
 
@@ -17,6 +17,33 @@ pub fn session_row(entry: &SessionEntry) -> Option<SessionRow> {
         source: session.source.clone(),
         stage: wire::stage(session.stage).to_owned(),
     })
+}
+
+/// The session's stage in words, with the way in which it ended, and whether it is a shadow drill.
+pub fn stage_text(session: &Session) -> String {
+    let stage = match session.ending.as_str() {
+        "missed" => "missed",
+        "cancelled" => "cancelled",
+        "fenced" => "abandoned (secondary fenced)",
+        "split-brain" => "abandoned (split brain accepted)",
+        _ => wire::stage(session.stage),
+    };
+    match session.shadow {
+        true => format!("{stage} (shadow drill)"),
+        false => stage.to_owned(),
+    }
+}
+
+/// The operators who approved opening the session, and those whose approvals no longer count.
+pub fn approvers_text(entry: &SessionEntry) -> String {
+    let valid = match entry.approvers.as_slice() {
+        [] => "nobody".to_owned(),
+        names => names.join(", "),
+    };
+    match entry.lapsed_approvers.as_slice() {
+        [] => valid,
+        names => format!("{valid} (no longer valid: {})", names.join(", ")),
+    }
 }
 
 /// A change as the report shows it.

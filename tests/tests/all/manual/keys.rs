@@ -146,25 +146,25 @@ fn node_code() -> String {
 }
 
 #[test]
-fn every_node_key_is_documented() {
+fn every_node_config_key_is_documented() {
     let keys = serde_names(&node_code());
     assert_documented(&keys, 53, &section(CONFIGURATION, "The node"));
 }
 
 #[test]
-fn every_policy_key_is_documented() {
+fn every_policy_config_key_is_documented() {
     let keys = serde_names(&code("domain/src/access/policy.rs"));
     assert_documented(&keys, 21, &section(CONFIGURATION, "The policy"));
 }
 
 #[test]
-fn every_profile_key_is_documented() {
+fn every_cli_profile_key_is_documented() {
     let keys = serde_names(&code("toolkit/src/profile.rs"));
     assert_documented(&keys, 17, &section(CONFIGURATION, "Profiles"));
 }
 
 #[test]
-fn every_drill_key_and_action_is_documented() {
+fn every_key_and_action_of_a_drill_file_is_documented() {
     let source =
         code("drill/src/scenario/file/mod.rs") + &code("drill/src/scenario/file/action.rs");
     let text = section(CONFIGURATION, "Drill files");
@@ -188,7 +188,7 @@ fn every_import_column_is_documented() {
 }
 
 #[test]
-fn a_key_added_to_the_source_is_reported() {
+fn docs_check_reports_a_config_key_that_was_added_only_to_the_source() {
     let added = "struct Hashing {
     #[serde(
         default,
@@ -202,7 +202,7 @@ fn a_key_added_to_the_source_is_reported() {
 }
 
 #[test]
-fn a_key_removed_from_the_page_is_reported() {
+fn docs_check_reports_a_config_key_that_was_removed_from_the_manual() {
     let text = section(CONFIGURATION, "The node")
         .replace("`anchors.back`", "")
         .replace("`fence_hook`", "");

@@ -100,7 +100,7 @@ fn every_relative_link_resolves() {
 }
 
 #[test]
-fn every_page_named_in_code_exists() {
+fn every_docs_page_that_the_code_mentions_exists() {
     let (mut count, mut broken) = (0, Vec::new());
     for (path, text) in text_files(&["crates", "proto", "scripts", "tests", "deploy"]) {
         let references = page_references(&text);
@@ -113,7 +113,7 @@ fn every_page_named_in_code_exists() {
 }
 
 #[test]
-fn broken_links_and_anchors_are_reported() {
+fn link_check_reports_broken_links_and_anchors() {
     let page = "# A node's `disk`
 [ok](mail.md#monitoring), [ok](#a-nodes-disk), [ok](../deploy), [web](https://a.example/b)
 [file](absent.md), [`anchor`](mail.md#absent), [own](#comment), `[code](span.md)`
@@ -126,7 +126,7 @@ fn broken_links_and_anchors_are_reported() {
 }
 
 #[test]
-fn a_missing_page_named_in_code_is_reported() {
+fn link_check_reports_a_missing_docs_page_that_the_code_mentions() {
     // Built from parts, because this file is checked too.
     let absent = ["docs", "absent.md"].join("/");
     let text = format!("// See docs/mail.md, and `{absent}`.\n# Or docs/mail.md#monitoring.");

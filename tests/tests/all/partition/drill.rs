@@ -53,8 +53,8 @@ pub(super) async fn while_the_primary_is_cut_off(cluster: &Cluster) {
     for operator in [1, 2] {
         settled(|| cluster.approve(operator)).await.unwrap();
     }
-    cluster.at("2023-06-10 22:00").await;
     wait_until_healthy(cluster, "both centres have the approvals").await;
+    cluster.at("2023-06-10 22:00").await;
     link(&["cut", "both"]);
     open_unplanned_session(cluster).await;
     cluster.send_to(WEST);

@@ -43,7 +43,7 @@ async fn one_administrator_creates_a_user_and_another_approves_with_a_step_up() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_suspension_is_immediate_reviewed_and_audited_within_the_firm() {
+async fn suspension_by_one_administrator_is_immediate_and_can_be_reviewed_by_another() {
     let site = Box::pin(Site::start()).await;
     for person in [&CHEUNG, &SIT, &WONG] {
         site.cluster.sets_up_app(person).await;

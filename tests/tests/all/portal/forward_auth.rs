@@ -8,7 +8,7 @@ use super::{APPLICATION, Site};
 const CHECK: &str = "/forward-auth/online";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn forward_auth_admits_only_logins_whose_business_functions_are_available() {
+async fn reverse_proxy_auth_check_admits_production_logins_but_not_test_session_logins() {
     let site = Box::pin(Site::start()).await;
     site.cluster.sets_up_app(&WONG).await;
     let test_login = site.logged_in(&WONG).await;

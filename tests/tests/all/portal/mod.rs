@@ -2,6 +2,7 @@
 
 mod browser;
 mod console;
+mod drills;
 mod forward_auth;
 mod robustness;
 mod users;
@@ -30,9 +31,13 @@ struct Instance {
 
 impl Instance {
     async fn start(cluster: &Cluster) -> Self {
+        let nodes = portal::config::connect(&cluster.profile_path(), Some("web-1"), None).unwrap();
+        Self::start_with(cluster, nodes).await
+    }
+
+    async fn start_with(cluster: &Cluster, nodes: portal::Cluster) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let nodes = portal::config::connect(&cluster.profile_path(), Some("web-1"), None).unwrap();
         let ids = nodes.request_ids().clone();
         let keys = CookieKeys::parse(&"ab".repeat(32)).unwrap();
         let mut config = Config::new(address, "http://localhost".parse().unwrap(), nodes, keys);

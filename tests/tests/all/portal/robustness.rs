@@ -1,6 +1,7 @@
 //! Tests the portal with double clicks, tabs, the back button, forged forms and several instances.
 
 use tests::cast::{OTP, WONG};
+use tests::cluster::until;
 
 use super::{Instance, Site};
 
@@ -11,7 +12,7 @@ async fn site_with_wong() -> Site {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_double_click_logs_in_once_and_revokes_nothing() {
+async fn submitting_the_login_form_twice_creates_one_login_and_does_not_revoke_it() {
     let site = site_with_wong().await;
     let other_instance = Instance::start(&site.cluster).await;
     let browser = site.browser();
@@ -39,7 +40,7 @@ async fn a_double_click_logs_in_once_and_revokes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tabs_have_independent_logins_and_the_back_button_shows_no_error() {
+async fn logins_started_in_two_browser_tabs_do_not_interfere_with_each_other() {
     let site = site_with_wong().await;
     let browser = site.browser();
     let first_tab = site.begin_login(&browser, &WONG, OTP).await;
@@ -76,7 +77,7 @@ async fn an_expired_login_leads_back_to_the_password_form() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_login_moves_between_instances_and_survives_a_restart() {
+async fn login_started_on_one_portal_instance_can_be_completed_on_another() {
     let mut site = site_with_wong().await;
     let browser = site.browser();
     let form = site.begin_login(&browser, &WONG, OTP).await;
@@ -93,7 +94,7 @@ async fn a_login_moves_between_instances_and_survives_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn forged_forms_and_forwarded_card_links_change_nothing() {
+async fn cross_site_forms_and_card_login_links_from_another_browser_have_no_effect() {
     let site = site_with_wong().await;
     let browser = site.logged_in(&WONG).await;
     let own = browser.get("/account").await;
@@ -140,6 +141,22 @@ async fn a_wrong_password_and_an_unknown_user_get_the_same_message() {
         let page = site.finish_login(&browser, &form, &WONG).await;
         page.assert_has("The user ID, password or one-time password is not correct");
         assert_eq!(page.url, form.url);
+    }
+    site.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_landing_page_shows_an_interruption_while_the_primary_is_down() {
+    let mut site = Box::pin(Site::start()).await;
+    let browser = site.browser();
+    browser.get("/").await.assert_has("tag good");
+    site.cluster.stop_together(&[1, 2, 3]).await;
+    let page = until("the page shows the interruption", async || {
+        Some(browser.get("/").await).filter(|page| page.body.contains("is interrupted"))
+    })
+    .await;
+    for claim in ["tag good", "It opens at"] {
+        assert!(!page.body.contains(claim), "{}", page.body);
     }
     site.end().await;
 }

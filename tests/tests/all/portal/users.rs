@@ -5,7 +5,7 @@ use tests::cast::{APP, CARD, LEE, OTP, OTP_S2, WONG};
 use super::Site;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_user_sets_up_an_app_logs_in_changes_the_password_and_logs_out() {
+async fn user_can_set_up_an_authenticator_log_in_change_the_password_and_log_out() {
     let site = Box::pin(Site::start()).await;
     let browser = site.browser();
     let landing = browser.get("/").await;
@@ -80,7 +80,7 @@ async fn a_user_sets_up_an_app_logs_in_changes_the_password_and_logs_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pasted_mailed_code_logs_in_and_pages_are_in_the_chosen_language() {
+async fn emailed_code_pasted_with_stray_spaces_logs_in_on_the_chinese_pages() {
     let site = Box::pin(Site::start()).await;
     site.cluster.sets_up_mail(&LEE).await;
     let browser = site.browser();
@@ -103,7 +103,7 @@ async fn a_pasted_mailed_code_logs_in_and_pages_are_in_the_chosen_language() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_portal_follows_a_drill_to_the_secondary_and_shows_the_banner() {
+async fn portal_warns_during_a_drill_that_changes_will_be_discarded() {
     let site = Box::pin(Site::start()).await;
     site.cluster.sets_up_app(&WONG).await;
     let at_primary = site.logged_in(&WONG).await;

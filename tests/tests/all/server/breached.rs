@@ -87,7 +87,7 @@ async fn s18_breached_password_is_rejected_as_a_new_password() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn s18_node_does_not_start_with_an_insecure_or_invalid_list() {
+async fn s18_node_does_not_start_if_the_breached_password_list_is_invalid_or_writable_by_others() {
     for (mode, text, expected) in [
         (0o622, list(), "is writable by other users"),
         (0o600, "password\n".to_owned(), "SHA-1"),

@@ -43,7 +43,7 @@ impl Subscriber for Log {
 }
 
 #[test]
-fn card_is_fully_verified_even_for_an_unknown_user_id_s23() {
+fn card_signature_is_verified_even_for_an_unknown_user_id_s23() {
     let log = Log::default();
     let subscriber = log.clone();
     // Only this runtime's threads log here, because another test sets the global subscriber.

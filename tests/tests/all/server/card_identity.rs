@@ -14,7 +14,7 @@ use super::support::{
 const PASSWORD: &str = "ferry pier seven";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_card_logs_in_by_issuer_and_serial_and_the_audit_explains_a_rejection() {
+async fn card_can_be_identified_by_certificate_issuer_and_serial_instead_of_its_subject() {
     let mut cluster = Cluster::prepared(Shape::TwoCentres);
     cluster.configure("card_identity = \"issuer-and-serial\"", "");
     cluster.start_prepared().await;

@@ -144,7 +144,7 @@ impl Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn card_proof_is_single_use_expires_and_is_bound_to_its_login_s35() {
+async fn proof_from_the_card_tls_handshake_works_once_and_briefly_and_only_for_its_own_login_s35() {
     let it = Fixture::start().await;
     let card = issue_card(&it.cluster, "K1");
     for version in rustls::ALL_VERSIONS {
@@ -188,7 +188,7 @@ async fn card_proof_is_single_use_expires_and_is_bound_to_its_login_s35() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn failed_card_login_returns_an_error_page_and_no_proof_s36() {
+async fn failed_card_tls_authentication_returns_an_error_page_and_no_login_proof_s36() {
     let it = Fixture::start().await;
     let (card, stranger) = (
         issue_card(&it.cluster, "K1"),
@@ -266,7 +266,7 @@ async fn failed_card_login_returns_an_error_page_and_no_proof_s36() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_card_listener_does_not_reveal_whether_an_account_exists_s23() {
+async fn card_login_endpoint_does_not_reveal_whether_an_account_exists_s23() {
     let it = Fixture::start().await;
     let browser = it.holder(&issue_card(&it.cluster, "K1"));
     let (_, known) = it.begin("KAY01").await;

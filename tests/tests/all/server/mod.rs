@@ -9,6 +9,7 @@ mod node;
 mod password;
 mod policy;
 mod probes;
+mod readiness;
 mod reload;
 mod revocation;
 mod revocation_fetch;

@@ -32,7 +32,7 @@ async fn refused_login(cluster: &Cluster, client_address: &str) -> Status {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn node_reports_status_rejects_early_logins_and_separates_its_listeners() {
+async fn front_end_port_serves_login_rpcs_but_not_operator_rpcs() {
     let cluster = Cluster::small(Shape::OneNode).await;
     let status = cluster.status(1).await;
     assert_eq!(status.node_id, 1);
@@ -108,7 +108,7 @@ async fn events(cluster: &Cluster, line: &str) -> Vec<AuditEvent> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn logins_outside_a_session_are_durably_counted_in_the_local_audit_only() {
+async fn logins_outside_a_session_are_counted_in_the_local_audit_log_and_not_replicated() {
     let mut cluster = Cluster::small(Shape::OneNode).await;
     for address in ["192.0.2.1", "192.0.2.7", "192.0.2.1"] {
         until("the login gets SESSION_CLOSED", async || {
@@ -139,7 +139,7 @@ async fn logins_outside_a_session_are_durably_counted_in_the_local_audit_only() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wrong_key_file_is_rejected_even_without_a_data_folder() {
+async fn node_rejects_the_wrong_key_file_even_on_its_first_start() {
     let mut cluster = Cluster::prepared(Shape::OneNode);
     let ours = std::fs::read(cluster.key_file(1)).unwrap();
     let entropy = credential::SystemEntropy::new();
@@ -169,7 +169,7 @@ fn retitle(cluster: &Cluster, node: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn founding_file_that_differs_from_the_data_folder_is_rejected() {
+async fn node_refuses_to_start_if_its_bootstrap_file_differs_from_the_one_in_its_data_folder() {
     let mut cluster = Cluster::small(Shape::OneNode).await;
     cluster.stop_node(1).await;
     retitle(&cluster, 1);
@@ -181,7 +181,7 @@ async fn founding_file_that_differs_from_the_data_folder_is_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_node_fails_if_its_founding_file_differs_from_the_cluster() {
+async fn new_node_fails_if_its_bootstrap_file_differs_from_that_of_the_cluster() {
     let mut cluster = Cluster::prepared(Shape::TwoCentres);
     cluster.start_node(1).await.unwrap();
     retitle(&cluster, WEST);

@@ -116,7 +116,7 @@ async fn hash_above_the_cost_limit_or_of_an_unknown_kind_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn passwords_with_foreign_hashes_work_before_and_after_the_rehash_s21() {
+async fn imported_password_hashes_of_other_algorithms_work_before_and_after_rehashing_s21() {
     let long = "long ".repeat(80);
     let cases = [
         (SALTED_SHA, "abc"),
@@ -157,7 +157,7 @@ async fn passwords_with_foreign_hashes_work_before_and_after_the_rehash_s21() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn foreign_hash_is_refused_until_the_rules_are_raised() {
+async fn importing_a_hash_of_another_algorithm_is_rejected_until_all_nodes_are_upgraded() {
     let mut cluster = Cluster::prepared(Shape::TwoCentres);
     let path = cluster.node_file(EAST, "founding.json");
     let mut founding: serde_json::Value =

@@ -51,7 +51,7 @@ async fn assert_error(cluster: &Cluster, reason: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_standby_and_a_node_outside_business_hours_are_ready_but_not_serving() {
+async fn probes_report_a_secondary_node_or_a_node_outside_a_session_as_ready_but_not_serving() {
     let cluster = Cluster::small(Shape::TwoCentres).await;
     for node in [1, 2] {
         probe(&cluster, node, "/livez", 200, "alive").await;
@@ -93,7 +93,7 @@ async fn an_expired_certificate_in_the_chain_fails_the_probes_and_sets_the_metri
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn line_clock_hours_ahead_is_reported_by_probes_metrics_and_status() {
+async fn cluster_clock_that_is_hours_ahead_is_reported_by_probes_metrics_and_status() {
     let mut cluster = Cluster::prepared(Shape::OneNode);
     cluster
         .machine_clock(1)

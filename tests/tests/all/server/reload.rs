@@ -58,7 +58,7 @@ async fn reports_renewed(cluster: &Cluster, name: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_anchors_apply_to_new_connections_and_to_cards() {
+async fn reloaded_trust_anchors_apply_to_new_connections_and_to_card_logins() {
     let cluster = Cluster::small(Shape::OneNode).await;
     let established = cluster.dial_operator(1, 1);
     assert!(responds(established.clone()).await);
@@ -77,7 +77,7 @@ async fn new_anchors_apply_to_new_connections_and_to_cards() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn peers_reach_each_other_after_their_authority_is_replaced() {
+async fn nodes_reconnect_after_the_peer_ca_is_replaced() {
     let mut cluster = Cluster::small(Shape::TwoCentres).await;
     let authority = Authority::create("next", VALID).unwrap();
     cluster.write_node_files("anchors/peer.pem", authority.certificate_pem());
@@ -103,7 +103,7 @@ async fn peers_reach_each_other_after_their_authority_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn failed_reload_names_the_bad_file_and_changes_nothing() {
+async fn failed_certificate_reload_names_the_bad_file_and_changes_nothing() {
     let cluster = Cluster::small(Shape::OneNode).await;
     let other = Authority::create("other", VALID).unwrap();
     // If any part of a failed reload applied, this file would lock the operator out.

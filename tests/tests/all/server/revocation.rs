@@ -55,7 +55,7 @@ fn serials(card: &SoftwareCard, anchor: &Authority) -> Vec<Serial> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn revocation_list_affects_only_its_own_cards_and_intermediates_s36() {
+async fn crl_revokes_only_the_cards_and_intermediate_cas_that_its_own_ca_issued_s36() {
     let mut cluster = Cluster::prepared(Shape::TwoCentres);
     let root = Authority::create_root("later card CA", VALID).unwrap();
     let issuing = root.create_intermediate("later issuing CA", VALID).unwrap();

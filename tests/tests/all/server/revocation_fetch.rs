@@ -128,7 +128,7 @@ fn list(authority: &Authority, number: u64) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_newer_list_is_stored_once_and_a_failure_is_counted_until_the_server_recovers() {
+async fn crl_download_stores_only_newer_crls_and_counts_an_older_one_as_a_failure() {
     let mut cluster = Cluster::prepared(Shape::OneNode);
     let server = ListServer::start(None, &list(&cluster.card_authority(), 7)).await;
     start(&mut cluster, &[&server.url], "").await;
@@ -151,7 +151,7 @@ async fn a_newer_list_is_stored_once_and_a_failure_is_counted_until_the_server_r
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unacceptable_responses_are_counted_and_store_nothing() {
+async fn invalid_crl_downloads_are_counted_as_failures_and_store_nothing() {
     let mut cluster = Cluster::prepared(Shape::OneNode);
     let cards = &cluster.card_authority();
     let dated = |not_before, not_after| {
@@ -199,7 +199,7 @@ async fn unacceptable_responses_are_counted_and_store_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn der_list_of_an_intermediate_ca_is_fetched_over_https() {
+async fn der_encoded_crl_of_an_intermediate_ca_is_fetched_over_https() {
     let mut cluster = Cluster::prepared(Shape::OneNode);
     let root = Authority::create_root("root", VALID).unwrap();
     let issuing = root.create_intermediate("issuing", VALID).unwrap();
@@ -214,7 +214,7 @@ async fn der_list_of_an_intermediate_ca_is_fetched_over_https() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_branch_gets_a_list_only_when_the_main_line_is_unreachable() {
+async fn downloaded_crl_is_stored_on_the_branch_only_if_the_main_line_is_unreachable() {
     let mut cluster = Cluster::prepared(Shape::TwoCentres);
     let server = ListServer::start(None, &list(&cluster.card_authority(), 1)).await;
     start(&mut cluster, &[&server.url], "").await;

@@ -74,7 +74,7 @@ async fn two_suspended(cluster: &Cluster) -> PreviewRolloverResponse {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rejected_rollover_repeats_nothing_and_waived_items_cannot_be_repeated_later() {
+async fn rollover_with_one_invalid_answer_applies_none_of_its_must_repeat_items() {
     let cluster = Cluster::small(Shape::TwoCentres).await;
     let preview = two_suspended(&cluster).await;
     let items: Vec<String> = preview
@@ -150,7 +150,7 @@ async fn suspended(cluster: &Cluster) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rollover_interrupted_between_two_items_repeats_only_the_remaining_item_i9() {
+async fn interrupted_rollover_resumes_without_applying_a_must_repeat_item_twice_i9() {
     let mut cluster = Cluster::small(Shape::TwoCentres).await;
     let preview = two_suspended(&cluster).await;
     repeated(&cluster, "U1").await;

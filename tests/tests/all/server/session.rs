@@ -30,7 +30,7 @@ async fn abandon(cluster: &Cluster, node: u64) -> Result<AbandonSessionResponse,
             request_id: cluster.id(),
             session: S2.to_owned(),
             reason: "the disks of west are gone".to_owned(),
-            validate_only: false,
+            ..AbandonSessionRequest::default()
         })
         .await
         .map(tonic::Response::into_inner)
@@ -62,7 +62,7 @@ async fn session_is_not_opened_at_an_unreachable_centre() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn session_can_be_abandoned_early_if_its_nodes_refused_the_branch() {
+async fn session_can_be_abandoned_early_if_the_secondary_nodes_refused_to_start_its_branch() {
     let cluster = Cluster::small(Shape::TwoCentres).await;
     let session = SessionId::parse(S2).unwrap();
     // Simulates a lost disk: the branch will not start on this node.
@@ -117,7 +117,7 @@ async fn session_with_running_branch_can_be_abandoned_only_after_its_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rollover_right_after_the_close_waits_for_the_branch_records() {
+async fn rollover_requested_right_after_the_session_closes_waits_for_the_branch_evidence() {
     let cluster = Cluster::small(Shape::TwoCentres).await;
     open(&cluster).await;
     wait_for_branch(&cluster).await;
@@ -195,7 +195,7 @@ async fn status_lists_the_lines_of_every_node_and_names_unreachable_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn setting_holidays_keeps_the_timetable_and_reports_every_invalid_line() {
+async fn setting_holidays_leaves_the_sessions_of_the_timetable_in_place() {
     let cluster = Cluster::small(Shape::TwoCentres).await;
     let mut client = CalendarServiceClient::new(cluster.dial_operator(1, EAST));
     let set = |holidays: &str| SetTimetableRequest {
@@ -225,7 +225,7 @@ async fn setting_holidays_keeps_the_timetable_and_reports_every_invalid_line() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn audit_listing_handles_invalid_and_extreme_page_sizes_and_tokens() {
+async fn audit_listing_handles_invalid_and_extreme_page_sizes_and_page_tokens() {
     let cluster = Cluster::small(Shape::TwoCentres).await;
     let mut client = AuditServiceClient::new(cluster.dial_operator(1, EAST));
     let mut list_page = async |page_size: i32, page_token: &str| {
@@ -394,7 +394,7 @@ async fn node_with_a_wrong_clock_rejects_even_reads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stopped_branch_fails_the_health_check_the_status_and_the_node() {
+async fn node_whose_branch_raft_group_stops_reports_itself_as_failed() {
     let cluster = Cluster::small(Shape::TwoCentres).await;
     open(&cluster).await;
     wait_for_branch(&cluster).await;

@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::support::{import_accounts, server_certificate};
 
 mod delivery;
-mod relay;
+pub(super) mod relay;
 
 use relay::{CONTENT, Fault, HANDSHAKE, ScriptedRelay};
 
@@ -102,7 +102,7 @@ async fn a_mail_server_that_is_down_or_hangs_up_delays_notices_and_loses_none() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rejected_recipient_is_retried_without_delaying_other_notices() {
+async fn email_to_a_rejected_recipient_is_retried_without_delaying_other_emails() {
     let (cluster, relay) = node_with_relay().await;
     relay.script(|event| match event {
         "RCPT TO:<u1@firm.example>" => Some(Fault::Reply("451 4.7.1 greylisted\r\n")),
@@ -119,7 +119,7 @@ async fn rejected_recipient_is_retried_without_delaying_other_notices() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn silent_connections_delay_neither_later_notices_nor_shutdown() {
+async fn hung_smtp_connections_delay_neither_later_notifications_nor_shutdown() {
     let (cluster, relay) = node_with_relay().await;
     relay.fail("RCPT", Fault::Silence);
     suspend(&cluster, &["U1", "U2"]).await;
@@ -135,7 +135,7 @@ async fn silent_connections_delay_neither_later_notices_nor_shutdown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_undeliverable_address_is_not_imported() {
+async fn import_rejects_an_account_with_an_undeliverable_email_address() {
     let cluster = Cluster::small(Shape::OneNode).await;
     let accounts = || cluster.node(1).lines().main().state().accounts_count();
     for address in ["陳@firm.example", "ida@firm", "ida@[192.0.2.1]"] {

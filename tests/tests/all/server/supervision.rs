@@ -16,7 +16,7 @@ async fn assert_stops_for_the_planted_task(cluster: Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn panic_in_a_node_task_fails_the_node() {
+async fn panic_in_a_background_task_of_the_node_stops_the_node() {
     let cluster = Cluster::small(Shape::OneNode).await;
     let tasks = cluster.node(1).lines().tasks();
     tasks.spawn("planted", async { panic!("planted") });
@@ -24,7 +24,7 @@ async fn panic_in_a_node_task_fails_the_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn panic_in_a_line_task_fails_the_node() {
+async fn panic_in_a_background_task_of_the_main_line_stops_the_node() {
     let cluster = Cluster::small(Shape::OneNode).await;
     let main = cluster.node(1).lines().main();
     main.tasks().spawn("planted", async { panic!("planted") });

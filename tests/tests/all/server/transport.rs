@@ -62,7 +62,7 @@ async fn gzip_is_accepted_up_to_the_message_limit_and_other_encodings_are_reject
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reflection_v1alpha_lists_the_services() {
+async fn grpc_server_reflection_v1alpha_lists_the_services() {
     let cluster = Cluster::small(Shape::OneNode).await;
     let mut client = ServerReflectionClient::new(cluster.dial_operator(1, 1));
     let request = ServerReflectionRequest {

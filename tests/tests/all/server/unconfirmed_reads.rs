@@ -98,7 +98,7 @@ async fn set_strict_mode(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unconfirmed_reads_return_local_state_and_are_flagged() {
+async fn read_that_cannot_reach_the_other_centre_returns_local_state_flagged_as_unconfirmed() {
     let mut cluster = Cluster::small(Shape::TwoCentres).await;
     set_strict_mode(&cluster).await;
     for node in [EAST, WEST] {

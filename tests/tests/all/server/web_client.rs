@@ -191,7 +191,7 @@ async fn a_grpc_web_client_of_another_origin_is_refused_and_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn client_address_comes_from_the_proxy_header_not_the_page_s13() {
+async fn grpc_web_client_address_comes_from_the_proxy_header_and_not_the_request_body_s13() {
     let cluster = started().await;
     let mut client = page(&cluster, PAGE).await;
     let begun = until("the session opens", async || {

@@ -118,7 +118,7 @@ fn top_level_modules_import_in_one_direction() {
 }
 
 #[test]
-fn the_import_check_finds_cycles_through_groups_and_re_exports() {
+fn import_check_finds_cycles_through_grouped_imports_and_re_exports() {
     let files = |low: &str| {
         [
             ("lib.rs", "\npub use high::inner::{Node, Other};"),
@@ -134,7 +134,7 @@ fn the_import_check_finds_cycles_through_groups_and_re_exports() {
 }
 
 #[test]
-fn only_the_node_imports_the_rpc_handlers() {
+fn only_the_node_and_simulation_modules_import_the_rpc_handlers() {
     let graph = imports(&crate_code("server"));
     let importers = graph.iter().filter(|(_, used)| used.contains("rpc"));
     let importers: Vec<&String> = importers.map(|(module, _)| module).collect();

@@ -115,7 +115,7 @@ async fn i6_fails_if_expiry_could_explain_the_token_rejections() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_drill_that_records_no_live_tokens_passes_and_reports_the_weaker_i6() {
+async fn a_drill_that_records_no_live_tokens_passes_but_has_not_tested_i6() {
     let report = play_steps(&[
         FIRST_LOGIN,
         UP_TO_BOUNDARY,
@@ -128,6 +128,7 @@ async fn a_drill_that_records_no_live_tokens_passes_and_reports_the_weaker_i6() 
     assert_eq!(report.severity(), None, "{}", failures(&report));
     let i6 = report.proofs.iter().find(|proof| proof.id == "I6").unwrap();
     assert!(i6.what.contains("possibly expired tokens"), "{i6:?}");
+    assert_eq!(i6.result, Verdict::NotTested);
     let anomalies = report.anomalies.join("\n");
     assert!(anomalies.contains("branch-tokens-live"), "{anomalies}");
 }

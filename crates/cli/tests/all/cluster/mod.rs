@@ -203,14 +203,15 @@ impl Cluster {
         fs::read_to_string(self.log_path(node)).unwrap_or_default()
     }
 
-    /// Waits until `status` succeeds on every running node. Returns false if a node exited because
-    /// its address is in use.
+    /// Waits until `status` finds nothing wrong on any running node, except a session that the test
+    /// has yet to open. Returns false if a node exited because its address is in use.
     pub fn ready(&mut self) -> bool {
         let nodes: Vec<u64> = self.running.keys().copied().collect();
         nodes.into_iter().all(|node| {
             wait::until_blocking(&format!("node {node} is ready"), DEADLINE, || {
                 let status = self.status(node, &[]);
-                if status.status.success() {
+                let unopened = "is due, but nobody has opened it\n";
+                if status.status.success() || code_and_text(&status).1.contains(unopened) {
                     return Ok(true);
                 }
                 let child = self.running.get_mut(&node).unwrap();

@@ -1,13 +1,16 @@
 //! Tests `drill start` against processes of the built binary.
 
+mod always_open;
 mod proofs;
 mod real_clock;
+mod shadow;
 
 use std::process::Command;
 
 use serde_json::Value;
 
 use crate::cluster::{Cluster, TIDEMARK};
+use crate::exit::DONE;
 
 /// Builds a `drill start` command that runs as the script `saturday`, in the cluster's folder.
 fn start(cluster: &Cluster, arguments: &[&str]) -> Command {
@@ -17,6 +20,13 @@ fn start(cluster: &Cluster, arguments: &[&str]) -> Command {
     let profile = cluster.path("scripts/saturday.profile.toml");
     command.env("TIDEMARK_PROFILE", profile);
     command
+}
+
+fn enable_canaries(cluster: &Cluster) {
+    for who in ["alice", "bob"] {
+        let enable = ["canary", "enable", "--reason", "drills", "--as", who];
+        cluster.expect(&enable, DONE, &[]);
+    }
 }
 
 /// The `report.json` in a work folder.

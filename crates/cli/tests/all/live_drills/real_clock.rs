@@ -69,10 +69,11 @@ fn operate(cluster: &Cluster, arguments: &[&str]) {
     assert!([DONE, LOSS].contains(&code), "{arguments:?}\n{output}");
 }
 
-fn grant(cluster: &Cluster, session: &str, operations: &[&str], runs: &str) {
+fn grant(cluster: &Cluster, session: Option<&str>, operations: &[&str], runs: &str) {
     let [from, until] =
         [local_time_in(0), local_time_in(TEST_MINUTES)].map(|(day, time)| format!("{day} {time}"));
-    let mut grant = vec!["script", "grant", "saturday", session, "--runs", runs];
+    let mut grant = vec!["script", "grant", "saturday", "--runs", runs];
+    grant.extend(session);
     grant.extend(["--from", &from, "--until", &until, "--reason", "a drill"]);
     for operation in operations.iter().chain(&["canary"]) {
         grant.extend(["--act", operation]);
@@ -85,7 +86,7 @@ fn grant(cluster: &Cluster, session: &str, operations: &[&str], runs: &str) {
 fn schedule(cluster: &Cluster, session: &str, open: &str) {
     let file = timetable(cluster.parent(), session, WEST);
     operate(cluster, &["calendar", "set", &file, "--reason", "a drill"]);
-    grant(cluster, session, &[open, "close", "rollover"], "3");
+    grant(cluster, Some(session), &[open, "close", "rollover"], "3");
 }
 
 /// A drill that is restarted whenever it exits, as a scheduler would do.
@@ -195,7 +196,7 @@ fn three_drills_pass_in_a_row_while_clients_work_and_processes_are_killed() {
     });
     grpc.wait_for_logins(&clients, EAST);
 
-    grant(&cluster, "day", &["switchover"], "2");
+    grant(&cluster, None, &["switchover"], "2");
     let mut drill = Drill::new("moved", &["--kind", "failover-and-return", "--to", WEST]);
     drill.kill_after(&mut cluster, "Set up the canary", 2);
     drill.kill_after(&mut cluster, "Switch over to west", 4);

@@ -1,8 +1,9 @@
 //! Copies the audit trails that this node lacks: earlier epochs of the main line, finished
-//! branches, and dropped records. Raft replicates none of them to a node that joins or returns.
+//! branches, and records that a promotion dropped. Raft sends none of them to a new or returning
+//! node.
 //!
-//! Earlier epochs and finalised branches are verified against heads in the replicated state. The
-//! state has no head for the other trails, so their source is trusted.
+//! For an earlier epoch or a branch with recorded evidence, the replicated state holds the trail's
+//! last hash, and the copy is verified against it. For the other trails, the source is trusted.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,13 +19,13 @@ use crate::cluster::{Error, Node, blocking};
 use crate::storage::audit::{MainHistory, history};
 use crate::storage::layout;
 
-/// How often the node checks whether a pass is due.
+/// How often the node checks whether it is time to look for missing audit records again.
 const POLL_EVERY: Duration = Duration::from_millis(250);
-/// The first pause after a pass that left something missing. It doubles up to `PAUSE_MAX`.
+/// The first pause after an attempt that left some records missing. It doubles up to `PAUSE_MAX`.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// The values that trigger an immediate pass when they change.
+/// When any of these values changes, the node looks for missing audit records at once.
 #[derive(PartialEq, Eq)]
 struct PassTrigger {
     epoch: u64,
@@ -52,7 +53,7 @@ impl PassTrigger {
     }
 }
 
-/// Keeps this node's trails complete, for as long as the node runs.
+/// Keeps copying the audit records that this node lacks, for as long as the node runs.
 pub(crate) async fn run(node: Node) {
     let (mut last, mut due, mut pause) = (None, Instant::now(), PAUSE_MIN);
     loop {
@@ -131,7 +132,7 @@ impl<'n> BackfillPass<'n> {
         }
     }
 
-    /// Copies the page of rows that ends where the stored history starts.
+    /// Copies the page of audit rows that comes just before the oldest row that this node stores.
     async fn page_before(&self, history: &MainHistory) -> Result<(), Error> {
         let end = history.start();
         let page_start = end.sequence.saturating_sub(PAGE.into());
@@ -155,7 +156,8 @@ impl<'n> BackfillPass<'n> {
         )))
     }
 
-    /// Copies the source's finished trails, except those whose head is in the replicated state.
+    /// Copies the source's finished trails, except those in `sealed`. The caller copies those, and
+    /// verifies them against the replicated state.
     async fn unsealed_trails(
         &self,
         source: TrailSource,
@@ -205,7 +207,7 @@ impl<'n> BackfillPass<'n> {
     }
 }
 
-/// Returns the longest run of rows that is hash-chained to `head`.
+/// Returns the longest run of rows whose hash chain is unbroken and ends at `head`.
 fn chain_ending_at(mut rows: Vec<Row>, mut head: Head) -> Vec<Row> {
     rows.retain(|row| row.sequence < head.sequence);
     let mut start = rows.len();
@@ -228,7 +230,7 @@ mod tests {
     use crate::storage::audit::tests::rows;
 
     #[test]
-    fn only_rows_that_chain_to_the_known_head_are_accepted() {
+    fn fetched_audit_rows_are_accepted_only_if_their_hash_chain_ends_at_the_known_hash() {
         let all = rows(8);
         assert_eq!(chain_ending_at(all.clone(), all[5].head()), all[..6]);
         assert_eq!(chain_ending_at(all[..5].to_vec(), all[5].head()), []);

@@ -13,14 +13,14 @@ use crate::cluster::{AuditTrails, Error, blocking};
 use crate::storage::audit::{Candidates, MainHistory, Selector, Trail, Trails};
 use crate::storage::{files, layout};
 
-/// A branch's trail whose head the main line has recorded.
+/// A closed branch's audit trail, as described by the evidence that the main line has recorded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SealedTrail {
     /// The branch that wrote the trail.
     pub line: LineRef,
     /// The sequence number of its first row.
     pub first: u64,
-    /// The head after its last row.
+    /// The end of its hash chain: the next sequence number and the last row's hash.
     pub head: Head,
     /// Whether operators rolled the session over before both centres had the rows.
     pub gap_accepted: bool,
@@ -34,14 +34,14 @@ impl SealedTrail {
     }
 }
 
-/// The rows of a branch, or of dropped records, in one folder.
+/// The audit rows stored in one folder: those of a branch, or those that a promotion dropped.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StoredTrail {
     /// The name of the folder.
     pub name: String,
     /// The sequence numbers that are stored, in order.
     pub ranges: Vec<Range<u64>>,
-    /// The head after the last stored row.
+    /// The end of the stored hash chain: the next sequence number and the last row's hash.
     pub head: Option<Head>,
     /// Why the folder cannot be read, if it cannot.
     pub damage: Option<String>,
@@ -100,13 +100,14 @@ impl<'n> TrailCatalog<'n> {
         self.audit.local.trails.clone()
     }
 
-    /// The head before the cluster's first row.
+    /// The point at which the cluster's audit chain starts. A restored cluster continues its
+    /// backup's.
     fn origin(self) -> Head {
         let restored = self.audit.local.founding().restored.as_ref();
         restored.map_or_else(Head::default, |restored| restored.backup.audit)
     }
 
-    /// The main line's history, as far as this node stores it.
+    /// The main line's audit history across all epochs, as far as this node stores it.
     ///
     /// # Errors
     /// `Branch` when the current epoch's trail is damaged.
@@ -148,8 +149,8 @@ impl<'n> TrailCatalog<'n> {
         blocking(move || history.search(from, &selector, limit).map_err(audit_error)).await
     }
 
-    /// The branch trails whose evidence is on the main line. Sessions from before a restore are
-    /// left out, because a restored cluster has their evidence but never their trails.
+    /// The audit trails of the branches whose evidence is on the main line. Sessions from before a
+    /// restore are left out: a backup holds their evidence, but not their trails.
     #[must_use]
     pub fn sealed(self) -> Vec<SealedTrail> {
         let origin = self.origin().sequence;
@@ -170,7 +171,8 @@ impl<'n> TrailCatalog<'n> {
         state.plans().filter_map(sealed_trail).collect()
     }
 
-    /// The stored rows of a branch or of dropped records, by the name of the folder.
+    /// Reports which rows the named folder stores. It belongs to a branch, or holds the records
+    /// that a promotion dropped.
     ///
     /// # Errors
     /// When the node is shutting down.
@@ -241,7 +243,7 @@ impl<'n> TrailCatalog<'n> {
         }
     }
 
-    /// The stored trails that no longer grow: dropped records, and branches that are over.
+    /// The stored trails that no longer grow: ended branches, and records dropped by a promotion.
     ///
     /// # Errors
     /// When the audit folder cannot be listed.
@@ -260,7 +262,8 @@ impl<'n> TrailCatalog<'n> {
         blocking(move || Ok(names.into_iter().map(inspect).collect())).await
     }
 
-    /// Whether the named trail holds dropped records, or belongs to a branch that has ended.
+    /// Whether the named trail can no longer grow: its branch has ended, or it holds records that a
+    /// promotion dropped.
     pub(super) fn is_finished(self, name: &str) -> bool {
         let Some(session) = layout::branch_session(name) else {
             return layout::is_dropped(name);
@@ -278,8 +281,8 @@ impl<'n> TrailCatalog<'n> {
         )
     }
 
-    /// Finds a branch's audit folder by session id, for old sessions whose plan is no longer
-    /// stored.
+    /// Finds a branch's audit folder by session id. This is needed for old sessions, which the main
+    /// line's state no longer lists.
     ///
     /// # Errors
     /// When the audit folder cannot be listed.
@@ -300,7 +303,8 @@ fn is_copied(name: &str) -> bool {
     layout::is_dropped(name) || layout::branch_session(name).is_some()
 }
 
-/// The folders of branches and of dropped records under `root`, sorted.
+/// The sorted names of the folders under `root` that hold a branch's audit records, or records that
+/// a promotion dropped.
 fn folder_names(root: &Path) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in files::read_dir(root)? {
@@ -316,7 +320,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn missing_rows_are_those_between_and_around_the_stored_ranges() {
+    fn missing_audit_rows_are_computed_as_the_gaps_around_the_stored_ranges() {
         let stored = StoredTrail {
             ranges: vec![3..5, 7..9],
             ..StoredTrail::default()
@@ -327,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn only_branches_and_dropped_records_can_be_read_by_name() {
+    fn only_well_formed_names_of_branch_or_lost_write_audit_trails_can_be_requested() {
         assert!(is_copied("branch.S2.a-b.0123456789abcdef.e2"));
         assert!(is_copied("dropped.e1.0123456789abcdef"));
         for name in [

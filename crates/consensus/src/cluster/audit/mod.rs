@@ -1,7 +1,7 @@
 //! Reads audit trails, copies them between nodes, and builds a closed branch's evidence.
 //!
-//! Each line's trail is one hash chain, so records from a peer are verified against the head in the
-//! replicated state.
+//! Each line's trail is one hash chain, and the replicated state holds its last hash (the head).
+//! Records from a peer are verified against that head.
 
 pub(crate) mod backfill;
 mod catalog;
@@ -69,8 +69,8 @@ impl AuditTrails {
             .await
     }
 
-    /// Copies a branch's trail from a peer, from `audit_from` up to `head`, and fsyncs it. An
-    /// interrupted copy resumes when it is called again.
+    /// Copies a branch's audit trail from a peer, from row `audit_from` to the chain's end `head`,
+    /// and fsyncs it. Calling this again resumes an interrupted copy.
     ///
     /// # Errors
     /// `Branch` when the peer lacks rows, or its rows belong to another hash chain.
@@ -119,7 +119,8 @@ impl AuditTrails {
         )))
     }
 
-    /// Whether this node durably stores the line's trail from `audit_from` up to `head`.
+    /// Whether this node durably stores every audit row of the line from `audit_from` on, and their
+    /// hash chain ends at `head`.
     ///
     /// # Errors
     /// `Branch` when the local trail is damaged.
@@ -133,7 +134,7 @@ impl AuditTrails {
         Ok(self.trail(line).await?.holds(audit_from, head))
     }
 
-    /// Fetches the rows that a line's local trail lacks after a snapshot was installed.
+    /// Fetches the audit rows that this node skipped when it installed a snapshot of the line.
     ///
     /// # Errors
     /// `Branch` when no peer has the rows.
@@ -226,7 +227,7 @@ impl AuditTrails {
         blocking(move || search().map_err(audit_error)).await
     }
 
-    /// Opens the audit trail that records reads at this node. Blocks.
+    /// Opens this node's own audit trail of read requests. Blocks.
     ///
     /// # Errors
     /// `Damaged`, with the file and the row.
@@ -243,7 +244,7 @@ impl AuditTrails {
         line.inner.shared.audit().damage()
     }
 
-    /// The backups that the main line's audit trail has recorded.
+    /// The times of the first record and of the last backup in the main line's audit trail.
     #[must_use]
     pub fn backups(&self) -> BackupTimes {
         self.local.main().inner.shared.audit().backups()
@@ -311,7 +312,7 @@ impl AuditTrails {
             .ok_or_else(|| missing("this node lacks the audit record of the session's close"))?;
         let digests = match branch.digests_at(closed.log) {
             Some(digests) => digests,
-            // Recent digests are kept only in memory, so recompute them after a restart.
+            // Recent digests are kept only in memory. After a restart they must be recomputed.
             None => {
                 let (shared, at) = (Arc::clone(&branch.inner.shared), closed.log);
                 shared.log().barrier().await?;
@@ -332,13 +333,14 @@ impl AuditTrails {
             accounts: 0,
             must_repeat: Vec::new(),
             revocations: revocation::branch_lists(&state).cloned().collect(),
+            used_steps: domain::auth::used_steps::to_carry(&state),
         };
         let counted = rows.iter();
         evidence.count(counted.take_while(|row| row.sequence <= closed.sequence));
         Ok(evidence)
     }
 
-    /// Fsyncs a line's local trail, and returns its head.
+    /// Fsyncs a line's local audit trail, and returns the end of its hash chain.
     ///
     /// # Errors
     /// `Branch` when this node has no trail of the line, rows are missing, or the disk fails.

@@ -1,8 +1,9 @@
 //! Determines a node's id when it starts, and handles other nodes' join requests.
 //!
-//! A node's slot is configured; its id comes from the main line. A node with an empty
-//! disk requests its id from its peers before it takes part. A node that learns it was replaced
-//! wipes everything except its audit trails, and rejoins under the new id.
+//! A node's slot is the fixed number in its configuration. Its id comes from the main line, and
+//! changes when the node is replaced. A node with an empty disk requests its id from its peers
+//! before it takes part. A replaced node wipes everything except its audit trails, and rejoins
+//! under the new id.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -33,7 +34,7 @@ const RETRY_EVERY: Duration = Duration::from_secs(1);
 /// A peer's response to a join request.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct JoinReply {
-    /// The joining node's id. `None` if no node is registered in its slot.
+    /// The joining node's id. `None` if no node is registered under its configured number.
     node: Option<NodeId>,
     epoch: u64,
     order: Option<PromotionOrder>,
@@ -41,7 +42,7 @@ struct JoinReply {
     had_log: bool,
 }
 
-/// The nodes in the bootstrap record. A joining node contacts these and any configured peers.
+/// The cluster's original nodes. A joining node contacts these, and any peers in its configuration.
 pub(crate) fn bootstrap_peers(founding: &Founding) -> Vec<Peer> {
     peers_of(&Centres::initial(founding))
 }
@@ -63,9 +64,9 @@ fn peers_of(centres: &Centres) -> Vec<Peer> {
     nodes.collect()
 }
 
-/// Returns this node's id and its initial peer directory. With an empty folder, waits until a peer
-/// reports the id. Only the bootstrap node proceeds without a response, so that a new cluster can
-/// start.
+/// Returns this node's id and its initial peer directory. If the data folder is empty, it waits
+/// until a peer reports the id. Only the node that bootstraps a new cluster proceeds without a
+/// response.
 pub(crate) async fn resolve_id(
     data: &Path,
     slot: NodeId,
@@ -97,10 +98,10 @@ pub(crate) async fn resolve_id(
         let data = data.clone();
         blocking(move || Ok((identity::owner(&data)?, layout::former_node_ids(&data)?))).await?
     };
-    // A wiped node has lost its promises, so it must not reuse a former id or bootstrap.
+    // A wiped node has forgotten its votes, so it must neither reuse a former id nor bootstrap.
     let is_first = former.is_empty() && bootstrap_node(founding) == Some(slot);
     if let Some(owner) = owner {
-        // A folder of another cluster or slot is rejected later, when it is claimed.
+        // A folder that belongs to another cluster or node is rejected later, by `identity::claim`.
         let same_slot = owner.slot() == slot;
         return Ok((if same_slot { owner } else { slot }, directory));
     }
@@ -111,7 +112,7 @@ pub(crate) async fn resolve_id(
         let mut reply = request_join(&peers, slot).await;
         let named = reply.iter().filter_map(|reply| reply.node).max();
         if let Some(node) = named.filter(|node| former.contains(node)) {
-            // A promotion may have dropped the entry that replaced this node.
+            // A promotion may have dropped the log entry that gave this node its new id.
             tracing::warn!(
                 "peers still list this node's former id; if this persists, {}",
                 lost_disk_message(node)
@@ -134,7 +135,8 @@ pub(crate) async fn resolve_id(
                 }
                 return Ok((node, reply.nodes));
             }
-            // The cluster is new, or this disk was lost. The peer service detects a lost disk.
+            // No peer responded. Either the cluster is new, or this node lost its disk. The peer
+            // service detects the second case later.
             (None, _) if is_first => return Ok((slot, directory)),
             (None, _) => {
                 tracing::warn!(%slot, "waiting for a peer to report this node's id; if the original nodes have moved, list current ones under [[peer]] in node.toml");
@@ -146,21 +148,21 @@ pub(crate) async fn resolve_id(
     }
 }
 
-/// Selects the response with the latest epoch, and then the latest id. A peer that lags may still
-/// report the id from before a replacement, without knowing that this id has held log entries.
+/// Selects the response with the latest epoch, and then the highest node id. A lagging peer may
+/// still report a replaced node's old id, unaware that this id has been used.
 fn most_recent(responses: Vec<JoinReply>) -> Option<JoinReply> {
     let responses = responses.into_iter();
     responses.max_by_key(|response| (response.epoch, response.node))
 }
 
-/// Whether a node on this folder has no id yet, and so may wait for its peers when it opens. Blocks.
+/// Whether this data folder has no node id yet. If so, `Node::open` may wait for the peers. Blocks.
 #[must_use]
 pub fn needs_id(data: &Path) -> bool {
     let wiping = identity::read_record::<NodeId>(&data.join(WIPING), WIPING_CONTEXT);
     matches!(identity::owner(data), Ok(None)) || matches!(wiping, Ok(Some(_)))
 }
 
-/// Wipes a rolled-back folder if operators have replaced its node, and fails otherwise.
+/// Wipes a data folder that is an older copy, if operators have replaced its node. Otherwise fails.
 async fn wipe_if_replaced(data: &Path, found: RolledBack, peers: &Peers) -> Result<(), Error> {
     let responses = request_join(peers, found.node.slot()).await;
     if !responses
@@ -210,7 +212,8 @@ async fn request_join(peers: &Peers, slot: NodeId) -> Vec<JoinReply> {
         };
         let response = tokio::time::timeout(JOIN_TIMEOUT, client.join(request)).await;
         let response = match response.ok()? {
-            // The slot is not registered. A response from a peer with a later epoch overrides this.
+            // This peer does not know the joining node. A response with a later epoch overrides
+            // this one.
             Err(status) if status.code() == Code::PermissionDenied => {
                 return Some(JoinReply::default());
             }
@@ -250,14 +253,14 @@ fn read(response: peer::JoinResponse) -> Result<JoinReply, Status> {
 }
 
 impl Membership {
-    /// Builds the response to a join request for this slot.
+    /// Builds the response to a join request. `slot` is the joining node's configured number.
     pub(crate) fn join_response(&self, slot: NodeId) -> Result<peer::JoinResponse, Status> {
         let main = self.local.main();
         let state = main.state();
         let epoch = main.reference().epoch;
         let centres = match state.centres() {
             Some(centres) => Some(centres.clone()).filter(|_| state.header().epoch == epoch),
-            // Before bootstrap, use the centres in the bootstrap record.
+            // Before bootstrap, take the centres from the cluster's initial configuration.
             None => (epoch == FIRST_EPOCH).then(|| Centres::initial(self.local.founding())),
         };
         let (Some(centres), false) = (centres, self.failover.is_stopped_for_promotion()) else {
@@ -294,7 +297,8 @@ impl Membership {
         let Some(centres) = state.centres() else {
             return;
         };
-        // Skip a retired id whose slot is in use again: that machine is another node.
+        // Skip a retired id if a current node has the same configured number (slot): its machine
+        // now runs as that node.
         let gone = centres.retired.iter().filter_map(|(node, was)| {
             let left = centres.node_in_slot(*node).is_none();
             left.then(|| Peer {
@@ -303,15 +307,15 @@ impl Membership {
                 address: was.address.clone(),
             })
         });
-        // Keep only the latest retired id of each slot.
+        // Of several retired ids with the same configured number (slot), keep only the latest.
         let gone: BTreeMap<NodeId, Peer> = gone.map(|peer| (peer.node.slot(), peer)).collect();
         self.local
             .peers()
             .replace_all(peers_of(centres), gone.into_values().collect());
     }
 
-    /// The id that has replaced this node's, as reported by a peer that runs a main line of this
-    /// node's epoch or a later one.
+    /// This node's new id, if a peer reports that the node was replaced. Only peers that run a main
+    /// line of this node's epoch, or of a later one, are believed.
     pub(crate) fn reported_replacement(&self) -> Option<NodeId> {
         let promised = self.failover.standing().epoch();
         let epoch = promised.max(self.local.main().reference().epoch);
@@ -344,7 +348,7 @@ fn finish_wipe(data: &Path) -> Result<(), Error> {
     if files::is_dir(&audit) {
         layout::rename(&audit, &kept)?;
     } else {
-        // Even when empty, this folder records the former id.
+        // Create the folder even without audit trails, because its name records the former id.
         layout::create_folder(&kept)?;
     }
     for folder in ["store", "migration", "wal", "snapshots", "genesis"] {
@@ -365,7 +369,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replaced_node_does_not_take_its_old_id_from_a_lagging_peer() {
+    fn joining_node_takes_its_id_from_the_most_up_to_date_peer_response() {
         let response = |epoch, id| JoinReply {
             node: Some(NodeId(id)),
             epoch,
@@ -376,7 +380,7 @@ mod tests {
             let selected = most_recent(responses.map(Clone::clone).into());
             assert_eq!(selected.as_ref(), Some(&current));
         }
-        // A promotion can drop a replacement, so the epoch comes first.
+        // A promotion can undo a node's replacement, so the epoch is compared before the id.
         let promoted = response(2, 2);
         assert_eq!(most_recent(vec![promoted.clone(), current]), Some(promoted));
     }

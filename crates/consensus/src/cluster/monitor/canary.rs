@@ -1,8 +1,9 @@
-//! Measures each node's replication lag in time.
+//! Measures how long each node lags behind the leader.
 //!
-//! Lag in entries means nothing on an idle line. So the leader periodically records the time and
-//! its applied index: a canary. It has arrived once a node acknowledges a later message and has
-//! persisted that index. One canary per node is in flight, and no log entries are written for it.
+//! Lag in entries means nothing on an idle line. So the leader periodically notes the time and its
+//! applied index. This module calls that note a canary; it is unrelated to canary accounts. A
+//! canary has arrived at a node once the node has persisted that index and acknowledged a later
+//! message. One canary per node is in flight, and no log entries are written for it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,12 +18,12 @@ use crate::replication::Line;
 use crate::runtime::locks::lock;
 use crate::storage::raft;
 
-/// A send time, with the leader's applied index at that time.
+/// A marker for measuring replication lag: a point in time, and the leader's applied index then.
 #[derive(Debug, Clone, Copy)]
 struct Canary {
-    /// The send time on Raft's clock, which also timestamps its messages.
+    /// The marker's time by openraft's clock, so that it can be compared with message send times.
     left: raft::Instant,
-    /// The same time on the runtime's clock.
+    /// The same moment by tokio's clock.
     at: Instant,
     index: u64,
 }
@@ -36,10 +37,10 @@ struct MemberAck {
     upto: u64,
 }
 
-/// The canary state of one member.
+/// Tracks one member's lag markers (`Canary`): the latest that it has reached, and the next.
 #[derive(Debug, Clone, Copy, Default)]
 struct CanaryTracker {
-    /// The send time of the latest canary that has arrived.
+    /// The time of the latest lag marker that the member has reached.
     arrived: Option<Instant>,
     in_flight: Option<Canary>,
 }
@@ -62,7 +63,7 @@ impl CanaryTracker {
     }
 }
 
-/// The main line's canaries, tracked by its leader.
+/// The leader's lag measurements for each member of the main line.
 #[derive(Debug, Default)]
 pub(super) struct LeaderCanaries {
     /// The epoch and term of this node's leadership. `None` if it is not the leader.
@@ -89,7 +90,8 @@ fn acknowledged(line: &Line) -> BTreeMap<NodeId, Option<MemberAck>> {
 }
 
 impl PeerMonitor {
-    /// Records the canaries that have arrived, and sends the next ones. Only the leader does this.
+    /// Records which members have reached their lag marker (`Canary`), and sets the next marker for
+    /// those. Only the leader does this.
     pub(crate) fn update_canaries(&self) {
         let main = self.local.main();
         if !main.is_leader() {
@@ -98,7 +100,8 @@ impl PeerMonitor {
         }
         let since = Some((main.reference().epoch, main.term()));
         if lock(&self.canaries).since != since {
-            // Inherit the previous leader's ages, so that an absent node's lag is not reset.
+            // Start from the previous leader's measurements, so that an absent node's lag is not
+            // reset.
             let trackers = self.canaries_from_peers().into_iter().map(|(node, age)| {
                 let tracker = CanaryTracker {
                     arrived: Instant::now().checked_sub(age),
@@ -127,8 +130,8 @@ impl PeerMonitor {
         canaries.trackers = trackers;
     }
 
-    /// The age of each node's latest arrived canary, as measured by the most recently known leader.
-    /// A node at which none has arrived is omitted.
+    /// Each node's replication lag, as measured by the most recent known leader: the age of the
+    /// last marker (`Canary`) that the node reached. A node that has reached none is omitted.
     #[must_use]
     pub fn canaries(&self) -> BTreeMap<NodeId, Duration> {
         let own = self.own_canaries();
@@ -139,7 +142,8 @@ impl PeerMonitor {
         }
     }
 
-    /// The canary ages for this node's status report. Empty unless it is the leader.
+    /// Each node's replication lag, for this node's status report. Empty unless this node is the
+    /// leader.
     pub(crate) fn canary_report(&self) -> Vec<peer::CanaryAge> {
         let ages = self.own_canaries().into_iter();
         ages.map(|(node, age)| peer::CanaryAge {
@@ -191,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn canary_arrives_once_a_later_message_and_its_index_are_acknowledged() {
+    fn replication_probe_arrives_once_the_peer_acknowledges_a_later_message_and_the_log_index() {
         let (start, began) = (Instant::now(), raft::now());
         let at = |ms| start + Duration::from_millis(ms);
         let left = |ms| began + Duration::from_millis(ms);

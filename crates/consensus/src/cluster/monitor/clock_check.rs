@@ -1,9 +1,9 @@
 //! Compares this node's clock with its peers' (replication.md, Time). A node that differs by more
 //! than two seconds does not lead, propose or serve.
 //!
-//! The machines' clocks are compared without the simulated offset, because nodes apply changes to
-//! that offset at different times. The monotonic clock times the comparison, and detects clock
-//! steps between two comparisons.
+//! The comparison ignores a test cluster's clock offset, because nodes apply a change of that
+//! offset at different times. The monotonic clock measures each round trip, and reveals a sudden
+//! jump (a step) of the machine's clock between two comparisons.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::iter::repeat_n;
@@ -23,7 +23,8 @@ use crate::runtime::clock::{Clock, ClockVerdict, LastGoodReading, Reading, signe
 use crate::runtime::locks::{read_lock, write_lock};
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
-/// The poll interval until the first result, short for a quick start.
+/// The poll interval until the first comparison succeeds. It is short, so that a node starts
+/// quickly.
 const POLL_EVERY_AT_FIRST: Duration = Duration::from_millis(100);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// The number of recent calls from which a peer's round trip is taken.
@@ -117,7 +118,8 @@ pub(crate) async fn watch(
         } else {
             steady.tick().await;
         }
-        // Read before polling, so that a step during the poll is not recorded as good.
+        // Read the clock before polling, so that a jump during the poll is not recorded as a good
+        // reading.
         let reading = last_good.read();
         let ahead = poll(&peers, last_good.base.as_ref(), &statuses).await;
         let enough = enough(&peers, &promotion_voters(&standing.borrow()), &ahead);
@@ -125,12 +127,13 @@ pub(crate) async fn watch(
             let nodes = peers.all().len();
             derive_verdict(&ahead, nodes, reading, &last_good, &baseline, &statuses)
         } else {
-            // Too few peers responded, so only a step of the local clock can change the verdict.
+            // Too few peers responded, so only a jump of this node's own clock can change the
+            // verdict.
             let own = last_good.ahead_ms().map(ClockVerdict::from_offset);
             own.unwrap_or(*verdict.borrow())
         };
-        // The peers are ahead of this clock, so stop ignoring a forward step: this machine was
-        // paused, or they have accepted the step.
+        // If the peers' clocks are ahead, stop ignoring any forward jump of this machine's clock.
+        // The jump was real: this machine was paused, or the peers have accepted the same jump.
         if matches!(found, ClockVerdict::Off { ahead_ms } if ahead_ms < 0) {
             last_good.base.accept_step();
         }
@@ -172,8 +175,8 @@ pub(crate) async fn poll(
     join_all(requests).await.into_iter().flatten().collect()
 }
 
-/// The voters in the accepted promotion order. They may be all that is left of their centre, if two
-/// operators declared the other nodes dead.
+/// The voters named in the accepted promotion order. They may be the only nodes left in their
+/// centre, if two operators declared the others dead.
 fn promotion_voters(standing: &EpochStanding) -> Vec<NodeId> {
     let terms = standing.accepted.iter().map(|accepted| &accepted.terms);
     terms
@@ -181,8 +184,9 @@ fn promotion_voters(standing: &EpochStanding) -> Vec<NodeId> {
         .collect()
 }
 
-/// Whether this node and the responders are a majority of the cluster, of this node's centre, or of
-/// the promotion's voters including this node. An isolated centre must be able to continue.
+/// Whether enough peers responded to judge this clock. Together with this node, they must be a
+/// majority of the cluster, of its centre, or of a promotion's voters that include it. The smaller
+/// groups count so that an isolated centre can continue.
 fn enough(peers: &Peers, promotion_voters: &[NodeId], responders: &BTreeMap<NodeId, i64>) -> bool {
     let majority = |nodes: &[NodeId]| {
         let present = nodes
@@ -197,11 +201,13 @@ fn enough(peers: &Peers, promotion_voters: &[NodeId], responders: &BTreeMap<Node
     majority(&all) || has_voter_majority || centre.is_some_and(|centre| majority(&centre))
 }
 
-/// Derives the verdict from the clock differences to a quorum. `nodes` is the cluster's size.
+/// Judges this node's clock from its differences to the peers that responded. `nodes` is the
+/// cluster's size.
 ///
-/// If the clocks agree, updates `last_good`. `baseline` is a more strictly confirmed reading, which
-/// shows which of two disagreeing halves has stepped. A clock that has stepped is good again once
-/// most of the cluster agrees with it, or no responder disagrees.
+/// If the clocks agree, this updates `last_good`. `baseline` is a similar reading that needs wider
+/// agreement. When two halves of the cluster disagree, it shows whether this clock is one that
+/// jumped. A clock that has jumped is good again once most of the cluster agrees with it, or no
+/// responder disagrees.
 fn derive_verdict(
     ahead: &BTreeMap<NodeId, i64>,
     nodes: usize,
@@ -212,12 +218,14 @@ fn derive_verdict(
 ) -> ClockVerdict {
     let mut offsets: Vec<i64> = ahead.values().copied().collect();
     if baseline.ahead_ms().is_some() && !baseline.is_steady() {
-        // Assume that silent nodes agree with the responder that differs most.
+        // This clock has jumped, so assume the worst: silent nodes side with the peer that differs
+        // most.
         let farthest = ahead.values().max_by_key(|ahead| ahead.unsigned_abs());
         let silent = nodes.saturating_sub(ahead.len() + 1);
         offsets.extend(repeat_n(farthest.copied().unwrap_or(0), silent));
     }
-    // A node that has just started cannot know which half stepped, so it uses its peers' verdicts.
+    // A node that has just started cannot know whose clocks jumped, so it relies on the peers that
+    // report a good clock.
     let is_vouched_for = baseline.ahead_ms().is_none() && vouched_for(ahead, statuses);
     let found = compare_with_median(
         offsets.iter().copied(),
@@ -236,9 +244,9 @@ fn derive_verdict(
         .values()
         .map(|ahead| ClockVerdict::from_offset(*ahead));
     let near = near.filter(|near| near.is_good()).count();
-    // Clocks that stepped together look like a majority when one other node is silent. So move the
-    // baseline only if most of the cluster agrees, or this clock has not stepped. For a first
-    // baseline, it is also enough that all responders agree.
+    // Clocks that jumped together look like a majority when one other node is silent. So update
+    // `baseline` only if most of the cluster agrees, or this clock has not jumped. To set it for
+    // the first time, it is also enough that all responders agree.
     let most_agree = near >= nodes / 2;
     let begins = baseline.ahead_ms().is_none() && near == ahead.len();
     if most_agree || begins || baseline.is_steady() {
@@ -247,7 +255,8 @@ fn derive_verdict(
     found
 }
 
-/// Whether some peers report a good clock, and all of those agree with this clock.
+/// Whether at least one peer reports its own clock as good, and all such peers agree with this
+/// clock.
 fn vouched_for(ahead: &BTreeMap<NodeId, i64>, statuses: &PeerStatuses) -> bool {
     let reports_good = |node: NodeId| {
         let status = statuses.latest(node);
@@ -260,8 +269,9 @@ fn vouched_for(ahead: &BTreeMap<NodeId, i64>, statuses: &PeerStatuses) -> bool {
     !good.is_empty() && good.iter().all(|near| near.is_good())
 }
 
-/// Compares this clock with the median of all clocks, including its own. Two equal halves that
-/// disagree, such as two centres, give two medians. The half whose clocks stepped is then wrong.
+/// Compares this clock with the median of all clocks, including its own. If two equal halves
+/// disagree, such as two centres, there are two medians. The half whose clocks jumped is then
+/// wrong.
 fn compare_with_median(ahead: impl Iterator<Item = i64>, is_steady: bool) -> ClockVerdict {
     let [near, far] = middles(ahead).map(ClockVerdict::from_offset);
     if near.is_good() && is_steady {
@@ -271,7 +281,8 @@ fn compare_with_median(ahead: impl Iterator<Item = i64>, is_steady: bool) -> Clo
     }
 }
 
-/// The two middle values (equal for an odd count), with the smaller difference first.
+/// The two medians of the clock differences, the one nearer to zero first. They are equal for an
+/// odd number of clocks.
 fn middles(ahead: impl Iterator<Item = i64>) -> [i64; 2] {
     let mut all: Vec<i64> = ahead.chain([0]).collect();
     all.sort_unstable();
@@ -293,15 +304,15 @@ mod tests {
     }
 
     #[test]
-    fn one_clock_a_year_ahead_is_off_and_the_others_are_good() {
-        // This clock is a year ahead of both peers.
+    fn only_the_node_whose_clock_is_a_year_ahead_of_its_peers_is_judged_to_have_a_wrong_clock() {
+        // This node's clock is a year ahead of both peers' clocks.
         assert!(!is_good(&[YEAR, YEAR], true));
         // The view from a good node: a year behind the bad clock, and level with the other.
         assert!(is_good(&[-YEAR, 3], false));
     }
 
     #[test]
-    fn when_two_clocks_differ_only_a_clock_that_has_not_stepped_is_good() {
+    fn of_two_nodes_whose_clocks_disagree_only_the_one_whose_clock_did_not_jump_is_trusted() {
         for ahead in [YEAR, -YEAR] {
             assert!(!is_good(&[ahead], false));
             assert!(is_good(&[ahead], true));
@@ -310,14 +321,15 @@ mod tests {
     }
 
     #[test]
-    fn clock_step_in_one_centre_does_not_stop_the_other_centre() {
-        // Three clocks stepped ahead. First the view from a steady node, then from a stepped one.
+    fn clock_jump_on_all_nodes_of_one_centre_leaves_the_clocks_of_the_other_centre_trusted() {
+        // Three clocks jumped ahead. Check first from a node whose clock did not, then from one
+        // whose did.
         assert!(is_good(&[1, -2, -30_000, -30_001, -30_002], true));
         assert!(!is_good(&[30_001, 30_002, 30_000, 1, -2], false));
     }
 
     #[test]
-    fn stepped_half_stays_off_when_nodes_of_the_other_half_are_silent() {
+    fn clocks_that_jumped_together_stay_distrusted_when_some_correct_peers_stop_responding() {
         let clock = OffsetClock::default();
         let last_good = LastGoodReading::none_yet(Arc::new(clock.clone()));
         let baseline = LastGoodReading::none_yet(Arc::new(clock.clone()));
@@ -337,7 +349,7 @@ mod tests {
             .is_good()
         };
         assert!(found_good(&[1, -2, 0, 2, -1]));
-        // This clock steps together with two peers. The other three do not.
+        // This node's clock jumps together with two peers' clocks. The other three do not.
         clock.set_offset_ms(30_000);
         let halves = [1, -2, 30_000, 30_001, 30_002];
         assert!(!found_good(&halves));
@@ -345,14 +357,14 @@ mod tests {
         assert!(!found_good(&[1, -2, 30_000]), "two nodes are silent");
         assert!(found_good(&[1, -2]), "an isolated centre continues");
         assert!(!found_good(&halves));
-        // This clock is corrected, and then the other three step.
+        // This node's clock is corrected, and then the three clocks that were right jump ahead.
         clock.set_offset_ms(0);
         assert!(found_good(&[1, -2, 0, 2, -1]));
         assert!(found_good(&[1, -2, -30_000, -30_001, -30_002]));
     }
 
     #[test]
-    fn starting_node_trusts_the_half_that_reports_good_clocks() {
+    fn when_clocks_split_evenly_a_starting_node_trusts_the_half_that_reports_itself_correct() {
         let clock = OffsetClock::default();
         // In a cluster of six, two peers agree with this clock and three do not.
         let ahead = (2..).map(NodeId).zip([1, -2, 30_000, 30_001, 30_002]);
@@ -391,12 +403,12 @@ mod tests {
     }
 
     #[test]
-    fn clock_without_peers_is_good() {
+    fn clock_of_a_node_without_peers_is_trusted() {
         assert!(is_good(&[], false));
     }
 
     #[test]
-    fn clock_step_invalidates_the_last_good_reading() {
+    fn clock_that_jumps_after_a_successful_check_is_no_longer_considered_steady() {
         let clock = OffsetClock::default();
         let last_good = LastGoodReading::none_yet(Arc::new(clock.clone()));
         assert!(!last_good.is_steady());
@@ -406,13 +418,13 @@ mod tests {
             clock.set_offset_ms(step);
             assert!(!last_good.is_steady(), "{step}");
         }
-        // The peers stepped too, so the new reading is recorded as good.
+        // The peers' clocks jumped too, so the new reading is recorded as good.
         last_good.record(last_good.read());
         assert!(last_good.is_steady());
     }
 
     #[test]
-    fn difference_above_two_seconds_is_off() {
+    fn clock_more_than_two_seconds_away_from_its_peers_is_judged_wrong() {
         let limit = signed(AHEAD_MS_MAX);
         assert!(ClockVerdict::from_offset(limit).is_good());
         assert!(!ClockVerdict::from_offset(limit + 1).is_good());

@@ -1,5 +1,6 @@
-//! Facts about a node's host that it reports to its peers: disk space, certificate expiry, and the
-//! state of its key file and fence hook. Readers of the status apply the thresholds.
+//! Facts about a node's host that it reports to its peers: disk space, certificate expiry, and
+//! problems with its key file or fencing program. The code that reads a report decides when to
+//! warn.
 
 use domain::UnixMs;
 use proto::peer::v1 as peer;
@@ -30,12 +31,12 @@ pub struct CertificateExpiry {
 /// The state of the node's fence hook, the program that stops the other centre in a promotion.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum FenceHook {
-    /// No hook is configured.
+    /// No fencing program is configured.
     #[default]
     None,
-    /// The hook is executable.
+    /// The fencing program is executable.
     Ok,
-    /// The hook cannot be run, for this reason.
+    /// The fencing program cannot be run, for this reason.
     Problem(String),
 }
 
@@ -48,7 +49,7 @@ pub struct HostFacts {
     pub certificates: Vec<CertificateExpiry>,
     /// The problem with the node's key file, if any.
     pub key_problem: Option<String>,
-    /// The state of the fence hook.
+    /// The state of the program that stops the other centre in a promotion.
     pub fence_hook: FenceHook,
 }
 
@@ -100,7 +101,8 @@ impl HostFacts {
 }
 
 impl FenceHook {
-    /// The wire fields: whether a hook is configured, and its problem or an empty string.
+    /// Converts to the wire form: whether a fencing program is configured, and its problem (empty
+    /// if none).
     #[must_use]
     pub fn wire_fields(&self) -> (bool, String) {
         match self {
@@ -116,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn host_facts_round_trip_through_the_wire_form() {
+    fn disk_certificate_and_key_status_of_a_host_round_trips_through_protobuf() {
         let facts = HostFacts {
             disk: Some(DiskSpace {
                 free_bytes: 1,

@@ -1,6 +1,7 @@
-//! Keeps the state at each boundary: when the main line applies the entry that opens a session,
-//! this node takes an O(1) clone and writes it to a genesis file in the background. Until the
-//! file is durable, the store keeps what rebuilding that state needs (replication.md, Opening).
+//! Saves the state at each boundary. When the main line applies the entry that opens a session,
+//! this node takes an O(1) clone and writes it to a genesis file in the background. Until the file
+//! is durable, a pin keeps the snapshot and log entries that can rebuild it (replication.md,
+//! Opening).
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -15,11 +16,12 @@ use crate::cluster::{Error, Node, blocking};
 use crate::replication::Shared;
 use crate::replication::machine::Hook;
 
-/// How often the plan is checked while a genesis waits to be written.
+/// How often the node checks whether the session has opened, so that it can write the genesis file.
 const POLL_EVERY: Duration = Duration::from_millis(100);
 /// The time allowed for a branch's first election.
 const FIRST_ELECTION_TIME: Duration = Duration::from_millis(500);
-/// The longest delay before a genesis is written, so that an absent node cannot block the write.
+/// The longest wait for the session to open before the genesis file is written anyway. An absent
+/// node could otherwise delay the write for ever.
 const WRITE_AFTER_MAX: Duration = Duration::from_secs(5);
 
 /// The state right after a boundary entry was applied.
@@ -38,7 +40,8 @@ pub(crate) fn channel() -> (Sender, mpsc::UnboundedReceiver<AppliedBoundary>) {
     mpsc::unbounded_channel()
 }
 
-/// Returns an apply hook that keeps the digests at session entries, and captures each boundary.
+/// Returns a hook that runs after each applied entry. It keeps the digests after every session
+/// command, and sends the state at each boundary to the genesis writer.
 pub(crate) fn hook(boundaries: Sender, line: Arc<OnceLock<Arc<Shared>>>) -> Hook {
     Arc::new(move |at, envelope, outcome, state| {
         let (Command::Session(command), Some(line)) = (&envelope.command, line.get()) else {
@@ -48,7 +51,9 @@ pub(crate) fn hook(boundaries: Sender, line: Arc<OnceLock<Arc<Shared>>>) -> Hook
             return;
         }
         line.keep_digests(at);
-        let session::Command::Open { session } = command else {
+        let (session::Command::Open { session } | session::Command::OpenShadow { session, .. }) =
+            command
+        else {
             return;
         };
         let is_boundary = state
@@ -56,10 +61,11 @@ pub(crate) fn hook(boundaries: Sender, line: Arc<OnceLock<Arc<Shared>>>) -> Hook
             .and_then(|plan| plan.boundary)
             .is_some_and(|boundary| boundary.at == at);
         if is_boundary {
-            // Pin before a snapshot or a purge can remove the boundary. Both wait until the pin is
-            // durable.
+            // Keep (pin) the snapshot and entries that rebuild this state. New snapshots and log
+            // purges wait until the pin is durable.
             drop(line.pin(at));
-            // Fails only while the node stops. The next start rebuilds the state from the log.
+            // Sending fails only while the node is stopping. The next start rebuilds the state from
+            // the log.
             let _gone = boundaries.send(AppliedBoundary {
                 session: session.clone(),
                 at,
@@ -86,11 +92,11 @@ pub(crate) async fn run_genesis_writer(
                 boundary.state.clone(),
             );
             // Write the file after the session has opened. Until then, the branch starts from the
-            // state in memory, and the pin keeps that state recoverable.
+            // state in memory, and the retained log can rebuild that state after a crash.
             wait_for_the_branch(&node, &boundary.session).await;
         }
         if let Err(error) = write(&node, &boundary).await {
-            // The pin stays, so the next start retries.
+            // The log entries that rebuild this genesis are still kept, so the next start retries.
             tracing::error!(session = %boundary.session, %error, "cannot write a genesis");
         }
     }
@@ -106,7 +112,8 @@ async fn wait_for_the_branch(node: &Node, session: &SessionId) {
         while opening() {
             tokio::time::sleep(POLL_EVERY).await;
         }
-        // Leave time for the branch's first entries, which follow its confirmation.
+        // The branch still has to elect a leader and write its first entries, so leave time for
+        // that.
         tokio::time::sleep(FIRST_ELECTION_TIME).await;
     };
     let _late = tokio::time::timeout(WRITE_AFTER_MAX, begun).await;
@@ -121,7 +128,8 @@ async fn write(node: &Node, boundary: &AppliedBoundary) -> Result<(), Error> {
     release(node, boundary.at).await
 }
 
-/// Crash recovery: writes the genesis of each pinned boundary that has no file yet.
+/// Crash recovery: rebuilds and writes each genesis whose log entries were kept (pinned), but whose
+/// file is missing.
 async fn recover_pinned(node: &Node) -> Result<(), Error> {
     let shared = Arc::clone(&node.main().inner.shared);
     for pin in shared.log().pins() {
@@ -129,7 +137,8 @@ async fn recover_pinned(node: &Node) -> Result<(), Error> {
         let plan = state
             .plans()
             .find(|plan| plan.boundary.is_some_and(|b| b.at == pin.boundary));
-        // Without a plan, the entry has not been reapplied yet. The hook will see it then.
+        // If no session has this boundary, its entry has not been reapplied since the restart.
+        // `hook` will handle it then.
         let Some(session) = plan.map(|plan| plan.session.id.clone()) else {
             continue;
         };
@@ -149,15 +158,20 @@ async fn release(node: &Node, at: LogId) -> Result<(), Error> {
     Ok(node.main().inner.shared.release(at).await?)
 }
 
-/// Whether this boundary's genesis is still needed. It is not for a session that has ended (a
-/// restart reapplies old entries), unless its evidence is outstanding. An unplanned session has its
-/// own boundary.
+/// Whether the genesis at this boundary is still needed. A restart reapplies old boundaries, and an
+/// ended session needs no genesis unless its evidence is outstanding. A session that was opened
+/// without the primary has a different genesis.
 fn needs_genesis(node: &Node, session: &SessionId) -> bool {
     if node.order_store().order(session).is_some() {
         return false;
     }
     let state = node.main().state();
     let plan = state.plan(session);
+    // During a shadow drill the primary goes on serving logins, so it must not spend time on a
+    // genesis.
+    if plan.is_some_and(|plan| plan.shadow.is_some() && !node.is_at(&plan.session.centre)) {
+        return false;
+    }
     if plan.is_some_and(|plan| plan.awaits_evidence(&state)) {
         return true;
     }

@@ -26,7 +26,7 @@ pub(crate) struct BoundaryState {
     pub(crate) at: LogId,
     /// The state right after that entry.
     pub(crate) state: State,
-    /// The state's full digest.
+    /// The digest of the whole state.
     pub(crate) digest: Digest,
 }
 
@@ -35,7 +35,7 @@ pub(crate) struct BoundaryState {
 pub struct Branches {
     pub(super) local: Arc<LocalNode>,
     orders: Arc<OrderStore>,
-    /// Held while a branch is started or dropped.
+    /// Locked while a branch is being started or deleted.
     pub(crate) change: Arc<tokio::sync::Mutex<()>>,
     /// The states at the boundaries that this node has applied since it started.
     forks: Arc<Mutex<BTreeMap<SessionId, BoundaryState>>>,
@@ -54,8 +54,8 @@ impl Branches {
         }
     }
 
-    /// The reference of the session's branch with this genesis digest. It has the boundary's epoch,
-    /// so a later promotion does not change it.
+    /// Builds the identity of the session's branch from its genesis digest. The identity uses the
+    /// boundary's epoch, so a later promotion does not change it.
     #[must_use]
     pub fn branch_reference(&self, session: &SessionId, genesis: Digest) -> LineRef {
         LineRef {
@@ -79,7 +79,7 @@ impl Branches {
             .unwrap_or_else(|| main.reference().epoch)
     }
 
-    /// The verified genesis files on this node, with their full digests.
+    /// The verified genesis files on this node, each with the digest of its state.
     #[must_use]
     pub fn geneses(&self) -> Vec<(SessionId, Digest)> {
         lock(&self.geneses)
@@ -89,7 +89,7 @@ impl Branches {
     }
 
     /// Keeps a boundary's state in memory, so that the branch can start without waiting for the
-    /// disk. After a crash, the pinned log rebuilds it (replication.md, Opening).
+    /// disk. After a crash, the state is rebuilt from the log (replication.md, Opening).
     pub(crate) fn cache_boundary_state(&self, session: &SessionId, at: LogId, state: State) {
         let digest = state.digests().full;
         lock(&self.forks).insert(session.clone(), BoundaryState { at, state, digest });
@@ -106,7 +106,7 @@ impl Branches {
         verified
     }
 
-    /// The full digest of the session's verified genesis, if it belongs to this boundary.
+    /// The digest of the session's verified genesis, if that genesis was taken at this boundary.
     #[must_use]
     pub fn verified_at(&self, session: &SessionId, boundary: LogId) -> Option<Digest> {
         let verified = self.verified().remove(session)?;
@@ -125,8 +125,8 @@ impl Branches {
         lock(&self.geneses).insert(session.clone(), VerifiedGenesis { boundary, digest });
     }
 
-    /// Durably writes a boundary's state as the session's genesis, and returns its full digest. An
-    /// existing file for the same boundary is only verified.
+    /// Durably writes a boundary's state as the session's genesis, and returns its digest. If a
+    /// matching file already exists, it is verified and not rewritten.
     ///
     /// # Errors
     /// `Image` and `File` for disk errors.
@@ -153,8 +153,8 @@ impl Branches {
         Ok(full)
     }
 
-    /// Loads the session's verified genesis: its state, boundary and full digest. `None` if this
-    /// node does not have it.
+    /// Loads the session's verified genesis: its state, boundary and digest. `None` if this node
+    /// does not have it.
     ///
     /// # Errors
     /// `Image` when the file is damaged. It can then be fetched from a peer.
@@ -205,11 +205,11 @@ impl Branches {
     }
 
     /// Starts the session's branch from a verified genesis, or returns it if it is already running.
-    /// `voters` must be the same on every node. If it is empty or this node's clock is off, the
-    /// node does not initialise the Raft group, and only joins it.
+    /// `voters` must be the same on every node. If `voters` is empty, or this node's clock
+    /// disagrees with its peers', the node only joins the Raft group and does not initialise it.
     ///
     /// # Errors
-    /// `Branch` when another branch is running, or this node has refused this one.
+    /// `Branch` when another branch is running, or this node has promised never to start this one.
     #[crate::boxed]
     pub async fn start_branch(
         &self,
@@ -229,7 +229,8 @@ impl Branches {
         voters: &BTreeSet<NodeId>,
     ) -> Result<Line, Error> {
         let _one_at_a_time = self.change.lock().await;
-        // `Node::stop` takes this lock after it stops the main line, so no branch starts later.
+        // `Node::stop` stops the main line and then takes this lock. So this check ensures that no
+        // branch starts on a stopped node.
         self.local.main().running()?;
         let reference = self.branch_reference(session, genesis.digests().full);
         if let Some(running) = self.local.branch() {
@@ -251,7 +252,7 @@ impl Branches {
         let opened = reference.clone();
         let (log, machine) = blocking(move || {
             let log = disk.log(&opened)?;
-            // A branch has no boundaries, so it needs only the logging hook.
+            // No session opens on a branch, so it needs only the hook that logs events.
             let hook = events::hook(&log);
             let trail = trails.for_line(&opened).map_err(machine::Error::from)?;
             let machine = Machine::open(log.clone(), trail, genesis, hook)?;
@@ -259,8 +260,8 @@ impl Branches {
         })
         .await?;
         let line = Line::start(self.local.line_start(reference, log, machine), None).await?;
-        // Initialising starts an election, so a node whose clock is off leaves that to the others,
-        // or to a later round.
+        // Initialising starts an election. A node whose clock disagrees with its peers' leaves that
+        // to the others, or to a later attempt.
         if line.clock_is_ok() && !voters.is_empty() {
             line.group().initialize(voters).await?;
         }
@@ -295,8 +296,9 @@ impl Branches {
         self.drop_branch_if(session, || true).await.map(drop)
     }
 
-    /// Like `drop_branch`, if `is_unwanted` returns true while branch starts and order changes are
-    /// locked out. Returns whether the branch was dropped.
+    /// Like `drop_branch`, but only if `is_unwanted` returns true. While that check runs, no branch
+    /// can start and no Paxos vote on opening one can change. Returns whether the branch was
+    /// deleted.
     pub(crate) async fn drop_branch_if(
         &self,
         session: &SessionId,
@@ -319,6 +321,12 @@ impl Branches {
         blocking(move || {
             for folder in layout::branch_snapshots(&data, &id) {
                 layout::remove_folder(&folder)?;
+            }
+            // Fsync the deletion before removing the genesis. Otherwise a power cut could bring
+            // back snapshots that nothing would ever clean up.
+            let snapshots = data.join("snapshots");
+            if files::is_dir(&snapshots) {
+                layout::sync_folder(&snapshots)?;
             }
             Ok(())
         })
@@ -347,6 +355,16 @@ impl Branches {
         if lines.iter().any(|line| is_branch_of(line, session)) {
             return Err(Error::Branch(format!(
                 "the branch of {session} has already started on this node"
+            )));
+        }
+        // A node never both votes to open a session without the primary and promises not to open
+        // it. So a majority of promises rules out such an opening. Once the main line knows the
+        // session, the node may promise despite its vote.
+        let _no_order_meanwhile = self.orders.change.lock().await;
+        if self.orders.may_be_ordered(session) && self.local.main().state().plan(session).is_none()
+        {
+            return Err(Error::Branch(format!(
+                "{session} is being opened without the primary"
             )));
         }
         let path = self.refusal(session);

@@ -1,7 +1,8 @@
-//! Delays dropping a branch until its notices have been mailed, for at most `KEPT_FOR_MS_MAX`.
+//! Delays deleting an ended branch until it has sent its e-mails to users, for at most
+//! `KEPT_FOR_MS_MAX`.
 //!
-//! Mail sent after the close is in no log, so nodes report it to each other. The server crate does
-//! the sending.
+//! A closed branch cannot record in its log that an e-mail was sent, so the nodes tell each other
+//! in their status reports. The server crate does the sending.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -14,27 +15,28 @@ use tokio::time::Instant;
 use crate::cluster::{LocalNode, PeerMonitor};
 use crate::runtime::locks::lock;
 
-/// How long an ended branch is kept for its notices, by the main line's clock. It matches a mail
-/// server's retry period (RFC 5321 §4.5.4.1).
+/// How long an ended branch is kept so that it can send its e-mails, by the main line's clock. It
+/// matches a mail server's retry period (RFC 5321 §4.5.4.1).
 pub const KEPT_FOR_MS_MAX: u64 = 5 * 24 * 3_600_000;
-/// A branch counts as dropped once at least half of its voters have reported no genesis for this
-/// long, in real time. The wait covers a node that has just started and not read its files yet.
+/// A node stops waiting for a branch's e-mails once at least half of the voters have reported no
+/// genesis for this long, in real time. The wait allows a restarted voter to read its files.
 pub const ALONE_MAX: Duration = Duration::from_secs(10);
-/// The maximum number of remembered sessions. The first by name is evicted; its branch is long
-/// gone.
+/// The maximum number of sessions that are remembered as mailed. Beyond it, the first in name order
+/// is forgotten, because its branch was deleted long ago.
 const SESSIONS_MAX: usize = 16;
 
 #[derive(Debug, Default)]
 struct MailState {
-    /// Whether this node mails notices.
+    /// Whether this node e-mails notices to users.
     mails_notices: bool,
-    /// The sessions whose notices were all sent.
+    /// The sessions whose branches have sent all their e-mails.
     mailed: BTreeSet<SessionId>,
-    /// The time since which too few nodes have had each branch to elect a leader.
+    /// For each branch that too few nodes still hold to elect a leader, the time when that was
+    /// first seen.
     alone: BTreeMap<SessionId, Instant>,
 }
 
-/// This node's knowledge of which branches have mailed their notices.
+/// Records which branches have sent all their e-mails, as far as this node knows.
 #[derive(Debug)]
 struct MailProgress(Mutex<MailState>);
 
@@ -62,13 +64,13 @@ impl MailProgress {
     }
 }
 
-/// Whether the plan's branch ended at least `KEPT_FOR_MS_MAX` ago.
+/// Whether the session's branch ended at least `KEPT_FOR_MS_MAX` ago.
 fn retention_expired(plan: &Plan, now: UnixMs) -> bool {
     let ended = plan.sealed.as_ref().map(|sealed| sealed.at);
     ended.is_some_and(|ended| now.since(ended) >= KEPT_FOR_MS_MAX)
 }
 
-/// Tracks which ended branches still have notices to mail.
+/// Tracks which ended branches still have e-mails to send to users.
 pub struct BranchMail {
     local: Arc<LocalNode>,
     monitor: Arc<PeerMonitor>,
@@ -88,7 +90,7 @@ impl BranchMail {
         }
     }
 
-    /// Records that the branch has no more notices to send.
+    /// Records that the branch has no more e-mails to send.
     pub fn mark_mailed(&self, session: &SessionId) {
         let mut known = self.mailed.known();
         known.alone.remove(session);
@@ -98,12 +100,13 @@ impl BranchMail {
         }
     }
 
-    /// The sessions whose notices are known to have been sent.
+    /// The sessions whose branches are known to have sent all their e-mails.
     pub(crate) fn mailed(&self) -> Vec<SessionId> {
         self.mailed.known().mailed.iter().cloned().collect()
     }
 
-    /// Whether the plan's ended branch can be dropped without waiting for its notices.
+    /// Whether the session's ended branch can be deleted now, instead of being kept to send
+    /// e-mails.
     pub(crate) fn needs_no_mail(&self, plan: &Plan, voters: &BTreeSet<NodeId>) -> bool {
         let session = &plan.session.id;
         if !self.mailed.known().mails_notices || self.mailed().contains(session) {
@@ -115,7 +118,8 @@ impl BranchMail {
             mailed.any(|entry| entry == session.as_str())
         };
         if voters.iter().any(reports_mailed) {
-            // Repeat it in this node's status, because other nodes may not reach the reporter.
+            // A voter reports that all e-mails were sent. Report that here too, because other nodes
+            // may not be able to reach that voter.
             self.mark_mailed(session);
             return true;
         }
@@ -149,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn branch_is_not_kept_for_mail_after_ten_seconds_without_quorum() {
+    fn closed_branch_stops_waiting_to_send_its_mail_after_ten_seconds_without_quorum() {
         let mailed = MailProgress::new(true);
         let session = SessionId::parse("S2").unwrap();
         let began = Instant::now();

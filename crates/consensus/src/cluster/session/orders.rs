@@ -1,4 +1,4 @@
-//! Stores the Paxos acceptor records of sessions that are opened without the primary.
+//! Stores this node's Paxos votes on orders to open a session without the primary.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,14 +15,14 @@ const CONTEXT: &[u8] = b"unplanned";
 
 const EXTENSION: &str = "unplanned";
 
-/// A node's durable votes for one session.
+/// A node's durable Paxos votes on opening one session without the primary.
 pub(crate) type Record = paxos::Acceptor<Order>;
 
-/// Stores this node's promises and decided orders for unplanned opens.
+/// Stores this node's Paxos votes and decisions on opening a session without the primary.
 pub struct OrderStore {
     local: Arc<LocalNode>,
     records: Mutex<BTreeMap<SessionId, Record>>,
-    /// Held while a record changes, and while the genesis that it needs is written or dropped.
+    /// Locked while a Paxos record changes, and while its session's genesis is written or deleted.
     pub(super) change: tokio::sync::Mutex<()>,
 }
 
@@ -35,7 +35,8 @@ impl OrderStore {
         }
     }
 
-    /// The decided order that opened the session without the primary, if any.
+    /// The order to open this session without the primary, if the centre's nodes have agreed on
+    /// one.
     #[must_use]
     pub fn order(&self, session: &SessionId) -> Option<Order> {
         lock(&self.records).get(session)?.decided().cloned()
@@ -48,8 +49,9 @@ impl OrderStore {
             .unwrap_or_default()
     }
 
-    /// Whether a decided or accepted order needs this node's genesis of the session. An order
-    /// accepted in this epoch may be decided without this node's knowledge.
+    /// Whether the session may have been opened without the primary, so that its genesis must be
+    /// kept. A vote in this epoch is enough: a majority may have agreed without this node learning
+    /// of it.
     pub(crate) fn may_be_ordered(&self, session: &SessionId) -> bool {
         let epoch = self.local.main().reference().epoch;
         lock(&self.records).get(session).is_some_and(|record| {
@@ -58,7 +60,7 @@ impl OrderStore {
         })
     }
 
-    /// All decided orders for unplanned opens.
+    /// Every agreed order to open a session without the primary.
     #[must_use]
     pub fn orders(&self) -> Vec<Order> {
         let records = lock(&self.records);
@@ -88,7 +90,8 @@ impl OrderStore {
         Ok(())
     }
 
-    /// Whether the line is the branch of an unplanned session that the main line has not ended.
+    /// Whether the line is the branch of a session that was opened without the primary, and that
+    /// the main line has not ended yet.
     #[must_use]
     pub fn runs_unplanned(&self, line: &LineId) -> bool {
         let LineId::Branch { session, genesis } = line else {
@@ -96,14 +99,16 @@ impl OrderStore {
         };
         let order = self.order(session);
         let main = self.local.main();
-        // A promotion invalidates orders from earlier epochs.
+        // After a promotion, an order to open a session no longer counts if it is from an earlier
+        // epoch.
         let is_own = order.is_some_and(|order| {
             order.genesis == *genesis && order.epoch == main.reference().epoch
         });
         let state = main.state();
         is_own
             && state.plan(session).is_none_or(|plan| {
-                plan.is_replaceable_by_order() || plan.is_unplanned_and_unfinished()
+                (plan.is_replaceable_by_order() && !plan.was_never_opened())
+                    || plan.is_unplanned_and_unfinished()
             })
     }
 }
@@ -115,7 +120,7 @@ fn path(data: &Path, session: &SessionId) -> PathBuf {
 /// Reads all Paxos records from disk. Blocks.
 ///
 /// # Errors
-/// `Damaged`. The node must not start then, because its promises are unknown.
+/// `Damaged`. The node must not start then, because it could contradict its earlier votes.
 pub(crate) fn read(data: &Path) -> Result<BTreeMap<SessionId, Record>, Error> {
     let mut records = BTreeMap::new();
     let files = files::read_dir(data.join("genesis")).into_iter().flatten();

@@ -1,4 +1,5 @@
-//! Tests of the state machine: replay, snapshots, pins, genesis files and exported logs.
+//! Tests of the state machine: replay, snapshots, rebuilding a boundary's state, genesis files and
+//! exported logs.
 
 use std::io::Read;
 use std::path::Path;
@@ -21,7 +22,8 @@ fn no_hook() -> Hook {
     Arc::new(|_, _, _, _| ())
 }
 
-/// A node's storage of the main line, opened as openraft does: snapshot, then the committed log.
+/// A node's storage of the main line. Like openraft, it loads the snapshot and then applies the
+/// committed log.
 struct Node {
     log: Log,
     machine: Machine,
@@ -95,12 +97,12 @@ fn state_after(end: u64) -> State {
 }
 
 #[tokio::test]
-async fn replay_and_snapshot_both_give_the_live_state() {
+async fn restart_restores_the_same_state_from_log_replay_and_from_a_snapshot() {
     let folder = tempfile::tempdir().unwrap();
     let live = {
         let mut node = Node::open(folder.path(), no_hook()).await;
         node.commit(sample::history(30)).await;
-        // The commit index is written to disk only with the next batch.
+        // The commit index reaches the disk only with the next write, so append another entry.
         node.commit(vec![sample::add_participant(30, 9)]).await;
         node.commit(vec![sample::blank(31)]).await;
         node.digests()
@@ -130,7 +132,7 @@ async fn node_last(data: &Path) -> Option<LogId> {
 }
 
 #[tokio::test]
-async fn a_snapshot_streams_to_another_node_and_its_audit_is_fetched() {
+async fn follower_installs_a_streamed_snapshot_and_then_fills_the_gap_in_its_audit_trail() {
     let (one, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let mut leader = Node::open(one.path(), no_hook()).await;
     leader.commit(sample::history(30)).await;
@@ -225,7 +227,7 @@ async fn flipped_byte_anywhere_in_a_snapshot_is_detected() {
 }
 
 #[tokio::test]
-async fn a_pinned_boundary_is_rebuilt_after_newer_snapshots_purge_and_restart() {
+async fn state_at_a_boundary_can_be_rebuilt_after_log_compaction_and_a_restart() {
     let folder = tempfile::tempdir().unwrap();
     let boundary = sample::at(12);
     let shared: Arc<OnceLock<Arc<Shared>>> = Arc::default();
@@ -253,7 +255,7 @@ async fn a_pinned_boundary_is_rebuilt_after_newer_snapshots_purge_and_restart() 
         node.log.barrier().await.unwrap();
     }
     drop(shared);
-    // Take the pin's future out of the shared slot, so that the store can close.
+    // Take the future that `pin` returned out of the shared mutex, so that the store can close.
     let pinned = pinned.lock().unwrap().take().unwrap();
     pinned.await.unwrap();
 
@@ -277,7 +279,7 @@ async fn a_pinned_boundary_is_rebuilt_after_newer_snapshots_purge_and_restart() 
 }
 
 #[tokio::test]
-async fn genesis_verifies_only_with_its_own_boundary_and_digest() {
+async fn genesis_file_verifies_only_against_its_own_boundary_position_and_digest() {
     let folder = tempfile::tempdir().unwrap();
     let session = SessionId::parse("2023-06-10-2").unwrap();
     let path = layout::genesis(folder.path(), &session);
@@ -298,7 +300,7 @@ async fn genesis_verifies_only_with_its_own_boundary_and_digest() {
 }
 
 #[tokio::test]
-async fn empty_genesis_header_matches_golden_bytes() {
+async fn genesis_file_header_for_an_empty_state_matches_golden_bytes() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("golden.genesis");
     genesis::write(
@@ -331,7 +333,7 @@ async fn snapshot_header_matches_golden_bytes() {
 }
 
 #[tokio::test]
-async fn an_exported_log_replays_to_the_same_state() {
+async fn replaying_an_exported_raft_log_reproduces_the_live_state() {
     let folder = tempfile::tempdir().unwrap();
     let mut node = Node::open(folder.path(), no_hook()).await;
     node.commit(sample::history(600)).await;

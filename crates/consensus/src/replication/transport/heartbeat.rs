@@ -1,7 +1,7 @@
 //! Sends the heartbeats for one follower over a stream that stays open.
 //!
-//! openraft starts a new exchange for every heartbeat, and every round of linearizable reads causes
-//! one. Opening a gRPC stream each time would cost several times as much as the message.
+//! openraft makes a separate call for every heartbeat, and every batch of linearizable reads causes
+//! a heartbeat. Opening a gRPC stream each time would cost several times as much as the message.
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,11 +19,12 @@ use tonic::{Status, Streaming};
 use crate::replication::transport::peers::Client;
 use crate::storage::raft::{TypeConfig, Vote};
 
-/// The shortest time between two paced heartbeats. It is well below the regular interval, so it
-/// only merges the extra heartbeats that reads cause.
+/// The shortest time between two heartbeats to a rate-limited member. It is well below the regular
+/// interval, so it only merges the extra heartbeats that reads cause.
 const PACED_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Limits the rate of heartbeats to members whose responses no read waits for. Each link has a clone.
+/// Limits the rate of heartbeats to a member, if no read waits for that member's responses. Each
+/// `Link` has its own clone.
 #[derive(Clone)]
 pub(crate) struct Pacing {
     applies_to: Arc<dyn Fn(NodeId) -> bool + Send + Sync>,
@@ -38,8 +39,8 @@ impl Pacing {
         }
     }
 
-    /// Waits until the next heartbeat to `target` may be sent. openraft meanwhile keeps only the
-    /// newest of the heartbeats that follow.
+    /// Waits until the next heartbeat to `target` may be sent. If more heartbeats become due during
+    /// the wait, openraft keeps only the newest.
     pub(super) async fn wait(&mut self, target: NodeId) {
         if let Some(due) = self.last_sent.map(|sent| sent + PACED_INTERVAL)
             && Instant::now() < due
@@ -57,8 +58,9 @@ impl fmt::Debug for Pacing {
     }
 }
 
-/// An `Append` stream with no request outstanding. Each method consumes it, so an exchange that is
-/// cancelled closes the stream, and a late response cannot be taken for the next request's.
+/// An `Append` stream with no request outstanding. Each method consumes it, so a cancelled call
+/// closes the stream. A late response therefore cannot be mistaken for the response to the next
+/// request.
 #[derive(Debug)]
 pub(super) struct HeartbeatStream {
     requests: mpsc::Sender<peer::AppendRequest>,
@@ -100,8 +102,9 @@ impl HeartbeatStream {
     }
 }
 
-/// Sends one heartbeat outside openraft, and returns whether the member accepted `vote` as its
-/// leader's. The caller limits the wait. It names no log position, so it cannot conflict.
+/// Sends one heartbeat outside openraft, and returns whether the member accepts the leader in
+/// `vote`. The caller must set a timeout. The heartbeat names no log position, so a member cannot
+/// reject it for a log mismatch.
 pub(crate) async fn probe(client: Client, line: peer::LineRef, vote: Vote) -> bool {
     let request = AppendEntriesRequest::<TypeConfig> {
         vote,
@@ -135,7 +138,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_rapid_heartbeats_to_a_paced_member_are_delayed() {
+    async fn heartbeats_to_a_throttled_peer_are_delayed_only_if_they_would_be_sent_too_often() {
         let (near, far) = (Duration::from_millis(1), Duration::from_millis(30));
         assert_eq!(time_of_three(NodeId(2), near).await, near * 3);
         assert_eq!(time_of_three(NodeId(4), far).await, far * 3);

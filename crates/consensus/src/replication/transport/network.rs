@@ -40,12 +40,13 @@ use crate::storage::store::Log;
 const STREAM_SETUP_MAX: Duration = Duration::from_secs(2);
 /// The pause after a peer rejects a stream. It prevents a busy loop.
 const STREAM_RETRY_AFTER: Duration = Duration::from_millis(100);
-/// The number of consecutive empty requests to a lagging follower that ends the stream.
+/// After this many consecutive empty requests to a lagging follower, `until_purged` ends the
+/// stream.
 const EMPTY_MAX: u32 = 3;
 /// The timeout for an append's response. It is long because the follower must fsync first, and
 /// disks stall under load.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(4);
-/// The base timeout for a snapshot, and the addition for each mebibyte.
+/// A snapshot transfer may take this long, plus `SNAPSHOT_PER_MIB` for each mebibyte.
 const SNAPSHOT_BASE: Duration = Duration::from_secs(60);
 const SNAPSHOT_PER_MIB: Duration = Duration::from_secs(2);
 
@@ -86,7 +87,8 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
     async fn new_client(&mut self, target: u64, node: &raft::Peer) -> Link {
         let target = NodeId(target);
-        // The directory takes precedence. The membership entry only adds nodes that joined since.
+        // Prefer the address in the peer directory. Use Raft's address only for a node that the
+        // directory does not know yet.
         if self.peers.get(target).is_none()
             && let Ok(centre) = CentreName::parse(&node.centre)
             && let Err(error) = self.peers.register(peers::Peer {
@@ -99,7 +101,8 @@ impl RaftNetworkFactory<TypeConfig> for Network {
         }
         Link {
             peers: self.peers.clone(),
-            // Name the target, because another node may have taken over its address.
+            // Put the target's id in each message, because another node may have taken over its
+            // address.
             line: peer::LineRef {
                 node: target.0,
                 ..self.line.clone()
@@ -126,7 +129,8 @@ pub(crate) struct Link {
     line: peer::LineRef,
     target: NodeId,
     log: Log,
-    /// Set on a link that carries heartbeats: whether the line is stopped on this node.
+    /// `Some` only on a heartbeat link. The value becomes true when this node stops the line, and
+    /// heartbeats then fail.
     heartbeats_until: Option<watch::Receiver<bool>>,
     /// The stream that the last heartbeat left open.
     heartbeats: Option<HeartbeatStream>,
@@ -217,8 +221,8 @@ impl RaftNetworkV2<TypeConfig> for Link {
                     return Ok(stream::empty().boxed());
                 };
                 let response = self.heartbeat(&request).await;
-                // openraft's heartbeat worker outlives the engine, and logs an error if it then
-                // has a response to report.
+                // openraft's heartbeat worker outlives the engine, and logs an error if it gets a
+                // response after the shutdown. So return a failure instead.
                 if *stopped.borrow() {
                     return Err(self.unreachable("the line is stopped on this node"));
                 }
@@ -251,8 +255,8 @@ impl RaftNetworkV2<TypeConfig> for Link {
             let inbound = match begun {
                 Ok(response) => response.into_inner(),
                 Err(status) => {
-                    // openraft's backoff is part of the request stream, which was never read, so
-                    // pause here.
+                    // openraft backs off only when its request stream is read, which did not
+                    // happen. So pause here instead.
                     tokio::time::sleep(STREAM_RETRY_AFTER).await;
                     return Err(failed(self.target, &status));
                 }
@@ -405,8 +409,9 @@ pub(crate) fn snapshot_limit(length: u64) -> Duration {
     SNAPSHOT_BASE.saturating_add(SNAPSHOT_PER_MIB.saturating_mul(mebibytes))
 }
 
-/// Ends the request stream once this node follows another leader. The transport may poll it after
-/// the log was truncated, and openraft asserts the log's length before it checks its leadership.
+/// Ends the request stream once this node follows another leader. That leader may truncate the log,
+/// and a later poll could then panic: openraft asserts the log's length before it checks that it
+/// still leads.
 fn until_deposed<S>(mut requests: S, log: Log, me: NodeId) -> impl Stream<Item = S::Item> + Unpin
 where
     S: Stream + Unpin,
@@ -509,7 +514,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn append_stream_ends_when_the_leader_is_deposed() {
+    async fn replication_stream_ends_when_the_node_loses_leadership() {
         let (_folder, mut log) = empty_log();
         log.save_vote(&Vote::new_committed(1, 1)).await.unwrap();
         let mut all = stream::iter(1..);
@@ -522,7 +527,7 @@ mod tests {
     }
 
     #[test]
-    fn gap_in_append_entries_is_detected() {
+    fn append_entries_request_with_non_consecutive_log_indexes_is_detected() {
         assert!(is_contiguous(&request(3, &[], 3)));
         assert!(is_contiguous(&request(3, &[4, 5], 3)));
         assert!(!is_contiguous(&request(3, &[5, 6], 3)));
@@ -530,7 +535,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn append_stream_ends_when_the_next_entry_is_purged() {
+    async fn replication_stream_ends_when_log_compaction_removed_the_next_entry_to_send() {
         let whole = [
             request(3, &[], 9),
             request(3, &[4, 5], 9),
@@ -544,7 +549,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn append_to_unknown_member_fails_after_a_pause() {
+    async fn replication_to_a_node_with_an_unknown_address_fails_only_after_a_back_off_delay() {
         let (cluster, me) = (sample::main_line().cluster, NodeId(1));
         let peers = Peers::new(cluster, me, Dialer::plaintext(), &Versions::default(), []);
         let (_folder, log) = empty_log();

@@ -1,7 +1,9 @@
-//! Protocol and rules versions, which let adjacent releases run together during an upgrade.
+//! The versions of the peer protocol and of the rules for applying entries. They let adjacent
+//! releases run together during an upgrade.
 //!
-//! Every peer message names its sender's protocols, and is rejected if none is shared. The rules
-//! version is replicated state: a binary that does not support it stops at the entry that raises it.
+//! Every peer message lists its sender's protocols, and a receiver that supports none of them
+//! rejects it. The rules version is replicated state. A binary stops at an entry that raises that
+//! version above the highest it supports.
 
 use std::ops::RangeInclusive;
 
@@ -13,12 +15,12 @@ use tonic::{Request, Status};
 /// The header with the sender's protocol range, such as `1-2`. If absent, it means protocol 1.
 const PROTOCOLS: &str = "tidemark-peer-protocols";
 
-/// The protocol and rules versions that a binary supports.
+/// The versions that a binary supports, of the peer protocol and of the rules for applying entries.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Versions {
     /// The supported peer protocols.
     pub protocols: RangeInclusive<u32>,
-    /// The highest supported rules version.
+    /// The highest supported version of the rules for applying entries.
     pub rules: u32,
 }
 
@@ -105,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn request_is_accepted_only_if_protocol_ranges_overlap() {
+    fn peer_request_is_accepted_only_if_both_nodes_support_a_common_protocol_version() {
         let (old, new, newer) = (speaking(1..=1), speaking(1..=2), speaking(2..=3));
         for (from, to, understood) in [
             (&old, &new, true),

@@ -1,8 +1,9 @@
-//! A clock that ignores a sudden forward step until the step has lasted five minutes.
+//! A clock that ignores a sudden forward jump (a step) of the machine's time, until the jump has
+//! lasted five minutes.
 //!
-//! Comparing nodes cannot find a step that all of them share, as when their time server is briefly
-//! wrong. The monotonic clock can. One entry with such a time would stop all logins until an
-//! operator repairs the line, so the node keeps its own time for a while.
+//! If a time server is briefly wrong, all nodes jump together, and comparing their clocks reveals
+//! nothing. Only the monotonic clock shows the jump. One entry with the wrong time would stop all
+//! logins until an operator sets the line's clock back, so the node keeps its own time for a while.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -14,10 +15,11 @@ use tokio::time::Instant;
 use super::Clock;
 use crate::runtime::locks::lock;
 
-/// How long a step must last before it is accepted as the right time.
+/// How long a forward jump of the machine's clock must last before the new time is accepted.
 pub const HOLD: Duration = Duration::from_secs(5 * 60);
 
-/// Wraps a machine's clock. Backward steps and small steps pass through at once.
+/// Wraps a machine's clock, and delays its large forward jumps. Backward jumps and small jumps take
+/// effect at once.
 #[derive(Debug)]
 pub struct HoldoverClock<C> {
     machine: C,
@@ -39,7 +41,7 @@ struct HeldStep {
 }
 
 impl<C> HoldoverClock<C> {
-    /// Trusts the first reading of `machine`.
+    /// Wraps `machine`, and trusts its first reading.
     pub fn new(machine: C) -> Self {
         Self {
             machine,
@@ -117,7 +119,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn step_corrected_during_the_hold_never_affects_the_time() {
+    async fn system_clock_jump_that_is_quickly_corrected_never_affects_the_reported_time() {
         let (time, clock) = stepped_by(EIGHT_HOURS);
         tokio::time::advance(Duration::from_secs(3)).await;
         assert_eq!(clock.now(), UnixMs(START + 3_000));
@@ -128,7 +130,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_step_that_lasts_or_that_peers_confirm_is_accepted() {
+    async fn system_clock_jump_is_accepted_once_it_persists_or_peers_confirm_it() {
         let (_, lasting) = stepped_by(EIGHT_HOURS);
         let (_, confirmed) = stepped_by(EIGHT_HOURS);
         assert_eq!(
@@ -142,7 +144,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn step_within_the_tolerance_is_accepted_at_once() {
+    async fn small_system_clock_jump_is_accepted_immediately() {
         let (_, clock) = stepped_by(TOLERANCE_MS);
         assert_eq!(clock.now(), UnixMs(START + TOLERANCE_MS));
     }

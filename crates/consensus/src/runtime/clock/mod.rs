@@ -13,17 +13,17 @@ pub use holdover::{HOLD, HoldoverClock};
 pub use verdict::{AHEAD_MS_MAX, ClockVerdict, LastGoodReading};
 pub(crate) use verdict::{Reading, signed};
 
-/// The source of the timestamps that the leader writes into envelopes.
+/// The source of the timestamps that the leader writes into log entries.
 pub trait Clock: Send + Sync + 'static {
     /// The current time.
     fn now(&self) -> UnixMs;
 
-    /// The size of a forward step of the machine's clock that `now` ignores for the time being.
+    /// How far the machine's clock has jumped forwards, if `now` is still ignoring that jump.
     fn held_step_ms(&self) -> Option<u64> {
         None
     }
 
-    /// Accepts the forward step that is being ignored, if any.
+    /// Makes `now` stop ignoring a forward jump of the machine's clock, if it is ignoring one.
     fn accept_step(&self) {}
 }
 
@@ -33,7 +33,8 @@ pub struct WallClock;
 
 impl Clock for WallClock {
     fn now(&self) -> UnixMs {
-        // A time before 1970 reads as 1970. The clock check then keeps the node from leading.
+        // A time before 1970 reads as 1970. This clock then disagrees with its peers', so the node
+        // cannot lead.
         let since = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
@@ -88,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn offset_clock_clones_share_the_offset() {
+    fn changing_the_offset_of_a_simulated_clock_also_changes_its_clones() {
         let clock = OffsetClock::default();
         let other = clock.clone();
         let saturday = UnixMs(1_686_391_200_000);

@@ -1,8 +1,8 @@
 //! The main line's audit history across epochs.
 //!
-//! Each epoch has its own trail, whose first row chains to the previous epoch's row at the
-//! promotion boundary. Following those hashes backwards gives the history. Rows past a boundary
-//! were dropped by the promotion, and are not part of the history.
+//! Each epoch has its own trail. Its first row holds the hash of the last row that the promotion
+//! kept from the previous epoch, so following the hashes backwards gives the history. Any later
+//! rows of the previous epoch were dropped by the promotion, and are not part of the history.
 
 use std::ops::Range;
 
@@ -17,9 +17,9 @@ use crate::storage::FIRST_EPOCH;
 pub struct EpochSpan {
     /// The main line of that epoch.
     pub line: LineRef,
-    /// The chain head before the epoch's first locally stored row.
+    /// The position in the hash chain just before the first row that this node stores of the epoch.
     pub start: Head,
-    /// The chain head at the promotion boundary.
+    /// The position in the hash chain just after the last row that the next promotion kept.
     pub end: Head,
     trail: Trail,
 }
@@ -27,13 +27,14 @@ pub struct EpochSpan {
 /// The part of the main line's history that this node stores.
 #[derive(Debug, Clone)]
 pub struct MainHistory {
-    /// The chain head before the cluster's first row. Only a restored cluster has earlier rows.
+    /// The position in the hash chain just before the cluster's first row. It is past row 0 only in
+    /// a cluster that was restored from a backup.
     pub origin: Head,
     /// Earlier epochs, oldest first. They form one chain that ends at `current_start`.
     pub earlier: Vec<EpochSpan>,
     /// The main line of the current epoch.
     pub current: LineRef,
-    /// The chain head before the current epoch's first row.
+    /// The position in the hash chain just before the current epoch's first row.
     pub current_start: Head,
     /// Why an earlier epoch's trail cannot be read, if that cuts the history short.
     pub damage: Option<String>,
@@ -94,13 +95,14 @@ impl MainHistory {
         (FIRST_EPOCH..epoch).rev().map(line).collect()
     }
 
-    /// The main lines that can hold the row before `start`, newest first.
+    /// The main lines whose trails may hold the row just before the oldest stored row, newest
+    /// first.
     pub(crate) fn candidates_for_prefix(&self) -> Vec<LineRef> {
         let oldest = self.earlier.first();
         self.lines_before(oldest.map_or(self.current.epoch, |span| span.line.epoch + 1))
     }
 
-    /// The chain head before the oldest row of the stored history.
+    /// The position in the hash chain just before the oldest row of the stored history.
     #[must_use]
     pub fn start(&self) -> Head {
         let oldest = self.earlier.first();
@@ -163,7 +165,8 @@ impl MainHistory {
     }
 }
 
-/// Stores rows of an earlier epoch. The caller has verified that they chain to the history. Blocks.
+/// Stores rows of an earlier epoch. The caller has verified that their hashes lead to the stored
+/// history. Blocks.
 ///
 /// A node that missed a promotion can hold different rows with the same sequence numbers. Its trail
 /// is then moved aside, and the rows go into a new trail.
@@ -228,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn history_spans_epochs_and_leaves_out_rows_past_a_boundary() {
+    fn audit_history_spans_epochs_and_omits_rows_that_a_promotion_discarded() {
         let folder = tempfile::tempdir().unwrap();
         let (trails, all) = (Trails::new(folder.path()), rows(12));
         write(&trails, 1, &diverged(&all, 4)[..7]);
@@ -244,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_epoch_is_reported_until_its_rows_are_stored() {
+    fn audit_rows_of_an_earlier_epoch_are_reported_missing_until_they_are_copied() {
         let folder = tempfile::tempdir().unwrap();
         let (trails, all) = (Trails::new(folder.path()), rows(10));
         write(&trails, 1, &all[..2]);
@@ -261,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn diverged_local_trail_is_set_aside_and_replaced() {
+    fn local_audit_trail_that_diverged_from_the_cluster_is_archived_and_replaced() {
         for local_rows in [5, 6, 9] {
             let folder = tempfile::tempdir().unwrap();
             let (trails, all) = (Trails::new(folder.path()), rows(10));

@@ -39,7 +39,7 @@ fn head(rows: &[Row]) -> Head {
 }
 
 #[test]
-fn rows_survive_restart_and_replay_adds_no_duplicates() {
+fn replaying_the_log_after_a_restart_adds_no_duplicate_audit_rows() {
     let folder = tempfile::tempdir().unwrap();
     let rows = rows(20);
     {
@@ -59,7 +59,7 @@ fn rows_survive_restart_and_replay_adds_no_duplicates() {
 }
 
 #[test]
-fn torn_tail_is_truncated_and_rewritten_by_replay() {
+fn partly_written_last_audit_row_is_truncated_and_restored_by_log_replay() {
     let folder = tempfile::tempdir().unwrap();
     let rows = rows(6);
     let line = sample::main_line();
@@ -69,8 +69,8 @@ fn torn_tail_is_truncated_and_rewritten_by_replay() {
         .append(&rows)
         .unwrap();
     let whole = std::fs::read(&path).unwrap();
-    // Four torn tails: one byte short, almost empty, the last row zeroed, and everything after the
-    // first sector zeroed.
+    // Four ways in which a crash can leave the file: one byte short, almost empty, with the last
+    // row zeroed, and with everything after the first sector zeroed.
     let mut ends = vec![whole[..whole.len() - 1].to_vec(), whole[..2].to_vec()];
     let last_row = segment::encode("main.e1", &rows[5..]).unwrap();
     let mut zeros = whole[..whole.len() - last_row.len()].to_vec();
@@ -90,7 +90,7 @@ fn torn_tail_is_truncated_and_rewritten_by_replay() {
 }
 
 #[test]
-fn segment_without_a_complete_row_leaves_previous_segment_open() {
+fn appends_return_to_the_previous_audit_file_if_a_crash_left_the_newest_without_a_full_row() {
     let folder = tempfile::tempdir().unwrap();
     let rows = rows(6);
     let line = sample::main_line();
@@ -103,7 +103,8 @@ fn segment_without_a_complete_row_leaves_previous_segment_open() {
     let row = segment::encode("main.e1", &rows[4..5]).unwrap();
     let file = files.join("00000000000000000004.audit");
     std::fs::write(file, &row[..row.len() / 2]).unwrap();
-    // New rows go to the first file again, and a second power cut tears the last of them.
+    // New rows go to the first file again, and a second power cut leaves the last one partly
+    // written.
     let trail = Trail::open(folder.path(), &line).unwrap();
     trail.append(&rows).unwrap();
     drop(trail);
@@ -222,7 +223,7 @@ fn row_from_newer_version_is_not_truncated_or_reported_as_damage() {
 }
 
 #[test]
-fn gap_is_reported_and_filled_backwards_only_with_matching_rows() {
+fn gap_in_the_audit_trail_can_be_filled_only_with_rows_that_match_the_hash_chain() {
     let folder = tempfile::tempdir().unwrap();
     let line = sample::main_line();
     let rows = rows(20);
@@ -260,7 +261,7 @@ fn gap_is_reported_and_filled_backwards_only_with_matching_rows() {
 }
 
 #[test]
-fn last_backup_time_is_correct_after_gap_fill_and_restart() {
+fn time_of_the_last_backup_is_read_from_the_audit_trail_after_a_gap_fill_or_restart() {
     let folder = tempfile::tempdir().unwrap();
     let line = sample::main_line();
     let mut rows = rows(12);
@@ -292,7 +293,7 @@ fn last_backup_time_is_correct_after_gap_fill_and_restart() {
 }
 
 #[test]
-fn copied_branch_trail_starts_at_boundary_and_rejects_rows_past_final_head() {
+fn copy_of_a_branch_audit_trail_rejects_rows_beyond_the_final_row_of_the_branch() {
     let folder = tempfile::tempdir().unwrap();
     let line = sample::main_line();
     let rows = rows(20);
@@ -312,7 +313,7 @@ fn copied_branch_trail_starts_at_boundary_and_rejects_rows_past_final_head() {
 }
 
 #[test]
-fn rows_are_read_across_many_closed_segments() {
+fn audit_rows_can_be_read_across_many_segment_files() {
     let folder = tempfile::tempdir().unwrap();
     let line = sample::main_line();
     let rows = rows(60);

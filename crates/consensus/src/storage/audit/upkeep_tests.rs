@@ -1,4 +1,5 @@
-//! Tests of the fast start, the background verification and the index.
+//! Tests of opening a trail from its segment summaries, of background verification, and of the
+//! index.
 
 use std::fs;
 use std::path::PathBuf;
@@ -11,7 +12,7 @@ use super::upkeep::{self, PassReport, Upkeep};
 use super::{Error, MainHistory, Selector, Trail, Trails, segment};
 use crate::storage::{layout, sample};
 
-/// Gives blocks of three rows, and a shorter last block.
+/// The index splits a segment of this size into blocks of three rows, and a shorter last block.
 const SEGMENT_ROWS: usize = 302;
 const CLOSED: usize = 3;
 const TAIL_ROWS: usize = 10;
@@ -24,7 +25,8 @@ fn participant(number: u64) -> Option<ParticipantId> {
     ParticipantId::parse(&format!("C{number}")).ok()
 }
 
-/// A chain whose accounts repeat with this period, and whose clock steps back at row 500.
+/// Builds audit rows whose accounts repeat every `period` rows, and whose time goes back at row
+/// 500.
 fn chain(period: u64) -> Vec<Row> {
     let template = super::tests::rows(1).remove(0);
     let mut head = Head::default();
@@ -150,7 +152,7 @@ impl Fixture {
         self.folder().join(format!("{first:020}.audit"))
     }
 
-    /// All candidates, read in small pages.
+    /// Every row that a search returns, matching or not, read in small pages.
     fn candidates(&self, selector: &Selector) -> Vec<Row> {
         let (trail, mut rows, mut next) = (self.open().unwrap(), Vec::new(), Some(0));
         while let Some(from) = next {
@@ -169,7 +171,8 @@ impl Fixture {
         }
     }
 
-    /// Searches are exact before and after a pass, and use the index afterwards.
+    /// Asserts that searches find the right rows before and after a background pass, and that they
+    /// use the index afterwards.
     async fn assert_recovers(&self) -> PassReport {
         self.assert_exact();
         let report = self.pass().await;
@@ -188,14 +191,14 @@ fn flip_middle_bit(path: &PathBuf) {
 }
 
 #[tokio::test]
-async fn indexed_search_reads_only_the_matching_blocks_and_the_newest_segment() {
+async fn indexed_audit_search_reads_little_more_than_the_matching_rows() {
     let fixture = Fixture::new();
     assert_eq!(fixture.candidates(&by_account(1)), fixture.rows);
     fixture.assert_recovers().await;
     for selector in selectors() {
         let matches = matching(&fixture.rows, &selector).len();
         let read = fixture.candidates(&selector).len();
-        // The block in which the clock steps back spans all times.
+        // Allow for one extra block: the one in which the clock goes back matches every time range.
         assert!(
             read <= 3 * (matches + 1) + TAIL_ROWS,
             "{selector:?}: {read}"
@@ -204,11 +207,11 @@ async fn indexed_search_reads_only_the_matching_blocks_and_the_newest_segment() 
 }
 
 #[tokio::test]
-async fn restart_keeps_the_index_and_scans_unindexed_segments() {
+async fn restart_reuses_the_audit_search_index_and_indexes_only_new_segment_files() {
     let mut fixture = Fixture::indexed().await;
     let report = fixture.assert_recovers().await;
     assert_eq!((report.verified, report.indexed), (CLOSED, 0));
-    // The trail ends earlier than the index, and then grows back with other rows.
+    // Cut off the end of the trail but not its index entries, and then append different rows.
     fixture.stop();
     fs::remove_file(fixture.segment(3)).unwrap();
     fs::remove_file(fixture.segment(2)).unwrap();
@@ -226,7 +229,7 @@ async fn restart_keeps_the_index_and_scans_unindexed_segments() {
 }
 
 #[tokio::test]
-async fn index_of_a_diverged_trail_is_not_used_for_its_replacement() {
+async fn search_index_of_a_replaced_audit_trail_is_not_reused_for_the_new_trail() {
     let mut fixture = Fixture::new();
     fixture.pass().await;
     fixture.trails.set_aside(&sample::main_line()).unwrap();
@@ -236,14 +239,14 @@ async fn index_of_a_diverged_trail_is_not_used_for_its_replacement() {
 }
 
 #[tokio::test]
-async fn missing_index_is_rebuilt() {
+async fn missing_audit_search_index_is_rebuilt() {
     let fixture = Fixture::indexed().await;
     fs::remove_dir_all(fixture.index()).unwrap();
     assert_eq!(fixture.assert_recovers().await.indexed, CLOSED);
 }
 
 #[tokio::test]
-async fn damaged_index_files_are_rebuilt() {
+async fn damaged_audit_search_index_is_rebuilt() {
     let damages: [fn(&mut Vec<u8>); 3] = [
         |bytes| bytes.fill(0xa5),
         |bytes| bytes.truncate(3_000),
@@ -269,7 +272,7 @@ async fn damaged_index_files_are_rebuilt() {
 }
 
 #[tokio::test]
-async fn index_that_panics_on_opening_is_rebuilt() {
+async fn audit_search_index_is_rebuilt_if_opening_its_database_panics() {
     let mut fixture = Fixture::indexed().await;
     // A sled snapshot with a valid CRC-32, whose last number is cut short.
     let payload = [0, 0, 0, 0, 0, 0, 0, 0, 249];
@@ -286,7 +289,7 @@ async fn index_that_panics_on_opening_is_rebuilt() {
 }
 
 #[tokio::test]
-async fn lost_or_altered_index_value_is_detected_at_start_up() {
+async fn missing_or_truncated_entry_in_the_audit_search_index_is_rebuilt_after_a_restart() {
     for lose in [true, false] {
         let mut fixture = Fixture::indexed().await;
         let db = sled::open(fixture.index()).unwrap();
@@ -302,7 +305,7 @@ async fn lost_or_altered_index_value_is_detected_at_start_up() {
 }
 
 #[tokio::test]
-async fn index_that_loses_its_values_while_the_node_runs_is_bypassed_and_rebuilt() {
+async fn audit_search_stays_correct_if_its_index_is_wiped_while_the_node_runs() {
     let fixture = Fixture::new();
     fixture.pass().await;
     fixture.trails.index().discard().unwrap();
@@ -311,14 +314,14 @@ async fn index_that_loses_its_values_while_the_node_runs_is_bypassed_and_rebuilt
 }
 
 #[tokio::test]
-async fn search_spans_epochs_and_filled_gaps() {
+async fn audit_search_finds_rows_across_epochs_and_in_backfilled_ranges() {
     let data = tempfile::tempdir().unwrap();
     let (trails, rows) = (Trails::new(data.path()), chain(97));
     let second = LineRef {
         epoch: 2,
         ..sample::main_line()
     };
-    // The first epoch goes on past the promotion, which is inside a closed segment.
+    // The first epoch has rows beyond the point of promotion, which lies inside a closed segment.
     write(&trails.for_line(&sample::main_line()).unwrap(), &rows);
     let (trail, boundary) = (trails.for_line(&second).unwrap(), rows[399].head());
     trail.begin_at(boundary).unwrap();
@@ -340,7 +343,7 @@ async fn search_spans_epochs_and_filled_gaps() {
 }
 
 #[tokio::test]
-async fn damaged_closed_segment_is_detected_in_background_and_fails_next_start() {
+async fn corrupt_old_audit_file_is_found_by_the_background_scan_and_blocks_the_next_start() {
     let mut fixture = Fixture::indexed().await;
     flip_middle_bit(&fixture.segment(1));
     let trail = fixture.open().unwrap();
@@ -358,7 +361,7 @@ async fn damaged_closed_segment_is_detected_in_background_and_fails_next_start()
 }
 
 #[tokio::test]
-async fn rewritten_segment_with_valid_checksums_is_found_and_never_indexed() {
+async fn forged_audit_file_with_valid_checksums_is_reported_as_damaged_and_not_indexed() {
     let mut fixture = Fixture::new();
     fixture.stop();
     let original = fs::read(fixture.segment(0)).unwrap();
@@ -381,7 +384,7 @@ async fn rewritten_segment_with_valid_checksums_is_found_and_never_indexed() {
 }
 
 #[test]
-fn truncated_closed_segment_fails_the_start() {
+fn truncated_old_audit_file_prevents_the_trail_from_opening() {
     let mut fixture = Fixture::new();
     fixture.stop();
     let bytes = fs::read(fixture.segment(1)).unwrap();
@@ -390,7 +393,7 @@ fn truncated_closed_segment_fails_the_start() {
 }
 
 #[test]
-fn missing_or_damaged_summaries_are_written_again() {
+fn missing_or_damaged_summary_file_of_the_audit_segments_is_regenerated() {
     let damages: [fn(&PathBuf); 2] = [|path| fs::remove_file(path).unwrap(), flip_middle_bit];
     for damage in damages {
         let mut fixture = Fixture::new();
@@ -406,7 +409,7 @@ fn missing_or_damaged_summaries_are_written_again() {
 }
 
 #[tokio::test]
-async fn task_creates_no_index_until_a_segment_closes() {
+async fn audit_search_index_is_not_created_until_the_first_segment_file_is_closed() {
     let data = tempfile::tempdir().unwrap();
     let (trails, rows) = (Trails::new(data.path()), chain(97));
     let trail = trails.for_line(&sample::main_line()).unwrap();
@@ -414,7 +417,7 @@ async fn task_creates_no_index_until_a_segment_closes() {
     assert!(Upkeep::new(trails.clone()).pass().await.complete);
     assert!(!layout::audit_index(data.path()).exists());
     let task = tokio::spawn(upkeep::run(trails));
-    // Lets the first pass find nothing.
+    // Let the task start before there is anything to index.
     tokio::task::yield_now().await;
     write(&trail, &rows[100..101]);
     let indexed = async {

@@ -1,4 +1,4 @@
-//! Tests of the log store: durability, purges, pins and group commit.
+//! Tests of the log store: durability, purges, entries kept for a genesis, and group commit.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -94,7 +94,7 @@ fn log_entry_encoding_matches_golden_bytes() {
 }
 
 #[tokio::test]
-async fn purged_and_truncated_entries_stay_removed_after_a_restart() {
+async fn compacted_and_truncated_log_entries_stay_removed_after_a_restart() {
     let folder = tempfile::tempdir().unwrap();
     let history = sample::history(20);
     {
@@ -131,7 +131,7 @@ async fn acknowledged_writes_survive_a_restart() {
             .await
             .unwrap();
         log.save_vote(&vote).await.unwrap();
-        // The commit mark is saved lazily, but closing the store must write it.
+        // The commit index is saved lazily, but closing the store must write it.
         log.save_committed(Some(raft_log_id(sample::at(16))))
             .await
             .unwrap();
@@ -152,7 +152,7 @@ async fn acknowledged_writes_survive_a_restart() {
 }
 
 #[tokio::test]
-async fn commit_mark_is_written_soon_after_the_last_entry() {
+async fn commit_index_reaches_disk_soon_even_if_no_further_entry_is_appended() {
     let folder = tempfile::tempdir().unwrap();
     let mut log = open(folder.path());
     append(&mut log, sample::history(3)).await.unwrap();
@@ -184,7 +184,7 @@ pub(super) fn copy_folder(from: &Path, to: &Path) {
 }
 
 #[tokio::test]
-async fn commit_mark_is_ignored_if_its_entry_is_not_in_the_log() {
+async fn stored_commit_index_is_ignored_if_its_entry_is_not_in_the_log() {
     let folder = tempfile::tempdir().unwrap();
     {
         let mut log = open(folder.path());
@@ -200,7 +200,7 @@ async fn commit_mark_is_ignored_if_its_entry_is_not_in_the_log() {
 }
 
 #[tokio::test]
-async fn entries_are_read_from_disk_and_memory_together() {
+async fn one_log_read_returns_both_cached_entries_and_entries_on_disk() {
     let folder = tempfile::tempdir().unwrap();
     let sizes = [100, 4_000, 300_000];
     let entry = |index: u64| {
@@ -229,7 +229,7 @@ async fn entries_are_read_from_disk_and_memory_together() {
 }
 
 #[tokio::test]
-async fn limited_read_is_empty_if_its_first_entry_was_purged() {
+async fn size_limited_log_read_returns_nothing_if_its_first_entry_was_compacted_away() {
     let folder = tempfile::tempdir().unwrap();
     let mut log = open(folder.path());
     append(&mut log, sample::history(10)).await.unwrap();
@@ -242,7 +242,7 @@ async fn limited_read_is_empty_if_its_first_entry_was_purged() {
 
 /// The `acknowledged` file is never fsynced, so a power cut can leave it short or zeroed.
 #[tokio::test]
-async fn store_opens_with_short_or_zeroed_acknowledged_file() {
+async fn store_opens_even_if_a_power_cut_truncated_or_zeroed_its_acknowledgement_counter_file() {
     let folder = tempfile::tempdir().unwrap();
     let mut log = open(folder.path());
     append(&mut log, sample::history(3)).await.unwrap();
@@ -265,7 +265,7 @@ async fn store_opens_with_short_or_zeroed_acknowledged_file() {
 }
 
 #[test]
-fn a_folder_in_use_is_refused() {
+fn data_folder_cannot_be_opened_twice_at_the_same_time() {
     let folder = tempfile::tempdir().unwrap();
     let disk = Disk::open(folder.path()).unwrap();
     let error = Disk::open(folder.path()).unwrap_err();
@@ -276,7 +276,7 @@ fn a_folder_in_use_is_refused() {
 }
 
 #[tokio::test]
-async fn nothing_is_acknowledged_after_a_failed_write() {
+async fn after_one_failed_disk_write_the_store_fails_all_later_writes() {
     let folder = tempfile::tempdir().unwrap();
     let disk = Disk::open(folder.path()).unwrap();
     // The line's folder cannot be created while this file exists.
@@ -292,7 +292,7 @@ async fn nothing_is_acknowledged_after_a_failed_write() {
 }
 
 #[test]
-fn a_folder_of_another_cluster_is_refused() {
+fn log_store_rejects_a_line_that_belongs_to_another_cluster() {
     let folder = tempfile::tempdir().unwrap();
     let disk = Disk::open(folder.path()).unwrap();
     disk.log(&sample::main_line()).unwrap();
@@ -302,7 +302,7 @@ fn a_folder_of_another_cluster_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn concurrent_appends_share_syncs() {
+async fn concurrent_log_appends_are_batched_into_fewer_fsyncs() {
     let folder = tempfile::tempdir().unwrap();
     let disk = Disk::open(folder.path()).unwrap();
     let mut log = disk.log(&sample::main_line()).unwrap();
@@ -323,7 +323,7 @@ async fn concurrent_appends_share_syncs() {
 }
 
 #[tokio::test]
-async fn pinned_entries_outlive_a_purge_and_a_restart() {
+async fn entries_retained_for_a_branch_boundary_survive_log_compaction_and_a_restart() {
     let folder = tempfile::tempdir().unwrap();
     let pin = Pin {
         boundary: sample::at(8),
@@ -338,7 +338,7 @@ async fn pinned_entries_outlive_a_purge_and_a_restart() {
     }
     let mut log = open(folder.path());
     assert_eq!(log.pins(), [pin]);
-    // openraft sees the pinned entries as purged.
+    // openraft sees the entries as purged, although the store keeps them for the boundary.
     let visible = log.try_get_log_entries(..).await.unwrap();
     assert_eq!(visible, sample::history(20)[16..]);
     assert_eq!(log.entries(0, 15).unwrap(), sample::history(20)[4..=8]);
@@ -367,7 +367,7 @@ async fn removing_a_line_deletes_its_log_and_is_idempotent() {
 }
 
 #[tokio::test]
-async fn the_commit_mark_is_durable_before_another_line_is_removed() {
+async fn commit_index_of_one_line_is_flushed_to_disk_before_another_line_is_deleted() {
     let folder = tempfile::tempdir().unwrap();
     let mut log = open(folder.path());
     append(&mut log, sample::history(3)).await.unwrap();

@@ -76,7 +76,7 @@ async fn node_replaced_while_down_rejoins_under_its_new_id() {
 
 /// The east is reinstated after the west's promotion. Each east node crashes at a different step.
 #[tokio::test(flavor = "multi_thread")]
-async fn old_primary_is_reinstated_despite_crashes_during_the_wipe() {
+async fn old_primary_is_reinstated_even_if_its_nodes_crash_while_wiping_their_data() {
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     let found = freeze_west(&cluster, 4).await;
@@ -134,7 +134,7 @@ async fn old_primary_is_reinstated_despite_crashes_during_the_wipe() {
 const PAGE: u64 = 4_096;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn copy_of_dropped_tail_resumes_after_a_crash() {
+async fn copying_the_lost_writes_of_the_old_primary_resumes_after_a_crash() {
     let mut cluster = six(Mode::Async).await;
     let found = freeze_west(&cluster, 4).await;
     // With the west frozen in `async` mode, over a page of writes exists only in the east.
@@ -188,7 +188,7 @@ async fn copy_of_dropped_tail_resumes_after_a_crash() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wiped_node_retries_join_after_crashing_without_an_id() {
+async fn wiped_node_that_crashes_before_it_gets_a_new_id_joins_on_its_next_start() {
     let mut cluster = six(Mode::Sync).await;
     cluster.main(1).propose(mark_proposal(1)).await.unwrap();
     replace(&cluster, 1, "west", 5).await;

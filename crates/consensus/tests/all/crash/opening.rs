@@ -35,7 +35,7 @@ fn inject_faults(drill: &Drill, nodes: &[u64], method: &'static str, fault: RpcF
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn session_opens_once_if_nodes_crash_after_paxos_promises() {
+async fn session_opens_once_without_the_primary_if_nodes_crash_after_their_paxos_promises() {
     let mut drill = approved().await;
     primary_off(&mut drill).await;
     inject_faults(&drill, &[5, 6], "PromiseUnplanned", RpcFault::LosesResponse);
@@ -49,7 +49,7 @@ async fn session_opens_once_if_nodes_crash_after_paxos_promises() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn order_accepted_by_majority_survives_a_crash_before_the_decision() {
+async fn paxos_proposal_to_open_a_session_survives_a_crash_once_a_majority_accepted_it() {
     let mut drill = approved().await;
     primary_off(&mut drill).await;
     // A majority stores the order durably, but the responses are lost.
@@ -69,7 +69,7 @@ async fn order_accepted_by_majority_survives_a_crash_before_the_decision() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn decision_known_to_one_node_reaches_all_after_a_crash() {
+async fn paxos_decision_to_open_a_session_spreads_from_one_node_to_all_after_a_crash() {
     let mut drill = approved().await;
     primary_off(&mut drill).await;
     inject_faults(&drill, &[5, 6], "DecideUnplanned", RpcFault::Refuses);

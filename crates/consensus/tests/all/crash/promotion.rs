@@ -37,7 +37,7 @@ fn reject_orders(cluster: &Cluster, nodes: &[u64]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn node_stays_frozen_after_crashing_before_its_response() {
+async fn node_frozen_for_promotion_stays_frozen_if_it_crashes_before_responding() {
     let mut cluster = cluster_with_marks().await;
     cluster.inject_fault(5, "Seal", RpcFault::LosesResponse);
     let first = freeze_west(&cluster, 4).await;
@@ -67,7 +67,7 @@ async fn node_stays_frozen_after_crashing_before_its_response() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn frozen_nodes_report_the_same_log_end_after_a_crash() {
+async fn nodes_frozen_for_promotion_report_the_same_last_log_entry_after_a_crash() {
     let mut cluster = cluster_with_marks().await;
     stop_primary(&mut cluster).await;
     let reports = freeze_west(&cluster, 6).await;
@@ -102,7 +102,7 @@ async fn frozen_nodes_report_the_same_log_end_after_a_crash() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn node_keeps_accepted_order_after_crashing_before_its_response() {
+async fn node_remembers_an_accepted_promotion_if_it_crashes_before_responding() {
     let mut cluster = cluster_with_marks().await;
     stop_primary(&mut cluster).await;
     let reports = freeze_west(&cluster, 4).await;
@@ -130,7 +130,7 @@ async fn node_keeps_accepted_order_after_crashing_before_its_response() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_node_in_the_new_epoch_stays_there_after_a_crash() {
+async fn first_node_to_enter_the_new_epoch_stays_in_that_epoch_after_a_crash() {
     let mut cluster = cluster_with_marks().await;
     stop_primary(&mut cluster).await;
     let reports = freeze_west(&cluster, 4).await;
@@ -168,7 +168,7 @@ async fn only_node_in_the_new_epoch_stays_there_after_a_crash() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sole_survivor_completes_its_promotion_after_a_crash() {
+async fn single_surviving_node_completes_its_promotion_after_a_crash() {
     let mut cluster = cluster_with_marks().await;
     stop_primary(&mut cluster).await;
     for id in 5..=6 {
@@ -186,7 +186,7 @@ async fn sole_survivor_completes_its_promotion_after_a_crash() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn promotion_order_spreads_between_peers_after_the_coordinator_crashes() {
+async fn peers_complete_a_promotion_after_its_coordinating_node_crashes() {
     let mut cluster = cluster_with_marks().await;
     stop_primary(&mut cluster).await;
     let reports = freeze_west(&cluster, 4).await;
@@ -212,7 +212,7 @@ async fn promotion_order_spreads_between_peers_after_the_coordinator_crashes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn node_whose_freeze_response_was_lost_joins_the_new_line() {
+async fn node_whose_freeze_response_was_lost_still_joins_the_new_main_line() {
     let mut cluster = cluster_with_marks().await;
     stop_primary(&mut cluster).await;
     cluster.inject_fault(5, "Seal", RpcFault::LosesResponse);
@@ -228,7 +228,7 @@ async fn node_whose_freeze_response_was_lost_joins_the_new_line() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn freeze_cannot_be_released_after_accepting_a_promotion_order() {
+async fn node_cannot_be_unfrozen_after_it_has_accepted_a_promotion() {
     let mut cluster = cluster_with_marks().await;
     stop_primary(&mut cluster).await;
     let reports = freeze_west(&cluster, 4).await;
@@ -249,7 +249,7 @@ async fn freeze_cannot_be_released_after_accepting_a_promotion_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_line_begins_once_if_all_nodes_crash_during_promotion() {
+async fn new_main_line_starts_exactly_once_if_all_nodes_crash_during_promotion() {
     let mut cluster = cluster_with_marks().await;
     stop_primary(&mut cluster).await;
     let reports = freeze_west(&cluster, 4).await;
@@ -268,7 +268,7 @@ async fn new_line_begins_once_if_all_nodes_crash_during_promotion() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn node_with_a_conflicting_order_stops_instead_of_joining_the_new_line() {
+async fn node_that_accepted_a_different_promotion_stops_instead_of_joining_the_new_main_line() {
     let mut cluster = six(Mode::Async).await;
     // Only node 4 of the west gets the last write.
     cluster.stop(5).await;
@@ -319,7 +319,7 @@ fn east() -> Vec<NodeId> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn frozen_old_primary_keeps_its_freeze_and_report_after_a_crash() {
+async fn frozen_old_primary_is_still_frozen_at_the_same_log_position_after_a_crash() {
     let mut cluster = cluster_with_marks().await;
     let reports = freeze_west(&cluster, 4).await;
     cluster.inject_fault(2, "Seal", RpcFault::LosesResponse);
@@ -366,7 +366,7 @@ async fn frozen_old_primary_keeps_its_freeze_and_report_after_a_crash() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn old_primary_stays_fenced_after_crashing_while_receiving_the_order() {
+async fn old_primary_stays_fenced_if_it_crashes_while_being_told_of_the_promotion() {
     let mut cluster = cluster_with_marks().await;
     let reports = freeze_west(&cluster, 4).await;
     let read = freeze_nodes(&cluster, 4, east()).await;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::crash;
-use crate::harness::drill::{Drill, at, id};
+use crate::harness::drill::{Drill, as_recorded, at, id};
 use crate::harness::fault::RpcFault;
 use crate::harness::{operator_proposal, until};
 use consensus::replication::line::Error;
@@ -68,7 +68,7 @@ async fn assert_rolled_over(drill: &Drill, evidence: &Evidence) {
     for running in drill.cluster.running.values() {
         let state = running.node.main().state();
         let sealed = state.plan(&id("S2")).unwrap().sealed.clone().unwrap();
-        assert_eq!(sealed.evidence.as_ref(), Some(evidence), "I5");
+        assert_eq!(sealed.evidence, Some(as_recorded(evidence)), "I5");
     }
     let mut whole = Vec::new();
     until("the trail is complete in both centres", async || {
@@ -109,7 +109,7 @@ async fn committed_rollover_completes_if_leader_crashes_before_responding() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_copy_of_evidence_at_the_primary_survives_a_crash() {
+async fn branch_evidence_copied_to_only_one_primary_node_survives_a_crash_of_that_node() {
     let mut drill = serving_drill().await;
     let block_audit_fetch = |drill: &Drill, is_blocked: bool| {
         for node in 4..=6 {
@@ -185,7 +185,7 @@ async fn drop_branch_partly(drill: &Drill, node: u64, snapshots: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn voters_finish_dropping_the_branch_after_a_crash() {
+async fn secondary_nodes_finish_deleting_a_rolled_over_branch_after_a_crash() {
     let mut drill = serving_drill().await;
     close_session(&drill).await;
     let evidence = gathered(&drill).await;

@@ -33,7 +33,7 @@ fn block_replication(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leader_crash_before_voter_change_completes_or_cancels_the_switchover() {
+async fn switchover_completes_or_is_cancelled_if_the_leader_crashes_before_the_voters_change() {
     let mut cluster = six(Mode::Async).await;
     // The west lags too far to become voters, so this leader and the next must wait for it.
     block_replication(&cluster);
@@ -80,7 +80,7 @@ async fn restart_keeping_faults(cluster: &mut Cluster, id: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn next_leader_completes_switchover_after_a_crash_in_the_joint_phase() {
+async fn new_leader_completes_a_switchover_after_a_crash_during_raft_joint_consensus() {
     let mut cluster = six(Mode::Async).await;
     mark(&cluster, 1..=5).await;
     cluster.assert_nodes_agree().await;

@@ -7,7 +7,7 @@ use domain::apply::outcome;
 use domain::directory::account::{self, Class, Imported};
 use domain::directory::participant::Participant;
 use domain::schedule::calendar::{Calendar, Timetable};
-use domain::schedule::session::{Act, Command, Phase, Plan, Reply};
+use domain::schedule::session::{Act, Command, Evidence, Phase, Plan, Reply};
 use domain::{
     AccountId, Actor, CentreName, Digest, LineId, OperatorId, Outcome, ParticipantId, Rejection,
     SessionId, UnixMs,
@@ -54,6 +54,14 @@ pub fn id(text: &str) -> SessionId {
 
 pub fn account_id(number: u32) -> AccountId {
     AccountId::parse(&format!("U{number}")).unwrap()
+}
+
+/// The evidence as the main line records it: without the used TOTP steps.
+pub fn as_recorded(evidence: &Evidence) -> Evidence {
+    Evidence {
+        used_steps: None,
+        ..evidence.clone()
+    }
 }
 
 /// A cluster with the Saturday drill's timetable.
@@ -156,12 +164,17 @@ impl Drill {
 
     /// Has both operators approve opening a session at the secondary.
     pub async fn approve_session(&self, session: &str) {
+        self.approve_act(&id(session), Act::Open(id(session))).await;
+    }
+
+    /// Has both operators approve an operation on a scheduled session.
+    pub async fn approve_act(&self, session: &SessionId, act: Act) {
         let state = self.cluster.main(1).state();
         let primary = CentreName::parse("east").unwrap();
-        let planned = state.calendar().session(&id(session), &primary).unwrap();
+        let planned = state.calendar().session(session, &primary).unwrap();
         for operator in ["op1", "op2"] {
             let command = Command::Approve {
-                act: Act::Open(id(session)),
+                act: act.clone(),
                 plan: Plan::digest_of(&planned),
             };
             self.operator(operator, domain::Command::Session(command))
@@ -222,6 +235,17 @@ impl Drill {
                     .node
                     .branch()
                     .is_some_and(|branch| branch.state().header().current == Some(id("S2")))
+            })
+        })
+        .await;
+    }
+
+    /// Waits until every running node of the secondary serves the session on its branch.
+    pub async fn wait_until_branch_serves(&self, session: &str) {
+        until(&format!("the branch of {session} serves"), async || {
+            self.cluster.running.range(4..).all(|(_, running)| {
+                let branch = running.node.branch();
+                branch.is_some_and(|branch| branch.state().header().current == Some(id(session)))
             })
         })
         .await;

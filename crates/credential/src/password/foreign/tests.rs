@@ -1,4 +1,4 @@
-//! Tests foreign hash verification against hashes made by the original libraries.
+//! Tests the verification of imported password hashes, using hashes made by the original libraries.
 
 use super::HashError;
 use crate::password::phc::Params;
@@ -7,7 +7,8 @@ use crate::secret::Password;
 
 /// Hashes of `TYPED`, made with Python's bcrypt, argon2-cffi, hashlib, passlib, Django and Werkzeug.
 const VECTORS: &str = include_str!("vectors.txt");
-/// NFKC changes the comma, the digits and the accent.
+/// A password that Unicode normalisation (NFKC) changes: it has a full-width comma and digits, and
+/// a combining accent.
 const TYPED: &str = "tide，１２ cafe\u{301}";
 const ARGON2_TAIL: &str = "c29tZXNhbHQ$nf65EOgLrQMR/uIPnA4rEsF5h7TKyQwu9U1bMCHGi/4";
 const BCRYPT_TAIL: &str = "MM6M4EEX44WPHh7AJUl4Su.CyBHiy9BIzHyt96Cp9MQTtRQ8qU3s2";
@@ -20,7 +21,7 @@ fn verdict(hash: &str, typed: &str) -> Verdict {
 }
 
 #[test]
-fn every_supported_form_matches_the_password_as_typed_and_is_rehashed_s21() {
+fn every_supported_imported_hash_format_verifies_the_unnormalised_password_s21() {
     assert_eq!(VECTORS.lines().count(), 30);
     for hash in VECTORS.lines() {
         assert_eq!(verdict(hash, TYPED), Verdict::RightAsTyped, "{hash}");
@@ -32,7 +33,7 @@ fn every_supported_form_matches_the_password_as_typed_and_is_rehashed_s21() {
 }
 
 #[test]
-fn imported_password_may_be_shorter_or_longer_than_a_new_one() {
+fn imported_hash_verifies_a_password_outside_the_length_limits_for_new_passwords() {
     let short = "{SSHA}nY3XciKCG/gkt6gc1cJg5fs8Uo8nxDgH";
     assert_eq!(verdict(short, "abc"), Verdict::Right);
     let long = "{SSHA}da5Mf1EIrk3H2GhfFlSSBx6r1ddLCaF0";
@@ -51,7 +52,7 @@ fn bcrypt_uses_the_first_72_bytes_and_ignores_unused_salt_bits() {
 }
 
 #[test]
-fn cost_limits_are_exact() {
+fn imported_hash_is_accepted_at_the_cost_limit_and_rejected_just_above_it() {
     let argon2 = |params: &str| format!("$argon2id$v=19${params}${ARGON2_TAIL}");
     let bcrypt = |cost: u32| format!("$2b${cost}${BCRYPT_TAIL}");
     let pbkdf2 = |iterations: u64| format!("pbkdf2_sha256${iterations}${PBKDF2_TAIL}");
@@ -96,7 +97,7 @@ fn damaged_and_unknown_hashes_are_refused() {
 }
 
 #[test]
-fn large_argon2_hash_does_not_grow_the_threads_memory() {
+fn verifying_a_large_imported_argon2_hash_does_not_use_the_reusable_thread_buffer() {
     let verifier = Verifier::parse(&format!("$argon2i$v=19$m=20000,t=1,p=1${ARGON2_TAIL}"));
     let mut memory = Memory::default();
     let password = Password::parse("password").unwrap();

@@ -1,4 +1,5 @@
-//! Cards and revocation lists as real authorities issue them. `fixtures.py` defines the cases.
+//! Tests smartcards and revocation lists in the forms that real CAs issue. `fixtures.py` defines
+//! the cases.
 
 use data_encoding::BASE64;
 use rustls_pki_types::CertificateDer;
@@ -11,7 +12,7 @@ use domain::line::LineId;
 use super::*;
 use crate::pki::revocation;
 
-/// 10 June 2023.
+/// The tests' current time: 10 June 2023.
 const NOW: UnixMs = UnixMs(1_686_391_200_000);
 
 #[derive(serde::Deserialize)]
@@ -89,7 +90,7 @@ impl Case {
 }
 
 #[test]
-fn each_card_is_accepted_with_its_identity_or_rejected_with_its_reason() {
+fn each_sample_card_certificate_is_accepted_or_rejected_as_its_fixture_expects() {
     for case in fixtures().card {
         let result = match case.log_in(&case.chain(), "U1") {
             Ok(verified) => verified.number.to_string(),
@@ -100,7 +101,7 @@ fn each_card_is_accepted_with_its_identity_or_rejected_with_its_reason() {
 }
 
 #[test]
-fn no_algorithm_accepts_another_challenge_or_an_altered_certificate() {
+fn card_with_any_key_algorithm_fails_on_a_wrong_challenge_or_an_altered_certificate() {
     for case in fixtures().card.iter().filter(|case| case.expect == "K1") {
         let mut chain = case.chain();
         assert_eq!(
@@ -117,7 +118,7 @@ fn no_algorithm_accepts_another_challenge_or_an_altered_certificate() {
 }
 
 #[test]
-fn each_list_is_read_with_its_number_and_partition_or_refused_with_its_reason() {
+fn each_sample_crl_is_parsed_or_rejected_as_its_fixture_expects() {
     for case in fixtures().list {
         let result = match case.list() {
             Ok(list) => {
@@ -132,7 +133,7 @@ fn each_list_is_read_with_its_number_and_partition_or_refused_with_its_reason() 
 }
 
 #[test]
-fn a_card_is_covered_by_the_partition_that_its_distribution_point_names() {
+fn card_is_covered_only_by_the_crl_that_its_distribution_point_names() {
     let fixtures = fixtures();
     let card = titled(&fixtures.card, "critical distribution point");
     let verified = card.log_in(&card.chain(), "U1").unwrap();
@@ -151,9 +152,10 @@ fn a_card_is_covered_by_the_partition_that_its_distribution_point_names() {
     }
 }
 
-/// Stored lists are keyed by issuer id, so ids must match those that release 0.1.0 computed.
+/// Stored revocation lists are looked up by issuer id, so the ids must stay as release 0.1.0
+/// computed them.
 #[test]
-fn issuer_ids_match_release_0_1_0() {
+fn card_issuer_ids_are_computed_the_same_way_as_in_release_0_1_0() {
     for case in fixtures().card {
         let der = CertificateDer::from(decoded(&case.anchor));
         let old = webpki::anchor_from_trusted_cert(&der).unwrap();
@@ -164,7 +166,7 @@ fn issuer_ids_match_release_0_1_0() {
 }
 
 #[test]
-fn an_anchor_that_cannot_issue_cards_gets_a_warning() {
+fn trust_anchor_with_a_weak_key_or_without_the_ca_flag_causes_a_warning() {
     let cards = fixtures().card;
     for case in &cards {
         let warnings = case.anchors().warnings();

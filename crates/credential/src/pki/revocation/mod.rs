@@ -1,7 +1,7 @@
 //! Reads a card authority's revocation list (RFC 5280 §5) and verifies its signature.
 //!
-//! Complete and partitioned lists are accepted. Delta and indirect lists are rejected, even if the
-//! extension that marks them is not critical, because they would be mistaken for complete lists.
+//! Complete and partitioned lists are accepted. Delta and indirect lists would be mistaken for
+//! complete ones, so they are rejected even if the extension that identifies them is not critical.
 
 mod body;
 
@@ -37,7 +37,7 @@ pub enum Error {
     /// The file holds more than one list.
     #[error("the file holds several revocation lists; set each from a file of its own")]
     SeveralLists,
-    /// An anchor cannot be read.
+    /// A trust anchor for smartcards cannot be read.
     #[error(transparent)]
     Certificate(#[from] card::Error),
     /// The list is not signed by a trusted authority.
@@ -70,12 +70,11 @@ pub enum Error {
     CriticalExtension(String),
 }
 
-/// Parses a list in DER or PEM, and verifies that an anchor or an intermediate under one signed it.
-/// A PEM file can hold the intermediates, in any order.
+/// Parses a revocation list in DER or PEM. Verifies that it was signed by a trust anchor, or by an
+/// intermediate CA that chains to one. A PEM file can hold the intermediates, in any order.
 ///
-/// A list applies only to certificates issued with the key that signed it, so it cannot harm other
-/// authorities' cards. The dates and constraints of the intermediates are therefore not checked
-/// here; they are checked when a card presents them.
+/// The intermediates' dates and constraints are checked at each card login, not here. That is safe
+/// because a list can revoke only certificates that were issued with the key that signed it.
 ///
 /// # Errors
 /// [`Error`].
@@ -83,7 +82,8 @@ pub fn read(file: &[u8], anchors_pem: &str) -> Result<List, Error> {
     read_with_intermediates(file, anchors_pem, &[])
 }
 
-/// Like [`read`], with extra intermediates. A DER file cannot hold any itself.
+/// Like [`read`], but also takes intermediate CA certificates, because a DER file cannot contain
+/// any.
 ///
 /// # Errors
 /// [`Error`].
@@ -154,7 +154,8 @@ fn find_signer<'a>(
         .chain(intermediates)
         .filter(|(signer, _)| signer.subject.matches(&body.issuer))
         .collect();
-    // Try byte-identical names first, as card path building does.
+    // Prefer a signer whose name matches byte for byte. A card's chain is built the same way, so
+    // the list and the card get the same issuer.
     named.sort_by_key(|(signer, _)| signer.subject.raw != body.issuer.raw);
     let mut error = Error::Signature;
     for (signer, is_anchor) in named {
@@ -187,12 +188,12 @@ mod tests {
     use super::*;
     use crate::pki::authority::{Authority, Validity};
 
-    /// 2020 to 2040.
+    /// A validity period from 2020 to 2040.
     const VALIDITY: Validity = Validity {
         not_before: UnixMs(1_577_836_800_000),
         not_after: UnixMs(2_208_988_800_000),
     };
-    /// 10 June 2023, and a day later.
+    /// A validity period of one day, from 10 June 2023.
     const DAY: Validity = Validity {
         not_before: UnixMs(1_686_391_200_000),
         not_after: UnixMs(1_686_477_600_000),
@@ -203,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn parsed_list_has_its_number_times_and_revoked_serials() {
+    fn parsed_crl_has_the_expected_number_validity_times_and_revoked_serials() {
         let authority = Authority::create("test card CA", VALIDITY).unwrap();
         let revoked = [serial(&[9, 9]), serial(&[1]), serial(&[9, 9])];
         let pem = authority.revoke(7, &revoked, DAY).unwrap();
@@ -217,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn list_is_accepted_only_from_a_configured_anchor() {
+    fn crl_is_accepted_only_if_a_configured_trust_anchor_signed_it() {
         let authority = Authority::create("test card CA", VALIDITY).unwrap();
         let same_name = Authority::create("test card CA", VALIDITY).unwrap();
         let pem = same_name.revoke(7, &[], DAY).unwrap();
@@ -232,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn list_from_an_intermediate_needs_the_full_chain_to_the_anchor() {
+    fn crl_from_an_intermediate_ca_needs_the_full_chain_to_the_trust_anchor() {
         let root = Authority::create_root("test root CA", VALIDITY).unwrap();
         let middle = root
             .create_intermediate("test middle CA", VALIDITY)
@@ -264,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_or_oversized_list_is_rejected() {
+    fn malformed_or_oversized_crl_is_rejected() {
         let authority = Authority::create("test card CA", VALIDITY).unwrap();
         let anchors = authority.certificate_pem();
         for text in [
@@ -280,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_with_two_lists_is_refused_rather_than_read_in_part() {
+    fn file_with_two_crls_is_rejected_rather_than_read_in_part() {
         let authority = Authority::create("test card CA", VALIDITY).unwrap();
         let lists = [1, 2].map(|number| authority.revoke(number, &[], DAY).unwrap());
         let refused = read(lists.concat().as_bytes(), authority.certificate_pem());
@@ -289,7 +290,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn bit_flip_in_a_list_is_rejected_or_changes_nothing(at in 0_usize..300, bit in 0_u8..8) {
+        fn crl_with_a_flipped_bit_is_rejected_or_parses_to_the_same_content(at in 0_usize..300, bit in 0_u8..8) {
             let authority = Authority::create("test card CA", VALIDITY).unwrap();
             let pem = authority.revoke(7, &[serial(&[5])], DAY).unwrap();
             let der = rustls_pki_types::CertificateRevocationListDer::from_pem_slice(pem.as_bytes());

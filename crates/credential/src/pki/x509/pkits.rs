@@ -1,4 +1,4 @@
-//! Runs NIST's PKITS suite against path validation and revocation checking.
+//! Runs NIST's X.509 test suite (PKITS) against path validation and revocation checking.
 //!
 //! Each S/MIME message of the suite holds one test's certificates and lists. The tests run with
 //! the suite's default policy settings and with `revocation_list_required`. The checks that are
@@ -19,7 +19,8 @@ use crate::pki::revocation;
 /// 10 June 2023. The suite's certificates are valid from 2010 to 2030.
 const NOW: UnixMs = UnixMs(1_686_391_200_000);
 
-/// Keywords by section. A test belongs to the first section with a keyword in the test's name.
+/// The section numbers of PKITS, with keywords. A test is counted in the first section that has a
+/// keyword in the test's name.
 const SECTIONS: [(u8, &str); 16] = [
     (15, "deltacrl"),
     (
@@ -53,12 +54,13 @@ const ALSO_INVALID: [&str; 7] = [
     "DifferentPoliciesTest12",
 ];
 
-/// Tests whose result differs by design. docs/security.md gives the reasons.
+/// The tests in which tidemark deliberately differs from the result that PKITS expects.
+/// docs/security.md gives the reasons.
 const DIFFERENT: [&str; 23] = [
     // DSA is not supported.
     "ValidDSAParameterInheritanceTest5",
     "ValidDSASignaturesTest4",
-    // The list and the certificate are signed with different keys.
+    // These sign the revocation list with another key than the certificate, which is not supported.
     "ValidBasicSelfIssuedCRLSigningKeyTest6",
     "ValidBasicSelfIssuedNewWithOldTest4",
     "ValidBasicSelfIssuedOldWithNewTest1",
@@ -72,7 +74,7 @@ const DIFFERENT: [&str; 23] = [
     "ValidSeparateCertificateandCRLKeysTest19",
     // Serial numbers are compared as unsigned.
     "ValidNegativeSerialNumberTest14",
-    // Indirect lists are refused.
+    // Indirect revocation lists are not supported.
     "ValidIDPwithindirectCRLTest22",
     "ValidIDPwithindirectCRLTest24",
     "ValidIDPwithindirectCRLTest25",
@@ -80,12 +82,13 @@ const DIFFERENT: [&str; 23] = [
     "ValidcRLIssuerTest29",
     "ValidcRLIssuerTest30",
     "ValidcRLIssuerTest33",
-    // Delta lists are refused.
+    // Delta revocation lists are not supported.
     "InvaliddeltaCRLTest4",
     "ValiddeltaCRLTest5",
 ];
 
-/// Whether current lists cover the signer and do not revoke it. `None` without a valid path.
+/// Whether the certificate that signed the message has current revocation lists and is not revoked.
+/// Returns `None` if it has no valid chain.
 fn check_signer(message: &str, anchors: &Anchors) -> Option<bool> {
     let after_headers = message.rsplit("filename=\"smime.p7s\"").next().unwrap();
     let base64: String = after_headers
@@ -148,7 +151,7 @@ fn test_name(file: &Path) -> &str {
 #[test]
 #[ignore = "needs NIST's files: scripts/pkits"]
 #[allow(clippy::print_stdout, reason = "the table is the test's report")]
-fn pkits_results_are_as_documented() {
+fn nist_pkits_certificate_validation_results_differ_only_in_the_documented_cases() {
     let folder = PathBuf::from(std::env::var_os("TIDEMARK_PKITS").expect("set TIDEMARK_PKITS"));
     let anchor = std::fs::read(folder.join("certs/TrustAnchorRootCertificate.crt")).unwrap();
     let anchors = Anchors::from_certificates(&[anchor.into()]).unwrap();
@@ -165,7 +168,8 @@ fn pkits_results_are_as_documented() {
             .expect(name);
         let expected = !name.starts_with("Invalid") && !ALSO_INVALID.contains(&name);
         let result = check_signer(&std::fs::read_to_string(&file).unwrap(), &anchors);
-        // Apart from DSA, path validation is exact: the differences come from revocation alone.
+        // Path validation must accept every valid case except DSA. Any other wrong rejection must
+        // come from the revocation check.
         assert!(
             result.is_some() || !expected || name.contains("DSA"),
             "{name}"

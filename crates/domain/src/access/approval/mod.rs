@@ -39,7 +39,7 @@ pub const TTL_MS_MAX: u64 = 30 * 60 * 1_000;
 pub const CERTIFICATE_BYTES_MAX: usize = 4 * 1_024;
 /// Maximum size of a signature, enough for 4,096-bit RSA.
 pub const SIGNATURE_BYTES_MAX: usize = 512;
-/// Maximum size of a signature before rules version 3.
+/// Maximum size of a signature on a line below rules version 3 (see `apply::rules`).
 const SIGNATURE_BYTES_MAX_V1: usize = 128;
 /// Maximum number of operations that are waiting for more approvals.
 pub const PENDING_MAX: usize = 1_000;
@@ -71,7 +71,7 @@ pub struct Approval {
     /// The operator's certificate as DER.
     #[serde(with = "serde_bytes")]
     pub certificate: Vec<u8>,
-    /// ECDSA in ASN.1, or RSA PKCS #1 v1.5, according to the certificate's key.
+    /// The signature: ECDSA in ASN.1, or RSA PKCS #1 v1.5, depending on the certificate's key type.
     #[serde(with = "serde_bytes")]
     pub signature: Vec<u8>,
 }
@@ -88,14 +88,15 @@ pub struct Signed {
 /// An operation that needs two operators' approval, with the arguments that they sign.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Act {
-    /// Opens or abandons a session. The digest identifies the session's plan.
+    /// Opens or abandons a session. The digest is the hash of the session's settings.
     Session(session::Act, Digest),
-    /// Changes the go-live date or switches a login method on or off.
+    /// Changes the date on which smartcard logins end (go-live), or switches a login method on or
+    /// off.
     Migration(migration::Change),
-    /// Resumes or deletes a participant.
+    /// Lifts a participant's suspension, or deletes the participant.
     Participant(participant::Act),
-    /// Approves a change request. Holds the digest of its content and, if it registers a card, the
-    /// digest of the card's password verifier.
+    /// Approves a change request. The first digest covers the request's content. If the request
+    /// registers a smartcard, the second covers the card's password hash.
     ChangeRequest(ChangeRequestId, Digest, Option<Digest>),
     /// Replaces the policy. The optional digest identifies the policy to be replaced.
     Policy(Box<Policy>, Option<Digest>),
@@ -105,7 +106,7 @@ pub enum Act {
     Register(RegistrationTerms),
     /// Deletes a retired caller, so that its id can never be used again.
     DeleteCaller(CallerId),
-    /// Grants operations to a script.
+    /// Authorises a script to run certain operations.
     Grant(Box<script::Terms>),
     /// Promotes a centre, which starts a new main line.
     Promotion(Box<promotion::Terms>),
@@ -120,6 +121,7 @@ impl Act {
         match self {
             Self::Session(session::Act::Open(_), _) => "session.open",
             Self::Session(session::Act::Abandon(_), _) => "session.abandon",
+            Self::Session(session::Act::Resume(_), _) => "session.resume",
             Self::Migration(change) => match change {
                 migration::Change::Schedule { .. } => "go-live.schedule",
                 migration::Change::Approve { .. } => "go-live.approve",
@@ -146,6 +148,11 @@ impl Act {
             Self::Session(session::Act::Open(id) | session::Act::Abandon(id), plan) => {
                 vec![("session", id.to_string()), ("plan", plan.to_string())]
             }
+            Self::Session(session::Act::Resume(id), plan) => vec![
+                ("session", id.to_string()),
+                ("plan", plan.to_string()),
+                ("split brain", "accepted".to_owned()),
+            ],
             Self::Migration(change) => migration_arguments(change),
             Self::Participant(act) => act.arguments(),
             Self::ChangeRequest(id, content, verifier) => {
@@ -261,7 +268,8 @@ impl Act {
     }
 }
 
-/// Operations whose approvals have a dedicated audit kind. All others use `Kind::ActApproved`.
+/// The operations whose approvals are audited under their own `Kind`. Approvals of all other
+/// operations are audited as `Kind::ActApproved`.
 const RECORDED_AS: [(Kind, &[&str]); 4] = [
     (
         Kind::MigrationProposed,
@@ -293,7 +301,8 @@ pub fn is_recorded_as(kind: Kind, act: &str) -> Option<bool> {
         .map(|(_, acts)| acts.contains(&act))
 }
 
-/// Maps the audit kinds that record an execution to the operations that authorise it (S34).
+/// For each kind of audit record that reports an executed operation, the names of the approvals
+/// that can authorise it (S34).
 const EXECUTED_AS: [(Kind, &[&str]); 15] = [
     (Kind::PolicySet, &["policy.set"]),
     (Kind::AccountsImported, &["account.import"]),
@@ -316,25 +325,29 @@ const EXECUTED_AS: [(Kind, &[&str]); 15] = [
         ],
     ),
     (Kind::MethodsSet, &["method.set"]),
-    // When a script opens a session, its grant serves as the approval.
+    // A script opens a session under the authorisation that operators signed for it, so
+    // `script.grant` counts too.
     (Kind::SessionOpened, &["session.open", "script.grant"]),
     (Kind::BranchStarted, &["session.open", "script.grant"]),
     (Kind::SessionAdopted, &["session.open", "script.grant"]),
-    (Kind::SessionAbandoned, &["session.abandon"]),
+    (
+        Kind::SessionAbandoned,
+        &["session.abandon", "session.resume"],
+    ),
     (Kind::Promoted, &["centre.promote"]),
 ];
 
-/// Whether an audit record of `kind` can record the execution of the operation named `act`.
+/// Whether an audit record of `kind` can report that the operation named `act` was executed.
 #[must_use]
 pub fn is_executed_as(kind: Kind, act: &str) -> bool {
     let mut own = EXECUTED_AS.iter();
     own.any(|(listed, acts)| *listed == kind && acts.contains(&act))
 }
 
-/// Whether the audit record is for an operation that needs several operators' approval. There are
-/// three exceptions: changing one account's login method (one person or a change request decides),
-/// starting a planned branch (its opening was approved), and abandoning a session as part of a
-/// promotion.
+/// Whether the audit record reports an operation that needs several operators' approval. Three
+/// cases need none: changing one account's login method (one person or a change request decides),
+/// starting a planned branch (opening its session was already approved), and abandoning a session
+/// as part of a promotion.
 #[must_use]
 pub fn requires_approvals(row: &Row) -> bool {
     let listed = EXECUTED_AS.iter().any(|(kind, _)| *kind == row.kind);
@@ -386,7 +399,8 @@ pub type ApprovalMap = BTreeMap<OperatorId, Approval>;
 /// An operation that is waiting for more approvals.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PendingApproval {
-    /// The target of the operation. Only one operation can be pending per target.
+    /// The name of the thing that the operation changes. Only one operation can be pending per
+    /// name.
     pub about: String,
     /// The operation being approved.
     pub act: Act,
@@ -437,7 +451,8 @@ pub(crate) fn current_approval(
     Ok((operator.clone(), approval.clone()))
 }
 
-/// Checks that `approval` is this operator's, for `act`, this cluster and `epoch`. Ignores expiry.
+/// Checks that this operator signed `approval` for `act`, in this cluster and `epoch`. Does not
+/// check expiry.
 pub(crate) fn check_matches(
     state: &State,
     operator: &OperatorId,
@@ -463,9 +478,9 @@ pub(crate) fn check_matches(
     is_match.then_some(()).ok_or(Rejection::ApprovalDiffers)
 }
 
-/// Whether log entry `index` already exists, so that the operator can have seen it. The entry need
-/// not hold a command. On a branch, `index` refers to the main line, so only the server can check
-/// it.
+/// Whether log entry `index` already exists, so that the operator could have seen it when signing.
+/// The entry need not hold a command. Always true on a branch: `index` refers to the main line's
+/// log, which only the server can check.
 fn was_seen(state: &State, context: &Context<'_>, index: u64) -> bool {
     match state.header.line {
         LineId::Main => index < context.at.index,
@@ -479,8 +494,8 @@ fn is_key_of(state: &State, operator: &OperatorId, approval: &Approval) -> bool 
         .is_some_and(|registered| registered.key == approval.key)
 }
 
-/// Returns the approvals that are still valid: not expired, from this epoch, and signed with a key
-/// under which the operator is still registered.
+/// Returns the approvals that are still valid: not expired, from this epoch, and signed with the
+/// operator's currently registered key.
 pub(crate) fn still_valid(state: &State, now: UnixMs, by: &ApprovalMap) -> ApprovalMap {
     by.iter()
         .filter(|(operator, approval)| {

@@ -1,6 +1,6 @@
 //! Finds the encrypted values in a command, so that their keys can be checked.
 //!
-//! Every sub-command is named, so that a new one does not compile until it is listed.
+//! The matches have no wildcard arm, so a new sub-command does not compile until it is listed here.
 
 use super::sealed::{imported_card_verifier, in_channel, in_setting, requested_card_verifier};
 use crate::access::{registration, script};
@@ -85,6 +85,11 @@ pub(crate) fn encrypted_values_in(command: &Command) -> Vec<&Sealed> {
             | session::Command::Close { .. }
             | session::Command::RollOver { .. }
             | session::Command::Abandon { .. }
+            | session::Command::OpenShadow { .. }
+            | session::Command::CancelShadow { .. }
+            | session::Command::DeferResume { .. }
+            | session::Command::Miss { .. }
+            | session::Command::Resume { .. }
             | session::Command::AnswerHolds { .. },
         )
         | Command::SetCalendar(_)

@@ -1,7 +1,8 @@
 //! Enumerates and replaces the encrypted values in the state, for key rotation.
 //!
 //! If an encrypted field were missed here, its key could be retired while still needed. So the
-//! patterns that find values name every field, and a test compares the count with the encoded rows.
+//! struct patterns here name every field, and a test checks that this module finds as many
+//! encrypted values as the serialised state contains.
 
 use serde::{Deserialize, Serialize};
 
@@ -19,7 +20,7 @@ use crate::state::{ShortLived, State};
 /// The location of an encrypted value in the state. It determines the AEAD associated data.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum SecretLocation {
-    /// The verifier of one of an account's passwords, even if that password has been reset.
+    /// The hash of one of an account's passwords, even if that password has been reset.
     Verifier {
         /// The account that owns the password.
         account: AccountId,
@@ -31,35 +32,35 @@ pub enum SecretLocation {
         /// The account that owns the seed.
         account: AccountId,
     },
-    /// The mailed half of an activation code.
+    /// The half of a two-part activation code that is e-mailed to the person.
     MailedHalf {
         /// The account being activated.
         account: AccountId,
     },
-    /// The half of an activation code that an administrator hands over.
+    /// The half of a two-part activation code that an administrator hands to the person.
     IssuedHalf {
         /// The account being activated.
         account: AccountId,
     },
-    /// The verifier of the card's password in a change request.
+    /// The hash of a smartcard's password, held in a change request that registers the card.
     AskedFor {
         /// The change request's id.
         request: ChangeRequestId,
         /// The account that the request changes.
         account: AccountId,
     },
-    /// A new TOTP seed that a procedure is setting up.
+    /// The TOTP seed of an authenticator app that is still being set up.
     ProcedureSeed {
-        /// The procedure's id.
+        /// The id of the 2FA set-up, step-up or channel replacement in progress.
         procedure: ProcedureId,
-        /// The account that the procedure belongs to.
+        /// The account that started the operation.
         account: AccountId,
     },
-    /// The code that was mailed for a procedure.
+    /// The code that was mailed for a 2FA set-up, a step-up or a channel replacement.
     ProcedureCode {
-        /// The procedure's id.
+        /// The id of the 2FA set-up, step-up or channel replacement in progress.
         procedure: ProcedureId,
-        /// The account that the procedure belongs to.
+        /// The account that started the operation.
         account: AccountId,
     },
     /// The code that was mailed for a login.
@@ -76,7 +77,8 @@ pub enum SecretLocation {
 pub struct Resealed {
     /// The value's location in the state.
     pub place: SecretLocation,
-    /// The digest of the old ciphertext. If the stored value has changed since, it is not replaced.
+    /// The digest of the old ciphertext. The stored value is replaced only if it still has this
+    /// digest.
     pub was: Digest,
     /// The new ciphertext.
     pub sealed: Sealed,
@@ -123,6 +125,7 @@ pub(crate) fn encrypted_values<'a>(
         holds: _,         // Descriptions of past operations.
         drills: _,        // Descriptions of past operations.
         unknown: _,       // Failure counters.
+        used_steps: _,    // Times.
         requests: _,      // Outcomes, which hold no secrets.
         outbox: _,        // Notices, which hold no codes.
         short_lived,
@@ -298,7 +301,8 @@ fn login_secret(login: &Login, by: impl Fn(u32) -> bool) -> Option<LocatedSecret
         ends_at: _,   // A time.
     } = login;
 
-    // Skip unknown user ids: their code is never decrypted, and expires with the login.
+    // Skip logins whose user id matches no account. Their code is never decrypted, and expires with
+    // the login.
     let (login, account) = (*id, subject.account()?.clone());
     let sealed = if_key_matches(code.as_ref()?, by)?;
     Some((SecretLocation::LoginCode { login, account }, sealed))

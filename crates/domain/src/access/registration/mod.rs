@@ -1,8 +1,9 @@
-//! Registered callers (operators, front ends, back ends and scripts) and their pinned keys.
+//! Registered callers (operators, front ends, back ends and scripts), each with the fingerprint of
+//! its client certificate's key.
 //!
-//! Registering takes two operators. One operator can retire a caller at once, even while the main
-//! line is paused. A retired operator can return only with the same key. Nodes are not registered
-//! here: their own CA authenticates them.
+//! Registering takes two operators. One operator can retire a caller (remove its access) at once,
+//! even while the main line is paused. A retired operator can be registered again only with the
+//! same key. Nodes are not registered here: a separate certificate authority authenticates them.
 
 use std::fmt;
 use std::str::FromStr;
@@ -31,7 +32,8 @@ use crate::topology::cluster::{Founding, KeyPin, may_set};
 
 /// Maximum number of registered callers, including retired ones.
 pub const REGISTRATIONS_MAX: usize = 1_000;
-/// Minimum number of operators. A single operator could never approve anything again.
+/// Minimum number of operators. Approvals take two, so a lone operator could not even register a
+/// second one.
 pub const OPERATORS_MIN: u32 = 2;
 
 /// A caller's identity: its role and id.
@@ -43,7 +45,8 @@ pub enum CallerId {
     FrontEnd(FrontEndId),
     /// A service that checks tokens.
     BackEnd(BackEndId),
-    /// A program that runs approved plans unattended.
+    /// A program that runs operations such as drills unattended, with two operators' prior
+    /// approval.
     Script(ScriptId),
 }
 
@@ -109,8 +112,12 @@ pub struct RegistrationTerms {
     pub holder: CallerId,
     /// The fingerprint of the key in the caller's certificate.
     pub key: KeyPin,
-    /// The portals that a front end serves; empty for other roles.
+    /// The portals (for users, for administrators) that a front end serves; empty for other roles.
     pub portals: Vec<Portal>,
+    /// Whether the front end or back end is limited to shadow drills, in which a branch runs while
+    /// the primary keeps serving.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub drill: bool,
 }
 
 impl RegistrationTerms {
@@ -120,15 +127,23 @@ impl RegistrationTerms {
             Portal::Ccms => "ccms",
             Portal::Dms => "dms",
         });
-        vec![
+        let mut arguments = vec![
             ("caller", self.holder.to_string()),
             ("key", self.key.to_string()),
             ("portals", portals.collect::<Vec<_>>().join(",")),
-        ]
+        ];
+        arguments.extend(
+            self.drill
+                .then(|| ("reaches", "shadow drills only".to_owned())),
+        );
+        arguments
     }
 
     fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
+        if self.drill && matches!(self.holder, CallerId::Operator(_) | CallerId::Script(_)) {
+            problems.push("only a front end or back end can be registered for drills".to_owned());
+        }
         let ordered = self.portals.is_sorted_by(|one, next| one < next);
         match &self.holder {
             CallerId::FrontEnd(_) if self.portals.is_empty() || !ordered => {
@@ -168,7 +183,11 @@ pub struct Registration {
     pub key: KeyPin,
     /// The portals that a front end serves.
     pub portals: Vec<Portal>,
-    /// When the caller was registered, by the line's clock.
+    /// Whether the caller is limited to shadow drills, in which a branch runs while the primary
+    /// keeps serving.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub drill: bool,
+    /// When the caller was registered, by the clock in the replicated state.
     pub since: UnixMs,
     /// The operators' signed approvals; empty for callers registered at bootstrap.
     pub approvals: approval::ApprovalMap,
@@ -250,6 +269,7 @@ pub(crate) fn register_initial_callers(state: &mut State, founding: &Founding, n
             holder,
             key,
             portals,
+            drill: false,
             since: now,
             approvals: approval::ApprovalMap::new(),
             retired: None,
@@ -258,7 +278,8 @@ pub(crate) fn register_initial_callers(state: &mut State, founding: &Founding, n
     }
 }
 
-/// Finds a caller in the bootstrap configuration whose id is deleted in the restored state.
+/// Returns a caller that the bootstrap configuration lists, although the restored backup records it
+/// as permanently deleted.
 pub(crate) fn find_deleted_caller(state: &State, founding: &Founding) -> Option<CallerId> {
     let operators = founding
         .operators
@@ -286,8 +307,8 @@ pub(crate) fn retain_only_deleted(state: &mut State) {
     }
 }
 
-/// Checks that the actor may send this kind of command. A retired caller may send nothing, and a
-/// script only commands that a grant can cover.
+/// Checks that the sender may use this kind of command. A retired caller may send nothing. A script
+/// may send only commands that operators can authorise for scripts.
 pub(crate) fn check_caller_allowed(
     state: &State,
     actor: &Actor,
@@ -310,16 +331,22 @@ pub(crate) fn check_caller_allowed(
         }
         Actor::Operator(_) | Actor::FrontEnd(_) | Actor::BackEnd(_) | Actor::Node(_) => {
             let retired = known.is_some_and(|known| known.retired.is_some());
-            (!retired).then_some(()).ok_or(Rejection::CallerRetired)
+            (!retired).then_some(()).ok_or(Rejection::CallerRetired)?;
+            let is_drill_caller = known.is_some_and(|known| known.drill);
+            session::shadow::check_caller(state, actor, is_drill_caller, command)
         }
     }
 }
 
-/// Whether a grant can ever cover this command.
+/// Whether operators can ever authorise a script to send this command.
 fn is_grantable(command: &AnyCommand) -> bool {
     match command {
         AnyCommand::Session(command) => match command {
-            session::Command::Open { .. } | session::Command::Close { .. } => true,
+            session::Command::Open { .. }
+            | session::Command::Close { .. }
+            | session::Command::OpenShadow { .. }
+            | session::Command::CancelShadow { .. }
+            | session::Command::DeferResume { .. } => true,
             // Only a person may resolve must-repeat items or accept a gap in the audit trail.
             session::Command::RollOver {
                 replies,
@@ -333,6 +360,8 @@ fn is_grantable(command: &AnyCommand) -> bool {
             | session::Command::Adopt { .. }
             | session::Command::Start { .. }
             | session::Command::Abandon { .. }
+            | session::Command::Miss { .. }
+            | session::Command::Resume { .. }
             | session::Command::AnswerHolds { .. } => false,
         },
         AnyCommand::Script(command) => command.is_run(),
@@ -414,6 +443,7 @@ fn register(
             holder: holder.clone(),
             key: registering.key,
             portals: registering.portals.clone(),
+            drill: registering.drill,
             since: context.now,
             approvals: counted.by,
             retired: None,
@@ -437,7 +467,8 @@ fn validate_registration(state: &State, registering: &RegistrationTerms) -> Resu
         return Err(Rejection::BadValues(problems));
     }
     let holder = &registering.holder;
-    // Two ids with one key would be one person, so reject even a retired caller's key.
+    // Reject a key that another id has, even a retired one. Otherwise one person could hold two
+    // operator ids and give both approvals of an operation.
     let mut others = state.registrations.iter();
     let taken = others.find(|other| other.key == registering.key && other.holder != *holder);
     if let Some(other) = taken {
@@ -447,8 +478,9 @@ fn validate_registration(state: &State, registering: &RegistrationTerms) -> Resu
     }
     match state.registrations.get(holder) {
         Some(known) if known.deleted.is_some() => Err(Rejection::CallerIdUsed),
-        // A retired operator must return with the same key, because nobody could verify later that
-        // a new key belongs to the same person. Servers and scripts may change their keys.
+        // A retired operator can be registered again only with the same key, because nobody could
+        // verify later that a new key belongs to the same person. Servers and scripts may change
+        // their keys.
         Some(known)
             if matches!(holder, CallerId::Operator(_))
                 && known.retired.is_some()
@@ -459,6 +491,7 @@ fn validate_registration(state: &State, registering: &RegistrationTerms) -> Resu
         Some(known)
             if known.retired.is_none()
                 && known.key == registering.key
+                && known.drill == registering.drill
                 && known.portals == registering.portals =>
         {
             Err(Rejection::AlreadySo)

@@ -1,4 +1,4 @@
-//! Applies self-service changes.
+//! Applies the commands with which people change their own password or OTP channel, or step up.
 
 use super::{Act, Command, Kind, PROCEDURES_MAX, Procedure, Reason, StepUpProof, TRIES_MAX};
 use crate::access::canary;
@@ -10,13 +10,15 @@ use crate::auth::card;
 use crate::auth::factor::{CodeProof, Method, NewChannel, Otp, Sealed, Verdict};
 use crate::auth::login;
 use crate::auth::token::{self, Token, TokenId};
+use crate::auth::used_steps;
 use crate::directory::account::Account;
 use crate::line::Carry;
 use crate::primitives::id::{FrontEndId, ProcedureId};
 use crate::primitives::time::UnixMs;
 use crate::state::State;
 
-/// Returns the procedure, if it is in progress and belongs to this front end.
+/// Returns the 2FA set-up, step-up or channel replacement with this id, if it is in progress and
+/// this front end started it.
 pub(crate) fn own_procedure<'a>(
     state: &'a State,
     context: &Context<'_>,
@@ -28,7 +30,8 @@ pub(crate) fn own_procedure<'a>(
         .filter(|procedure| procedure.front_end == *front_end)
 }
 
-/// Counts a wrong code, and ends the procedure after `TRIES_MAX` of them.
+/// Counts a wrong code in a 2FA set-up, step-up or channel replacement. `TRIES_MAX` wrong codes end
+/// the operation.
 pub(crate) fn count_failure(state: &mut State, mut procedure: Procedure) {
     procedure.tries = procedure.tries.saturating_add(1);
     if procedure.tries >= TRIES_MAX {
@@ -126,7 +129,8 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
     }
 }
 
-/// Returns when the hold on a recently changed e-mail address ends, if it is on hold.
+/// If the account's e-mail address changed too recently to receive codes, returns when it can
+/// receive them.
 fn email_hold_until(account: &Account, now: UnixMs) -> Option<UnixMs> {
     let email = account.email.as_ref()?;
     (!email.gets_codes(now)).then_some(email.codes_from)
@@ -149,7 +153,8 @@ fn person(state: &State, context: &Context<'_>, command: &Command) -> Result<Per
     })
 }
 
-/// Returns `repeat` if the change is a must-repeat item: made on a branch, and not routine.
+/// Returns `repeat` if the change belongs on the must-repeat list: it is made on a branch, and the
+/// old credential was lost or compromised.
 fn repeat(state: &State, reason: Reason, repeat: RepeatReason) -> Option<RepeatReason> {
     match (state.header.line.carry(), reason) {
         (Carry::DiscardedAtRollover, Reason::LostOrCompromised) => Some(repeat),
@@ -260,7 +265,8 @@ fn open_procedure(
     if !has_second_factor {
         return Effect::rejected(Rejection::InitiationRequired, event);
     }
-    // A token has one procedure at a time, so end the previous one.
+    // A token can have only one step-up or channel replacement in progress, so end the previous
+    // one.
     if let Some(former) = state.short_lived.tokens.set_procedure(&person.token.id, id) {
         state.short_lived.procedures.remove(&former);
     }
@@ -298,7 +304,12 @@ fn verify_step_up(
     if !person.may_use(token) || *verified {
         return Effect::rejected(Rejection::ProcedureEnded, person.event);
     }
-    let steps = state.totp_window(context.now);
+    if matches!(proof, StepUpProof::Code(_))
+        && let Err(rejection) = used_steps::check_not_paused(state, context.now)
+    {
+        return Effect::rejected(rejection, person.event);
+    }
+    let steps = used_steps::window_of(state, &person.account.id, context.now);
     let account = &mut person.account;
     let card_rejection = match proof {
         StepUpProof::Card(shown) => card::check(state, account, shown.as_ref(), context.now).err(),
@@ -312,7 +323,7 @@ fn verify_step_up(
             if right {
                 login::use_step(&mut otp.channel, *proof);
                 otp.failures = 0;
-            } else {
+            } else if !used_steps::is_under_floor(state, *proof) {
                 otp.failures = otp.failures.saturating_add(1);
             }
             right
@@ -392,7 +403,8 @@ fn begin_replacement(
         return *effect;
     }
     let ends_at = context.now.plus(state.policy.code_life_ms);
-    // The new procedure replaces the step-up, which consumes it.
+    // Starting the channel replacement removes the token's step-up, so the step-up cannot be used
+    // twice.
     open_procedure(state, &person, id, kind, ends_at).with_secret()
 }
 
@@ -423,7 +435,9 @@ fn confirm_replacement(
     else {
         return Effect::rejected(Rejection::ProcedureEnded, person.event);
     };
-    let Some(channel) = channel.confirmed(proof, state.totp_window(context.now)) else {
+    let Some(channel) =
+        channel.confirmed(proof, used_steps::window_of_new_seed(state, context.now))
+    else {
         count_failure(state, procedure);
         return Effect::failed(Answer::CredentialsRejected, person.event);
     };

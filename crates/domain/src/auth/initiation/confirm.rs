@@ -1,4 +1,5 @@
-//! Completes a set-up atomically, once a code has verified the channel.
+//! Completes a 2FA set-up atomically, once the person has entered a valid code from the OTP
+//! channel.
 
 use super::{SetUpTarget, sets_up_missing_factor};
 use crate::apply::outcome::{Answer, Rejection};
@@ -7,6 +8,7 @@ use crate::audit::{Event, Kind};
 use crate::auth::change;
 use crate::auth::factor::{CodeProof, Method, Otp, Sealed};
 use crate::auth::login;
+use crate::auth::used_steps;
 use crate::directory::account::SetUp;
 use crate::primitives::id::{FrontEndId, ProcedureId};
 use crate::state::State;
@@ -43,7 +45,7 @@ pub(super) fn confirm(
         return Effect::rejected(Rejection::ProcedureEnded, event);
     };
     let now = context.now;
-    let steps = state.totp_window(now);
+    let steps = used_steps::window_of_new_seed(state, now);
     let kind = match account.set_up() {
         Some(SetUp::Password) => Kind::PasswordChanged,
         Some(SetUp::Channel) => Kind::ChannelReplaced,
@@ -74,6 +76,10 @@ pub(super) fn confirm(
             })
         }
         (SetUpTarget::Password { code }, Some(password), Some(mut otp)) => {
+            if let Err(rejection) = used_steps::check_not_paused(state, now) {
+                return Effect::rejected(rejection, event);
+            }
+            let steps = used_steps::window_of(state, &account.id, now);
             let right = !otp.locked() && login::code_proved(&otp, proof, steps, code.is_some());
             if right {
                 login::use_step(&mut otp.channel, proof);
@@ -85,7 +91,9 @@ pub(super) fn confirm(
                     ..*otp
                 })
             } else {
-                otp.failures = otp.failures.saturating_add(1);
+                if !used_steps::is_under_floor(state, proof) {
+                    otp.failures = otp.failures.saturating_add(1);
+                }
                 account.otp = Some(otp);
                 state.put_account(account.clone());
                 None

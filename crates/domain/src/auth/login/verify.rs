@@ -13,11 +13,14 @@ use crate::auth::migration;
 use crate::auth::portal::Portal;
 use crate::auth::revocation;
 use crate::auth::token::{TOKENS_MAX, Token, TokenId};
+use crate::auth::used_steps;
 use crate::directory::account::Account;
 use crate::directory::participant;
+use crate::line::LineId;
 use crate::primitives::id::LoginId;
 use crate::primitives::time::UnixMs;
 use crate::schedule::calendar::{Purpose, Session};
+use crate::schedule::session::shadow;
 use crate::state::State;
 
 pub(super) fn own_login(
@@ -54,10 +57,16 @@ pub(super) fn verify(
     if let Err(rejection) = canary::admit_method(state, context, method) {
         return Effect::rejected(rejection, event);
     }
+    if method == Method::Otp
+        && let Err(rejection) = used_steps::check_not_paused(state, context.now)
+    {
+        return Effect::rejected(rejection, event);
+    }
     if state.short_lived.tokens.live().len() >= TOKENS_MAX {
         return Effect::rejected(Rejection::TooMany, event);
     }
-    // A duplicate token, from a faulty random source, would log one person in as another.
+    // Reject a token that already exists. A faulty random source could produce one, and it would
+    // log one person in as another.
     if state
         .short_lived
         .tokens
@@ -82,7 +91,9 @@ pub(super) fn verify(
         .filter(|account| code_right && may_log_in(state, account));
     let Some(account) = proved else {
         let event = with_card_reason(state, event, &login, proof);
-        match account.filter(|_| !code_right) {
+        let is_excused =
+            matches!(proof, Proof::Code(code) if used_steps::is_under_floor(state, *code));
+        match account.filter(|_| !code_right && !is_excused) {
             Some(account) => count_code_failure(state, account, method),
             None => equalise_timing(state, &login),
         }
@@ -96,7 +107,8 @@ pub(super) fn verify(
         return Effect::failed(Answer::CredentialsRejected, event);
     };
     state.short_lived.logins.remove(id);
-    // Reveal account-specific refusals only now, after authentication. The code is used up anyway.
+    // The person is now authenticated, so reasons for refusal that depend on the account may be
+    // revealed. The code is used up even if the login is refused.
     let refusal = if account.class != portal.class() {
         Some(Rejection::WrongPortal)
     } else {
@@ -111,12 +123,21 @@ pub(super) fn verify(
             let event = event.detail(format!("refused: {}", refusal.code()));
             Effect::failed(Answer::Refused(Box::new(refusal)), event)
         }
+        // In a shadow drill, both lines check the login, but only the branch issues a token. The
+        // main line just marks the code as used.
+        None if state.header.line == LineId::Main
+            && shadow::is_drill_caller(state, context.actor) =>
+        {
+            let detail = format!("for {}; no token on the main line", session.id);
+            Effect::done(Answer::Nothing, event.detail(detail))
+        }
         None => issue(state, context.now, &account, &login, &session, token, event),
     }
 }
 
-/// Records why a card login failed. The card's reason does not depend on the password, so that
-/// someone who reads the audit trail cannot test passwords without the card.
+/// Adds the reason why a card login failed to the audit event. The reason for rejecting a card does
+/// not depend on the password, so a reader of the audit trail cannot test passwords without the
+/// card.
 fn with_card_reason(state: &State, event: Event, login: &Login, proof: &Proof) -> Event {
     let account = login.subject.account().and_then(|id| state.account(id));
     let reason = match (proof, account) {
@@ -132,7 +153,7 @@ fn with_card_reason(state: &State, event: Event, login: &Login, proof: &Proof) -
     card::with_reason(state, event, reason)
 }
 
-/// Whether the login's password was right, and has not been changed or locked since.
+/// Whether the password was right when the login began, and is still unchanged and not locked.
 fn password_still_valid(account: &Account, login: &Login) -> bool {
     let method = login.option.method();
     let version = account.password(method).map(|password| password.version);
@@ -159,7 +180,8 @@ fn factor_proved(
                 && match proof {
                     Proof::Code(proof) => {
                         let mailed = current && login.code.is_some() && now < login.code_ends;
-                        code_proved(otp, *proof, state.totp_window(now), mailed)
+                        let steps = used_steps::window_of(state, &account.id, now);
+                        code_proved(otp, *proof, steps, mailed)
                     }
                     Proof::Card(_) | Proof::RejectedCard(_) | Proof::None => false,
                 }
@@ -208,8 +230,9 @@ fn count_code_failure(state: &mut State, mut account: Account, method: Method) {
     }
 }
 
-/// Rewrites an account unchanged, to take as long as counting a failure. Otherwise the response
-/// time would reveal whether the password was right (S23).
+/// Writes an account back unchanged, which takes as long as counting a wrong code. Wrong codes are
+/// counted only after a right password, so the response time would otherwise reveal whether the
+/// password was right (S23).
 fn equalise_timing(state: &mut State, login: &Login) {
     let own = login.subject.account().and_then(|id| state.account(id));
     let account = own.or_else(|| state.accounts().next()).cloned();
@@ -254,7 +277,7 @@ fn issue(
     };
     let is_test_session = match session.purpose {
         Purpose::Business => false,
-        Purpose::ConnectivityTest | Purpose::Drill => true,
+        Purpose::ConnectivityTest | Purpose::Drill => !account.id.is_canary(),
     };
     state.short_lived.tokens.issue(Token {
         id: *id,

@@ -1,7 +1,8 @@
-//! The move from smartcards to 2FA: go-live, login method settings, enrolment (R1, R2, R5, R6).
+//! The move from smartcards to 2FA: go-live (the date on which smartcard logins end), login method
+//! settings, and participants' enrolment for test sessions (R1, R2, R5, R6).
 //!
-//! There is no timer: each login evaluates the settings at its own time. Settings never modify an
-//! account's factors, so cards work again if go-live is postponed (R3).
+//! No timer applies the settings: each login compares them with the current time. They never modify
+//! an account's credentials, so cards work again if go-live is postponed (R3).
 
 use std::collections::BTreeSet;
 
@@ -113,7 +114,8 @@ impl Methods {
     }
 }
 
-/// The go-live date. If the regulator has approved it, smartcards are rejected from 00:00 that day.
+/// The date on which smartcard logins end. Cards are rejected from 00:00 that day, but only if the
+/// regulator has approved the date.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GoLive {
     /// The day, in the cluster's time zone.
@@ -125,9 +127,9 @@ pub struct GoLive {
 /// The service-wide migration settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Migration {
-    /// Go-live, if it is planned.
+    /// The date on which smartcard logins end, if one is planned.
     pub go_live: Option<GoLive>,
-    /// Whether OTP logins are enabled. Installing a release does not change this (R55).
+    /// Whether OTP logins are enabled. Upgrading tidemark does not change this setting (R55).
     pub otp: Switch,
 }
 
@@ -145,7 +147,8 @@ impl Migration {
         }
     }
 
-    /// Returns the go-live date if it has begun without approval. Smartcards then stay enabled.
+    /// Returns the planned date for ending smartcard logins, if it has begun without the
+    /// regulator's approval. Smartcards then stay enabled.
     #[must_use]
     pub fn unapproved(&self, now: UnixMs, zone: &Zone) -> Option<Day> {
         let go_live = self.go_live.as_ref()?;
@@ -187,8 +190,9 @@ impl ParticipantTerms {
     }
 }
 
-/// The scope of a login method change that two operators approve. For a single account, one person
-/// can disable a method (`account::Command::DisableMethod`), and a change request enables it.
+/// The accounts for which two operators can switch a login method. A single account is handled
+/// elsewhere: one person disables the method (`account::Command::DisableMethod`), and a change
+/// request enables it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Subject {
     /// The whole service.
@@ -197,12 +201,13 @@ pub enum Subject {
     Participant(ParticipantId),
 }
 
-/// A change to go-live or to a login method, which needs two operators' approval (S34).
+/// A change to a login method, or to go-live (the date on which smartcard logins end). It needs two
+/// operators' approval (S34).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// Sets the first go-live date.
+    /// Sets the date on which smartcard logins end, if none is planned yet.
     Schedule {
-        /// The go-live date.
+        /// The date on which smartcard logins end.
         date: Day,
     },
     /// Records the regulator's approval of the date.
@@ -212,12 +217,13 @@ pub enum Change {
         /// The regulator's reference.
         reference: String,
     },
-    /// Moves go-live to another date, which needs a new approval from the regulator.
+    /// Moves the end of smartcard logins to another date, which needs a new approval from the
+    /// regulator.
     Postpone {
         /// The new date.
         date: Day,
     },
-    /// Cancels go-live, even after its date. Smartcards then work again.
+    /// Cancels the end of smartcard logins, even after its date. Smartcards then work again.
     Withdraw,
     /// Enables or disables a login method.
     Switch {
@@ -254,10 +260,11 @@ impl Change {
     }
 }
 
-/// The setting that a change applies to. Only one change per topic can wait for approvals.
+/// The setting that a change applies to. Only one change per setting can wait for approvals at a
+/// time.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Topic {
-    /// The go-live date.
+    /// The date on which smartcard logins end.
     GoLive,
     /// One login method, for the service or for a participant.
     Method(Subject, Method),
@@ -299,7 +306,8 @@ pub enum Enrolment {
     Withdrawn,
 }
 
-/// Migration commands. Only operators may send them, and only on the main line.
+/// Commands for the move from smartcards to 2FA. Only operators may send them, and only on the main
+/// line.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// Approves a change. It is applied once enough operators have approved the same change.
@@ -360,7 +368,8 @@ pub(crate) fn refusal(
     let terms = state.terms(&account.participant);
     let of_firm = || terms.and_then(|terms| terms.methods.get(method).off(method, now));
     let off = account.methods.get(method).off(method, now);
-    let enrolled = terms.is_some_and(|terms| terms.enrolled.contains(&session.id));
+    let enrolled = terms.is_some_and(|terms| terms.enrolled.contains(&session.id))
+        || crate::schedule::session::shadow::is_enrolled(state, &session.id, account);
     off.or_else(of_firm).or_else(|| {
         (session.enrolled_only && !enrolled).then(|| Rejection::NotEnrolled {
             text: session.not_enrolled_text.clone(),

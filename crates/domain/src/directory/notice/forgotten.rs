@@ -1,7 +1,10 @@
 //! Notifies account holders that a rollover discarded their changes (R44).
 //!
-//! A branch may have changed every account, so the leader reads its audit records and proposes the
-//! notices in batches. The state records the progress. Mail goes to the main line's address.
+//! A branch may have changed every account, so the notices are queued in batches. The leader builds
+//! each batch from the branch's audit records, and the state records the progress. Mail goes to the
+//! e-mail address that the account has on the main line.
+//!
+//! A change that an operator repeated on the main line has its own notice, and is left out here.
 
 use std::collections::BTreeMap;
 
@@ -10,11 +13,13 @@ use serde::{Deserialize, Serialize};
 use super::{Kind, notifies_when_discarded};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::{Context, Effect};
-use crate::audit::{self, Event};
+use crate::apply::{Context, Effect, rules};
+use crate::audit::{self, Event, RepeatReason};
+use crate::directory::account::Account;
+use crate::directory::participant;
 use crate::primitives::id::{AccountId, SessionId};
 use crate::primitives::time::UnixMs;
-use crate::schedule::session::Plan;
+use crate::schedule::session::{AccessTarget, Plan, Reply};
 use crate::state::State;
 
 /// Maximum accounts notified by one log entry.
@@ -23,11 +28,94 @@ pub const BATCH_ACCOUNTS_MAX: usize = 1_000;
 /// The kinds of change made to each account on a branch, with the last time of each.
 pub type Changes = BTreeMap<AccountId, BTreeMap<audit::Kind, UnixMs>>;
 
-/// The progress of the notices about a discarded branch.
+/// How far the notices about a branch's discarded changes have been queued.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NotificationProgress {
     /// The last account that was notified, or `None` before the first.
     pub after: Option<AccountId>,
+}
+
+/// The way in which an account, after a rollover, is not simply as it was before the session.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Restriction {
+    /// The account is on hold until an operator answers a must-repeat item.
+    Held,
+    /// The account is suspended.
+    Suspended,
+    /// The account's participant is suspended.
+    ParticipantSuspended,
+    /// Another of the account's changes was repeated on the main line, and has its own notice.
+    Repeated,
+}
+
+/// For each account, the branch's changes that do not count as discarded: they were repeated on the
+/// main line, or they put the account on hold.
+type KeptChanges = BTreeMap<AccountId, Vec<audit::Kind>>;
+
+fn kept_changes(state: &State, session: &SessionId) -> KeptChanges {
+    let mut kept = KeptChanges::new();
+    let Some(record) = state.plan(session).and_then(|plan| plan.sealed.as_ref()) else {
+        return kept;
+    };
+    for item in record.evidence.iter().flat_map(|all| &all.must_repeat) {
+        let is_kept = record.held.contains(&item.sequence)
+            || record.replies.get(&item.sequence) == Some(&Reply::Repeated);
+        if let (true, AccessTarget::Account(id)) = (is_kept, &item.of) {
+            let kinds = kept.entry(id.clone()).or_default();
+            kinds.extend(change_of(item.kind));
+        }
+    }
+    kept
+}
+
+/// The change to an account that causes a must-repeat item of this kind.
+fn change_of(reason: RepeatReason) -> Option<audit::Kind> {
+    Some(match reason {
+        RepeatReason::Suspension => audit::Kind::AccountSuspended,
+        RepeatReason::OtpRevocation => audit::Kind::OtpRevoked,
+        RepeatReason::CardRevocation => audit::Kind::CardRevoked,
+        RepeatReason::MethodDisabled => audit::Kind::MethodsSet,
+        RepeatReason::PasswordCompromised => audit::Kind::PasswordChanged,
+        RepeatReason::ChannelCompromised => audit::Kind::ChannelReplaced,
+        RepeatReason::Deletion => audit::Kind::AccountDeleted,
+        RepeatReason::PasswordReset => audit::Kind::PasswordReset,
+        RepeatReason::ChannelReset => audit::Kind::ChannelReset,
+        RepeatReason::EmailCompromised => audit::Kind::EmailSet,
+        RepeatReason::ParticipantSuspension | RepeatReason::RevocationList => return None,
+    })
+}
+
+/// Builds the notice that lists the account's discarded changes, leaving out those in `kept`.
+/// Returns `None` if there is nothing to report.
+fn notice(
+    state: &State,
+    account: &Account,
+    session: &SessionId,
+    mut changes: BTreeMap<audit::Kind, UnixMs>,
+    kept: &[audit::Kind],
+) -> Option<Kind> {
+    let mut restriction = None;
+    if state.has_rules(rules::V5) {
+        changes.retain(|kind, _| !kept.contains(kind));
+        if !account.active() {
+            changes.remove(&audit::Kind::AccountSuspended);
+            restriction = Some(Restriction::Suspended);
+        } else if state.is_held(account) {
+            restriction = Some(Restriction::Held);
+        } else if !participant::allows_login(state, account) {
+            restriction = Some(Restriction::ParticipantSuspended);
+        } else if !kept.is_empty() {
+            restriction = Some(Restriction::Repeated);
+        }
+        if changes.is_empty() && restriction != Some(Restriction::Held) {
+            return None;
+        }
+    }
+    Some(Kind::NotCarriedForward {
+        session: session.clone(),
+        changes,
+        restriction,
+    })
 }
 
 /// Collects the next batch of accounts to notify from a branch's audit records.
@@ -40,7 +128,8 @@ pub struct BatchCollector {
 }
 
 impl BatchCollector {
-    /// Starts a batch of at most `accounts_max` accounts, after the last one notified.
+    /// Starts a batch of at most `accounts_max` accounts, whose ids follow the last account
+    /// notified.
     #[must_use]
     pub fn new(progress: &NotificationProgress, accounts_max: usize) -> Self {
         Self {
@@ -65,7 +154,8 @@ impl BatchCollector {
         let changes = self.changes.entry(account.clone()).or_default();
         changes.insert(row.kind, row.at);
         if self.changes.len() > self.accounts_max {
-            // A later pass over the records collects this account.
+            // The batch is full, so drop the account with the highest id. A later batch collects
+            // it.
             self.changes.pop_last();
             self.is_last = false;
         }
@@ -118,15 +208,15 @@ pub(super) fn apply(
     if let Err(rejection) = validate(state, context, part) {
         return Effect::rejected(rejection, event);
     }
+    let kept = kept_changes(state, &part.session);
     for (id, changes) in &part.changes {
         let Some(account) = state.accounts.get(id) else {
             continue;
         };
-        let kind = Kind::NotCarriedForward {
-            session: part.session.clone(),
-            changes: changes.clone(),
-        };
-        state.outbox.note(account, kind);
+        let kept = kept.get(id).map_or(&[][..], Vec::as_slice);
+        if let Some(kind) = notice(state, account, &part.session, changes.clone(), kept) {
+            state.outbox.note(account, kind);
+        }
     }
     let through = part.changes.keys().next_back().cloned();
     state.plans.change(&part.session, |plan: &mut Plan| {

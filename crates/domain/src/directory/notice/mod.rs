@@ -1,7 +1,8 @@
 //! The replicated queue of notices to mail to account holders (S28).
 //!
-//! The entry that changes an account also queues its notice, which stays until the leader reports
-//! it sent. A branch starts with an empty queue. The server owns the texts and the delivery.
+//! The log entry that changes an account also queues its notice. The notice stays queued until the
+//! leader reports that it was sent. A branch starts with an empty queue. The `server` crate writes
+//! and delivers the mails.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -43,7 +44,7 @@ pub const PER_HOUR_MAX: u32 = 10;
 pub struct NoticeId {
     /// The log entry that queued the notice.
     pub entry: LogId,
-    /// The position among that entry's notices, from 0.
+    /// The notice's position among those that the log entry queued, from 0.
     pub part: u32,
 }
 
@@ -58,17 +59,17 @@ impl fmt::Display for NoticeId {
 pub enum Kind {
     /// Password and OTP channel were set up.
     Initiated,
-    /// The method's password was changed.
+    /// The password of this login method was changed.
     PasswordChanged(Method),
     /// The OTP channel was replaced.
     ChannelReplaced,
     /// The registered address was changed. Sent to both the old and the new address.
     EmailChanged,
-    /// A reset of the OTP password was started.
+    /// A reset of the password for two-factor logins was started.
     PasswordReset,
     /// A reset of the OTP channel was started.
     ChannelReset,
-    /// The OTP password and channel were revoked.
+    /// The password and the OTP channel for two-factor logins were revoked.
     OtpRevoked,
     /// The account was suspended.
     Suspended,
@@ -94,6 +95,10 @@ pub enum Kind {
         session: SessionId,
         /// The kinds of change, with the last time of each.
         changes: BTreeMap<audit::Kind, UnixMs>,
+        /// How the account still differs from before the session, if it does: for example, it is on
+        /// hold.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        restriction: Option<forgotten::Restriction>,
     },
     /// The account has yet to be set up for 2FA.
     Reminder,
@@ -127,8 +132,9 @@ impl Kind {
         }
     }
 
-    /// The maximum notices per account until [`Kind::counted_until`]. Notices that an attacker can
-    /// trigger are sent once, so that password guessing cannot flood a mailbox.
+    /// The maximum notices of this kind per account in one rate-limit window, which ends at
+    /// [`Kind::counted_until`]. Notices that an attacker can trigger are sent only once per window,
+    /// so that password guessing cannot flood a mailbox.
     fn count_max(&self) -> u32 {
         match self {
             Self::SuspiciousAttempts | Self::Locked | Self::Reminder => 1,
@@ -184,7 +190,7 @@ pub struct Notice {
     pub account: AccountId,
     /// The recipient's address, as registered when the notice was queued.
     pub address: String,
-    /// The subject.
+    /// The event that the notice reports.
     pub kind: Kind,
     /// The time of queueing, by the line's clock.
     pub at: UnixMs,
@@ -205,9 +211,9 @@ pub struct NoticeHistory {
     pub account: AccountId,
     /// The kind's name.
     pub kind: String,
-    /// The end of the window.
+    /// The end of the rate-limit window.
     pub until: UnixMs,
-    /// The number of notices in the window.
+    /// The number of notices queued in the current rate-limit window.
     pub count: u32,
 }
 
@@ -248,7 +254,8 @@ pub struct Outbox {
     notices: Table<Notice>,
     history: Expiring<NoticeHistory>,
     counts: Counts,
-    /// Filled while an entry is applied, and drained at its end. Empty between entries.
+    /// The notices produced by the log entry being applied. They move to the queue when the entry
+    /// is finished, so this is empty between entries.
     due: Vec<StagedNotice>,
 }
 
@@ -276,7 +283,7 @@ impl Outbox {
         self.notices.get(id).is_some()
     }
 
-    /// Whether the account has been reminded today.
+    /// Whether the account's owner has been reminded today to set up 2FA.
     #[must_use]
     pub fn was_reminded(&self, account: &AccountId, now: UnixMs) -> bool {
         let key = (account.clone(), Kind::Reminder.name().to_owned());
@@ -303,7 +310,7 @@ impl Outbox {
         [notices.hash(), history.hash()]
     }
 
-    /// Inserts a stored notice unchanged.
+    /// Inserts a notice loaded from a snapshot, without applying any limit.
     pub(crate) fn restore(&mut self, notice: Notice) {
         self.notices.set(notice);
     }
@@ -316,7 +323,8 @@ impl Outbox {
         self.counts = counts;
     }
 
-    /// Gives all notices new ids under `entry`, for a line whose log restarts at index 0.
+    /// Renumbers all queued notices as if `entry` had queued them. When a line's log restarts at
+    /// index 0, their old ids could collide with new ones.
     pub(crate) fn rename(&mut self, entry: LogId) {
         let waiting: Vec<Notice> = self.notices.iter().cloned().collect();
         self.notices = (0..)
@@ -328,7 +336,7 @@ impl Outbox {
             .collect();
     }
 
-    /// Stages the notices for a change to an account.
+    /// Collects the notices for a change to an account. `enqueue_staged` queues them later.
     pub(crate) fn note_change(&mut self, former: &Account, now: &Account) {
         let differences = differences::notices(former, now);
         self.due
@@ -339,7 +347,8 @@ impl Outbox {
             }));
     }
 
-    /// Stages a notice for the account, if it has an e-mail address.
+    /// Collects a notice for the account, if it has an e-mail address. `enqueue_staged` queues it
+    /// later.
     pub(crate) fn note(&mut self, account: &Account, kind: Kind) {
         if let Some(email) = &account.email {
             self.due.push(StagedNotice {
@@ -350,7 +359,8 @@ impl Outbox {
         }
     }
 
-    /// Queues the staged notices with ids under `entry`, applying the rate and size limits.
+    /// Queues the notices that the log entry `entry` produced, subject to the rate limit and the
+    /// queue's size limit.
     pub(crate) fn enqueue_staged(&mut self, entry: LogId, at: UnixMs, zone: &Zone) {
         for (part, due) in (0..).zip(std::mem::take(&mut self.due)) {
             if !self.check_rate_limit(&due, at, zone) {
@@ -398,8 +408,8 @@ impl Outbox {
     }
 }
 
-/// Whether the account holder is notified when a rollover discards this kind of change. Change
-/// requests that were not applied concern only administrators.
+/// Whether the account holder is notified when a rollover discards this kind of change. A change
+/// request that was never applied concerns only administrators, so it causes no notice.
 #[must_use]
 pub fn notifies_when_discarded(kind: audit::Kind) -> bool {
     use audit::Kind as Audited;
@@ -417,11 +427,11 @@ pub fn notifies_when_discarded(kind: audit::Kind) -> bool {
         )
 }
 
-/// A command that queues or settles notices.
+/// A command that adds notices to the queue, or removes finished ones.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// An operator reminds people to set up 2FA. Skips accounts that need no reminder or had one
-    /// today. Main line only.
+    /// Reminds people to set up 2FA, skipping those who need no reminder or had one today. Sent by
+    /// an operator, on the main line only.
     Remind {
         /// The accounts to remind.
         accounts: Vec<AccountId>,

@@ -1,4 +1,4 @@
-//! The deserializer reads what `rmp_serde` writes, and accepts nothing that `rmp_serde` rejects.
+//! Tests that the deserializer reads `rmp_serde`'s output, and rejects all that `rmp_serde` does.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -42,7 +42,7 @@ enum Shape {
 }
 
 fn shape() -> impl Strategy<Value = Shape> {
-    // The shift gives integers of every encoded width.
+    // Shifting right by 0 to 63 bits gives integers of every encoded width.
     let scalars = (any::<(bool, u64, i64, char)>(), 0..64_u32);
     let structs = any::<(i32, u8, [u16; 3], u64, bool)>();
     let leaf = prop_oneof![
@@ -69,7 +69,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 1000, failure_persistence: None, ..Default::default() })]
 
     #[test]
-    fn every_shape_survives_a_round_trip(value in shape()) {
+    fn any_generated_value_is_unchanged_after_messagepack_encoding_and_decoding(value in shape()) {
         prop_assert_eq!(decode::<Shape>(&encode(&value)).unwrap(), value);
     }
 
@@ -80,7 +80,7 @@ proptest! {
     }
 
     #[test]
-    fn altered_input_is_rejected_or_read_as_rmp_serde_reads_it(value in shape(), at: Index, byte: u8) {
+    fn corrupted_messagepack_is_rejected_or_decoded_to_the_same_value_as_by_rmp_serde(value in shape(), at: Index, byte: u8) {
         let mut bytes = encode(&value);
         *at.get_mut(&mut bytes) = byte;
         if let Ok(read) = decode::<Shape>(&bytes) {
@@ -89,7 +89,7 @@ proptest! {
     }
 
     #[test]
-    fn unknown_fields_are_skipped_and_absent_ones_take_their_default(added in shape(), number: u64) {
+    fn decoding_skips_unknown_fields_and_gives_missing_fields_their_default(added in shape(), number: u64) {
         #[derive(Serialize)]
         struct Later {
             added: Shape,
@@ -101,7 +101,7 @@ proptest! {
 }
 
 #[test]
-fn lengths_beyond_16_bits_survive_a_round_trip() {
+fn strings_and_collections_longer_than_65535_survive_encoding_and_decoding() {
     let value = Shape::List(vec![
         Shape::Text("x".repeat(70_000)),
         Shape::Bytes(vec![7; 70_000]),

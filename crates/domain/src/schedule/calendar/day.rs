@@ -20,12 +20,12 @@ pub enum DateTimeError {
         /// An example of the expected format.
         form: &'static str,
     },
-    /// The heading's weekday does not match its date (R13).
+    /// The weekday in a timetable's day heading does not match the date (R13).
     #[error("{date} was a {actual}, not a {stated}: correct the date or the weekday")]
     Weekday {
         /// The date, as the heading writes it.
         date: String,
-        /// The weekday of that date.
+        /// The weekday on which the date really falls.
         actual: Weekday,
         /// The weekday that the heading states.
         stated: Weekday,
@@ -36,7 +36,7 @@ pub enum DateTimeError {
     /// Not a time of day.
     #[error("\"{0}\" is not a time of day: write it as 18:00")]
     Time(String),
-    /// Not in the tz database.
+    /// The name is not a time zone in the tz database.
     #[error("\"{0}\" is not a time zone: use an IANA name such as Europe/London")]
     Zone(String),
 }
@@ -141,7 +141,7 @@ impl Day {
         civil::Date::new(year, month, day).ok().map(Self)
     }
 
-    /// [`Zone::day_of`] in the default zone, for fixtures.
+    /// Calls [`Zone::day_of`] in the default time zone. Meant for test fixtures.
     #[must_use]
     pub fn of(at: UnixMs) -> Option<Self> {
         Zone::HongKong.day_of(at)
@@ -171,13 +171,13 @@ impl Day {
         self.0.yesterday().ok().map(Self)
     }
 
-    /// [`Zone::at`] in the default zone, for fixtures.
+    /// Calls [`Zone::at`] in the default time zone. Meant for test fixtures.
     #[must_use]
     pub fn at(self, time: TimeOfDay) -> Option<UnixMs> {
         Zone::HongKong.at(self, time)
     }
 
-    /// [`Zone::start_of`] in the default zone, for fixtures.
+    /// Calls [`Zone::start_of`] in the default time zone. Meant for test fixtures.
     #[must_use]
     pub fn start(self) -> Option<UnixMs> {
         Zone::HongKong.start_of(self)
@@ -331,7 +331,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn annex_heading_with_wrong_weekday_is_rejected_naming_both_weekdays_r13() {
+    fn date_with_the_wrong_weekday_is_rejected_with_an_error_that_names_both_weekdays_r13() {
         let refused = Day::from_heading("10 June 2022 (Saturday) – Post-release connectivity test");
         assert_eq!(
             refused.unwrap_err().to_string(),
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn annex_heading_with_corrected_year_is_parsed() {
+    fn day_heading_is_parsed_into_its_date_and_optional_title() {
         let (day, title) =
             Day::from_heading("10 June 2023 (Saturday) – Post-release connectivity test").unwrap();
         assert_eq!(day.to_string(), "2023-06-10");
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_heading_is_rejected() {
+    fn day_heading_without_a_valid_date_and_weekday_is_rejected() {
         for heading in [
             "",
             "10 June 2023",
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn session_1_opens_at_10_utc_r14() {
+    fn six_pm_in_hong_kong_converts_to_ten_am_utc_r14() {
         let opens = Day::new(2023, 6, 10)
             .unwrap()
             .at("18:00".parse().unwrap())

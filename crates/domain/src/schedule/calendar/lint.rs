@@ -32,7 +32,7 @@ pub enum Severity {
 pub struct Finding {
     /// The severity.
     pub severity: Severity,
-    /// Stable name, for scripts.
+    /// The finding's stable name, which scripts can match on.
     pub code: String,
     /// A readable description of the problem and its fix.
     pub what: String,
@@ -125,7 +125,8 @@ impl Calendar {
                 );
                 add(at(), what);
             }
-            // Session ids append a hyphen and the date: 11 characters.
+            // The rule's session ids are its id plus a hyphen and the date, which add 11
+            // characters.
             if rule.id.as_str().len() + 11 > crate::primitives::id::NAME_BYTES_MAX {
                 add(
                     at(),
@@ -146,7 +147,8 @@ impl Calendar {
                     .and_then(|rest| rest.strip_prefix('-'))
                     .and_then(|rest| match rest.split_once('.') {
                         None => rest.parse::<Day>().ok(),
-                        // A `.N` suffix marks a later part of a weekly session, if the day has any.
+                        // A weekly session that is split into parts gets ids ending in `.N`. These
+                        // can collide only on a day on which weekly rules apply.
                         Some((day, _)) => day
                             .parse()
                             .ok()
@@ -183,7 +185,8 @@ impl Calendar {
         found.into_iter().map(problem).collect()
     }
 
-    /// Reports stored offsets that differ from this binary's tz database from `now` on.
+    /// Warns if the stored time zone's UTC offsets differ from this binary's tz database at `now`
+    /// or later.
     fn outdated_zone(&self, now: UnixMs) -> Option<Finding> {
         let name = self.zone.name();
         let from = self.zone.differs_from(&Zone::named(name).ok()?, now)?;
@@ -292,7 +295,8 @@ impl Calendar {
         findings
     }
 
-    /// Describes the usual business hours that a business day loses to tests and drills.
+    /// Returns a warning's code and text if the business day has no business session, or loses some
+    /// of its usual hours to a test or drill.
     fn lost_business_hours(
         &self,
         day: Day,
@@ -353,7 +357,7 @@ pub fn lint_for_cluster(state: &State, calendar: &Calendar, now: UnixMs) -> Vec<
     let upcoming = calendar.timetable.iter();
     let upcoming = upcoming.filter(|one| one.closes > now && state.plan(&one.id).is_none());
     let upcoming: Vec<&Session> = upcoming.collect();
-    // Warn about swapped roles only for the calendar in force, not for a proposed one.
+    // Warn that the primary has moved only for the calendar in force, not for a proposed one.
     let roles_swapped = centres.timetable_of.is_some() && *calendar == *state.calendar;
     for centre in centres.all() {
         let here = upcoming.iter().filter(|one| one.centre == centre.name);
@@ -364,7 +368,7 @@ pub fn lint_for_cluster(state: &State, calendar: &Calendar, now: UnixMs) -> Vec<
             findings
                 .extend(join_ids(all).map(|all| centre_without_nodes(centres, &centre.name, &all)));
         } else if roles_swapped {
-            // Business sessions have already moved with the primary role.
+            // Business sessions moved to the new primary automatically, so report only the others.
             let tests = here.filter(|one| one.purpose != Purpose::Business);
             let tests = join_ids(tests.map(|one| &one.id));
             findings.extend(tests.map(|tests| role_has_moved(centres, &centre.name, &tests)));
@@ -397,16 +401,20 @@ fn centre_without_nodes(centres: &Centres, centre: &CentreName, sessions: &str) 
     Finding::new(Severity::Error, "CENTRE_WITHOUT_NODES", what)
 }
 
-/// Reports sessions whose centre has changed role since the timetable was set.
+/// Reports sessions whose centre has changed from primary to secondary, or the reverse, since the
+/// timetable was set.
 fn role_has_moved(centres: &Centres, centre: &CentreName, sessions: &str) -> Finding {
     let is_now = if *centre == centres.primary.name {
         "now the primary, so changes will be kept"
     } else {
         "now the secondary, so two operators must open it and changes will be discarded"
     };
+    let other = centres.all().find(|other| other.name != *centre);
+    let other = other.map_or(centre, |other| &other.name);
     let what = format!(
-        "{sessions}: scheduled at {centre}, {is_now}. Run tidemark calendar move to change that, \
-         or set the same timetable again to confirm it"
+        "{sessions}: scheduled at {centre}, {is_now}. To change that, run tidemark calendar move \
+         --from {centre} --to {other} once {other} has nodes; or set the same timetable again to \
+         confirm it"
     );
     Finding::new(Severity::Warning, "ROLE_HAS_MOVED", what)
 }

@@ -1,6 +1,6 @@
 //! The business calendar: holidays, weekly rules, sessions and help links.
 //!
-//! It is part of the replicated state. Callers pass in the time and the centres' roles.
+//! The calendar is part of the replicated state. Callers pass in the time and the primary's name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,10 +12,10 @@ use crate::primitives::id::{CentreName, SessionId};
 
 mod always_open;
 mod day;
-mod diff;
 mod file;
 mod holidays;
 mod icalendar;
+mod interrupted;
 mod link;
 mod lint;
 mod session;
@@ -25,12 +25,13 @@ mod weekly;
 mod zone;
 
 pub use always_open::due_session;
+pub(crate) use always_open::due_when_always_open;
 pub use day::{DateTimeError, Day, TimeOfDay, Weekday};
-pub use diff::SessionChange;
 pub use holidays::{parse as parse_holidays, parse_in as parse_holidays_in};
+pub use interrupted::interrupts_business;
 pub use link::{LINKS_MAX, Link, URL_BYTES_MAX, Url};
 pub use lint::{Finding, Severity, lint_for_cluster};
-pub use session::{Initiation, Purpose, Session};
+pub use session::{Initiation, Purpose, Session, SessionChange};
 pub use set::calendar_refusals;
 pub(crate) use set::set;
 pub use timetable::{Problem, Timetable};
@@ -64,23 +65,28 @@ pub struct Calendar {
     pub days_named: BTreeSet<Day>,
     /// The explicitly listed sessions, by opening time.
     pub timetable: Vec<Session>,
-    /// The landing pages' help links, in file order. Each has a release day (R7).
+    /// The help links for the landing pages, in file order. Each is shown from a given day (R7).
     #[serde(default)]
     pub links: Vec<Link>,
-    /// Whether weekly rules apply on weekend days. Calendars set under rules version 1 ignore those
-    /// days, and their log entries must replay unchanged.
+    /// Whether weekly rules apply on weekend days. False in calendars set by release 0.1.0, which
+    /// ignored those days: their log entries must still replay with the same result.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub weekend_rules: bool,
-    /// The weekend days, unless they are Saturday and Sunday.
+    /// The weekend days, or `None` for Saturday and Sunday.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub weekend: Option<BTreeSet<Weekday>>,
     /// Whether the primary serves whenever no listed session does.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub always_open: bool,
-    /// Reopens an always-open service that an operator has closed. Only a command has this set;
-    /// the state's calendar never does.
+    /// Reopens an always-open service that an operator has closed. This is an option of the command
+    /// that sets the calendar, and is always false in the stored calendar.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reopen: bool,
+    /// After the primary has moved, a warning lists the drills and tests whose centre has changed
+    /// role. Setting the calendar clears that warning unless this is true. It is an option of the
+    /// command, and is always false in the stored calendar.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub roles_undecided: bool,
 }
 
 impl Calendar {
@@ -108,6 +114,7 @@ impl Calendar {
             weekend: weekend.filter(|days| !days.iter().eq(&Weekday::WEEKEND)),
             always_open,
             reopen: false,
+            roles_undecided: false,
         };
         calendar.weekend_rules = calendar.has_weekend_rule();
         calendar
@@ -132,7 +139,8 @@ impl Calendar {
         self.always_open && always_open::is_reserved(id)
     }
 
-    /// Returns a continuous session with its actual start time, as its plan records it.
+    /// Returns `session` with its opening time and day set from `opens`. An always-open service
+    /// uses this to record when a session really started.
     pub(crate) fn started_at(&self, session: Session, opens: UnixMs) -> Option<Session> {
         let day = self.zone.day_of(opens)?;
         Some(Session {
@@ -142,9 +150,9 @@ impl Calendar {
         })
     }
 
-    /// Returns the business day at `now`. `recorded` is the day that the last session or rollover
-    /// stored. An always-open service has no event at midnight, so its business day is the local
-    /// date.
+    /// Returns the business day at `now`. Normally that is `recorded`, the day that the last
+    /// session or rollover stored. An always-open service stores nothing at midnight, so it uses
+    /// the local date instead.
     #[must_use]
     pub fn business_day(&self, recorded: Option<Day>, now: UnixMs) -> Option<Day> {
         if self.always_open {
@@ -154,14 +162,16 @@ impl Calendar {
         }
     }
 
-    /// Whether a node that knows only rules version 1 would misread this calendar.
+    /// Whether this calendar uses features that a node limited to rules version 1 (release 0.1.0)
+    /// would misread.
     #[must_use]
     pub fn needs_rules_v2(&self) -> bool {
         let mut days = self.timetable.iter().map(|session| session.day);
         self.weekend_rules || days.any(|day| !self.days_named.contains(&day))
     }
 
-    /// Whether a node that knows only rules version 2 would misread this calendar.
+    /// Whether this calendar uses features added in rules version 3, which older nodes would
+    /// misread.
     #[must_use]
     pub fn needs_rules_v3(&self) -> bool {
         self.zone != Zone::HongKong
@@ -186,8 +196,9 @@ impl Calendar {
         self.always_open || (works && !self.holidays.contains(&day))
     }
 
-    /// Returns the next business session at the primary among those of `session`'s day and the day
-    /// before. In an always-open service, returns the next session of any kind.
+    /// Returns the primary's next business session after `session`. Only sessions that belong to
+    /// the same day or the day before are considered. In an always-open service, returns the next
+    /// session of any kind.
     #[must_use]
     pub fn business_after(&self, session: &Session, primary: &CentreName) -> Option<Session> {
         if self.always_open {
@@ -201,8 +212,8 @@ impl Calendar {
         })
     }
 
-    /// Returns the first business day after `day`, searching 400 days (R49: Monday 12 June follows
-    /// Saturday 10 June 2023).
+    /// Returns the first business day after `day`, searching at most 400 days. For example, Monday
+    /// 12 June follows Saturday 10 June 2023 (R49).
     #[must_use]
     pub fn next_business_day(&self, day: Day) -> Option<Day> {
         std::iter::successors(day.tomorrow(), |day| day.tomorrow())
@@ -218,12 +229,12 @@ impl Calendar {
             .find(|day| self.is_business_day(*day))
     }
 
-    /// Returns a day's sessions by opening time, without continuous ones. On a business day, weekly
-    /// rules fill the hours that listed sessions leave free. `primary` is the rules' default
-    /// centre.
+    /// Returns a day's sessions by opening time. On a business day, weekly rules fill the hours
+    /// that the listed sessions leave free; a rule that names no centre uses `primary`. The
+    /// sessions that fill an always-open service's gaps are not included.
     #[must_use]
     pub fn sessions_on(&self, day: Day, primary: &CentreName) -> Vec<Session> {
-        // A session of the day before or after can overlap an overnight one.
+        // Include the neighbouring days, because overnight sessions can overlap their sessions.
         let days = day.yesterday().unwrap_or(day)..=day.tomorrow().unwrap_or(day);
         let listed = self.timetable.iter().filter(|one| days.contains(&one.day));
         let mut sessions: Vec<Session> = listed.cloned().collect();
@@ -252,8 +263,8 @@ impl Calendar {
         sessions
     }
 
-    /// The sessions that open during `day`. They include the part of an overnight session that
-    /// resumes after a drill.
+    /// Returns the sessions that open during `day`. If a drill splits the previous day's overnight
+    /// session, that includes a part that resumes after midnight.
     fn sessions_opening(&self, day: Day, primary: &CentreName) -> Vec<Session> {
         let mut sessions = self.sessions_reaching(day, primary);
         sessions.retain(|session| self.zone.day_of(session.opens) == Some(day));
@@ -294,8 +305,8 @@ impl Calendar {
         })
     }
 
-    /// Returns the last session that opened before `before`, even if it has closed. Given a
-    /// session's opening time, this is the session that must close first (R17).
+    /// Returns the last session that opened before `before`, even if it has closed. Pass a
+    /// session's opening time to find the session that must close before it opens (R17).
     #[must_use]
     pub fn previous_session(&self, before: UnixMs, primary: &CentreName) -> Option<Session> {
         if self.always_open {
@@ -342,7 +353,8 @@ impl Calendar {
             .collect()
     }
 
-    /// Finds a listed, continuous or weekly session by id.
+    /// Finds a session by id: one that the timetable lists, one that fills a gap in an always-open
+    /// service, or one that a weekly rule generates.
     #[must_use]
     pub fn session(&self, id: &SessionId, primary: &CentreName) -> Option<Session> {
         if let Some(found) = self.timetable.iter().find(|session| session.id == *id) {
@@ -440,6 +452,7 @@ impl Calendar {
             let selected = match which {
                 SessionsToMove::All => true,
                 SessionsToMove::Business => session.purpose == Purpose::Business,
+                SessionsToMove::Tests => session.purpose != Purpose::Business,
             };
             if selected && session.centre == *from && session.closes > now {
                 session.centre = to.clone();
@@ -447,7 +460,7 @@ impl Calendar {
             }
         }
         for rule in &mut calendar.weekly {
-            if rule.centre.as_ref() == Some(from) {
+            if which != SessionsToMove::Tests && rule.centre.as_ref() == Some(from) {
                 rule.centre = Some(to.clone());
                 changed += 1;
             }
@@ -463,6 +476,8 @@ pub enum SessionsToMove {
     All,
     /// Business sessions only. Drills and tests stay at their centre.
     Business,
+    /// Listed drills and tests only.
+    Tests,
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use crate::primitives::id::{CentreName, SessionId};
 pub enum Purpose {
     /// Ordinary business.
     Business,
-    /// A connectivity test as the circular announces it (R51).
+    /// A test of participants' connectivity, like the one that the circular announces (R51).
     ConnectivityTest,
     /// An internal drill of the clearing house.
     Drill,
@@ -52,7 +52,8 @@ pub struct Session {
     pub id: SessionId,
     /// The centre that serves.
     pub centre: CentreName,
-    /// The business day: the local day on which the session, or its weekly rule, opens.
+    /// The local day on which the session opens. If a weekly session is split into parts, every
+    /// part has the day on which the whole session opens.
     pub day: Day,
     /// The start time, inclusive.
     pub opens: UnixMs,
@@ -66,12 +67,14 @@ pub struct Session {
     /// The circular that announced the session (R57).
     #[serde(default)]
     pub source: Option<String>,
-    /// Whether CCMS's functions work after login. If not, "Function not available" is shown (R27).
+    /// Whether the business application (CCMS) can be used after login. If not, it shows "Function
+    /// not available" (R27).
     pub business_functions_open: bool,
-    /// Whether only enrolled participants may log in (R5).
+    /// Whether only participants that have enrolled for this session may log in (R5).
     #[serde(default)]
     pub enrolled_only: bool,
-    /// The last local day to enrol a participant (R6). Defaults to the session's day.
+    /// The last local day on which a participant can be enrolled for this session (R6). Defaults to
+    /// the session's day.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub enrol_by: Option<Day>,
     /// The message shown to users of a participant that is not enrolled.
@@ -86,7 +89,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// A business session with default terms.
+    /// Creates a business session with default settings.
     pub(super) fn business(
         id: SessionId,
         centre: CentreName,
@@ -111,6 +114,27 @@ impl Session {
         }
     }
 
+    /// Creates the session of a shadow drill, which runs while the primary goes on serving. No
+    /// timetable lists it, and only the accounts admitted to the drill can log in.
+    pub(crate) fn shadow(
+        id: SessionId,
+        centre: CentreName,
+        zone: &Zone,
+        window: Range<UnixMs>,
+    ) -> Result<Self, crate::Rejection> {
+        let day = zone
+            .day_of(window.start)
+            .ok_or(crate::Rejection::ClockJump)?;
+        Ok(Self {
+            purpose: Purpose::Drill,
+            title: Some("Shadow drill".to_owned()),
+            business_functions_open: false,
+            enrolled_only: true,
+            initiation: Initiation::Deny,
+            ..Self::business(id, centre, day, window)
+        })
+    }
+
     /// Whether the session closes on a later day than `day`.
     pub(super) fn is_overnight(&self, zone: &Zone) -> bool {
         zone.day_of(self.closes) > Some(self.day)
@@ -122,7 +146,7 @@ impl Session {
         self.opens <= at && at < self.closes
     }
 
-    /// Returns the last local day, inclusive, to enrol a participant (R6).
+    /// Returns the last local day on which a participant can be enrolled for this session (R6).
     #[must_use]
     pub fn last_day_to_enrol(&self) -> Day {
         self.enrol_by.unwrap_or(self.day)
@@ -183,4 +207,31 @@ impl Session {
 fn utc(at: UnixMs) -> String {
     let minutes = at.0 / 60_000;
     format!("{:02}:{:02}", minutes / 60 % 24, minutes % 60)
+}
+
+/// A session that differs between two calendars.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SessionChange {
+    /// The session is only in the new calendar.
+    Added(Session),
+    /// The session's times or centre differ.
+    Moved {
+        /// The session in the old calendar.
+        from: Box<Session>,
+        /// The session in the new calendar.
+        to: Box<Session>,
+    },
+    /// The session is only in the old calendar.
+    Removed(Session),
+}
+
+impl SessionChange {
+    /// Returns the new version of the session, or the old one if it is removed.
+    #[must_use]
+    pub fn session(&self) -> &Session {
+        match self {
+            Self::Added(session) | Self::Removed(session) => session,
+            Self::Moved { to, .. } => to,
+        }
+    }
 }

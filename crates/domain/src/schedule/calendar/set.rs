@@ -11,7 +11,8 @@ use crate::state::{Digested, State};
 use crate::topology::centre::Centres;
 use crate::topology::cluster;
 
-/// Describes each change in `calendar` that cannot be applied to sessions that have already opened.
+/// Returns the reasons why `calendar` cannot replace the current one: a message for each session
+/// that has already opened and cannot be changed in that way.
 #[must_use]
 pub fn calendar_refusals(state: &State, calendar: &Calendar, now: UnixMs) -> Vec<String> {
     let tried = session::reschedule(&mut state.clone(), calendar, now);
@@ -37,11 +38,14 @@ pub(crate) fn set(state: &mut State, context: &Context<'_>, calendar: &Calendar)
     }
     state.calendar = Digested::new(Calendar {
         reopen: false,
+        roles_undecided: false,
         ..calendar.clone()
     });
-    // Setting the timetable confirms it for the centres' current roles.
+    // If the primary has moved, setting the timetable confirms each session's centre. Clear the
+    // field that triggers the warning about that move.
     if let Some(centres) = state.centres()
         && centres.timetable_of.is_some()
+        && !calendar.roles_undecided
     {
         let centres = Centres {
             timetable_of: None,

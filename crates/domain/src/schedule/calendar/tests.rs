@@ -1,4 +1,4 @@
-//! Tests of the calendar's rules.
+//! Tests of the calendar: parsing, business days and finding sessions.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -101,7 +101,7 @@ fn problems(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_link_is_released_from_midnight_of_its_day_in_hong_kong_r7() {
+fn web_link_in_the_timetable_is_shown_from_hong_kong_midnight_on_its_release_date_r7() {
     let calendar = Calendar::new(Timetable::parse(LINKS).unwrap(), BTreeSet::new());
     let shown = |now: UnixMs, portal| {
         let links = calendar.links_released(now, portal);
@@ -119,7 +119,7 @@ fn a_link_is_released_from_midnight_of_its_day_in_hong_kong_r7() {
 }
 
 #[test]
-fn invalid_link_is_rejected_with_its_position_in_the_file_r7() {
+fn invalid_web_link_in_the_timetable_is_rejected_with_its_position_in_the_file_r7() {
     for url in [
         "http://www.example.com/guide",
         "www.example.com/guide",
@@ -159,7 +159,7 @@ fn invalid_link_is_rejected_with_its_position_in_the_file_r7() {
 }
 
 #[test]
-fn duplicate_link_ids_and_too_many_links_are_rejected_r7() {
+fn timetable_with_duplicate_or_too_many_web_links_is_rejected_r7() {
     let found = problems(&LINKS.replace("\"guide\"", "\"pack\""));
     assert_eq!(found, ["link pack: another link has this id"]);
     let many = |count: usize| {
@@ -209,7 +209,7 @@ fn session_includes_its_opening_time_and_excludes_its_closing_time_r15() {
 }
 
 #[test]
-fn s2_follows_s1_and_precedes_the_monday_session() {
+fn calendar_finds_the_sessions_before_and_after_a_given_session() {
     let calendar = circular();
     let s2 = calendar
         .session(&SessionId::parse("S2-2023-06-10").unwrap(), &east())
@@ -228,7 +228,7 @@ fn s2_follows_s1_and_precedes_the_monday_session() {
 }
 
 #[test]
-fn weekly_rule_does_not_apply_on_holidays_or_overridden_days() {
+fn weekly_sessions_are_not_scheduled_on_holidays_or_on_days_with_their_own_schedule() {
     let mut calendar = circular();
     assert!(calendar.sessions_on(day("2023-06-22"), &east()).is_empty());
     assert_eq!(calendar.sessions_on(day("2023-06-13"), &east()).len(), 1);
@@ -237,7 +237,7 @@ fn weekly_rule_does_not_apply_on_holidays_or_overridden_days() {
 }
 
 #[test]
-fn weekly_session_defaults_to_the_current_primary() {
+fn weekly_session_that_names_no_centre_runs_at_the_current_primary() {
     let west = CentreName::parse("west").unwrap();
     let session = circular()
         .session_at(at("2023-06-13", "09:00"), &west)
@@ -272,7 +272,7 @@ fn timetable_heading_with_wrong_weekday_is_rejected_r13() {
 }
 
 #[test]
-fn all_problems_of_a_file_are_listed() {
+fn parsing_an_invalid_timetable_reports_all_of_its_errors_at_once() {
     let found = problems(
         r#"
 zone = "Europe/Atlantis"
@@ -329,7 +329,7 @@ heading = "10 June 2023 (Saturday)"
 }
 
 #[test]
-fn a_syntax_error_names_its_line() {
+fn timetable_syntax_error_is_reported_with_its_line_number() {
     assert!(problems("\n\n[[day]\n")[0].starts_with("line 3: "));
 }
 
@@ -350,7 +350,7 @@ fn all_invalid_lines_of_a_holidays_file_are_reported() {
 }
 
 #[test]
-fn no_session_for_the_next_business_day_is_an_error() {
+fn timetable_check_reports_an_error_if_the_next_business_day_has_no_session() {
     let mut calendar = circular();
     let now = at("2023-06-10", "12:00");
     assert!(
@@ -387,7 +387,7 @@ prop_compose! {
 
 proptest! {
     #[test]
-    fn next_business_day_skips_no_business_day(calendar in any_calendar(), day in any_day()) {
+    fn next_business_day_is_the_earliest_business_day_after_the_given_date(calendar in any_calendar(), day in any_day()) {
         let next = calendar.next_business_day(day).unwrap();
         prop_assert!(next > day);
         prop_assert!(calendar.is_business_day(next));
@@ -418,7 +418,7 @@ proptest! {
     }
 
     #[test]
-    fn no_session_opens_between_previous_and_next_session(calendar in any_calendar(), day in any_day(), minute in 0_u64..1440) {
+    fn next_session_is_the_earliest_session_that_opens_after_the_given_time(calendar in any_calendar(), day in any_day(), minute in 0_u64..1440) {
         let time = day.start().unwrap().plus(minute * 60_000);
         let next = calendar.next_session(time, &east()).unwrap();
         prop_assert!(next.opens > time);

@@ -29,8 +29,8 @@ pub(super) fn operator_or_node(context: &Context<'_>) -> Result<(), Rejection> {
     }
 }
 
-/// Allows operators, nodes (which follow the timetable), and scripts that have a grant for this
-/// step.
+/// Checks that the actor is an operator, a node (which follows the timetable), or a script that
+/// operators have authorised for this operation.
 pub(super) fn authorise(
     state: &State,
     context: &Context<'_>,
@@ -54,7 +54,12 @@ pub(super) fn approve(
     operator(context)?;
     let session = match act {
         Act::Open(session) => may_open(state, context, session)?,
-        Act::Abandon(session) => plan_of(state, session)?.session.clone(),
+        Act::Abandon(session) | Act::Resume(session) => match plan_of(state, session) {
+            Err(_) if state.has_rules(crate::apply::rules::V5) => {
+                super::resume::never_opened(state, session)?
+            }
+            plan => plan?.session.clone(),
+        },
     };
     if Plan::digest_of(&session) != digest {
         return Err(Rejection::PlanDiffers);
@@ -64,7 +69,8 @@ pub(super) fn approve(
     Ok(Answer::Approved { have, need })
 }
 
-/// Returns the approvals of this operation on this exact plan, or a rejection if there are too few.
+/// Returns the approvals of `act`, or a rejection if there are too few. An approval counts only if
+/// the session's calendar entry is unchanged since it was signed.
 pub(super) fn approved(
     state: &State,
     context: &Context<'_>,
@@ -74,6 +80,18 @@ pub(super) fn approved(
     approved_at(state, context.now, act, session)
 }
 
+/// Returns the approvals of `act` that are valid at `now`. An approval counts only if the session's
+/// calendar entry is unchanged since it was signed.
+#[must_use]
+pub fn valid_approvals(
+    state: &State,
+    now: UnixMs,
+    act: &Act,
+    session: &calendar::Session,
+) -> approval::ApprovalMap {
+    approval::Target::Session(act, Plan::digest_of(session)).approvals(state, now)
+}
+
 /// Like `approved`, but counts the approvals that were valid at the given time.
 pub(super) fn approved_at(
     state: &State,
@@ -81,7 +99,7 @@ pub(super) fn approved_at(
     act: &Act,
     session: &calendar::Session,
 ) -> Result<approval::ApprovalMap, Rejection> {
-    let by = approval::Target::Session(act, Plan::digest_of(session)).approvals(state, now);
+    let by = valid_approvals(state, now, act, session);
     approval::require_enough(state, &by)?;
     Ok(by)
 }

@@ -1,4 +1,5 @@
-//! A session's plan: its replicated life cycle from opening to rollover or abandonment.
+//! A session's life cycle from opening to rollover or abandonment. The replicated record that
+//! tracks it is called the session's plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -6,62 +7,72 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 mod agreed;
+mod command;
 mod listed;
 mod plan;
 mod reschedule;
+pub mod resume;
 mod rollover;
+pub mod shadow;
 pub mod unplanned;
 
 pub(crate) use agreed::operator;
+pub use agreed::valid_approvals;
+pub use command::Command;
 pub use listed::MUST_REPEAT_MAX;
 pub(crate) use plan::{apply, planned};
 pub(crate) use reschedule::reschedule;
 pub use rollover::is_repeated;
-pub(crate) use rollover::{DROPPED, close_and_abandon, end_without_evidence};
+pub(crate) use rollover::{
+    DROPPED, branch_may_have_served, close_and_abandon, end_without_evidence,
+};
 pub use unplanned::may_open_unplanned;
 
 use crate::access::approval;
+use crate::apply::Context;
 use crate::audit;
 use crate::auth::factor::Method;
 use crate::auth::revocation;
+use crate::auth::used_steps::UsedStep;
 use crate::directory::notice::forgotten;
 use crate::line::LogId;
 use crate::primitives::digest::Digest;
 use crate::primitives::encoding;
-use crate::primitives::id::{AccountId, NodeId, ParticipantId, SessionId};
+use crate::primitives::id::{AccountId, ParticipantId, SessionId};
 use crate::primitives::table::Record;
 use crate::primitives::time::UnixMs;
 use crate::schedule::calendar;
 use crate::state::State;
 
-/// Maximum plans kept. The oldest finished plan is evicted first.
+/// Maximum plans (records of opened sessions) kept. The oldest finished one is evicted first.
 pub const PLANS_MAX: usize = 400;
 /// Maximum length of a reason, in bytes.
 pub const REASON_BYTES_MAX: usize = 256;
 
-/// The stage of a plan's life cycle.
+/// The stage that an opened session has reached in its life cycle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Phase {
-    /// The boundary is committed and the branch is starting. Only for the secondary.
+    /// The boundary is committed and the branch is starting. Only for sessions at the secondary.
     Opening,
     /// The primary is serving the session, or the secondary is running its branch.
     Open,
     /// The session has closed.
     Closed,
-    /// The branch was discarded. Only for the secondary.
+    /// The rollover has discarded the branch. Only for sessions at the secondary.
     RolledOver,
-    /// The branch was abandoned or dropped. Only for the secondary.
+    /// The branch was given up without a rollover, for example because it was lost or a promotion
+    /// dropped it. Only for sessions at the secondary.
     Abandoned,
 }
 
-/// The boundary of a secondary session.
+/// The boundary of a session at the secondary: the point at which its branch leaves the main line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Boundary {
     /// The main-line entry at which the branch forks.
     pub at: LogId,
     /// The main line's epoch.
     pub epoch: u64,
-    /// The full digest of the state after that entry. `None` until the secondary confirms it.
+    /// The digest of the whole state at the boundary. `None` until the secondary confirms it.
     pub digest: Option<Digest>,
 }
 
@@ -76,9 +87,11 @@ pub struct Plan {
     pub opened_at: UnixMs,
     /// The time at which the session began to serve on this line, if it did.
     pub started_at: Option<UnixMs>,
-    /// The time of closing. `None` while open, even if a promotion has dropped the branch.
+    /// When the session closed, or `None` while it is open. A promotion drops a session's branch
+    /// but does not close the session.
     pub closed_at: Option<UnixMs>,
-    /// The approvers and their signed statements, for a secondary session.
+    /// The operators who approved the opening, and their signed statements. Only for a session at
+    /// the secondary.
     pub approved_by: approval::ApprovalMap,
     /// The boundary, for a secondary session.
     pub boundary: Option<Boundary>,
@@ -87,6 +100,9 @@ pub struct Plan {
     /// Set if the session was opened without the primary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unplanned: Option<Box<unplanned::Unplanned>>,
+    /// Set if the session is a shadow drill, whose branch runs without pausing the main line.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shadow: Option<shadow::Shadow>,
 }
 
 impl Record for Plan {
@@ -98,26 +114,58 @@ impl Record for Plan {
 }
 
 impl Plan {
-    /// Returns the session's digest, which operators sign in their approvals.
+    /// Creates the record of a session that is being opened, without approvals or a boundary.
+    pub(crate) fn opening(session: calendar::Session, now: UnixMs) -> Self {
+        Self {
+            session,
+            phase: Phase::Opening,
+            opened_at: now,
+            started_at: None,
+            closed_at: None,
+            approved_by: approval::ApprovalMap::new(),
+            boundary: None,
+            sealed: None,
+            unplanned: None,
+            shadow: None,
+        }
+    }
+
+    /// Returns how the session ended, if nobody opened it, it was a cancelled drill, or operators
+    /// abandoned it while the secondary was unreachable.
+    #[must_use]
+    pub fn ending(&self) -> Option<Ending> {
+        self.sealed.as_ref()?.ending
+    }
+
+    /// Whether this session at the secondary was missed or abandoned before the main line opened
+    /// it.
+    #[must_use]
+    pub fn was_never_opened(&self) -> bool {
+        self.boundary.is_none() && self.ending().is_some()
+    }
+
+    /// Returns the hash of the session's calendar entry, which operators sign in their approvals.
     #[must_use]
     pub fn digest_of(session: &calendar::Session) -> Digest {
         Digest::of("tidemark plan", &[&encoding::encode(session)])
     }
 
-    /// Whether the branch was abandoned or dropped, and its evidence can still be recorded. Even an
-    /// unconfirmed branch may have served logins. The exception is a planned branch that was
-    /// abandoned before its closing time, which requires that a majority of nodes refused to start
-    /// it.
+    /// Whether the branch ended without a rollover but may have served logins, so that its evidence
+    /// can still be recorded. Even a branch whose start was never confirmed may have served. The
+    /// exception is a normally opened session that was abandoned before its closing time: a
+    /// majority of the secondary's nodes then refused to start its branch.
     #[must_use]
     pub fn awaits_evidence(&self, main: &State) -> bool {
         let ends = self.session.closes.plus(main.policy().clock_skew_ms);
-        let may_have_served = |sealed: &BranchRecord| ends <= sealed.at || self.unplanned.is_some();
+        let may_have_served = |sealed: &BranchRecord| {
+            ends <= sealed.at || self.unplanned.is_some() || sealed.ending.is_some()
+        };
         self.awaits_evidence_of_dropped(main)
             || self.ended_without_evidence().is_some_and(may_have_served)
     }
 
-    /// Whether the branch ended without evidence, and the primary role has moved since it began: by
-    /// a promotion, or by a switchover to the branch's centre.
+    /// Whether the branch ended without evidence, and the primary has moved since the boundary. The
+    /// move can be a promotion, or a switchover to the branch's centre.
     #[must_use]
     pub fn awaits_evidence_of_dropped(&self, main: &State) -> bool {
         let is_at_primary = main
@@ -129,11 +177,15 @@ impl Plan {
 
     fn ended_without_evidence(&self) -> Option<&BranchRecord> {
         let sealed = self.sealed.as_ref();
-        sealed.filter(|sealed| self.phase == Phase::Abandoned && sealed.evidence.is_none())
+        // A shadow drill cannot remove anyone's access, so its branch's evidence is not needed.
+        let has_branch = self.boundary.is_some() && self.shadow.is_none();
+        sealed.filter(|sealed| {
+            has_branch && self.phase == Phase::Abandoned && sealed.evidence.is_none()
+        })
     }
 
-    /// Whether the main line has rolled over or abandoned the branch. Its remaining data is kept
-    /// only for evidence and unsent mail.
+    /// Whether the main line has rolled over or abandoned the branch. Any data left from the branch
+    /// is then kept only as evidence, or to send its remaining mail.
     #[must_use]
     pub fn branch_is_over(&self) -> bool {
         match self.phase {
@@ -142,7 +194,8 @@ impl Plan {
         }
     }
 
-    /// Returns the progress of the notices about discarded changes, while some remain to be queued.
+    /// Returns how far account holders have been notified of their discarded changes. `None` if no
+    /// notices remain to be queued.
     #[must_use]
     pub fn telling(&self) -> Option<&forgotten::NotificationProgress> {
         self.sealed.as_ref()?.telling.as_ref()
@@ -155,21 +208,54 @@ impl Plan {
         self.phase == Phase::Abandoned && self.closed_at.is_none()
     }
 
-    /// Whether the session has served on the main line: at the primary, or after a promotion
-    /// dropped its branch. A branch records its own start in its own state only.
+    /// Whether the session has served logins on the main line: it ran at the primary, or it
+    /// continued there after a promotion dropped its branch. A start on the branch does not count,
+    /// because only the branch's state records it.
     #[must_use]
     pub fn served_on_main_line(&self) -> bool {
-        self.boundary.is_none() || (self.phase == Phase::Abandoned && self.started_at.is_some())
+        (self.boundary.is_none() && !self.was_never_opened())
+            || (self.phase == Phase::Abandoned && self.started_at.is_some())
     }
 }
 
 /// A session operation that operators approve (S34).
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Act {
-    /// Opening a secondary session.
+    /// Opening a session at the secondary.
     Open(SessionId),
-    /// Abandoning a secondary session.
+    /// Abandoning a session at the secondary.
     Abandon(SessionId),
+    /// Abandoning a session at the secondary although its branch may still be serving logins.
+    Resume(SessionId),
+}
+
+/// Drops the approvals of all operations on a session that has ended.
+fn remove_approvals(state: &mut State, id: &SessionId) {
+    for act in [Act::Open, Act::Abandon, Act::Resume] {
+        state.approvals.remove(&act(id.clone()));
+    }
+}
+
+/// The grounds for resuming the primary while the secondary cannot be reached.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Fencing {
+    /// The fence hook, a configured command that stops a centre, has stopped the secondary.
+    Hook,
+    /// Two operators accepted that both centres may serve.
+    SplitBrainAccepted,
+}
+
+/// The way in which a session ended, other than by rollover or an ordinary abandonment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Ending {
+    /// Nobody opened the session, and the secondary's nodes promised never to open it.
+    Missed,
+    /// Operators abandoned the session while the secondary was unreachable, so that the primary
+    /// could serve again.
+    Forced(Fencing),
+    /// The session was a shadow drill (a branch that does not pause the main line), and was
+    /// cancelled.
+    Cancelled,
 }
 
 /// The approvals collected for a session operation.
@@ -177,7 +263,7 @@ pub enum Act {
 pub struct Approvals {
     /// The operation.
     pub act: Act,
-    /// The digest of the approved plan.
+    /// The hash of the session's calendar entry, as the operators approved it.
     pub plan: Digest,
     /// The approvers and their signed statements.
     pub by: approval::ApprovalMap,
@@ -191,19 +277,19 @@ impl Record for Approvals {
     }
 }
 
-/// The target of a change on the branch that removed access.
+/// The account, participant or smartcards from which a change on the branch removed access.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum AccessTarget {
     /// One account.
     Account(AccountId),
     /// All accounts of a participant.
     Participant(ParticipantId),
-    /// The smartcards on the revocation lists.
+    /// The smartcards that the certificate revocation lists name.
     Cards,
 }
 
 impl AccessTarget {
-    /// Returns the target of an audited change, if it has one.
+    /// Returns the account, participant or smartcards that an audited change affected, if any.
     #[must_use]
     pub fn of(row: &audit::Row) -> Option<Self> {
         match (&row.account, &row.participant) {
@@ -228,12 +314,13 @@ impl fmt::Display for AccessTarget {
     }
 }
 
-/// A block on a target whose must-repeat items an automatic rollover left unanswered.
+/// A block on an account, a participant or smartcards. An automatic rollover places it when their
+/// must-repeat items have no answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hold {
-    /// The blocked target.
+    /// The account, participant or smartcards that are blocked.
     pub of: AccessTarget,
-    /// The unanswered items, as session and sequence number.
+    /// The unanswered must-repeat items, each identified by its session and sequence number.
     pub items: BTreeSet<(SessionId, u64)>,
 }
 
@@ -250,7 +337,7 @@ impl Record for Hold {
 pub struct MustRepeat {
     /// The audit record's sequence number on the branch.
     pub sequence: u64,
-    /// The target of the change.
+    /// The account, participant or smartcards that the change affected.
     pub of: AccessTarget,
     /// The kind of change.
     pub kind: audit::RepeatReason,
@@ -260,8 +347,8 @@ pub struct MustRepeat {
     pub at: UnixMs,
     /// The person who made the change.
     pub by: String,
-    /// For a participant's combined item (see `MUST_REPEAT_MAX`), the number of items that it
-    /// replaces. `at` and `by` come from the latest.
+    /// If this item combines all of a participant's items (see `MUST_REPEAT_MAX`), the number of
+    /// items that it replaces. `at` and `by` then come from the latest of them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stands_for: Option<u64>,
 }
@@ -290,26 +377,31 @@ pub struct Evidence {
     pub genesis: Digest,
     /// The branch's closing entry.
     pub closed: LogId,
-    /// The branch's clock at that entry.
+    /// The time of the branch's closing entry, by the branch's clock.
     pub closed_at: UnixMs,
     /// The head of the branch's audit chain.
     pub audit: audit::Head,
-    /// The sequence number at which the branch's own records begin.
+    /// The sequence number of the branch's first audit record. Earlier ones are the main line's.
     pub audit_from: u64,
-    /// The branch's account digest at its close.
+    /// The digest of the branch's account data when it closed.
     pub account: Digest,
-    /// The branch's full digest at its close.
+    /// The digest of the branch's whole state when it closed.
     pub full: Digest,
     /// The number of discarded account changes, by kind.
     pub forgotten: BTreeMap<audit::Kind, u64>,
-    /// The number of accounts that those changes affected.
+    /// The number of accounts that the discarded changes affected.
     pub accounts: u64,
-    /// The must-repeat list: the latest change of each kind per target. Beyond `MUST_REPEAT_MAX`, a
-    /// participant's items are combined into one.
+    /// The must-repeat list. For each account or participant, it has only the latest change of each
+    /// kind. If it would exceed `MUST_REPEAT_MAX`, a participant's items are combined into one.
     pub must_repeat: Vec<MustRepeat>,
-    /// The revocation lists that were set on the branch.
+    /// The smartcard revocation lists that were loaded on the branch.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub revocations: Vec<revocation::List>,
+    /// The time steps of the authenticator (TOTP) codes used just before the branch closed, so that
+    /// the main line can refuse those codes. If `None`, the rollover refuses everyone's codes up to
+    /// the close. The main line does not store this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub used_steps: Option<Vec<UsedStep>>,
 }
 
 impl Evidence {
@@ -321,7 +413,7 @@ impl Evidence {
             *self.forgotten.entry(row.kind).or_insert(0) += 1;
             accounts.extend(&row.account);
             if let (Some(kind), Some(of)) = (row.repeat, AccessTarget::of(row)) {
-                // Repeated changes of one kind produce a single item.
+                // Several changes of one kind to the same account or participant give one item.
                 let item = MustRepeat {
                     sequence: row.sequence,
                     of: of.clone(),
@@ -345,132 +437,38 @@ impl Evidence {
 pub struct BranchRecord {
     /// The evidence, or `None` if the session was abandoned without any.
     pub evidence: Option<Evidence>,
-    /// The answers, by item sequence number.
+    /// The operators' answers to the must-repeat items, by item sequence number.
     pub replies: BTreeMap<u64, Reply>,
-    /// The unanswered items, whose targets have a hold.
+    /// The must-repeat items that have no answer. The accounts that they affect are on hold.
     pub held: BTreeSet<u64>,
     /// The time of this record, by the main line's clock.
     pub at: UnixMs,
     /// The main-line entry that wrote this record.
     pub log: LogId,
-    /// The explicitly accepted gap in the branch's audit records, or the reason for abandonment.
+    /// A description of the branch's missing audit records, if the rollover accepted such a gap.
+    /// For an abandoned session, the reason for abandoning it.
     pub gap_accepted: Option<String>,
-    /// The progress of the notices about discarded changes. `None` once all are queued.
+    /// How far account holders have been notified of their discarded changes. `None` once all
+    /// notices are queued.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub telling: Option<forgotten::NotificationProgress>,
+    /// Set if nobody opened the session, it was a cancelled drill, or operators abandoned it while
+    /// the secondary was unreachable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ending: Option<Ending>,
 }
 
-/// A command that advances a session's plan.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Command {
-    /// Records an operator's approval of an operation on the current plan.
-    Approve {
-        /// The operation.
-        act: Act,
-        /// The digest of the plan that the operator reviewed.
-        plan: Digest,
-    },
-    /// Opens a session at the secondary: this entry is the boundary.
-    Open {
-        /// The session's id.
-        session: SessionId,
-    },
-    /// Confirms that the secondary's nodes have verified the genesis and run the branch.
-    ConfirmOpen {
-        /// The session's id.
-        session: SessionId,
-        /// The verified genesis digest.
-        digest: Digest,
-        /// The nodes that verified it: at least a majority of the centre.
-        verified: Vec<NodeId>,
-    },
-    /// The branch's first entry. Clears the pause (`fence`) that the genesis inherited.
-    BranchStart {
-        /// The session's id.
-        session: SessionId,
-        /// The digest of the branch's first state.
-        genesis: Digest,
-    },
-    /// The first entry of a branch that was opened without the primary.
-    BeginUnplanned {
-        /// The order that opened the session.
-        order: Box<unplanned::Order>,
-    },
-    /// Records on the main line a session that was opened without the primary. Sent by the leader.
-    Adopt {
-        /// The order that opened the session.
-        order: Box<unplanned::Order>,
-        /// Whether the entries that the branch started from are on the main line.
-        found: unplanned::BoundaryOutcome,
-    },
-    /// Starts serving logins on this line. Triggered by the timetable.
-    Start {
-        /// The session's id.
-        session: SessionId,
-    },
-    /// Closes the session on this line.
-    Close {
-        /// The session's id.
-        session: SessionId,
-    },
-    /// Discards the branch and records its evidence.
-    RollOver {
-        /// The session's id.
-        session: SessionId,
-        /// The branch's evidence.
-        evidence: Box<Evidence>,
-        /// The must-repeat answers, by item sequence number.
-        replies: BTreeMap<u64, Reply>,
-        /// The accepted gap in the branch's audit records, if any.
-        gap_accepted: Option<String>,
-    },
-    /// Abandons a session whose branch is lost.
-    Abandon {
-        /// The session's id.
-        session: SessionId,
-        /// Nodes that durably refused to start the branch.
-        refused: Vec<NodeId>,
-        /// The operator's reason.
-        reason: String,
-    },
-    /// Answers the must-repeat items for which a rollover placed holds.
-    AnswerHolds {
-        /// The session's id.
-        session: SessionId,
-        /// The answers, by item sequence number.
-        replies: BTreeMap<u64, Reply>,
-    },
-}
-
-impl Command {
-    pub(crate) fn kind(&self) -> audit::Kind {
-        match self {
-            Self::Approve { .. } => audit::Kind::ActApproved,
-            Self::Open { .. } => audit::Kind::SessionOpened,
-            Self::ConfirmOpen { .. } => audit::Kind::SessionConfirmed,
-            Self::BranchStart { .. } | Self::BeginUnplanned { .. } => audit::Kind::BranchStarted,
-            Self::Adopt { .. } => audit::Kind::SessionAdopted,
-            Self::Start { .. } => audit::Kind::SessionStarted,
-            Self::Close { .. } => audit::Kind::SessionClosed,
-            Self::RollOver { .. } => audit::Kind::RolledOver,
-            Self::Abandon { .. } => audit::Kind::SessionAbandoned,
-            Self::AnswerHolds { .. } => audit::Kind::HoldsAnswered,
-        }
-    }
-
-    pub(crate) fn method(&self) -> &'static str {
-        match self {
-            Self::Approve { .. } => "Approve",
-            Self::Open { .. } => "OpenSession",
-            Self::ConfirmOpen { .. } => "ConfirmOpen",
-            Self::BranchStart { .. } => "BranchStart",
-            Self::BeginUnplanned { .. } => "BeginUnplanned",
-            Self::Adopt { .. } => "AdoptSession",
-            Self::Start { .. } => "StartSession",
-            Self::Close { .. } => "CloseSession",
-            Self::RollOver { .. } => "RollOver",
-            Self::Abandon { .. } => "AbandonSession",
-            Self::AnswerHolds { .. } => "AnswerHolds",
+impl BranchRecord {
+    fn without_evidence(context: &Context<'_>, why: &str, ending: Option<Ending>) -> Self {
+        Self {
+            evidence: None,
+            replies: BTreeMap::new(),
+            held: BTreeSet::new(),
+            at: context.now,
+            log: context.at,
+            gap_accepted: Some(why.to_owned()),
+            telling: None,
+            ending,
         }
     }
 }

@@ -1,17 +1,17 @@
-//! Session transitions up to the close. Later ones are in `rollover`.
+//! The steps of a session from opening to closing. The `rollover` module has the later steps.
 
 use std::collections::BTreeSet;
 
 use super::agreed::{approve, approved, authorise, operator, operator_or_node};
-use super::rollover::{abandon, answer_holds, roll_over};
+use super::rollover::{abandon, answer_holds, refuse_unrecorded_codes, roll_over};
 use super::unplanned::{self, BoundaryOutcome};
-use super::{Act, Boundary, Command, PLANS_MAX, Phase, Plan};
+use super::{Act, Boundary, Command, Fencing, PLANS_MAX, Phase, Plan, resume, shadow};
 use crate::access::approval;
 use crate::access::script::{self, ScriptOperation};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::planted::{self, Fault};
-use crate::apply::{Context, Effect};
+use crate::apply::{Context, Effect, rules};
 use crate::audit::Event;
 use crate::line::{self, LineId};
 use crate::primitives::digest::Digest;
@@ -61,6 +61,21 @@ pub(crate) fn apply(
             reason,
         } => abandon(state, context, session, refused, reason),
         Command::AnswerHolds { session, replies } => answer_holds(state, context, session, replies),
+        Command::OpenShadow {
+            session,
+            duration_ms,
+            with_participants,
+        } => shadow::open(state, context, session, (*duration_ms, *with_participants)),
+        Command::CancelShadow { session, reason } => {
+            shadow::cancel(state, context, session, reason)
+        }
+        Command::DeferResume { session } => resume::defer(state, context, session),
+        Command::Miss { session, refused } => resume::miss(state, context, session, refused),
+        Command::Resume {
+            session,
+            fencing,
+            reason,
+        } => resume::force(state, context, session, (*fencing, reason)),
     });
     let event = event.detail(detail(command));
     if result.is_ok()
@@ -84,8 +99,8 @@ pub(crate) fn apply(
 fn with_approvals(state: &State, command: &Command, event: Event) -> Event {
     let plan = state.plan(command.session());
     match command {
-        // If a script opened the session, these are the approvals of its grant.
-        Command::Open { .. } => {
+        // If a script opened the session, these are the approvals that authorised the script.
+        Command::Open { .. } | Command::OpenShadow { .. } => {
             let by = plan.and_then(|plan| plan.approved_by.values().next());
             match by {
                 Some(approval) => event.approved(approval.statement.arguments),
@@ -98,9 +113,12 @@ fn with_approvals(state: &State, command: &Command, event: Event) -> Event {
                 None => event,
             }
         }
-        Command::Abandon { session, .. } => match plan {
+        Command::Abandon { session, .. } | Command::Resume { session, .. } => match plan {
             Some(plan) => {
-                let act = Act::Abandon(session.clone());
+                let act = match plan.ending() {
+                    Some(super::Ending::Forced(fencing)) => fencing.act(session.clone()),
+                    Some(_) | None => Act::Abandon(session.clone()),
+                };
                 let signed = approval::Act::Session(act, Plan::digest_of(&plan.session));
                 event.approved(signed.digest())
             }
@@ -112,6 +130,9 @@ fn with_approvals(state: &State, command: &Command, event: Event) -> Event {
         | Command::Start { .. }
         | Command::Close { .. }
         | Command::RollOver { .. }
+        | Command::CancelShadow { .. }
+        | Command::DeferResume { .. }
+        | Command::Miss { .. }
         | Command::AnswerHolds { .. } => event,
     }
 }
@@ -129,11 +150,17 @@ fn script_operation(command: &Command) -> Option<ScriptOperation> {
         | Command::Adopt { .. }
         | Command::Start { .. }
         | Command::Abandon { .. }
+        | Command::OpenShadow { .. }
+        | Command::CancelShadow { .. }
+        | Command::DeferResume { .. }
+        | Command::Miss { .. }
+        | Command::Resume { .. }
         | Command::AnswerHolds { .. } => None,
     }
 }
 
-/// Builds the audit detail. A rollover's includes the evidence's digests, which outlive the plan.
+/// Builds the audit event's detail text. For a rollover, it includes the evidence's digests, so
+/// that they survive after the session's record is evicted.
 fn detail(command: &Command) -> String {
     let session = command.session();
     match command {
@@ -147,7 +174,15 @@ fn detail(command: &Command) -> String {
             evidence.account,
             evidence.full,
         ),
-        Command::Abandon { reason, .. } => format!("{session}: {reason}"),
+        Command::Abandon { reason, .. } | Command::CancelShadow { reason, .. } => {
+            format!("{session}: {reason}")
+        }
+        Command::Resume {
+            fencing, reason, ..
+        } => match fencing {
+            Fencing::Hook => format!("{session}: the secondary was fenced: {reason}"),
+            Fencing::SplitBrainAccepted => format!("{session}: split brain accepted: {reason}"),
+        },
         Command::BeginUnplanned { order } => order.to_string(),
         Command::Adopt { order, found } => match found {
             BoundaryOutcome::OnMainLine => format!("{order}; boundary on the main line"),
@@ -161,33 +196,17 @@ fn detail(command: &Command) -> String {
         | Command::BranchStart { .. }
         | Command::Start { .. }
         | Command::Close { .. }
+        | Command::OpenShadow { .. }
+        | Command::DeferResume { .. }
+        | Command::Miss { .. }
         | Command::AnswerHolds { .. } => session.to_string(),
-    }
-}
-
-impl Command {
-    fn session(&self) -> &SessionId {
-        match self {
-            Self::Approve {
-                act: Act::Open(session) | Act::Abandon(session),
-                ..
-            }
-            | Self::Open { session }
-            | Self::ConfirmOpen { session, .. }
-            | Self::BranchStart { session, .. }
-            | Self::Start { session }
-            | Self::Close { session }
-            | Self::RollOver { session, .. }
-            | Self::Abandon { session, .. }
-            | Self::AnswerHolds { session, .. } => session,
-            Self::BeginUnplanned { order } | Self::Adopt { order, .. } => &order.session.id,
-        }
     }
 }
 
 pub(super) type TransitionResult = Result<Answer, Rejection>;
 
-/// Checks the command's line. A branch accepts only its first entry, `Start` and `Close`.
+/// Checks that the command is allowed on this line. A branch accepts only the command that begins
+/// it, `Start` and `Close`.
 fn check_line(line: &LineId, command: &Command) -> Result<(), Rejection> {
     match (line, command) {
         (_, Command::Start { .. } | Command::Close { .. })
@@ -259,7 +278,8 @@ pub(super) fn may_open(
             closes: session.closes,
         });
     }
-    // Opening would end every token, and nobody could log in until the session ended.
+    // The centre must have nodes. Otherwise opening would end every token, and nobody could log in
+    // until the session ended.
     if state.nodes_of(&session.centre).next().is_none() {
         return Err(Rejection::CentreWithoutNodes {
             centre: session.centre,
@@ -277,6 +297,7 @@ fn open(state: &mut State, context: &Context<'_>, id: &SessionId) -> TransitionR
         }
     }
     let session = may_open(state, context, id)?;
+    resume::check_not_overdue(state, context.now, id)?;
     let primary = primary(state)?.clone();
     if let Some(pending) = state.active_branch() {
         return Err(Rejection::RolloverPending {
@@ -302,7 +323,7 @@ fn open(state: &mut State, context: &Context<'_>, id: &SessionId) -> TransitionR
     }
     let act = Act::Open(id.clone());
     let approved_by = match context.actor {
-        // The operators who signed the grant approved this exact plan.
+        // The operators who authorised the script thereby approved this exact session.
         Actor::Script(script) => {
             let grant =
                 script::granted(state, context.now, script, Some(id), ScriptOperation::Open)?;
@@ -315,23 +336,18 @@ fn open(state: &mut State, context: &Context<'_>, id: &SessionId) -> TransitionR
     state.approvals.remove(&act);
     evict_finished_plans(state);
     state.plans.set(Plan {
-        session,
-        phase: Phase::Opening,
-        opened_at: context.now,
-        started_at: None,
-        closed_at: None,
         approved_by,
         boundary: Some(Boundary {
             at: context.at,
             epoch: state.header.epoch,
             digest: None,
         }),
-        sealed: None,
-        unplanned: None,
+        ..Plan::opening(session, context.now)
     });
+    refuse_unrecorded_codes(state, context.now);
     state.header.fence = Some(id.clone());
     state.header.line_since = context.now;
-    line::end_short_lived(state, context.now);
+    line::end_service(state, context.now);
     plan_answer(id, Phase::Opening)
 }
 
@@ -343,7 +359,7 @@ fn has_closed(state: &State, session: &calendar::Session, now: UnixMs) -> bool {
     }
 }
 
-/// Evicts the oldest finished plans until there is room for a new one.
+/// Evicts the records of the oldest finished sessions until there is room for a new one.
 pub(super) fn evict_finished_plans(state: &mut State) {
     while state.plans.len() >= PLANS_MAX {
         let oldest = state
@@ -374,7 +390,7 @@ fn confirm_open(
     if known.is_some() {
         return Err(Rejection::AlreadySo);
     }
-    // Confirmation may come late, after the plan has closed or been abandoned.
+    // The secondary's confirmation may arrive after the session has closed or been abandoned.
     if !plan.awaits_evidence(state) {
         require_phase(&plan, &[Phase::Opening, Phase::Closed])?;
     }
@@ -410,10 +426,13 @@ fn branch_start(
     genesis: Digest,
 ) -> TransitionResult {
     operator_or_node(context)?;
-    if state.header.line != LineId::Main || state.header.fence.as_ref() != Some(id) {
+    let is_shadow = state.header.shadow.as_ref() == Some(id);
+    let is_opening = is_shadow || state.header.fence.as_ref() == Some(id);
+    if state.header.line != LineId::Main || !is_opening {
         return Err(Rejection::AlreadySo);
     }
-    // I1: the line's id must match both the session and the actual genesis digest.
+    // I1: the branch's id must name this session and the digest of the state it really started
+    // from.
     let own = LineId::Branch {
         session: id.clone(),
         genesis,
@@ -422,6 +441,9 @@ fn branch_start(
         return Err(Rejection::EvidenceDiffers);
     }
     line::start_branch(state, id.clone(), genesis);
+    if is_shadow {
+        shadow::clear_copied_service(state);
+    }
     state.header.line_since = context.now;
     plan_answer(id, Phase::Opening)
 }
@@ -464,13 +486,14 @@ fn start(state: &mut State, context: &Context<'_>, id: &SessionId) -> Transition
             closes: plan.session.closes,
         });
     }
-    // Keep `Abandoned`, which records that the branch was dropped.
+    // Leave an `Abandoned` phase unchanged: it records that a promotion dropped the branch.
     if plan.phase != Phase::Abandoned {
         plan.phase = Phase::Open;
     }
     let phase = plan.phase;
     plan.started_at = Some(now);
     if !on_branch {
+        refuse_unrecorded_codes(state, now);
         state.header.business_day = state.header.business_day.max(Some(plan.session.day));
         evict_finished_plans(state);
     }
@@ -486,7 +509,7 @@ fn new_primary_plan(
 ) -> Result<Plan, Rejection> {
     let due = calendar::due_session(state, context.now).filter(|due| due.id == *id);
     let session = match due {
-        Some(due) if state.calendar.is_continuous(id) => due,
+        Some(due) if state.calendar.is_continuous(id) || state.has_rules(rules::V5) => due,
         Some(_) | None => planned(state, id)?,
     };
     if session.centre != *primary(state)? {
@@ -494,17 +517,7 @@ fn new_primary_plan(
             serving: session.centre,
         });
     }
-    Ok(Plan {
-        session,
-        phase: Phase::Opening,
-        opened_at: context.now,
-        started_at: None,
-        closed_at: None,
-        approved_by: approval::ApprovalMap::new(),
-        boundary: None,
-        sealed: None,
-        unplanned: None,
-    })
+    Ok(Plan::opening(session, context.now))
 }
 
 fn close(state: &mut State, context: &Context<'_>, id: &SessionId) -> TransitionResult {
@@ -518,14 +531,15 @@ fn close(state: &mut State, context: &Context<'_>, id: &SessionId) -> Transition
         require_phase(&plan, &[Phase::Opening, Phase::Open])?;
         plan.phase = Phase::Closed;
     }
+    let is_beside_main_line = plan.shadow.is_some() && state.header.line == LineId::Main;
     let phase = plan.phase;
     plan.closed_at = Some(context.now);
     state.plans.set(plan);
     if is_current {
         state.header.current = None;
     }
-    if !planted::is(Fault::ClosedBranchServes) {
-        line::end_short_lived(state, context.now);
+    if !is_beside_main_line && !planted::is(Fault::ClosedBranchServes) {
+        line::end_service(state, context.now);
     }
     // The close is a branch's last entry. The evidence is taken from this state.
     state.header.ended = matches!(state.header.line, LineId::Branch { .. });

@@ -1,18 +1,20 @@
 //! Applies a new timetable to sessions that have already opened, or rejects it.
 //!
-//! A plan holds its own copy of the session. Under rules version 1, that copy never changes, so a
-//! new closing time is accepted but has no effect.
+//! An opened session's record (its plan) holds a copy of the calendar entry, which this module
+//! updates. Under rules version 1 (release 0.1.0), that copy never changes, so a new closing time
+//! is accepted but has no effect.
 
 use super::{Phase, Plan};
+use crate::apply::rules;
 use crate::primitives::id::CentreName;
 use crate::primitives::time::UnixMs;
-use crate::schedule::calendar::{Calendar, Purpose, Session};
+use crate::schedule::calendar::{Calendar, Purpose, Session, due_when_always_open};
 use crate::state::State;
 
-/// Updates the plans to match `calendar`, which is about to replace the current one.
+/// Updates the records of opened sessions to match `calendar`, which is about to take effect.
 ///
 /// # Errors
-/// The changes that cannot apply. The state is then unchanged.
+/// A message for each change that cannot be applied. The state is then unchanged.
 pub(crate) fn reschedule(
     state: &mut State,
     calendar: &Calendar,
@@ -44,7 +46,7 @@ pub(crate) fn reschedule(
     if !problems.is_empty() {
         return Err(problems);
     }
-    // Remove plans first, so that the open session can take over one of their ids.
+    // Apply the removals first, because the open session may take over a removed session's id.
     updates.sort_by_key(|(_, update)| matches!(update, PlanUpdate::Continue(_)));
     for (plan, update) in updates {
         update.apply(state, plan, now);
@@ -53,9 +55,9 @@ pub(crate) fn reschedule(
 }
 
 enum PlanUpdate {
-    /// The open session continues with these terms, possibly under another id.
+    /// The open session continues with this calendar entry, possibly under another id.
     Continue(Box<Session>),
-    /// The closed session's plan is removed, so that the timetable starts it again.
+    /// The closed session's record is removed, so that the timetable starts the session again.
     Reopen,
 }
 
@@ -67,7 +69,7 @@ impl PlanUpdate {
                 plan.session = *session;
                 state.plans.set(plan);
             }
-            // Do not close the session here: that would end every token.
+            // Switch to the new id without a normal close, which would end every token.
             Self::Continue(session) => {
                 state.header.current = Some(session.id.clone());
                 state.plans.set(Plan {
@@ -93,7 +95,7 @@ struct TimetableChange<'a> {
 }
 
 impl TimetableChange<'_> {
-    /// Returns the plan's session in the old timetable and in the new one.
+    /// Returns the session's calendar entry in the old timetable and in the new one.
     fn versions(&self, plan: &Plan) -> [Option<Session>; 2] {
         [&*self.state.calendar, self.calendar]
             .map(|calendar| calendar.session(&plan.session.id, &self.primary))
@@ -104,7 +106,7 @@ impl TimetableChange<'_> {
             return Ok((new != plan.session).then(|| PlanUpdate::Continue(Box::new(new))));
         }
         let [old, new] = self.versions(plan);
-        let new = match new {
+        let mut new = match new {
             Some(new) => new,
             None => match self.successor(plan) {
                 Some(successor) => successor,
@@ -117,6 +119,12 @@ impl TimetableChange<'_> {
                 }
             },
         };
+        // A business session can open before its planned time if a drill ended early. Keep that
+        // earlier time, unless the new timetable changes the planned one.
+        let keeps_opening = old.as_ref().is_some_and(|old| old.opens == new.opens);
+        if keeps_opening && self.state.has_rules(rules::V5) {
+            new.opens = new.opens.min(plan.session.opens);
+        }
         if new.centre != self.primary && old.is_none_or(|old| old.centre != new.centre) {
             return Err(format!(
                 "it is open at {}, and cannot move to {}; run `tidemark session close` first",
@@ -133,8 +141,9 @@ impl TimetableChange<'_> {
         Ok((new != plan.session).then(|| PlanUpdate::Continue(Box::new(new))))
     }
 
-    /// Returns how an open business session continues under an always-open timetable. Adding or
-    /// removing other sessions can change a continuous session's id, but must log nobody out.
+    /// Returns the calendar entry with which an open business session continues under an
+    /// always-open timetable. The id of such a session depends on the gap that it fills. Adding or
+    /// removing other sessions can therefore change the id, which must log nobody out.
     fn continuous(&self, plan: &Plan) -> Option<Session> {
         let (open, calendar, now) = (&plan.session, self.calendar, self.now);
         let is_business = plan.boundary.is_none() && open.purpose == Purpose::Business;
@@ -151,7 +160,16 @@ impl TimetableChange<'_> {
         if calendar.is_continuous(&current.id) {
             return calendar.started_at(current, now);
         }
-        // A listed session has begun.
+        // The listed session has finished early, and the primary serves the rest of its time.
+        if was_continuous && self.state.has_rules(rules::V5) {
+            let due = due_when_always_open(self.state, calendar, now);
+            match due.filter(|due| calendar.is_continuous(&due.id)) {
+                Some(due) if due.id == open.id => return calendar.started_at(due, open.opens),
+                Some(due) => return Some(due),
+                None => {}
+            }
+        }
+        // The new timetable lists a session that has already begun, so the open one closes now.
         was_continuous.then(|| Session {
             closes: now,
             ..open.clone()
@@ -163,7 +181,7 @@ impl TimetableChange<'_> {
     fn successor(&self, plan: &Plan) -> Option<Session> {
         plan.boundary.is_none().then_some(())?;
         let mut sessions = self.calendar.sessions_on(plan.session.day, &self.primary);
-        // Only calendars that need rules version 3 have sessions that run past midnight.
+        // Also look for an overnight session. Only calendars that need rules version 3 have any.
         if self.state.calendar.needs_rules_v3() || self.calendar.needs_rules_v3() {
             sessions.extend(self.calendar.session_at(self.now, &self.primary));
         }
@@ -193,8 +211,10 @@ impl TimetableChange<'_> {
         } else if same_times(&plan.session)
             || (plan.boundary.is_none() && new.closes <= plan.session.closes)
         {
-            // The new times add no service beyond the session that was closed.
+            // The new times do not extend the closed session, so there is nothing to reopen.
             Ok(None)
+        } else if plan.was_never_opened() {
+            Err("it was missed or abandoned; give the new session another id".to_owned())
         } else if plan.boundary.is_some() {
             Err(
                 "it has been opened at the secondary, so its times are fixed; give the new \

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::agreed::{approved, authorise, operator};
 use super::plan::{TransitionResult, is_majority, plan_answer, plan_of, require_phase};
 use super::{
-    AccessTarget, Act, BranchRecord, Evidence, Hold, MustRepeat, Phase, Plan, REASON_BYTES_MAX,
-    Reply,
+    AccessTarget, Act, BranchRecord, Ending, Evidence, Hold, MustRepeat, Phase, Plan,
+    REASON_BYTES_MAX, Reply,
 };
 use crate::access::script::ScriptOperation;
 use crate::apply::Context;
@@ -17,14 +17,17 @@ use crate::apply::rules;
 use crate::audit::RepeatReason;
 use crate::auth::factor::{Method, Otp, Password, Reset};
 use crate::auth::migration::Switch;
+use crate::auth::{totp, used_steps};
 use crate::directory::notice::forgotten::NotificationProgress;
 use crate::line;
 use crate::primitives::id::{NodeId, SessionId};
 use crate::primitives::time::UnixMs;
+use crate::schedule::calendar::Session;
 use crate::state::State;
 
 /// The recorded reason for a branch that a promotion dropped.
 pub(crate) const DROPPED: &str = "dropped by a promotion";
+const DAY_MS: u64 = 24 * 3_600_000;
 
 pub(super) fn roll_over(
     state: &mut State,
@@ -40,7 +43,7 @@ pub(super) fn roll_over(
     if plan.phase == Phase::RolledOver || sealed == Some(true) {
         return Err(Rejection::AlreadySo);
     }
-    // An abandoned session's evidence may be found later, and is then attached.
+    // Accept an abandoned session too: its branch's evidence may turn up later.
     require_phase(&plan, &[Phase::Closed, Phase::Abandoned])?;
     check_evidence(state, context, &plan, evidence)?;
     check_answers(&evidence.must_repeat, replies)?;
@@ -48,31 +51,49 @@ pub(super) fn roll_over(
         let problem = format!("a gap is accepted in 1 to {REASON_BYTES_MAX} bytes");
         return Err(Rejection::BadValues(vec![problem]));
     }
+    let mut items = evidence.must_repeat.as_slice();
+    if plan.shadow.is_some() {
+        require_phase(&plan, &[Phase::Closed])?;
+        // This is a shadow drill: the main line served throughout, so ignore the must-repeat items.
+        // A drill must not remove real access.
+        items = &[];
+    }
     let source = (evidence, plan.opened_at);
-    let held = check_replies(state, context, source, &evidence.must_repeat, replies)?;
-    for item in evidence
-        .must_repeat
-        .iter()
-        .filter(|item| held.contains(&item.sequence))
-    {
+    let held = check_replies(state, context, source, items, replies)?;
+    for item in items.iter().filter(|item| held.contains(&item.sequence)) {
         hold(state, id, &item.of, item.sequence);
     }
     // Keep the reason for the abandonment.
     let before = plan.sealed.as_ref();
     let before = before.and_then(|record| record.gap_accepted.clone());
     let record = BranchRecord {
-        evidence: Some(evidence.clone()),
+        evidence: Some(Evidence {
+            used_steps: None,
+            ..evidence.clone()
+        }),
         replies: replies.clone(),
         held,
         at: context.now,
         log: context.at,
         gap_accepted: gap_accepted.cloned().or(before),
-        telling: (evidence.accounts > 0).then(NotificationProgress::default),
+        telling: (evidence.accounts > 0 && plan.shadow.is_none())
+            .then(NotificationProgress::default),
+        ending: plan.ending(),
     };
+    if plan.shadow.is_some() {
+        state.header.shadow = None;
+        state.plans.set(Plan {
+            phase: Phase::RolledOver,
+            sealed: Some(record),
+            ..plan
+        });
+        return plan_answer(id, Phase::RolledOver);
+    }
+    let closed_at = closing_time(state, context, evidence);
     if plan.phase == Phase::Abandoned {
-        // A dropped branch may have served briefly afterwards, but never past its closing time.
-        let served_until = closing_time(state, context, evidence).min(plan.session.closes);
-        line::raise_totp_floor(state, served_until);
+        // A dropped branch may have served a little longer, but never past its closing time.
+        let served_until = closed_at.min(plan.session.closes);
+        refuse_used_codes(state, context, evidence, served_until);
         state.plans.set(Plan {
             sealed: Some(record),
             ..plan
@@ -86,13 +107,78 @@ pub(super) fn roll_over(
             state.put_account(account);
         }
     }
-    let closed_at = closing_time(state, context, evidence);
-    end_plan(state, context, plan, Phase::RolledOver, record, closed_at);
+    end_plan(state, context, plan, Phase::RolledOver, record);
+    refuse_used_codes(state, context, evidence, closed_at);
     plan_answer(id, Phase::RolledOver)
 }
 
-/// Returns the branch's closing time. If that time came from a wrong clock that has since been
-/// repaired, it is capped, so that it cannot raise the TOTP floor again.
+/// Makes the main line refuse the authenticator codes that the branch accepted. If those are
+/// unknown, or the branch's clock was wrong, it refuses all codes valid up to `served_until`.
+fn refuse_used_codes(
+    state: &mut State,
+    context: &Context<'_>,
+    evidence: &Evidence,
+    served_until: UnixMs,
+) {
+    let closed_at = closing_time(state, context, evidence);
+    // The evidence lists only recently used codes. If the branch's clock ran ahead, the list omits
+    // codes that are still valid on this line.
+    let is_ahead = closed_at > context.now.plus(state.policy.clock_skew_ms);
+    let is_usable = state.has_rules(rules::V5) && closed_at == evidence.closed_at && !is_ahead;
+    let steps = evidence.used_steps.as_ref();
+    match steps.filter(|steps| is_usable && steps.len() <= used_steps::CARRIED_MAX) {
+        Some(steps) => used_steps::carry(state, steps, closed_at),
+        None => line::raise_totp_floor(state, served_until),
+    }
+}
+
+/// Whether a branch may recently have served logins without the main line having its evidence. A
+/// session can open without the primary, so every recent session at the secondary counts unless its
+/// outcome is known. Shadow drills do not count.
+pub(crate) fn branch_may_have_served(state: &State, now: UnixMs) -> bool {
+    // Look back one day: an older branch's codes have expired, as have tokens issued before it.
+    may_have_served_within(state, now, DAY_MS)
+}
+
+/// Refuses all current authenticator codes if a branch whose evidence is missing may have accepted
+/// one. Call it before a line starts serving, because a session opened without the primary does not
+/// always pause the main line.
+pub(super) fn refuse_unrecorded_codes(state: &mut State, now: UnixMs) {
+    let valid_ms = (totp::STEPS_BACK + 1) * totp::STEP_MS + state.policy.totp_early_ms;
+    let recent_ms = valid_ms + 2 * state.policy.clock_skew_ms;
+    if state.has_rules(rules::V5) && may_have_served_within(state, now, recent_ms) {
+        line::raise_totp_floor(state, now);
+    }
+}
+
+fn may_have_served_within(state: &State, now: UnixMs, recent_ms: u64) -> bool {
+    let Some(primary) = state.primary().map(|primary| &primary.name) else {
+        return true;
+    };
+    let (from, until) = (
+        now.minus(recent_ms + DAY_MS),
+        now.plus(state.policy.clock_skew_ms + 1),
+    );
+    let is_recent = |session: &Session| now.since(session.closes) < recent_ms;
+    let is_unrecorded = |session: &Session| {
+        session.centre != *primary && is_recent(session) && state.plan(&session.id).is_none()
+    };
+    let is_unsettled = |plan: &Plan| {
+        let is_forced = plan.was_never_opened() && plan.ending() != Some(Ending::Missed);
+        is_recent(&plan.session) && (is_forced || plan.awaits_evidence(state))
+    };
+    state.active_branch().is_some()
+        || state.plans().any(is_unsettled)
+        || state
+            .calendar
+            .sessions_between(from, until, primary)
+            .iter()
+            .any(is_unrecorded)
+}
+
+/// Returns the branch's closing time. If it came from a wrong clock that has since been repaired,
+/// it is capped at the current time. Otherwise authenticator codes would be refused until that
+/// wrong time.
 fn closing_time(state: &State, context: &Context<'_>, evidence: &Evidence) -> UnixMs {
     let wrong_until = state.header.clock_repaired_from;
     let wrong_until = wrong_until.map(|from| from.plus(state.policy.clock_jump_ms));
@@ -103,7 +189,7 @@ fn closing_time(state: &State, context: &Context<'_>, evidence: &Evidence) -> Un
     }
 }
 
-/// Checks that the evidence belongs to the plan's branch.
+/// Checks that the evidence comes from this session's branch.
 fn check_evidence(
     state: &State,
     context: &Context<'_>,
@@ -113,7 +199,8 @@ fn check_evidence(
     let fits = plan.boundary.as_ref().is_some_and(|boundary| {
         boundary.at == evidence.boundary && boundary.digest == Some(evidence.genesis)
     });
-    // The closing time raises the TOTP floor, so a time far ahead would lock everybody out.
+    // Authenticator codes up to the closing time may be refused, so a time far in the future would
+    // lock everybody out.
     let latest = context.now.plus(state.policy.clock_jump_ms);
     let closed_at = closing_time(state, context, evidence);
     if !fits || evidence.session != plan.session.id || closed_at > latest {
@@ -122,8 +209,9 @@ fn check_evidence(
     Ok(())
 }
 
-/// Checks that each answer names an item and that waivers have a reason of valid length. Runs
-/// before `check_replies`, so a malformed answer is reported before any change is repeated.
+/// Checks that each answer refers to a must-repeat item, and that each waiver has a reason of valid
+/// length. This runs before `check_replies`, so an operator learns of a malformed answer before
+/// repeating any change.
 fn check_answers(items: &[MustRepeat], replies: &BTreeMap<u64, Reply>) -> Result<(), Rejection> {
     let known: BTreeSet<u64> = items.iter().map(|item| item.sequence).collect();
     for (item, reply) in replies {
@@ -143,8 +231,8 @@ fn check_answers(items: &[MustRepeat], replies: &BTreeMap<u64, Reply>) -> Result
     Ok(())
 }
 
-/// Returns the unanswered items, which only an automatic rollover may leave. Then checks that items
-/// marked as repeated really were; that error is reported last.
+/// Returns the must-repeat items that have no answer. Only an automatic rollover may leave any;
+/// other callers are rejected. After that, checks that each item answered as repeated really was.
 fn check_replies(
     state: &State,
     context: &Context<'_>,
@@ -180,8 +268,8 @@ fn check_replies(
     }
 }
 
-/// Whether the item has been repeated: the access is also removed on this line, or the credential
-/// was replaced here after `since`, the time at which the session opened.
+/// Whether the must-repeat item has been repeated on this line: the same access is removed here, or
+/// the credential was replaced after the session opened (`since`).
 #[must_use]
 pub fn is_repeated(
     state: &State,
@@ -241,16 +329,24 @@ fn hold(state: &mut State, session: &SessionId, of: &AccessTarget, item: u64) {
     });
     hold.items.insert((session.clone(), item));
     state.holds.set(hold);
+    // If the evidence arrived late, the main line has been serving, so end the affected tokens.
+    if state.has_rules(rules::V5) {
+        let tokens = &mut state.short_lived.tokens;
+        match of {
+            AccessTarget::Account(id) => tokens.end_for_account(id),
+            AccessTarget::Participant(id) => tokens.end_where(|token| token.participant == *id),
+            AccessTarget::Cards => tokens.end_where(|token| token.method() == Method::Smartcard),
+        };
+    }
 }
 
-/// Ends a secondary session's plan, resumes the main line and sets the next business day.
+/// Ends a session at the secondary, resumes the main line and sets the next business day.
 fn end_plan(
     state: &mut State,
     context: &Context<'_>,
     mut plan: Plan,
     phase: Phase,
     record: BranchRecord,
-    latest: UnixMs,
 ) {
     let primary = state.primary().filter(|_| state.has_rules(rules::V2));
     let follows =
@@ -260,22 +356,22 @@ fn end_plan(
         None => state.calendar.next_business_day(plan.session.day),
     };
     let id = plan.session.id.clone();
-    state.approvals.remove(&Act::Open(id.clone()));
-    state.approvals.remove(&Act::Abandon(id.clone()));
+    super::remove_approvals(state, &id);
     plan.phase = phase;
     plan.sealed = Some(record);
     state.plans.set(plan);
-    // An unplanned session may not have paused the main line, whose own session then continues.
+    // A session opened without the primary may not have paused the main line. In that case, the
+    // main line's own session continues.
     if state.header.fence.as_ref() == Some(&id) {
         state.header.fence = None;
         state.header.current = None;
     }
     state.header.business_day = state.header.business_day.max(day);
     state.header.line_since = context.now;
-    line::end_short_lived(state, latest);
+    line::end_short_lived(state);
 }
 
-/// Closes and abandons a secondary session whose branch is permanently unavailable.
+/// Closes and abandons a session at the secondary whose branch is permanently unavailable.
 pub(crate) fn close_and_abandon(
     state: &mut State,
     context: &Context<'_>,
@@ -286,24 +382,28 @@ pub(crate) fn close_and_abandon(
     end_without_evidence(state, context, plan, why);
 }
 
-/// Marks a secondary session's branch as abandoned, without closing the session. Evidence can be
-/// attached later.
+/// Marks a branch as abandoned, without closing its session. The branch's evidence can still be
+/// recorded later.
 pub(crate) fn end_without_evidence(
     state: &mut State,
     context: &Context<'_>,
     plan: Plan,
     why: &str,
 ) {
-    let record = BranchRecord {
-        evidence: None,
-        replies: BTreeMap::new(),
-        held: BTreeSet::new(),
-        at: context.now,
-        log: context.at,
-        gap_accepted: Some(why.to_owned()),
-        telling: None,
-    };
-    end_plan(state, context, plan, Phase::Abandoned, record, context.now);
+    let record = BranchRecord::without_evidence(context, why, None);
+    end_abandoned(state, context, plan, record);
+}
+
+/// Abandons a session and refuses all current authenticator codes, because its branch may have
+/// accepted some that this line does not know of.
+pub(super) fn end_abandoned(
+    state: &mut State,
+    context: &Context<'_>,
+    plan: Plan,
+    record: BranchRecord,
+) {
+    end_plan(state, context, plan, Phase::Abandoned, record);
+    line::raise_totp_floor(state, context.now);
 }
 
 pub(super) fn abandon(
@@ -320,6 +420,9 @@ pub(super) fn abandon(
     }
     if plan.boundary.is_none() {
         return Err(Rejection::NotAtSecondary);
+    }
+    if plan.shadow.is_some() {
+        return Err(Rejection::NotAllowed);
     }
     require_phase(&plan, &[Phase::Opening, Phase::Open, Phase::Closed])?;
     if reason.is_empty() || reason.len() > REASON_BYTES_MAX {

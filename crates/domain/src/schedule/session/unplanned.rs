@@ -1,8 +1,9 @@
 //! Opens a session at the secondary while the primary is unreachable (R41).
 //!
-//! The branch forks at the last entry of the secondary's most advanced node, committed or not. It
-//! starts with the operator's order, which the main line adopts when it returns. The nodes agree on
-//! the order with Paxos, outside this crate.
+//! The branch forks at the last log entry of the secondary's most up-to-date node, committed or
+//! not. The branch's first entry is the operator's order to open the session. When the primary
+//! returns, the main line records that order too. The secondary's nodes agree on the order with
+//! Paxos, outside this crate.
 
 use std::fmt;
 
@@ -25,7 +26,7 @@ use crate::primitives::time::UnixMs;
 use crate::schedule::calendar;
 use crate::state::State;
 
-/// Maximum possibly uncommitted changes that an order lists individually.
+/// Maximum changes in `Order::used`, the list of changes that may not have been committed.
 pub const UNCOMMITTED_LISTED_MAX: usize = 200;
 
 /// An order to open a session at the secondary without the primary.
@@ -37,18 +38,19 @@ pub struct Order {
     pub boundary: LogId,
     /// The main line's epoch.
     pub epoch: u64,
-    /// The full digest of the state at the boundary, from which the branch starts.
+    /// The digest of the whole state at the boundary, from which the branch starts.
     pub genesis: Digest,
     /// The main line's clock at the boundary. Later changes are not in the branch.
     pub clock: UnixMs,
     /// The last entry that the secondary knows to be committed.
     pub committed: LogId,
-    /// The included changes after `committed`, oldest first. At most `UNCOMMITTED_LISTED_MAX`.
+    /// The changes that the branch includes but that come after `committed`, oldest first. At most
+    /// `UNCOMMITTED_LISTED_MAX` are listed.
     pub used: Vec<UncommittedChange>,
-    /// The total number of included changes after `committed`.
+    /// The number of changes that the branch includes after `committed`, whether listed or not.
     pub used_count: u64,
-    /// The time at which replication had degraded, if it had. Writes acknowledged after that may be
-    /// missing from the branch.
+    /// When replication degraded, or `None` if it was not degraded. Writes acknowledged after that
+    /// time may be missing from the branch.
     pub degraded_since: Option<UnixMs>,
     /// The operators who approved the opening, and their signed statements.
     pub approved_by: approval::ApprovalMap,
@@ -91,32 +93,28 @@ impl From<&audit::Row> for UncommittedChange {
 }
 
 impl Order {
-    /// Returns the plan that the secondary's nodes follow until the main line adopts the order.
+    /// Returns the session record that the secondary's nodes use until the main line has recorded
+    /// this order.
     #[must_use]
     pub fn plan(&self) -> Plan {
         Plan {
-            session: self.session.clone(),
-            phase: Phase::Opening,
-            opened_at: self.at,
-            started_at: None,
-            closed_at: None,
             approved_by: self.approved_by.clone(),
             boundary: Some(Boundary {
                 at: self.boundary,
                 epoch: self.epoch,
                 digest: Some(self.genesis),
             }),
-            sealed: None,
             unplanned: Some(Box::new(Unplanned {
                 order: self.clone(),
                 found: None,
             })),
+            ..Plan::opening(self.session.clone(), self.at)
         }
     }
 }
 
 impl fmt::Display for Order {
-    /// Writes the order's audit detail.
+    /// Formats the order as the detail text of an audit record.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             session,
@@ -139,7 +137,7 @@ impl fmt::Display for Order {
 /// Whether the entries that a branch started from turned out to be on the main line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BoundaryOutcome {
-    /// All are on the main line, and the state at the boundary matches.
+    /// The main line has all those entries, and its state at the boundary matches the genesis.
     OnMainLine,
     /// The boundary is not on the main line.
     NotOnMainLine {
@@ -151,9 +149,10 @@ pub enum BoundaryOutcome {
 /// The record of a session that was opened without the primary.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unplanned {
-    /// The order.
+    /// The order with which an operator or script opened the session.
     pub order: Order,
-    /// The outcome when the main line adopted the plan. `None` before that, and on the branch.
+    /// Whether the branch's boundary turned out to be on the main line. `None` until the main line
+    /// records the session, and always `None` on the branch.
     pub found: Option<BoundaryOutcome>,
 }
 
@@ -167,7 +166,8 @@ impl Unplanned {
         }
     }
 
-    /// Returns the order's listed changes that are not on the main line.
+    /// Returns the changes that the branch started with but that the main line never committed, as
+    /// far as the order lists them.
     pub fn lost(&self) -> impl Iterator<Item = &UncommittedChange> {
         let from = match self.found {
             Some(BoundaryOutcome::NotOnMainLine { from }) => Some(from),
@@ -179,7 +179,7 @@ impl Unplanned {
 }
 
 impl Plan {
-    /// Whether the session was opened without the primary and is unfinished. Such a plan must reach
+    /// Whether the session was opened without the primary and is unfinished. Such a session needs a
     /// rollover even if it has not paused the main line.
     #[must_use]
     pub fn is_unplanned_and_unfinished(&self) -> bool {
@@ -190,20 +190,21 @@ impl Plan {
             }
     }
 
-    /// Whether an order may replace this plan: the primary began to open the session, but has no
-    /// confirmation that a majority of the secondary has the genesis.
+    /// Whether an order to open the session without the primary may replace this record. It may if
+    /// the primary began the opening but the secondary never confirmed the genesis. It also may if
+    /// the primary ended the session without opening it.
     #[must_use]
     pub fn is_replaceable_by_order(&self) -> bool {
-        self.unplanned.is_none()
-            && self
-                .boundary
-                .is_some_and(|boundary| boundary.digest.is_none())
+        let is_unconfirmed = self
+            .boundary
+            .is_some_and(|boundary| boundary.digest.is_none());
+        self.unplanned.is_none() && (is_unconfirmed || self.was_never_opened())
     }
 }
 
-/// Checks that the session can be opened without the primary, and returns it with its approvals.
-/// These count if they were valid at the main line's last known time, since no new ones can be
-/// given.
+/// Checks that the session can be opened without the primary, and returns it with its approvals. No
+/// new approvals can be given without the primary, so an approval counts if it was valid at the
+/// main line's last known time.
 ///
 /// # Errors
 /// The reason why the session cannot be opened.
@@ -283,7 +284,7 @@ fn may_open_from(
         });
     }
     let approvals = match (by, approved_by) {
-        // The operators who signed the grant approved this exact plan.
+        // The operators who authorised the script thereby approved this exact session.
         (Actor::Script(script), known) => {
             let grant =
                 script::granted(state, now, script, Some(id), ScriptOperation::OpenUnplanned)?;
@@ -305,8 +306,9 @@ fn has_closed_plan(state: &State, id: &SessionId) -> bool {
     })
 }
 
-/// Applies the branch's first entry. The genesis does not contain the opening, so this adds the
-/// plan and ends tokens and short-lived codes, as an opening on the main line does.
+/// Applies the first entry of a branch opened without the primary. The main line never opened the
+/// session, so this does the same work: it records the session, and ends tokens and single-use
+/// codes.
 pub(super) fn begin(
     state: &mut State,
     line: &LineId,
@@ -318,7 +320,8 @@ pub(super) fn begin(
     if state.header.line != LineId::Main {
         return Err(Rejection::AlreadySo);
     }
-    // I1: the line's id must match both the session and the actual genesis digest.
+    // I1: the branch's id must name this session and the digest of the state it really started
+    // from.
     let own = LineId::Branch {
         session: id.clone(),
         genesis: order.genesis,
@@ -342,12 +345,13 @@ pub(super) fn begin(
     evict_finished_plans(state);
     state.plans.set(order.plan());
     state.header.line_since = context.now;
-    line::end_short_lived(state, context.now);
+    line::end_with_floor(state, context.now);
     plan_answer(id, Phase::Opening)
 }
 
-/// Records the plan on the main line, without any of the branch's state. A script's use of its
-/// grant is counted here, because the main line was unreachable at the time.
+/// Makes the main line record a session that was opened without the primary. None of the branch's
+/// state is copied. If a script opened the session, this also counts that against the script's
+/// allowed runs, which the unreachable main line could not do earlier.
 pub(super) fn adopt(
     state: &mut State,
     context: &Context<'_>,
@@ -391,7 +395,7 @@ fn take_over(
         None => {}
         Some(known) if known.unplanned.is_some() => return Err(Rejection::AlreadySo),
         Some(known) if known.is_replaceable_by_order() && known.phase == Phase::Abandoned => {
-            // Stay abandoned, but record the order so that evidence can still be attached.
+            // The session stays abandoned. Record the order so that evidence can still be added.
             state.plans.set(Plan {
                 phase: known.phase,
                 started_at: known.started_at,
@@ -402,7 +406,8 @@ fn take_over(
             return plan_answer(&id, Phase::Abandoned);
         }
         Some(known) if known.is_replaceable_by_order() => {}
-        // The new primary started the session by the timetable before it learnt of the order.
+        // The session's centre became the primary, and started the session on schedule before it
+        // learnt of the order.
         Some(known) if known.boundary.is_none() => {
             plan.started_at = known.started_at;
             plan.closed_at = known.closed_at;
@@ -420,21 +425,22 @@ fn take_over(
     if main_line_is_idle {
         state.header.fence = Some(id.clone());
         state.header.line_since = context.now;
-        line::end_short_lived(state, context.now);
+        line::end_service(state, context.now);
     }
     plan.phase = Phase::Open;
     state.plans.set(plan);
     plan_answer(&id, Phase::Open)
 }
 
-/// Returns the reason to drop the order's branch, if the primary role moved, or began to move,
-/// before the main line learnt of the order.
+/// Returns the reason to drop a branch that was opened without the primary, if there is one: a
+/// promotion or switchover began before the main line learnt of the branch.
 fn why_dropped(state: &State, order: &Order) -> Option<&'static str> {
     if order.epoch < state.header.epoch {
         return Some(DROPPED);
     }
     let centres = state.centres()?;
-    // The primary role may have moved there and back since.
+    // If the session ran on the main line, its centre was the primary for a time, even if a second
+    // switchover has undone that.
     let was_held_on_main = state
         .plan(&order.session.id)
         .is_some_and(|plan| plan.boundary.is_none());

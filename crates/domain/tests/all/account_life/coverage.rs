@@ -51,6 +51,8 @@ const EXPECTED: &[&str] = &[
     "former card refused",
     "other line's login or set-up refused",
     "Saturday's token refused",
+    "branch's code refused",
+    "unused code accepted",
 ];
 
 impl Coverage {

@@ -7,10 +7,11 @@ use super::step::{Admins, ReferenceModel, begin_set_up, confirm, done, newcomer}
 use super::{PASSWORDS, PEOPLE, options};
 use crate::world::*;
 use domain::auth::change::Reason;
-use domain::auth::factor::{CardProof, CodeProof, Method, NewChannel, Verdict};
+use domain::auth::factor::{CardProof, ChannelKind, CodeProof, Method, NewChannel, Verdict};
 use domain::auth::initiation::{Command as Initiate, SecondProof, SetUpTarget};
 use domain::auth::login::Proof;
 use domain::auth::token::TokenId;
+use domain::auth::totp;
 use domain::directory::account::{self, SetUp};
 use domain::directory::change_request::{self, Act};
 use domain::{CardNumber, Command, ParticipantId, ProcedureId};
@@ -465,6 +466,45 @@ pub(super) fn other_line_procedures_fail(
     for who in PEOPLE {
         let kept = world.state.activation(&id(who), world.now);
         prop_assert!(kept.is_none(), "{} keeps its activation code", who);
+    }
+    Ok(())
+}
+
+/// Checks that the session after the rollover refuses a code from the branch's last second only if
+/// the branch accepted it (I6).
+pub(super) fn only_used_codes_fail_after_rollover(
+    main: &World,
+    branch: &World,
+    coverage: &Coverage,
+) -> TestCaseResult {
+    let has_app = |world: &World, who: &str| {
+        let account = world.state.account(&id(who));
+        account.is_some_and(|account| {
+            let channel = account.otp.as_ref().map(|otp| otp.channel.kind());
+            channel == Some(ChannelKind::Authenticator) && account.password(Method::Otp).is_some()
+        })
+    };
+    let last_second = SATURDAY_2300.minus(1_000);
+    let step = totp::step(last_second);
+    let next_session = |mut branch: World| {
+        let mut main = main.clone();
+        close_both(&mut main, &mut branch);
+        let evidence = branch.evidence();
+        main.roll_over(evidence.clone(), waive(&evidence));
+        main.start("S3", SATURDAY_2300);
+        main
+    };
+    for who in PEOPLE.into_iter().filter(|who| has_app(main, who)) {
+        let mut unused = next_session(branch.clone());
+        let expected = unused.clone().accepts_step(who, step + 1);
+        prop_assert_eq!(unused.accepts_step(who, step), expected, "{}", who);
+        coverage.note_if(expected, "unused code accepted");
+        let mut used = branch.clone();
+        used.at(last_second);
+        if has_app(&used, who) && used.accepts_step(who, step) {
+            prop_assert!(!next_session(used).accepts_step(who, step), "{}", who);
+            coverage.note("branch's code refused");
+        }
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ mod people;
 mod seed;
 
 pub use cards::{card_proof, revocation_list};
-pub use drill::{abandon, close_both, drill};
+pub use drill::{AFTER_DRILL, abandon, always_open, close_both, drill, roll_over};
 pub use giving::{entry, terms};
 pub use seed::runner;
 
@@ -20,10 +20,12 @@ use domain::access::approval::{Act, Approval, Signed};
 use domain::access::policy;
 use domain::access::registration::CallerId;
 use domain::apply::outcome::Result as ApplyResult;
+use domain::apply::planted::{self, Fault};
 use domain::audit::Row;
 use domain::auth::portal::Portal;
 use domain::auth::revocation;
 use domain::auth::token::TokenId;
+use domain::auth::used_steps;
 use domain::directory::account::{Class, Imported};
 use domain::directory::participant::Participant;
 use domain::schedule::calendar::{Calendar, Timetable};
@@ -233,6 +235,23 @@ impl World {
         world
     }
 
+    /// A cluster with this timetable and rules version, in which the session `first` is open.
+    pub fn serving(timetable: &str, version: u32, (first, now): (&str, UnixMs)) -> Self {
+        let founding = cluster::Founding {
+            calendar: Calendar::new(Timetable::parse(timetable).unwrap(), [].into()),
+            rules_version: Some(version),
+            ..founding()
+        };
+        let mut world = Self::founded_from(founding, SATURDAY_1755);
+        world.start(first, now);
+        world
+    }
+
+    /// Like `in_session_1`, under this rules version.
+    pub fn in_session_1_under(version: u32) -> Self {
+        Self::serving(TIMETABLE, version, ("S1", SATURDAY_1800))
+    }
+
     pub fn next_id(&mut self) -> [u8; 16] {
         self.counter += 1;
         let mut id = [0; 16];
@@ -354,7 +373,9 @@ impl World {
 
     pub fn approve(&mut self, act: session::Act) {
         let id = match &act {
-            session::Act::Open(id) | session::Act::Abandon(id) => id.clone(),
+            session::Act::Open(id) | session::Act::Abandon(id) | session::Act::Resume(id) => {
+                id.clone()
+            }
         };
         let primary = domain::CentreName::parse("east").unwrap();
         let planned = self.state.calendar().session(&id, &primary).unwrap();
@@ -420,12 +441,17 @@ impl World {
 
     /// A branch of session 2 before its first entry.
     pub fn fork_at(&self, began: UnixMs) -> Self {
+        self.fork_for("S2", began)
+    }
+
+    /// A branch of the named session before its first entry.
+    pub fn fork_for(&self, name: &str, began: UnixMs) -> Self {
         let genesis = line::fork(&self.state);
         let digest = genesis.digests().full;
         Self {
             state: genesis,
             line: LineId::Branch {
-                session: session("S2"),
+                session: session(name),
                 genesis: digest,
             },
             now: began,
@@ -456,6 +482,7 @@ impl World {
             accounts: 0,
             must_repeat: Vec::new(),
             revocations: revocation::branch_lists(&self.state).cloned().collect(),
+            used_steps: used_steps::to_carry(&self.state),
         };
         evidence.count(self.rows.iter());
         evidence
@@ -477,6 +504,14 @@ impl World {
 /// Whether a token was issued.
 pub fn issued(outcome: &Outcome) -> bool {
     matches!(outcome.result, ApplyResult::Done(Answer::TokenIssued(_)))
+}
+
+/// Plants the fault for the rest of the process, and asserts that the test then fails.
+pub fn assert_detected(fault: Fault, test: fn()) {
+    test();
+    planted::plant(Some(fault));
+    let result = std::panic::catch_unwind(test);
+    assert!(result.is_err(), "{fault:?} was not detected");
 }
 
 /// Waives every must-repeat item.

@@ -311,17 +311,16 @@ impl<'a> Prover<'a> {
             Proof::from_check("branch gone", claim, holders.is_empty()),
             None,
         );
-        self.observe(
-            Proof::from_check("I6", &trial.claim, problems.is_empty()),
-            None,
-        );
+        let mut proof = Proof::from_check("I6", &trial.claim, problems.is_empty());
         if self.live_tokens.is_none() {
+            proof = proof.not_tested("no token is known to have been live");
             journal.anomalies.push(
                 "I6 may have tried expired tokens only: close the session early, and add a \
                  branch-tokens-live step before the close"
                     .to_owned(),
             );
         }
+        self.observe(proof, None);
         if !holders.is_empty() {
             problems.push(format!("nodes {} hold the branch", holders.join(", ")));
         }

@@ -38,6 +38,7 @@ fn s34_operation_without_two_approvals_is_detected_in_a_validly_signed_trail() {
         ("method.set", Kind::MethodsSet),
         ("session.open", Kind::SessionOpened),
         ("session.abandon", Kind::SessionAbandoned),
+        ("session.resume", Kind::SessionAbandoned),
         ("centre.nodes", Kind::NodesChanged),
     ] {
         let (whole, [li, chan]) = approved_trail(act, kind);
@@ -144,6 +145,29 @@ fn s34_script_opens_a_session_only_with_a_grant_from_two_operators() {
     let mut not_granted = rows;
     not_granted[3] = super::rows(Head::default(), 4).remove(3);
     assert_row_fault(not_granted, 4, "two operators");
+}
+
+#[test]
+fn s34_a_standing_grant_opens_many_shadow_drills_and_their_endings_need_no_approval() {
+    let (mut whole, _) = approved_trail("script.grant", Kind::ScriptGranted);
+    whole.extend(rows(Head::default(), 10).split_off(6));
+    for (row, day) in whole[4..].iter_mut().zip(100..) {
+        row.at = UnixMs(day * 86_400_000);
+    }
+    for row in &mut whole[4..7] {
+        mark_executed(row, Kind::SessionOpened);
+        row.actor = "script/daily".to_owned();
+    }
+    for (at, kind, actor) in [
+        (7, Kind::ShadowCancelled, "operator/li.wei"),
+        (8, Kind::ResumeDeferred, "operator/li.wei"),
+        (9, Kind::SessionMissed, "node/1"),
+    ] {
+        (whole[at].kind, whole[at].actor) = (kind, actor.to_owned());
+    }
+    resign_and_verify(&keyring(1), whole.clone()).unwrap();
+    whole[6].approved.as_mut().unwrap().act = OTHER_ARGUMENTS;
+    assert_row_fault(whole, 6, "two operators");
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! A bounded fair queue for the hashing threads.
 //!
-//! It is round-robin over callers, then their addresses, then each address's users. When it is
-//! full, the longest lane loses its newest job, so a flood delays only its own source.
+//! Jobs are grouped into lanes by caller, then by client address, then by user. The lanes at each
+//! level take turns. When the queue is full, the longest lane loses its newest job, so a flood
+//! delays only its own source.
 
 use std::collections::VecDeque;
 #[cfg(not(feature = "simulation"))]
@@ -11,12 +12,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 #[cfg(feature = "simulation")]
 use tokio::sync::Notify as Condvar;
 
-/// The source of a hashing job, which decides its place in the fair queue.
+/// The source of a hashing job. Jobs from the same source share one sub-queue (lane), and the lanes
+/// take turns.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Lane {
     /// The calling front end or operator.
     pub caller: String,
-    /// The client's rate-limit address; empty if the caller gave none.
+    /// The client's IP address, as used for rate limits; empty if the caller gave none.
     pub address: String,
     /// The requested account, whether or not it exists.
     pub person: String,
@@ -31,13 +33,14 @@ impl Lane {
 /// The reason that a job was not queued.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum PushError {
-    /// The queue is full, and no lane is long enough to lose a job to the new one.
+    /// The queue is full, and no other source has enough jobs queued to justify evicting one.
     Full,
     /// The queue is closed.
     Closed,
 }
 
-/// A node of the lane tree. A leaf holds one user's jobs; an inner node holds round-robin lanes.
+/// A tree of sub-queues (lanes). A leaf holds one user's jobs. An inner node holds lanes that take
+/// turns.
 struct Queue<J> {
     name: String,
     lanes: VecDeque<Queue<J>>,
@@ -50,7 +53,7 @@ struct QueueState<J> {
     open: bool,
 }
 
-/// A bounded job queue that is fair between lanes.
+/// A bounded job queue in which the sources of jobs take turns.
 pub(super) struct FairQueue<J> {
     state: Mutex<QueueState<J>>,
     arrived: Condvar,
@@ -199,8 +202,9 @@ impl<J> Queue<J> {
         Some(job)
     }
 
-    /// Evicts a job to make room for one at `path`, from a lane that would still be longer than the
-    /// new job's. Tries another caller first, then another address, then another user.
+    /// Evicts a job to make room for a new one in the lane at `path`. The evicted job's lane must
+    /// hold at least two more jobs than that lane. Tries another caller's lane first, then another
+    /// address's, then another user's.
     fn evict_for(&mut self, path: &[&str]) -> Option<J> {
         let (name, rest) = path.split_first()?;
         let own = self.lane(name).map_or(0, |lane| lane.count);
@@ -254,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn queue_is_round_robin_over_callers_and_their_users() {
+    fn hashing_queue_serves_callers_and_their_users_round_robin() {
         let waiting = FairQueue::new(16);
         for (caller, person, job) in [
             ("a", "x", "ax1"),
@@ -269,12 +273,13 @@ mod tests {
     }
 
     #[test]
-    fn full_queue_evicts_the_newest_job_of_the_longest_lane() {
+    fn full_hashing_queue_evicts_the_newest_job_of_the_user_with_the_most_jobs() {
         let waiting = FairQueue::new(3);
         for job in ["a1", "a2", "a3"] {
             waiting.push(&lane("a", "x"), job).unwrap();
         }
-        // The flooding lane is rejected, but another caller evicts one of its jobs.
+        // The caller that filled the queue cannot add more. Another caller's job is accepted, and
+        // evicts one of the queued jobs.
         let own = waiting.push(&lane("a", "x"), "a4");
         assert_eq!(own, Err(("a4", PushError::Full)));
         assert_eq!(waiting.push(&lane("b", "y"), "b1"), Ok(Some("a3")));
@@ -286,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn flood_on_one_account_does_not_block_other_accounts() {
+    fn hashing_jobs_that_flood_one_account_do_not_block_other_accounts() {
         let waiting = FairQueue::new(4);
         for job in ["x1", "x2", "x3", "x4"] {
             waiting.push(&lane("a", "x"), job).unwrap();
@@ -296,12 +301,13 @@ mod tests {
     }
 
     #[test]
-    fn user_id_scan_from_one_address_does_not_block_other_addresses() {
+    fn ip_address_that_tries_many_user_ids_does_not_block_hashing_for_other_addresses() {
         let waiting = FairQueue::new(4);
         for (id, job) in [("u1", "f1"), ("u2", "f2"), ("u3", "f3"), ("u4", "f4")] {
             waiting.push(&at("a", "flood", id), job).unwrap();
         }
-        // Each user id's lane is short, but the address's lane is the longest.
+        // The flood uses many user ids, each with few jobs. It is still rejected, because its
+        // address has the most jobs.
         let own = waiting.push(&at("a", "flood", "u5"), "f5");
         assert_eq!(own, Err(("f5", PushError::Full)));
         let desk = waiting.push(&at("a", "desk", "u6"), "d1");
@@ -312,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn closed_queue_rejects_jobs_and_does_not_block() {
+    fn closed_hashing_queue_rejects_jobs_without_blocking() {
         let waiting = FairQueue::new(4);
         waiting.close();
         let refused = waiting.push(&lane("a", "x"), "x1");

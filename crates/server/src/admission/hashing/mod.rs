@@ -59,11 +59,12 @@ impl Job {
     }
 }
 
-/// A password check. Without a verifier, the password is checked against a dummy (S23).
+/// A password to check against a stored hash (`verifier`). If there is none, a dummy hash is used,
+/// so that the check takes the usual time (S23).
 struct PasswordCheck {
     password: Password,
     verifier: Option<Verifier>,
-    /// Receives a new verifier if the password is right and the stored one is outdated.
+    /// Receives a new hash if the password is right and the stored hash is outdated.
     rehash: Option<oneshot::Sender<Verifier>>,
 }
 
@@ -133,14 +134,14 @@ impl HashingPool {
         self.0.hashed.load(Ordering::Relaxed)
     }
 
-    /// Checks a password against a verifier. A missing verifier never matches. A missing or cheaper
-    /// verifier takes as long as a standard one (S23).
+    /// Checks a password against a stored hash (`verifier`). Without a hash, the result is always
+    /// `Wrong`. The check takes the standard time even if the hash is missing or cheaper (S23).
     ///
-    /// If the password is right and the verifier is outdated, a new verifier is sent to `rehash`
-    /// after the verdict is returned (S21). Otherwise nothing is sent.
+    /// If the password is right and the hash is outdated, a new hash is sent to `rehash` after the
+    /// result is returned (S21). Otherwise nothing is sent.
     ///
     /// # Errors
-    /// `QueueFull` if the queue is full, or a job from a shorter lane evicts this one.
+    /// `QueueFull` if the queue is full, or if this job is evicted for one from a less busy source.
     pub async fn verify(
         &self,
         lane: &Lane,
@@ -161,7 +162,7 @@ impl HashingPool {
     /// Hashes a new password.
     ///
     /// # Errors
-    /// `QueueFull` if the queue is full, or a job from a shorter lane evicts this one.
+    /// `QueueFull` if the queue is full, or if this job is evicted for one from a less busy source.
     pub async fn hash(&self, lane: &Lane, password: Password) -> Result<Verifier, Error> {
         let (reply, receiver) = oneshot::channel();
         self.enqueue(lane, Job::Hash(Box::new(password), reply))?;
@@ -205,8 +206,9 @@ impl Worker {
         thread.spawn(run).map(drop).map_err(|_| Error::Stopped)
     }
 
-    /// Waits for a job, and frees the memory after `keep_memory` of idleness. Whichever job comes
-    /// next waits for the new allocation, so the delay reveals nothing (S23).
+    /// Waits for a job, and frees the Argon2 memory after `keep_memory` without one. The next job
+    /// then waits for a new allocation. That delay does not depend on the account, so it reveals
+    /// nothing (S23).
     #[cfg(not(feature = "simulation"))]
     fn next_job(&mut self, keep_memory: std::time::Duration) -> Option<Job> {
         if let Some(job) = self.waiting.pop_within(keep_memory) {
@@ -214,7 +216,7 @@ impl Worker {
         }
         self.memory = Memory::default();
         let job = self.waiting.pop()?;
-        // If this fails, the hash tries again and reports the error.
+        // If this allocation fails, the job allocates again when it hashes, and reports the error.
         self.memory = with_huge_pages(|| Memory::new(self.params)).unwrap_or_default();
         Some(job)
     }
@@ -335,7 +337,7 @@ mod tests {
         .unwrap()
     }
 
-    /// A verifier of "low tide at noon" with these parameters.
+    /// Hashes the password "low tide at noon" with these parameters.
     fn stored_verifier(params: Params) -> Verifier {
         let mut memory = Memory::new(params).unwrap();
         let entropy = SeededEntropy::new(2);
@@ -363,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn check_costs_the_same_with_any_verifier_or_none_s23() {
+    fn password_check_costs_the_same_for_a_standard_hash_a_cheaper_hash_or_no_hash_s23() {
         let mut worker = worker();
         let salted_sha = Verifier::parse("{SSHA}nY3XciKCG/gkt6gc1cJg5fs8Uo8nxDgH").unwrap();
         for verifier in [
@@ -372,7 +374,8 @@ mod tests {
             Some(stored_verifier(cheaper_params())),
             Some(salted_sha),
         ] {
-            // A password that normalisation changes is tried in both forms, for every account.
+            // If Unicode normalisation changes a password, it is hashed twice: normalised and as
+            // typed. This holds for every kind of stored hash.
             for (text, forms) in [
                 ("low tide at noon", 1),
                 ("high tide", 1),
@@ -389,7 +392,7 @@ mod tests {
 
     #[cfg(not(feature = "simulation"))]
     #[test]
-    fn idle_thread_frees_its_memory_and_busy_one_keeps_it() {
+    fn hashing_thread_frees_its_argon2_buffer_only_when_it_has_no_more_jobs() {
         let mut worker = worker();
         let job = Job::Hash(Box::new(password("low tide at noon")), oneshot::channel().0);
         assert!(worker.waiting.push(&lane(), job).is_ok());
@@ -404,7 +407,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn correct_password_with_a_weaker_hash_is_rehashed_s21() {
+    async fn correct_password_with_an_outdated_weak_hash_gets_a_new_hash_s21() {
         let lane = lane();
         let pool = pool(1, 4);
         for (text, params, expected) in [
@@ -431,7 +434,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn verifier_accepts_only_the_hashed_password() {
+    async fn password_hash_verifies_only_the_password_that_it_was_made_from() {
         let lane = lane();
         let pool = pool(1, 4);
         let verifier = || async { pool.hash(&lane, password("low tide at noon")).await.ok() };
@@ -442,7 +445,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn password_is_wrong_if_there_is_no_verifier_s23() {
+    async fn any_password_is_reported_as_wrong_if_the_account_has_no_password_hash_s23() {
         let lane = lane();
         let pool = pool(1, 4);
         let verdict = pool
@@ -452,7 +455,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn full_queue_rejects_a_job_at_once() {
+    async fn full_hashing_queue_rejects_a_job_immediately() {
         // This pool has no threads, so jobs stay in the queue.
         let pool = HashingPool(Arc::new(PoolHandle {
             waiting: Arc::new(FairQueue::new(1)),

@@ -1,4 +1,4 @@
-//! gRPC errors for rejections about centres.
+//! Builds the gRPC errors that concern the two data centres.
 
 use domain::{CentreName, UnixMs};
 use tonic::Code;
@@ -6,12 +6,14 @@ use tonic::Code;
 use super::RETRY_SOON;
 use super::spec::ErrorSpec;
 
+/// Builds the error for a call that arrives while the centres change roles. The message does not
+/// name the cause, which may be a switchover or a promotion.
 pub(super) fn switching(to: &CentreName) -> ErrorSpec {
     ErrorSpec::retry(
         Code::Unavailable,
         "CENTRE_CHANGING",
         RETRY_SOON,
-        format!("a switchover to {to} is in progress; nothing was changed. Try again shortly"),
+        "the data centres are changing roles; nothing was changed. Try again shortly",
     )
     .with("to", to)
 }

@@ -65,10 +65,11 @@ pub enum Refusal {
     Rejected {
         /// The state machine's reason.
         rejection: Rejection,
-        /// The line's clock at the rejection. Retry delays are relative to it.
+        /// The line's time when it rejected the command. Retry delays are measured from this time.
         clock: UnixMs,
     },
-    /// A factor was wrong, or the account or factor does not exist. All get the same error.
+    /// A password, code or card was wrong, or the account or factor does not exist. All cases get
+    /// the same error, so that it reveals nothing about the account.
     CredentialsRejected,
     /// The call's token is missing, unknown or expired.
     TokenExpired,
@@ -108,12 +109,29 @@ pub enum Refusal {
         /// The session's id.
         session: SessionId,
     },
-    /// The session is at this centre, but its branch is still starting or restarting.
+    /// This centre should serve the session, but the session's branch is still starting or
+    /// restarting.
     CentreChanging {
         /// The session's id.
         session: SessionId,
     },
-    /// A branch's evidence is not yet on this node, or not on enough nodes.
+    /// The call is for a shadow drill (one that runs beside production), but no such drill is
+    /// serving now.
+    ShadowClosed {
+        /// The cause.
+        why: &'static str,
+    },
+    /// The call is for a shadow drill (one that runs beside production). Only the secondary serves
+    /// those, and this node is not there.
+    ShadowElsewhere {
+        /// The secondary centre.
+        centre: CentreName,
+    },
+    /// A front end or back end that is registered for drills may only log people in and out and
+    /// check tokens, but it called another method.
+    DrillLoginOnly,
+    /// The evidence about a branch, which rollover records, has not reached this node or enough
+    /// nodes yet.
     NoEvidence {
         /// A description of the missing evidence.
         why: String,
@@ -123,7 +141,7 @@ pub enum Refusal {
         /// The cause.
         why: String,
     },
-    /// A check that runs before the operation failed.
+    /// A pre-flight check failed.
     CheckFailed {
         /// The check's name.
         check: String,
@@ -140,12 +158,12 @@ pub enum Refusal {
         /// The cause.
         why: String,
     },
-    /// A session cannot be opened without the primary.
+    /// The secondary was asked to open a session without the primary, and cannot do so.
     NotOpened {
         /// The cause.
         why: String,
     },
-    /// An unplanned open was refused because the primary is reachable.
+    /// The secondary was asked to open a session without the primary, but the primary is reachable.
     PrimaryReachable {
         /// The primary centre.
         centre: CentreName,
@@ -156,7 +174,7 @@ pub enum Refusal {
     NotFenced {
         /// The old primary centre.
         centre: CentreName,
-        /// The number of its nodes that confirmed that they have stopped.
+        /// The number of the old primary's nodes that have confirmed that they stopped.
         stopped: u32,
     },
     /// The switchover was cancelled because the target centre did not catch up in time.
@@ -171,14 +189,25 @@ pub enum Refusal {
         /// The nodes that run the branch.
         nodes: Vec<NodeId>,
     },
-    /// The session cannot be abandoned early: too few nodes agreed not to start its branch.
+    /// The session cannot be abandoned before its end, because too few of the secondary's nodes
+    /// have promised never to start its branch.
     NotRefused {
         /// The session's id.
         session: SessionId,
-        /// The nodes that agreed.
+        /// The nodes that have promised never to start the branch.
         nodes: Vec<NodeId>,
-        /// The time from which the session can be abandoned without that agreement.
+        /// From this time, the session can be abandoned without the nodes' promises.
         until: UnixMs,
+    },
+    /// Wraps another refusal, and adds advice for the current situation. The gRPC code and the
+    /// reason stay the same.
+    Explained {
+        /// The original refusal.
+        refusal: Box<Refusal>,
+        /// A message that replaces the original refusal's, if set.
+        message: Option<String>,
+        /// The caller's next step.
+        next: String,
     },
     /// The resource has changed since the caller read it.
     EtagMismatch,
@@ -213,10 +242,20 @@ impl Refusal {
         }
     }
 
-    /// Builds the refusal for a rejection at the line's time `clock`.
+    /// Builds the refusal for a command that the state machine rejected. `clock` is the line's time
+    /// at that moment.
     #[must_use]
     pub fn rejected(rejection: Rejection, clock: UnixMs) -> Self {
         Self::Rejected { rejection, clock }
+    }
+
+    /// Adds advice on what the caller should do next. Also replaces the message, if one is given.
+    pub(crate) fn explained(self, message: Option<String>, next: impl Into<String>) -> Self {
+        Self::Explained {
+            refusal: Box::new(self),
+            message,
+            next: next.into(),
+        }
     }
 
     /// Builds an internal error from its cause.

@@ -67,10 +67,10 @@ pub(super) fn from_rejection(rejection: Rejection, clock: UnixMs) -> ErrorSpec {
             "CLOCK_NOT_SIMULATED",
             "this cluster uses the real clock, which cannot be advanced",
         ),
-        R::SessionClosed { next } => session_closed(next),
+        R::SessionClosed { next } => session_closed(next, clock),
         R::CentreNotServing { serving } => ErrorSpec::precondition(
             "CENTRE_NOT_SERVING",
-            format!("data centre {serving} is serving now"),
+            format!("this data centre does not serve logins; {serving} has that role now"),
         )
         .about("centre")
         .with("centre", serving)
@@ -107,6 +107,7 @@ pub(super) fn from_rejection(rejection: Rejection, clock: UnixMs) -> ErrorSpec {
             Duration::from_millis(until.since(clock)),
             format!("too many attempts; try again after {until}"),
         ),
+        R::CodesPaused { until } => codes_paused(until, clock),
         R::InitiationDenied => ErrorSpec::precondition(
             "INITIATION_DENIED",
             "two-factor authentication cannot be set up in this session; try again in a later one",
@@ -377,7 +378,27 @@ pub(super) fn from_rejection(rejection: Rejection, clock: UnixMs) -> ErrorSpec {
     }
 }
 
-/// The error for an operation that is not allowed in the plan's current phase.
+/// Builds the error for the short pause in OTP checks after a change of centre. The wait is rounded
+/// up to whole seconds, so that a retry is never too early.
+fn codes_paused(until: UnixMs, clock: UnixMs) -> ErrorSpec {
+    let seconds = until.since(clock).div_ceil(1_000);
+    ErrorSpec::retry(
+        Code::FailedPrecondition,
+        "CODES_PAUSED",
+        Duration::from_secs(seconds),
+        format!(
+            "one-time passwords are paused after a change of data centre, and this attempt was not \
+             counted; wait {seconds} s, then enter the current code"
+        ),
+    )
+    .in_chinese(Some(format!(
+        "數據中心剛切換，暫停核對一次性密碼，此次嘗試不會計算在內；請等候 {seconds} 秒，再輸入最新的驗證碼"
+    )))
+    .with("until", crate::convert::time(until))
+    .with("wait_seconds", seconds)
+}
+
+/// Builds the error for an operation that the session's current phase does not allow.
 fn wrong_phase(phase: Phase) -> ErrorSpec {
     let (reason, message) = match phase {
         Phase::Opening => (
@@ -397,16 +418,25 @@ fn wrong_phase(phase: Phase) -> ErrorSpec {
         .with("phase", format!("{phase:?}"))
 }
 
-fn session_closed(next: Option<(domain::SessionId, UnixMs)>) -> ErrorSpec {
+fn session_closed(next: Option<(domain::SessionId, UnixMs)>, clock: UnixMs) -> ErrorSpec {
     match next {
         Some((session, opens)) => ErrorSpec::precondition(
             "SESSION_CLOSED",
-            format!("the service is closed; it opens at {opens}"),
+            match opens <= clock {
+                true => "the service is interrupted; try again shortly".to_owned(),
+                false => format!("the service is closed; it opens at {opens}"),
+            },
         )
         .about("session")
         .with("next_session", session)
         .with("opens", opens)
-        .with("next", "try again when it opens"),
+        .with(
+            "next",
+            match opens <= clock {
+                true => "if this lasts, an operator should run `tidemark status`",
+                false => "try again when it opens",
+            },
+        ),
         None => ErrorSpec::precondition(
             "SESSION_CLOSED",
             "the service is closed; no session is planned",

@@ -1,4 +1,5 @@
-//! The parts of a gRPC error (code, reason, message, details), and the errors raised by the server.
+//! Defines the parts of a gRPC error (code, reason, message, details), and builds them for each
+//! `Refusal`.
 
 use std::time::Duration;
 
@@ -12,8 +13,8 @@ use crate::admission::hashing;
 use crate::config::MESSAGE_BYTES_MAX;
 use crate::identity;
 
-/// Maximum number of list items in a status. It travels in response headers, which clients limit to
-/// 16 KiB in total.
+/// The maximum number of items that an error lists. A gRPC status is sent in response headers,
+/// which clients limit to 16 KiB in total.
 pub(super) const LIST_ITEMS_MAX: usize = 20;
 /// Maximum length of one item's location or description, in bytes.
 const ITEM_BYTES_MAX: usize = 128;
@@ -202,6 +203,24 @@ pub(super) fn from_refusal(refusal: Refusal) -> ErrorSpec {
                  shortly"),
         )
         .with("session", session),
+        Refusal::ShadowClosed { why } => ErrorSpec::precondition(
+            "SESSION_CLOSED",
+            format!("the drill site is closed: {why}; see `tidemark session list`"),
+        )
+        .about("session"),
+        Refusal::ShadowElsewhere { centre } => ErrorSpec::precondition(
+            "CENTRE_NOT_SERVING",
+            format!("shadow drills run at data centre {centre}"),
+        )
+        .about("centre")
+        .with("centre", centre)
+        .with("next", "send the request to a node of that centre"),
+        Refusal::DrillLoginOnly => ErrorSpec::new(
+            Code::PermissionDenied,
+            "DRILL_LOGIN_ONLY",
+            "this is a drill site, where you can only log in and out; use the usual site for \
+             everything else",
+        ),
         Refusal::NoEvidence { why } => ErrorSpec::precondition("NO_EVIDENCE", why).about("session"),
         Refusal::AuditUnavailable { why } => ErrorSpec::precondition("NO_EVIDENCE", why)
             .about("session")
@@ -270,6 +289,17 @@ pub(super) fn from_refusal(refusal: Refusal) -> ErrorSpec {
             ),
         )
         .about("session"),
+        Refusal::Explained {
+            refusal,
+            message,
+            next,
+        } => {
+            let mut spec = from_refusal(*refusal).with("next", next);
+            if let Some(message) = message {
+                spec.message = message;
+            }
+            spec
+        }
         Refusal::EtagMismatch => ErrorSpec::new(
             Code::Aborted,
             "ETAG_MISMATCH",

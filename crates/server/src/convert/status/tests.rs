@@ -22,7 +22,7 @@ fn reason(status: &Status) -> String {
 }
 
 #[test]
-fn every_status_has_reason_support_and_reference_r11() {
+fn every_grpc_error_carries_a_reason_a_support_contact_and_a_reference_id_r11() {
     for status in [
         rejected(Rejection::AlreadySo),
         status(Refusal::CredentialsRejected),
@@ -39,7 +39,7 @@ fn every_status_has_reason_support_and_reference_r11() {
 }
 
 #[test]
-fn centre_not_serving_error_names_the_serving_centre_r19() {
+fn error_from_the_centre_that_is_not_serving_names_the_one_that_is_r19() {
     let serving = domain::CentreName::parse("west").unwrap();
     let status = rejected(Rejection::CentreNotServing { serving });
     assert_eq!(status.code(), Code::FailedPrecondition);
@@ -49,7 +49,7 @@ fn centre_not_serving_error_names_the_serving_centre_r19() {
 }
 
 #[test]
-fn retry_delay_is_relative_to_the_line_clock() {
+fn rate_limit_error_gives_the_retry_delay_measured_from_the_cluster_time() {
     let status = rejected(Rejection::RateLimited {
         until: UnixMs(61_000),
     });
@@ -59,7 +59,25 @@ fn retry_delay_is_relative_to_the_line_clock() {
 }
 
 #[test]
-fn unknown_outcome_error_contains_the_request_id() {
+fn codes_paused_error_gives_the_wait_rounded_up_in_both_languages() {
+    let until = UnixMs(30_000);
+    let status = status(Refusal::rejected(
+        Rejection::CodesPaused { until },
+        UnixMs(18_500),
+    ));
+    assert_eq!(status.code(), Code::FailedPrecondition);
+    let info = status.get_details_error_info().unwrap();
+    assert_eq!(info.metadata["until"], "1970-01-01T00:00:30Z");
+    assert_eq!(info.metadata["wait_seconds"], "12");
+    let retry = status.get_details_retry_info().unwrap();
+    assert_eq!(retry.retry_delay, Some(Duration::from_secs(12)));
+    assert!(status.message().contains("wait 12 s"));
+    let chinese = status.get_details_localized_message().unwrap().message;
+    assert!(chinese.contains("12 秒"), "{chinese}");
+}
+
+#[test]
+fn error_for_a_write_with_an_unknown_outcome_contains_the_request_id() {
     let status = status(Refusal::OutcomeUnknown {
         request_id: "the-request".to_owned(),
     });
@@ -78,7 +96,7 @@ fn internal_error_hides_its_cause_from_the_caller() {
 }
 
 #[test]
-fn must_repeat_error_lists_the_unanswered_items() {
+fn rollover_error_lists_the_unanswered_must_repeat_items() {
     let status = rejected(Rejection::Unanswered(vec![7, 9]));
     assert_eq!(reason(&status), "MUST_REPEAT_UNANSWERED");
     let info = status.get_details_error_info().unwrap();
@@ -97,6 +115,7 @@ fn end_user_errors() -> Vec<Status> {
         },
         Rejection::CentreNotServing { serving },
         Rejection::RateLimited { until: at },
+        Rejection::CodesPaused { until: at },
         Rejection::TooMany,
         Rejection::TokenEnded,
         Rejection::ProcedureEnded,
@@ -123,6 +142,7 @@ fn end_user_errors() -> Vec<Status> {
     let refusals = [
         Refusal::CredentialsRejected,
         Refusal::TokenExpired,
+        Refusal::DrillLoginOnly,
         Refusal::CentreChanging { session },
         Refusal::Line(line::Error::NoLeader),
         Refusal::Line(line::Error::SecondaryUnreachable),
@@ -202,7 +222,7 @@ fn untranslated_errors_have_only_an_english_message_r12() {
 }
 
 #[test]
-fn long_error_list_fits_in_headers_and_counts_omitted_items() {
+fn long_list_of_errors_is_truncated_to_fit_in_grpc_headers() {
     let long = "潮".repeat(1_000);
     let problems = (0..10_000)
         .map(|line| (format!("line {line}"), long.clone()))

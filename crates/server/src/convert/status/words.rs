@@ -34,6 +34,10 @@ const CHINESE: &[(&str, &str)] = &[
         "PARTICIPANT_SUSPENDED",
         "參與者已被暫停，恢復前其人員均不能登入",
     ),
+    (
+        "DRILL_LOGIN_ONLY",
+        "此為演習網站，只可登入及登出；其他功能請使用正式網站",
+    ),
     ("WRONG_PORTAL", "此帳戶須使用另一入口"),
     ("EMAIL_JUST_CHANGED", "電郵地址剛更改，暫不發送驗證碼"),
     ("STEP_UP_REQUIRED", "請先驗證現有的途徑或智能卡"),

@@ -2,5 +2,6 @@
 
 pub(crate) mod progress;
 pub(crate) mod revocation_fetches;
+pub(crate) mod service;
 pub(crate) mod tally;
 pub(crate) mod views;

@@ -30,7 +30,7 @@ pub(crate) struct Lag {
     applied: u64,
     /// The number of entries that the node is behind.
     pub(crate) entries: u64,
-    /// When the node was first and last seen behind at `applied`.
+    /// The first and the latest time at which the node was seen lagging with this `applied` index.
     first_seen: Instant,
     last_seen: Instant,
 }
@@ -67,7 +67,8 @@ impl ProgressTracker {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records a sample. `open_session` names the branch that all its voters must be running.
+    /// Records how far each node lags. `open_session` is the open session at the secondary, if any.
+    /// A voter that has not started that session's branch counts as lagging.
     pub(crate) fn record(
         &self,
         nodes: &[NodeView],
@@ -81,7 +82,8 @@ impl ProgressTracker {
                 let Some(applied) = applied_index(node, leader_line, open_session) else {
                     continue;
                 };
-                // A leader that reaches a quorum must commit its own log.
+                // A leader that can reach a quorum should commit its whole log, so compare it with
+                // its last entry. Compare any other node with the leader's applied index.
                 let target = match node.id == leader && reaches_quorum(nodes, leader_line) {
                     true => leader_line.last_index,
                     false => leader_line.applied_index(),
@@ -89,7 +91,8 @@ impl ProgressTracker {
                 if applied >= target {
                     continue;
                 }
-                // Subtract the report's age, so that a silent peer does not look stalled.
+                // Date the sample by the peer's last report, so that a silent peer does not look
+                // stalled.
                 let age = Duration::from_millis(node.last_contact_ms.unwrap_or(0));
                 let seen = now.checked_sub(age).unwrap_or(now);
                 let mut earlier = lags.iter();
@@ -131,8 +134,8 @@ impl ProgressTracker {
     }
 }
 
-/// The reachable leader of each line. A deposed leader may still claim the role, so the one that
-/// has applied most is taken.
+/// Returns the reachable leader of each line. A deposed leader may still claim the role, so if
+/// several nodes do, picks the one that has applied the most entries.
 fn leaders(nodes: &[NodeView]) -> Vec<(NodeId, &LineView)> {
     let reachable = nodes.iter().filter(|node| node.is_reachable());
     let mut claims: Vec<(NodeId, &LineView)> = reachable
@@ -152,8 +155,8 @@ fn leaders(nodes: &[NodeView]) -> Vec<(NodeId, &LineView)> {
     leaders
 }
 
-/// The node's position on a line; none if it is not expected to follow that line. A stopped line
-/// also gives none, because it is reported as stopped and not as stalled.
+/// Returns the index that the node has applied on a line. `None` if the node is not expected to
+/// follow the line, or has stopped it: a stopped line is reported separately.
 fn applied_index(
     node: &NodeView,
     leader_line: &LineView,
@@ -178,7 +181,7 @@ fn reaches_quorum(nodes: &[NodeView], leader_line: &LineView) -> bool {
     voters.filter(|node| node.is_reachable()).count() > leader_line.voters.len() / 2
 }
 
-/// Samples the nodes' positions until the node stops.
+/// Samples every node's applied index at intervals, until this node stops.
 pub(crate) async fn track(edge: Edge) {
     loop {
         let state = edge.node().main().state();
@@ -208,7 +211,7 @@ mod tests {
         nodes.map(|(id, at)| NodeView::example(id, at)).collect()
     }
 
-    /// Returns the stalled nodes after two samples taken `apart` from each other.
+    /// Takes two samples, with the time `apart` between them, and returns the stalled nodes.
     fn stalled(first: &[NodeView], second: &[NodeView], apart: Duration) -> Vec<u64> {
         let (tracker, start) = (ProgressTracker::default(), Instant::now());
         tracker.record(first, None, start);
@@ -234,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn node_is_not_stalled_if_silent_or_without_a_leader() {
+    fn lagging_node_is_not_reported_as_stalled_if_it_is_unreachable_or_there_is_no_leader() {
         let mut silent = cluster([9, 9, 8]);
         silent[2].last_contact_ms = Some(4_000);
         assert!(stalled(&cluster([9, 9, 8]), &silent, STALLED_AFTER).is_empty());

@@ -7,9 +7,9 @@ use consensus::Line;
 use consensus::cluster::monitor::facts::{self, HostFacts, VERSION};
 use consensus::replication::line::Role;
 use domain::primitives::id::{CentreName, NodeId};
-use domain::schedule::session::Plan;
+use domain::schedule::session::{Plan, shadow};
 use domain::topology::cluster::Centre;
-use domain::{Digest, Digests, LineRef, LogId, State};
+use domain::{Digest, Digests, LineId, LineRef, LogId, State};
 use proto::operator::v1 as operator;
 use proto::peer::v1 as peer;
 use tokio::time::Instant;
@@ -18,9 +18,9 @@ use super::progress::Lag;
 use crate::convert;
 use crate::edge::{self, Edge, STATUS_AGE_MAX};
 
-/// A refresh waits only for peers that responded this recently.
+/// `refresh` waits only for peers whose last response is at most this old.
 const RESPONSIVE_WITHIN: Duration = Duration::from_millis(1_500);
-/// The longest that a refresh delays a status, beyond the round trip to the peers.
+/// The longest time that `refresh` waits for the peers, in addition to one network round trip.
 const REFRESH_MAX: Duration = Duration::from_millis(300);
 const REFRESH_POLL: Duration = Duration::from_millis(2);
 
@@ -37,16 +37,21 @@ pub(crate) struct LineView {
     pub(crate) voters: Vec<NodeId>,
     /// How far the line's clock is ahead of the node's, if that affects logins.
     pub(crate) clock_ahead_ms: Option<u64>,
+    /// Whether the line is the branch of a shadow drill. Such a drill runs beside production, so
+    /// its faults do not affect the service.
+    pub(crate) is_shadow: bool,
 }
 
 /// The last known status of one node.
 pub(crate) struct NodeView {
     pub(crate) id: NodeId,
-    /// The node id reported by the machine in this node slot.
+    /// The id that the machine at this node's address reports. It can differ from `id` when a node
+    /// is replaced.
     pub(crate) runs_as: NodeId,
     /// Whether that machine reports that it is fenced.
     pub(crate) is_fenced: bool,
-    /// Whether it is frozen for a promotion. None for version 0.1.0, which does not report it.
+    /// Whether the node has frozen its main line to prepare a promotion. `None` for version 0.1.0,
+    /// which does not report this.
     pub(crate) frozen: Option<bool>,
     pub(crate) clock_step_held_ms: Option<u64>,
     pub(crate) stalls: Vec<Lag>,
@@ -146,6 +151,7 @@ impl LineView {
             leader_node_id: self.leader.map_or(0, |node| node.0),
             role: self.role.into(),
             clock_ahead_ms: self.clock_ahead_ms,
+            shadow: self.is_shadow,
         }
     }
 }
@@ -183,7 +189,8 @@ pub(crate) async fn refresh(edge: &Edge) {
     }
 }
 
-/// The plan of the branch that pauses the main line. It is open or awaits its rollover.
+/// Returns the stored record of the session for which the main line is paused. That session is open
+/// at the secondary, or awaits its rollover.
 pub(crate) fn current_branch_plan(state: &State) -> Option<&Plan> {
     state.plan(state.header().fence.as_ref()?)
 }
@@ -192,18 +199,36 @@ pub(crate) fn current_branch_plan(state: &State) -> Option<&Plan> {
 pub(crate) fn nodes(edge: &Edge) -> Vec<NodeView> {
     let centres = edge.node().centres();
     let canaries = edge.node().monitor().canaries();
+    let state = edge.node().main().state();
     centres
         .all()
         .flat_map(|centre| centre.nodes.iter().map(move |node| (centre, node)))
         .map(|(centre, node)| {
-            let node_view = node_view(edge, centre, node);
+            let mut node_view = node_view(edge, centre, node);
+            for line in &mut node_view.lines {
+                line.is_shadow = is_shadow(&state, &line.reference);
+            }
+            let mut stalls = edge.progress().stalls(&node_view);
+            stalls.retain(|lag| !is_shadow(&state, &lag.line));
             NodeView {
                 canary_age_ms: canaries.get(&node.id).map(ms),
-                stalls: edge.progress().stalls(&node_view),
+                stalls,
                 ..node_view
             }
         })
         .collect()
+}
+
+fn is_shadow(main: &State, line: &LineRef) -> bool {
+    let LineId::Branch { session, .. } = &line.line else {
+        return false;
+    };
+    // A peer can start the branch before this node knows the session. Then only the id's prefix
+    // identifies a shadow drill.
+    match main.plan(session) {
+        Some(plan) => plan.shadow.is_some(),
+        None => session.as_str().starts_with(shadow::ID_PREFIX),
+    }
 }
 
 fn ms(duration: &Duration) -> u64 {
@@ -278,6 +303,7 @@ fn own_line(node: &consensus::Node, line: &Line) -> LineView {
         last_index: line.last_log_index().unwrap_or(0),
         voters: line.group().membership().voters.into_iter().collect(),
         clock_ahead_ms: node.line_clock_ahead_ms(line),
+        is_shadow: false,
     }
 }
 
@@ -306,6 +332,7 @@ fn peer_line(line: peer::LineStatus) -> Option<LineView> {
         last_index: line.last_log_index,
         voters: line.voters.into_iter().map(NodeId).collect(),
         clock_ahead_ms: line.clock_ahead_ms,
+        is_shadow: false,
     })
 }
 
@@ -371,7 +398,7 @@ impl NodeView {
             reference: LineRef {
                 cluster: domain::ClusterId([7; 16]),
                 epoch: 1,
-                line: domain::LineId::Main,
+                line: LineId::Main,
             },
             applied: Some(LogId {
                 index: applied,
@@ -387,6 +414,7 @@ impl NodeView {
             last_index: applied,
             voters: (1..=3).map(NodeId).collect(),
             clock_ahead_ms: None,
+            is_shadow: false,
         };
         Self {
             last_contact_ms: Some(0),

@@ -6,7 +6,8 @@ use std::time::Duration;
 use domain::directory::notice::{Kind, Notice, NoticeId, Outbox};
 use tokio::time::Instant;
 
-/// The number of notices started at a time while probing a failed mail server.
+/// After the mail server has failed, only this many notices are tried at a time, until it works
+/// again.
 const PROBES_MAX: usize = 4;
 
 /// Exponential backoff between attempts.
@@ -66,9 +67,9 @@ impl RelayHealth {
         self.updated_at = Some(Instant::now());
     }
 
-    /// Pauses all notices, unless a result was recorded after this attempt began. One outage then
-    /// counts once, and one dead connection does not pause a working server. Returns whether the
-    /// failure counted.
+    /// Records a mail server failure, and pauses all notices. The failure is ignored if another
+    /// result was recorded after this attempt began. That way one outage counts only once, and one
+    /// dead connection does not pause a working server. Returns whether the failure counted.
     pub(super) fn record_failure(&mut self, attempt_began: Instant, pace: RetryPace) -> bool {
         let counts = self.updated_at.is_none_or(|at| at <= attempt_began);
         if counts {
@@ -113,8 +114,9 @@ impl LineProgress {
         self.in_flight.len()
     }
 
-    /// Marks up to `limit` due notices as in flight and returns them. New notices of changes come
-    /// first, then their retries, then reminders, of which there can be tens of thousands.
+    /// Returns up to `limit` notices that are due, and marks them as in flight. First attempts come
+    /// first, then retries. Reminders to set up 2FA come last, because there can be tens of
+    /// thousands.
     pub(super) fn take_due<'a>(&mut self, outbox: &'a Outbox, limit: usize) -> Vec<&'a Notice> {
         let (mut due, mut retries, mut reminders) = (Vec::new(), Vec::new(), Vec::new());
         for notice in outbox.iter() {
@@ -151,7 +153,7 @@ impl LineProgress {
         self.given_up.insert(id);
     }
 
-    /// Makes the notice due again after its own backoff.
+    /// Schedules a retry of this notice, with a delay that doubles after each of its failures.
     pub(super) fn defer(&mut self, id: NoticeId, pace: RetryPace) {
         self.in_flight.remove(&id);
         self.deferred.entry(id).or_default().fail(pace);
@@ -182,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_wait_doubles_up_to_five_minutes() {
+    fn mail_retry_delay_doubles_up_to_five_minutes() {
         let pace = RetryPace::default();
         let waits: Vec<u64> = (1..=12).map(|n| pace.wait(n).as_secs()).collect();
         assert_eq!(waits, [1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300, 300]);
@@ -190,7 +192,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_a_failure_newer_than_the_last_result_pauses_notices() {
+    async fn mail_failure_pauses_sending_only_if_the_attempt_began_after_the_last_known_result() {
         let (mut relay, pace) = (RelayHealth::default(), RetryPace::default());
         let stuck_since = Instant::now();
         tokio::time::advance(pace.first).await;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::message::OutgoingMessage;
-use super::{DeliveryError, DeliveryStep, Error, Priority};
+use super::{DeliveryError, DeliveryStep, Error, FailureCause, Priority};
 use crate::config::Smtp;
 
 mod channel;
@@ -20,9 +20,12 @@ use slots::ConnectionSlots;
 
 /// How long an unused connection stays open.
 const IDLE_MAX: Duration = Duration::from_secs(30);
-/// How long a slot stays taken after the server throttled it. Without the pause, a connection
-/// above the server's limit would fail the whole queue while the other connections work.
+/// How long a delivery keeps its connection permit after the server has throttled it. Without this
+/// pause, one connection over the server's limit would rapidly take and fail every queued message.
 const THROTTLE_PAUSE: Duration = Duration::from_millis(250);
+/// The total timeout of `check`, the test connection to the mail server. A drill waits for that
+/// test.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The configured mail server.
 pub(super) struct SmtpRelay {
@@ -34,7 +37,7 @@ pub(super) struct SmtpRelay {
 
 #[derive(Default)]
 struct IdleSessions {
-    /// The idle sessions with their closing times, earliest first.
+    /// The idle SMTP connections, each with the time at which it will be closed, earliest first.
     sessions: Vec<(Instant, SmtpSession)>,
     /// Whether [`close_when_idle`] is running.
     watched: bool,
@@ -52,7 +55,8 @@ impl SmtpRelay {
         })
     }
 
-    /// Reads the anchors and the password again. On an error, the old ones stay in use.
+    /// Reads the mail server's trusted CAs and password again. On an error, the old ones stay in
+    /// use.
     pub(super) fn reload(&self) -> Result<(), Error> {
         let settings = RelaySettings::from_config(&self.config)?;
         *lock(&self.settings) = Arc::new(settings);
@@ -75,6 +79,17 @@ impl SmtpRelay {
         result
     }
 
+    /// Tests the mail server: connects and logs in as for a delivery, then disconnects without
+    /// sending.
+    pub(super) async fn check(&self) -> Result<(), DeliveryError> {
+        let settings = Arc::clone(&lock(&self.settings));
+        let open = tokio::time::timeout(CHECK_TIMEOUT, Box::pin(SmtpSession::open(&settings)));
+        let timed_out = |_| DeliveryStep::Connect.failed(FailureCause::Timeout);
+        let session = open.await.map_err(timed_out)??;
+        session.quit().await;
+        Ok(())
+    }
+
     async fn transact(&self, message: &OutgoingMessage<'_>) -> Result<(), DeliveryError> {
         let settings = Arc::clone(&lock(&self.settings));
         let idle = lock(&self.idle).sessions.pop();
@@ -82,7 +97,8 @@ impl SmtpRelay {
             && session.reset().await
         {
             match self.send_on(session, message, &settings).await {
-                // Servers limit the messages per connection, so retry on a new connection.
+                // The reused connection may have reached the server's limit on messages, so retry
+                // on a new one.
                 Err(error) if error.step == DeliveryStep::MailFrom && error.is_transient() => {}
                 result => return result,
             }
@@ -91,7 +107,7 @@ impl SmtpRelay {
         self.send_on(session, message, &settings).await
     }
 
-    /// Sends the message, then returns the session to the pool if it is still usable.
+    /// Sends the message, then returns the connection to the pool if it is still usable.
     async fn send_on(
         &self,
         mut session: SmtpSession,
@@ -107,7 +123,7 @@ impl SmtpRelay {
         result
     }
 
-    /// Adds a session to the pool, or returns it if the pool is full.
+    /// Adds an SMTP connection to the idle pool, or returns it if the pool is full.
     fn keep(&self, session: SmtpSession, pool_size: usize) -> Option<SmtpSession> {
         let mut idle = lock(&self.idle);
         if idle.sessions.len() >= pool_size {

@@ -1,7 +1,8 @@
 //! The client side of one SMTP session (RFC 5321), always over TLS.
 //!
-//! lettre's async client is not used here. It buffers a reply line of any length, merges the TLS
-//! handshake, the greeting and `EHLO` into one call, and reports TLS errors as connection errors.
+//! The `lettre` crate's async client is not used, for three reasons. It does not limit the length
+//! of a reply line. It runs the TLS handshake, the greeting and `EHLO` as one call. And it reports
+//! TLS errors as connection errors.
 
 use std::time::Duration;
 
@@ -20,8 +21,8 @@ use crate::mail::{DeliveryError, DeliveryStep as Step, FailureCause};
 
 /// How many of the host's addresses are tried.
 const ADDRESSES_MAX: usize = 4;
-/// The final reply may take this many times longer than other steps. Servers scan the message
-/// first, and a timeout here can cause a duplicate.
+/// The timeout for the reply to the message content is this many times the usual one. Servers scan
+/// the message before they reply, and a retry after a timeout could deliver it twice.
 const CONTENT_TIMEOUT_FACTOR: u32 = 3;
 /// The timeout for `RSET` and `QUIT`. A new connection is cheaper than a long wait.
 const HOUSEKEEPING_TIMEOUT: Duration = Duration::from_secs(1);
@@ -33,7 +34,7 @@ pub(super) struct SmtpSession {
     timeout: Duration,
 }
 
-/// The lines of an `EHLO` reply after the first.
+/// The SMTP extensions that the server offers: every line of its `EHLO` reply except the first.
 struct ServerExtensions(Vec<String>);
 
 impl SmtpSession {
@@ -148,7 +149,8 @@ impl SmtpSession {
 }
 
 impl ServerExtensions {
-    /// The parameters of each line with this keyword. Old servers write `AUTH=LOGIN`.
+    /// Returns the parameters of each extension line with this keyword. `=` also separates words,
+    /// because old servers write `AUTH=LOGIN`.
     fn parameters(&self, keyword: &str) -> impl Iterator<Item = impl Iterator<Item = &str>> {
         self.0.iter().filter_map(move |line| {
             let mut words = line.split([' ', '=']);
@@ -216,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leading_dot_cannot_end_the_message() {
+    fn smtp_dot_stuffing_keeps_a_body_line_of_one_dot_from_ending_the_message() {
         assert_eq!(*dot_stuff(b"a\r\n.\r\n.b"), b"a\r\n..\r\n..b\r\n.\r\n");
         assert_eq!(*dot_stuff(b"a.\r\n"), b"a.\r\n.\r\n");
     }

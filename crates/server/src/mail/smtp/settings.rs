@@ -17,16 +17,16 @@ use crate::mail::Error;
 use crate::mail::address::{ascii_domain, is_qualified};
 
 const TIMEOUT_SECONDS_DEFAULT: u64 = 10;
-/// Microsoft 365 allows three concurrent connections per sender.
+/// The default number of connections. Microsoft 365 allows three at a time per sender.
 const CONNECTIONS_DEFAULT: usize = 3;
 
-/// Everything needed to open a session.
+/// The settings needed to open an SMTP connection.
 pub(super) struct RelaySettings {
     pub(super) host: ServerName<'static>,
     pub(super) port: u16,
     pub(super) security: SmtpSecurity,
     pub(super) tls: TlsConnector,
-    /// User and password.
+    /// The user name and password for SMTP authentication, if configured.
     pub(super) login: Option<(String, Zeroizing<String>)>,
     /// The timeout for one step.
     pub(super) timeout: Duration,
@@ -76,8 +76,9 @@ impl RelaySettings {
     }
 }
 
-/// RFC 5321 §4.1.4 requires the fully qualified host name, or else an address literal. A short host
-/// name is still better than a loopback address, which identifies nothing.
+/// Chooses the name to send in `EHLO`. RFC 5321 §4.1.4 requires the fully qualified host name, or
+/// else the local IP address. If that address is loopback, which identifies nothing, even an
+/// unqualified host name is preferred.
 fn default_ehlo_name(host_name: &str, local: IpAddr) -> String {
     let usable = |name: &String| {
         local.is_loopback() || (is_qualified(name) && !name.starts_with("localhost."))
@@ -137,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_default_ehlo_name_identifies_the_machine() {
+    fn default_ehlo_name_is_the_qualified_host_name_or_else_the_ip_address() {
         for (host_name, local, expected) in [
             ("n1.clearing.example", "192.0.2.7", "n1.clearing.example"),
             ("n1", "192.0.2.7", "[192.0.2.7]"),

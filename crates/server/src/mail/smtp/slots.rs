@@ -1,8 +1,8 @@
 //! Limits the connections to the mail server without letting a stuck message delay others.
 //!
-//! Messages normally take turns on a few shared slots. When the queue stops moving, the messages
-//! in those slots are presumed stuck, and waiting messages may open a limited number of extra
-//! connections.
+//! A slot is a permit to use one connection. Messages normally take turns on a few shared slots. If
+//! the queue stops moving, the messages in those slots are presumed stuck, and waiting messages may
+//! open a limited number of extra connections.
 
 use std::pin::pin;
 use std::sync::Mutex;
@@ -17,9 +17,10 @@ use crate::mail::{DeliveryError, DeliveryStep, FailureCause, Priority};
 /// How long a queue may stand still before extra connections are opened.
 const STALLED_AFTER: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Extra connections per priority.
+/// The maximum number of extra connections that each class of mail may open while its queue is
+/// stuck.
 const EXTRA_MAX: usize = 16;
-/// How long one attempt waits for a slot.
+/// How long one delivery attempt waits for a free connection.
 const WAIT_MAX: Duration = Duration::from_secs(15);
 
 /// A permit for one connection.
@@ -28,10 +29,11 @@ pub(super) struct SlotPermit<'a> {
     _background: Option<SemaphorePermit<'a>>,
 }
 
-/// The connection slots of one node.
+/// The permits (slots) that limit this node's connections to the mail server.
 pub(super) struct ConnectionSlots {
     shared: Semaphore,
-    /// All mail except login codes takes this first, which reserves one shared slot for logins.
+    /// Mail other than login codes must first take one of these permits. There is one fewer than in
+    /// `shared`, unless that would leave none, so one connection stays free for login codes.
     background: Semaphore,
     login: WaitQueue,
     activation: WaitQueue,
@@ -41,7 +43,7 @@ pub(super) struct ConnectionSlots {
 /// The waiting messages of one priority.
 struct WaitQueue {
     extra: Semaphore,
-    /// When a message of this priority last got a shared slot.
+    /// When a message in this queue last got one of the shared connections.
     moved_at: Mutex<Instant>,
     /// When each waiting message was first queued.
     waiting: Mutex<Vec<Instant>>,
@@ -69,7 +71,8 @@ impl ConnectionSlots {
         }
     }
 
-    /// Waits for a slot. `queued_at` is when the message's first attempt began.
+    /// Waits for a permit to use a connection. `queued_at` is when the message's first attempt
+    /// began.
     pub(super) async fn acquire(
         &self,
         priority: Priority,
@@ -96,7 +99,8 @@ impl ConnectionSlots {
         Err(DeliveryStep::Queue.failed(FailureCause::Timeout))
     }
 
-    /// Waits for a shared slot. Never returns `None`, because the semaphores are never closed.
+    /// Waits for a permit to use one of the shared connections. Never returns `None`, because the
+    /// semaphores are never closed.
     async fn acquire_shared(&self, priority: Priority) -> Option<SlotPermit<'_>> {
         let background = match priority {
             Priority::Login => None,
@@ -115,7 +119,8 @@ impl<'a> QueueEntry<'a> {
         Self { queue, queued_at }
     }
 
-    /// Takes an extra connection, newest message first: older messages are likelier to be stuck.
+    /// Tries to take a permit for an extra connection. Newer messages have priority, because older
+    /// ones are more likely to get stuck again.
     fn try_acquire_extra(&self) -> Option<SlotPermit<'a>> {
         let waiting = lock(&self.queue.waiting);
         let newer = waiting.iter().filter(|at| **at > self.queued_at).count();
@@ -151,7 +156,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn stuck_background_mail_is_limited_and_leaves_a_slot_for_login_codes() {
+    async fn stuck_low_priority_mail_cannot_take_the_smtp_connection_reserved_for_login_codes() {
         let slots = ConnectionSlots::new(3);
         let activations = fill(&slots, Priority::Activation).await;
         let notices = fill(&slots, Priority::Notice).await;
@@ -163,7 +168,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_newest_message_gets_the_next_extra_connection() {
+    async fn newest_waiting_message_gets_the_next_free_overflow_smtp_connection() {
         let slots = ConnectionSlots::new(3);
         let earlier = Instant::now();
         let mut permits = fill(&slots, Priority::Login).await;

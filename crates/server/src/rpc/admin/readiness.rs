@@ -38,7 +38,8 @@ service! {
         -> admin::WithdrawGoLiveResponse = migration::withdraw;
 }
 
-/// Returns why the account cannot be initiated, or `None` if it can be or already is.
+/// Returns the reason that blocks the account's initiation. `None` if nothing blocks it, or if it
+/// is already complete.
 fn unready_reason(state: &State, account: &Account) -> Option<admin::UnreadyReason> {
     match account.stage() {
         Stage::NoEmail => Some(admin::UnreadyReason::NoEmail),
@@ -111,7 +112,7 @@ async fn unready(
         accounts: page
             .into_iter()
             .map(|(account, reason)| admin::UnreadyAccount {
-                account: Some(convert::account(account)),
+                account: Some(convert::account(&state, account)),
                 reason: reason.into(),
             })
             .collect(),

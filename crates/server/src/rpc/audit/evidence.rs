@@ -1,7 +1,9 @@
-//! Streams the node's part of an evidence bundle: the plan, audit extracts and one signature.
+//! Streams this node's part of an evidence bundle, the signed file that documents a drill or a
+//! change of primary: the session's record, audit extracts and one signature.
 //!
-//! The node signs only what it read itself. The caller's run record enters as a hash, next to the
-//! caller's name, so a script cannot obtain the cluster's signature on a claim of its own.
+//! The node signs only data that it read itself. The caller's own report of the drill is included
+//! only as a hash, next to the caller's name. A script therefore cannot get the cluster to sign its
+//! claims.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -16,7 +18,10 @@ use futures::{StreamExt, stream};
 use proto::audit::v1::export_evidence_request::Subject;
 use proto::audit::v1::{self as wire, AuditGapKind};
 
-use super::{ROWS_PER_READ, ResponseStream, Source, branch, coverage, operators_only, unavailable};
+use super::{
+    ROWS_PER_READ, ResponseStream, Source, branch, coverage, drill_callers, operators_only,
+    service_facts, unavailable,
+};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
@@ -27,7 +32,7 @@ use crate::rpc::fields::read_optional_time;
 
 /// Maximum size of one streamed chunk, in bytes.
 const CHUNK_BYTES: usize = 256 * 1024;
-/// The time span of main-line records that is included before and after a role change.
+/// How much of the main line's audit trail to include before and after a promotion or switchover.
 const MARGIN_MS: u64 = 60_000;
 
 /// A range of one trail to copy into the bundle.
@@ -35,17 +40,19 @@ struct RowRange {
     extract: Extract,
     source: Source,
     rows: Range<u64>,
-    /// Keeps only successful rows of this kind.
+    /// If set, only successful rows of this kind are copied.
     only: Option<Kind>,
 }
 
-/// Selects the audit records of a bundle.
+/// Selects the audit records to put into an evidence bundle.
 struct Selection<'a> {
     edge: &'a Edge,
     state: &'a State,
     main: Source,
     ranges: VecDeque<RowRange>,
     gaps: Vec<String>,
+    /// The period in which the documented event, such as a drill, may have affected people.
+    span: (UnixMs, UnixMs),
 }
 
 impl Selection<'_> {
@@ -105,16 +112,28 @@ impl Selection<'_> {
     ) -> Result<BundleSubject, Refusal> {
         let (id, sealed) = (&plan.session.id, plan.sealed.as_ref());
         let evidence = sealed.and_then(|sealed| sealed.evidence.as_ref());
-        let mut start = self.first_at(since.min(plan.opened_at)).await?;
+        let mut waiting_since = service_facts::waiting_since(self.state, plan);
+        let mut start = self.first_at(since.min(waiting_since)).await?;
         if let Some(evidence) = evidence {
             // Include the main-line row that the branch's first row links to.
-            start = start.min(evidence.audit_from.saturating_sub(1));
+            let fork = evidence.audit_from.saturating_sub(1);
+            start = start.min(fork);
+            // A primary that was switched off during a session recorded no stop, so assume that the
+            // outage began at its last audit row.
+            let last = self.row(fork).await?;
+            if let Some(last) = last.filter(|row| plan.unplanned.is_some() && row.session.is_some())
+            {
+                waiting_since = waiting_since.min(last.at);
+            }
         }
-        let end = match sealed {
-            Some(sealed) => self.first_at(until.max(sealed.at).plus(1)).await?,
-            None => self.head(),
-        };
-        if let Some(opened) = last_primary_session(self.state, plan.opened_at) {
+        let until = sealed.map_or(UnixMs::NEVER, |sealed| until.max(sealed.at));
+        let end = self.first_at(until.plus(1)).await?;
+        self.span = (waiting_since, until);
+        // Include the initiations since the last session at the primary began, to show that they
+        // reached the branch. A shadow drill needs none, because the main line never pauses for it.
+        let carries_forward = plan.boundary.is_some() && plan.shadow.is_none();
+        let earlier = last_primary_session(self.state, plan.opened_at);
+        if let Some(opened) = earlier.filter(|_| carries_forward) {
             let rows = self.first_at(opened).await?..start;
             self.add_main(rows, Some(Kind::Initiated)).await?;
         }
@@ -155,12 +174,15 @@ impl Selection<'_> {
 
     async fn role_change(&mut self, skip: u32) -> Result<BundleSubject, Refusal> {
         let row = self.find_role_change(skip).await?;
-        // After a long outage, the last row of the old line is far back.
+        // Start from the row before the change of primary. After a long outage, it may be much
+        // older.
         let before = self.row(row.sequence.saturating_sub(1)).await?;
         let since = before.map_or(row.at, |before| before.at).minus(MARGIN_MS);
         let start = self.first_at(since).await?;
         let end = self.first_at(row.at.plus(MARGIN_MS)).await?;
-        // A clock repair can mislead the search, so these two rows are included by number.
+        self.span = (since, row.at.plus(MARGIN_MS));
+        // A clock repair makes times step back, which can mislead the search. So always include the
+        // row of the change and the one before it.
         let rows = start.min(row.sequence.saturating_sub(1))..end.max(row.sequence + 1);
         self.add_main(rows.clone(), None).await?;
         let old_epoch = ended_epoch(&row);
@@ -179,7 +201,8 @@ impl Selection<'_> {
         })
     }
 
-    /// Adds the longest list of an epoch's dropped rows. Returns false if this node has none.
+    /// Adds the audit rows that a promotion dropped from `epoch`, using the longest copy on this
+    /// node. Returns false if there is no copy.
     async fn add_dropped(&mut self, epoch: u64) -> Result<bool, Refusal> {
         let prefix = format!("dropped.e{epoch}.");
         let catalog = TrailCatalog::new(self.edge.node().audit());
@@ -201,7 +224,9 @@ impl Selection<'_> {
 
 /// The opening time of the last session at the primary that opened no later than `before`.
 fn last_primary_session(state: &State, before: UnixMs) -> Option<UnixMs> {
-    let at_primary = state.plans().filter(|plan| plan.boundary.is_none());
+    let at_primary = state
+        .plans()
+        .filter(|plan| plan.boundary.is_none() && !plan.was_never_opened());
     let opened = at_primary.map(|plan| plan.opened_at);
     opened.filter(|at| *at <= before).max()
 }
@@ -214,13 +239,16 @@ fn ended_epoch(change: &Row) -> Option<u64> {
 fn find_plan<'a>(state: &'a State, session: &str) -> Result<&'a Plan, Refusal> {
     let id = SessionId::parse(session)
         .map_err(|_| Refusal::malformed(Field::Other("session"), "a session's id"))?;
-    let plan = state.plan(&id).filter(|plan| plan.boundary.is_some());
+    let plan = state
+        .plan(&id)
+        .filter(|plan| plan.boundary.is_some() || plan.was_never_opened());
     plan.ok_or_else(|| Refusal::NoEvidence {
         why: format!("session {id} has not been opened at the secondary"),
     })
 }
 
-/// The grant that opened the session, or the caller's switchover grants during the period.
+/// Returns the script permissions (grants) to include in the bundle. For a session, that is the one
+/// that opened it. For a period, they are those that allowed the caller a switchover.
 fn grants(
     state: &State,
     subject: &BundleSubject,
@@ -246,6 +274,10 @@ fn grants(
 
 fn participants(state: &State, subject: &BundleSubject) -> BTreeMap<ParticipantId, String> {
     let may_log_in = |id: &ParticipantId| match subject {
+        BundleSubject::Session(plan) if plan.shadow.is_some() => plan
+            .shadow
+            .iter()
+            .any(|shadow| shadow.participants.contains(id)),
         BundleSubject::Session(plan) if plan.session.enrolled_only => state
             .terms(id)
             .is_some_and(|terms| terms.enrolled.contains(&plan.session.id)),
@@ -277,6 +309,7 @@ pub(super) async fn export(
         main: Source::Line(line.reference()),
         ranges: VecDeque::new(),
         gaps: Vec::new(),
+        span: (since, until),
     };
     let subject = match &body.subject {
         Some(Subject::Session(session)) => {
@@ -286,7 +319,9 @@ pub(super) async fn export(
         Some(Subject::RoleChange(skip)) => selection.role_change(*skip).await?,
         None => selection.period(since, until).await?,
     };
-    let Selection { ranges, gaps, .. } = selection;
+    let Selection {
+        ranges, gaps, span, ..
+    } = selection;
     let not_founded = || Refusal::rejected(Rejection::NotFounded, now);
     let (founding, centres) = state
         .founding()
@@ -304,6 +339,8 @@ pub(super) async fn export(
             return Err(unavailable("this node has no list of the dropped records"));
         }
     }
+    let service = service_facts::collect(edge, &state, (span.0, span.1.min(now)));
+    let service = Box::pin(service).await?;
     let facts = ClusterFacts {
         cluster: founding.cluster,
         title: founding.title.clone(),
@@ -321,6 +358,9 @@ pub(super) async fn export(
         participants: participants(&state, &subject),
         subject,
         gaps,
+        institution: state.policy().institution().name.clone(),
+        drill_callers: drill_callers(&state),
+        service: Some(service),
     };
     let about = format!("run_digest={run_digest}");
     let export = BundleExport {
@@ -354,14 +394,14 @@ pub(super) async fn export(
 struct BundleExport {
     edge: Edge,
     has_gaps: bool,
-    /// Absent after the signature or an error.
+    /// The bundle's writer. `None` once the signature has been sent, or after an error.
     writer: Option<BundleWriter>,
     ranges: VecDeque<RowRange>,
     watch: WatchRecord,
 }
 
 impl BundleExport {
-    /// Encodes the next page of rows, or the signature after the last.
+    /// Encodes the next page of rows. When no rows are left, returns the bundle's signature.
     async fn next(&mut self, mut writer: BundleWriter) -> Result<Vec<u8>, Refusal> {
         let Some(mut range) = self.ranges.pop_front() else {
             return writer.sign(self.edge.keyring()).ok_or_else(|| {

@@ -6,9 +6,10 @@ use domain::audit::{Kind, Row, Verdict};
 use domain::auth::factor::Method;
 use domain::directory::account::Class;
 use domain::primitives::id::{AccountId, ParticipantId, SessionId};
+use domain::{State, UnixMs};
 use proto::audit::v1 as wire;
 
-use super::{ROWS_PER_READ, Source, branch, coverage, operators_only};
+use super::{ROWS_PER_READ, Source, branch, coverage, drill_callers, operators_only};
 use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
@@ -16,7 +17,8 @@ use crate::edge::request::RpcCall;
 
 type Cell = (SessionId, ParticipantId, AccountId, Class, Method);
 
-/// Handles `GetCompletionMatrix`: returns the cells that have an attempt or a completion.
+/// Handles `GetCompletionMatrix`: returns one entry for each session, account and login method that
+/// has a login attempt or a completed connectivity test.
 pub(super) async fn matrix(
     edge: &Edge,
     call: RpcCall<wire::GetCompletionMatrixRequest>,
@@ -33,7 +35,7 @@ pub(super) async fn matrix(
         lines.extend(line.map(|line| (session.to_string(), Source::Line(line))));
     }
     let mut cells: BTreeMap<Cell, wire::Completion> = BTreeMap::new();
-    let mut gaps = Vec::new();
+    let (mut gaps, drill_callers) = (Vec::new(), drill_callers(&state));
     for (name, source) in &lines {
         gaps.extend(coverage::gaps(edge, source, name).await?);
         let is_main = source.is_main();
@@ -47,7 +49,14 @@ pub(super) async fn matrix(
             let Some(last) = rows.last() else { break };
             from = last.sequence.saturating_add(1);
             for row in rows.iter().filter(|row| !is_main || row.sequence < records) {
-                count(&mut cells, row, wanted);
+                // A login in a shadow drill is checked on the main line, and repeated on the branch
+                // if it passes. To count it once, take only the failures from the main line.
+                let session = match (is_main && drill_callers.contains(&row.actor), &row.verdict) {
+                    (false, _) => row.session.as_ref(),
+                    (true, Verdict::Done) => None,
+                    (true, Verdict::Failed | Verdict::Rejected(_)) => shadow_at(&state, row.at),
+                };
+                count(&mut cells, (session, row), wanted);
             }
         }
     }
@@ -59,9 +68,21 @@ pub(super) async fn matrix(
     })
 }
 
-fn count(cells: &mut BTreeMap<Cell, wire::Completion>, row: &Row, wanted: &[String]) {
+/// Returns the shadow drill (a drill beside production) that was open at time `at`.
+fn shadow_at(state: &State, at: UnixMs) -> Option<&SessionId> {
+    let mut drills = state.plans().filter(|plan| plan.shadow.is_some());
+    let open =
+        drills.find(|plan| plan.session.holds(at) && plan.closed_at.is_none_or(|end| at <= end));
+    open.map(|plan| &plan.session.id)
+}
+
+fn count(
+    cells: &mut BTreeMap<Cell, wire::Completion>,
+    (session, row): (Option<&SessionId>, &Row),
+    wanted: &[String],
+) {
     let (Some(session), Some(participant), Some(account), Some(class), Some(method)) = (
-        &row.session,
+        session,
         &row.participant,
         &row.account,
         row.class,

@@ -1,5 +1,7 @@
 //! `AuditService`: reads the audit trails of all lines, and this node's read log.
 
+use std::collections::BTreeSet;
+
 use consensus::cluster::audit::TrailCatalog;
 use consensus::storage::audit::{Candidates, Selector};
 use consensus::storage::layout;
@@ -21,6 +23,7 @@ mod export;
 mod filter;
 mod list;
 mod matrix;
+mod service_facts;
 mod watch;
 
 /// The number of audit rows in one read.
@@ -51,7 +54,8 @@ service! {
 enum Source {
     /// The trail of a line. The main line's trail includes its earlier epochs.
     Line(LineRef),
-    /// A trail named by its folder: dropped records, or a branch whose plan has left the state.
+    /// A trail that exists only as a folder on disk: the records that a promotion dropped, or a
+    /// branch that the state no longer lists.
     Folder(String),
     /// This node's read log.
     Reads,
@@ -80,7 +84,7 @@ impl Source {
         Ok(all.await?.rows)
     }
 
-    /// As `page`, but skips rows that the index rules out.
+    /// As `page`, but uses the trail's index to skip rows that cannot match `selector`.
     async fn search(
         &self,
         edge: &Edge,
@@ -111,6 +115,12 @@ fn unavailable(why: impl std::fmt::Display) -> Refusal {
     Refusal::AuditUnavailable {
         why: why.to_string(),
     }
+}
+
+/// The callers that are registered for drills, as audit records name them.
+fn drill_callers(state: &State) -> BTreeSet<String> {
+    let callers = state.registrations().filter(|caller| caller.drill);
+    callers.map(|caller| caller.holder.to_string()).collect()
 }
 
 /// Admits only operators and scripts. Other callers may read only one participant's events.
@@ -145,10 +155,11 @@ pub(super) fn resolve_name(edge: &Edge, name: &str) -> Result<LineRef, Refusal> 
     branch(edge, &main.state(), &session).ok_or_else(absent)
 }
 
-/// The reference of a session's branch, from its plan or from its unplanned order.
+/// Identifies a session's branch. Uses the main line's record of the session, or else this node's
+/// record of opening it without the primary.
 pub(super) fn branch(edge: &Edge, state: &State, session: &SessionId) -> Option<LineRef> {
     let Some(plan) = state.plan(session) else {
-        // An unplanned session that the main line has not recorded yet.
+        // The secondary may have opened the session without the primary, unknown to the main line.
         let order = edge.node().order_store().order(session)?;
         return Some(
             edge.node()

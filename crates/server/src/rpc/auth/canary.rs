@@ -1,4 +1,4 @@
-//! `CanaryService`: lets a granted script call the ordinary login handlers as a canary account.
+//! `CanaryService`: lets an authorised script call the ordinary login handlers as a canary account.
 
 use std::sync::Arc;
 
@@ -10,8 +10,10 @@ use domain::auth::factor::Channel;
 use domain::auth::login::Subject;
 use domain::auth::portal::LandingOption;
 use domain::auth::token::Token;
+use domain::auth::used_steps;
 use domain::directory::account::Account;
 use domain::directory::participant;
+use domain::schedule::calendar;
 use domain::{AccountId, Command, ParticipantId, State, UnixMs};
 use proto::account::v1 as account;
 use proto::auth::v1 as auth;
@@ -44,17 +46,34 @@ service! {
         -> operator::ChangeCanaryPasswordResponse = change_password;
 }
 
-/// Looks up a user id among the canaries if the caller is a script, else among the real accounts.
+/// Returns the canary with this user id, if the call is for a shadow drill (a drill beside
+/// production) and the main line has canaries enabled.
+pub(super) fn on_shadow_branch<B>(
+    edge: &Edge,
+    call: &RpcCall<B>,
+    typed: &str,
+) -> Option<AccountId> {
+    if !call.is_shadow || !canary::is_enabled(&edge.node().main().state()) {
+        return None;
+    }
+    canary::account_ids().find(|id| id.as_str().eq_ignore_ascii_case(typed.trim()))
+}
+
+/// Looks up a user id. A script can find only canaries, and a production front end only real
+/// accounts. A drill's front end can find both.
 pub(super) fn claimed_user<B>(
     edge: &Edge,
     call: &RpcCall<B>,
     state: &State,
     user_id: &str,
 ) -> Result<ClaimedUser, Refusal> {
-    if !matches!(call.caller, Caller::Script(_)) {
+    let canary_id = match matches!(call.caller, Caller::Script(_)) {
+        true => Some(read_user_id(user_id)?),
+        false => on_shadow_branch(edge, call, user_id),
+    };
+    let Some(id) = canary_id else {
         return ClaimedUser::look_up(edge, state, user_id);
-    }
-    let id = read_user_id(user_id)?;
+    };
     Ok(ClaimedUser {
         user_id: id.to_string(),
         account: state.account(&id).cloned(),
@@ -62,7 +81,8 @@ pub(super) fn claimed_user<B>(
     })
 }
 
-/// The call's live token: a canary's if the caller is a script, else one issued to the front end.
+/// Returns the call's token if it is valid. A script's token must belong to a canary. Any other
+/// must have been issued through the calling front end.
 pub(super) fn live_token<'a, B>(
     call: &RpcCall<B>,
     state: &'a State,
@@ -81,8 +101,9 @@ fn read_user_id(text: &str) -> Result<AccountId, Refusal> {
     })
 }
 
-/// Checks the caller before any password is hashed. The main line decides, because a branch does
-/// not learn that canaries were disabled or that the grant was withdrawn.
+/// Checks that the caller may act as a canary, before any password is hashed. It reads the main
+/// line, because a branch does not learn that canaries were disabled or that the script's
+/// permission was withdrawn.
 async fn admit<B>(edge: &Edge, call: &RpcCall<B>) -> Result<(Line, Arc<State>), Refusal> {
     let not_allowed = |why: &str| Refusal::NotAllowed {
         why: why.to_owned(),
@@ -109,6 +130,7 @@ fn relayed<B, T>(call: &RpcCall<B>, body: T) -> RpcCall<T> {
     RpcCall {
         caller: call.caller.clone(),
         rpc: Arc::clone(&call.rpc),
+        is_shadow: call.is_shadow,
         token: call.token,
         reason: None,
         deadline: call.deadline,
@@ -119,21 +141,34 @@ fn relayed<B, T>(call: &RpcCall<B>, body: T) -> RpcCall<T> {
     }
 }
 
-fn served_by(line: &Line, state: &State) -> operator::ServedBy {
+fn served_by(line: &Line, state: &State, now: UnixMs) -> operator::ServedBy {
     let centre = state.serving_centre();
+    let is_due = calendar::due_session(state, now).is_some_and(|due| {
+        let plan = state.plan(&due.id);
+        plan.is_none_or(|plan| plan.closed_at.is_none())
+    });
     operator::ServedBy {
         line: Some(convert::line_reference(&line.reference())),
         centre: centre.map(ToString::to_string).unwrap_or_default(),
+        session_due: is_due && state.open_session(now).is_err(),
     }
 }
 
-fn to_message(account: &Account) -> operator::CanaryAccount {
+fn to_message(account: &Account, state: &State, now: UnixMs) -> operator::CanaryAccount {
     let otp = account.otp.as_deref();
+    // `floor` is the latest TOTP time step that is refused for this account. If it exceeds the
+    // line-wide value, the account used that step on a branch.
+    let floor = used_steps::window_of(state, &account.id, now).floor;
+    let carried = if floor > state.header().totp_floor {
+        floor
+    } else {
+        0
+    };
     operator::CanaryAccount {
         user_id: account.id.to_string(),
         password_version: otp.map_or(0, |otp| otp.password.version),
         last_totp_step: match otp.map(|otp| &otp.channel) {
-            Some(Channel::Authenticator { last_step, .. }) => *last_step,
+            Some(Channel::Authenticator { last_step, .. }) => carried.max(*last_step),
             Some(Channel::Email) | None => 0,
         },
     }
@@ -151,11 +186,11 @@ async fn get(
     Ok(operator::GetCanariesResponse {
         enabled,
         granted: matches!(&call.caller, Caller::Script(id) if canary::grant(&main, now, id).is_ok()),
-        accounts: accounts.map(to_message).collect(),
+        accounts: accounts.map(|it| to_message(it, &state, now)).collect(),
         token_active: enabled && token.is_some(),
         totp_floor: state.header().totp_floor,
         clock_time: Some(convert::time(now)),
-        served_by: Some(served_by(&line, &state)),
+        served_by: Some(served_by(&line, &state, now)),
     })
 }
 
@@ -271,7 +306,7 @@ async fn log_in(
         ..Default::default()
     };
     let issued = Box::pin(login::verify(edge, relayed(&call, message))).await?;
-    // The serving line may have changed between the admission and the first step.
+    // Another line may have taken over logins after `admit` chose `line`.
     if issued.carry_forward() != convert::carry(line.reference().line.carry()) {
         return Err(Refusal::rejected(
             domain::Rejection::LineChanged,
@@ -281,7 +316,7 @@ async fn log_in(
     Ok(operator::LogInCanaryResponse {
         access_token: issued.access_token,
         expire_time: issued.expire_time,
-        served_by: Some(served_by(&line, &state)),
+        served_by: Some(served_by(&line, &state, edge.now(&state))),
     })
 }
 

@@ -1,7 +1,15 @@
-//! Login. Every user id gets a challenge, and every rejection comes at the second factor.
+//! The login handlers. Every user id gets a challenge, and wrong credentials are rejected only at
+//! the second factor, so a caller cannot tell which part was wrong.
+//!
+//! A shadow drill runs on a branch while the primary keeps serving. In such a drill, the main line
+//! decides each step of a person's login. The step is then repeated on the branch, which issues the
+//! token. Both lines get the same request id, so a retry completes a step that reached only the
+//! main line.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
+use consensus::Line;
 use credential::keys::associated::AssociatedData;
 use credential::otp::code::Code;
 use credential::pki::card::Challenge;
@@ -13,7 +21,8 @@ use domain::auth::login::{Command, Login, Proof, wait_until};
 use domain::auth::migration;
 use domain::auth::portal::{LandingOption, OptionId};
 use domain::primitives::id::{FrontEndId, LoginId};
-use domain::{Answer, Rejection, Sealed, State, UnixMs};
+use domain::schedule::session::shadow;
+use domain::{AccountId, Answer, LogId, Rejection, Sealed, State, UnixMs};
 use proto::auth::v1 as auth;
 use proto::auth::v1::verify_factor_request::Factor;
 
@@ -24,6 +33,7 @@ use crate::convert::status::{Field, Refusal};
 use crate::edge::card::{self, CardEvidence, CardVerdict};
 use crate::edge::factor::{self, ClaimedUser};
 use crate::edge::request::RpcCall;
+use crate::edge::veto::MainLineVeto;
 use crate::edge::{self, Edge};
 use crate::identity::Caller;
 use crate::mail::Letter;
@@ -31,6 +41,104 @@ use crate::mail::Letter;
 type Begin = RpcCall<auth::BeginLoginRequest>;
 type Verify = RpcCall<auth::VerifyFactorRequest>;
 type Resend = RpcCall<auth::ResendCodeRequest>;
+
+/// The lines that handle a request to start a login or to resend its code.
+struct LoginLines {
+    /// The line that checks the credentials and counts failures.
+    deciding: Line,
+    /// The state of the `deciding` line, from a linearizable read.
+    state: Arc<State>,
+    /// In a shadow drill, the branch on which each login step is repeated after the main line.
+    branch: Option<Line>,
+}
+
+impl LoginLines {
+    /// Normally the call's own line decides the login. If `needs_main_line`, the main line decides,
+    /// and the call's line repeats each step.
+    async fn read(
+        edge: &Edge,
+        (line, state): (Line, Arc<State>),
+        needs_main_line: bool,
+    ) -> Result<Self, Refusal> {
+        if !needs_main_line {
+            return Ok(Self {
+                deciding: line,
+                state,
+                branch: None,
+            });
+        }
+        let terms = shadow::plan(&state).and_then(|plan| plan.shadow.as_ref());
+        if terms.is_none_or(|terms| terms.participants.is_empty()) {
+            let why = "the running shadow drill admits only canaries";
+            return Err(Refusal::ShadowClosed { why });
+        }
+        let (deciding, state) = edge.router().read_main().await?;
+        Ok(Self {
+            deciding,
+            state,
+            branch: Some(line),
+        })
+    }
+
+    /// The line that will issue the token.
+    fn issuing(&self) -> &Line {
+        self.branch.as_ref().unwrap_or(&self.deciding)
+    }
+
+    /// Proposes a login step with a new one-time code, and mails the code if the login stored it.
+    /// Returns the login's expiry time.
+    async fn propose_with_code<B>(
+        &self,
+        edge: &Edge,
+        (call, key): (&RpcCall<B>, Key),
+        (id, binding_id): (LoginId, &AccountId),
+        step: impl Fn(Sealed) -> Command,
+    ) -> Result<UnixMs, Refusal> {
+        // A code is generated and encrypted for every user id, but stored only if it is to be
+        // mailed.
+        let code = Code::random(edge.entropy());
+        let associated = AssociatedData::login_code(binding_id, id);
+        let encrypted = factor::encrypt(edge, code.as_bytes(), &associated)?;
+        let command = domain::Command::Login(step(encrypted.clone()));
+        let applied = edge
+            .propose(call, &self.deciding, Some(key), command)
+            .await?;
+        let Answer::LoginOpened { ends_at, send_code } = applied.answer else {
+            return Err(edge::unexpected(&applied.answer));
+        };
+        let after = self.deciding.state();
+        let login = after.login(&id, edge.now(&after));
+        // On a retry, the login holds the first call's code, which was already sent.
+        let held = login.and_then(|login| login.code.clone());
+        if let Some(login) = login.filter(|_| send_code && held.as_ref() == Some(&encrypted)) {
+            self.mail_code(edge, &after, login, code, applied.at);
+        }
+        let Some(branch) = &self.branch else {
+            return Ok(ends_at);
+        };
+        let command = domain::Command::Login(step(held.unwrap_or(encrypted)));
+        let applied = edge.propose(call, branch, Some(key), command).await?;
+        let Answer::LoginOpened { ends_at, .. } = applied.answer else {
+            return Err(edge::unexpected(&applied.answer));
+        };
+        Ok(ends_at)
+    }
+
+    fn mail_code(&self, edge: &Edge, state: &State, login: &Login, code: Code, entry: LogId) {
+        let account = login.subject.account().and_then(|id| state.account(id));
+        if let Some(email) = account.and_then(|account| account.email.as_ref()) {
+            let letter = Letter::LoginCode(code, login.code_ends);
+            // The issuing line decides whether the mail is marked as part of a drill.
+            edge.mail(email, letter, &self.issuing().state(), entry);
+        }
+    }
+}
+
+/// Whether the main line must decide this login. That is so in a shadow drill for every user id
+/// except a canary's, even an unknown one.
+fn needs_main_line<B>(call: &RpcCall<B>, login: &Login) -> bool {
+    call.is_shadow && !login.subject.account().is_some_and(AccountId::is_canary)
+}
 
 /// Starts a login. The response does not reveal whether the user id or password is correct.
 pub(super) async fn begin(edge: &Edge, call: Begin) -> Result<auth::BeginLoginResponse, Refusal> {
@@ -41,20 +149,25 @@ pub(super) async fn begin(edge: &Edge, call: Begin) -> Result<auth::BeginLoginRe
     let option = OptionId::try_from(body.option.clone()).map_err(|_| unknown())?;
     let address = call.client_address(&body.client_address)?;
     let password = factor::parse_password(&body.password, Field::Other("password"))?;
-    let (line, state) = edge.router().read_latest(&call).await?;
+    let own_line = edge.router().read_latest(&call).await?;
+    let is_script = matches!(call.caller, Caller::Script(_));
+    let is_person = call.is_shadow
+        && !is_script
+        && canary::on_shadow_branch(edge, &call, &body.user_id).is_none();
+    let lines = LoginLines::read(edge, own_line, is_person).await?;
+    let (line, state) = (lines.deciding.clone(), Arc::clone(&lines.state));
     let now = edge.now(&state);
     let offer = state.policy().institution().offer(option.as_str());
-    let is_canary = matches!(call.caller, Caller::Script(_));
-    let option = match is_canary {
+    let option = match is_script {
         true => LandingOption::OtpOnline,
         false => offer.ok_or_else(unknown)?.option(),
     };
     let claimed = canary::claimed_user(edge, &call, &state, &body.user_id)?;
     let method = option.method();
-    // A service-wide method switch is reported before any account check. The attempt is still
-    // proposed, so that the state machine rejects it too and audits it.
+    // If the login method is off for the whole service, say so before checking the account. An
+    // address's first few attempts are still proposed, so that the state machine audits them.
     if let Err(rejection) = migration::admit(&state, method, now)
-        && !is_canary
+        && !is_script
     {
         if edge.throttle().refused.record_individually(address) {
             audit_refused_login(edge, &call, &line, option, &claimed, (key, address)).await?;
@@ -62,35 +175,39 @@ pub(super) async fn begin(edge: &Edge, call: Begin) -> Result<auth::BeginLoginRe
         return Err(Refusal::rejected(rejection, now));
     }
     edge.throttle().charge(&call, address)?;
-    // Check the delay before hashing, so that a delayed attempt costs no hashing.
+    // Earlier failures may impose a wait. Check it before hashing, so that an early attempt is
+    // cheap.
     if let Some(until) = wait_until(&state, &claimed.subject, method, address, now) {
         edge.throttle().refused.count(address);
         return Err(Refusal::rejected(Rejection::RateLimited { until }, now));
     }
     let lane = call.lane(address, &claimed.user_id);
-    let (verdict, rehashed) =
-        factor::verify_and_rehash(edge, &lane, password, claimed.account.as_ref(), method).await?;
+    let account = claimed.account.as_ref();
+    // A login in a shadow drill does not upgrade the stored password hash.
+    let (verdict, rehashed) = if call.is_shadow {
+        let verdict = factor::verify_password(edge, &lane, password, account, method).await?;
+        (verdict, None)
+    } else {
+        let (verdict, rehashed) =
+            factor::verify_and_rehash(edge, &lane, password, account, method).await?;
+        (verdict, Some(rehashed))
+    };
     let login = LoginId(edge.derive_bytes("login id", &key));
     let nonce = edge.derive_bytes("login nonce", &key);
-    // Generated and encrypted for every user id, but stored only if a code is to be mailed.
-    let code = Code::random(edge.entropy());
-    let associated = AssociatedData::login_code(&claimed.binding_id(), login);
-    let encrypted = factor::encrypt(edge, code.as_bytes(), &associated)?;
-    let command = Command::Begin {
+    let step = |code: Sealed| Command::Begin {
         login,
         subject: claimed.subject.clone(),
         option,
         address,
         verdict,
-        code: Some(encrypted.clone()),
+        code: Some(code),
         nonce,
     };
-    let command = domain::Command::Login(command);
-    let applied = edge.propose(&call, &line, Some(key), command).await?;
-    let Answer::LoginOpened { ends_at, send_code } = applied.answer else {
-        return Err(edge::unexpected(&applied.answer));
-    };
-    if let Some(account) = &claimed.account {
+    let binding_id = claimed.binding_id();
+    let ends_at = lines
+        .propose_with_code(edge, (&call, key), (login, &binding_id), step)
+        .await?;
+    if let (Some(account), Some(rehashed)) = (account, rehashed) {
         let verified = VerifiedPassword {
             account: account.id.clone(),
             method,
@@ -98,13 +215,9 @@ pub(super) async fn begin(edge: &Edge, call: Begin) -> Result<auth::BeginLoginRe
         };
         rehash::spawn(edge, &line, call.caller.actor(), verified, rehashed);
     }
-    let after = line.state();
-    if send_code {
-        mail_code(edge, &after, login, &encrypted, code, applied.at);
-    }
-    // The nonce derives from the request key, so a retry gets the same challenge.
+    // The nonce is derived from the idempotency key, so a retry gets the same challenge.
     let challenge = Challenge {
-        line: line.reference(),
+        line: lines.issuing().reference(),
         portal: option.portal(),
         option: option.id().to_owned(),
         user_id: claimed.user_id,
@@ -123,7 +236,7 @@ pub(super) async fn begin(edge: &Edge, call: Begin) -> Result<auth::BeginLoginRe
 async fn audit_refused_login(
     edge: &Edge,
     call: &Begin,
-    line: &consensus::Line,
+    line: &Line,
     option: LandingOption,
     claimed: &ClaimedUser,
     (key, address): (Key, Option<IpAddr>),
@@ -139,35 +252,10 @@ async fn audit_refused_login(
     };
     let command = domain::Command::Login(command);
     match edge.propose(call, line, Some(key), command).await {
-        // `Ok` means that the method was just enabled again, and a wrong password is counted. The
-        // person still gets the method error, and retries.
+        // `Ok` means that the login method has just been switched on again, so the attempt counted
+        // as a wrong password. The person is still told that the method is off, and can retry.
         Ok(_) | Err(Refusal::Rejected { .. }) => Ok(()),
         Err(refusal) => Err(refusal),
-    }
-}
-
-/// Mails the code only if the login holds it. On a retry, the login holds the first call's code,
-/// which was already sent.
-fn mail_code(
-    edge: &Edge,
-    state: &State,
-    id: LoginId,
-    encrypted: &Sealed,
-    code: Code,
-    entry: domain::LogId,
-) {
-    let now = edge.now(state);
-    let Some(login) = state.login(&id, now) else {
-        return;
-    };
-    let email = login
-        .subject
-        .account()
-        .and_then(|id| state.account(id))
-        .and_then(|account| account.email.as_ref());
-    if let (Some(email), true) = (email, login.code.as_ref() == Some(encrypted)) {
-        let letter = Letter::LoginCode(code, login.code_ends);
-        edge.mail(email, letter, state, entry);
     }
 }
 
@@ -189,21 +277,15 @@ pub(super) async fn resend(edge: &Edge, call: Resend) -> Result<auth::ResendCode
     let binding_id = found
         .and_then(|login| login.subject.account().cloned())
         .unwrap_or_else(|| factor::binding_id(None));
-    let code = Code::random(edge.entropy());
-    let associated = AssociatedData::login_code(&binding_id, login);
-    let encrypted = factor::encrypt(edge, code.as_bytes(), &associated)?;
-    let command = Command::Resend {
+    let is_person = found.is_some_and(|login| needs_main_line(&call, login));
+    let lines = LoginLines::read(edge, (line, state), is_person).await?;
+    let step = |code: Sealed| Command::Resend {
         login,
-        code: Some(encrypted.clone()),
+        code: Some(code),
     };
-    let command = domain::Command::Login(command);
-    let applied = edge.propose(&call, &line, Some(key), command).await?;
-    let Answer::LoginOpened { ends_at, send_code } = applied.answer else {
-        return Err(edge::unexpected(&applied.answer));
-    };
-    if send_code {
-        mail_code(edge, &line.state(), login, &encrypted, code, applied.at);
-    }
+    let ends_at = lines
+        .propose_with_code(edge, (&call, key), (login, &binding_id), step)
+        .await?;
     Ok(auth::ResendCodeResponse {
         expire_time: Some(convert::time(ends_at)),
     })
@@ -225,11 +307,18 @@ pub(super) async fn verify(
     let now = edge.now(&state);
     let parsed_id = read_login_id(&call.body.login_id);
     let login = login_in_progress(&state, parsed_id.as_ref().ok(), &call.caller, now);
-    edge.throttle()
-        .charge_step(&call, address, login.map(|login| login.id.0))?;
+    let throttle = edge.throttle();
+    match login.filter(|login| login.option.method() == Method::Otp) {
+        Some(login) => throttle.charge_code(&call, address, login.id.0, &state)?,
+        None => throttle.charge_step(&call, address, login.map(|login| login.id.0))?,
+    }
     let id = parsed_id?;
-    // Propose even if the login is not found, so that a retry gets the first call's result.
+    // Propose even if the login is not found. An earlier attempt may have completed it, and a retry
+    // must get that attempt's result.
     let proof = match login {
+        Some(login) if needs_main_line(&call, login) => {
+            Box::pin(verify_on_main_line(edge, &call, key, &line, &state, login)).await?
+        }
         Some(login) => prove(edge, &state, login, call.body.factor.as_ref(), &line, now)?,
         None => Proof::None,
     };
@@ -256,8 +345,56 @@ pub(super) async fn verify(
     Ok(issued_token(edge, &line.state(), &token, &issued, scopes))
 }
 
-/// Returns the login if it is in progress and the caller started it. The attempt limit that ends a
-/// login is the same for all user ids.
+/// Verifies the second factor of a shadow drill's login on the main line, which marks the code as
+/// used or counts the failure. Returns the result to propose on the branch. It is a success only if
+/// the main line accepted the factor and allows the login.
+async fn verify_on_main_line(
+    edge: &Edge,
+    call: &Verify,
+    key: Key,
+    branch: &Line,
+    branch_state: &State,
+    on_branch: &Login,
+) -> Result<Proof, Refusal> {
+    let submitted = call.body.factor.as_ref();
+    let (main, state) = edge.router().read_main().await?;
+    let now = edge.now(&state);
+    let login = login_in_progress(&state, Some(&on_branch.id), &call.caller, now);
+    // A card signs the branch's challenge, with the branch's expiry time.
+    let login = login.map(|login| Login {
+        ends_at: on_branch.ends_at,
+        ..login.clone()
+    });
+    let proof = match &login {
+        Some(login) => prove(edge, &state, login, submitted, branch, now)?,
+        None => Proof::None,
+    };
+    let command = domain::Command::Login(Command::Verify {
+        login: on_branch.id,
+        proof: proof.clone(),
+        codes: login.as_ref().map_or(0, |login| login.codes),
+        // The command requires a token, but the main line issues none in a drill. Pass a random
+        // one.
+        token: Token::random(edge.entropy()).digest(),
+    });
+    let applied = edge.propose(call, &main, Some(key), command).await;
+    let accepted = applied.map_err(hide_unknown_login)?.answer == Answer::Nothing;
+    let Some(account) = on_branch.subject.account().filter(|_| accepted) else {
+        return Ok(Proof::None);
+    };
+    let veto = MainLineVeto::read(edge, call).await?;
+    if !veto.allows(branch_state, (account, on_branch.option.method()), now) {
+        return Ok(Proof::None);
+    }
+    match login {
+        Some(_) => Ok(proof),
+        // This is a retry, and the first attempt completed the main line's login.
+        None => prove(edge, branch_state, on_branch, submitted, branch, now),
+    }
+}
+
+/// Returns the login if it is in progress and the caller started it. This does not reveal whether
+/// the account exists, because every user id's login ends after the same number of attempts.
 fn login_in_progress<'a>(
     state: &'a State,
     id: Option<&LoginId>,
@@ -268,7 +405,7 @@ fn login_in_progress<'a>(
         .filter(|login| belongs_to_caller(&login.front_end, caller))
 }
 
-/// Whether the caller owns a login or procedure that was started through `front_end`.
+/// Whether the caller may continue a login or initiation that was started through `front_end`.
 pub(super) fn belongs_to_caller(front_end: &FrontEndId, caller: &Caller) -> bool {
     match caller {
         Caller::FrontEnd(id, _) => front_end == id,
@@ -290,7 +427,7 @@ fn prove(
     state: &State,
     login: &Login,
     submitted: Option<&Factor>,
-    line: &consensus::Line,
+    line: &Line,
     now: UnixMs,
 ) -> Result<Proof, Refusal> {
     let card = match submitted {

@@ -1,4 +1,4 @@
-//! `AuthService`: the method table, the landing page, and a person's own tokens.
+//! `AuthService`: maps its RPCs to handlers, and serves the landing page and a person's own tokens.
 
 mod canary;
 pub(crate) mod change;
@@ -6,13 +6,13 @@ pub(crate) mod initiation;
 pub(crate) mod login;
 pub(crate) mod rehash;
 
+use consensus::replication::line::Error as LineError;
 use credential::secret::PASSWORD_LENGTH_MAX;
 use domain::auth::factor::Method;
 use domain::auth::institution::Offer;
 use domain::auth::migration;
 use domain::auth::revocation;
 use domain::auth::token::{Command, LogoutScope, Token};
-use domain::schedule::calendar::Session;
 use domain::{Answer, LineId, State};
 use proto::auth::v1 as auth;
 use proto::auth::v1::auth_service_server::AuthService;
@@ -20,7 +20,9 @@ use proto::auth::v1::auth_service_server::AuthService;
 use super::{paging, service};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
+use crate::edge::monitor::service::Service;
 use crate::edge::request::RpcCall;
+use crate::edge::veto::MainLineVeto;
 use crate::edge::{self, Edge};
 
 const PAGE_DEFAULT: usize = 50;
@@ -94,7 +96,7 @@ fn institution(state: &State) -> auth::Institution {
     }
 }
 
-/// A text in both languages (R12).
+/// Builds a text in English and Traditional Chinese (R12).
 pub(super) fn text(en: &str, zh_hant: &str) -> auth::Text {
     auth::Text {
         en: en.to_owned(),
@@ -108,9 +110,28 @@ async fn landing_options(
     call: RpcCall<auth::ListLandingOptionsRequest>,
 ) -> Result<auth::ListLandingOptionsResponse, Refusal> {
     let portal = convert::read_portal(call.body.portal)?;
-    let state = edge.router().serving_line().state();
+    let line = match call.is_shadow {
+        true => edge.router().shadow_line(&call)?,
+        false => edge.router().serving_line(),
+    };
+    // If a promotion has made this node's main line obsolete, its landing page would be out of
+    // date.
+    if edge.router().superseded().is_some() {
+        return Err(edge.router().line_error(&line, LineError::Stopped));
+    }
+    let state = line.state();
     let now = edge.now(&state);
-    // Hide methods that are off for the whole service. Per-account switches must not be revealed.
+    let service = match call.is_shadow {
+        true => {
+            let plan = state.open_session(now).ok();
+            plan.map_or(Service::Closed(None), |plan| {
+                Service::Served(plan.session.clone())
+            })
+        }
+        false => Service::current(edge),
+    };
+    // Hide the login methods that are off for the whole service. Ignore per-account settings, which
+    // this public page must not reveal.
     let anchors = edge.parts().anchors.get();
     let mut anchors = anchors.issuers().iter();
     let cards = anchors.any(|anchor| revocation::admit(&state, &anchor.id, now).is_ok());
@@ -138,7 +159,7 @@ async fn landing_options(
     let support = edge.support();
     Ok(auth::ListLandingOptionsResponse {
         options,
-        session: session_window(edge),
+        session: session_window(&state, &service),
         password_rules: Some(auth::PasswordRules {
             length_min: u32::try_from(min).unwrap_or_default(),
             length_max: u32::try_from(max).unwrap_or_default(),
@@ -159,27 +180,9 @@ async fn landing_options(
     })
 }
 
-/// The open or next session, from the serving line's state.
-fn session_window(edge: &Edge) -> Option<auth::SessionWindow> {
-    let line = edge.router().serving_line();
-    let state = line.state();
-    let now = edge.now(&state);
-    let primary = &state.primary()?.name;
-    let branch_plan = state.header().fence.as_ref().and_then(|id| state.plan(id));
-    let open = state
-        .open_session(now)
-        .ok()
-        .or(branch_plan.filter(|plan| plan.session.holds(now)))
-        .map(|plan| plan.session.clone());
-    let is_open = open.is_some();
-    let session = match open {
-        // A switchover may have moved the line to the other centre since the session opened.
-        Some(open) => Session {
-            centre: state.serving_centre()?.clone(),
-            ..open
-        },
-        None => state.calendar().next_session(now, primary)?,
-    };
+/// The session that is open, interrupted or next.
+fn session_window(state: &State, service: &Service) -> Option<auth::SessionWindow> {
+    let (session, primary) = (service.session()?, &state.primary()?.name);
     let carry = if session.centre == *primary {
         LineId::Main.carry()
     } else {
@@ -191,7 +194,8 @@ fn session_window(edge: &Edge) -> Option<auth::SessionWindow> {
         centre: session.centre.to_string(),
         open_time: Some(convert::time(session.opens)),
         close_time: Some(convert::time(session.closes)),
-        open: is_open,
+        open: service.served().is_some(),
+        interrupted: matches!(service, Service::Changing(_) | Service::Down(..)),
         carry_forward: convert::carry(carry).into(),
         notice: Some(text(en, zh_hant)),
     })
@@ -236,6 +240,10 @@ async fn own_tokens(
     let (_, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
     let current = call.live_token(&state, now)?;
+    let veto = MainLineVeto::read(edge, &call).await?;
+    if !veto.allows(&state, (&current.account, current.method()), now) {
+        return Err(Refusal::TokenExpired);
+    }
     let after = match call.body.page_token.as_str() {
         "" => None,
         text => Some(convert::read_digest(text, "page_token")?),

@@ -1,8 +1,10 @@
 //! `CalendarService`: reads, validates and sets the timetable and holidays.
 
+use domain::apply::rules;
 use domain::schedule::calendar::{
-    self, Calendar, SessionChange, SessionsToMove, Severity, Timetable, Zone,
+    self, Calendar, Purpose, SessionChange, SessionsToMove, Severity, Timetable, Zone,
 };
+use domain::schedule::session::resume;
 use domain::{State, UnixMs};
 use proto::operator::v1 as operator;
 use proto::operator::v1::calendar_service_server::CalendarService;
@@ -102,7 +104,8 @@ async fn get(
 /// Parses a timetable, and combines it with the current holidays.
 fn read(state: &State, text: &str) -> Result<Calendar, Vec<calendar::Problem>> {
     let timetable = Timetable::parse(text)?;
-    // A missing `zone` key must not move a cluster to the default zone.
+    // Require the `zone` key if the cluster is not in the default time zone. Otherwise omitting the
+    // key would silently change the zone.
     let zone = state.calendar().zone.name();
     if timetable.zone.is_none() && zone != Zone::default().name() {
         return Err(vec![calendar::Problem {
@@ -167,7 +170,16 @@ fn moved(
             .ok_or(Refusal::rejected(domain::Rejection::NoSuchCentre, now))
     };
     let (from, to) = (named(&centre_move.from)?, named(&centre_move.to)?);
-    let (mut moved, _) = calendar.moved(&from, &to, now, SessionsToMove::All);
+    // After a switchover or promotion, business sessions already follow the new primary. So a move
+    // away from that centre takes only the drills and tests.
+    let is_from_new_primary = state
+        .centres()
+        .is_some_and(|centres| centres.timetable_of.is_some() && centres.primary.name == from);
+    let which = match is_from_new_primary {
+        true => SessionsToMove::Tests,
+        false => SessionsToMove::All,
+    };
+    let (mut moved, _) = calendar.moved(&from, &to, now, which);
     // A session that is open at the primary stays there until it closes.
     let (open, primary) = (state.header().current.as_ref(), state.primary());
     for session in &mut moved.timetable {
@@ -176,6 +188,29 @@ fn moved(
         }
     }
     Ok(moved)
+}
+
+/// Whether a drill or test is still scheduled at the primary after a partial change to the
+/// calendar. If so, the warning that the centres have changed roles is kept. Submitting a whole
+/// timetable always clears that warning.
+fn leaves_roles_undecided(
+    state: &State,
+    request: &operator::SetTimetableRequest,
+    new: &Calendar,
+    now: UnixMs,
+) -> bool {
+    let has_test_at_primary = |calendar: &Calendar| {
+        calendar.timetable.iter().any(|session| {
+            session.purpose != Purpose::Business
+                && session.closes > now
+                && state.plan(&session.id).is_none()
+                && state.primary().is_some_and(|at| at.name == session.centre)
+        })
+    };
+    state.has_rules(rules::V5)
+        && request.timetable_toml.is_empty()
+        && has_test_at_primary(state.calendar())
+        && has_test_at_primary(new)
 }
 
 async fn set(
@@ -196,6 +231,7 @@ async fn set(
     let calendar = moved(&state, calendar, call.body.centre_move.as_ref(), now)?;
     let command = domain::Command::SetCalendar(Box::new(Calendar {
         reopen: call.body.reopen,
+        roles_undecided: leaves_roles_undecided(&state, &call.body, &calendar, now),
         ..calendar.clone()
     }));
     let write_mode = WriteMode::from_flag(call.body.dry_run);
@@ -226,10 +262,15 @@ async fn lint(
         changes_found = changes(edge, calendar, &state, now);
         refusals = domain::schedule::calendar::calendar_refusals(&state, calendar, now);
     }
+    // The secondary may have opened the session without the primary. The main line learns that only
+    // later, so ask this node too.
+    let is_opened = resume::unopened(&state, now)
+        .is_some_and(|due| edge.node().unplanned().is_ordered(&due.id));
     let mut findings: Vec<operator::Finding> = match calendar {
         Err(problems) => problems.iter().map(error_finding).collect(),
         Ok(calendar) => domain::schedule::calendar::lint_for_cluster(&state, &calendar, now)
             .into_iter()
+            .filter(|finding| !(is_opened && finding.code == "SESSION_NOT_OPENED"))
             .map(|finding| operator::Finding {
                 verdict: match finding.severity {
                     Severity::Warning => operator::Verdict::Warning,

@@ -13,7 +13,8 @@ use crate::edge::request::{REASON_BYTES_MAX, RpcCall, check_display_text};
 use crate::edge::{Edge, WriteMode};
 use crate::rpc::service;
 
-/// The page size and page limit for searching the audit trail for the start of the wrong time.
+/// The page size and page limit for searching the audit trail for the first record dated in the
+/// future.
 const PAGE_ROWS: usize = 1_000;
 const PAGES_MAX: usize = 200;
 
@@ -34,8 +35,8 @@ async fn clock(
     })
 }
 
-/// Advances the simulated clock on the main line, whose offset all nodes follow. Advances the local
-/// branch too, which would otherwise reject the jump.
+/// Advances the simulated clock on the main line, from which all nodes take their clock offset.
+/// Also advances the branch on this node, which would otherwise reject the jump in time.
 async fn advance(
     edge: &Edge,
     call: RpcCall<operator::AdvanceClockRequest>,
@@ -61,7 +62,7 @@ async fn advance(
     if to < edge.node().time() {
         return Err(malformed());
     }
-    if let Some(branch) = edge.node().branch()
+    if let Some(branch) = edge.router().pausing_branch()
         && !branch.state().header().ended
     {
         edge.propose(&call, &branch, None, command()).await?;
@@ -82,7 +83,9 @@ async fn repair(
         return Err(Refusal::malformed(Field::Other("reason"), &should_be));
     }
     // Repair the branch first: it serves the logins, and the primary centre may be switched off.
-    let lines = edge.node().branch().into_iter().chain([edge.node().main()]);
+    // Skip a shadow drill's branch, because repairing the main line cancels that drill.
+    let branch = edge.router().pausing_branch();
+    let lines = branch.into_iter().chain([edge.node().main()]);
     let mut repairs = Vec::new();
     for line in lines {
         repairs.extend(repair_line(edge, &call, &line).await?);
@@ -95,7 +98,8 @@ async fn repair_line(
     call: &RpcCall<operator::RepairClockRequest>,
     line: &Line,
 ) -> Result<Option<operator::ClockRepair>, Refusal> {
-    // A node whose own clock is behind must not set the line back.
+    // Refuse if this node's own clock is wrong. A slow clock would set the line's clock too far
+    // back.
     if !line.clock_is_ok() {
         return Err(Refusal::Line(consensus::replication::line::Error::ClockOff));
     }

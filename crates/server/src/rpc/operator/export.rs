@@ -81,7 +81,8 @@ pub(crate) fn sweep(data: &Path) -> std::io::Result<()> {
     remove(data, PREFIX)
 }
 
-/// Removes the files whose names start with `prefix`. An unfinished export's name has a suffix.
+/// Removes the files whose names start with `prefix`. Matching by prefix also finds an unfinished
+/// export, whose name has an extra suffix.
 fn remove(data: &Path, prefix: &str) -> std::io::Result<()> {
     for entry in std::fs::read_dir(data)? {
         let entry = entry?;
@@ -197,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn sweep_removes_only_leftover_export_files() {
+    fn cleanup_of_leftover_export_files_leaves_other_files_alone() {
         let folder = tempfile::tempdir().unwrap();
         for name in ["export-1", "export-2.unfinished", "keys.json"] {
             std::fs::write(folder.path().join(name), "x").unwrap();

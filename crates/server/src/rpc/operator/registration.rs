@@ -44,12 +44,13 @@ async fn register<B>(
     call: &RpcCall<B>,
     approval_request: ApprovalRequest<'_>,
     [key, reason]: [&str; 2],
-    (holder, portals): (CallerId, Vec<Portal>),
+    (holder, portals, drill): (CallerId, Vec<Portal>, bool),
 ) -> Result<(u32, u32), Refusal> {
     let registering = RegistrationTerms {
         holder,
         key: KeyPin(convert::read_digest(key, "key")?.0),
         portals,
+        drill,
     };
     let reason = call.reason(reason)?;
     let command = domain::Command::Registration(Command::Register {
@@ -72,7 +73,7 @@ async fn register_operator(
     call: RpcCall<operator::RegisterOperatorRequest>,
 ) -> Result<operator::RegisterOperatorResponse, Refusal> {
     let id: OperatorId = read_id(&call.body.operator, "operator")?;
-    let who = (CallerId::Operator(id), Vec::new());
+    let who = (CallerId::Operator(id), Vec::new(), false);
     let approval_request = approval_request!(edge, call)?;
     let fields = [&*call.body.key, &call.body.reason];
     let (approval_count, needed_count) =
@@ -94,7 +95,7 @@ async fn register_front_end(
         .collect::<Result<_, Refusal>>()?;
     portals.sort_unstable();
     portals.dedup();
-    let who = (CallerId::FrontEnd(id), portals);
+    let who = (CallerId::FrontEnd(id), portals, call.body.drill);
     let approval_request = approval_request!(edge, call)?;
     let fields = [&*call.body.key, &call.body.reason];
     let (approval_count, needed_count) =
@@ -110,7 +111,7 @@ async fn register_back_end(
     call: RpcCall<operator::RegisterBackEndRequest>,
 ) -> Result<operator::RegisterBackEndResponse, Refusal> {
     let id: BackEndId = read_id(&call.body.back_end, "back_end")?;
-    let who = (CallerId::BackEnd(id), Vec::new());
+    let who = (CallerId::BackEnd(id), Vec::new(), call.body.drill);
     let approval_request = approval_request!(edge, call)?;
     let fields = [&*call.body.key, &call.body.reason];
     let (approval_count, needed_count) =
@@ -126,7 +127,7 @@ async fn register_script(
     call: RpcCall<operator::RegisterScriptRequest>,
 ) -> Result<operator::RegisterScriptResponse, Refusal> {
     let id: ScriptId = read_id(&call.body.script, "script")?;
-    let who = (CallerId::Script(id), Vec::new());
+    let who = (CallerId::Script(id), Vec::new(), false);
     let approval_request = approval_request!(edge, call)?;
     let fields = [&*call.body.key, &call.body.reason];
     let (approval_count, needed_count) =
@@ -167,7 +168,7 @@ async fn retire(
     })
 }
 
-/// Approves the deletion of a retired caller, whose id can then never be reused.
+/// Approves the deletion of a retired caller. A deleted caller's id can never be used again.
 async fn delete(
     edge: &Edge,
     call: RpcCall<operator::DeleteCallerRequest>,
@@ -229,6 +230,7 @@ fn to_message(registration: &Registration) -> operator::Registration {
         caller: registration.holder.to_string(),
         key: registration.key.to_string(),
         portals: portals(&registration.portals),
+        drill: registration.drill,
         register_time: Some(convert::time(registration.since)),
         approvers: names(&registration.approvals),
         retire_time: retired.map(|retired| convert::time(retired.at)),
@@ -257,6 +259,7 @@ fn waiting(edge: &Edge, state: &State, wanted: &RegistrationFilter) -> Vec<opera
                     caller: requested.holder.to_string(),
                     key: requested.key.to_string(),
                     portals: portals(&requested.portals),
+                    drill: requested.drill,
                     approvers: names(&pending.by),
                     ..operator::Registration::default()
                 })

@@ -1,11 +1,12 @@
-//! `ScriptService`: grants that let a script run session operations.
+//! `ScriptService`: manages grants. A grant is a permission, approved by operators, for a script to
+//! run operations such as opening a session.
 
 use std::collections::BTreeSet;
 
 use domain::access::approval::Act;
-use domain::access::script::{Command, Grant, ScriptOperation, Terms};
-use domain::primitives::id::{ScriptId, SessionId};
-use domain::{State, UnixMs};
+use domain::access::script::{Command, Grant, STANDING, ScriptOperation, Terms};
+use domain::primitives::id::{ParticipantId, ScriptId, SessionId};
+use domain::{Digest, State, UnixMs};
 use proto::operator::v1 as operator;
 use proto::operator::v1::script_service_server::ScriptService;
 
@@ -38,9 +39,10 @@ fn read_terms(terms: Option<&operator::GrantTerms>) -> Result<Terms, Refusal> {
             Ok(operator::ScriptAct::OpenUnplanned) => Ok(ScriptOperation::OpenUnplanned),
             Ok(operator::ScriptAct::SwitchOver) => Ok(ScriptOperation::SwitchOver),
             Ok(operator::ScriptAct::Canary) => Ok(ScriptOperation::Canary),
+            Ok(operator::ScriptAct::Shadow) => Ok(ScriptOperation::Shadow),
             Ok(operator::ScriptAct::Unspecified) | Err(_) => {
-                let should_be =
-                    "SCRIPT_ACT_OPEN, _CLOSE, _ROLL_OVER, _OPEN_UNPLANNED, _SWITCH_OVER or _CANARY";
+                let should_be = "SCRIPT_ACT_OPEN, _CLOSE, _ROLL_OVER, _OPEN_UNPLANNED, \
+                                 _SWITCH_OVER, _CANARY or _SHADOW";
                 Err(malformed("acts", should_be))
             }
         });
@@ -48,16 +50,28 @@ fn read_terms(terms: Option<&operator::GrantTerms>) -> Result<Terms, Refusal> {
         at.and_then(convert::read_time)
             .ok_or_else(|| malformed(field, "a time"))
     };
+    let participants = terms.participants.iter().map(|id| {
+        ParticipantId::parse(id).map_err(|error| malformed("participants", &error.to_string()))
+    });
+    let is_standing = terms.session.is_empty() && terms.plan_digest.is_empty();
     Ok(Terms {
         script: ScriptId::parse(&terms.script)
             .map_err(|error| malformed("script", &error.to_string()))?,
-        session: SessionId::parse(&terms.session)
-            .map_err(|error| malformed("session", &error.to_string()))?,
-        plan: convert::read_digest(&terms.plan_digest, "plan_digest")?,
+        session: SessionId::parse(if is_standing {
+            STANDING
+        } else {
+            &terms.session
+        })
+        .map_err(|error| malformed("session", &error.to_string()))?,
+        plan: match is_standing {
+            true => Digest::ZERO,
+            false => convert::read_digest(&terms.plan_digest, "plan_digest")?,
+        },
         deeds: deeds.collect::<Result<BTreeSet<ScriptOperation>, Refusal>>()?,
         from: time(terms.start_time.as_ref(), "start_time")?,
         until: time(terms.end_time.as_ref(), "end_time")?,
         runs: terms.run_count,
+        participants: participants.collect::<Result<BTreeSet<ParticipantId>, Refusal>>()?,
     })
 }
 
@@ -104,15 +118,18 @@ fn terms(terms: &Terms) -> operator::GrantTerms {
         ScriptOperation::OpenUnplanned => operator::ScriptAct::OpenUnplanned,
         ScriptOperation::SwitchOver => operator::ScriptAct::SwitchOver,
         ScriptOperation::Canary => operator::ScriptAct::Canary,
+        ScriptOperation::Shadow => operator::ScriptAct::Shadow,
     });
+    let of_session = (!terms.is_standing()).then_some(terms);
     operator::GrantTerms {
         script: terms.script.to_string(),
-        session: terms.session.to_string(),
-        plan_digest: terms.plan.to_string(),
+        session: convert::text_or_empty(of_session.map(|terms| &terms.session)),
+        plan_digest: convert::text_or_empty(of_session.map(|terms| terms.plan)),
         acts: acts.map(Into::into).collect(),
         start_time: Some(convert::time(terms.from)),
         end_time: Some(convert::time(terms.until)),
         run_count: terms.runs,
+        participants: terms.participants.iter().map(ToString::to_string).collect(),
     }
 }
 

@@ -1,8 +1,9 @@
 //! Streams token revocations to back ends and operators.
 //!
-//! A client accepts a token until it is notified, so a silent stream is unsafe. The stream sends a
-//! heartbeat every second, and fails once the leader's last confirmation is over a second old
-//! (S32). Any node can resume it from its position.
+//! A client keeps accepting a token until it is told of the revocation, so a stream that silently
+//! stalls is unsafe. The stream therefore sends a heartbeat every second. It fails if the leader
+//! has not confirmed this node's state for over a second (S32). A client can resume from its last
+//! position at any node.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -12,7 +13,7 @@ use consensus::Line;
 use consensus::replication::line;
 use domain::auth::token::{Ending, TokenId};
 use domain::primitives::id::ParticipantId;
-use domain::{LineRef, State};
+use domain::{LineId, LineRef, State};
 use futures::{Stream, StreamExt, stream};
 use tokio::time::Instant;
 
@@ -22,12 +23,13 @@ use crate::edge::Edge;
 use crate::edge::read_log;
 use crate::edge::request::RpcCall;
 
-/// The poll interval while no entry is applied. A branch may start or end in that time.
+/// How often to poll when no log entry wakes the watch. A branch can start or end without one.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Maximum age of the state behind a watch or a local introspection (accounts.md, "Login", 5).
+/// Maximum age of the state that a revocation stream or a local token check may use. See step 5 of
+/// "Login" in docs/accounts.md.
 pub(super) const AGE_MAX: Duration = Duration::from_secs(1);
-/// The interval between the starts of two leader confirmations, unless one takes longer. All
-/// watches on a node share the confirmation rounds.
+/// How often a watch asks the leader to confirm that this node's state is current. A slow
+/// confirmation delays the next one. All watches on a node share these requests.
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(250);
 /// The heartbeat interval while no token ends.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
@@ -39,15 +41,16 @@ pub(in crate::rpc) enum EndedTokens {
     One(TokenId),
     /// All tokens issued so far to one participant's accounts.
     Participant(ParticipantId),
-    /// All tokens. New tokens belong to this line.
+    /// All tokens. Tokens issued from now on belong to the given line.
     All(LineRef),
 }
 
-/// A stream position, and the revocation just before it. `None` is a heartbeat.
+/// A stream position, and the revocation that led to it. An event without a revocation is a
+/// heartbeat.
 pub(in crate::rpc) type WatchEvent = (String, Option<EndedTokens>);
 
-/// A watch's position: the line, the generation of its short-lived state (such as tokens), and the
-/// number of revocations so far.
+/// A position in the revocation stream: the line, its generation, and the number of revocations so
+/// far. The generation increases whenever the line ends all tokens at once.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Position {
     line: String,
@@ -59,14 +62,32 @@ impl Position {
     fn new(line: &Line, state: &State) -> Self {
         let reference = line.reference();
         Self {
-            line: format!(
-                "{}@{}",
-                convert::line_name(&reference.line),
-                reference.epoch
-            ),
+            line: Self::line_name(&reference.line, reference.epoch),
             generation: state.header().generation,
             ended: state.tokens().ended(),
         }
+    }
+
+    fn line_name(line: &LineId, epoch: u64) -> String {
+        format!("{}@{epoch}", convert::line_name(line))
+    }
+
+    /// Returns how many revocations to skip when a watch at this position catches up to `to`, the
+    /// position of `state`. `None` if `state` cannot list all the tokens that ended in between.
+    fn continues_after(&self, to: &Self, state: &State) -> Option<u64> {
+        if self.generation != to.generation {
+            return None;
+        }
+        if self.line == to.line {
+            return (self.ended <= to.ended).then_some(self.ended);
+        }
+        let kept = state.header().kept_tokens?;
+        let was_kept = state.header().line == LineId::Main
+            && self.line == Self::line_name(&LineId::Main, kept.epoch)
+            && self.generation == kept.generation;
+        // The old primary may have streamed revocations that the promotion lost. The new main line
+        // reuses their numbers, so continue no later than the count at the promotion.
+        was_kept.then_some(self.ended.min(kept.ended))
     }
 
     fn text(&self) -> String {
@@ -91,10 +112,11 @@ struct FreshnessCheck {
     line: String,
     /// Whether any confirmation has succeeded yet.
     confirmed: bool,
-    /// The local state includes every entry committed before this time. Until the first
-    /// confirmation, it is the time at which the check began.
+    /// The local state includes every entry committed before this time. Until the leader's first
+    /// confirmation, this holds the time at which the check began.
     since: Instant,
-    /// The pending confirmation. It resolves to the time at which it was requested.
+    /// The pending request for the leader's confirmation. It resolves to the time at which it was
+    /// sent.
     confirmation: Pin<Box<dyn Future<Output = Result<Instant, line::Error>> + Send>>,
 }
 
@@ -184,7 +206,8 @@ impl RevocationWatch {
             if now.line != self.fresh.line {
                 self.fresh = FreshnessCheck::new(&line, &now);
             }
-            // Before the first confirmation, this node may lag the node that issued the position.
+            // Send nothing until the leader has confirmed this node's state. It may be behind the
+            // node that gave the client its position.
             if now != self.position && self.fresh.confirmed {
                 return Ok(self.advance(&line, &state, now));
             }
@@ -234,16 +257,15 @@ fn events(
     from: &Position,
     to: &Position,
 ) -> Vec<(String, EndedTokens)> {
-    let same = from.line == to.line && from.generation == to.generation;
-    let ended = state
-        .tokens()
-        .endings_from(from.ended)
-        .filter(|_| same && from.ended <= to.ended);
-    let Some((ended, _)) = ended else {
+    let ended = from.continues_after(to, state).and_then(|after| {
+        let (ended, _) = state.tokens().endings_from(after)?;
+        Some((after, ended))
+    });
+    let Some((after, ended)) = ended else {
         return vec![(to.text(), EndedTokens::All(line.reference()))];
     };
     // Number each revocation, to give it its own position.
-    let ended: BTreeMap<u64, Ending> = (from.ended.saturating_add(1)..).zip(ended).collect();
+    let ended: BTreeMap<u64, Ending> = (after.saturating_add(1)..).zip(ended).collect();
     ended
         .into_iter()
         .map(|(count, ending)| {

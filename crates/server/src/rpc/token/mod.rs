@@ -19,6 +19,7 @@ use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
 use crate::edge::request::RpcCall;
+use crate::edge::veto::MainLineVeto;
 
 pub(super) mod endings;
 
@@ -67,21 +68,25 @@ async fn introspections<B>(
     requests: &[wire::IntrospectTokenRequest],
     freshness: i32,
 ) -> Result<Vec<wire::Introspection>, Refusal> {
-    let local = is_local(freshness)?;
+    // A shadow drill (a drill beside production) never uses local state: each check reads the
+    // latest state of both the branch and the main line.
+    let local = is_local(freshness)? && !call.is_shadow;
     let (line, state) = match local {
         true => edge.router().read_recent(call, endings::AGE_MAX).await?,
         false => edge.router().read_latest(call).await?,
     };
+    let veto = MainLineVeto::read(edge, call).await?;
     let mut found = Vec::with_capacity(requests.len());
     for request in requests {
-        found.push(introspection(edge, call, &line, &state, request).await?);
+        found.push(introspection(edge, call, &line, &state, &veto, request).await?);
     }
     if local && found.iter().any(|one| !one.active) {
-        // A token issued just now may be missing from the recent state, so recheck in the latest.
+        // The local state may lack a token that was issued just now, so check the inactive tokens
+        // again in the latest state.
         let (line, state) = edge.router().read_latest(call).await?;
         for (one, request) in found.iter_mut().zip(requests) {
             if !one.active {
-                *one = introspection(edge, call, &line, &state, request).await?;
+                *one = introspection(edge, call, &line, &state, &veto, request).await?;
             }
         }
     }
@@ -105,11 +110,13 @@ async fn introspection<B>(
     call: &RpcCall<B>,
     line: &Line,
     state: &State,
+    veto: &MainLineVeto,
     request: &wire::IntrospectTokenRequest,
 ) -> Result<wire::Introspection, Refusal> {
     let portal = convert::required_portal(request.portal)?;
     let (scope, policy) = (&request.scope, state.policy());
-    // Where operators can remove scopes, an unknown scope must not fail the rest of the batch.
+    // An unknown scope is an error only with the preset applications. With custom ones, operators
+    // may have removed the scope, and that must not fail the rest of the batch.
     if scope.is_empty() || (policy.institution.is_none() && !policy.institution().has_scope(scope))
     {
         return Err(Refusal::malformed(
@@ -124,16 +131,25 @@ async fn introspection<B>(
     let token = token
         .and_then(|id| state.tokens().get(&id, now))
         .filter(|token| now < token.idle_until)
-        // Check the main line even on a branch, whose registrations date from its boundary.
+        // Check the front end's registration on the main line. A branch has only the registrations
+        // as they were at its boundary.
         .filter(|token| registered(edge, &token.front_end))
-        .filter(|token| token.option.portal() == portal && token.scopes(state).contains(scope));
+        .filter(|token| veto.allows(state, (&token.account, token.method()), now))
+        .filter(|token| token.option.portal() == portal)
+        .filter(|token| match call.is_shadow {
+            // A canary's token has no scopes, but the drill's portal must be able to confirm its
+            // login. So use the scopes of the login option instead.
+            true => policy.institution().scopes(token.option).contains(scope),
+            false => token.scopes(state).contains(scope),
+        });
     let Some(token) = token else {
         return Ok(wire::Introspection::default());
     };
     if request.activity && !touch(edge, call, line, state, token, now).await? {
         return Ok(wire::Introspection::default());
     }
-    // The timetable may have changed since the login, even to a session with another id.
+    // End the token with the current session. The timetable may have changed since the login, so
+    // that session may close earlier or even have another id.
     let current = state.header().current.as_ref();
     let plan = state.plan(current.unwrap_or(&token.session));
     let ends_at = plan.map_or(token.ends_at, |plan| token.ends_at.min(plan.session.closes));

@@ -13,12 +13,14 @@ const LIMIT_WANTED: u64 = 65_536;
 const LIMIT_RECOMMENDED: u64 = 4_096;
 /// The minimum number of descriptors reserved for storage, mail and outgoing connections.
 const RESERVE_MIN: u64 = 128;
-/// The other descriptors are split into shares: 14 for gRPC, and one each for health and metrics.
+/// The descriptors that are not reserved are split into this many equal shares: 14 for the gRPC
+/// listeners, and one each for the health and metrics listeners. The card listener, if there is
+/// one, gets one share in addition.
 const SHARES: u64 = 16;
 const SHARE_MIN: u64 = 4;
 const SHARE_MAX: u64 = 1_024;
 
-/// The connection caps that follow from a limit on open files.
+/// Each listener's maximum number of connections, derived from the limit on open files.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct DescriptorBudget {
     share: usize,
@@ -58,7 +60,7 @@ impl DescriptorBudget {
         }
     }
 
-    /// The cap of a gRPC listener.
+    /// Returns the maximum number of connections to a gRPC listener.
     pub(crate) fn connections(self, listener: Listener) -> usize {
         let shares = match listener {
             Listener::Front => 7,
@@ -68,7 +70,7 @@ impl DescriptorBudget {
         self.share * shares
     }
 
-    /// The cap of the health or the metrics listener.
+    /// Returns the maximum number of connections to each of the health, metrics and card listeners.
     pub(crate) fn http_connections(self) -> usize {
         self.share
     }
@@ -83,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_listeners_together_leave_the_reserve_free() {
+    fn connection_limits_of_all_listeners_together_leave_spare_file_descriptors() {
         use Listener::{Back, Front, Operator, Peer};
         for limit in [256, 1_024, 4_096, 65_536, u64::MAX] {
             let budget = DescriptorBudget::for_limit(limit);

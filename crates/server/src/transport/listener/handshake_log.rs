@@ -1,7 +1,8 @@
 //! Logs why TLS handshakes fail, with a rate limit.
 //!
-//! A client that rejects this node's certificate sends an alert, so a listener learns of faults on
-//! both sides. Every node connects to every other, so both nodes of a pair log the reason.
+//! A listener sees certificate faults on both sides, because a client that rejects this node's
+//! certificate sends a TLS alert. Every node connects to every other, so a fault between two nodes
+//! is logged on both.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -100,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reason_is_logged_once_a_minute_for_each_address_up_to_a_limit() {
+    fn tls_handshake_failure_is_logged_at_most_once_a_minute_per_address_and_reason() {
         let (log, start) = (HandshakeLog::new(Listener::Peer), Instant::now());
         let address = |last| IpAddr::from([192, 0, 2, last]);
         assert!(log.admit(address(0), "expired", start));

@@ -1,7 +1,7 @@
 //! A TCP port that is bound early in a node's start-up, but listens only once the node can serve.
 //!
-//! A listening socket queues connections. Callers would wait in that queue while the node loads its
-//! data; a refused connection sends them to the next node at once.
+//! If the socket listened earlier, callers would wait in its backlog while the node loads its data.
+//! A refused connection instead makes them try the next node at once.
 
 use std::io;
 use std::net::SocketAddr;
@@ -27,8 +27,9 @@ impl Port {
             SocketAddr::V4(_) => TcpSocket::new_v4()?,
             SocketAddr::V6(_) => TcpSocket::new_v6()?,
         };
-        // SO_REUSEADDR lets a second socket bind the port until this one listens. So it is set only if
-        // needed: the previous process's connections may still be in TIME_WAIT.
+        // Try without SO_REUSEADDR first, because it would let another socket bind the port before
+        // this one listens. It is needed only if the previous process's connections are still in
+        // TIME_WAIT.
         if socket.bind(address).is_err() {
             socket.set_reuseaddr(true)?;
             socket.bind(address)?;
@@ -44,7 +45,8 @@ impl Port {
     /// Starts to accept connections.
     pub(crate) fn listen(self) -> Result<TcpListener, Error> {
         let Self { socket, address } = self;
-        // Accepted connections inherit this option, so their TIME_WAIT cannot block a restart.
+        // Set SO_REUSEADDR now, so that accepted connections inherit it. Otherwise their TIME_WAIT
+        // state would keep a restarted node from binding the port.
         socket
             .set_reuseaddr(true)
             .and_then(|()| socket.listen(BACKLOG))
@@ -64,7 +66,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_reserved_port_is_taken_and_refuses_connections_until_it_listens() {
+    async fn reserved_port_cannot_be_bound_again_and_refuses_connections_until_it_listens() {
         let port = any_port();
         let address = port.address();
         let second = Port::reserve(address).unwrap_err();
@@ -77,7 +79,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_restart_gets_its_port_back_while_old_connections_are_in_time_wait() {
+    async fn port_can_be_bound_again_while_old_connections_are_in_time_wait() {
         let port = any_port();
         let address = port.address();
         let listener = port.listen().unwrap();

@@ -24,7 +24,7 @@ fn linearizable(operations: &[Operation]) -> bool {
 }
 
 #[test]
-fn a_read_sees_the_last_write_that_ended_before_it() {
+fn history_with_a_read_that_misses_a_completed_write_is_not_linearizable() {
     let wrote = operation(RegisterOp::Wrote(1), 1, Some(2));
     assert!(linearizable(&[
         wrote,
@@ -67,7 +67,7 @@ fn reads_cannot_observe_concurrent_writes_in_conflicting_orders() {
 }
 
 #[test]
-fn long_failing_history_shrinks_to_the_conflicting_operations() {
+fn long_non_linearizable_history_is_shrunk_to_the_conflicting_operations() {
     let mut operations: Vec<Operation> = (1..=200)
         .flat_map(|value| {
             let at = 4 * value;
@@ -87,7 +87,7 @@ fn long_failing_history_shrinks_to_the_conflicting_operations() {
 }
 
 #[test]
-fn first_read_fixes_an_unknown_initial_value() {
+fn linearizability_check_takes_an_unknown_initial_value_from_the_first_read() {
     let operations = [
         operation(RegisterOp::Read(7), 1, Some(2)),
         operation(RegisterOp::Read(7), 3, Some(4)),
@@ -158,7 +158,7 @@ fn random_history() -> Vec<Operation> {
 }
 
 #[test]
-fn search_agrees_with_brute_force_on_random_histories() {
+fn linearizability_check_agrees_with_brute_force_on_random_histories() {
     dice::seed(1);
     let mut found = [0, 0];
     for _ in 0..5_000 {

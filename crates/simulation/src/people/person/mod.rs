@@ -8,7 +8,7 @@ use credential::otp::totp;
 use credential::secret::Seed;
 use domain::UnixMs;
 use domain::auth::login::MAILS_PER_HOUR_MAX;
-use domain::directory::account::Class;
+use domain::schedule::session::{Phase, shadow};
 use futures::future::join;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::verify_factor_request::Factor;
@@ -19,37 +19,51 @@ use proto::line::v1::CarryForward;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
+use super::expect::has_served_throughout;
 use super::record::{AcceptedValue, Event, Secrets, ServingLine};
 use super::rpc::{CallResult, call_with_retry, next};
-use super::{PAUSE_MS, Persona, slots};
+use super::{PAUSE_MS, Persona, SUSPENDED, slots};
 use crate::chaos::one_of;
 use crate::client::requests;
-use crate::edge::FRONT;
+use crate::edge::{DRILL_FRONT, FRONT};
 use crate::operator::OperatorMode;
 use crate::world::Shared;
 
 mod administer;
+mod replay;
 mod set_up;
 mod tokens;
+
+use replay::{AcceptedCode, Venue};
 
 /// The timeout for a mail to arrive, and the polling interval.
 const MAIL_TIMEOUT: Duration = Duration::from_secs(2);
 const MAIL_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The odds that a code is sent to two nodes at once, and that a login uses invalid secrets.
+/// The odds (one in N) of sending a code to two nodes at once, and of using invalid credentials.
 const TWICE_ONCE_IN: u64 = 4;
 const WRONG_ONCE_IN: u64 = 8;
-/// The maximum number of mailed codes per person and hour during faults. The rest of the rate limit
-/// is kept for the final checks. They request a code on only one turn in `FINAL_MAILS_ONCE_IN`.
+/// The maximum number of mailed codes that a person requests per hour while faults are injected.
+/// The rest of the rate limit is kept for the logins after the faults. A person then requests a
+/// code on only one in `FINAL_MAILS_ONCE_IN` attempts.
 const MAILS_PER_HOUR: usize = MAILS_PER_HOUR_MAX as usize / 2;
 const FINAL_MAILS_ONCE_IN: u64 = 3;
 const HOUR_MS: u64 = 3_600_000;
 /// The number of tokens that a person remembers, including ended ones.
 const TOKENS_MAX: usize = 6;
+/// A login that finishes within this time had no timed-out attempt that could still reach a node.
+const PROMPT_MS: u64 = 1_000;
+/// The error reason for a wrong or used credential.
+const REJECTED: &str = "CREDENTIALS_REJECTED";
 
 struct Token {
     text: String,
     on: ServingLine,
     has_ended: bool,
+    /// The time at which the login began, and so a lower bound on the token's issue time.
+    requested_at: UnixMs,
+    /// Whether it is certain that the person's own calls, such as a logout, have not ended the
+    /// token.
+    is_untouched: bool,
 }
 
 struct LoginAttempt {
@@ -65,10 +79,18 @@ pub(super) struct Person {
     shared: Arc<Shared>,
     /// The node that the front end calls first.
     node: u64,
+    /// The port to call. It identifies the caller as the production front end or the drill one.
+    front: u16,
     /// The latest epoch seen in a response.
     epoch: u64,
-    /// The last TOTP step whose code may have been accepted.
+    /// The last TOTP time step whose code may have been accepted.
     used: u64,
+    /// The last TOTP time step whose code was sent. Even a refused drill login may use up its code.
+    tried: u64,
+    accepted_code: Option<AcceptedCode>,
+    /// After this time, no delayed call of this person can still change the password or end a
+    /// token.
+    settled_at_ms: u64,
     /// The number of consecutive rejections of logins that should have worked.
     refused: usize,
     faults_had_ended: bool,
@@ -90,8 +112,12 @@ impl Person {
             address: format!("192.0.2.{number}"),
             shared,
             node: 1,
+            front: FRONT,
             epoch: 0,
             used: 0,
+            tried: 0,
+            accepted_code: None,
+            settled_at_ms: 0,
             refused: 0,
             faults_had_ended: false,
             mails: Vec::new(),
@@ -123,7 +149,7 @@ impl Person {
         F: Fn(Channel, Request<M>) -> Fut,
         Fut: Future<Output = Result<Response<T>, Status>>,
     {
-        call_with_retry(&self.shared, (self.node, FRONT), (message, None), call).await
+        call_with_retry(&self.shared, (self.node, self.front), (message, None), call).await
     }
 
     async fn send_with_token<M, T, F, Fut>(
@@ -138,11 +164,12 @@ impl Person {
         Fut: Future<Output = Result<Response<T>, Status>>,
     {
         let payload = (message, Some(token));
-        call_with_retry(&self.shared, (self.node, FRONT), payload, call).await
+        call_with_retry(&self.shared, (self.node, self.front), payload, call).await
     }
 
     /// Sends a request that consumes single-use values, and records each success. Sometimes sends
-    /// it to two nodes at once, under different request ids, and prefers a successful result.
+    /// it to two nodes at once, under different request ids, and then returns a success if either
+    /// has one.
     async fn send_single_use<M, T, F, Fut>(
         &self,
         (what, on): (&[String], &ServingLine),
@@ -159,6 +186,7 @@ impl Person {
                 what: what.clone(),
                 request: request.to_owned(),
                 on: on.clone(),
+                at: self.shared.time(),
             });
             self.shared.people().accepted.extend(accepted);
         };
@@ -166,7 +194,7 @@ impl Person {
         let first_message = message(first.clone());
         let first_call = call_with_retry(
             &self.shared,
-            (self.node, FRONT),
+            (self.node, self.front),
             (&first_message, None),
             &call,
         );
@@ -179,7 +207,7 @@ impl Person {
         }
         let second = self.id();
         let second_message = message(second.clone());
-        let other = (next(self.node), FRONT);
+        let other = (next(self.node), self.front);
         let second_call = call_with_retry(&self.shared, other, (&second_message, None), &call);
         let results = join(first_call, second_call).await;
         if let CallResult::Responded(..) = &results.0 {
@@ -193,6 +221,9 @@ impl Person {
                 result
             }
             (CallResult::Unknown, _) | (_, CallResult::Unknown) => CallResult::Unknown,
+            // This request may have been rejected only because the other one used up the value. So
+            // return the other request's refusal, which gives the real reason.
+            (CallResult::Refused(reason), other) if reason == REJECTED => other,
             (refused @ CallResult::Refused(_), CallResult::Refused(_)) => refused,
         }
     }
@@ -229,6 +260,17 @@ impl Person {
             self.tokens
                 .iter_mut()
                 .for_each(|token| token.has_ended = true);
+            if let Some(code) = &mut self.accepted_code {
+                code.forget_venues();
+            }
+        }
+        self.front = FRONT;
+        let is_scenario = self.shared.scenario().is_some();
+        if is_scenario {
+            // Pick any running node of either centre, so that people reach every line that is
+            // serving.
+            let running: Vec<u64> = self.shared.nodes().into_keys().collect();
+            self.node = one_of(&running).unwrap_or(self.node);
         }
         if dice::once_in(3) {
             self.introspect_random_token().await;
@@ -237,19 +279,51 @@ impl Person {
             return;
         };
         let centre_slots = slots(&window.centre);
-        // Every node must serve a login at the end. Random choice would take too long to cover all.
+        // Once faults have ended, every node must serve a login. Pick the node that has gone
+        // longest without one, because random choice would take too long to cover all.
         let served_at = |slot: &u64| self.shared.people().served_at.get(slot).copied();
         let node = match self.faults_ended() {
             true => centre_slots.into_iter().min_by_key(served_at),
             false => one_of(&centre_slots),
         };
         self.node = node.unwrap_or(self.node);
+        let drill = self.shadow_drill();
+        if is_scenario {
+            // Skip a node that is down. The person's last code would expire during the timeouts,
+            // before it could be resent to another line.
+            if !self.shared.nodes().contains_key(&self.node) {
+                return;
+            }
+            let drill_node = drill.as_ref().map(|(_, node)| *node);
+            self.introspect_latest_tokens(drill_node).await;
+        }
         let carried = CarryForward::CarriedForward;
         let branch = (window.carry_forward() != carried).then_some(window.session.as_str());
-        match self.choose(branch) {
-            Some(chosen) => self.log_in(&chosen, branch.is_none()).await,
-            None => self.set_up().await,
-        }
+        let Some(chosen) = self.choose(branch) else {
+            return self.set_up().await;
+        };
+        let (session, is_main) = match drill.filter(|_| dice::once_in(2)) {
+            Some((session, node)) => {
+                (self.node, self.front) = (node, DRILL_FRONT);
+                (session, false)
+            }
+            None => (window.session.clone(), branch.is_none()),
+        };
+        let venue = Venue {
+            session,
+            is_main,
+            epoch: self.shared.latest().map_or(0, |main| main.header().epoch),
+        };
+        self.log_in(&chosen, venue).await;
+    }
+
+    /// If a shadow drill is open (a drill during which the main line keeps serving), returns its id
+    /// and one of its nodes.
+    fn shadow_drill(&self) -> Option<(String, u64)> {
+        let main = self.shared.latest()?;
+        let plan = shadow::plan(&main).filter(|plan| plan.phase == Phase::Open)?;
+        let node = one_of(&slots(plan.session.centre.as_str()))?;
+        Some((plan.session.id.to_string(), node))
     }
 
     /// Fetches the current session from a node. On failure, picks another node for next time.
@@ -263,8 +337,8 @@ impl Person {
                 .await
         });
         match result.await {
-            CallResult::Responded(_, options) => options.session,
-            CallResult::Refused(_) | CallResult::Unknown => {
+            CallResult::Responded(_, it) if it.session.iter().all(|s| !s.interrupted) => it.session,
+            CallResult::Responded(..) | CallResult::Refused(_) | CallResult::Unknown => {
                 self.node = dice::between(1, 6);
                 None
             }
@@ -275,7 +349,7 @@ impl Person {
         self.shared.operators().mode == OperatorMode::Ending
     }
 
-    /// Chooses the secrets for a login: the latest, or older ones after rejections, since a
+    /// Chooses the credentials for a login: the latest, or older ones after rejections, because a
     /// promotion may have lost a change. Returns `None` if the person must set up 2FA.
     fn choose(&mut self, branch: Option<&str>) -> Option<LoginAttempt> {
         let faults_ended = self.faults_ended();
@@ -311,14 +385,22 @@ impl Person {
         })
     }
 
-    async fn log_in(&mut self, chosen: &LoginAttempt, on_main: bool) {
+    async fn log_in(&mut self, chosen: &LoginAttempt, venue: Venue) {
         let LoginAttempt { secrets, is_wrong } = chosen;
-        let step = self.step();
-        // Sometimes replay an accepted code, which must fail.
+        // Resend the last accepted code once to each other line, and sometimes to the line that
+        // accepted it. Every such login must fail.
+        let accepted = self
+            .accepted_code
+            .as_ref()
+            .filter(|_| !is_wrong && !self.faults_ended());
+        let replayed = accepted.and_then(|code| code.step_to_replay(secrets, &venue, self.step()));
+        let step = replayed.unwrap_or_else(|| self.step());
         let is_used = secrets.app.is_some() && step <= self.used;
-        if is_used && (self.faults_ended() || !dice::once_in(WRONG_ONCE_IN)) {
+        if is_used && replayed.is_none() && (self.faults_ended() || !dice::once_in(WRONG_ONCE_IN)) {
             return;
         }
+        let (began_at, began_ms) = (self.shared.time(), self.shared.now_ms());
+        let suspensions = self.shared.people().suspensions_of(self.who.id);
         if secrets.app.is_none() {
             let now = self.shared.time();
             self.mails.retain(|mailed| now.since(*mailed) < HOUR_MS);
@@ -352,7 +434,11 @@ impl Person {
             return;
         };
         self.epoch = self.epoch.max(on.epoch);
-        if on.is_main() != on_main {
+        if on.is_shadow() != (self.front == DRILL_FRONT) {
+            return self
+                .report_violation(&format!("I2: the wrong kind of front end reached {on:?}"));
+        }
+        if on.is_main() != venue.is_main {
             return;
         }
         let mut single_use = vec![format!("login {}", begun.login_id)];
@@ -383,35 +469,98 @@ impl Person {
         );
         let result = result.await;
         if !matches!(result, CallResult::Refused(_)) {
-            self.used = step;
+            self.used = self.used.max(step);
         }
+        let is_clean =
+            self.settled_at_ms <= began_ms && self.shared.now_ms() < began_ms + PROMPT_MS;
+        let is_fresh = secrets.app.is_some() && self.tried < step;
+        self.tried = self.tried.max(step);
         match result {
             CallResult::Responded(node, response) => {
-                self.refused = 0;
                 self.trace(&format!("is logged in by node {node} on {on:?}"));
+                if on.is_shadow() && suspensions.iter().any(|line| line.governs(&on)) {
+                    self.report_violation(&format!(
+                        "logged in on {on:?} although the account had ended"
+                    ));
+                }
                 self.logged_in(node, &on, secrets);
+                self.accepted_code = AcceptedCode::new(secrets, step, venue);
+                let is_drill = on.is_shadow();
                 self.tokens.push(Token {
                     text: response.access_token,
                     on,
                     has_ended: false,
+                    requested_at: began_at,
+                    is_untouched: is_clean && node == self.node,
                 });
                 let surplus = self.tokens.len().saturating_sub(TOKENS_MAX);
                 self.tokens.drain(..surplus);
-                self.check_new_token(before).await;
-                self.use_token(secrets).await;
+                if !is_drill {
+                    self.refused = 0;
+                    self.check_new_token(before).await;
+                    self.use_token(secrets).await;
+                } else if dice::once_in(4) {
+                    self.log_out().await;
+                }
+            }
+            CallResult::Refused(reason) if reason == "CODES_PAUSED" => {
+                self.trace(&format!("must wait for the next code on {on:?}"));
+                self.shared.count("people:codes-paused");
+                let call = began_at..self.shared.time();
+                self.shared.people().pauses.push(call);
             }
             CallResult::Refused(reason) => {
-                self.refused += usize::from(!is_wrong && !is_used);
+                // Do not count a shadow drill's refusals. Its branch refuses even the current
+                // credentials, if they changed on the main line after the drill opened.
+                self.refused += usize::from(!is_wrong && !is_used && !on.is_shadow());
                 self.trace(&format!("is not logged in on {on:?}: {reason}"));
+                if reason != REJECTED {
+                    return;
+                }
+                if let Some(code) = self.accepted_code.as_mut().filter(|_| replayed.is_some()) {
+                    code.refused_at(venue);
+                    self.shared.count("people:codes-refused-on-another-line");
+                }
+                if is_fresh && is_clean && self.must_log_in(&on, secrets, (step, began_at)) {
+                    self.report_violation(&format!("{on:?} refused a fresh code for no reason"));
+                }
             }
             CallResult::Unknown => {}
         }
     }
 
+    /// Whether a login had to succeed. It began at `began_at`, with an unused code of TOTP step
+    /// `step`.
+    fn must_log_in(
+        &self,
+        on: &ServingLine,
+        secrets: &Secrets,
+        (step, began_at): (u64, UnixMs),
+    ) -> bool {
+        let Some(main) = self.shared.latest() else {
+            return false;
+        };
+        // Require nothing once faults have ended: the clocks are reset then, so one that is right
+        // now may have been wrong during the login.
+        let code_is_valid = !self.faults_ended()
+            && self.shared.clocks_are_right()
+            && self.step() <= step + 1
+            && main.header().totp_floor < step;
+        code_is_valid
+            && on.is_main()
+            && on.epoch == main.header().epoch
+            && self.who.id != SUSPENDED
+            && has_served_throughout(&main, began_at, self.shared.time())
+            && self.shared.people().are_current(self.who.id, on, secrets)
+    }
+
     fn logged_in(&self, node: u64, on: &ServingLine, secrets: &Secrets) {
         let at_ms = self.shared.now_ms();
         let mut people = self.shared.people();
-        self.shared.count("people:logins");
+        self.shared.count(match on.is_shadow() {
+            true => "people:drill-logins",
+            false => "people:logins",
+        });
         people.served_at.insert(node, at_ms);
         let event = Event::LoggedIn {
             on: on.clone(),
@@ -421,18 +570,6 @@ impl Person {
         people.note(self.who.id, event);
     }
 
-    /// Performs a random action with the token from a new login.
-    async fn use_token(&mut self, secrets: &Secrets) {
-        match dice::below(6) {
-            0 | 1 => self.change_password(secrets).await,
-            2 => self.log_out().await,
-            3 => self.end_tokens().await,
-            _ if self.who.class == Class::DelegatedAdmin => drop(self.suspend().await),
-            _ => {}
-        }
-        self.introspect_random_token().await;
-    }
-
     /// Fails the run if a response is wrong about whether a change survives rollover.
     fn check_carry_forward(&self, on: &ServingLine, carry: CarryForward) {
         if (carry == CarryForward::CarriedForward) != on.is_main() {
@@ -440,7 +577,7 @@ impl Person {
         }
     }
 
-    /// Records that the secrets were set or, if `carry` is `None`, may have been.
+    /// Records that the person set these credentials. `carry` is `None` if the outcome is unknown.
     fn set(&self, on: &ServingLine, secrets: Secrets, carry: Option<CarryForward>) {
         if let Some(carry) = carry {
             self.check_carry_forward(on, carry);

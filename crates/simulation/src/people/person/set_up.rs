@@ -1,4 +1,5 @@
-//! A person's 2FA set-up, using a mailed code and the card's password (accounts.md, "Initiation").
+//! A person's 2FA set-up, using a mailed code and their smartcard's password (accounts.md,
+//! "Initiation").
 
 use proto::account::v1::Channel as Kind;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
@@ -38,7 +39,7 @@ impl Person {
             user_id: self.who.id.to_owned(),
             portal: self.who.portal().into(),
             activation_code: activation.clone(),
-            channel: match self.who.codes {
+            channel: match self.who.channel(self.shared.scenario()) {
                 OtpChannel::App => Kind::Authenticator.into(),
                 OtpChannel::Mail => Kind::Email.into(),
             },
@@ -89,6 +90,8 @@ impl Person {
             },
         );
         let result = result.await;
+        self.doubt_tokens();
+        self.tried = step;
         if !matches!(result, CallResult::Refused(_)) {
             self.used = step;
         }

@@ -107,7 +107,7 @@ async fn send(outbox: &Outbox, to: &str) -> Result<(), DeliveryError> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn silence_at_any_step_times_out() {
+async fn delivery_times_out_if_the_smtp_server_goes_silent_at_any_step() {
     let steps = STEPS.into_iter().chain([(HANDSHAKE, Step::Tls)]);
     let cases = steps.flat_map(|step| [(step, Starttls), (step, Tls)]);
     let cases = cases.filter(|((_, step), security)| (*step, *security) != (Step::StartTls, Tls));
@@ -122,7 +122,7 @@ async fn silence_at_any_step_times_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn failure_is_classified_by_its_smtp_step_and_reply() {
+async fn smtp_failure_is_classified_as_transient_or_permanent_by_its_step_and_reply() {
     let faults = [
         (Fault::Reply("451 4.3.0 <ida@firm.example>\r\n"), true),
         (Fault::Reply("421-ida@firm.example\r\n421 busy\r\n"), true),
@@ -163,7 +163,7 @@ async fn login_code_is_delivered_after_one_transient_failure_at_any_step() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rejected_code_is_not_retried_and_shows_in_status_and_metrics() {
+async fn login_code_email_that_the_server_rejects_permanently_is_not_retried() {
     let fixture = Fixture::start(Tls).await;
     fixture.relay.fail("RCPT", Fault::Reply("550 5.1.1 no\r\n"));
     let outbox = fixture.outbox();
@@ -186,7 +186,7 @@ async fn a_rejected_code_is_not_retried_and_shows_in_status_and_metrics() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_burst_of_codes_reuses_a_few_connections() {
+async fn burst_of_login_code_emails_reuses_a_few_smtp_connections() {
     let fixture = Fixture::start(Starttls).await;
     let outbox = fixture.outbox();
     for _ in 0..100 {
@@ -198,7 +198,7 @@ async fn a_burst_of_codes_reuses_a_few_connections() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pooled_connection_that_went_bad_is_replaced_without_a_failure() {
+async fn broken_pooled_smtp_connection_is_replaced_without_failing_the_delivery() {
     let fixture = Fixture::start(Tls).await;
     let outbox = fixture.outbox();
     for _ in 0..2 {
@@ -217,7 +217,7 @@ async fn a_pooled_connection_that_went_bad_is_replaced_without_a_failure() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stuck_messages_do_not_hold_up_a_login_code() {
+async fn emails_stuck_on_a_hung_recipient_do_not_delay_a_login_code_for_someone_else() {
     let fixture = Fixture::start(Tls).await;
     fixture.relay.fail("RCPT TO:<stuck@", Fault::Silence);
     let outbox = fixture.outbox();
@@ -269,7 +269,7 @@ async fn a_relay_without_8bitmime_or_smtputf8_gets_ascii_only() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn addresses_stored_by_earlier_releases_are_delivered_where_the_relay_allows() {
+async fn unusual_addresses_from_earlier_releases_are_delivered_if_the_relay_supports_smtputf8() {
     let fixture = Fixture::start(Tls).await;
     let extensions = "250-relay\r\n250-auth plain\r\n250-8bitmime\r\n250 SmtpUtf8\r\n";
     fixture.relay.fail("EHLO", Fault::Reply(extensions));
@@ -283,7 +283,7 @@ async fn addresses_stored_by_earlier_releases_are_delivered_where_the_relay_allo
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_client_sends_its_name_and_logs_in_with_plain_or_login() {
+async fn smtp_client_authenticates_with_auth_plain_or_auth_login_as_the_server_offers() {
     let mut fixture = Fixture::start(Tls).await;
     fixture.smtp.ehlo_name = Some("n1.clearing.example".to_owned());
     send(&fixture.outbox(), IDA).await.unwrap();
@@ -329,7 +329,7 @@ async fn tls_failure_is_reported_with_its_cause_and_nothing_is_sent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reload_takes_a_new_password_and_keeps_the_old_one_on_error() {
+async fn reload_uses_the_new_smtp_password_and_keeps_the_last_one_if_the_file_is_missing() {
     let fixture = Fixture::start(Tls).await;
     let (outbox, password) = (fixture.outbox(), fixture.folder.path().join("password"));
     std::fs::write(&password, "new").unwrap();

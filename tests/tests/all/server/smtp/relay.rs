@@ -13,13 +13,13 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
 /// Events that are not commands. A script sees these and each command line.
-pub(super) const GREETING: &str = "<greeting>";
-pub(super) const HANDSHAKE: &str = "<handshake>";
-pub(super) const CONTENT: &str = "<content>";
+pub(crate) const GREETING: &str = "<greeting>";
+pub(crate) const HANDSHAKE: &str = "<handshake>";
+pub(crate) const CONTENT: &str = "<content>";
 
 /// A deviation from normal behaviour.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Fault {
+pub(crate) enum Fault {
     Reply(&'static str),
     Silence,
     HangUp,
@@ -28,8 +28,8 @@ pub(super) enum Fault {
 
 type Script = Box<dyn FnMut(&str) -> Option<Fault> + Send>;
 
-pub(super) struct ScriptedRelay {
-    pub(super) port: u16,
+pub(crate) struct ScriptedRelay {
+    pub(crate) port: u16,
     script: Mutex<Script>,
     connections: AtomicUsize,
     events: Mutex<Vec<String>>,
@@ -37,7 +37,7 @@ pub(super) struct ScriptedRelay {
 }
 
 impl ScriptedRelay {
-    pub(super) async fn start(
+    pub(crate) async fn start(
         certificate: &IssuedCertificate,
         security: SmtpSecurity,
     ) -> Arc<Self> {
@@ -71,41 +71,41 @@ impl ScriptedRelay {
         relay
     }
 
-    pub(super) fn script(&self, script: impl FnMut(&str) -> Option<Fault> + Send + 'static) {
+    pub(crate) fn script(&self, script: impl FnMut(&str) -> Option<Fault> + Send + 'static) {
         *self.script.lock().unwrap() = Box::new(script);
     }
 
     /// Applies the fault to every event that starts with `prefix`.
-    pub(super) fn fail(&self, prefix: &'static str, fault: Fault) {
+    pub(crate) fn fail(&self, prefix: &'static str, fault: Fault) {
         self.script(move |event| event.starts_with(prefix).then_some(fault));
     }
 
-    pub(super) fn fail_once(&self, prefix: &'static str, fault: Fault) {
+    pub(crate) fn fail_once(&self, prefix: &'static str, fault: Fault) {
         let mut fault = Some(fault);
         self.script(move |event| fault.take_if(|_| event.starts_with(prefix)));
     }
 
-    pub(super) fn recover(&self) {
+    pub(crate) fn recover(&self) {
         self.script(|_| None);
     }
 
-    pub(super) fn connections(&self) -> usize {
+    pub(crate) fn connections(&self) -> usize {
         self.connections.load(Ordering::Relaxed)
     }
 
     /// The events so far that start with `prefix`.
-    pub(super) fn events(&self, prefix: &str) -> Vec<String> {
+    pub(crate) fn events(&self, prefix: &str) -> Vec<String> {
         let mut events = self.events.lock().unwrap().clone();
         events.retain(|event| event.starts_with(prefix));
         events
     }
 
     /// Every message that was transmitted in full, whatever the reply to it.
-    pub(super) fn messages(&self) -> Vec<String> {
+    pub(crate) fn messages(&self) -> Vec<String> {
         self.messages.lock().unwrap().clone()
     }
 
-    pub(super) fn messages_to(&self, address: &str) -> Vec<String> {
+    pub(crate) fn messages_to(&self, address: &str) -> Vec<String> {
         let mut messages = self.messages();
         messages.retain(|message| message.contains(&format!("\r\nTo: {address}\r\n")));
         messages

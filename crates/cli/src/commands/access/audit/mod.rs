@@ -17,7 +17,7 @@ use crate::operator::{Operator, read_response};
 use crate::profile::Profile;
 use crate::render::output_file::OutputFile;
 use crate::render::refusal::read_failure;
-use crate::render::{Output, Table, progress};
+use crate::render::{Output, Table, local_time, progress};
 
 pub mod args;
 mod coverage;
@@ -115,6 +115,7 @@ fn verify_file(path: &Path, flags: &Verify, output: Output) -> Result<(), Failur
                 .next("pass --key HEX (from `tidemark key list`) or --head HASH"),
         );
     }
+    local_time::use_utc();
     let failed = |error: std::io::Error| file_failure("read", path, &error);
     let mut file = std::fs::File::open(path).map_err(failed)?;
     let mut part = vec![0; PART_BYTES];
@@ -141,7 +142,7 @@ fn verify_file(path: &Path, flags: &Verify, output: Output) -> Result<(), Failur
     let mut document = serde_json::json!({
         "file": path, "line": trail, "rows": whole.rows, "first": whole.first,
         "head": head(&whole), "checkpoints": whole.checkpoints, "approvals": whole.approvals,
-        "ended_at": whole.ended_at.map(|at| at.to_string()), "epochs": whole.epochs,
+        "ended_at": whole.ended_at.map(local_time::format), "epochs": whole.epochs,
     });
     coverage.add_to(&mut document);
     output.data(&document, || {
@@ -150,7 +151,7 @@ fn verify_file(path: &Path, flags: &Verify, output: Output) -> Result<(), Failur
             None => "signatures not checked".to_owned(),
         };
         let approved = format!("{} operators' approvals good", whole.approvals);
-        let ended = whole.ended_at.map(|at| at.to_string()).unwrap_or_default();
+        let ended = whole.ended_at.map(local_time::format).unwrap_or_default();
         format!(
             "{trail}: {} rows from {}{}, whole and in order, head {}\n{signed}; {approved}; \
              exported {ended}{}",

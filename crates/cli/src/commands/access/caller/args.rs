@@ -80,6 +80,9 @@ pub struct Register {
     /// A portal that the front end may serve. Default: both.
     #[arg(long, value_enum)]
     pub portal: Vec<Portal>,
+    /// The front end or back end reaches only shadow drills, and never production.
+    #[arg(long)]
+    pub drill: bool,
     #[command(flatten)]
     pub connection: Connection,
     #[command(flatten)]

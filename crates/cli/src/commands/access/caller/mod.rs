@@ -105,7 +105,7 @@ fn document(entry: &Registration) -> serde_json::Value {
         "caller": entry.caller, "key": entry.key, "portals": portals(entry), "state": state(entry),
         "approved_by": entry.approvers, "retired": entry.retire_time.is_some(),
         "deleted": entry.delete_time.is_some(), "deletion_approved_by": entry.delete_approvers,
-        "waits": entry.register_time.is_none(),
+        "waits": entry.register_time.is_none(), "drill": entry.drill,
     })
 }
 
@@ -129,6 +129,9 @@ async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
         ];
         if !found.portals.is_empty() {
             lines.push(format!("portals      {}", portals(&found)));
+        }
+        if found.drill {
+            lines.push("reaches      shadow drills only".to_owned());
         }
         if !found.approvers.is_empty() {
             lines.push(format!("approved by  {}", found.approvers.join(", ")));
@@ -154,7 +157,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
     let rows: Vec<&Registration> = waiting.iter().chain(&known).collect();
     let document: Vec<serde_json::Value> = rows.iter().map(|entry| document(entry)).collect();
     output.list(&document, || {
-        let mut table = Table::new(&["CALLER", "KEY", "PORTALS", "STATE", "APPROVED BY"]);
+        let mut table = Table::new(&["CALLER", "KEY", "PORTALS", "STATE", "APPROVED BY", "DRILL"]);
         for entry in &rows {
             let key: String = entry.key.chars().take(16).collect();
             table.row([
@@ -163,6 +166,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
                 portals(entry),
                 state(entry),
                 entry.approvers.join(", "),
+                if entry.drill { "yes" } else { "no" }.to_owned(),
             ]);
         }
         table
@@ -197,6 +201,12 @@ fn read(flags: &Register) -> Result<RegistrationTerms, Failure> {
             ));
         }
     };
+    if flags.drill && matches!(holder, CallerId::Operator(_) | CallerId::Script(_)) {
+        return Err(Failure::usage(format!(
+            "--drill is for front ends and back ends, and this is the certificate of {holder}"
+        ))
+        .next("run the command without --drill"));
+    }
     let mut portals: Vec<Portal> = flags
         .portal
         .iter()
@@ -214,6 +224,7 @@ fn read(flags: &Register) -> Result<RegistrationTerms, Failure> {
         holder,
         key: peer.key,
         portals,
+        drill: flags.drill,
     })
 }
 
@@ -252,6 +263,7 @@ async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
                 front_end: front_end.to_string(),
                 key,
                 portals: portals.collect(),
+                drill: registering.drill,
                 reason,
                 approval,
                 validate_only,
@@ -264,6 +276,7 @@ async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
             let message = RegisterBackEndRequest {
                 back_end: back_end.to_string(),
                 key,
+                drill: registering.drill,
                 reason,
                 approval,
                 validate_only,

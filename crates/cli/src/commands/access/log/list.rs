@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use crate::commands::access::log::args::List;
 use crate::exit::Failure;
-use crate::render::{LongList, Output, Table};
+use crate::render::{LongList, Output, Table, local_time};
 
 /// A log entry. Raft's own entries have only a log id.
 #[derive(Debug, Serialize)]
@@ -30,7 +30,7 @@ impl Entry {
     fn new(id: LogId, envelope: Option<&Envelope>, people: &mut People) -> Self {
         Self {
             entry: id.to_string(),
-            time: envelope.map(|envelope| envelope.at.to_string()),
+            time: envelope.map(|envelope| local_time::format(envelope.at)),
             kind: envelope.map(|envelope| envelope.command.method()),
             about: envelope.and_then(|envelope| people.subject(&envelope.command)),
             by: envelope.map(|envelope| envelope.actor.to_string()),
@@ -42,6 +42,7 @@ pub(super) fn run(flags: &List, output: Output) -> Result<(), Failure> {
     let damaged = |error: image::Error| Failure::mismatch(error.to_string());
     let log = export::read_log(&flags.file).map_err(damaged)?;
     let header = log.header().clone();
+    local_time::use_utc();
     let mut people = People::default();
     let mut entries = LongList::new(output, &table(&[]))?;
     for read in log {

@@ -10,10 +10,13 @@ pub enum Script {
     /// List grants, including those that await approval.
     #[command(after_help = "Example:\n  tidemark script list")]
     List(List),
-    /// Let a script run a session's plan. A second operator must approve the grant.
+    /// Let a script run a session's plan, shadow drills or switchovers. A second operator must
+    /// approve the grant.
     #[command(
-        after_help = "Example:\n  tidemark script grant saturday S2-2023-06-10 --act open --from \
-         \"2023-06-10 20:00\" --until \"2023-06-10 23:00\""
+        after_help = "Examples:\n  tidemark script grant saturday S2-2023-06-10 --act open --from \
+         \"2023-06-10 20:00\" --until \"2023-06-10 23:00\"\n  \
+         tidemark script grant drill --shadow --until 2024-06-01 --reason \"daily drill\"\n  \
+         tidemark script grant drill --act switchover --act canary --until 2023-06-30 --reason test"
     )]
     Grant(Grant),
     /// Approve a pending grant.
@@ -41,18 +44,27 @@ pub struct List {
 pub struct Grant {
     /// The script's id.
     pub script: String,
-    /// The session. The grant covers its current plan only.
-    pub session: String,
+    /// The session. The grant covers its current plan only. Omit it for shadow drills and
+    /// switchovers.
+    pub session: Option<String>,
     /// An operation that the script may run. Repeatable.
-    #[arg(long = "act", value_enum, required = true)]
+    #[arg(long = "act", value_enum, required_unless_present = "shadow")]
     pub acts: Vec<Act>,
-    /// The start of the grant in the cluster's time zone, such as `2023-06-10 20:00`.
+    /// Allow any number of shadow drills with canaries, and nothing else.
+    #[arg(long, conflicts_with_all = ["session", "acts", "runs"])]
+    pub shadow: bool,
+    /// With --shadow, let this participant's people log in on the drill's branch. Repeatable.
+    #[arg(long = "participant", value_name = "ID", conflicts_with = "acts")]
+    pub participants: Vec<String>,
+    /// The start of the grant in the cluster's time zone, such as `2023-06-10 20:00`. A date means
+    /// the start of that day. Default: when the first operator approves.
     #[arg(long, value_name = "TIME")]
-    pub from: String,
-    /// The end of the grant, at most 31 days ahead.
+    pub from: Option<String>,
+    /// The end of the grant: at most 31 days ahead, or a year for --shadow without participants.
     #[arg(long, value_name = "TIME")]
     pub until: String,
-    /// The total number of operations allowed. Default: one for each --act except `canary`.
+    /// The total number of operations allowed. Default: one for each --act except `canary`, or two
+    /// switchovers if there is no session.
     #[arg(long, value_name = "NUMBER")]
     pub runs: Option<u32>,
     #[command(flatten)]

@@ -5,7 +5,9 @@ pub mod args;
 use std::collections::BTreeSet;
 
 use domain::access::approval::Act;
-use domain::access::script::{ScriptOperation, Terms};
+use domain::access::script::{STANDING, ScriptOperation, Terms};
+use domain::schedule::calendar::Day;
+use domain::{Digest, ParticipantId};
 use proto::operator::v1::{
     ApproveGrantRequest, Grant, GrantState, GrantTerms, ScriptAct, WithdrawGrantRequest,
 };
@@ -18,6 +20,7 @@ use crate::commands::{already, approved, would};
 use crate::exit::Failure;
 pub(crate) use crate::operator::queries::grants as all;
 use crate::operator::{Operator, send};
+use crate::render::local_time::LocalTime;
 use crate::render::{Output, Table, local_time, wire};
 
 /// Lists, grants, approves or withdraws.
@@ -55,12 +58,30 @@ pub(crate) fn word(act: ScriptAct) -> &'static str {
         ScriptAct::OpenUnplanned => "open-unplanned",
         ScriptAct::SwitchOver => "switchover",
         ScriptAct::Canary => "canary",
+        ScriptAct::Shadow => "shadow",
         ScriptAct::Unspecified => "-",
     }
 }
 
 fn acts(terms: &GrantTerms) -> String {
     terms.acts().map(word).collect::<Vec<_>>().join(",")
+}
+
+/// The session of the grant, or the scope of a standing one.
+fn scope(terms: &GrantTerms) -> String {
+    match (terms.session.as_str(), terms.participants.len()) {
+        ("", 0) => "(standing)".to_owned(),
+        ("", 1) => "(standing, 1 participant)".to_owned(),
+        ("", count) => format!("(standing, {count} participants)"),
+        (session, _) => session.to_owned(),
+    }
+}
+
+fn runs(grant: &Grant, terms: &GrantTerms) -> String {
+    match terms.acts().any(|act| act == ScriptAct::Shadow) {
+        true => "unlimited".to_owned(),
+        false => format!("{} of {}", grant.used_count, terms.run_count),
+    }
 }
 
 async fn list(flags: &List, output: Output) -> Result<(), Failure> {
@@ -80,6 +101,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
                 "until": wire::local(terms.end_time.as_ref()),
                 "runs": terms.run_count, "used": grant.used_count, "state": state(grant),
                 "approved_by": grant.approvers, "withdrawn_by": grant.withdrawn_by,
+                "participants": terms.participants,
             })
         })
         .collect();
@@ -99,11 +121,11 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
             table.row([
                 grant.grant.chars().take(12).collect::<String>(),
                 terms.script.clone(),
-                terms.session.clone(),
+                scope(terms),
                 acts(terms),
                 wire::local(terms.start_time.as_ref()),
                 wire::local(terms.end_time.as_ref()),
-                format!("{} of {}", grant.used_count, terms.run_count),
+                runs(grant, terms),
                 state(grant).to_owned(),
                 grant.approvers.join(", "),
             ]);
@@ -122,18 +144,21 @@ fn signed(terms: &GrantTerms) -> Result<Terms, Failure> {
         ScriptAct::OpenUnplanned => Ok(ScriptOperation::OpenUnplanned),
         ScriptAct::SwitchOver => Ok(ScriptOperation::SwitchOver),
         ScriptAct::Canary => Ok(ScriptOperation::Canary),
+        ScriptAct::Shadow => Ok(ScriptOperation::Shadow),
         ScriptAct::Unspecified => Err(wrong("the act")),
+    });
+    let (session, plan) = match terms.session.as_str() {
+        "" => (STANDING, Ok(Digest::ZERO)),
+        session => (session, terms.plan_digest.parse::<Digest>()),
+    };
+    let participants = terms.participants.iter().map(|id| {
+        ParticipantId::parse(id).map_err(|_| wrong(&format!("the participant's id \"{id}\"")))
     });
     Ok(Terms {
         script: terms.script.parse().map_err(|_| wrong("the script's id"))?,
-        session: terms
-            .session
-            .parse()
-            .map_err(|_| wrong("the session's id"))?,
-        plan: terms
-            .plan_digest
-            .parse()
-            .map_err(|_| wrong("the plan's digest"))?,
+        session: session.parse().map_err(|_| wrong("the session's id"))?,
+        plan: plan.map_err(|_| wrong("the plan's digest"))?,
+        participants: participants.collect::<Result<BTreeSet<ParticipantId>, Failure>>()?,
         deeds: deeds.collect::<Result<BTreeSet<ScriptOperation>, Failure>>()?,
         from: wire::unix_ms(terms.start_time.as_ref()),
         until: wire::unix_ms(terms.end_time.as_ref()),
@@ -166,37 +191,87 @@ async fn submit_approval(
     approved(output, &what, answer.approval_count, answer.needed_count)
 }
 
+/// Reads a local time, or a date, which means the start of that day.
+fn moment_or_day(text: &str) -> Result<LocalTime, Failure> {
+    match text.parse::<Day>() {
+        Ok(_) => moment(&format!("{text} 00:00")),
+        Err(_) => moment(text),
+    }
+}
+
+fn granted_acts(flags: &args::Grant) -> BTreeSet<ScriptAct> {
+    if flags.shadow {
+        return BTreeSet::from([ScriptAct::Shadow, ScriptAct::Canary]);
+    }
+    let acts = flags.acts.iter().map(|act| match act {
+        args::Act::Open => ScriptAct::Open,
+        args::Act::Close => ScriptAct::Close,
+        args::Act::Rollover => ScriptAct::RollOver,
+        args::Act::OpenUnplanned => ScriptAct::OpenUnplanned,
+        args::Act::Switchover => ScriptAct::SwitchOver,
+        args::Act::Canary => ScriptAct::Canary,
+    });
+    acts.collect()
+}
+
+fn default_runs(flags: &args::Grant, acts: &BTreeSet<ScriptAct>) -> u32 {
+    // A failover-and-return is two switchovers.
+    if flags.session.is_none() && acts.contains(&ScriptAct::SwitchOver) {
+        return 2;
+    }
+    let counted = acts.iter().filter(|act| **act != ScriptAct::Canary);
+    u32::try_from(counted.count().max(1)).unwrap_or(u32::MAX)
+}
+
+/// The start of a grant without `--from`. All operators must sign the same terms, so this is the
+/// start of an unused grant that differs in nothing else. For the first operator, it is now.
+async fn default_start(
+    node: &Operator,
+    terms: &GrantTerms,
+) -> Result<prost_types::Timestamp, Failure> {
+    let wanted = signed(terms)?;
+    let grants = all(node, Some(&terms.script)).await?;
+    let now = node.seen().await?.now;
+    let same = grants
+        .iter()
+        .filter(|grant| matches!(grant.state(), GrantState::Waiting | GrantState::Open))
+        .filter(|grant| grant.used_count == 0)
+        .filter_map(|grant| signed(grant.terms.as_ref()?).ok())
+        .find(|other| {
+            let from = wanted.from;
+            other.from <= now
+                && Terms {
+                    from,
+                    ..other.clone()
+                } == wanted
+        });
+    Ok(wire::timestamp(same.map_or(now, |other| other.from)))
+}
+
 async fn grant(flags: &args::Grant, output: Output) -> Result<(), Failure> {
-    let (from, until) = (moment(&flags.from)?, moment(&flags.until)?);
+    let from = flags.from.as_deref().map(moment_or_day).transpose()?;
+    let until = moment_or_day(&flags.until)?;
     let node = Operator::connect(&flags.connection).await?;
-    let (start_time, end_time) = (Some(from.resolve()), Some(until.resolve()));
-    let entry = entry(&node, &flags.session).await?;
-    crate::commands::sessions::session::show(&entry, output);
-    let acts: BTreeSet<i32> = flags
-        .acts
-        .iter()
-        .map(|act| match act {
-            args::Act::Open => ScriptAct::Open.into(),
-            args::Act::Close => ScriptAct::Close.into(),
-            args::Act::Rollover => ScriptAct::RollOver.into(),
-            args::Act::OpenUnplanned => ScriptAct::OpenUnplanned.into(),
-            args::Act::Switchover => ScriptAct::SwitchOver.into(),
-            args::Act::Canary => ScriptAct::Canary.into(),
-        })
-        .collect();
-    let counted = acts
-        .iter()
-        .filter(|act| **act != i32::from(ScriptAct::Canary));
-    let each = u32::try_from(counted.count().max(1)).unwrap_or(u32::MAX);
-    let terms = GrantTerms {
+    let acts = granted_acts(flags);
+    let mut terms = GrantTerms {
         script: flags.script.clone(),
-        session: flags.session.clone(),
-        plan_digest: entry.plan_digest,
-        acts: acts.into_iter().collect(),
-        start_time,
-        end_time,
-        run_count: flags.runs.unwrap_or(each),
+        run_count: flags.runs.unwrap_or(default_runs(flags, &acts)),
+        acts: acts.into_iter().map(i32::from).collect(),
+        end_time: Some(until.resolve()),
+        participants: flags.participants.clone(),
+        ..GrantTerms::default()
     };
+    if let Some(session) = &flags.session {
+        let entry = entry(&node, session).await?;
+        crate::commands::sessions::session::show(&entry, output);
+        terms.session.clone_from(session);
+        terms.plan_digest = entry.plan_digest;
+    }
+    let start = match from {
+        Some(from) => from.resolve(),
+        None => Box::pin(default_start(&node, &terms)).await?,
+    };
+    terms.start_time = Some(start);
     submit_approval(&node, terms, &flags.change, output).await
 }
 
@@ -218,7 +293,9 @@ async fn approve(flags: &Named, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
     let grant = find_grant(&node, &flags.grant).await?;
     let terms = grant.terms.unwrap_or_default();
-    crate::commands::sessions::session::show(&entry(&node, &terms.session).await?, output);
+    if !terms.session.is_empty() {
+        crate::commands::sessions::session::show(&entry(&node, &terms.session).await?, output);
+    }
     submit_approval(&node, terms, &flags.change, output).await
 }
 
@@ -230,7 +307,7 @@ async fn withdraw(flags: &Named, output: Output) -> Result<(), Failure> {
         "{} may {} {} until {}",
         terms.script,
         acts(&terms),
-        terms.session,
+        scope(&terms),
         local_time::format(wire::unix_ms(terms.end_time.as_ref())),
     ));
     let message = WithdrawGrantRequest {

@@ -74,6 +74,7 @@ pub(super) fn open(path: &Path, keys: &KeyFile) -> Result<VerifiedBackup, Failur
     let image = read.map_err(|error| unreadable(path, error))?;
     compare(path, &backup, &image)?;
     let state = image.state;
+    crate::render::local_time::set_zone(state.calendar().zone.name());
     let proofs: Vec<KeyProof> = state
         .keys()
         .filter(|key| key.needed())

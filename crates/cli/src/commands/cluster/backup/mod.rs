@@ -15,8 +15,8 @@ use super::key::file::KeyFile;
 use crate::commands::interrupt::Interrupts;
 use crate::exit::{Failure, file_failure};
 use crate::operator::{Operator, send};
-use crate::render::Output;
 use crate::render::refusal::read_failure;
+use crate::render::{Output, local_time};
 
 pub mod args;
 mod file;
@@ -44,13 +44,13 @@ fn document(backup: &Backup) -> serde_json::Value {
         "line": "main",
         "epoch": backup.epoch,
         "log_id": backup.log.to_string(),
-        "clock": backup.clock.to_string(),
+        "clock": local_time::format(backup.clock),
         "accounts": backup.accounts,
         "account_digest": backup.digests.account.to_string(),
         "full_digest": backup.digests.full.to_string(),
         "audit_records": backup.audit.sequence,
         "audit_head": backup.audit.hash.to_string(),
-        "taken": backup.taken_at.to_string(),
+        "taken": local_time::format(backup.taken_at),
         "taken_by": backup.by.to_string(),
         "node": backup.node.0,
         "keys": backup.keys,
@@ -73,13 +73,13 @@ fn text(backup: &Backup) -> String {
         backup.title,
         backup.epoch,
         backup.log,
-        backup.clock,
+        local_time::format(backup.clock),
         backup.accounts,
         backup.digests.account,
         backup.digests.full,
         backup.audit.sequence,
         backup.audit.hash,
-        backup.taken_at,
+        local_time::format(backup.taken_at),
         backup.by,
         backup.node,
         listed(&backup.keys),
@@ -245,6 +245,7 @@ async fn receive(
 
 fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
     let Some(keys) = &flags.keys else {
+        local_time::use_utc();
         let backup = file::verify_checksum(&flags.file)?;
         let mut document = document(&backup);
         if let Some(fields) = document.as_object_mut() {
@@ -280,6 +281,7 @@ fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
 }
 
 fn show(flags: &Show, output: Output) -> Result<(), Failure> {
+    local_time::use_utc();
     let backup = file::header(&flags.file)?;
     output.data(&document(&backup), || text(&backup))?;
     output.note("not verified; to verify it, run tidemark backup verify FILE --keys FILE");

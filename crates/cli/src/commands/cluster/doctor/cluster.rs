@@ -26,7 +26,11 @@ fn verdict(status: &GetStatusResponse) -> Check {
     if status.verdict() == Verdict::Ok {
         return Check::ok(NAME, status.summary.clone());
     }
-    let level = status.verdict().into();
+    // A drill's runner checks the cluster while its own session is due, so that must not stop it.
+    let level = match status.verdict_before_opening() {
+        Verdict::Unspecified => status.verdict().into(),
+        known @ (Verdict::Ok | Verdict::Warning | Verdict::Error) => known.into(),
+    };
     let reasons = status.reasons.join("; ");
     let found = format!("{}: {reasons}", status.summary);
     Check::problem(level, NAME, found, "follow it with tidemark status --watch")
@@ -45,7 +49,7 @@ fn lag(status: &GetStatusResponse) -> Check {
     const NAME: &str = "lag";
     let reachable = status.nodes.iter().filter(|node| node.reachable);
     let trails = reachable.flat_map(|node| {
-        let lines = node.lines.iter();
+        let lines = node.lines.iter().filter(|line| !line.shadow);
         lines.filter_map(|line| Some((health::lag(&status.nodes, line)?, node.node_id)))
     });
     match trails.max() {
@@ -279,6 +283,15 @@ mod tests {
                 Level::Error,
                 GetStatusResponse {
                     verdict: Verdict::Error.into(),
+                    ..well()
+                },
+            ),
+            (
+                "status",
+                Level::Warning,
+                GetStatusResponse {
+                    verdict: Verdict::Error.into(),
+                    verdict_before_opening: Verdict::Warning.into(),
                     ..well()
                 },
             ),

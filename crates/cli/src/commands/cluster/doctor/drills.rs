@@ -61,7 +61,7 @@ mod tests {
                     ..DrillResult::default()
                 }),
                 end_time: Some(wire::timestamp(UnixMs(hour * HOUR_MS))),
-                actor: String::new(),
+                ..Drill::default()
             });
             let recorded = ListDrillsResponse {
                 drills: drills.collect(),

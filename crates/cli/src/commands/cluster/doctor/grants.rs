@@ -33,10 +33,15 @@ fn of(grants: &[Grant], sessions: &[Session], now: UnixMs) -> Check {
         let mut held = sessions.iter();
         let session = held.find(|session| session.session == terms.session);
         for act in terms.acts() {
-            if !is_due(act, (grant, terms), session, now) {
-                continue;
-            }
-            let why = refused(act, (grant, terms), session);
+            let why = match terms.session.is_empty() {
+                true if is_standing_in_force(act, (grant, terms), now) => {
+                    refused(act, (grant, terms), None).or_else(|| ends_soon(act, terms, now))
+                }
+                false if is_due(act, (grant, terms), session, now) => {
+                    refused(act, (grant, terms), session)
+                }
+                true | false => continue,
+            };
             let name = [
                 script::word(act),
                 terms.session.as_str(),
@@ -49,18 +54,60 @@ fn of(grants: &[Grant], sessions: &[Session], now: UnixMs) -> Check {
     }
     let refused = acts.iter().filter_map(|([act, session, script], why)| {
         let why = (*why)?;
-        Some(format!("{act} of {session} by {script}: {why}"))
+        Some(match session.is_empty() {
+            true => format!("standing grant of {act} to {script}: {why}"),
+            false => format!("{act} of {session} by {script}: {why}"),
+        })
     });
     let refused: Vec<String> = refused.collect();
     if refused.is_empty() {
-        let found = match acts.len() {
+        let standing = acts.keys().filter(|[_, session, _]| session.is_empty());
+        let standing = standing.count();
+        let mut found = match acts.len().saturating_sub(standing) {
             0 => "no scripted operations are due within 24 hours".to_owned(),
             acts => format!("{acts} scripted operations are due within 24 hours, all granted"),
         };
+        if standing > 0 {
+            found.push_str(&format!("; standing grants in force: {standing}"));
+        }
         return Check::ok(NAME, found);
     }
     let next = "see tidemark script list; two operators must approve or renew the grant";
     Check::problem(Level::Warning, NAME, refused.join("; "), next)
+}
+
+/// Whether a timer relies on the grant for regular shadow drills. Grants with participants are for
+/// single tests.
+fn is_regular(act: ScriptAct, terms: &GrantTerms) -> bool {
+    act == ScriptAct::Shadow && terms.participants.is_empty()
+}
+
+/// Whether a script may rely on this operation of a standing grant in that time. An expired grant
+/// for regular drills counts until it is withdrawn.
+fn is_standing_in_force(
+    act: ScriptAct,
+    (grant, terms): (&Grant, &GrantTerms),
+    now: UnixMs,
+) -> bool {
+    let has_runs = match act {
+        ScriptAct::Shadow => true,
+        ScriptAct::SwitchOver => grant.used_count < terms.run_count,
+        ScriptAct::Open
+        | ScriptAct::Close
+        | ScriptAct::RollOver
+        | ScriptAct::OpenUnplanned
+        | ScriptAct::Canary
+        | ScriptAct::Unspecified => false,
+    };
+    has_runs
+        && grant.state() != GrantState::Withdrawn
+        && wire::unix_ms(terms.start_time.as_ref()) < now.plus(TONIGHT_MS)
+        && (now < wire::unix_ms(terms.end_time.as_ref()) || is_regular(act, terms))
+}
+
+fn ends_soon(act: ScriptAct, terms: &GrantTerms, now: UnixMs) -> Option<&'static str> {
+    let is_soon = wire::unix_ms(terms.end_time.as_ref()) <= now.plus(TONIGHT_MS);
+    (is_regular(act, terms) && is_soon).then_some("the grant expires within 24 hours")
 }
 
 /// Whether the script may still run this operation in that time. Withdrawn grants do not count.
@@ -97,7 +144,7 @@ fn is_due(
         ScriptAct::SwitchOver => {
             grant.state() == GrantState::Used || only_canaries_left(grant, terms)
         }
-        ScriptAct::Unspecified => true,
+        ScriptAct::Shadow | ScriptAct::Unspecified => true,
     };
     goes_on && !is_done
 }
@@ -222,6 +269,42 @@ mod tests {
         let week = UnixMs(NOW.0 - 7 * TONIGHT_MS);
         let check = of(&used(), &[session(PlanStage::Unspecified)], week);
         assert_eq!(check.level, Level::Ok, "{}", check.found);
+    }
+
+    #[test]
+    fn standing_grants_are_reported_only_when_shadow_drills_would_stop() {
+        let standing = |act: ScriptAct, state: GrantState, end_time, used_count| Grant {
+            terms: Some(GrantTerms {
+                script: "drill".to_owned(),
+                acts: vec![act.into(), ScriptAct::Canary.into()],
+                end_time,
+                run_count: 2,
+                ..GrantTerms::default()
+            }),
+            state: state.into(),
+            used_count,
+            ..Grant::default()
+        };
+        let check = |grants: Vec<Grant>| found(grants, PlanStage::Unspecified);
+        let valid = standing(ScriptAct::Shadow, GrantState::Open, after(48), 0);
+        let used_up = standing(ScriptAct::SwitchOver, GrantState::Open, after(48), 2);
+        let (level, text) = check(vec![valid.clone(), used_up]);
+        assert_eq!(level, Level::Ok, "{text}");
+        assert!(text.starts_with("no scripted"), "{text}");
+        assert!(text.ends_with("standing grants in force: 1"), "{text}");
+        for (state, hours, why) in [
+            (GrantState::Open, 5, "expires within 24 hours"),
+            (GrantState::Over, 0, "has expired"),
+        ] {
+            let ending = standing(ScriptAct::Shadow, state, after(hours), 0);
+            let (level, text) = check(vec![ending.clone()]);
+            assert_eq!(level, Level::Warning);
+            assert_eq!(
+                text,
+                format!("standing grant of shadow to drill: the grant {why}")
+            );
+            assert_eq!(check(vec![ending, valid.clone()]).0, Level::Ok);
+        }
     }
 
     #[test]

@@ -108,6 +108,7 @@ fn document(status: &GetStatusResponse, rows: &[LineRow], age: Duration) -> serd
         "frozen": lines::node_ids(status, |node| node.reachable && node.frozen),
         "lines": rows,
         "session": status.session.as_ref().map(session),
+        "shadow": status.shadow.as_ref().map(session),
         "rollover": status.rollover.as_ref().map(rollover),
         "refused_outside_session": status.refused_outside_session_count,
         "protection": status.protection.as_ref().map(|of| protection(of, rows)),

@@ -144,6 +144,8 @@ pub enum Status {
     Suspended,
     /// Locked after failed logins.
     Locked,
+    /// On hold after a rollover.
+    Held,
     /// Permanently deleted.
     Deleted,
 }

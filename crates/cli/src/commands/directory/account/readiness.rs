@@ -72,6 +72,7 @@ impl Person {
                 AccountStatus::Active => "active",
                 AccountStatus::Suspended => "suspended",
                 AccountStatus::Locked => "locked",
+                AccountStatus::Held => "held",
                 AccountStatus::Deleted => "deleted",
                 AccountStatus::Unspecified => "-",
             },

@@ -45,6 +45,7 @@ pub(super) fn row(account: &Account) -> Row {
             AccountStatus::Active => "active",
             AccountStatus::Suspended => "suspended",
             AccountStatus::Locked => "locked",
+            AccountStatus::Held => "held",
             AccountStatus::Deleted => "deleted",
             AccountStatus::Unspecified => "-",
         },
@@ -179,7 +180,12 @@ pub(super) async fn print_all<T: Serialize>(
 
 pub(super) async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
     let node = Operator::serving(&flags.connection).await?;
-    let row = row(&find(&node, &flags.account).await?);
+    let account = find(&node, &flags.account).await?;
+    if account.status() == AccountStatus::Held {
+        output
+            .note("on hold until an operator decides: tidemark status names the session and item");
+    }
+    let row = row(&account);
     output.data(&serde_json::json!({ "account": row }), || {
         table(std::slice::from_ref(&row)).text()
     })
@@ -212,6 +218,7 @@ fn status_of(flag: person_args::Status) -> AccountStatus {
         person_args::Status::Active => AccountStatus::Active,
         person_args::Status::Suspended => AccountStatus::Suspended,
         person_args::Status::Locked => AccountStatus::Locked,
+        person_args::Status::Held => AccountStatus::Held,
         person_args::Status::Deleted => AccountStatus::Deleted,
     }
 }

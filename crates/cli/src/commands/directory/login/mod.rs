@@ -16,6 +16,7 @@ use zeroize::Zeroizing;
 use self::args::Channel;
 pub use self::args::Login;
 use crate::args::Connection;
+use crate::commands::directory::account::shown;
 use crate::commands::interrupt;
 use crate::exit::Failure;
 use crate::operator::mailbox::Mailbox;
@@ -75,6 +76,8 @@ struct FrontEnd<'a> {
     pool: Pool,
     ids: RequestIds,
     outbox: Option<Mailbox>,
+    /// The person's e-mail address, if `--outbox` could look it up.
+    email: Option<String>,
 }
 
 impl<'a> FrontEnd<'a> {
@@ -93,23 +96,48 @@ impl<'a> FrontEnd<'a> {
             });
         }
         let ids = RequestIds::default();
+        let connection = Connection {
+            profile: flags.profile.clone(),
+            operator: None,
+            node: None,
+            timeout: client::ATTEMPT_TIMEOUT,
+        };
         // Only a cluster on a simulated clock has software cards. Request ids must carry its time.
         if profile.file().cards.is_some() {
-            let connection = Connection {
-                profile: flags.profile.clone(),
-                operator: None,
-                node: None,
-                timeout: client::ATTEMPT_TIMEOUT,
-            };
             ids.set_cluster_time(Operator::connect(&connection).await?.now().0);
         }
-        Ok(Self {
+        let mut front_end = Self {
             flags,
             output,
             pool: Pool::new(endpoints),
             ids,
-            outbox: flags.outbox.then(|| Mailbox::open(&profile)),
-        })
+            outbox: None,
+            email: None,
+        };
+        if flags.outbox {
+            Box::pin(front_end.open_outbox(&profile, &connection)).await;
+        }
+        Ok(front_end)
+    }
+
+    /// Opens the outbox for this person's mail. A mail names only its address, which a front end
+    /// cannot read, so the profile's operator looks it up.
+    async fn open_outbox(&mut self, profile: &Profile, connection: &Connection) {
+        match Operator::connect(connection).await {
+            Ok(node) => match shown::find(&node, &self.flags.user).await {
+                Ok(account) => self.email = Some(account.email),
+                Err(error) => {
+                    let why = error.what;
+                    self.output.note(&format!("The outbox is not read: {why}"));
+                    return;
+                }
+            },
+            Err(_) => self.output.note(
+                "No operator of this profile can look up the e-mail address, so the newest mail \
+                 to anyone is read. Log in one person at a time.",
+            ),
+        }
+        self.outbox = Some(Mailbox::open(profile));
     }
 
     async fn log_in(
@@ -162,8 +190,8 @@ impl<'a> FrontEnd<'a> {
         })
     }
 
-    /// Takes a code from the next mail of this kind with `--outbox`. Otherwise, or if no such mail
-    /// arrives, prompts for it.
+    /// Takes a code from this person's next mail of this kind with `--outbox`. Otherwise, or if
+    /// no such mail arrives, prompts for it.
     async fn mailed_code(
         &mut self,
         kind: &str,
@@ -171,8 +199,7 @@ impl<'a> FrontEnd<'a> {
     ) -> Result<Zeroizing<String>, Failure> {
         if let Some(outbox) = &mut self.outbox {
             for _ in 0..MAIL_POLLS {
-                let mut codes = outbox.codes().into_iter();
-                if let Some(((to, _), code)) = codes.rfind(|((_, found), _)| found == kind) {
+                if let Some((to, code)) = outbox.take_code(self.email.as_deref(), kind) {
                     self.output
                         .note(&format!("Read the {kind} mail to {to} from the outbox."));
                     return Ok(Zeroizing::new(code));

@@ -111,7 +111,7 @@ pub(super) async fn resume(flags: &ParticipantFlags, output: Output) -> Result<(
         &flags.change
     )?;
     if dry_run {
-        return dry(flags, "say: resume", output);
+        return dry(flags, "resume", output);
     }
     let what = format!("resume {}", found.name);
     approved(output, &what, answer.approval_count, answer.needed_count)
@@ -150,7 +150,7 @@ pub(super) async fn delete(flags: &Delete, output: Output) -> Result<(), Failure
         &target.change
     )?;
     if dry_run {
-        return dry(target, "say: delete", output);
+        return dry(target, "delete", output);
     }
     let what = format!("delete {}", found.name);
     approved(output, &what, answer.approval_count, answer.needed_count)

@@ -307,7 +307,11 @@ async fn move_sessions(flags: &Move, output: Output) -> Result<(), Failure> {
         ..SetTimetableRequest::default()
     };
     let node = Operator::connect(&flags.connection).await?;
-    submit(&node, &flags.change, message, output).await
+    submit(&node, &flags.change, message, output).await?;
+    if !flags.change.dry_run {
+        warn_after_role_change(&node, output).await;
+    }
+    Ok(())
 }
 
 /// Submits the change, and shows the resulting sessions.

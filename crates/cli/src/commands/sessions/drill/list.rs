@@ -1,4 +1,4 @@
-//! `drill list`: the drills that the cluster has recorded, and their verdicts.
+//! `drill list`: the recorded drills with their verdicts, and the scheduled drills that never ran.
 
 use serde_json::json;
 
@@ -6,7 +6,7 @@ use crate::args::Connection;
 use crate::exit::Failure;
 use crate::operator::Operator;
 pub(crate) use crate::operator::queries::drills as recorded;
-use crate::render::{Output, Table, wire};
+use crate::render::{Output, Table, or_dash, wire};
 use evidence::Verdict;
 
 pub(super) async fn run(connection: &Connection, output: Output) -> Result<(), Failure> {
@@ -19,19 +19,30 @@ pub(super) async fn run(connection: &Connection, output: Output) -> Result<(), F
     for drill in recorded(&node).await?.drills {
         let result = drill.result.unwrap_or_default();
         let ended = wire::local(drill.end_time.as_ref());
-        let verdict = Verdict::of(result.passed).word();
+        let untested = Verdict::NotTested.word();
+        let verdict = match drill.missed {
+            true => "MISSED",
+            // The runner records a drill without any login like this.
+            false if !result.passed && result.detail.starts_with(untested) => untested,
+            false => Verdict::of(result.passed).word(),
+        };
         let session = Some(result.session.as_str()).filter(|id| !id.is_empty());
+        let in_json = match verdict == untested {
+            true => json!(Verdict::NotTested),
+            false => json!(verdict),
+        };
         documents.push(json!({
-            "ended": ended, "kind": result.kind, "session": session, "verdict": verdict,
+            "ended": ended, "kind": result.kind, "session": session, "verdict": in_json,
             "by": drill.actor, "bundle_digest": result.bundle_digest, "detail": result.detail,
+            "missed": drill.missed,
         }));
         table.row([
             ended.as_str(),
             &result.kind,
             session.unwrap_or("-"),
             verdict,
-            &drill.actor,
-            result.bundle_digest.get(..12).unwrap_or_default(),
+            or_dash(&drill.actor),
+            result.bundle_digest.get(..12).unwrap_or("-"),
             &result.detail,
         ]);
     }

@@ -25,9 +25,10 @@ pub enum Session {
         tidemark session rollover S2-2023-06-10 --repeat 7 --waive 9 --reason \"test account\""
     )]
     Rollover(Rollover),
-    /// Abandon a session whose branch is lost, so that the next business day can start.
+    /// Abandon a session whose branch is lost, so that the primary resumes. Cancels a shadow drill.
     #[command(
-        after_help = "Example:\n  tidemark session abandon S2-2023-06-10 --reason \"west is lost\""
+        after_help = "Examples:\n  tidemark session abandon S2-2023-06-10 --reason \"west is lost\"\n  \
+        tidemark session abandon S2-2023-06-10 --fence --reason \"west is down\""
     )]
     Abandon(Abandon),
     /// Repeat or waive the changes that an automatic rollover put on hold.
@@ -64,8 +65,10 @@ pub enum ApprovedOperation {
     /// Open the session.
     #[default]
     Open,
-    /// Abandon the session.
+    /// Abandon the session, with or without --fence.
     Abandon,
+    /// Abandon the session with --accept-split-brain.
+    Resume,
 }
 
 /// Flags of `session open`.
@@ -142,6 +145,14 @@ pub struct AnswerHolds {
 pub struct Abandon {
     /// The session id, as shown by `session list`.
     pub session: String,
+    /// Stop the secondary with the fence hook, and resume the primary now. Needs approvals with
+    /// --act abandon.
+    #[arg(long, conflicts_with = "accept_split_brain")]
+    pub fence: bool,
+    /// Resume the primary now, although the secondary may still be serving. Needs approvals with
+    /// --act resume.
+    #[arg(long)]
+    pub accept_split_brain: bool,
     #[command(flatten)]
     pub connection: Connection,
     #[command(flatten)]

@@ -2,22 +2,23 @@
 //! the session id as confirmation.
 
 use proto::operator::v1::{
-    AbandonSessionRequest, ApprovePlanRequest, CloseSessionRequest, OpenSessionRequest, PlanAct,
-    PlanStage, SessionEntry,
+    ApprovePlanRequest, CentreRole, CloseSessionRequest, OpenSessionRequest, PlanAct, PlanStage,
+    SessionEntry,
 };
 
-use self::args::{Abandon, Approve, ApprovedOperation, Close, List, Open, Session};
+use self::args::{Approve, ApprovedOperation, Close, List, Open, Session};
 use crate::args::Connection;
-use crate::commands::cluster::format::{listed, log_position};
+use crate::commands::cluster::format::log_position;
 use crate::commands::{already, confirmed, would};
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 pub(crate) use crate::operator::queries::{entries, entry};
 use crate::operator::{Operator, send};
 use crate::render::refusal::malformed;
-use crate::render::sessions::session_row;
+use crate::render::sessions::{approvers_text, session_row, stage_text};
 use crate::render::wire;
 use crate::render::{Output, Table};
 
+mod abandon;
 mod answers;
 pub mod args;
 mod holds;
@@ -41,7 +42,9 @@ pub async fn run(flags: &Session, output: Output) -> Result<(), Failure> {
         Session::Rollover(flags) => {
             already(&flags.change, rollover::run(flags, output).await, output)
         }
-        Session::Abandon(flags) => already(&flags.change, abandon(flags, output).await, output),
+        Session::Abandon(flags) => {
+            already(&flags.change, abandon::run(flags, output).await, output)
+        }
         Session::AnswerHolds(flags) => {
             already(&flags.change, holds::run(flags, output).await, output)
         }
@@ -58,7 +61,7 @@ fn reason_required(operation: &str) -> Failure {
 
 /// Shows the session as it stands, on stderr.
 pub(crate) fn show(entry: &SessionEntry, output: Output) {
-    if let Some(row) = session_row(entry) {
+    if let (Some(row), Some(session)) = (session_row(entry), &entry.session) {
         output.note(&format!(
             "{} at {} ({}), {} to {}, {}; approved by {}",
             row.session,
@@ -66,12 +69,8 @@ pub(crate) fn show(entry: &SessionEntry, output: Output) {
             row.role,
             row.opens,
             row.closes,
-            row.stage,
-            if entry.approvers.is_empty() {
-                "nobody".to_owned()
-            } else {
-                entry.approvers.join(", ")
-            }
+            stage_text(session),
+            approvers_text(entry),
         ));
     }
 }
@@ -111,6 +110,10 @@ async fn approve(flags: &Approve, output: Output) -> Result<(), Failure> {
         ApprovedOperation::Abandon => (
             PlanAct::Abandon,
             domain::schedule::session::Act::Abandon(session),
+        ),
+        ApprovedOperation::Resume => (
+            PlanAct::Resume,
+            domain::schedule::session::Act::Resume(session),
         ),
     };
     let plan = entry
@@ -199,15 +202,18 @@ async fn close(flags: &Close, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
     let entry = entry(&node, &flags.session).await?;
     show(&entry, output);
+    let session = entry.session.unwrap_or_default();
     if !flags.change.dry_run {
         let warning = "Closing logs out all users of the session.";
         confirmed(&flags.confirm, &flags.session, warning, output)?;
     }
-    let centre = entry
-        .session
-        .map(|session| session.centre)
-        .unwrap_or_default();
-    let node = holder(&flags.connection, &centre).await?;
+    // Any node can close a shadow drill.
+    let node = match session.shadow {
+        true => node,
+        false => holder(&flags.connection, &session.centre)
+            .await
+            .map_err(|failure| holder_unreachable(failure, &session))?,
+    };
     let message = CloseSessionRequest {
         session: flags.session.clone(),
         validate_only: flags.change.dry_run,
@@ -229,49 +235,42 @@ async fn close(flags: &Close, output: Output) -> Result<(), Failure> {
     })
 }
 
-async fn abandon(flags: &Abandon, output: Output) -> Result<(), Failure> {
-    let Some(reason) = flags.change.reason.clone() else {
-        return Err(reason_required("abandoning a session"));
-    };
-    let node = Operator::connect(&flags.connection).await?;
-    show(&entry(&node, &flags.session).await?, output);
-    if !flags.change.dry_run {
-        let warning = "Abandoning discards the branch permanently. Its evidence is lost too, unless it \
-                 is recovered later.";
-        confirmed(&flags.confirm, &flags.session, warning, output)?;
+/// Names the command that resumes the primary, if the unreachable centre is the secondary.
+fn holder_unreachable(failure: Failure, session: &proto::operator::v1::Session) -> Failure {
+    let is_finished = matches!(
+        session.stage(),
+        PlanStage::RolledOver | PlanStage::Abandoned
+    );
+    if failure.exit != Exit::PreCheck
+        || is_finished
+        || session.centre_role() != CentreRole::Secondary
+    {
+        return failure;
     }
-    let message = AbandonSessionRequest {
-        session: flags.session.clone(),
-        reason,
-        validate_only: flags.change.dry_run,
-        ..Default::default()
-    };
-    let answer = send!(node.session().abandon_session(message), &flags.change)?;
-    if flags.change.dry_run {
-        return would(output, &format!("abandon {}", flags.session));
-    }
-    let document = serde_json::json!({
-        "session": flags.session, "stage": "abandoned", "refused_by": answer.refused_node_ids,
-    });
-    output.data(&document, || {
-        let mut text = format!("{} is abandoned", flags.session);
-        if !answer.refused_node_ids.is_empty() {
-            text.push_str(&format!(
-                "; its branch will never start at node {}",
-                listed(&answer.refused_node_ids)
-            ));
-        }
-        text
-    })
+    failure.next(format!(
+        "if {} is down, two operators resume the primary with tidemark session abandon {} and \
+         --fence or --accept-split-brain",
+        session.centre, session.session
+    ))
 }
 
-/// Keeps the sessions that were opened, and the next ones that will be.
+/// Keeps the sessions that were opened, and the next ones that will be. Of the shadow drills, which
+/// may run daily, keeps only the latest.
 fn shorten(entries: &mut Vec<SessionEntry>, now: domain::UnixMs) {
+    let mut latest_first = entries
+        .iter()
+        .rev()
+        .filter_map(|entry| entry.session.as_ref());
+    let last_shadow = latest_first.find(|session| session.shadow);
+    let last_shadow = last_shadow.map(|session| session.session.clone());
     let mut ahead = 0;
     entries.retain(|entry| {
         let Some(session) = &entry.session else {
             return false;
         };
+        if session.shadow {
+            return last_shadow.as_ref() == Some(&session.session);
+        }
         if session.stage() != PlanStage::Unspecified {
             return true;
         }
@@ -289,13 +288,15 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
     }
     let rows: Vec<_> = entries
         .iter()
-        .filter_map(|entry| Some((session_row(entry)?, entry)))
+        .filter_map(|entry| Some((session_row(entry)?, entry, entry.session.as_ref()?)))
         .collect();
     let document: Vec<serde_json::Value> = rows
         .iter()
-        .map(|(row, entry)| {
+        .map(|(row, entry, session)| {
             serde_json::json!({
                 "session": row, "plan_digest": entry.plan_digest, "approvers": entry.approvers,
+                "lapsed_approvers": entry.lapsed_approvers, "shadow": session.shadow,
+                "ending": session.ending, "ending_reason": session.ending_reason,
             })
         })
         .collect();
@@ -310,14 +311,14 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
             "APPROVED BY",
             "SOURCE",
         ]);
-        for (row, entry) in &rows {
+        for (row, entry, session) in &rows {
             table.row([
                 row.session.clone(),
                 row.centre.clone(),
                 row.role.clone(),
                 row.opens.clone(),
                 row.closes.clone(),
-                row.stage.clone(),
+                stage_text(session),
                 entry.approvers.join(", "),
                 row.source.clone(),
             ]);

@@ -99,10 +99,13 @@ fn given(flags: &Rollover) -> DecisionFlags<'_> {
 
 /// Describes the rollover's effect for the operator.
 fn preview_text(preview: &PreviewRolloverResponse) -> String {
-    let mut text = format!(
-        "{} changes will be DISCARDED; next business day {}",
-        preview.forgotten_count, preview.next_business_day
-    );
+    let mut text = format!("{} changes will be DISCARDED", preview.forgotten_count);
+    if !preview.next_business_day.is_empty() {
+        text.push_str(&format!(
+            "; next business day {}",
+            preview.next_business_day
+        ));
+    }
     if !preview.must_repeat.is_empty() {
         text.push_str("\nEach of these needs --repeat ITEM or --waive ITEM:\n");
         text.push_str(&must_repeat_table(&preview.must_repeat));

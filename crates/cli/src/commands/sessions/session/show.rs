@@ -9,7 +9,7 @@ use super::{entry, holder};
 use crate::exit::Failure;
 use crate::operator::Operator;
 use crate::render::Output;
-use crate::render::sessions::session_row;
+use crate::render::sessions::{approvers_text, session_row, stage_text};
 use crate::render::unplanned;
 use crate::render::wire;
 
@@ -38,9 +38,13 @@ fn document(entry: &SessionEntry) -> serde_json::Value {
         "opens": row.as_ref().map(|row| &row.opens),
         "closes": row.as_ref().map(|row| &row.closes),
         "stage": wire::stage(session.stage),
+        "shadow": session.shadow,
+        "ending": session.ending,
+        "ending_reason": session.ending_reason,
         "serving": session.serving,
         "plan_digest": entry.plan_digest,
         "approvers": entry.approvers,
+        "lapsed_approvers": entry.lapsed_approvers,
         "boundary": boundary.and_then(|boundary| boundary.log_id.as_ref()).map(wire::log_id),
         "unplanned": session.unplanned.as_ref().map(unplanned::document),
         "source": session.source,
@@ -49,20 +53,20 @@ fn document(entry: &SessionEntry) -> serde_json::Value {
 
 fn text(entry: &SessionEntry) -> String {
     let session = entry.session.clone().unwrap_or_default();
-    let by = match entry.approvers.as_slice() {
-        [] => "nobody".to_owned(),
-        by => by.join(", "),
-    };
+    let by = approvers_text(entry);
     let mut text = format!(
         "{} at {} ({}), {}\nopens     {}\ncloses    {}\nplan      {}\napproved  by {by}",
         session.session,
         session.centre,
         wire::centre_role(session.centre_role),
-        wire::stage(session.stage),
+        stage_text(&session),
         wire::local(session.open_time.as_ref()),
         wire::local(session.close_time.as_ref()),
         entry.plan_digest,
     );
+    if !session.ending_reason.is_empty() {
+        text.push_str(&format!("\nreason    {}", session.ending_reason));
+    }
     if let Some(how) = &session.unplanned {
         text.push_str(&format!("\n{}", unplanned::text(how)));
     }

@@ -5,12 +5,10 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use askama::Template;
 use axum::Router;
 use axum::extract::State;
-use axum::http::header::REFRESH;
 use axum::response::Response;
 use axum::routing::get;
 use portal::{Notice, Reply, Tone, Visit, Width};
@@ -19,7 +17,6 @@ use tokio::sync::Mutex;
 
 use super::mailbox::{self, Mail};
 use super::stages::{DemoOperators, Stage};
-use crate::commands::setup::init;
 use crate::exit::Failure;
 
 pub(super) const PATH: &str = "/demo";
@@ -42,8 +39,6 @@ portal::texts! {
         to_secondary: "Move to the secondary", "轉到後備數據中心";
         to_next_day: "Roll over to the next day", "結轉至下一個營業日";
         again: "Move to the secondary again", "再次轉到後備數據中心";
-        wait_title: "Wait for a new code in your app.", "請等待應用程式顯示新的一次性密碼。";
-        wait_text: "Codes from before the move are refused, so that none can be used at both centres. Seconds to wait:", "轉換前的一次性密碼不獲接受，以免在兩個數據中心重複使用。尚需等候秒數：";
         once: "An app's code works once. After you have used one, wait for the next.", "應用程式的每個一次性密碼只可使用一次，用後請等待下一個。";
         people: "Sample people", "範例用戶";
         user_id: "User ID", "用戶編號";
@@ -81,15 +76,12 @@ struct PageState {
     site: DemoSite,
     /// Held during a step.
     stepping: Mutex<()>,
-    /// From when an app's codes are accepted again, in Unix milliseconds.
-    codes_from: AtomicU64,
 }
 
 pub(super) fn routes(site: DemoSite) -> Router {
     let state = PageState {
         site,
         stepping: Mutex::default(),
-        codes_from: AtomicU64::default(),
     };
     Router::new()
         .route(PATH, get(show).post(advance))
@@ -104,7 +96,6 @@ struct DemoPage<'a> {
     site: &'a DemoSite,
     steps: [StepView; 3],
     position: String,
-    wait_seconds: u64,
     mails: Vec<Mail>,
 }
 
@@ -122,12 +113,6 @@ async fn show(State(state): State<Arc<PageState>>, v: Visit) -> Reply {
         portal::Failure::Internal("the demo cluster cannot be read")
     };
     let progress = site.operators.progress().await.map_err(unreadable)?;
-    let now = init::now().map_err(unreadable)?;
-    let wait_seconds = state
-        .codes_from
-        .load(Ordering::Relaxed)
-        .saturating_sub(now.0)
-        .div_ceil(1000);
     let step = |stage, title, text, button| StepView {
         title,
         text,
@@ -154,15 +139,9 @@ async fn show(State(state): State<Arc<PageState>>, v: Visit) -> Reply {
             step(Stage::NextDay, t.next_day_title, t.next_day_text, t.again),
         ],
         position: progress.position(),
-        wait_seconds,
         mails: mailbox::newest(&site.mailboxes),
     };
-    let mut response = v.page(t.title, Width::Wide, &page).await?;
-    if wait_seconds > 0 {
-        // The notice disappears when the wait is over.
-        response.headers_mut().insert(REFRESH, wait_seconds.into());
-    }
-    Ok(response)
+    v.page(t.title, Width::Wide, &page).await
 }
 
 async fn advance(State(state): State<Arc<PageState>>, v: Visit) -> Response {
@@ -172,8 +151,7 @@ async fn advance(State(state): State<Arc<PageState>>, v: Visit) -> Response {
         let _stepping = state.stepping.lock().await;
         let progress = state.site.operators.progress().await?;
         if progress.position() == position {
-            let codes_from = Box::pin(state.site.operators.advance(&progress)).await?;
-            state.codes_from.store(codes_from.0, Ordering::Relaxed);
+            Box::pin(state.site.operators.advance(&progress)).await?;
         }
         Ok(())
     });

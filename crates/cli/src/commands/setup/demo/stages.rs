@@ -6,10 +6,7 @@
 use std::time::Duration;
 
 use client::{Pool, rpc};
-use domain::UnixMs;
 use domain::access::approval::Act;
-use domain::access::policy::Policy;
-use domain::auth::totp::STEP_MS;
 use domain::schedule::session;
 use jiff::tz::{Offset, TimeZone};
 use proto::operator::v1::calendar_service_client::CalendarServiceClient;
@@ -20,7 +17,6 @@ use proto::operator::v1::{
 };
 
 use super::cluster::{PRIMARY, SECONDARY};
-use crate::commands::setup::init;
 use crate::exit::Failure;
 use crate::import::Rows;
 use crate::poll::Poller;
@@ -117,29 +113,24 @@ impl DemoOperators {
         ))
     }
 
-    /// Takes the next step. Returns the time from which an app shows a code that is accepted.
-    pub(super) async fn advance(&self, progress: &Progress) -> Result<UnixMs, Failure> {
+    /// Takes the next step.
+    pub(super) async fn advance(&self, progress: &Progress) -> Result<(), Failure> {
         for session in &progress.0 {
             if matches!(session.stage(), PlanStage::Open | PlanStage::Opening) {
                 self.close(session).await?;
             }
         }
-        let (id, centre, line_changed);
+        let (id, centre);
         if let Some(branch) = progress.branch() {
             (id, centre) = (format!("business-{}", progress.rounds()), PRIMARY);
             self.roll_over(&branch.session).await?;
-            line_changed = init::now()?;
             self.schedule(&id, centre, "business").await?;
         } else {
             (id, centre) = (format!("secondary-{}", progress.rounds() + 1), SECONDARY);
             self.schedule(&id, centre, "connectivity-test").await?;
             self.open_branch(&id).await?;
-            line_changed = init::now()?;
         }
-        self.wait_until_serving(&id, centre).await?;
-        // A change of line raises the TOTP floor to the latest step that could have been used.
-        let floor = Policy::for_new_cluster().latest_totp_step(line_changed);
-        Ok(UnixMs((floor + 1) * STEP_MS))
+        self.wait_until_serving(&id, centre).await
     }
 
     async fn schedule(&self, id: &str, centre: &str, purpose: &str) -> Result<(), Failure> {

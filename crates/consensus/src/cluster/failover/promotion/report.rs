@@ -18,40 +18,41 @@ use crate::cluster::failover::standing::Freeze;
 pub struct FreezeReport {
     /// The reporting node.
     pub node: NodeId,
-    /// The node's freeze.
+    /// The epoch and the id under which the node is frozen.
     pub seal: Freeze,
     /// The last entry in the node's log.
     pub last: LogId,
     /// The last entry that the node knows to be committed.
     pub applied: LogId,
-    /// The members of the node's centre after `last`.
+    /// The members of the node's centre, once every entry up to `last` is applied.
     pub nodes: BTreeSet<NodeId>,
-    /// The full digest of the state after `last`.
+    /// The digest of the whole state, once every entry up to `last` is applied.
     pub digest: Digest,
-    /// The line's clock after `last`.
+    /// The line's clock (its latest entry timestamp), once every entry up to `last` is applied.
     pub clock: UnixMs,
     /// The weakest replication mode between `applied` and `last`. The primary may have overwritten
     /// the entries after `applied`, so a stronger mode there cannot be trusted.
     pub mode: Mode,
-    /// Whether replication is degraded after `last`.
+    /// Whether replication is degraded, once every entry up to `last` is applied.
     pub degraded: bool,
     /// How many times replication has degraded in total.
     #[serde(default)]
     pub degraded_count: u64,
-    /// Whether a switchover is in progress after `last`.
+    /// Whether a switchover is in progress, once every entry up to `last` is applied.
     #[serde(default)]
     pub switching: bool,
     /// Summaries of the changes that are not known to be committed, oldest first and at most
     /// `UNCOMMITTED_LISTED_MAX`. They contain no secrets.
     #[serde(default)]
     pub uncommitted: Vec<UncommittedChange>,
-    /// The total number of such changes.
+    /// The total number of changes that are not known to be committed, listed or not.
     #[serde(default)]
     pub uncommitted_count: u64,
 }
 
-/// Returns the report to continue from, or `None` if there are no reports. The greatest last log id
-/// wins, compared by leader before index. The longest log may be the wrong one.
+/// Returns the report whose log the new main line should continue; `None` if there are no reports.
+/// It picks the greatest last log id, comparing term and leader before index, because a longer log
+/// may end in a deposed leader's entries.
 #[must_use]
 pub fn best<'a>(reports: impl IntoIterator<Item = &'a FreezeReport>) -> Option<&'a FreezeReport> {
     let longest = planted::is(Fault::LongestLog);
@@ -61,8 +62,9 @@ pub fn best<'a>(reports: impl IntoIterator<Item = &'a FreezeReport>) -> Option<&
         .max_by_key(|report| (length(report), report.last))
 }
 
-/// Compares the reports of a stopped majority of the old primary with the new primary's report.
-/// `best` is the report in `old` with the greatest last log id.
+/// Works out how much a promotion loses, by comparing the old primary's logs with the new
+/// primary's. `old` holds the reports of a stopped majority of the old primary, and `best` is the
+/// one with the greatest last log id.
 #[must_use]
 pub fn stopped(
     old: &[&FreezeReport],
@@ -71,7 +73,8 @@ pub fn stopped(
 ) -> FencedPrimaryReport {
     let has_degraded =
         |one: &&FreezeReport| one.degraded || one.degraded_count != new.degraded_count;
-    // During a switchover, a different set of voters may have committed entries.
+    // During a switchover, other voters may have committed entries, so the lost ones cannot be
+    // counted.
     let is_settled = !new.switching && !best.switching;
     FencedPrimaryReport {
         had_degraded: old.iter().any(has_degraded),
@@ -82,8 +85,9 @@ pub fn stopped(
     }
 }
 
-/// The index up to which a log that ends at `last` matches the new primary's log. That is the whole
-/// new log if one leader wrote both last entries, and otherwise its committed part.
+/// The index up to which a log that ends at `last` matches the new primary's log. If one leader
+/// wrote the last entry of both logs, that is the new log's last index. Otherwise it is the new
+/// log's last committed index.
 fn common_index(last: LogId, new: &FreezeReport) -> u64 {
     let one_leader = (last.term, last.node) == (new.last.term, new.last.node);
     match one_leader {
@@ -166,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn best_report_has_the_latest_leader_not_the_longest_log() {
+    fn promotion_picks_the_node_whose_log_has_the_latest_term_rather_than_the_longest_log() {
         let long = report(4, at(2, 1, 90), at(2, 1, 20));
         let short = report(5, at(3, 2, 30), at(3, 2, 30));
         let shorter = report(6, at(3, 2, 29), at(3, 2, 29));
@@ -178,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn loss_is_bounded_by_old_entries_beyond_the_common_prefix() {
+    fn data_loss_is_at_most_the_entries_of_the_old_primary_beyond_the_common_log_prefix() {
         let new = report(4, at(2, 1, 30), at(2, 1, 20));
         // One leader wrote both last entries, so the new log is a prefix of the old one.
         assert_eq!(common_index(at(2, 1, 35), &new), 30);
@@ -196,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn past_degradation_is_detected_by_the_degraded_count() {
+    fn promotion_detects_that_the_old_primary_degraded_earlier_even_if_it_recovered_since() {
         let new = report(4, at(2, 1, 30), at(2, 1, 30));
         let old = report(1, at(2, 1, 35), at(2, 1, 35));
         assert!(!stopped(&[&old], &old, &new).had_degraded);

@@ -18,7 +18,8 @@ use crate::storage::FIRST_EPOCH;
 
 pub(super) async fn round(node: &Node) -> Result<(), Error> {
     let state = node.main().state();
-    // While the main line is stopped, as in a freeze, a running branch continues but none starts.
+    // While the main line is stopped, as during a promotion, a running branch continues but none
+    // starts.
     let may_start = node.main().running().is_ok();
     if may_start {
         unplanned::learn(node).await?;
@@ -30,8 +31,8 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
         && session != plan.session.id
         && (has_ended(&state, &session) || plan.is_unplanned_and_unfinished())
     {
-        // A node runs one branch at a time, so stop this one.
-        // `drop_ended` decides when it can be deleted.
+        // A node runs one branch at a time, so stop the previous session's branch. `drop_ended`
+        // decides when it can be deleted.
         node.branches().stop_branch(&session).await;
     }
     let branch = match node.branch() {
@@ -41,7 +42,7 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
         }
         Some(branch) => branch,
         None if !may_start => return Ok(()),
-        // An abandoned branch is resumed only where it had already started.
+        // Restart an abandoned session's branch only on a node that had already started it.
         None if plan.phase == Phase::Abandoned && !was_started(node, plan) => return Ok(()),
         None => match start(node, plan).await? {
             Some(branch) => branch,
@@ -51,8 +52,8 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
     lead(node, &branch, plan).await
 }
 
-/// Whether the running branch belongs to the plan's session, but has a different genesis. This
-/// happens when a planned and an unplanned open compete.
+/// Whether the running branch belongs to this session, but has a different genesis. This happens
+/// when the primary opened the session, and the secondary also opened it on its own.
 fn has_other_genesis(node: &Node, branch: &Line, plan: &Plan) -> bool {
     if plan.unplanned.is_none() && node.order_store().order(&plan.session.id).is_none() {
         return false;
@@ -79,11 +80,11 @@ fn logged(node: &Node) -> BTreeMap<SessionId, Digest> {
     node.disk.lines().into_iter().filter_map(branch).collect()
 }
 
-/// Deletes the branches that the main line has rolled over or finally abandoned.
+/// Deletes the branches that the main line has rolled over, or has abandoned for good.
 ///
-/// A read on the main line first waits until the secondary has that entry. Otherwise a promotion
-/// could lose the entry, and need the branch again. A branch with unsent mail is kept, but does not
-/// block another session.
+/// It first waits, through a read on the main line, until the entry that ended the branch is
+/// protected. Otherwise a promotion could lose that entry, and the branch would be needed again. A
+/// branch with unsent e-mails is kept, but does not block another session.
 pub(super) async fn drop_ended(node: &Node) -> Result<(), Error> {
     if planted::is(Fault::SkipDiscard) || planted::is(Fault::ClosedBranchServes) {
         return Ok(());
@@ -91,10 +92,18 @@ pub(super) async fn drop_ended(node: &Node) -> Result<(), Error> {
     let main = node.main();
     let state = &main.state();
     let current_session = current_plan(node, state).map(|plan| plan.session.id);
+    // Keep an abandoned branch until its evidence is recorded, even if a later drill is already
+    // running.
+    let awaited = plans::awaiting_evidence(state).map(|plan| plan.session.id);
     let mut unmailed = BTreeSet::new();
     let mut failed = None;
     for session in stored_sessions(node) {
-        if !has_ended(state, &session) || current_session.as_ref() == Some(&session) {
+        let is_needed = [&current_session, &awaited].contains(&&Some(session.clone()));
+        // This session was opened without the primary. The main line has yet to record that, and
+        // will then need the branch's evidence.
+        let is_unadopted = state.plan(&session).is_some_and(Plan::was_never_opened)
+            && node.order_store().order(&session).is_some();
+        if !has_ended(state, &session) || is_needed || is_unadopted {
             continue;
         }
         if let Some(plan) = state.plan(&session)
@@ -107,7 +116,8 @@ pub(super) async fn drop_ended(node: &Node) -> Result<(), Error> {
         if node.main().reference() != main.reference() {
             return Ok(());
         }
-        // Stop the branch first: it may still write to the trail that the next step completes.
+        // Stop the branch first, so that it cannot write to its audit trail while missing rows are
+        // copied in.
         node.branches().stop_branch(&session).await;
         if let Some(plan) = state.plan(&session)
             && let Err(error) = evidence::complete(node, plan).await
@@ -125,9 +135,9 @@ pub(super) async fn drop_ended(node: &Node) -> Result<(), Error> {
     failed.map_or(Ok(()), Err)
 }
 
-/// Deletes branches whose boundary entry was lost in a promotion. An unfrozen node may have
-/// received that entry from the old primary. The frozen majority never did, so the branch
-/// acknowledged nothing.
+/// Deletes branches whose boundary entry was lost in a promotion. A node that was not frozen may
+/// have received that entry from the old primary, and started the branch. The majority was frozen
+/// and never received it, so the branch acknowledged nothing.
 pub(super) async fn drop_left_behind(node: &Node) -> Result<(), Error> {
     let main = node.main();
     if main.reference().epoch == FIRST_EPOCH {
@@ -161,7 +171,7 @@ pub(super) async fn drop_left_behind(node: &Node) -> Result<(), Error> {
 }
 
 /// The sessions that have branch data on this node. The running branch comes first, so that it is
-/// checked for unsent mail before another branch replaces it.
+/// checked for unsent mail before another branch is started in its place.
 fn stored_sessions(node: &Node) -> Vec<SessionId> {
     let mut sessions: BTreeSet<SessionId> = node.branches().verified().into_keys().collect();
     // Include the logs, because a power cut may have lost a branch's genesis.
@@ -184,8 +194,11 @@ fn end_not_protected(error: line::Error) -> Error {
     ))
 }
 
-/// Whether the branch's notices were sent, or need not be waited for.
+/// Whether the branch has sent its e-mails to users, or there is no need to wait for them.
 async fn is_mail_done(node: &Node, plan: &Plan) -> Result<bool, Error> {
+    if plan.shadow.is_some() {
+        return Ok(true);
+    }
     let session = &plan.session.id;
     let running = node.branch_of(session);
     let is_closed = plan
@@ -194,7 +207,8 @@ async fn is_mail_done(node: &Node, plan: &Plan) -> Result<bool, Error> {
         .is_some_and(|sealed| sealed.evidence.is_some());
     if let Some(state) = running.as_ref().map(Line::state)
         && state.outbox().is_empty()
-        // A lagging or restarted branch may not have applied the entries that queue its mail.
+        // An empty outbox is not enough: a lagging or restarted branch may not have applied the
+        // entries that queue its e-mails.
         && (state.header().ended || !is_closed)
     {
         if state.header().ended {
@@ -209,8 +223,8 @@ async fn is_mail_done(node: &Node, plan: &Plan) -> Result<bool, Error> {
     Ok(running.is_none() && !was_started(node, plan))
 }
 
-/// Runs one ended branch so that it can send its remaining mail. It serves no requests. All nodes
-/// pick the first by name.
+/// Runs one ended branch so that it can send its remaining e-mails. It serves no requests. To agree
+/// on the branch, all nodes pick the first session in name order.
 async fn run_for_mail(
     node: &Node,
     state: &State,
@@ -221,7 +235,8 @@ async fn run_for_mail(
         match node.branch() {
             Some(branch) if is_branch_of(&branch.reference(), &plan.session.id) => return Ok(()),
             Some(branch) => match branch.reference().line {
-                // Do not stop the running branch for one whose genesis may be unavailable.
+                // This node lacks the next branch's genesis and may not get it, so leave the
+                // current one running.
                 LineId::Branch { session, .. } if has_ended(state, &session) && !has_genesis => {
                     continue;
                 }
@@ -240,7 +255,7 @@ async fn run_for_mail(
     Ok(())
 }
 
-/// Starts the branch once this node has the genesis that matches the plan's boundary.
+/// Starts the branch, once this node has the genesis that belongs to the session's boundary.
 async fn start(node: &Node, plan: &Plan) -> Result<Option<Line>, Error> {
     let session = &plan.session.id;
     let (Some(boundary), false) = (plan.boundary, node.branches().has_refused(session)) else {
@@ -255,7 +270,8 @@ async fn start(node: &Node, plan: &Plan) -> Result<Option<Line>, Error> {
     let main = node.main();
     let is_of_main = boundary.epoch == main.reference().epoch;
     let own = is_of_main.then(|| main.digests_at(boundary.at)).flatten();
-    // If the genesis is unconfirmed, use the digest under which this node started the branch.
+    // If the main line has no digest for the genesis, use the one with which this node started the
+    // branch before.
     let begun = logged(node).remove(session);
     let expected = boundary
         .digest
@@ -289,9 +305,10 @@ async fn start(node: &Node, plan: &Plan) -> Result<Option<Line>, Error> {
 
 /// The initial voters of the branch, or none if this node must not initialise its Raft group.
 ///
-/// They come from the branch's own state. A primary that is unaware of an unplanned open may have
-/// replaced a node, and the replacement lacks the acknowledged writes. An ended branch is never
-/// initialised: a new group would wrongly show that nothing happened on it.
+/// The voters come from the branch's own state, not the main line's. A primary that does not know
+/// of this session may have replaced a node, and the new node lacks the branch's acknowledged
+/// writes. An ended branch is never initialised: a new, empty group would suggest that nothing
+/// happened on it.
 fn initial_voters(node: &Node, plan: &Plan, branch: &State) -> BTreeSet<NodeId> {
     let voters: BTreeSet<NodeId> = branch.nodes_of(&plan.session.centre).collect();
     if plan.branch_is_over() || !voters.contains(&node.id()) {
@@ -322,8 +339,9 @@ async fn fetch(node: &Node, plan: &Plan, expected: Digest) -> Result<Option<Stat
     failed.map_or(Ok(None), Err)
 }
 
-/// The digest of an unconfirmed genesis, as reported by the primary. A node that skipped the
-/// boundary by installing a snapshot has no other source, and the confirmation may need that node.
+/// The genesis digest that the primary's nodes report, while the main line has yet to record it. A
+/// node that skipped the boundary by installing a snapshot cannot compute the digest itself, yet
+/// the session may need that node for a majority.
 fn verified_by_primary(node: &Node, plan: &Plan) -> Option<Digest> {
     if plan.phase != Phase::Opening {
         return None;
@@ -333,11 +351,12 @@ fn verified_by_primary(node: &Node, plan: &Plan) -> Option<Digest> {
     nodes.find_map(|by| verified_by(node, plan, by.id))
 }
 
-/// Initialises the branch's Raft group if needed. On the leader, proposes the next session step.
+/// Initialises the branch's Raft group if needed. The leader also proposes the next command that is
+/// due: to begin the branch, start its session, or close it.
 async fn lead(node: &Node, branch: &Line, plan: &Plan) -> Result<(), Error> {
     let state = branch.state();
     let now = node.time().max(state.header().clock);
-    // Check after reading the time, so that a stepped clock cannot trigger a step.
+    // Check the clock after reading it, so that a clock jump cannot start or close the session.
     if !branch.clock_is_ok() {
         return Ok(());
     }
@@ -349,7 +368,8 @@ async fn lead(node: &Node, branch: &Line, plan: &Plan) -> Result<(), Error> {
         && voters.first() == Some(&node.id())
         && state.header().line == LineId::Main
     {
-        // The first election may have run before the other nodes started, so retry without waiting.
+        // The first election may have run before the other nodes started, so hold another one at
+        // once.
         branch.trigger_election().await?;
     }
     if !branch.is_leader() {

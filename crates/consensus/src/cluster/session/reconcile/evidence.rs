@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::{main_line, plans};
 use crate::cluster::{AuditTrails, Branches, Error, LocalNode, Node, PeerMonitor};
 
-/// The timeout for a node to refuse a branch.
+/// The timeout for a node to promise that it will never start a branch.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A closed branch's evidence, and where its audit rows are stored.
@@ -37,7 +37,8 @@ pub enum EvidenceGoal {
     InBothCentres,
 }
 
-/// Collects a closed branch's evidence for its rollover, or the refusals to abandon it.
+/// Collects a closed branch's evidence for rollover. To abandon a session, it collects the nodes'
+/// promises never to start the branch.
 pub struct EvidenceCollector {
     local: Arc<LocalNode>,
     monitor: Arc<PeerMonitor>,
@@ -116,16 +117,20 @@ impl EvidenceCollector {
         }
     }
 
-    /// Requests that each of the branch's voters promises never to start it (replication.md,
-    /// Abandon). Returns those that promised, which excludes unreachable nodes and nodes that have
-    /// started it.
+    /// Asks each of the branch's voters to promise never to start it (replication.md, Abandon).
+    /// Returns the voters that promised. A voter that is unreachable, or has already started the
+    /// branch, is left out.
     #[crate::boxed]
     pub async fn collect_refusals(&self, session: &SessionId) -> Vec<NodeId> {
         let state = self.local.main().state();
-        let Some(plan) = state.plan(session) else {
-            return Vec::new();
+        // If nobody has opened the session, the state has no record of its centre, so ask the
+        // secondary.
+        let centre = state.plan(session).map(|plan| &plan.session.centre);
+        let voters: Vec<NodeId> = match centre {
+            Some(centre) => state.nodes_of(centre).collect(),
+            None => state.secondary_nodes().collect(),
         };
-        let requests = plans::voters(&self.local, plan)
+        let requests = voters
             .into_iter()
             .map(|voter| async move {
                 match self.request_refusal(session, voter).await {
@@ -182,9 +187,9 @@ fn gathered(collector: &EvidenceCollector, evidence: Evidence) -> GatheredEviden
     }
 }
 
-/// Copies the closed branch's audit rows to this node, if it belongs to the primary. If a promotion
-/// or switchover dropped the branch, its voters are the primary, and they attach the evidence
-/// without waiting for an operator.
+/// On a node of the primary, copies the closed branch's audit rows. A promotion or switchover may
+/// have ended the branch and made its own centre the primary. That centre then records the evidence
+/// on the main line, without waiting for an operator.
 pub(super) async fn round(node: &Node) -> Result<(), Error> {
     let state = node.main().state();
     let plan = plans::current_plan(node, &state).filter(|plan| match plan.phase {
@@ -215,7 +220,8 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
     Err(last)
 }
 
-/// Records the local closed branch's evidence, so that the status reports its rows as durable.
+/// Records the evidence of this node's closed branch. The node's status report then tells its peers
+/// that it has the branch's audit rows on disk.
 async fn record_local_evidence(node: &Node, plan: &Plan) -> Result<(), Error> {
     let own = node.branch_of(&plan.session.id);
     let closed = own.filter(|branch| branch.state().header().ended);
@@ -228,14 +234,16 @@ async fn record_local_evidence(node: &Node, plan: &Plan) -> Result<(), Error> {
     Ok(())
 }
 
-/// Attaches the evidence of a dropped branch to the main line. Runs on the leader.
+/// Records on the main line the evidence of a branch that a promotion or switchover ended. Runs on
+/// the leader.
 async fn finalise_dropped(node: &Node, plan: &Plan) -> Result<(), Error> {
     let main = node.main();
     if !main.is_leader() || !main.clock_is_ok() {
         return Ok(());
     }
     confirmed(node.branches(), plan)?;
-    // Wait until a majority reports the rows, because the branch may be permanently lost.
+    // The branch may be lost for good, so do nothing until a majority reports having its audit
+    // rows.
     let voters = plans::voters(node, plan);
     let have = voters
         .iter()
@@ -257,11 +265,12 @@ fn reports_copy(node: &Node, reporter: NodeId, plan: &Plan) -> bool {
     copied.any(|trail| trail.session == session.as_str())
 }
 
-/// Completes the local audit trail of a finalised branch. This node may not have applied the
-/// branch's last entries, and the branch's log is about to be deleted.
+/// Once a branch's evidence is on the main line, copies any of its audit rows that this node lacks.
+/// The node may not have applied the branch's last entries, and the branch's log is about to be
+/// deleted.
 ///
 /// # Errors
-/// When rows are still missing. The log must then be kept, because it can rebuild some of them.
+/// When rows are still missing. The branch's log must then be kept, because it can rebuild some.
 pub(super) async fn complete(node: &Node, plan: &Plan) -> Result<(), Error> {
     let sealed = plan.sealed.as_ref();
     let Some(evidence) = sealed.and_then(|sealed| sealed.evidence.as_ref()) else {
@@ -325,7 +334,7 @@ fn no_node_reachable(plan: &Plan) -> Error {
     Error::Branch(format!("no node of {} is reachable", plan.session.centre))
 }
 
-/// The reference of the plan's branch. Fails if its genesis was never confirmed.
+/// The identity of the session's branch. Fails if the main line never recorded its genesis digest.
 fn confirmed(branches: &Branches, plan: &Plan) -> Result<LineRef, Error> {
     let session = &plan.session.id;
     let digest = plan.boundary.and_then(|boundary| boundary.digest);
@@ -375,7 +384,8 @@ impl CopiedEvidence {
     }
 
     fn record(&self, evidence: Evidence) {
-        // Sessions run one after another, so all earlier evidence is already finalised.
+        // Only the latest evidence is kept: sessions run one after another, so the main line has
+        // already recorded any earlier evidence.
         self.0.send_replace(Some(evidence));
     }
 }

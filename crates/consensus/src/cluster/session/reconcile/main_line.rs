@@ -1,45 +1,71 @@
-//! Session steps of the main line's leader: starts and closes sessions, confirms branches, and runs
-//! the automatic rollover.
+//! The main line's leader runs sessions from here: it starts and closes them, records that the
+//! secondary has verified a genesis, and runs the automatic rollover.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use domain::schedule::session::{Command, Phase, Plan};
+use domain::schedule::calendar::Session;
+use domain::schedule::session::{Command, Ending, Phase, Plan, resume, shadow};
 use domain::{Digest, NodeId, SessionId, State, UnixMs};
 
-use super::plans::{current_plan, verified_by, voters};
+use super::plans::{awaiting_evidence, current_plan, verified_by, voters};
 use super::step::step;
 use crate::cluster::session::unplanned;
 use crate::cluster::{Error, Node};
 use crate::replication::Line;
 
+/// Returns the current time, if this node leads the main line and may propose session commands.
+fn leading_at(node: &Node, main: &Line, state: &State) -> Option<UnixMs> {
+    let now = node.time().max(state.header().clock);
+    // Check the clock after reading it, so that a clock jump cannot start or close a session.
+    let leads = main.is_leader() && main.clock_is_ok();
+    // Until a new epoch's first entry is applied, the state is still the old line's.
+    let is_current = state.header().epoch == main.reference().epoch;
+    (leads && is_current && state.centres()?.switch.is_none()).then_some(now)
+}
+
+/// Advances a shadow drill, during which the primary goes on serving. Without one, it records the
+/// late evidence of a branch that operators abandoned while the secondary was unreachable.
+pub(super) async fn round_beside_service(node: &Node) -> Result<(), Error> {
+    let main = node.main();
+    let state = main.state();
+    let Some(now) = leading_at(node, &main, &state) else {
+        return Ok(());
+    };
+    if let Some(plan) = shadow::plan(&state) {
+        if plan.session.closes.plus(shadow::CANCEL_AFTER_MS) <= now {
+            let session = plan.session.id.clone();
+            let reason = "the secondary did not finish the drill".to_owned();
+            return step(node, &main, Command::CancelShadow { session, reason }).await;
+        }
+        return advance_secondary_session(node, &main, plan, &state, now).await;
+    }
+    // The branch may have suspended accounts. Recording its evidence puts them on hold on the main
+    // line.
+    let is_forced = |plan: &Plan| matches!(plan.ending(), Some(Ending::Forced(_)));
+    match awaiting_evidence(&state).filter(is_forced) {
+        Some(plan) if node.evidence().copied().get(&plan.session.id).is_some() => {
+            roll_over(node, &main, &plan.session.id).await
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
 pub(super) async fn round(node: &Node) -> Result<(), Error> {
     let main = node.main();
     let state = main.state();
-    let now = node.time().max(state.header().clock);
-    // Check after reading the time, so that a stepped clock cannot trigger a step.
-    if !main.is_leader() || !main.clock_is_ok() || state.founding().is_none() {
+    let Some(now) = leading_at(node, &main, &state) else {
         return Ok(());
-    }
-    // Until a new epoch's first entry is applied, the state is still the old line's.
-    if state.header().epoch != main.reference().epoch {
-        return Ok(());
-    }
-    if state
-        .centres()
-        .is_some_and(|centres| centres.switch.is_some())
-    {
-        return Ok(());
-    }
+    };
     let adopted = adopt_or_confirm(node, &main, &state).await;
-    // A failed adoption must not keep the next business day from opening.
+    // Follow the timetable even if that step failed, so that the next business day still opens.
     if !matches!(adopted, Ok(true)) {
         follow_timetable(node, &main, &state, now).await?;
     }
     adopted.map(drop)
 }
 
-/// Adopts an unplanned session, or confirms a branch that ended before its confirmation. Returns
-/// whether it proposed either step.
+/// Records on the main line a session that was opened without the primary, or the genesis digest of
+/// a branch that ended before that digest was recorded. Returns whether it proposed either.
 async fn adopt_or_confirm(node: &Node, main: &Line, state: &State) -> Result<bool, Error> {
     if unplanned::adopt(node, main, state).await? {
         return Ok(true);
@@ -58,7 +84,8 @@ async fn follow_timetable(
     state: &State,
     now: UnixMs,
 ) -> Result<(), Error> {
-    // An unplanned session that does not pause the main line runs alongside the timetable.
+    // A session that was opened without the primary may not have paused the main line. Advance it
+    // separately from the timetable.
     for plan in state.unplanned() {
         if state.header().fence.as_ref() != Some(&plan.session.id)
             && let Err(error) = advance_secondary_session(node, main, plan, state, now).await
@@ -84,6 +111,9 @@ async fn start_due_session(
     state: &State,
     now: UnixMs,
 ) -> Result<(), Error> {
+    if let Some(session) = resume::overdue(state, now) {
+        return miss(node, main, state, &session).await;
+    }
     let due = state.primary().and_then(|primary| {
         let session = domain::schedule::calendar::due_session(state, now)?;
         let plan = state.plan(&session.id);
@@ -97,6 +127,25 @@ async fn start_due_session(
         }
         None => Ok(()),
     }
+}
+
+/// Records a session that nobody has opened as missed, once the secondary has promised not to open
+/// it.
+async fn miss(node: &Node, main: &Line, state: &State, due: &Session) -> Result<(), Error> {
+    let session = due.id.clone();
+    // The secondary cannot withdraw its promise not to open the session. So first check the latest
+    // state, in case the session was opened after all.
+    if resume::overdue(&*main.read_state().await?, node.time()).as_ref() != Some(due) {
+        return Ok(());
+    }
+    let refused = node.evidence().collect_refusals(&session).await;
+    if !resume::has_promises(state, due, &refused) {
+        return Err(Error::Branch(format!(
+            "cannot resume: too few nodes of {} have promised not to open {session}",
+            due.centre
+        )));
+    }
+    step(node, main, Command::Miss { session, refused }).await
 }
 
 async fn close_due_session(
@@ -124,7 +173,7 @@ async fn advance_secondary_session(
     now: UnixMs,
 ) -> Result<(), Error> {
     let session = plan.session.id.clone();
-    // Confirm first, even after the session's end, because the rollover needs the confirmation.
+    // Record the genesis digest first, even if the session has ended, because rollover needs it.
     let unconfirmed = plan
         .boundary
         .is_some_and(|boundary| boundary.digest.is_none());
@@ -144,10 +193,15 @@ async fn advance_secondary_session(
     }
 }
 
-/// The time of the automatic rollover: the policy's lead time before business resumes, on the same
-/// day or the next business day.
+/// The time of the automatic rollover: `rollover_lead_ms` before the primary next opens for
+/// business, on the same day or the next business day. A shadow drill, during which the primary
+/// goes on serving, is rolled over soon after it closes.
 #[must_use]
 pub fn rollover_due(plan: &Plan, state: &State) -> Option<UnixMs> {
+    if plan.shadow.is_some() {
+        let closed = plan.closed_at.unwrap_or(plan.session.closes);
+        return Some(closed.plus(shadow::ROLLOVER_AFTER_MS));
+    }
     let primary = &state.primary()?.name;
     let calendar = state.calendar();
     let opens = match calendar.business_after(&plan.session, primary) {
@@ -157,14 +211,14 @@ pub fn rollover_due(plan: &Plan, state: &State) -> Option<UnixMs> {
     Some(opens.minus(state.policy().rollover_lead_ms))
 }
 
-/// Confirms the opening once a majority of the centre has verified the same genesis, and it matches
-/// this line's state at the boundary. Returns whether it did.
+/// Records the genesis digest on the main line, once a majority of the session's centre has
+/// verified that digest and it matches this line's state at the boundary. Returns whether it did.
 async fn confirm(node: &Node, main: &Line, plan: &Plan) -> Result<bool, Error> {
     let Some(boundary) = plan.boundary else {
         return Ok(false);
     };
     let is_of_main = boundary.epoch == main.reference().epoch;
-    // An unplanned session has a different boundary, and is adopted instead.
+    // A session opened without the primary has a different boundary. `unplanned::adopt` records it.
     if !is_of_main && node.unplanned().is_ordered(&plan.session.id) {
         return Ok(false);
     }
@@ -186,7 +240,7 @@ async fn confirm(node: &Node, main: &Line, plan: &Plan) -> Result<bool, Error> {
     Ok(true)
 }
 
-/// The voters that report a verified genesis for the plan's boundary, grouped by its digest.
+/// The voters that report a verified genesis for the session's boundary, grouped by genesis digest.
 fn verified(node: &Node, plan: &Plan) -> BTreeMap<Digest, BTreeSet<NodeId>> {
     let mut verified: BTreeMap<Digest, BTreeSet<NodeId>> = BTreeMap::new();
     for voter in voters(node, plan) {
@@ -197,7 +251,7 @@ fn verified(node: &Node, plan: &Plan) -> BTreeMap<Digest, BTreeSet<NodeId>> {
     verified
 }
 
-/// Rolls over without an operator. Accounts with unanswered must-repeat items are held.
+/// Rolls over without an operator. Accounts with unanswered must-repeat items are put on hold.
 pub(super) async fn roll_over(node: &Node, main: &Line, session: &SessionId) -> Result<(), Error> {
     let gathered = node.evidence().gather(session).await?;
     if !gathered.in_both_centres {

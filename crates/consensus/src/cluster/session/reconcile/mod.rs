@@ -1,4 +1,5 @@
-//! Background loops that carry out the session plans and the timetable.
+//! Background loops that take each session from its opening to its rollover, following the
+//! timetable.
 //!
 //! Each step reads the replicated state and is idempotent, so a node resumes after a crash at any
 //! point. Decisions that need an operator wait for one, or for the automatic rollover.
@@ -28,7 +29,7 @@ const POLL_EVERY: Duration = Duration::from_millis(100);
 /// The delay before a failed step is retried.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// One of the independent loops that carry out session plans.
+/// One of the independent loops that move sessions from opening to rollover.
 #[derive(Debug, Clone, Copy)]
 enum ReconcileLoop {
     MainLine,
@@ -36,12 +37,15 @@ enum ReconcileLoop {
     Ended,
     Evidence,
     Notices,
+    /// Runs drills during which the primary keeps serving, and records late evidence. Both may wait
+    /// for the secondary, so they must not share a loop with the timetable.
+    BesideService,
 }
 
 impl ReconcileLoop {
-    /// Runs this loop until the node stops. A failed branch does not end it. All loops pause while
-    /// the main line is stopped, except `Branch`, which must still follow the timetable
-    /// (replication.md, Close).
+    /// Runs this loop until the node stops, even if a branch fails. While the main line is stopped,
+    /// all loops pause except `Branch`, which must still close its session on time (replication.md,
+    /// Close).
     async fn follow(self, node: &Node, start: Instant) {
         // All loops share one schedule, so that an idle node wakes once for all of them.
         let mut clock = tokio::time::interval_at(start + POLL_EVERY, POLL_EVERY);
@@ -70,13 +74,16 @@ impl ReconcileLoop {
             Self::Ended => "clean-up",
             Self::Evidence => "evidence",
             Self::Notices => "notices",
+            Self::BesideService => "shadow drills and late evidence",
         }
     }
 
     fn needs_main(self) -> bool {
         match self {
             Self::Branch => false,
-            Self::MainLine | Self::Ended | Self::Evidence | Self::Notices => true,
+            Self::MainLine | Self::Ended | Self::Evidence | Self::Notices | Self::BesideService => {
+                true
+            }
         }
     }
 
@@ -90,6 +97,7 @@ impl ReconcileLoop {
             }
             Self::Evidence => evidence::round(node).await,
             Self::Notices => notices::round(node).await,
+            Self::BesideService => main_line::round_beside_service(node).await,
         }
     }
 }
@@ -102,6 +110,7 @@ pub(crate) async fn follow(node: Node) {
         ReconcileLoop::Ended,
         ReconcileLoop::Evidence,
         ReconcileLoop::Notices,
+        ReconcileLoop::BesideService,
     ];
     let start = Instant::now();
     join_all(loops.map(|task| task.follow(&node, start))).await;

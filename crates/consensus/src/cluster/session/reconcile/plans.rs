@@ -1,4 +1,4 @@
-//! Queries about session plans that several loops share.
+//! Shared queries about plans. A plan is the main line's record of a session that has been opened.
 
 use std::collections::BTreeSet;
 
@@ -8,27 +8,37 @@ use domain::{Digest, NodeId, SessionId, State};
 use crate::cluster::{LocalNode, Node};
 use crate::replication::wire;
 
-/// The plan whose branch this node should run. In order of preference: an unplanned session that
-/// the main line has not adopted, the active plan, or the last plan if it ended without evidence
-/// (replication.md, Abandon).
+/// The session whose branch this node should run. In order of preference: one opened without the
+/// primary that the main line has not recorded yet, the state's `active_branch`, a shadow drill
+/// (which leaves the primary serving), or the result of `awaiting_evidence`.
 pub(super) fn current_plan(node: &Node, state: &State) -> Option<Plan> {
     let epoch = node.main().reference().epoch;
     let ordered = node.order_store().orders().into_iter().find(|order| {
         let plan = state.plan(&order.session.id);
         order.epoch == epoch
-            && plan
-                .is_none_or(|plan| plan.is_replaceable_by_order() && plan.phase != Phase::Abandoned)
+            && plan.is_none_or(|plan| {
+                plan.was_never_opened()
+                    || (plan.is_replaceable_by_order() && plan.phase != Phase::Abandoned)
+            })
     });
     if let Some(order) = ordered {
         return Some(order.plan());
     }
-    if let Some(session) = state.active_branch() {
-        return state.plan(session).cloned();
+    match state.active_branch().or(state.header().shadow.as_ref()) {
+        Some(session) => state.plan(session).cloned(),
+        None => awaiting_evidence(state),
     }
-    let plans = state.plans().filter(|plan| plan.boundary.is_some());
+}
+
+/// The latest session that paused the main line, if it ended without its branch's evidence being
+/// recorded (replication.md, Abandon).
+pub(super) fn awaiting_evidence(state: &State) -> Option<Plan> {
+    let plans = state
+        .plans()
+        .filter(|plan| plan.boundary.is_some() && plan.shadow.is_none());
     let last = plans.max_by_key(|plan| plan.opened_at)?;
-    // If one promotion dropped two plans, take the earlier. Its branch served requests, while the
-    // later one never started.
+    // If one promotion ended two sessions, take the earlier. Its branch served requests, while the
+    // later branch never started.
     let end = |plan: &Plan| plan.sealed.as_ref().map(|sealed| (sealed.log, sealed.at));
     let ended = state
         .plans()
@@ -41,13 +51,13 @@ pub(crate) fn has_ended(state: &State, session: &SessionId) -> bool {
     state.plan(session).is_some_and(Plan::branch_is_over)
 }
 
-/// The nodes that vote on the plan's branch.
+/// The nodes that vote on the session's branch.
 pub(super) fn voters(local: &LocalNode, plan: &Plan) -> BTreeSet<NodeId> {
     let state = local.main().state();
     state.nodes_of(&plan.session.centre).collect()
 }
 
-/// The digest that node `by` reports for the state at the plan's boundary, if it has verified it.
+/// The genesis digest that node `by` reports for the session's boundary, if it has verified one.
 pub(super) fn verified_by(node: &Node, plan: &Plan, by: NodeId) -> Option<Digest> {
     let (session, boundary) = (&plan.session.id, plan.boundary?.at);
     if by == node.id() {
@@ -55,7 +65,8 @@ pub(super) fn verified_by(node: &Node, plan: &Plan, by: NodeId) -> Option<Digest
     }
     let status = node.monitor().report(by)?;
     let genesis = status.geneses.into_iter().find(|genesis| {
-        // An older version reports no boundary (decision 18).
+        // A node of an older release reports no boundary, so accept its genesis anyway (decision
+        // 18).
         let named = genesis.boundary.map(wire::read_log_id);
         genesis.session == session.as_str() && named.is_none_or(|named| named == boundary)
     })?;

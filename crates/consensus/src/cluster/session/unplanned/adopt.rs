@@ -1,4 +1,5 @@
-//! Propagates an unplanned open to the nodes that missed it, and to the main line.
+//! After a session is opened without the primary, tells the nodes that missed it, and the main
+//! line.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use crate::storage::raft;
 /// The number of entries that are read at once.
 const PAGE: u64 = 256;
 
-/// Each decided order that a node reports, with the nodes that report it.
+/// Each agreed order to open a session without the primary, with the nodes that report it.
 fn reported_orders(unplanned: &UnplannedOpen) -> Vec<(Order, BTreeSet<NodeId>)> {
     let mut found: BTreeMap<SessionId, Vec<(Order, BTreeSet<NodeId>)>> = BTreeMap::new();
     let own = unplanned.orders.orders().into_iter();
@@ -49,7 +50,7 @@ impl UnplannedOpen {
     }
 }
 
-/// Learns a decided order from the peers, if this node missed the decision.
+/// Learns from the peers that a session was opened without the primary, if this node missed that.
 pub(crate) async fn learn(node: &Node) -> Result<(), Error> {
     let main = node.main();
     let state = main.state();
@@ -75,13 +76,17 @@ pub(crate) async fn learn(node: &Node) -> Result<(), Error> {
     Ok(())
 }
 
-/// Adopts a session that was opened without the main line, and returns whether it did. Runs on the
-/// leader.
+/// Records on the main line a session that was opened without the primary, and returns whether it
+/// did. Runs on the leader.
 pub(crate) async fn adopt(node: &Node, main: &Line, state: &State) -> Result<bool, Error> {
     for (order, nodes) in reported_orders(node.unplanned()) {
         let wanted = match state.plan(&order.session.id) {
             None => true,
-            // If a majority has decided the order, no majority can have the planned genesis.
+            // The primary resumed service without ever opening this session, so no other genesis
+            // competes.
+            Some(plan) if plan.was_never_opened() => true,
+            // The primary also began to open this session. If a majority follows the secondary's
+            // order, no majority can have the primary's genesis.
             Some(plan) if plan.is_replaceable_by_order() => {
                 let voters: Vec<NodeId> = state.nodes_of(&order.session.centre).collect();
                 let follow = voters.iter().filter(|voter| nodes.contains(voter));
@@ -93,7 +98,8 @@ pub(crate) async fn adopt(node: &Node, main: &Line, state: &State) -> Result<boo
         if !wanted {
             continue;
         }
-        // Once this leader has committed, the entries of former leaders can no longer change.
+        // Wait until this leader has committed an entry. Earlier leaders' entries then cannot
+        // change.
         main.read_index().await?;
         let found = check_boundary(main, &order).await?;
         tracing::warn!(session = %order.session.id, on_main_line = matches!(found, BoundaryOutcome::OnMainLine), "adopting a session that was opened without the primary");
@@ -104,14 +110,14 @@ pub(crate) async fn adopt(node: &Node, main: &Line, state: &State) -> Result<boo
     Ok(false)
 }
 
-/// Like `check_boundary`, for an order from before a promotion. The new line has the old line's
-/// entries up to the signed boundary.
+/// Like `check_boundary`, for a session that was opened before a promotion. The new main line has
+/// the old line's entries only up to the one that the promotion order names.
 fn check_boundary_after_promotion(state: &State, order: &Order) -> BoundaryOutcome {
     let promoted = state.promotion_order();
     let next = promoted.filter(|promotion| promotion.terms.epoch == order.epoch.saturating_add(1));
     let end = next.map_or(LogId::default(), |promotion| promotion.terms.boundary);
-    // An entry is known to be present only if it was committed, or if the leader that wrote the
-    // promotion's boundary also wrote it.
+    // An entry is known to have survived the promotion only if it was committed, or if its leader
+    // also wrote the last entry that the promotion kept.
     let is_present = |at: &LogId| {
         let is_of_one_leader = (at.term, at.node) == (end.term, end.node);
         *at <= end && (*at <= order.committed || is_of_one_leader)
@@ -126,7 +132,8 @@ fn check_boundary_after_promotion(state: &State, order: &Order) -> BoundaryOutco
     }
 }
 
-/// Checks whether the entries that the order's genesis includes are on the main line.
+/// Checks whether the main line has every entry that went into the session's genesis. Some may have
+/// been uncommitted when the session was opened without the primary.
 async fn check_boundary(main: &Line, order: &Order) -> Result<BoundaryOutcome, Error> {
     if order.epoch < main.reference().epoch {
         return Ok(check_boundary_after_promotion(&main.state(), order));
@@ -140,7 +147,7 @@ async fn check_boundary(main: &Line, order: &Order) -> Result<BoundaryOutcome, E
     shared.log().barrier().await?;
     blocking(move || {
         let entries = entries_after(&shared, order.committed.index, order.boundary.index)?;
-        // A log that has one entry of a leader also has that leader's earlier entries.
+        // If the log has one entry from a leader, it also has that leader's earlier entries.
         let is_present = |at: &LogId| {
             let next = entries.range(at..).next();
             *at <= order.committed
@@ -164,8 +171,8 @@ async fn check_boundary(main: &Line, order: &Order) -> Result<BoundaryOutcome, E
     .await
 }
 
-/// The log ids in the index range `(after, upto]`, and possibly more. Purged entries are taken from
-/// the audit trail, so only those with an audit record are found. Blocks.
+/// The log ids in the index range `(after, upto]`, and possibly more. The ids of purged entries
+/// come from the audit trail, so a purged entry without an audit record is missed. Blocks.
 fn entries_after(shared: &Shared, after: u64, upto: u64) -> Result<BTreeSet<LogId>, Error> {
     let mut found = BTreeSet::new();
     let mut next = after.saturating_add(1);

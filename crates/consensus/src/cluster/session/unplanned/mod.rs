@@ -1,13 +1,14 @@
 //! Opens a session at the secondary while the primary is unreachable (replication.md, "Opening,
 //! unplanned"; R41).
 //!
-//! The centre's nodes agree on one order by single-decree Paxos (the `paxos` crate). This module is
-//! the acceptor's I/O: it makes each vote durable, and the genesis before the order that needs it.
-//! `proposer` is the proposer's I/O, and `reconcile` runs the branch once it is open.
+//! The centre's nodes use single-decree Paxos (the `paxos` crate) to agree on one order, which
+//! names the session and its genesis. This module is the acceptor's I/O: it makes each vote
+//! durable, and stores the genesis before it accepts an order. `proposer` is the proposer's I/O,
+//! and `reconcile` runs the branch once it is open.
 //!
 //! The main line is only read. It keeps running, and its later entries are not part of the branch.
-//! If the primary also opened the session, the main line either confirms its own opening or adopts
-//! this one.
+//! If the primary also opened the session, the main line later decides which of the two openings
+//! counts.
 
 use std::sync::{Arc, Mutex};
 
@@ -42,7 +43,7 @@ pub struct OpenRequest {
     pub at: UnixMs,
 }
 
-/// A node's reply to a prepare request.
+/// A node's reply to a Paxos prepare request.
 pub(crate) type Promise = paxos::Promise<Order, LogId>;
 
 pub(crate) use paxos::Ballot;
@@ -59,7 +60,7 @@ pub struct UnplannedOpen {
     orders: Arc<OrderStore>,
     branches: Branches,
     failover: Failover,
-    /// The end of the main line's log, as last replayed.
+    /// The state at the end of the main line's log, as last replayed. It may become the genesis.
     tail: Arc<Mutex<Option<BoundaryState>>>,
 }
 
@@ -88,11 +89,19 @@ impl UnplannedOpen {
         ))
     }
 
-    /// Fails if this node must not take part in an unplanned open of the session.
+    /// Fails if this node must not take part in opening the session without the primary.
     fn may_take_part(&self, session: &SessionId) -> Result<(), Error> {
         let (main, id) = (self.local.main(), self.local.id());
         if self.failover.standing().stops(main.reference().epoch) {
             return Err(refused(format!("node {id} is frozen for a promotion")));
+        }
+        // A replacement node answers at the old node's address, but lacks its promise not to open
+        // the session. Once its state lists it, that state also has every entry which relied on
+        // the promise.
+        if self.local.centre().is_none() {
+            return Err(refused(format!(
+                "node {id} was removed, or has not caught up with the main line since it joined"
+            )));
         }
         main.running()?;
         if self.branches.has_refused(session) {
@@ -105,10 +114,12 @@ impl UnplannedOpen {
                 "node {id}: the main line has opened {session}"
             )));
         }
-        // An ended branch that runs only to send its mail is no obstacle.
+        // Another running branch prevents the opening, unless it has ended and is only sending
+        // e-mails, or is a shadow drill (which leaves the primary serving).
         if let Some(LineId::Branch { session, genesis }) =
             self.local.branch().map(|branch| branch.reference().line)
             && !reconcile::has_ended(&main.state(), &session)
+            && main.state().header().shadow.as_ref() != Some(&session)
         {
             let line = LineId::Branch { session, genesis };
             return Err(refused(format!("node {id} is still running {line}")));
@@ -116,8 +127,8 @@ impl UnplannedOpen {
         Ok(())
     }
 
-    /// Paxos prepare: durably promises to reject earlier ballots. Returns the accepted order, or
-    /// else the order that this node would propose.
+    /// Paxos prepare: durably promises to reject earlier ballots. Returns the order to open the
+    /// session that this node has already accepted, or else the one that it would propose.
     ///
     /// # Errors
     /// `Branch` with the reason when this node does not take part. Also disk errors.
@@ -174,8 +185,8 @@ impl UnplannedOpen {
     }
 
     /// Replays the main line's log while the line is running. Only a leader of a later term can
-    /// overwrite entries. So the result is consistent if the term is unchanged afterwards, and the
-    /// last entry is still present.
+    /// overwrite entries. So the result is consistent if, after the replay, the term is unchanged
+    /// and the last replayed entry is still in the log.
     async fn running_tail(&self) -> Result<ReplayedLog, Error> {
         let main = self.local.main();
         let epoch = main.reference().epoch;
@@ -236,8 +247,8 @@ impl UnplannedOpen {
         })
     }
 
-    /// Paxos accept: durably stores the genesis and the order. Fetches a missing genesis from
-    /// `source`.
+    /// Paxos accept: durably stores the genesis, and then the order to open the session. If this
+    /// node lacks the genesis, it fetches it from `source`.
     ///
     /// # Errors
     /// `Branch` when a later ballot was promised, or this node does not take part. Also disk
@@ -296,7 +307,8 @@ impl UnplannedOpen {
         Ok(is_here)
     }
 
-    /// Records that a majority has accepted the order, so that this node follows it.
+    /// Records that a majority has accepted the order to open the session, so that this node starts
+    /// the branch.
     ///
     /// # Errors
     /// `Branch` when the main line opened the session first. Also disk errors.
@@ -313,8 +325,9 @@ impl UnplannedOpen {
         }
         let record = self.orders.acceptor(&session).decide(order.clone());
         self.orders.store_record(&session, record.clone()).await?;
-        // Store the order before reading the plan. The boundary writer reads the order after the
-        // plan is applied, so at least one of the two sees the other.
+        // The main line may be opening this session at the same time. This code stores the order
+        // and then reads the state; the genesis writer reads the order after the state has changed.
+        // So at least one of them sees the conflict.
         let state = self.local.main().state();
         let plan = state.plan(&session);
         let is_order_valid = plan.is_none_or(|plan| {

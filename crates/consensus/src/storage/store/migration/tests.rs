@@ -1,4 +1,4 @@
-//! Migrates stores in the earlier format. The compatibility tests migrate real ones.
+//! Tests migration on hand-built stores in the old format. The compatibility tests use real ones.
 
 use std::fs;
 use std::ops::Range;
@@ -24,7 +24,7 @@ const LINE: &str = "main.e1";
 const STORED: u64 = 700;
 const BATCHES: u64 = STORED + 25;
 
-/// The identity as earlier releases read it.
+/// The contents of the `identity` file, as earlier releases read it.
 #[derive(Debug, Serialize, Deserialize)]
 struct OldIdentity {
     cluster: ClusterId,
@@ -98,7 +98,8 @@ fn old_folder(alter: impl FnOnce(&sled::Tree)) -> TempDir {
     let store = layout::old_store(data.path());
     copy_folder(scratch.path(), &store).unwrap();
     let mut bytes = Vec::new();
-    // The last record is stale: it predates the journal's last checkpoint.
+    // The last record is stale: it was left behind when the journal was last overwritten from its
+    // start.
     for (batch, entry) in (STORED + 1..=BATCHES).chain([7]).zip(entries(15..41)) {
         let index = entry.log_id.index;
         let appends = vec![Appends {
@@ -135,7 +136,7 @@ async fn assert_migrated(data: &Path) {
     assert!(sample::reports_newer_version(&refusal), "{refusal}");
 }
 
-/// Returns the error, after checking that the folder is unchanged.
+/// Asserts that opening the store fails and leaves the folder unchanged. Returns the error.
 fn refusal(data: &Path) -> Error {
     let before = snapshot_of(data);
     let error = Disk::open(data).unwrap_err();
@@ -147,7 +148,7 @@ fn refusal(data: &Path) -> Error {
 }
 
 #[tokio::test]
-async fn migration_keeps_entries_vote_pins_and_batch_count() {
+async fn migration_from_the_old_log_format_keeps_all_entries_and_raft_metadata() {
     let data = old_folder(|_| ());
     assert!(old_identity(data.path()).unwrap().is_some());
     assert_migrated(data.path()).await;
@@ -155,7 +156,7 @@ async fn migration_keeps_entries_vote_pins_and_batch_count() {
 }
 
 #[tokio::test]
-async fn migration_continues_after_an_interruption_at_each_step() {
+async fn log_format_migration_resumes_after_an_interruption_at_any_step() {
     for steps in 0..=6 {
         let folder = old_folder(|_| ());
         let (data, work) = (folder.path(), &layout::migration(folder.path()));
@@ -174,7 +175,7 @@ async fn migration_continues_after_an_interruption_at_each_step() {
 }
 
 #[test]
-fn damaged_or_missing_row_stops_the_migration() {
+fn log_format_migration_fails_if_an_old_entry_is_damaged_or_missing() {
     let flipped = old_folder(|log| {
         let mut value = log.get(key(11, 0)).unwrap().unwrap().to_vec();
         value[20] ^= 1;
@@ -190,7 +191,7 @@ fn damaged_or_missing_row_stops_the_migration() {
 }
 
 #[test]
-fn destroyed_database_stops_the_migration() {
+fn log_format_migration_fails_if_the_old_database_files_are_overwritten() {
     for (file, byte) in [("db", 0), ("db", 0xa5), ("conf", 0xa5)] {
         let data = old_folder(|_| ());
         let path = layout::old_store(data.path()).join(file);
@@ -201,7 +202,7 @@ fn destroyed_database_stops_the_migration() {
 }
 
 #[test]
-fn damage_in_the_middle_of_the_journal_stops_the_migration() {
+fn log_format_migration_fails_if_the_old_journal_is_damaged_in_the_middle() {
     let data = old_folder(|_| ());
     flip(&layout::old_store(data.path()).join(journal::FILE), 1000);
     let error = refusal(data.path()).to_string();
@@ -209,7 +210,7 @@ fn damage_in_the_middle_of_the_journal_stops_the_migration() {
 }
 
 #[test]
-fn torn_end_of_the_journal_is_dropped_unless_it_was_acknowledged() {
+fn migration_drops_a_partly_written_last_journal_record_unless_it_was_acknowledged() {
     let data = old_folder(|_| ());
     let path = layout::old_store(data.path()).join(journal::FILE);
     let length = fs::read(&path).unwrap().len();
@@ -222,7 +223,7 @@ fn torn_end_of_the_journal_is_dropped_unless_it_was_acknowledged() {
 }
 
 #[test]
-fn old_store_never_replaces_a_migrated_log() {
+fn store_refuses_to_open_if_an_old_format_log_reappears_beside_the_migrated_log() {
     let (data, backup) = (old_folder(|_| ()), old_folder(|_| ()));
     drop(open(data.path()));
     let store = layout::old_store(data.path());

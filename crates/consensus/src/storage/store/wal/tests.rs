@@ -25,7 +25,7 @@ fn segment(data: &TempDir, number: u64) -> PathBuf {
     folder_of(data.path()).file(number)
 }
 
-/// The offsets at which a segment's records start, and then their end.
+/// The offset at which each of a segment's records starts, followed by the end of the last record.
 fn offsets(path: &Path) -> Vec<usize> {
     let bytes = fs::read(path).unwrap();
     let next = |offset: &usize| {
@@ -54,7 +54,7 @@ fn large(count: u64) -> Vec<Entry> {
     (0..count).map(entry).collect()
 }
 
-/// A copy as a power cut can leave it: the `acknowledged` file never reached the disk.
+/// Copies the data folder without its `acknowledged` file, which a power cut can lose.
 fn without_witness(data: &TempDir) -> TempDir {
     let copy = tempfile::tempdir().unwrap();
     copy_folder(data.path(), copy.path());
@@ -99,7 +99,7 @@ fn record_encoding_matches_golden_bytes() {
 }
 
 #[tokio::test]
-async fn any_damaged_byte_before_the_last_record_stops_the_start() {
+async fn wal_with_any_damaged_byte_before_its_last_record_fails_to_open() {
     let entries: Vec<Entry> = (0..3).map(sample::blank).collect();
     let data = without_witness(&store_with(&entries).await);
     let path = segment(&data, 1);
@@ -120,7 +120,7 @@ async fn any_damaged_byte_before_the_last_record_stops_the_start() {
 }
 
 #[tokio::test]
-async fn zeroed_records_before_a_valid_one_stop_the_start() {
+async fn wal_with_zeroed_records_followed_by_a_valid_record_fails_to_open() {
     let data = without_witness(&store_with(&sample::history(30)).await);
     let path = segment(&data, 1);
     let (offsets, mut bytes) = (offsets(&path), fs::read(&path).unwrap());
@@ -132,7 +132,7 @@ async fn zeroed_records_before_a_valid_one_stop_the_start() {
 }
 
 #[tokio::test]
-async fn last_record_that_lacks_any_sector_is_dropped_unless_it_was_acknowledged() {
+async fn partly_written_last_wal_record_is_dropped_unless_it_was_acknowledged() {
     let entries = [sample::blank(0), sample::add_participant(1, 2_000)];
     let whole = store_with(&entries).await;
     let offsets = offsets(&segment(&whole, 1));
@@ -159,7 +159,7 @@ async fn last_record_that_lacks_any_sector_is_dropped_unless_it_was_acknowledged
 }
 
 #[tokio::test]
-async fn write_to_another_line_proves_that_a_last_record_was_synced() {
+async fn damaged_last_record_is_an_error_if_a_later_write_to_another_line_proves_it_was_synced() {
     for is_discarded in [false, true] {
         let data = tempfile::tempdir().unwrap();
         let mut main = open(data.path());
@@ -179,7 +179,7 @@ async fn write_to_another_line_proves_that_a_last_record_was_synced() {
 }
 
 #[tokio::test]
-async fn damaged_end_of_a_full_segment_or_a_missing_file_stops_the_start() {
+async fn wal_with_a_truncated_older_segment_or_a_missing_file_fails_to_open() {
     let whole = store_with(&large(7)).await;
     assert_eq!(folder_of(whole.path()).list().unwrap(), [1, 2, 3]);
 
@@ -208,7 +208,7 @@ async fn damaged_end_of_a_full_segment_or_a_missing_file_stops_the_start() {
 }
 
 #[tokio::test]
-async fn entry_that_is_damaged_while_the_node_runs_is_not_served() {
+async fn reading_a_log_entry_that_was_corrupted_after_start_up_returns_an_error() {
     let data = store_with(&sample::history(5)).await;
     let mut log = open(data.path());
     let path = segment(&data, 1);
@@ -218,7 +218,7 @@ async fn entry_that_is_damaged_while_the_node_runs_is_not_served() {
 }
 
 #[tokio::test]
-async fn purge_deletes_old_segments_but_keeps_the_vote_and_pinned_entries() {
+async fn log_compaction_deletes_old_segments_but_keeps_the_raft_vote_and_retained_entries() {
     let (data, entries) = (tempfile::tempdir().unwrap(), large(10));
     let pin = Pin {
         boundary: sample::at(4),
@@ -252,7 +252,7 @@ async fn purge_deletes_old_segments_but_keeps_the_vote_and_pinned_entries() {
 }
 
 #[tokio::test]
-async fn truncation_across_segments_holds_after_a_restart() {
+async fn log_truncation_that_spans_several_segment_files_survives_a_restart() {
     let data = store_with(&large(5)).await;
     let mut log = open(data.path());
     let last = Some(raft_log_id(sample::at(0)));
@@ -264,7 +264,7 @@ async fn truncation_across_segments_holds_after_a_restart() {
 }
 
 #[tokio::test]
-async fn append_that_exceeds_a_frame_is_split() {
+async fn append_larger_than_the_maximum_wal_record_size_is_stored_completely() {
     let (data, entries) = (tempfile::tempdir().unwrap(), large(12));
     let mut log = open(data.path());
     append(&mut log, entries.clone()).await.unwrap();
@@ -273,7 +273,7 @@ async fn append_that_exceeds_a_frame_is_split() {
 }
 
 #[tokio::test]
-async fn discarded_line_leaves_no_file_and_does_not_lower_the_batch_count() {
+async fn files_of_a_deleted_line_that_reappear_after_a_power_cut_are_removed_at_start_up() {
     let data = store_with(&sample::history(2)).await;
     let disk = Disk::open(data.path()).unwrap();
     let mut log = disk.log(&branch()).unwrap();
@@ -295,9 +295,9 @@ async fn discarded_line_leaves_no_file_and_does_not_lower_the_batch_count() {
     assert!(!folder.exists());
 }
 
-/// `scripts/power aim` tests the same with a disk whose fsync fails.
+/// `scripts/power aim` tests this behaviour too, on a disk whose fsync really fails.
 #[tokio::test]
-async fn start_copies_the_newest_segment_instead_of_trusting_the_page_cache() {
+async fn opening_the_wal_rewrites_its_newest_segment_instead_of_trusting_the_page_cache() {
     let data = store_with(&sample::history(3)).await;
     let before = fs::File::open(segment(&data, 1)).unwrap();
     let log = open(data.path());
@@ -307,7 +307,7 @@ async fn start_copies_the_newest_segment_instead_of_trusting_the_page_cache() {
 }
 
 #[tokio::test]
-async fn record_of_a_newer_version_is_not_reported_as_damage() {
+async fn wal_record_from_a_newer_version_is_reported_as_newer_and_not_as_damaged() {
     let entry = encode_entry(&sample::add_participant(2, 20)).unwrap();
     let entry = sample::with_unknown(&entry, "SetParticipant");
     let truncation = format::encode(3, &[Item::Change(Change::Truncated { from: 1 })]);

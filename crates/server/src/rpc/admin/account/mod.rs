@@ -77,7 +77,7 @@ async fn get(
     edge.reads()
         .record_for_account(&call, &state, &call.body.name, 1, Some(name.id))?;
     Ok(admin::GetAccountResponse {
-        account: Some(convert::account(account)),
+        account: Some(convert::account(&state, account)),
     })
 }
 
@@ -92,7 +92,8 @@ async fn list(
     let scope = AdminScope::of_caller(&call, &state, now)?;
     let participant = scope.participant(&call.body.parent, now)?;
     let mut filter = call.body.filter.clone().unwrap_or_default();
-    // Keep a malformed id, which matches no account. An empty id would match all accounts.
+    // Leave a malformed id in the filter, where it matches no account. Clearing it would match them
+    // all.
     if let Ok(id) = AccountId::parse(&credential::typed::identifier(&filter.user_id)) {
         filter.user_id = id.to_string();
     }
@@ -102,10 +103,11 @@ async fn list(
         AccountStatus::Unspecified
         | AccountStatus::Active
         | AccountStatus::Suspended
+        | AccountStatus::Held
         | AccountStatus::Locked => accounts(&state, &scope, participant.as_ref(), after.as_ref()),
     };
     let matching = found
-        .map(convert::account)
+        .map(|account| convert::account(&state, account))
         .filter(|account| matcher.matches(account));
     let (page, next_page_token) = paging::take(matching, size, |account| account.user_id.clone());
     let about = format!("{} {}", call.body.parent, matcher.description);
@@ -152,7 +154,8 @@ impl AccountMatcher<'_> {
     }
 }
 
-/// Finds the account with this resource name. It must match fully and be in the caller's scope.
+/// Finds the account with this resource name. The name's participant and class must match the
+/// account, and the caller must be allowed to administer it.
 fn find_account<B>(
     call: &RpcCall<B>,
     state: &State,

@@ -28,7 +28,8 @@ use crate::identity::Caller;
 use crate::mail::Letter;
 use crate::rpc::carry_forward;
 
-/// Handles a request for an activation code. The response is the same for every user id (R8).
+/// Handles a request for an activation code. The response is the same for every user id, so it does
+/// not reveal which accounts exist (R8).
 pub(super) async fn request(
     edge: &Edge,
     call: RpcCall<auth::RequestActivationRequest>,
@@ -89,7 +90,8 @@ fn card_challenge(
     }
 }
 
-/// Mails this half of the activation code only if the state holds it, so a retry sends nothing.
+/// Mails one half of the activation code, but only if the state stored it. A retry generates
+/// another value that is not stored, so it sends nothing.
 fn mail_half(
     edge: &Edge,
     state: &State,
@@ -109,7 +111,8 @@ fn mail_half(
     }
 }
 
-/// Verifies the activation code and the second proof, and starts setting up the chosen channel.
+/// Verifies the mailed activation code and a second credential, such as a smartcard. Then starts
+/// setting up the chosen OTP channel.
 pub(super) async fn begin(
     edge: &Edge,
     call: RpcCall<auth::BeginInitiationRequest>,
@@ -136,7 +139,8 @@ pub(super) async fn begin(
         &body.activation_code,
     )?;
     let submitted = body.proof.as_ref().map(SubmittedProof::read).transpose()?;
-    // If the mailed code is wrong, skip the second proof, so it leaks nothing and costs no hash.
+    // Check the second credential only if the mailed code is right. A guess without the code then
+    // reveals nothing, and costs no password hashing.
     let second = match (account, activation, submitted) {
         (Some(account), Some(activation), Some(submitted)) if code_matched => {
             let holder = CodeHolder {
@@ -197,8 +201,8 @@ struct PendingSetUp {
     code: Option<Code>,
 }
 
-/// Prepares the set-up of the chosen channel. After a password reset, the existing channel is kept
-/// instead, and authenticates the person (S26).
+/// Prepares the set-up of the chosen OTP channel. If only the password was reset, the existing
+/// channel is kept, and the person must enter a code from it (S26).
 fn prepare_set_up(
     edge: &Edge,
     line: &consensus::Line,
@@ -275,7 +279,8 @@ pub(super) async fn confirm(
     let id = read_procedure(&body.initiation_id, "initiation_id")?;
     let (line, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
-    // A script must not learn anything from a person's initiation, such as a refused password.
+    // A script may continue only a canary's initiation. Otherwise it could learn about a real
+    // person, for example from a refused password.
     let is_script = matches!(call.caller, Caller::Script(_));
     let found = state
         .procedure(&id, now)
@@ -287,10 +292,14 @@ pub(super) async fn confirm(
     let in_progress = found.filter(|procedure| {
         setting.is_some() && belongs_to_caller(&procedure.front_end, &call.caller)
     });
-    edge.throttle()
-        .charge_step(&call, address, in_progress.map(|procedure| procedure.id.0))?;
+    let in_progress = in_progress.map(|procedure| procedure.id.0);
+    match in_progress.filter(|_| matches!(setting, Some(SetUpTarget::Password { .. }))) {
+        Some(reset) => edge.throttle().charge_code(&call, address, reset, &state)?,
+        None => edge.throttle().charge_step(&call, address, in_progress)?,
+    }
     let account = found.and_then(|procedure| state.account(&procedure.account));
-    // Propose even if the procedure is not found, so that a retry gets the first call's result.
+    // Propose even if the initiation is not found. An earlier attempt may have completed it, and a
+    // retry must get that attempt's result.
     let proof = match (account, setting) {
         (Some(account), Some(SetUpTarget::Password { code })) => {
             let associated = AssociatedData::procedure_code(&account.id, id);
@@ -306,7 +315,7 @@ pub(super) async fn confirm(
     };
     let set_up = account.and_then(Account::set_up);
     let password = match (account, set_up, body.new_password.as_str()) {
-        // An unknown procedure costs no hashing.
+        // Skip password hashing if the initiation is unknown, or sets up only the channel.
         (None, _, _) | (Some(_), Some(SetUp::Channel), "") => None,
         (Some(_), Some(SetUp::Channel), _) => {
             let should_be = "omitted, because only the channel is being set up";
@@ -336,7 +345,8 @@ pub(super) async fn confirm(
     })
 }
 
-/// Verifies a typed code against the channel being set up. No match without account or channel.
+/// Verifies a typed code against the OTP channel that is being set up. Reports a mismatch if the
+/// account or the channel is missing.
 pub(super) fn confirmation_proof(
     edge: &Edge,
     account: Option<&Account>,

@@ -1,106 +1,185 @@
-//! The current or next session, and the one-sentence summary of the status.
+//! Builds the parts of the status that describe the login service: the one-sentence summary, and
+//! the messages about sessions.
 
-use domain::schedule::calendar::Session;
-use domain::schedule::session::Phase;
-use domain::{CentreName, SessionId, State};
+use domain::apply::rules;
+use domain::auth::used_steps;
+use domain::schedule::calendar::{Session, interrupts_business};
+use domain::schedule::session::{Ending, Phase, Plan, resume, shadow};
+use domain::{CentreName, State, UnixMs};
 use proto::operator::v1::Verdict;
 
-use super::reasons::branch_has_leader;
+use super::reasons::Reason;
 use crate::edge::Edge;
+use crate::edge::monitor::service::{OutageCause, Service};
 use crate::edge::monitor::views::{NodeView, current_branch_plan};
 
-/// Whether a session is open, and whether its line has a leader.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum SessionState {
-    /// Open, and its line has a reachable leader.
-    Served,
-    /// Open according to the plan, but no reachable node serves it.
-    Unserved,
-    /// Not open: it is the next session, or it awaits its rollover.
-    NotOpen,
-}
+/// Operators can force the primary to resume without knowing whether the secondary opened its
+/// session. If the secondary stays unreachable, the status warns of a possible branch for this long
+/// after the session's end.
+const UNRECORDED_BRANCH_MS: u64 = 24 * 3_600_000;
 
-pub(super) struct CurrentSession {
-    pub(super) id: SessionId,
-    /// The centre that serves the session, or will serve it.
-    pub(super) centre: String,
-    role: &'static str,
-    pub(super) open: SessionState,
-}
-
-impl CurrentSession {
-    /// Finds the session that is open, pauses the main line, or comes next.
-    pub(super) fn find(edge: &Edge, state: &State, views: &[NodeView]) -> Option<Self> {
-        let now = edge.now(state);
-        let line = edge.router().serving_line();
-        let serving = line.state();
-        let open = serving.open_session(now).ok().map(|plan| &plan.session);
-        let primary = state.primary().map(|primary| &primary.name);
-        // Use the line's serving centre: a switchover may have moved an open session.
-        let here = open.and(serving.serving_centre());
-        let current = |session: &Session, open| {
-            let centre = here.unwrap_or(&session.centre);
-            Self {
-                id: session.id.clone(),
-                centre: centre.to_string(),
-                role: if Some(centre) == primary {
-                    "primary"
-                } else {
-                    "secondary"
-                },
-                open,
-            }
-        };
-        let open_state = |is_served: bool| match is_served {
-            true => SessionState::Served,
-            false => SessionState::Unserved,
-        };
-        if let Some(session) = open {
-            let is_served = edge.router().has_leader(&line) && edge.router().superseded().is_none();
-            return Some(current(session, open_state(is_served)));
-        }
-        if let Some(plan) = current_branch_plan(state) {
-            let session = &plan.session;
-            let is_open = plan.phase == Phase::Open && session.holds(now);
-            let open = match is_open {
-                true => open_state(branch_has_leader(views, &session.id)),
-                false => SessionState::NotOpen,
-            };
-            return Some(current(session, open));
-        }
-        let primary = primary?;
-        let next = state.calendar().next_session(now, primary)?;
-        Some(current(&next, SessionState::NotOpen))
+fn role(state: &State, session: &Session) -> &'static str {
+    match state.primary() {
+        Some(primary) if primary.name == session.centre => "primary",
+        Some(_) | None => "secondary",
     }
 }
 
 /// Summarises the status in one sentence.
-pub(super) fn summary(
-    state: &State,
-    current: Option<&CurrentSession>,
-    superseded: Option<&CentreName>,
-    verdict: Verdict,
-) -> String {
-    if let Some(promoted) = superseded {
-        return format!(
-            "{promoted} was promoted, and this node has stopped: use a node of {promoted}"
-        );
-    }
+pub(super) fn summary(state: &State, service: &Service, verdict: Verdict) -> String {
     let plan = match verdict {
         Verdict::Ok => ", on plan",
         Verdict::Warning | Verdict::Error | Verdict::Unspecified => "",
     };
+    let name = |session: &Session| format!("{} session {}", role(state, session), session.id);
     let waits = current_branch_plan(state).filter(|plan| plan.phase == Phase::Closed);
-    match (current, waits) {
-        (Some(session), _) if session.open == SessionState::Served => {
-            format!("{} session {} is open{plan}", session.role, session.id)
+    match (service, waits) {
+        (Service::Served(session), _) => format!("{} is open{plan}", name(session)),
+        (Service::Changing(session), _) => format!("changing over to {}", name(session)),
+        (Service::Down(session, OutageCause::Unopened), _) => {
+            format!("{} is due, but nobody has opened it", name(session))
         }
-        (Some(session), _) if session.open == SessionState::Unserved => format!(
-            "{} session {} should be open, but no reachable node serves it",
-            session.role, session.id
+        (Service::Down(_, OutageCause::AwaitsRollover(id)), _) => {
+            format!("nobody can log in; session {id} awaits rollover")
+        }
+        (Service::Down(session, _), _) => format!(
+            "{} should be open, but no reachable node serves it",
+            name(session)
         ),
-        (_, Some(waits)) => format!("closed{plan}; session {} awaits rollover", waits.session.id),
-        (Some(session), None) => format!("closed{plan}; next is session {}", session.id),
-        (None, None) => format!("closed{plan}; no session is planned"),
+        (Service::Closed(_), Some(waits)) => {
+            format!("closed{plan}; session {} awaits rollover", waits.session.id)
+        }
+        (Service::Closed(Some(next)), None) => format!("closed{plan}; next is session {}", next.id),
+        (Service::Closed(None), None) => format!("closed{plan}; no session is planned"),
     }
+}
+
+/// Builds the status summary for a node that a promotion has left out of the new main line.
+pub(super) fn superseded_summary(edge: &Edge, promoted: &CentreName) -> String {
+    match edge.router().is_here(promoted) {
+        true => format!("{promoted} was promoted without this node: use another of its nodes"),
+        false => {
+            format!("{promoted} was promoted, and this node has stopped: use a node of {promoted}")
+        }
+    }
+}
+
+/// Returns the status error for a session that should be open but is not, with the operator's next
+/// step.
+pub(super) fn outage(edge: &Edge, state: &State, service: &Service) -> Option<Reason> {
+    let Service::Down(session, cause) = service else {
+        return None;
+    };
+    let (id, centre) = (&session.id, &session.centre);
+    let text = match cause {
+        OutageCause::NoLeader if role(state, session) == "primary" => format!(
+            "the main line has no working leader at {centre}: restore its nodes; if they are lost, \
+             run tidemark centre promote"
+        ),
+        OutageCause::NoLeader => format!(
+            "the branch of {id} has no working leader at {centre}: restore its nodes; if they are \
+             lost, resume the primary with tidemark session abandon {id} --fence"
+        ),
+        OutageCause::Unopened => format!(
+            "session {id} is due, but not open: {}",
+            unopened_next_step(edge, state, session)
+        ),
+        OutageCause::AwaitsRollover(closed) => format!(
+            "{centre} is paused in business hours until the rollover: run tidemark session \
+             rollover {closed}"
+        ),
+        OutageCause::Switchover => {
+            "a switchover has stopped the primary, and is not finished: check the nodes of both \
+             centres"
+                .to_owned()
+        }
+        OutageCause::NotStarted => {
+            format!("session {id} is due, but the leader has not started it: check its log")
+        }
+        OutageCause::NoSecondary => {
+            "strict replication refuses every login without the secondary: restore its nodes"
+                .to_owned()
+        }
+    };
+    Some((Verdict::Error, format!("SERVICE_DOWN: {text}")))
+}
+
+fn unopened_next_step(edge: &Edge, state: &State, session: &Session) -> String {
+    let (id, centre, now) = (&session.id, &session.centre, edge.now(state));
+    let open = format!("run tidemark session open {id}");
+    if state.nodes_of(centre).next().is_none() {
+        format!("{centre} has no nodes; run tidemark calendar move")
+    } else if !edge.router().has_leader(&edge.node().main()) {
+        format!("restore the primary, or {open} --unplanned")
+    } else if resume::is_deferred(state, id, now) {
+        "a drill's runner is waiting for the primary to be switched off; if you stop the runner, \
+         the session counts as unopened again"
+            .to_owned()
+    } else if resume::overdue(state, now).is_some() {
+        format!(
+            "the primary resumes once a majority of {centre} has promised not to open it; if \
+             {centre} is lost, run tidemark session abandon {id} --fence"
+        )
+    } else if state.has_rules(rules::V5) && interrupts_business(state, session, now) {
+        let seconds = resume::OPENING_GRACE_MS / 1_000;
+        format!("{open}; otherwise the primary resumes {seconds} s after it stopped")
+    } else {
+        format!("{open}, or remove it from the timetable")
+    }
+}
+
+/// Reports three conditions: one-time codes are temporarily refused; operators resumed the primary
+/// without a branch's evidence; a shadow drill is running beside production.
+pub(super) fn notes(edge: &Edge, state: &State, views: &[NodeView]) -> Vec<Reason> {
+    let serving = edge.router().serving_line().state();
+    let now = edge.now(&serving);
+    let paused = used_steps::paused_until(&serving, now);
+    let paused = paused.filter(|_| serving.open_session(now).is_ok());
+    let paused = paused.map(|until| {
+        let text = format!(
+            "CODES_PAUSED: one-time passwords are refused until {until}, because another line may \
+             have accepted them; this ends by itself"
+        );
+        (Verdict::Warning, text)
+    });
+    let forced = forced_without_evidence(state, views, now).map(|session| {
+        let text = format!(
+            "the primary was resumed without the evidence of {}, so suspensions on its branch are \
+             unknown: restore the nodes of {}, and the evidence is attached",
+            session.id, session.centre
+        );
+        (Verdict::Warning, text)
+    });
+    let drill = shadow::plan(state).map(|plan| {
+        let stage = match plan.closed_at {
+            None => "is running",
+            Some(_) => "is ending",
+        };
+        let Session { id, centre, .. } = &plan.session;
+        let text = format!("shadow drill {id} {stage} at {centre}; it does not affect production");
+        (Verdict::Ok, text)
+    });
+    paused.into_iter().chain(forced).chain(drill).collect()
+}
+
+/// Returns the last session that paused the main line, if operators ended it by force and the
+/// evidence from its branch may still arrive.
+fn forced_without_evidence<'a>(
+    state: &'a State,
+    views: &[NodeView],
+    now: UnixMs,
+) -> Option<&'a Session> {
+    let is_forced = |plan: &Plan| matches!(plan.ending(), Some(Ending::Forced(_)));
+    let pausing = state
+        .plans()
+        .filter(|plan| plan.shadow.is_none() && (plan.boundary.is_some() || is_forced(plan)));
+    let last = pausing.max_by_key(|plan| plan.opened_at)?;
+    // Only the secondary knows whether it opened the session without the primary.
+    let mut secondary = views
+        .iter()
+        .filter(|node| node.centre == last.session.centre);
+    let may_be_unrecorded = last.was_never_opened()
+        && now.since(last.session.closes) < UNRECORDED_BRANCH_MS
+        && !secondary.any(NodeView::is_reachable);
+    (is_forced(last) && (last.awaits_evidence(state) || may_be_unrecorded)).then_some(&last.session)
 }

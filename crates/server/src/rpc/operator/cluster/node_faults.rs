@@ -1,5 +1,6 @@
-//! Status reasons for reachable nodes that cannot do their work: stalled, frozen, with an expired
-//! certificate or with a clock fault. Every node reports these for all nodes.
+//! Status messages about nodes that are reachable but cannot do their work: they are stalled, are
+//! frozen for a promotion, or have an expired certificate or a clock fault. Every node reports
+//! these for all nodes.
 
 use domain::{NodeId, UnixMs};
 use proto::health::{self, Fault, Impact};
@@ -10,7 +11,8 @@ use crate::edge::monitor::progress::Lag;
 use crate::edge::monitor::views::NodeView;
 use crate::health::certificates;
 
-/// The reasons as node `own` reports them. `machine_time` is the time that TLS checks expiry by.
+/// Lists the faults of all reachable nodes, as seen by node `own`. `machine_time` is the real time,
+/// against which TLS checks certificate expiry.
 pub(super) fn reasons(own: NodeId, views: &[NodeView], machine_time: UnixMs) -> Vec<Reason> {
     let nodes: Vec<&NodeView> = views.iter().filter(|node| node.is_reachable()).collect();
     let messages: Vec<_> = nodes.iter().map(|node| node.message()).collect();
@@ -31,7 +33,8 @@ pub(super) fn reason(fault: Fault) -> Reason {
     (fault.impact.verdict(), text)
 }
 
-/// A stall affects the service if it costs the quorum, or if the stalled node is the one responding.
+/// Describes a node that has stopped applying entries. That affects the service if the line has no
+/// quorum without it, or if it is the node that is answering this call.
 fn stalled(own: NodeId, node: &NodeView, lag: &Lag, nodes: &[&NodeView]) -> Reason {
     let leads = |other: &NodeView| {
         let line = other.line(&lag.line);
@@ -107,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stalled_voter_is_a_warning_until_the_quorum_is_lost() {
+    fn stalled_voter_is_reported_as_a_warning_and_as_an_error_once_quorum_is_lost() {
         assert!(reasons(NodeId(1), &cluster([9, 9, 9]), UnixMs(0)).is_empty());
         let mut nodes = cluster([9, 9, 6]);
         let words = ["node 3 of east is 3 entries behind", "node replace 3"];
@@ -118,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn other_frozen_nodes_are_named_with_the_release_command() {
+    fn status_lists_frozen_peers_together_with_the_command_that_unfreezes_them() {
         let mut nodes = cluster([9, 9, 9]);
         (nodes[1].frozen, nodes[2].frozen) = (Some(true), Some(true));
         let words = ["nodes 2, 3 of east", "centre release --centre east"];
@@ -126,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_clock_that_is_ahead_is_one_error_and_a_held_step_is_a_warning() {
+    fn cluster_clock_that_is_ahead_is_reported_as_one_error_and_not_once_per_node() {
         let mut nodes = cluster([9, 9, 9]);
         for node in &mut nodes[1..] {
             node.lines[0].clock_ahead_ms = Some(28_800_000);
@@ -139,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn the_status_reports_the_faults_that_doctor_finds_in_its_message() {
+    fn status_and_the_doctor_command_report_the_same_node_faults() {
         let mut nodes = cluster([9, 9, 6]);
         (nodes[1].frozen, nodes[1].clock_step_held_ms) = (Some(true), Some(60_000));
         nodes[1].lines[0].clock_ahead_ms = Some(28_800_000);
@@ -156,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn an_expired_chain_is_an_error_and_an_expired_anchor_a_warning() {
+    fn expired_node_certificate_is_an_error_but_an_expired_trust_anchor_is_a_warning() {
         for (name, verdict) in [("node", Verdict::Error), ("anchor/front", Verdict::Warning)] {
             let mut nodes = cluster([9, 9, 9]);
             nodes[1].facts.certificates.push(CertificateExpiry {

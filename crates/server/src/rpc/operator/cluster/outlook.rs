@@ -1,6 +1,7 @@
-//! The promotion outlook: what a failover would lose if the primary failed now.
+//! Estimates how much data a promotion would lose if the primary failed now.
 //!
-//! It is an estimate from the latest peer status. A real promotion freezes the nodes first.
+//! The estimate uses the peers' latest reports. A real promotion first freezes the nodes, so that
+//! their logs stop changing.
 
 use domain::topology::centre::Centres;
 use domain::topology::promotion::{FencedPrimaryReport, Loss, LossEvidence};
@@ -10,7 +11,8 @@ use proto::operator::v1 as operator;
 
 use crate::edge::monitor::views::NodeView;
 
-/// Estimates the outlook. `None` without secondary nodes, or during a switchover.
+/// Estimates the loss from a promotion. `None` if the secondary has no nodes, or during a
+/// switchover.
 pub(super) fn estimate(
     centres: &Centres,
     state: &State,
@@ -45,7 +47,7 @@ pub(super) fn estimate(
         ..loss_evidence
     }
     .claim();
-    // The reason from `claim` assumes a failed primary, but this primary is still running.
+    // The text from `claim` assumes that the primary has failed. It is still running, so reword it.
     let reason = match (claim, fenced) {
         (Loss::Unknown, Loss::None) => format!(
             "replication is synchronous; fencing {primary} during a promotion confirms that \
@@ -91,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn fencing_rules_out_loss_only_if_the_primary_majority_is_reachable() {
+    fn status_promises_a_lossless_promotion_only_if_a_primary_majority_can_be_reached_to_fence() {
         let centre = |name: &str| Centre {
             name: CentreName::parse(name).unwrap(),
             nodes: Vec::new(),

@@ -1,18 +1,17 @@
-//! The reasons behind the status verdict, each with the next step.
+//! Builds the messages that explain the status verdict, each with the operator's next step.
 
 use std::cmp::{Ordering, Reverse};
 
 use domain::primitives::id::NodeId;
-use domain::schedule::session::{AccessTarget, Phase};
+use domain::schedule::session::AccessTarget;
 use domain::topology::promotion::PromotionOrder;
 use domain::topology::protection::{Mode, quorum};
-use domain::{LineId, SessionId, State, UnixMs};
+use domain::{LineId, State, UnixMs};
 use proto::health::{self, LAG_MAX};
-use proto::operator::v1 as operator;
 use proto::operator::v1::Verdict;
 
 use super::super::session;
-use super::{node_faults, waiting};
+use super::{current, node_faults, waiting};
 use crate::edge::Edge;
 use crate::edge::monitor::views::{NodeView, current_branch_plan, listed};
 use crate::health::{probes, rules};
@@ -28,7 +27,8 @@ fn describe_hold_subject(subject: &AccessTarget) -> String {
 
 pub(super) type Reason = (Verdict, String);
 
-/// Collects all status reasons, worst first.
+/// Collects the messages that explain the status, worst first. An outage of the login service is
+/// reported separately, by `current::outage`.
 pub(super) fn all(
     edge: &Edge,
     state: &State,
@@ -55,7 +55,8 @@ pub(super) fn all(
         return reasons;
     }
     let now = edge.now(state);
-    check_plan(state, views, now, &mut reasons);
+    check_plan(state, now, &mut reasons);
+    reasons.extend(current::notes(edge, state, views));
     check_migration(state, now, &mut reasons);
     check_revocation_lists(edge, state, now, &mut reasons);
     let mail = health::mail_queue(&waiting::mail(edge), crate::convert::time(now).seconds);
@@ -76,17 +77,22 @@ pub(super) fn all(
         );
         reasons.push((Verdict::Warning, text));
     }
-    // Pending reviews are normal. `doctor` warns when they wait too long.
+    // Removals of access often await review, so this is no warning. `tidemark doctor` warns if they
+    // wait too long.
     let reviews = waiting::reviews(state, now);
     reasons.extend(reviews.map(|text| (Verdict::Ok, text)));
-    for finding in domain::schedule::calendar::lint_for_cluster(state, state.calendar(), now) {
+    let mut findings = domain::schedule::calendar::lint_for_cluster(state, state.calendar(), now);
+    // Drop this finding, because the calendar check cannot know whether the secondary has opened
+    // the session without the primary.
+    findings.retain(|finding| finding.code != "SESSION_NOT_OPENED");
+    for finding in findings {
         let verdict = match finding.severity {
             domain::schedule::calendar::Severity::Warning => Verdict::Warning,
             domain::schedule::calendar::Severity::Error => Verdict::Error,
         };
         reasons.push((verdict, format!("calendar: {}", finding.what)));
     }
-    // The status is never OK at a node whose probes fail.
+    // Never report OK while this node's readiness probe fails.
     let is_ok = reasons.iter().all(|(verdict, _)| *verdict == Verdict::Ok);
     if let (true, Err(why)) = (is_ok, probes::readiness(edge)) {
         reasons.push((Verdict::Warning, why.to_string()));
@@ -97,11 +103,19 @@ pub(super) fn all(
 
 fn check_this_node(edge: &Edge, reasons: &mut Vec<Reason>) {
     let node = edge.node();
+    let is_frozen = node.failover().standing().releasable().is_some();
     if let Some(text) = stopped_by_promotion(node) {
         reasons.push((Verdict::Error, text));
-    } else if node.failover().standing().releasable().is_none()
-        && !edge.router().has_leader(&node.main())
+    } else if let Some(promoted) = edge.router().superseded()
+        && !is_frozen
     {
+        let text = format!(
+            "node {} was declared dead when {promoted} was promoted: stop it, and bring its \
+             machine back with tidemark node add",
+            node.id()
+        );
+        reasons.push((Verdict::Error, text));
+    } else if !is_frozen && !edge.router().has_leader(&node.main()) {
         let text =
             "the main line has no leader that this node can reach, so writes fail: check the \
              primary's nodes"
@@ -115,13 +129,14 @@ fn check_this_node(edge: &Edge, reasons: &mut Vec<Reason>) {
     }
 }
 
-/// Whether two rival main lines started in this node's current epoch.
+/// Whether this node knows of two conflicting promotions for its current epoch or a later one.
 pub(super) fn is_contested(node: &consensus::Node) -> bool {
     let epoch = node.main().reference().epoch;
     node.failover().standing().is_contested(epoch)
 }
 
-/// Describes why a promotion has stopped this node's main line. `node_faults` reports frozen nodes.
+/// Describes why a promotion has stopped this node's main line. A node that is only frozen in
+/// preparation for a promotion is reported by `node_faults`.
 fn stopped_by_promotion(node: &consensus::Node) -> Option<String> {
     let (standing, id) = (node.failover().standing(), node.id());
     let epoch = node.main().reference().epoch;
@@ -200,16 +215,18 @@ fn check_centres(edge: &Edge, state: &State, views: &[NodeView], reasons: &mut V
     }
 }
 
-/// Explains why a machine cannot join this epoch's main line without help. An old primary gave it a
-/// node id that the promotion dropped, and a machine wipes its disk only for a greater id.
+/// Explains why a machine cannot join this epoch's main line without an operator. This happens if
+/// the old primary gave it a new node id, and the promotion lost that change. A machine wipes its
+/// disk and rejoins only when it is given an id greater than its own.
 fn left_behind(node: &NodeView, epoch: u64) -> Option<String> {
     let main = node
         .lines
         .iter()
         .find(|line| line.reference.line == LineId::Main)?;
     let node_epoch = main.reference.epoch;
-    // The machine may have accepted the promotion order, but its slot's entries name another id. If
-    // it has applied entries, or is in a later epoch, then the local node is behind instead.
+    // The machine may have entered this epoch, but it gets no entries if they are addressed to
+    // another node id. If it has applied some, or is in a later epoch, it is this node that is out
+    // of date.
     let gets_no_entries = node_epoch < epoch || (node_epoch == epoch && main.applied.is_none());
     match node.runs_as.cmp(&node.id) {
         Ordering::Greater if gets_no_entries => Some(format!(
@@ -241,7 +258,7 @@ fn check_lines(views: &[NodeView], epoch: u64, reasons: &mut Vec<Reason>) {
             reasons.push((Verdict::Warning, text));
             continue;
         }
-        for line in &node.lines {
+        for line in node.lines.iter().filter(|line| !line.is_shadow) {
             let name = &line.reference.line;
             let is_main = *name == LineId::Main;
             if is_main && node.is_frozen() {
@@ -272,19 +289,9 @@ fn check_lines(views: &[NodeView], epoch: u64, reasons: &mut Vec<Reason>) {
     }
 }
 
-/// Whether any node's last report says that it leads the session's branch.
-pub(super) fn branch_has_leader(views: &[NodeView], id: &SessionId) -> bool {
-    views.iter().flat_map(|node| &node.lines).any(|line| {
-        let is_branch = match &line.reference.line {
-            LineId::Branch { session, .. } => session == id,
-            LineId::Main => false,
-        };
-        is_branch && line.role == operator::LineRole::Leader
-    })
-}
-
-/// Reports a branch that should serve but cannot, or whose rollover is overdue.
-fn check_plan(state: &State, views: &[NodeView], now: domain::UnixMs, reasons: &mut Vec<Reason>) {
+/// Reports a branch that cannot start because an earlier one has not ended, or whose rollover is
+/// overdue.
+fn check_plan(state: &State, now: UnixMs, reasons: &mut Vec<Reason>) {
     let Some(plan) = current_branch_plan(state) else {
         return;
     };
@@ -295,18 +302,6 @@ fn check_plan(state: &State, views: &[NodeView], now: domain::UnixMs, reasons: &
         );
         reasons.push((Verdict::Error, text));
         return;
-    }
-    let has_leader = branch_has_leader(views, id);
-    let should_serve = match plan.phase {
-        Phase::Opening | Phase::Open => plan.session.holds(now),
-        Phase::Closed | Phase::RolledOver | Phase::Abandoned => false,
-    };
-    if should_serve && !has_leader {
-        let text = format!(
-            "the branch of {id} has no leader: nobody can log in at {}",
-            plan.session.centre
-        );
-        reasons.push((Verdict::Error, text));
     }
     if rules::is_rollover_overdue(plan, state, now) {
         let text = format!(
@@ -334,7 +329,7 @@ fn check_protection(state: &State, reasons: &mut Vec<Reason>) {
     reasons.push((Verdict::Warning, text));
 }
 
-/// Reports a go-live whose date has come without approval.
+/// Warns if the go-live date, on which smartcard login should end, has come without approval.
 fn check_migration(state: &State, now: UnixMs, reasons: &mut Vec<Reason>) {
     if let Some(date) = state.migration().unapproved(now, &state.calendar().zone) {
         let text = format!(
@@ -346,8 +341,8 @@ fn check_migration(state: &State, now: UnixMs, reasons: &mut Vec<Reason>) {
     }
 }
 
-/// Reports overdue or missing revocation lists of the authorities that this node trusts. Cards of
-/// other authorities are refused anyway.
+/// Reports overdue or missing revocation lists, but only for the card issuers that this node
+/// trusts. Cards from other issuers are refused anyway.
 fn check_revocation_lists(edge: &Edge, state: &State, now: UnixMs, reasons: &mut Vec<Reason>) {
     let (anchors, policy) = (edge.parts().anchors.get(), state.policy());
     let trusted = state.revocations().filter(|list| anchors.has(list.anchor));
@@ -378,6 +373,7 @@ fn check_revocation_lists(edge: &Edge, state: &State, now: UnixMs, reasons: &mut
 #[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
 mod tests {
     use domain::{CentreName, ClusterId, Digest, Digests, LineRef, LogId};
+    use proto::operator::v1 as operator;
 
     use super::*;
     use crate::edge::monitor::views::{LineView, digest_mismatches_with};
@@ -401,13 +397,14 @@ mod tests {
                 last_index: 0,
                 voters: Vec::new(),
                 clock_ahead_ms: None,
+                is_shadow: false,
             }],
             ..NodeView::without_report(NodeId(id), &west)
         }
     }
 
     #[test]
-    fn entries_of_two_epochs_are_not_compared() {
+    fn status_does_not_compare_log_positions_or_digests_of_nodes_in_different_epochs() {
         let at = |id: u8, epoch, index| {
             let mut view = node(id.into(), id.into(), epoch);
             view.lines[0].applied = Some(LogId {
@@ -432,12 +429,32 @@ mod tests {
     }
 
     #[test]
-    fn machine_fenced_under_a_reused_id_is_reported_for_replacement() {
+    fn a_stopped_or_ahead_shadow_branch_is_no_reason() {
+        for (is_shadow, expected) in [(false, 2), (true, 0)] {
+            let mut views = [node(4, 4, 1), node(5, 5, 1)];
+            for view in &mut views {
+                view.lines[0].reference.line = LineId::Branch {
+                    session: "shadow-1".parse().unwrap(),
+                    genesis: Digest([7; 32]),
+                };
+                view.lines[0].is_shadow = is_shadow;
+            }
+            views[0].lines[0].running = false;
+            views[1].lines[0].clock_ahead_ms = Some(60_000);
+            let mut reasons = node_faults::reasons(NodeId(4), &views, UnixMs(0));
+            check_lines(&views, 1, &mut reasons);
+            assert_eq!(reasons.len(), expected, "{reasons:?}");
+        }
+    }
+
+    #[test]
+    fn status_advises_replacing_a_node_that_is_still_fenced_under_its_current_id() {
         let fenced = |views| NodeView {
             is_fenced: true,
             ..views
         };
-        // The second node will wipe its own disk. The third has not received the promotion order.
+        // Only the first node needs advice. The second will wipe its own disk, and the third has
+        // not learnt of the promotion yet.
         let views = [
             fenced(node(1_001, 1_001, 1)),
             fenced(node(1_002, 2, 1)),
@@ -451,7 +468,7 @@ mod tests {
     }
 
     #[test]
-    fn dropped_replacement_is_reported_after_accepting_the_promotion_order() {
+    fn status_advises_replacing_a_node_again_if_a_promotion_lost_its_replacement() {
         let mut views = [node(6, 1_006, 2)];
         let mut reasons = Vec::new();
         check_lines(&views, 2, &mut reasons);
@@ -459,14 +476,16 @@ mod tests {
                     main line: tidemark node replace 6";
         assert_eq!(reasons, [(Verdict::Warning, text.to_owned())]);
 
-        // The machine receives entries, so it is a member. The local node's state is behind.
+        // This machine receives entries, so it is a member. The reporting node is merely out of
+        // date.
         views[0].lines[0].applied = Some(LogId::default());
         assert_eq!(left_behind(&views[0], 2), None);
     }
 
     #[test]
-    fn machine_with_a_dropped_id_is_reported_with_the_replace_command() {
-        // The third node will wipe its disk by itself. The fourth is in a later epoch.
+    fn status_gives_the_replace_command_for_a_machine_whose_node_id_is_no_longer_a_member() {
+        // Only the second node needs advice. The third will wipe its own disk, and the fourth is in
+        // a later epoch.
         let views = [
             node(4, 4, 2),
             node(5, 1_005, 1),

@@ -1,7 +1,7 @@
 //! Builds the status response: the verdict, its reasons and the details.
 
 use domain::primitives::id::NodeId;
-use domain::schedule::session::Plan;
+use domain::schedule::session::{Plan, shadow};
 use domain::topology::cluster::Centre;
 use domain::topology::protection::Mode;
 use domain::{CentreName, State, UnixMs};
@@ -9,12 +9,12 @@ use proto::operator::v1 as operator;
 use proto::operator::v1::Verdict;
 
 use super::super::session;
-use super::current::{self, CurrentSession, SessionState};
 use super::reasons::{self, is_contested};
-use super::{outlook, waiting};
+use super::{current, outlook, waiting};
 use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
+use crate::edge::monitor::service::{OutageCause, Service};
 use crate::edge::monitor::tally;
 use crate::edge::monitor::views::{self, NodeView, current_branch_plan, digest_mismatches};
 use crate::edge::request::RpcCall;
@@ -31,20 +31,35 @@ pub(super) async fn status(
     let founding = node.founding();
     let known = views::nodes(edge);
     let differing = digest_mismatches(edge, &known);
-    let current = CurrentSession::find(edge, &state, &known);
     let superseded = edge.router().superseded();
+    // If a promotion has made this node's main line obsolete, the node cannot know which session is
+    // open.
+    let service = match superseded {
+        None => Service::assess(edge, &known),
+        Some(_) => Service::Closed(None),
+    };
     let rollover = rollover(edge, &state).await;
-    let reasons = reasons::all(edge, &state, &known, &differing);
+    let mut reasons = reasons::all(edge, &state, &known, &differing);
+    let other_verdict = reasons.first().map_or(Verdict::Ok, |(verdict, _)| *verdict);
+    if let Some(outage) = current::outage(edge, &state, &service) {
+        // List the outage first, after any digest mismatches, which are more serious.
+        reasons.insert(differing.len().min(reasons.len()), outage);
+    }
     let verdict = reasons.first().map_or(Verdict::Ok, |(verdict, _)| *verdict);
-    let serving = current
-        .as_ref()
-        .filter(|session| session.open == SessionState::Served)
-        .map(|session| session.centre.as_str());
+    let verdict_before_opening = match matches!(service, Service::Down(_, OutageCause::Unopened)) {
+        true => other_verdict.max(Verdict::Warning),
+        false => verdict,
+    };
+    let serving = service.served().map(|session| session.centre.as_str());
     let centres = node.centres();
     let zone = &state.calendar().zone;
     Ok(operator::GetStatusResponse {
         verdict: verdict.into(),
-        summary: current::summary(&state, current.as_ref(), superseded.as_ref(), verdict),
+        verdict_before_opening: verdict_before_opening.into(),
+        summary: match &superseded {
+            None => current::summary(&state, &service, verdict),
+            Some(promoted) => current::superseded_summary(edge, promoted),
+        },
         reasons: reasons
             .into_iter()
             .map(|(_, text)| zone.localise(&text))
@@ -80,15 +95,8 @@ pub(super) async fn status(
             .filter(|known| known.id == node.id())
             .flat_map(|own| own.lines.iter().map(views::LineView::message))
             .collect(),
-        // A node that was stopped by a promotion does not know which session is open.
-        session: current
-            .as_ref()
-            .filter(|_| superseded.is_none())
-            .and_then(|current| {
-                let mut session = session::session_message(edge, &current.id)?;
-                session.serving &= current.open == SessionState::Served;
-                Some(session)
-            }),
+        session: shown_session(edge, &state, &service).filter(|_| superseded.is_none()),
+        shadow: shadow_drill(edge, &state).filter(|_| superseded.is_none()),
         refused_outside_session_count: edge.router().refused_outside_session(),
         rules_version: state.header().rules_version,
         rollover,
@@ -103,13 +111,34 @@ pub(super) async fn status(
             .standing()
             .releasable()
             .map_or(0, |seal| seal.epoch),
-        // After a promotion, this node's stopped line has no current data for an outlook.
+        // A node whose main line is obsolete has no current data from which to estimate a
+        // promotion's loss.
         promotion: match &superseded {
             None => outlook::estimate(&centres, &state, &known, is_contested(node)),
             Some(_) => None,
         },
         promoted_centre: superseded.map_or_else(String::new, |centre| centre.to_string()),
         backup: Some(backup(node)),
+    })
+}
+
+/// Picks the session to show: the open one, or else the one that pauses the main line, or else the
+/// one that is due or next.
+fn shown_session(edge: &Edge, state: &State, service: &Service) -> Option<operator::Session> {
+    let pausing = current_branch_plan(state).map(|plan| &plan.session);
+    let shown = service.served().or(pausing).or(service.session())?;
+    Some(operator::Session {
+        serving: service.served().is_some(),
+        ..session::session_message(edge, &shown.id)?
+    })
+}
+
+/// Describes the current shadow drill, if any. It runs beside production, so it is never shown as
+/// serving, even while its branch accepts logins.
+fn shadow_drill(edge: &Edge, state: &State) -> Option<operator::Session> {
+    Some(operator::Session {
+        serving: false,
+        ..session::session_message(edge, &shadow::plan(state)?.session.id)?
     })
 }
 
@@ -164,7 +193,8 @@ fn protection(edge: &Edge, state: &State, now: UnixMs) -> Option<operator::Prote
     })
 }
 
-/// `promoted` overrides the roles in this node's state, which predates the promotion.
+/// Builds a centre's status. If `promoted` is set, that centre is shown as the primary, because the
+/// roles in this node's state date from before the promotion.
 fn centre(
     centre: &Centre,
     primary: &Centre,

@@ -1,4 +1,4 @@
-//! Pending work in the status: queued notices, approvals, reviews and holds.
+//! Reports pending work for the status: queued mail, approvals, reviews and holds.
 
 use domain::access::approval::Act;
 use domain::{State, UnixMs};
@@ -12,7 +12,7 @@ pub(super) fn mail(edge: &Edge) -> operator::MailStatus {
     let node = edge.node();
     let mut status = operator::MailStatus::default();
     let mut oldest: Option<UnixMs> = None;
-    for line in std::iter::once(node.main()).chain(node.branch()) {
+    for line in std::iter::once(node.main()).chain(edge.router().pausing_branch()) {
         let (state, name) = (line.state(), line.reference().line);
         // Until its first entry, a branch's state still holds the main line's outbox.
         if state.header().line != name {
@@ -28,7 +28,8 @@ pub(super) fn mail(edge: &Edge) -> operator::MailStatus {
     status
 }
 
-/// Lists the operations that need more approvals. A pending promotion is known only to this node.
+/// Lists the operations that need more approvals. A pending promotion is listed only by the node at
+/// which it was signed.
 pub(super) fn pending_acts(edge: &Edge, state: &State, now: UnixMs) -> Vec<operator::PendingAct> {
     let count = |approvals: usize| u32::try_from(approvals).unwrap_or(u32::MAX);
     // Hide an approved import. It stays pending only so that its rows can be checked against it.

@@ -1,78 +1,210 @@
-//! Abandons a session whose branch is lost: after its end, or at once if a majority of the
-//! branch's voters has durably refused to start it.
+//! Ends a session without a rollover.
+//!
+//! If a branch's nodes are lost, its session can be abandoned after its scheduled end. It can be
+//! abandoned earlier if a majority of the branch's voters has durably promised never to start the
+//! branch. Otherwise operators must fence the secondary or accept split brain. A shadow drill,
+//! which does not pause the primary, is simply cancelled.
 
-use domain::primitives::id::{NodeId, SessionId};
-use domain::schedule::session::{Command, Plan};
-use domain::{LineId, LineRef, Rejection, State};
+use consensus::Line;
+use domain::apply::request::Key;
+use domain::auth::used_steps;
+use domain::primitives::id::{CentreName, NodeId, SessionId};
+use domain::schedule::calendar::Session;
+use domain::schedule::session::{Act, Command, Fencing, Phase};
+use domain::{LineId, LineRef, Rejection};
 use proto::operator::v1 as operator;
 
-use super::{read_session, session_message};
-use crate::convert::status::Refusal;
+use super::{advice, find_session, is_shadow, read_session, session_message};
+use crate::convert;
+use crate::convert::status::{Field, Refusal};
 use crate::edge::request::RpcCall;
 use crate::edge::{Edge, WriteMode};
+use crate::failover;
 
 pub(super) async fn abandon(
     edge: &Edge,
     call: RpcCall<operator::AbandonSessionRequest>,
 ) -> Result<operator::AbandonSessionResponse, Refusal> {
-    let key = call.key(&call.body.request_id, edge.keyring())?;
-    let session = read_session(&call.body.session)?;
-    let reason = call.reason(&call.body.reason)?;
-    let write_mode = WriteMode::from_flag(call.body.validate_only);
-    let line = edge.router().line(&call)?;
-    let command = |refused: Vec<NodeId>| {
-        domain::Command::Session(Command::Abandon {
-            session: session.clone(),
-            refused,
-            reason: reason.clone(),
-        })
+    let body = &call.body;
+    let request = Abandonment {
+        edge,
+        call: &call,
+        key: call.key(&body.request_id, edge.keyring())?,
+        id: read_session(&body.session)?,
+        reason: call.reason(&body.reason)?,
+        write_mode: WriteMode::from_flag(body.validate_only),
+        line: edge.router().line(&call)?,
     };
-    let state = line.read_state().await?;
-    let refused = match state.plan(&session) {
-        Some(plan) if !is_over(edge, &state, plan) => {
-            // A node's refusal to start the branch is permanent, so validate the command first.
-            let voters = voters(edge, plan);
-            let line_and_state = (&line, state.clone());
-            edge.validate(&call, line_and_state, Some(key), command(voters.clone()))?;
-            check_not_running(edge, &session, &voters)?;
-            match write_mode {
-                WriteMode::Commit => edge.node().evidence().collect_refusals(&session).await,
-                // Assume that every voter would refuse.
-                WriteMode::ValidateOnly => voters,
-            }
+    let id = &request.id;
+    let is_shadow = is_shadow(&request.line.state(), id);
+    let mut refused = Vec::new();
+    match read_fencing(body, is_shadow)? {
+        Some(fencing) => Box::pin(request.force(fencing))
+            .await
+            .map_err(|refusal| advice::for_approvals(edge, &fencing.act(id.clone()), refusal))?,
+        None if is_shadow => {
+            let (session, reason) = (id.clone(), request.reason.clone());
+            Box::pin(request.submit(Command::CancelShadow { session, reason })).await?;
         }
-        Some(_) | None => Vec::new(),
-    };
-    if write_mode == WriteMode::ValidateOnly {
-        edge.reads().record_dry_run(&call, &state)?;
-        edge.validate(&call, (&line, state), Some(key), command(refused))?;
-        return Ok(operator::AbandonSessionResponse {
-            session: session_message(edge, &session),
-            refused_node_ids: Vec::new(),
-        });
+        None => match Box::pin(request.with_refusals()).await {
+            Ok(nodes) => refused = nodes,
+            Err(refusal) => {
+                let refusal = advice::for_ending(edge, id, refusal).await;
+                let act = Act::Abandon(id.clone());
+                return Err(advice::for_approvals(edge, &act, refusal));
+            }
+        },
     }
-    edge.propose(&call, &line, Some(key), command(refused.clone()))
-        .await
-        .map_err(|refusal| still_open(refusal, &session, &refused))?;
+    let state = request.line.state();
+    let codes_resume = used_steps::paused_until(&state, edge.now(&state));
     Ok(operator::AbandonSessionResponse {
-        session: session_message(edge, &session),
+        session: session_message(edge, id),
         refused_node_ids: refused.into_iter().map(|node| node.0).collect(),
+        codes_resume_time: codes_resume.map(convert::time),
     })
 }
 
-/// Whether the session has ended even allowing for clock skew, so that no refusals are needed.
-fn is_over(edge: &Edge, state: &State, plan: &Plan) -> bool {
-    plan.session.closes.plus(state.policy().clock_skew_ms) <= edge.now(state)
+fn read_fencing(
+    body: &operator::AbandonSessionRequest,
+    is_shadow: bool,
+) -> Result<Option<Fencing>, Refusal> {
+    let malformed = |field, should_be| Err(Refusal::malformed(Field::Other(field), should_be));
+    let for_shadow = "unset for a shadow drill, which does not pause the primary";
+    match (body.fence, body.accept_split_brain) {
+        (false, false) => Ok(None),
+        (true, true) => malformed("fence", "unset if accept_split_brain is set"),
+        (true, false) if is_shadow => malformed("fence", for_shadow),
+        (false, true) if is_shadow => malformed("accept_split_brain", for_shadow),
+        (true, false) => Ok(Some(Fencing::Hook)),
+        (false, true) => Ok(Some(Fencing::SplitBrainAccepted)),
+    }
 }
 
-fn voters(edge: &Edge, plan: &Plan) -> Vec<NodeId> {
-    let state = edge.node().main().state();
-    state.nodes_of(&plan.session.centre).collect()
+/// A parsed `AbandonSession` call.
+struct Abandonment<'a> {
+    edge: &'a Edge,
+    call: &'a RpcCall<operator::AbandonSessionRequest>,
+    key: Key,
+    id: SessionId,
+    reason: String,
+    write_mode: WriteMode,
+    line: Line,
 }
 
-/// Fails if so many voters run the branch that no majority can refuse to start it. Such a session
-/// must be closed instead.
-fn check_not_running(edge: &Edge, session: &SessionId, voters: &[NodeId]) -> Result<(), Refusal> {
+impl Abandonment<'_> {
+    async fn submit(&self, command: Command) -> Result<(), Refusal> {
+        let (edge, request) = (self.edge, (Some(self.key), self.write_mode));
+        let command = domain::Command::Session(command);
+        edge.propose_or_validate(self.call, &self.line, request, command)
+            .await
+            .map(drop)
+    }
+
+    /// Abandons the session. Before its scheduled end, first asks the branch's voters to promise
+    /// that they will never start the branch. Returns the nodes that promised.
+    async fn with_refusals(&self) -> Result<Vec<NodeId>, Refusal> {
+        let (edge, id) = (self.edge, &self.id);
+        let command = |refused: Vec<NodeId>| Command::Abandon {
+            session: id.clone(),
+            refused,
+            reason: self.reason.clone(),
+        };
+        let state = self.line.read_state().await?;
+        let session = state.plan(id).map(|plan| &plan.session);
+        let mut refused = Vec::new();
+        if let Some(session) = session.filter(|session| !advice::is_over(edge, &state, session)) {
+            // A node's refusal to start the branch is permanent, so validate the command first.
+            let voters: Vec<NodeId> = state.nodes_of(&session.centre).collect();
+            let assumed = domain::Command::Session(command(voters.clone()));
+            let line_and_state = (&self.line, state.clone());
+            edge.validate(self.call, line_and_state, Some(self.key), assumed)?;
+            let responding = advice::responding(edge, &state, session).await;
+            let running = running_branch(edge, id, &responding);
+            if voters.len().saturating_sub(running.len()) <= voters.len() / 2 {
+                return Err(branch_running(edge, id, running));
+            }
+            refused = match self.write_mode {
+                WriteMode::Commit => edge.node().evidence().collect_refusals(id).await,
+                // A dry run asks no node. It assumes that every reachable voter would refuse to
+                // start the branch.
+                WriteMode::ValidateOnly => responding,
+            };
+        }
+        self.submit(command(refused.clone()))
+            .await
+            .map_err(|refusal| still_open(refusal, id, &refused))?;
+        Ok(match self.write_mode {
+            WriteMode::Commit => refused,
+            WriteMode::ValidateOnly => Vec::new(),
+        })
+    }
+
+    /// Resumes the primary although the secondary's nodes have not promised to stop serving the
+    /// session.
+    async fn force(&self, fencing: Fencing) -> Result<(), Refusal> {
+        let (edge, id) = (self.edge, &self.id);
+        let command = Command::Resume {
+            session: id.clone(),
+            fencing,
+            reason: self.reason.clone(),
+        };
+        let state = self.line.read_state().await?;
+        // Fencing powers a centre off, so validate the command and its approvals first.
+        let checked = domain::Command::Session(command.clone());
+        let line_and_state = (&self.line, state.clone());
+        edge.validate(self.call, line_and_state, Some(self.key), checked)?;
+        // A retry of a successful request also passes validation, but must not fence the centre
+        // again.
+        let is_retry = state.plan(id).is_some_and(|plan| plan.branch_is_over());
+        if let Some(session) = find_session(&state, id).filter(|_| !is_retry) {
+            let responding = advice::responding(edge, &state, &session).await;
+            let running = running_branch(edge, id, &responding);
+            if running.len() > state.nodes_of(&session.centre).count() / 2 {
+                return Err(branch_running(edge, id, running));
+            }
+            match fencing {
+                Fencing::Hook => self.fence(&session).await?,
+                Fencing::SplitBrainAccepted => {}
+            }
+        }
+        self.submit(command).await
+    }
+
+    /// Fences the session's centre by running the executable configured on this node (the fence
+    /// hook). A dry run only checks that the hook could be run.
+    async fn fence(&self, session: &Session) -> Result<(), Refusal> {
+        let (node, centre) = (self.edge.node(), &session.centre);
+        let failed = |why: String| not_fenced(centre, &self.id, &why);
+        if node.is_at(centre) {
+            let refusal = failed(format!("node {} would fence itself", node.id()));
+            return Err(refusal.explained(None, "choose a node of the primary with --node"));
+        }
+        let Some(hook) = self.edge.parts().fence_hook.as_deref() else {
+            return Err(failed(format!("node {} has no fence hook", node.id())));
+        };
+        if self.write_mode == WriteMode::ValidateOnly {
+            return Ok(());
+        }
+        let result = failover::run_fence_hook(hook, centre).await;
+        result.map_err(|error| {
+            tracing::error!(%error, "the fence hook did not stop the secondary");
+            failed(format!("the fence hook failed ({error})"))
+        })
+    }
+}
+
+fn not_fenced(centre: &CentreName, id: &SessionId, why: &str) -> Refusal {
+    let message = format!("{centre} is not fenced: {why}. The primary has not resumed");
+    let next = format!(
+        "stop {centre}'s nodes yourself; then two operators run tidemark session approve {id} \
+         --act resume, and one runs tidemark session abandon {id} --accept-split-brain"
+    );
+    let centre = centre.clone();
+    Refusal::NotFenced { centre, stopped: 0 }.explained(Some(message), next)
+}
+
+/// Returns the members of `nodes` that report running the session's branch.
+fn running_branch(edge: &Edge, session: &SessionId, nodes: &[NodeId]) -> Vec<NodeId> {
     let runs_at = |node: NodeId| {
         let runs_here = || edge.node().branch().map(|branch| branch.reference());
         let known: Vec<LineRef> = if node == edge.node().id() {
@@ -91,15 +223,28 @@ fn check_not_running(edge: &Edge, session: &SessionId, voters: &[NodeId]) -> Res
             .iter()
             .any(|line| matches!(&line.line, LineId::Branch { session: id, .. } if id == session))
     };
-    let running: Vec<NodeId> = voters.iter().copied().filter(|id| runs_at(*id)).collect();
-    let may_refuse = voters.len().saturating_sub(running.len());
-    if may_refuse > voters.len() / 2 {
-        return Ok(());
+    nodes.iter().copied().filter(|id| runs_at(*id)).collect()
+}
+
+/// Builds the refusal to abandon a branch that is still running. Operators should close it and roll
+/// over instead.
+fn branch_running(edge: &Edge, id: &SessionId, nodes: Vec<NodeId>) -> Refusal {
+    let state = edge.node().main().state();
+    let refusal = Refusal::BranchRunning {
+        session: id.clone(),
+        nodes,
+    };
+    let roll_over = format!("tidemark session rollover {id}");
+    match state.plan(id).map(|plan| plan.phase) {
+        Some(Phase::Closed) => {
+            let message = format!("the branch of {id} has closed, and its nodes are reachable");
+            refusal.explained(Some(message), roll_over)
+        }
+        Some(_) | None => {
+            let next = format!("tidemark session close {id}, and then {roll_over}");
+            refusal.explained(None, next)
+        }
     }
-    Err(Refusal::BranchRunning {
-        session: session.clone(),
-        nodes: running,
-    })
 }
 
 /// If too few nodes refused to start the branch, converts the error to one that lists them.

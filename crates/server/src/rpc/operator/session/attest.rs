@@ -1,7 +1,7 @@
 //! Runs a drill's checks on this node, and signs the findings.
 //!
-//! The checks read accounts and the log, which hold password verifiers. They run here so that a
-//! drill script needs neither.
+//! The checks read accounts and the log, which hold password hashes. They run on the node, so that
+//! a drill script needs no access to that data.
 
 use consensus::cluster::audit::TrailCatalog;
 use consensus::cluster::node;
@@ -17,6 +17,7 @@ use tokio::time::{Duration, Instant};
 
 use super::evidence::count;
 use super::read_session;
+use super::readiness::{branch_files, readiness};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
@@ -26,7 +27,7 @@ use crate::edge::request::RpcCall;
 const APPLIED_WITHIN: Duration = Duration::from_secs(5);
 /// The number of audit records in one read.
 const PAGE_ROWS: usize = 10_000;
-/// Maximum number of audit records that the initiations check reads. It reads the latest ones.
+/// Maximum number of audit records that `initiations` reads. It takes the latest ones.
 const HISTORY_ROWS_MAX: u64 = 10_000_000;
 
 pub(super) async fn attest(
@@ -43,6 +44,10 @@ pub(super) async fn attest(
         DrillCheck::Replay => replayed(edge, entry).await?,
         DrillCheck::Initiations => initiations(edge, named.as_ref()).await?,
         DrillCheck::Discards => discards(edge, &session()?).await?,
+        DrillCheck::Readiness => {
+            Finding::Readiness(Box::new(Box::pin(readiness(edge, &session()?)).await?))
+        }
+        DrillCheck::BranchFiles => Finding::BranchFiles(branch_files(edge, &session()?).await?),
         DrillCheck::Unspecified => {
             return Err(Refusal::malformed(Field::Required("check"), "a DrillCheck"));
         }
@@ -68,7 +73,7 @@ pub(super) async fn attest(
     })
 }
 
-fn unavailable(error: node::Error) -> Refusal {
+pub(super) fn unavailable(error: node::Error) -> Refusal {
     Refusal::AuditUnavailable {
         why: error.to_string(),
     }
@@ -78,7 +83,8 @@ fn no_branch(state: &State) -> Refusal {
     Refusal::rejected(Rejection::NoSuchSession, state.header().clock)
 }
 
-/// Collects the digests at a session's boundary. Needs no main-line leader: the primary may be off.
+/// Collects the digests at a session's boundary. This works without a main-line leader, because the
+/// primary may be switched off.
 fn boundary(edge: &Edge, session: &SessionId) -> Result<Finding, Refusal> {
     let node = edge.node();
     let main = node.main();
@@ -110,12 +116,12 @@ fn boundary(edge: &Edge, session: &SessionId) -> Result<Finding, Refusal> {
     })
 }
 
-fn finalised(plan: &Plan) -> Option<&domain::schedule::session::Evidence> {
+pub(super) fn finalised(plan: &Plan) -> Option<&domain::schedule::session::Evidence> {
     plan.sealed.as_ref()?.evidence.as_ref()
 }
 
-/// Waits for `entry` and returns the main line's digests there. The default is the latest entry,
-/// which includes every acknowledged write.
+/// Waits until this node has applied `entry`, and returns the main line's digests at that entry.
+/// `None` selects the latest entry, which includes every acknowledged write.
 async fn applied(edge: &Edge, entry: Option<LogId>) -> Result<(LogId, Digests), Refusal> {
     let main = edge.node().main();
     let entry = match entry {
@@ -136,14 +142,18 @@ async fn applied(edge: &Edge, entry: Option<LogId>) -> Result<(LogId, Digests), 
 
 async fn digests(edge: &Edge, entry: Option<LogId>) -> Result<Finding, Refusal> {
     let (entry, digests) = applied(edge, entry).await?;
-    let centres = edge.node().centres();
-    let nodes = centres.all().flat_map(|centre| &centre.nodes);
     Ok(Finding::Digests {
         entry,
         account: digests.account.to_string(),
         full: digests.full.to_string(),
-        nodes: nodes.map(|node| node.id.0).collect(),
+        nodes: registered_nodes(edge),
     })
+}
+
+pub(super) fn registered_nodes(edge: &Edge) -> Vec<u64> {
+    let centres = edge.node().centres();
+    let nodes = centres.all().flat_map(|centre| &centre.nodes);
+    nodes.map(|node| node.id.0).collect()
 }
 
 async fn replayed(edge: &Edge, entry: Option<LogId>) -> Result<Finding, Refusal> {
@@ -158,14 +168,16 @@ async fn replayed(edge: &Edge, entry: Option<LogId>) -> Result<Finding, Refusal>
     })
 }
 
-/// Checks the initiations in the audit trail since the previous drill's boundary. That drill
-/// checked the earlier ones.
+/// Checks the initiations in the audit trail after the previous drill's boundary; that drill
+/// checked the earlier ones. A shadow drill, which runs beside production, counts as the previous
+/// drill only for another shadow drill.
 async fn initiations(edge: &Edge, session: Option<&SessionId>) -> Result<Finding, Refusal> {
     let state = edge.node().main().read_state().await?;
-    let opened_at = session.and_then(|id| Some(state.plan(id)?.opened_at));
-    let earlier = state
-        .plans()
-        .filter(|plan| opened_at.is_none_or(|own| plan.opened_at < own));
+    let own = session.and_then(|id| state.plan(id));
+    let is_shadow = own.is_some_and(|own| own.shadow.is_some());
+    let earlier = state.plans().filter(|plan| {
+        own.is_none_or(|own| plan.opened_at < own.opened_at) && (is_shadow || plan.shadow.is_none())
+    });
     let previous = earlier.filter_map(|plan| Some(finalised(plan)?.audit_from));
     let catalog = TrailCatalog::new(edge.node().audit());
     let history = catalog.main_history().await.map_err(unavailable)?;
@@ -193,8 +205,8 @@ async fn initiations(edge: &Edge, session: Option<&SessionId>) -> Result<Finding
     ))
 }
 
-/// Checks a session's discarded changes. Also compares states while this node still has the closed
-/// branch, which is until the rollover.
+/// Checks the changes that a session's rollover discards. Until the rollover, this node may still
+/// have the closed branch, and then also compares its final state with its genesis.
 async fn discards(edge: &Edge, session: &SessionId) -> Result<Finding, Refusal> {
     let node = edge.node();
     let state = node.main().state();
@@ -234,8 +246,9 @@ async fn discards(edge: &Edge, session: &SessionId) -> Result<Finding, Refusal> 
     Ok(Finding::Discards(off_runtime(compare).await?))
 }
 
-/// Runs work that grows with the number of accounts on a blocking thread, so logins do not wait.
-async fn off_runtime<T: Send + 'static>(
+/// Runs `work` on a blocking thread, so that it does not delay logins. Use it for work that grows
+/// with the number of accounts.
+pub(super) async fn off_runtime<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Refusal> {
     let result = tokio::task::spawn_blocking(work).await;

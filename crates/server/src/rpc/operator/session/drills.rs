@@ -1,15 +1,92 @@
-//! Records and lists the results of drills.
+//! Handles the calls of the script that runs a drill, and lists past drills.
+
+use std::fmt;
+use std::num::ParseIntError;
+use std::str::FromStr;
 
 use domain::access::script;
 use domain::drill::{self, DrillKind, DrillRecord, DrillResult};
+use domain::schedule::calendar::Session;
+use domain::schedule::session::Command;
+use domain::{Rejection, SessionId, State, UnixMs};
 use proto::operator::v1 as operator;
 
-use super::read_session;
+use super::{advice, find_session, read_session, session_message};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::request::{RpcCall, check_display_text};
 use crate::edge::{Edge, WriteMode};
 use crate::rpc::paging;
+
+/// Maximum number of listed drills that have no stored result. The limit lets them fit on one page
+/// with all the stored results.
+const UNRECORDED_MAX: usize = paging::PAGE_MAX - drill::RECORDS_MAX;
+
+pub(super) async fn open_shadow(
+    edge: &Edge,
+    call: RpcCall<operator::OpenShadowRequest>,
+) -> Result<operator::OpenShadowResponse, Refusal> {
+    let body = &call.body;
+    let key = call.key(&body.request_id, edge.keyring())?;
+    let session = read_session(&body.session)?;
+    let line = edge.router().line(&call)?;
+    let command = domain::Command::Session(Command::OpenShadow {
+        session: session.clone(),
+        duration_ms: body.duration_ms,
+        with_participants: body.with_participants,
+    });
+    let request = (Some(key), WriteMode::from_flag(body.validate_only));
+    edge.propose_or_validate(&call, &line, request, command)
+        .await
+        .map_err(|refusal| shadow_not_opened(&line.state(), &session, refusal))?;
+    Ok(operator::OpenShadowResponse {
+        session: session_message(edge, &session).filter(|_| !body.validate_only),
+    })
+}
+
+/// Explains why a shadow drill (a drill beside production) was not opened. The default advice suits
+/// only scheduled sessions.
+fn shadow_not_opened(state: &State, id: &SessionId, refusal: Refusal) -> Refusal {
+    let (message, next) = match refusal.rejection() {
+        Some(Rejection::AlreadySo) => {
+            let session = id.clone();
+            return Refusal::AlreadyOpen { session };
+        }
+        Some(Rejection::NotAllowed) => (
+            "only a script can open a shadow drill".to_owned(),
+            "use the profile of a script that has a grant from tidemark script grant SCRIPT \
+             --shadow"
+                .to_owned(),
+        ),
+        Some(Rejection::EarlierSessionOpen { session }) => (
+            format!("session {session} is due at the secondary, and takes precedence"),
+            "run the shadow drill after that session".to_owned(),
+        ),
+        Some(Rejection::RolloverPending { session }) if super::is_shadow(state, session) => (
+            format!("shadow drill {session} has not finished"),
+            format!("wait for it, or cancel it: tidemark session abandon {session}"),
+        ),
+        Some(_) | None => return refusal,
+    };
+    refusal.explained(Some(message), next)
+}
+
+pub(super) async fn defer_resume(
+    edge: &Edge,
+    call: RpcCall<operator::DeferResumeRequest>,
+) -> Result<operator::DeferResumeResponse, Refusal> {
+    let key = call.key(&call.body.request_id, edge.keyring())?;
+    let session = read_session(&call.body.session)?;
+    let line = edge.router().line(&call)?;
+    let command = domain::Command::Session(Command::DeferResume {
+        session: session.clone(),
+    });
+    let request = (Some(key), WriteMode::from_flag(call.body.validate_only));
+    edge.propose_or_validate(&call, &line, request, command)
+        .await
+        .map_err(|refusal| advice::for_opening(edge, &session, refusal))?;
+    Ok(operator::DeferResumeResponse {})
+}
 
 pub(super) async fn record(
     edge: &Edge,
@@ -19,7 +96,7 @@ pub(super) async fn record(
     let key = call.key(&body.request_id, edge.keyring())?;
     let submitted = body.result.clone().unwrap_or_default();
     let kind = DrillKind::from_name(&submitted.kind).ok_or_else(|| {
-        let should_be = "planned, primary-off or failover-and-return";
+        let should_be = "planned, primary-off, failover-and-return or shadow";
         Refusal::malformed(Field::Required("kind"), should_be)
     })?;
     check_display_text("detail", &submitted.detail)?;
@@ -39,18 +116,58 @@ pub(super) async fn record(
     Ok(operator::RecordDrillResponse {})
 }
 
+/// A drill's position in the list, which also serves as the page token. A missed drill without a
+/// stored record is placed among the records by its time.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct ListPosition {
+    /// The number of the drill's record. A drill without one takes the preceding record's number.
+    record: u64,
+    /// The drill's time if it has no record, and otherwise zero.
+    unrecorded_at: u64,
+}
+
+impl fmt::Display for ListPosition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.unrecorded_at {
+            0 => write!(f, "{}", self.record),
+            at => write!(f, "{}-{at}", self.record),
+        }
+    }
+}
+
+impl FromStr for ListPosition {
+    type Err = ParseIntError;
+
+    fn from_str(text: &str) -> Result<Self, ParseIntError> {
+        let (record, at) = text.split_once('-').unwrap_or((text, "0"));
+        Ok(Self {
+            record: record.parse()?,
+            unrecorded_at: at.parse()?,
+        })
+    }
+}
+
 pub(super) async fn list(
     edge: &Edge,
     call: RpcCall<operator::ListDrillsRequest>,
 ) -> Result<operator::ListDrillsResponse, Refusal> {
     let size = paging::read_size(call.body.page_size)?;
-    let after: u64 = paging::read_token(&call.body.page_token)?.unwrap_or(0);
+    let after: ListPosition = paging::read_token(&call.body.page_token)?.unwrap_or_default();
     let state = edge.router().view_main(&call).await.state;
-    let records = drill::records(&state).filter(|record| record.number > after);
-    let (page, next_page_token) = paging::take(records, size, |last| last.number.to_string());
+    let mut drills = unrecorded(edge, &state);
+    drills.extend(drill::records(&state).map(|record| {
+        let position = ListPosition {
+            record: record.number,
+            unrecorded_at: 0,
+        };
+        (position, message(record))
+    }));
+    drills.sort_by_key(|(position, _)| *position);
+    let later = drills.into_iter().filter(|(position, _)| *position > after);
+    let (page, next_page_token) = paging::take(later, size, |(last, _)| last.to_string());
     let policy = state.policy();
     Ok(operator::ListDrillsResponse {
-        drills: page.into_iter().map(message).collect(),
+        drills: page.into_iter().map(|(_, drill)| drill).collect(),
         next_page_token,
         interval_ms: policy.drill_interval_ms,
         rto_ms: policy.drill_rto_ms,
@@ -58,18 +175,84 @@ pub(super) async fn list(
     })
 }
 
+/// Returns the drills that were missed up to the time `until`, with their opening times, oldest
+/// first.
+pub(in crate::rpc) fn missed_drills(
+    edge: &Edge,
+    state: &State,
+    until: UnixMs,
+) -> Vec<(SessionId, UnixMs)> {
+    let records = drill::records(state).filter(|record| record.missed && record.at <= until);
+    let recorded = records.filter_map(|record| {
+        let id = record.result.session.clone()?;
+        let opens = find_session(state, &id).map_or(record.at, |session| session.opens);
+        Some((id, opens))
+    });
+    let others = missed_without_record(edge, state, until).into_iter();
+    let others = others.map(|(session, _)| (session.id.clone(), session.opens));
+    let mut missed: Vec<(SessionId, UnixMs)> = recorded.chain(others).collect();
+    missed.sort_by_key(|(_, opens)| *opens);
+    missed
+}
+
+/// Returns the scheduled drills that never ran and have no record, which can happen outside
+/// business hours. Each comes with the time at which it counted as missed. The oldest is first.
+fn missed_without_record<'a>(
+    edge: &Edge,
+    state: &'a State,
+    until: UnixMs,
+) -> Vec<(&'a Session, UnixMs)> {
+    let is_known = |id: &SessionId| {
+        // The secondary may have opened the drill's session without the primary.
+        edge.node().order_store().order(id).is_some()
+            || drill::records(state).any(|record| record.result.session.as_ref() == Some(id))
+    };
+    let mut missed: Vec<(&Session, UnixMs)> = drill::never_opened(state, until)
+        .filter(|(session, at)| *at <= until && !is_known(&session.id))
+        .collect();
+    missed.sort_by_key(|(_, at)| *at);
+    missed
+}
+
+/// The list's entries for the latest missed drills that have no record.
+fn unrecorded(edge: &Edge, state: &State) -> Vec<(ListPosition, operator::Drill)> {
+    let missed = missed_without_record(edge, state, edge.now(state));
+    let latest = missed.into_iter().rev();
+    let entry = |(session, at): (&Session, UnixMs)| {
+        let before = drill::records(state).take_while(|record| record.at <= at);
+        let position = ListPosition {
+            record: before.last().map_or(0, |record| record.number),
+            unrecorded_at: at.0,
+        };
+        let drill = operator::Drill {
+            result: Some(operator::DrillResult {
+                kind: DrillKind::Planned.name().to_owned(),
+                session: session.id.to_string(),
+                passed: false,
+                bundle_digest: String::new(),
+                detail: "missed: the main line has no record of its opening".to_owned(),
+            }),
+            end_time: Some(convert::time(at)),
+            actor: String::new(),
+            missed: true,
+        };
+        (position, drill)
+    };
+    latest.take(UNRECORDED_MAX).map(entry).collect()
+}
+
 fn message(record: &DrillRecord) -> operator::Drill {
     let result = &record.result;
-    let session = result.session.as_ref().map(ToString::to_string);
     operator::Drill {
         result: Some(operator::DrillResult {
             kind: result.kind.name().to_owned(),
-            session: session.unwrap_or_default(),
+            session: convert::text_or_empty(result.session.as_ref()),
             passed: result.passed,
-            bundle_digest: result.bundle.to_string(),
+            bundle_digest: convert::text_or_empty((!record.missed).then_some(result.bundle)),
             detail: result.detail.clone(),
         }),
         end_time: Some(convert::time(record.at)),
         actor: record.by.clone(),
+        missed: record.missed,
     }
 }

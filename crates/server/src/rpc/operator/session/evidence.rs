@@ -5,7 +5,7 @@ use consensus::cluster::session::reconcile::EvidenceGoal;
 use domain::Rejection;
 use domain::audit::{RepeatReason, Row};
 use domain::primitives::id::SessionId;
-use domain::schedule::session::{AccessTarget, Evidence, MustRepeat, Phase, Reply};
+use domain::schedule::session::{AccessTarget, Ending, Evidence, MustRepeat, Phase, Reply};
 use proto::operator::v1 as operator;
 use tokio::time::{Duration, Instant};
 
@@ -37,7 +37,8 @@ pub(super) async fn evidence(
     })
 }
 
-/// The finalised evidence of a session, or else the evidence from its closed branch.
+/// Returns the evidence about a session's branch. Uses the copy that the main line has recorded, or
+/// else collects it from the closed branch.
 pub(super) async fn evidence_of(
     edge: &Edge,
     session: &SessionId,
@@ -62,9 +63,20 @@ pub(super) async fn evidence_of(
     let sealed = finalised.and_then(|sealed| sealed.evidence.clone());
     let evidence = match (sealed, plan.phase) {
         (Some(sealed), _) => Some(sealed),
+        (None, _) if plan.was_never_opened() && plan.ending() != Some(Ending::Missed) => {
+            message.not_available = "the primary never opened it; if the secondary did, its \
+                                     evidence is attached when it returns"
+                .to_owned();
+            None
+        }
         (None, _) if plan.boundary.is_none() => None,
+        (None, Phase::Abandoned) if plan.shadow.is_some() => {
+            message.not_available = "the shadow drill was cancelled".to_owned();
+            None
+        }
         (None, Phase::Closed) => {
-            // The branch closes a moment after the main line's plan does.
+            // The main line marks the session as closed just before the branch closes, so wait
+            // briefly.
             let deadline = Instant::now() + GATHER_MAX;
             let node = edge.node();
             let gathered = node
@@ -104,12 +116,15 @@ pub(super) async fn evidence_of(
     message.answered = evidence
         .must_repeat
         .iter()
+        // In a shadow drill (a drill beside production), must-repeat items need no answer and block
+        // no account, so omit them.
+        .filter(|_| plan.shadow.is_none())
         .map(|one| answered_item(one, replies.and_then(|replies| replies.get(&one.sequence))))
         .collect();
     Ok(message)
 }
 
-/// Explains why an abandoned session has no finalised evidence.
+/// Explains why the main line has recorded no evidence for an abandoned session.
 async fn why_not_finalised(edge: &Edge, session: &SessionId) -> String {
     match tokio::time::timeout(GATHER_MAX, edge.node().evidence().gather(session)).await {
         Ok(Ok(_)) => {
@@ -184,7 +199,8 @@ fn change(row: &Row) -> operator::Change {
     }
 }
 
-/// Missing evidence is a condition for the operator to resolve, not an internal error.
+/// Reports a failure to collect a branch's evidence as `NoEvidence`, not as an internal error,
+/// because the operator can resolve it.
 pub(super) fn not_gathered(error: &node::Error) -> Refusal {
     Refusal::NoEvidence {
         why: error.to_string(),

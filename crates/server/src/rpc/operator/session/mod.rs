@@ -6,13 +6,16 @@ use std::sync::Arc;
 use consensus::{Line, Proposal};
 use domain::access::script;
 use domain::apply::request::Key;
-use domain::primitives::id::{OperatorId, SessionId};
-use domain::schedule::session::{Act, Command, Plan};
+use domain::primitives::id::SessionId;
+use domain::schedule::calendar::Session;
+use domain::schedule::session::{Act, Command, Plan, shadow};
 use domain::{Actor, LineId, Rejection, State};
 use proto::operator::v1 as operator;
 use proto::operator::v1::Verdict;
 use proto::operator::v1::session_service_server::SessionService;
 
+use self::advice::Approvers;
+pub(in crate::rpc) use self::drills::missed_drills;
 use super::cluster::checks;
 use crate::convert;
 use crate::convert::plan;
@@ -22,11 +25,14 @@ use crate::edge::request::RpcCall;
 use crate::edge::{Edge, WriteMode};
 use crate::identity::Caller;
 use crate::rpc::{paging, service};
+use crate::transport::gate::ReadConsistency;
 
 mod abandon;
+mod advice;
 mod attest;
 mod drills;
 mod evidence;
+mod readiness;
 mod rollover;
 pub(super) mod unplanned;
 
@@ -53,6 +59,10 @@ service! {
     fn attest_drill(operator::AttestDrillRequest) -> operator::AttestDrillResponse = attest::attest;
     fn record_drill(operator::RecordDrillRequest) -> operator::RecordDrillResponse = drills::record;
     fn list_drills(operator::ListDrillsRequest) -> operator::ListDrillsResponse = drills::list;
+    fn open_shadow(operator::OpenShadowRequest)
+        -> operator::OpenShadowResponse = drills::open_shadow;
+    fn defer_resume(operator::DeferResumeRequest)
+        -> operator::DeferResumeResponse = drills::defer_resume;
 }
 
 fn read_session(text: &str) -> Result<SessionId, Refusal> {
@@ -71,14 +81,27 @@ fn read_page_start<T: std::str::FromStr + Default>(token: &str) -> Result<T, Ref
         .map_err(|_| Refusal::malformed(Field::Other("page_token"), should_be))
 }
 
+/// Returns the stored copy of a session that has been opened, or else its entry in the timetable.
+fn find_session(state: &State, id: &SessionId) -> Option<Session> {
+    match state.plan(id) {
+        Some(plan) => Some(plan.session.clone()),
+        None => state.calendar().session(id, &state.primary()?.name),
+    }
+}
+
+/// Whether the id names a shadow drill (a drill beside production). If this node has not applied
+/// the drill's opening yet, the id's prefix decides.
+fn is_shadow(state: &State, id: &SessionId) -> bool {
+    match state.plan(id) {
+        Some(plan) => plan.shadow.is_some(),
+        None => id.as_str().starts_with(shadow::ID_PREFIX) && find_session(state, id).is_none(),
+    }
+}
+
 pub(super) fn session_message(edge: &Edge, id: &SessionId) -> Option<operator::Session> {
     let main = edge.node().main();
     let state = main.state();
-    let primary = &state.primary()?.name;
-    let session = match state.plan(id) {
-        Some(plan) => plan.session.clone(),
-        None => state.calendar().session(id, primary)?,
-    };
+    let session = find_session(&state, id)?;
     let branch = branch_state(edge, id);
     let now = edge.now(&state);
     let session = plan::session(&session, &main, &state, branch.as_deref(), now);
@@ -102,19 +125,21 @@ async fn approve(
     let approval_request = approval_request!(edge, call)?;
     let session = read_session(&body.session)?;
     let act = match operator::PlanAct::try_from(body.act) {
-        Ok(operator::PlanAct::Open) => Act::Open(session),
-        Ok(operator::PlanAct::Abandon) => Act::Abandon(session),
+        Ok(operator::PlanAct::Open) => Act::Open(session.clone()),
+        Ok(operator::PlanAct::Abandon) => Act::Abandon(session.clone()),
+        Ok(operator::PlanAct::Resume) => Act::Resume(session.clone()),
         Ok(operator::PlanAct::Unspecified) | Err(_) => {
             return Err(Refusal::malformed(
                 Field::Required("act"),
-                "PLAN_ACT_OPEN or PLAN_ACT_ABANDON",
+                "PLAN_ACT_OPEN, PLAN_ACT_ABANDON or PLAN_ACT_RESUME",
             ));
         }
     };
     let plan = convert::read_digest(&body.plan_digest, "plan_digest")?;
     let command = domain::Command::Session(Command::Approve { act, plan });
-    let (approval_count, needed_count) =
-        approvals::approve(edge, &call, approval_request, command).await?;
+    let (approval_count, needed_count) = approvals::approve(edge, &call, approval_request, command)
+        .await
+        .map_err(|refusal| advice::for_abandoned(edge, &session, refusal))?;
     Ok(operator::ApprovePlanResponse {
         approval_count,
         needed_count,
@@ -141,7 +166,7 @@ async fn open(
     }
     edge.propose_or_validate(&call, &line, (Some(key), write_mode), command)
         .await
-        .map_err(|refusal| already_open(refusal, &session))?;
+        .map_err(|refusal| advice::for_opening(edge, &session, refusal))?;
     let state = line.state();
     let boundary = state
         .plan(&session)
@@ -152,11 +177,13 @@ async fn open(
     })
 }
 
-/// Refuses to open at a centre without a quorum: opening ends every token and pauses the main line.
+/// Refuses to open a session at a centre that has no quorum. Opening ends every token and pauses
+/// the main line, so nobody could log in at either centre.
 async fn check_centre_quorum(edge: &Edge, state: &State, id: &SessionId) -> Result<(), Refusal> {
     let primary = state.primary().map(|primary| &primary.name);
     let planned = primary.and_then(|primary| state.calendar().session(id, primary));
-    // The state machine rejects every other invalid session.
+    // Check only a scheduled session at a secondary that has nodes. The state machine rejects the
+    // rest.
     let Some(session) = planned.filter(|session| {
         Some(&session.centre) != primary && state.nodes_of(&session.centre).next().is_some()
     }) else {
@@ -169,27 +196,35 @@ async fn check_centre_quorum(edge: &Edge, state: &State, id: &SessionId) -> Resu
     }
 }
 
-fn already_open(refusal: Refusal, session: &SessionId) -> Refusal {
-    if refusal.is(&Rejection::AlreadySo) {
-        return Refusal::AlreadyOpen {
-            session: session.clone(),
-        };
-    }
-    refusal
-}
-
-/// Closes the session on the line that serves it. On a branch this is the last entry; the plan on
-/// the main line is closed afterwards.
 async fn close(
     edge: &Edge,
     call: RpcCall<operator::CloseSessionRequest>,
 ) -> Result<operator::CloseSessionResponse, Refusal> {
     let key = call.key(&call.body.request_id, edge.keyring())?;
     let session = read_session(&call.body.session)?;
-    let line = match edge.router().line(&call) {
-        // While the branch does not serve, close the plan on the main line; the branch follows.
-        Err(refusal) if is_paused_for(&refusal, &session) => edge.node().main(),
-        found => found?,
+    match Box::pin(close_on_line(edge, &call, key, &session)).await {
+        Ok(response) => Ok(response),
+        Err(refusal) => Err(advice::for_ending(edge, &session, refusal).await),
+    }
+}
+
+/// Closes the session on the line that serves it. On a branch, this is the last log entry, and the
+/// main line's record of the session is closed afterwards.
+async fn close_on_line(
+    edge: &Edge,
+    call: &RpcCall<operator::CloseSessionRequest>,
+    key: Key,
+    session: &SessionId,
+) -> Result<operator::CloseSessionResponse, Refusal> {
+    let main = edge.node().main();
+    // If the branch is not the line that serves logins here, close the session on the main line.
+    // The branch then closes itself.
+    let line = match is_shadow(&main.state(), session) {
+        true => main,
+        false => match edge.router().line(call) {
+            Err(refusal) if is_paused_for(&refusal, session) => main,
+            found => found?,
+        },
     };
     let command = || {
         domain::Command::Session(Command::Close {
@@ -198,18 +233,19 @@ async fn close(
     };
     if call.body.validate_only {
         let request = (Some(key), WriteMode::ValidateOnly);
-        edge.propose_or_validate(&call, &line, request, command())
+        edge.propose_or_validate(call, &line, request, command())
             .await?;
         return Ok(operator::CloseSessionResponse {
             closed_log_id: None,
-            session: session_message(edge, &session),
+            session: session_message(edge, session),
         });
     }
-    count_run(edge, &call, &line, key, command()).await?;
-    let applied = edge.propose(&call, &line, Some(key), command()).await?;
+    count_run(edge, call, &line, key, command()).await?;
+    let applied = edge.propose(call, &line, Some(key), command()).await?;
     if line.reference().line != LineId::Main {
         let main = edge.node().main();
-        // Close the plan on the main line too, without counting a script's run twice.
+        // Close the session on the main line too. For a script, propose as this node, so that the
+        // close is not counted twice against the script's permitted runs.
         let actor = match &call.caller {
             Caller::Script(_) => Actor::Node(edge.node().id()),
             Caller::Operator(_) | Caller::FrontEnd(..) | Caller::BackEnd(_) | Caller::Node(_) => {
@@ -227,11 +263,12 @@ async fn close(
     }
     Ok(operator::CloseSessionResponse {
         closed_log_id: Some(convert::log_id(applied.at)),
-        session: session_message(edge, &session),
+        session: session_message(edge, session),
     })
 }
 
-/// Charges a script's close to its grant on the main line, unless the branch would reject the close.
+/// When a script closes a branch, counts that on the main line against the runs that the script is
+/// permitted. Validates the close first, so that a rejected one is not counted.
 async fn count_run(
     edge: &Edge,
     call: &RpcCall<operator::CloseSessionRequest>,
@@ -270,12 +307,19 @@ async fn list(
 ) -> Result<operator::ListSessionsResponse, Refusal> {
     let size = paging::read_size(call.body.page_size)?;
     let after: usize = read_page_start(&call.body.page_token)?;
-    let state = edge.router().view_main(&call).await.state;
+    let view = edge.router().view_main(&call).await;
+    let state = view.state;
     let main = edge.node().main();
     let Some(primary) = state.primary() else {
         return Ok(operator::ListSessionsResponse::default());
     };
     let now = edge.now(&state);
+    // If the primary is unreachable, judge the expiry of approvals by the main line's last known
+    // time, as opening a session without the primary does.
+    let counted_at = match view.consistency {
+        ReadConsistency::Confirmed => now,
+        ReadConsistency::Local => state.header().clock,
+    };
     let mut sessions =
         state
             .calendar()
@@ -293,16 +337,14 @@ async fn list(
             .map(|session| {
                 let act = Act::Open(session.id.clone());
                 let branch = branch_state(edge, &session.id);
-                let approvers: Vec<OperatorId> = match state.plan(&session.id) {
-                    Some(plan) => plan.approved_by.keys().cloned().collect(),
-                    None => state
-                        .approvals(&act)
-                        .map(|approvals| approvals.by.keys().cloned().collect())
-                        .unwrap_or_default(),
+                let approvers = match state.plan(&session.id) {
+                    Some(plan) => Approvers::from_plan(plan),
+                    None => Approvers::at(&state, counted_at, &act, &session),
                 };
                 operator::SessionEntry {
                     plan_digest: Plan::digest_of(&session).to_string(),
-                    approvers: approvers.iter().map(ToString::to_string).collect(),
+                    approvers: approvers.valid,
+                    lapsed_approvers: approvers.lapsed,
                     session: Some(unplanned::with_opening(
                         edge,
                         &state,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use consensus::Line;
-use consensus::cluster::session::reconcile::EvidenceGoal;
+use consensus::cluster::session::reconcile::{EvidenceGoal, GatheredEvidence};
 use domain::apply::request::Key;
 use domain::audit::RepeatReason;
 use domain::auth::factor::Method;
@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use super::evidence::{
     Page, count, discarded_changes, evidence_of, item, not_gathered, repeat_reason,
 };
-use super::{read_session, session_message};
+use super::{advice, read_session, session_message};
 use crate::convert::status::{Field, Refusal};
 use crate::convert::text_or_empty;
 use crate::edge::Edge;
@@ -30,7 +30,7 @@ use crate::edge::request::{RpcCall, check_display_text};
 
 /// Longest wait for the branch's records to be durable in both centres.
 const WAIT_MAX: Duration = Duration::from_secs(20);
-/// Time reserved before the caller's deadline to commit and respond.
+/// The part of the caller's timeout that is reserved for committing the rollover and responding.
 const RESPONSE_RESERVE: Duration = Duration::from_secs(3);
 
 pub(super) async fn preview(
@@ -40,14 +40,13 @@ pub(super) async fn preview(
     let session = read_session(&call.body.session)?;
     let page = Page::read(call.body.page_size, &call.body.page_token)?;
     let (_, state) = edge.router().read_latest(&call).await?;
-    check_closed(&state, &session)?;
-    let gathered = edge
-        .node()
-        .evidence()
-        .gather_by(&session, EvidenceGoal::Evidence, gather_deadline(&call))
-        .await;
-    let evidence = gathered.map_err(|error| not_gathered(&error))?.evidence;
-    let day = state.plan(&session).map(|plan| plan.session.day);
+    let gathered = gather(edge, &call, &state, &session, EvidenceGoal::Evidence).await?;
+    let evidence = gathered.evidence;
+    // A shadow drill runs beside production, so its rollover starts no business day and has no
+    // must-repeat items to answer.
+    let plan = state.plan(&session).filter(|plan| plan.shadow.is_none());
+    let must_repeat = plan.map(|_| evidence.must_repeat.iter().map(item).collect::<Vec<_>>());
+    let day = plan.map(|plan| plan.session.day);
     let next = day.and_then(|day| state.calendar().next_business_day(day));
     let found = discarded_changes(edge, &evidence, &page).await?;
     edge.reads()
@@ -56,31 +55,53 @@ pub(super) async fn preview(
         forgotten: found.changes,
         next_page_token: found.next_page_token,
         forgotten_count: count(&evidence),
-        must_repeat: evidence.must_repeat.iter().map(item).collect(),
+        must_repeat: must_repeat.unwrap_or_default(),
         next_business_day: text_or_empty(next),
         session: session_message(edge, &session),
     })
 }
 
-/// Whether the main line has finalised the branch's evidence.
+/// Whether the main line has recorded the evidence about the session's branch.
 fn is_finalised(plan: &Plan) -> bool {
     let sealed = plan.sealed.as_ref();
     sealed.is_some_and(|sealed| sealed.evidence.is_some())
 }
 
 /// Requires a closed session, or an abandoned one whose evidence can still be attached.
-fn check_closed<'a>(state: &'a State, session: &SessionId) -> Result<&'a Plan, Refusal> {
+fn check_closed(state: &State, session: &SessionId) -> Result<(), Refusal> {
     let rejected = |rejection| Refusal::rejected(rejection, state.header().clock);
     let plan = state
         .plan(session)
         .ok_or_else(|| rejected(Rejection::NoSuchSession))?;
+    let has_no_evidence = plan.was_never_opened() || plan.shadow.is_some();
     match plan.phase {
-        Phase::Closed => Ok(plan),
-        Phase::Abandoned if !is_finalised(plan) => Ok(plan),
+        Phase::Closed => Ok(()),
+        Phase::Abandoned if !is_finalised(plan) && !has_no_evidence => Ok(()),
         Phase::Opening | Phase::Open | Phase::RolledOver | Phase::Abandoned => {
             Err(rejected(Rejection::WrongPhase { phase: plan.phase }))
         }
     }
+}
+
+/// Collects the evidence of the session's closed branch.
+async fn gather<B>(
+    edge: &Edge,
+    call: &RpcCall<B>,
+    state: &State,
+    session: &SessionId,
+    goal: EvidenceGoal,
+) -> Result<GatheredEvidence, Refusal> {
+    let refusal = match check_closed(state, session) {
+        Ok(()) => {
+            let (collector, deadline) = (edge.node().evidence(), gather_deadline(call));
+            match collector.gather_by(session, goal, deadline).await {
+                Ok(gathered) => return Ok(gathered),
+                Err(error) => not_gathered(&error),
+            }
+        }
+        Err(refusal) => refusal,
+    };
+    Err(advice::for_ending(edge, session, refusal).await)
 }
 
 fn read_answers(
@@ -123,7 +144,8 @@ fn read_answers(
     Ok(replies)
 }
 
-/// Validates the command before any item is repeated, so that a rejected command changes nothing.
+/// Validates the command before any must-repeat item is applied to the main line, so that a
+/// rejected command changes nothing.
 async fn validate_before_repeating<B>(
     edge: &Edge,
     call: &RpcCall<B>,
@@ -142,7 +164,7 @@ async fn validate_before_repeating<B>(
     }
 }
 
-/// The main-line commands that repeat an item of the branch.
+/// Returns the commands that repeat one of the branch's must-repeat items on the main line.
 fn repeat_commands(item: &MustRepeat, evidence: &Evidence, reason: String) -> Vec<domain::Command> {
     let account = match &item.of {
         AccessTarget::Account(account) => account.clone(),
@@ -159,8 +181,9 @@ fn repeat_commands(item: &MustRepeat, evidence: &Evidence, reason: String) -> Ve
         }
     };
     let command = match (item.kind, item.method) {
-        // A card's password or an e-mail address cannot be revoked by itself, and a deletion or a
-        // new address needs two people. Suspend the account until they decide.
+        // These changes are repeated as a suspension. A card's password or an e-mail address cannot
+        // be revoked by itself, and deleting an account or setting a new address needs two people.
+        // The account stays suspended until they decide.
         (
             RepeatReason::Suspension
             | RepeatReason::ParticipantSuspension
@@ -188,7 +211,8 @@ fn repeat_commands(item: &MustRepeat, evidence: &Evidence, reason: String) -> Ve
             token: None,
             reason,
         },
-        // One person may revoke both factors, but cannot restore either.
+        // Revoke both the password and the OTP channel. One person may do that alone, whereas
+        // restoring either takes two.
         (
             RepeatReason::OtpRevocation
             | RepeatReason::PasswordCompromised
@@ -201,7 +225,8 @@ fn repeat_commands(item: &MustRepeat, evidence: &Evidence, reason: String) -> Ve
     vec![domain::Command::Account(command)]
 }
 
-/// Repeats the chosen items on the main line. Skips those that are in effect or were superseded.
+/// Applies to the main line each must-repeat item that the operator chose to repeat. Skips an item
+/// if the access is already removed there, or the credential has been replaced.
 async fn repeat<B>(
     edge: &Edge,
     call: &RpcCall<B>,
@@ -238,7 +263,8 @@ async fn repeat<B>(
     Ok(())
 }
 
-/// The deadline for gathering the branch's records. Leaves time to respond before the caller's.
+/// Returns the deadline for collecting the branch's records. It leaves time to respond before the
+/// caller's own deadline.
 fn gather_deadline<B>(call: &RpcCall<B>) -> Instant {
     let now = Instant::now();
     let wait = call.deadline.map_or(WAIT_MAX, |deadline| {
@@ -285,19 +311,13 @@ pub(super) async fn roll_over(
     if state.plan(&session).is_some_and(is_finalised) {
         return rolled_over(edge, &session, true).await;
     }
-    check_closed(&state, &session)?;
-    // A caller who accepts the gap does not wait for replication.
+    // With `accept_gap`, do not wait for the branch's audit records to reach both centres.
     let wanted = if body.accept_gap.is_empty() {
         EvidenceGoal::InBothCentres
     } else {
         EvidenceGoal::Evidence
     };
-    let gathered = edge
-        .node()
-        .evidence()
-        .gather_by(&session, wanted, gather_deadline(&call))
-        .await;
-    let gathered = gathered.map_err(|error| not_gathered(&error))?;
+    let gathered = gather(edge, &call, &state, &session, wanted).await?;
     let gap = (!gathered.in_both_centres).then(|| body.accept_gap.clone());
     let evidence = gathered.evidence;
     let command = domain::Command::Session(Command::RollOver {
@@ -371,7 +391,8 @@ pub(super) async fn answer_holds(
     Ok(operator::AnswerHoldsResponse {})
 }
 
-/// The items that are still on hold. The others were answered, and must not be repeated again.
+/// Returns the session's evidence, and the must-repeat items that still have no answer. Answered
+/// items are left out, so that none is applied twice.
 fn held(plan: &Plan) -> Option<(Evidence, Vec<MustRepeat>)> {
     let finalised = plan.sealed.as_ref()?;
     let evidence = finalised.evidence.clone()?;

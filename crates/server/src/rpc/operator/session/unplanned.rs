@@ -8,7 +8,7 @@ use proto::operator::v1 as operator;
 use proto::operator::v1::Verdict;
 use tokio::time::{Duration, Instant};
 
-use super::{read_session, session_message};
+use super::{advice, read_session, session_message};
 use crate::convert;
 use crate::convert::plan;
 use crate::convert::status::{Field, Refusal};
@@ -41,12 +41,15 @@ pub(super) async fn open(
             "the reason for opening without the primary",
         ));
     }
-    if node.order_store().order(&session).is_some() || state.plan(&session).is_some() {
+    let was_opened = state
+        .plan(&session)
+        .is_some_and(|plan| !plan.was_never_opened());
+    if was_opened || node.order_store().order(&session).is_some() {
         return Err(Refusal::AlreadyOpen { session });
     }
     let (planned, _) =
         domain::schedule::session::may_open_unplanned(&state, edge.now(&state), &by, &session)
-            .map_err(rejected)?;
+            .map_err(|rejection| not_opened(edge, &session, rejected(rejection)))?;
     if !node.is_at(&planned.centre) {
         return Err(Refusal::NotOpened {
             why: format!(
@@ -84,6 +87,17 @@ pub(super) async fn open(
     })
 }
 
+/// As `advice::for_opening`, but with different advice for missing approvals. Without the primary,
+/// no approval can be added, and expiry is judged at the time of the main line's last entry.
+fn not_opened(edge: &Edge, id: &SessionId, refusal: Refusal) -> Refusal {
+    let Some(Rejection::NotApproved { have, need }) = refusal.rejection() else {
+        return advice::for_opening(edge, id, refusal);
+    };
+    let message = format!("{have} of {need} approvals were valid at the main line's last entry");
+    let next = format!("while the primary runs, each operator runs tidemark session approve {id}");
+    refusal.explained(Some(message), next)
+}
+
 /// Waits until the branch has started on this node, or until the timeout.
 async fn wait_until_started(edge: &Edge, session: &SessionId) {
     let deadline = Instant::now() + START_TIMEOUT;
@@ -94,7 +108,7 @@ async fn wait_until_started(edge: &Edge, session: &SessionId) {
     }
 }
 
-/// The record of the session's unplanned opening, if it had one.
+/// Returns the record of how the session was opened without the primary, if it was.
 fn opening(edge: &Edge, state: &State, id: &SessionId) -> Option<Unplanned> {
     let known = state.plan(id).and_then(|plan| plan.unplanned.as_deref());
     known.cloned().or_else(|| {
@@ -103,7 +117,7 @@ fn opening(edge: &Edge, state: &State, id: &SessionId) -> Option<Unplanned> {
     })
 }
 
-/// Adds the details of an unplanned opening to a session message.
+/// Adds to a session message the details of its opening without the primary, if there was one.
 pub(super) fn with_opening(
     edge: &Edge,
     state: &State,
@@ -159,7 +173,8 @@ fn change(used: &UncommittedChange) -> operator::Change {
     }
 }
 
-/// Status warnings for unplanned sessions that are not rolled over yet.
+/// Returns a status warning for each session that was opened without the primary and has not been
+/// rolled over yet.
 pub(in crate::rpc) fn reasons(edge: &Edge, state: &State) -> Vec<(Verdict, String)> {
     let orders = edge.node().order_store().orders().into_iter();
     let unknown = orders

@@ -36,7 +36,7 @@ async fn download(start: String, repeated: Vec<u8>, pause: Duration) -> Result<V
 }
 
 #[tokio::test]
-async fn a_body_is_read_in_every_framing() {
+async fn crl_download_reads_fixed_length_chunked_and_close_delimited_bodies() {
     for rest in [
         "Content-Length: 4\r\n\r\nlist",
         "Transfer-Encoding: chunked\r\n\r\n2\r\nli\r\n2\r\nst\r\n0\r\n\r\n",
@@ -48,7 +48,7 @@ async fn a_body_is_read_in_every_framing() {
 }
 
 #[tokio::test]
-async fn a_bad_response_is_refused_with_its_cause() {
+async fn bad_http_response_to_a_crl_download_is_rejected_with_the_cause() {
     for (response, cause) in [
         ("HTTP/1.1 404 Not Found\r\n\r\n".to_owned(), "HTTP 404"),
         (
@@ -67,7 +67,7 @@ async fn a_bad_response_is_refused_with_its_cause() {
 }
 
 #[tokio::test]
-async fn endless_headers_and_bodies_are_cut_off() {
+async fn crl_download_aborts_on_endless_headers_or_an_endless_body() {
     for (start, cause) in [("\r\n", "32 MiB"), ("Server: ", "too large")] {
         let error = download(format!("{OK}{start}"), vec![b'x'; 1 << 20], Duration::ZERO).await;
         let error = error.unwrap_err();
@@ -76,7 +76,7 @@ async fn endless_headers_and_bodies_are_cut_off() {
 }
 
 #[tokio::test]
-async fn slow_response_does_not_extend_the_timeout() {
+async fn crl_download_times_out_even_if_the_server_keeps_sending_slowly() {
     let pause = Duration::from_millis(50);
     let error = download(format!("{OK}\r\n"), vec![b'x'], pause).await;
     assert!(error.unwrap_err().contains("longer than 1 s"));

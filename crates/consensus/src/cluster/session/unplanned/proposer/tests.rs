@@ -1,4 +1,4 @@
-//! Tests which node's log and which order an unplanned open chooses.
+//! Tests which node's log becomes the genesis when a session is opened without the primary.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,7 +47,7 @@ fn used(at: LogId) -> UncommittedChange {
     }
 }
 
-/// The order of a node whose log has the entries `beyond` after its last committed entry.
+/// The proposal of a node whose log has the entries `beyond` after its last committed entry.
 fn order(committed: LogId, beyond: &[LogId]) -> Order {
     let calendar = Calendar::new(Timetable::parse(TIMETABLE).unwrap(), BTreeSet::new());
     let (id, primary) = ("S2".parse().unwrap(), "east".parse().unwrap());
@@ -81,7 +81,8 @@ fn primary_reachable() -> Promise {
     Promise::PrimaryHeard("node 5 hears node 1 of the primary".to_owned())
 }
 
-/// Chooses from the promises of nodes 4, 5 and 6, and checks that their order does not matter.
+/// Chooses among the Paxos replies of nodes 4, 5 and 6, and checks that their sequence does not
+/// matter.
 fn chosen_of(replies: [Promise; 3]) -> Result<(NodeId, Order), String> {
     let mut promises: Vec<(NodeId, Promise)> = (4..).map(NodeId).zip(replies).collect();
     let first = chosen(promises.clone(), 3);
@@ -94,7 +95,7 @@ fn chosen_of(replies: [Promise; 3]) -> Result<(NodeId, Order), String> {
 }
 
 #[test]
-fn lagging_node_is_not_chosen() {
+fn session_opened_without_the_primary_starts_from_the_node_with_the_newest_log() {
     let (node, order) = chosen_of([
         free(entry(2, 10), &[]),
         free(entry(2, 10), &[entry(2, 11), entry(2, 12)]),
@@ -104,9 +105,10 @@ fn lagging_node_is_not_chosen() {
     assert_eq!((node, order.boundary), (NodeId(5), entry(2, 12)));
 }
 
-/// No majority may have followed the leader that wrote the longer log.
+/// The longer log comes from an earlier leader, whose extra entries may never have reached a
+/// majority.
 #[test]
-fn longer_log_of_an_earlier_leader_is_not_chosen() {
+fn session_opened_without_the_primary_prefers_a_later_term_to_a_longer_log() {
     let stale: Vec<LogId> = (11..40).map(|index| entry(2, index)).collect();
     let (node, order) = chosen_of([
         free(entry(2, 10), &stale),
@@ -118,7 +120,7 @@ fn longer_log_of_an_earlier_leader_is_not_chosen() {
 }
 
 #[test]
-fn entries_committed_at_any_node_are_not_listed_as_uncommitted() {
+fn opening_without_the_primary_lists_an_entry_as_uncommitted_only_if_no_node_committed_it() {
     let beyond = [entry(2, 9), entry(2, 10), entry(2, 11)];
     let (node, order) = chosen_of([
         free(entry(2, 8), &beyond),
@@ -132,7 +134,7 @@ fn entries_committed_at_any_node_are_not_listed_as_uncommitted() {
 }
 
 #[test]
-fn possibly_chosen_order_wins_over_newer_log_and_reachable_primary() {
+fn paxos_proposal_that_a_majority_may_have_accepted_wins_over_a_node_with_a_newer_log() {
     let (node, order) = chosen_of([
         accepted(2, entry(2, 10)),
         accepted(1, entry(2, 11)),
@@ -155,7 +157,7 @@ fn possibly_chosen_order_wins_over_newer_log_and_reachable_primary() {
 }
 
 #[test]
-fn minority_order_loses_to_newer_log_or_reachable_primary() {
+fn paxos_proposal_accepted_only_by_a_minority_loses_to_a_node_with_a_newer_log() {
     let beside = |last| chosen_of([accepted(1, entry(2, 10)), free(entry(2, 9), &[]), last]);
     assert_eq!(beside(free(entry(2, 10), &[])).unwrap().0, NodeId(4));
     assert_eq!(beside(free(entry(2, 11), &[])).unwrap().0, NodeId(6));
@@ -167,7 +169,7 @@ fn minority_order_loses_to_newer_log_or_reachable_primary() {
 }
 
 #[test]
-fn open_fails_if_only_nodes_with_older_logs_can_open() {
+fn opening_without_the_primary_fails_if_the_node_with_the_newest_log_cannot_open() {
     let unable = |at: LogId| Promise::Unable(at, "an approval was taken back".to_owned());
     let refused = chosen_of([
         free(entry(2, 10), &[]),

@@ -39,6 +39,9 @@ pub(in crate::rpc) async fn before_switchover(
         certificates(edge.node().base_time(), &targets),
         disks(&targets),
     ];
+    for check in &mut checks {
+        check.text = state.calendar().zone.localise(&check.text);
+    }
     checks.sort_by_key(|check| std::cmp::Reverse(check.verdict));
     checks
 }
@@ -151,8 +154,8 @@ fn digests(differing: &[String]) -> Check {
     check("DIGESTS", Verdict::Error, text)
 }
 
-/// Checks clock verdicts and offsets. After a partition, each side may consider its own clock good,
-/// so the offsets from this node are compared too.
+/// Checks each node's opinion of its own clock, and also its measured offset from this node. Both
+/// are needed, because after a partition each side may consider its own clock correct.
 fn clocks(views: &[NodeView]) -> Check {
     let differs = |node: &NodeView| {
         let ahead = node.ahead_ms.map(i64::unsigned_abs);
@@ -201,11 +204,12 @@ fn keys(targets: &[&NodeView]) -> Check {
     }
 }
 
-/// Checks the earliest certificate expiry on the target nodes. `now` is machine time, as in TLS.
+/// Checks the earliest certificate expiry on the target nodes. `now` is the machine's real time,
+/// which TLS uses even if the cluster's clock is simulated.
 fn certificates(now: UnixMs, targets: &[&NodeView]) -> Check {
     let all = targets.iter().flat_map(|node| {
         let certificates = node.facts.certificates.iter();
-        // Ignore client certificates, which their callers must renew.
+        // Ignore client certificates, which the clients themselves must renew.
         let own = certificates.filter(|one| one.name == "node" || one.name.starts_with("anchor/"));
         own.map(|one| (one.not_after, node.id, &one.name))
     });

@@ -41,7 +41,7 @@ fn verdict(check: &Check) -> Verdict {
 }
 
 #[test]
-fn certificate_disk_key_and_version_problems_are_reported_before_switchover() {
+fn switchover_checks_report_certificate_disk_key_and_version_problems() {
     let now = UnixMs(1_000);
     let soon = CERTIFICATE_SOON_MS;
     for (ends, expected) in [
@@ -98,6 +98,7 @@ fn following(id: u64, index: u64, full: u8) -> NodeView {
         role: LineRole::Learner,
         running: true,
         last_index: index,
+        is_shadow: false,
         voters: Vec::new(),
         clock_ahead_ms: None,
     };
@@ -131,7 +132,8 @@ fn lag_check_fails_if_a_node_is_far_behind_or_not_replicating() {
         let found = lag(last, &[&following(4, last, 2), &bad]);
         assert_eq!(verdict(&found), Verdict::Error, "{found:?}");
     }
-    // The NODES check reports an unreachable node. LAG ignores its stale position.
+    // The LAG check ignores an unreachable node's stale position. The NODES check reports that
+    // node.
     let mut unreachable = following(5, 0, 2);
     unreachable.last_contact_ms = None;
     assert_eq!(verdict(&lag(last, &[&unreachable])), Verdict::Ok);
@@ -164,7 +166,7 @@ fn digest_check_fails_if_digests_differ_at_the_same_entry() {
     let found = digests(&digest_mismatches_with(own, &two, nothing));
     assert_eq!(verdict(&found), Verdict::Error, "{found:?}");
     assert!(found.text.contains("entry"), "{found:?}");
-    // A peer's digest must also match this node's digest at an earlier entry.
+    // If a peer is behind, its digest must match the one that this node had at the same entry.
     let here = |_: &LineRef, at: LogId| (at.index == 100).then_some(Digest([9; 32]));
     let found = digests(&digest_mismatches_with(own, &[following(4, 100, 2)], here));
     assert_eq!(verdict(&found), Verdict::Error, "{found:?}");
@@ -187,7 +189,7 @@ fn clock_check_fails_if_a_reachable_node_reports_a_wrong_clock() {
 }
 
 #[test]
-fn clock_check_fails_on_a_large_offset_that_no_node_reports() {
+fn clock_check_fails_on_a_large_measured_offset_even_if_the_node_reports_no_problem() {
     for (ahead_ms, expected) in [
         (-2_000, Verdict::Ok),
         (30_000, Verdict::Error),
@@ -201,7 +203,7 @@ fn clock_check_fails_on_a_large_offset_that_no_node_reports() {
 }
 
 #[test]
-fn node_check_fails_without_a_reachable_majority() {
+fn switchover_check_fails_unless_a_majority_of_the_target_nodes_is_reachable() {
     let west = CentreName::parse("west").unwrap();
     let unreachable = |id| node(id, HostFacts::default(), "1");
     let here = |id| following(id, 1, 2);

@@ -1,0 +1,202 @@
+//! The commands that take a session through its life cycle, from opening to rollover.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Act, Evidence, Fencing, Reply, unplanned};
+use crate::audit;
+use crate::primitives::digest::Digest;
+use crate::primitives::id::{NodeId, SessionId};
+
+/// A command that takes a session to the next step of its life cycle.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Command {
+    /// Records an operator's approval of opening or abandoning a session.
+    Approve {
+        /// The operation.
+        act: Act,
+        /// The hash of the session's calendar entry, as the operator reviewed it.
+        plan: Digest,
+    },
+    /// Opens a session at the secondary: this entry is the boundary.
+    Open {
+        /// The session's id.
+        session: SessionId,
+    },
+    /// Confirms that the secondary's nodes have verified the genesis and run the branch.
+    ConfirmOpen {
+        /// The session's id.
+        session: SessionId,
+        /// The verified genesis digest.
+        digest: Digest,
+        /// The nodes that verified it: at least a majority of the centre.
+        verified: Vec<NodeId>,
+    },
+    /// The branch's first entry. The genesis is a copy of the paused main line, so this clears the
+    /// pause (`Header::fence`).
+    BranchStart {
+        /// The session's id.
+        session: SessionId,
+        /// The digest of the branch's first state.
+        genesis: Digest,
+    },
+    /// The first entry of a branch that was opened without the primary.
+    BeginUnplanned {
+        /// The operator's or script's order to open the session without the primary.
+        order: Box<unplanned::Order>,
+    },
+    /// Makes the main line record a session that was opened without the primary. Sent by the
+    /// leader.
+    Adopt {
+        /// The operator's or script's order to open the session without the primary.
+        order: Box<unplanned::Order>,
+        /// Whether the main line has all the log entries from which the branch started.
+        found: unplanned::BoundaryOutcome,
+    },
+    /// Starts serving logins on this line. Triggered by the timetable.
+    Start {
+        /// The session's id.
+        session: SessionId,
+    },
+    /// Closes the session on this line.
+    Close {
+        /// The session's id.
+        session: SessionId,
+    },
+    /// Discards the branch and records its evidence.
+    RollOver {
+        /// The session's id.
+        session: SessionId,
+        /// The summary of the closed branch: its digests, audit chain head and must-repeat list.
+        evidence: Box<Evidence>,
+        /// The must-repeat answers, by item sequence number.
+        replies: BTreeMap<u64, Reply>,
+        /// A description of missing audit records of the branch, if the rollover accepts such a
+        /// gap.
+        gap_accepted: Option<String>,
+    },
+    /// Abandons a session whose branch is lost.
+    Abandon {
+        /// The session's id.
+        session: SessionId,
+        /// Nodes that durably refused to start the branch.
+        refused: Vec<NodeId>,
+        /// The operator's reason.
+        reason: String,
+    },
+    /// Answers the must-repeat items for which a rollover placed holds.
+    AnswerHolds {
+        /// The session's id.
+        session: SessionId,
+        /// The answers, by item sequence number.
+        replies: BTreeMap<u64, Reply>,
+    },
+    /// Opens a shadow drill, a branch that runs while the primary goes on serving. This entry is
+    /// its boundary. Sent by a script that operators have authorised for such drills.
+    OpenShadow {
+        /// A new session id, which starts with `shadow-`.
+        session: SessionId,
+        /// How long the branch runs before it closes by itself.
+        duration_ms: u64,
+        /// Whether real participants may log in, and not only canaries. The script's authorisation
+        /// names those participants.
+        with_participants: bool,
+    },
+    /// Ends a shadow drill (a branch that does not pause the main line) without recording evidence.
+    CancelShadow {
+        /// The session's id.
+        session: SessionId,
+        /// The reason, for the audit trail.
+        reason: String,
+    },
+    /// Makes the primary wait another `resume::DEFERRAL_MS` for the session to open, before it
+    /// records the session as missed and resumes serving.
+    DeferResume {
+        /// The session that will be opened without the primary.
+        session: SessionId,
+    },
+    /// Records that nobody opened a scheduled session, so that the primary resumes. Sent by the
+    /// leader.
+    Miss {
+        /// The session's id.
+        session: SessionId,
+        /// The secondary's nodes that durably promised not to open the session.
+        refused: Vec<NodeId>,
+    },
+    /// Abandons a session before its closing time while the secondary cannot be reached, so that
+    /// the primary serves again.
+    Resume {
+        /// The session's id.
+        session: SessionId,
+        /// The grounds for resuming: the secondary was stopped, or operators accept that both
+        /// centres may serve.
+        fencing: Fencing,
+        /// The operator's reason.
+        reason: String,
+    },
+}
+
+impl Command {
+    pub(crate) fn kind(&self) -> audit::Kind {
+        match self {
+            Self::Approve { .. } => audit::Kind::ActApproved,
+            Self::Open { .. } | Self::OpenShadow { .. } => audit::Kind::SessionOpened,
+            Self::ConfirmOpen { .. } => audit::Kind::SessionConfirmed,
+            Self::BranchStart { .. } | Self::BeginUnplanned { .. } => audit::Kind::BranchStarted,
+            Self::Adopt { .. } => audit::Kind::SessionAdopted,
+            Self::Start { .. } => audit::Kind::SessionStarted,
+            Self::Close { .. } => audit::Kind::SessionClosed,
+            Self::RollOver { .. } => audit::Kind::RolledOver,
+            Self::Abandon { .. } | Self::Resume { .. } => audit::Kind::SessionAbandoned,
+            Self::CancelShadow { .. } => audit::Kind::ShadowCancelled,
+            Self::DeferResume { .. } => audit::Kind::ResumeDeferred,
+            Self::Miss { .. } => audit::Kind::SessionMissed,
+            Self::AnswerHolds { .. } => audit::Kind::HoldsAnswered,
+        }
+    }
+
+    pub(crate) fn method(&self) -> &'static str {
+        match self {
+            Self::Approve { .. } => "Approve",
+            Self::Open { .. } => "OpenSession",
+            Self::ConfirmOpen { .. } => "ConfirmOpen",
+            Self::BranchStart { .. } => "BranchStart",
+            Self::BeginUnplanned { .. } => "BeginUnplanned",
+            Self::Adopt { .. } => "AdoptSession",
+            Self::Start { .. } => "StartSession",
+            Self::Close { .. } => "CloseSession",
+            Self::RollOver { .. } => "RollOver",
+            Self::Abandon { .. } => "AbandonSession",
+            Self::AnswerHolds { .. } => "AnswerHolds",
+            Self::OpenShadow { .. } => "OpenShadow",
+            Self::CancelShadow { .. } => "CancelShadow",
+            Self::DeferResume { .. } => "DeferResume",
+            Self::Miss { .. } => "MissSession",
+            Self::Resume { .. } => "ResumePrimary",
+        }
+    }
+
+    pub(super) fn session(&self) -> &SessionId {
+        match self {
+            Self::Approve {
+                act: Act::Open(session) | Act::Abandon(session) | Act::Resume(session),
+                ..
+            }
+            | Self::Open { session }
+            | Self::ConfirmOpen { session, .. }
+            | Self::BranchStart { session, .. }
+            | Self::Start { session }
+            | Self::Close { session }
+            | Self::RollOver { session, .. }
+            | Self::Abandon { session, .. }
+            | Self::OpenShadow { session, .. }
+            | Self::CancelShadow { session, .. }
+            | Self::Miss { session, .. }
+            | Self::Resume { session, .. }
+            | Self::DeferResume { session }
+            | Self::AnswerHolds { session, .. } => session,
+            Self::BeginUnplanned { order } | Self::Adopt { order, .. } => &order.session.id,
+        }
+    }
+}
