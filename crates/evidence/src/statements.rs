@@ -123,7 +123,7 @@ fn readiness(statements: &[Statement]) -> Vec<Proof> {
         ),
         prove(
             "readiness-cards",
-            "the secondary's card anchors and revocation lists are current",
+            "the secondary has no expired card anchor and no overdue revocation list",
             "no card authority is configured",
             |one| &one.cards,
         ),

@@ -27,6 +27,7 @@ crate::texts! {
         closes: "Closes", "關閉";
         centre: "Data centre", "數據中心";
         no_session: "No session is scheduled.", "暫未安排服務時段。";
+        no_drill: "This address is only for drills, and none is running. Log in at your usual address.", "此網址只供演習使用，現時沒有演習進行。請使用平常的網址登入。";
         guides: "Guides and help", "指引及說明";
         first_time: "First time, or after a reset?", "首次使用或剛重設帳戶？";
         first_time_text: "Set up your password and one-time passwords before you log in with OTP.", "以一次性密碼登入前，請先設定密碼及一次性密碼。";

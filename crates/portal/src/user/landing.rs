@@ -27,6 +27,8 @@ struct LandingPage<'a> {
     open: bool,
     /// A session is due and nobody serves it, so its hours would mislead.
     interrupted: bool,
+    /// This is a drill's portal, and no shadow drill is running.
+    between_drills: bool,
     hours: Option<Hours<'a>>,
     logged_in: Option<&'a str>,
     options: Vec<Link<'a>>,
@@ -37,10 +39,11 @@ pub(super) async fn show(v: Visit) -> Reply {
     let (language, config) = (v.language(), v.config());
     let t = UserTexts::get(language);
     let portal = v.area().portal().into();
-    let mut info = match v.call(ListLandingOptionsRequest { portal }).await {
-        // A drill's portal gets no options between shadow drills.
-        Err(failure) if failure.is("SESSION_CLOSED") => ListLandingOptionsResponse::default(),
-        listed => listed?,
+    let (mut info, between_drills) = match v.call(ListLandingOptionsRequest { portal }).await {
+        Err(failure) if failure.is("SESSION_CLOSED") => {
+            (ListLandingOptionsResponse::default(), true)
+        }
+        listed => (listed?, false),
     };
     let login = v.login().await.ok();
 
@@ -76,6 +79,7 @@ pub(super) async fn show(v: Visit) -> Reply {
         t,
         open: session.is_some_and(|session| session.open),
         interrupted: session.is_some_and(|session| session.interrupted),
+        between_drills,
         hours: session.map(|session| Hours {
             opens: v.time(session.open_time),
             closes: v.time(session.close_time),

@@ -20,7 +20,9 @@ async fn a_drill_portal_finds_the_secondary_and_only_logs_in_and_out() {
     let nodes = portal::Cluster::new(&Pool::new(front), &Pool::new(back));
     let portal = Instance::start_with(&cluster, nodes).await;
     let site = Site { cluster, portal };
-    site.browser().get("/").await.assert_has("id=\"closed\"");
+    let landing = site.browser().get("/").await;
+    landing.assert_has("id=\"closed\"");
+    landing.assert_has("only for drills, and none is running");
 
     site.cluster.open_shadow(&callers, "shadow-1", true).await;
     Box::pin(site.cluster.set_up_shadow_canary(&callers)).await;

@@ -71,6 +71,9 @@ fn an_early_runner_waits_opens_at_once_and_sends_a_hold_to_answer_holds() {
     let opened = end_of_step(&cluster, "Open the session");
     assert!((opens..opens + 10_000).contains(&opened), "{opened}");
 
+    let (_, status) = cluster.operator(&["status"]);
+    assert!(status.contains(&format!("due before {CLOSES}")), "{status}");
+
     let suspend = ["account", "suspend", "C00001U1", "--reason", "card stolen"];
     until("the branch suspends", || cluster.operator(&suspend).0 == 0);
     // The prober logs in on the branch until the timetable closes it.

@@ -219,6 +219,8 @@ fn failure(error: &client::Error, if_rejected: &str) -> Failure {
     let failure = refusal::failure(error.status(), RequestKind::Read);
     if error.is("CREDENTIALS_REJECTED") || error.is("PROCEDURE_ENDED") {
         failure.next(if_rejected)
+    } else if error.is("LINE_CHANGED") {
+        failure.next("the service changed sessions during this login; log in again")
     } else if error.is_transient() {
         failure.next("check the cluster with `tidemark status`, then try again")
     } else {

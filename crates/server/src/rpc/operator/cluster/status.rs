@@ -157,10 +157,12 @@ async fn rollover(edge: &Edge, state: &State) -> Option<operator::RolloverStatus
         Some(line) => tally::count(edge, &line, &voters(edge, plan)).await,
         None => None,
     };
+    // When the primary's next session follows at once, the lead time falls inside this session.
+    let closes = plan.closed_at.unwrap_or(plan.session.closes);
+    let due = consensus::cluster::session::reconcile::rollover_due(plan, state);
     Some(operator::RolloverStatus {
         session: id.to_string(),
-        due_time: consensus::cluster::session::reconcile::rollover_due(plan, state)
-            .map(convert::time),
+        due_time: due.map(|due| convert::time(due.max(closes))),
         forgotten_count: counts.map(|counts| counts.changes),
         forgotten_account_count: counts.map(|counts| counts.accounts),
         must_repeat_count: counts.map(|counts| counts.repeats),
