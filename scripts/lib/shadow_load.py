@@ -34,6 +34,7 @@ from tidemark.token.v1.token_service_pb2_grpc import TokenServiceStub
 
 LOGIN, CHECK, CHANGE = "login", "token check", "password change"
 CALLS_PER_LOGIN = {LOGIN: 1, CHECK: 12, CHANGE: 0.5}
+IDENTITIES = {"front": "front-ends/web-1", "back": "back-ends/ccms-1"}
 CALL_S = 10
 DRILL_S = 900
 WARM_UP_S = 5
@@ -68,18 +69,20 @@ def reason(error: grpc.aio.AioRpcError) -> str:
     return CallError(error.code(), "", encoded, sent=True).reason or error.code().name
 
 
+def channels(folder: Path, nodes: list[dict[str, str]], name: str, listener: str) -> list[grpc.aio.Channel]:
+    files = ("ca/peer.pem", f"{IDENTITIES[listener]}.key", f"{IDENTITIES[listener]}.pem")
+    tls = grpc.ssl_channel_credentials(*((folder / file).read_bytes() for file in files))
+    options = [("grpc.ssl_target_name_override", name)]
+    return [grpc.aio.secure_channel(node[listener], tls, options) for node in nodes]
+
+
 class Clients:
     """A front end and a back end, which call the primary's nodes in turn."""
 
     def __init__(self, folder: Path, nodes: list[dict[str, str]], server_name: str, rate: int):
-        def channels(listener: str, identity: str) -> list[grpc.aio.Channel]:
-            files = ("ca/peer.pem", f"{identity}.key", f"{identity}.pem")
-            tls = grpc.ssl_channel_credentials(*((folder / name).read_bytes() for name in files))
-            options = [("grpc.ssl_target_name_override", server_name)]
-            return [grpc.aio.secure_channel(node[listener], tls, options) for node in nodes]
-
-        self.fronts = itertools.cycle([AuthServiceStub(c) for c in channels("front", "front-ends/web-1")])
-        self.backs = itertools.cycle([TokenServiceStub(c) for c in channels("back", "back-ends/ccms-1")])
+        fronts, backs = (channels(folder, nodes, server_name, listener) for listener in IDENTITIES)
+        self.fronts = itertools.cycle([AuthServiceStub(front) for front in fronts])
+        self.backs = itertools.cycle([TokenServiceStub(back) for back in backs])
         self.rate = rate
         self.round = Round("the set-up")
         self.errors: Counter[str] = Counter()
