@@ -191,14 +191,21 @@ class Events:
             sys.exit("no node leads")
         os.kill(self.pids[int(leader[1]) - 1], signal.SIGKILL)
 
-    async def promotion_without_loss(self) -> None:
-        await self._both("centre", "promote", "--to=west", "--confirm=west", "--accept-loss=0")
-
-    async def primary_killed_and_promotion(self) -> None:
+    async def _lose_primary_and_promote(self, loss: str) -> None:
         for pid in self.pids[: len(self.pids) // 2]:
             os.kill(pid, signal.SIGKILL)
-        risks = ("--accept-loss=unknown", "--accept-split-brain")
+        risks = (f"--accept-loss={loss}", "--accept-split-brain")
         await self._both("centre", "promote", "--to=west", "--confirm=west", *risks)
+
+    async def promotion_in_strict_mode(self) -> None:
+        policy = await self._run("policy", "show")
+        strict = policy.replace('protection = "sync"', 'protection = "strict"')
+        (self.cluster.folder / "strict.toml").write_text(strict)
+        await self._both("policy", "set", "strict.toml")
+        await self._lose_primary_and_promote("0")
+
+    async def promotion_in_sync_mode(self) -> None:
+        await self._lose_primary_and_promote("unknown")
 
 
 def main() -> None:

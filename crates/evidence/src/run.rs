@@ -84,11 +84,12 @@ pub struct Sample {
     pub error: Option<String>,
 }
 
+/// A running prober never pauses for longer.
+pub(crate) const PAUSE_MS_MAX: u64 = 3_000;
+
 /// The start and length in milliseconds of each time in which no prober ran.
 #[must_use]
 pub fn gaps(samples: &[Sample]) -> Vec<(UnixMs, u64)> {
-    /// A running prober never pauses for longer.
-    const PAUSE_MS_MAX: u64 = 3_000;
     let mut gaps = Vec::new();
     let mut covered_until: Option<UnixMs> = None;
     for sample in samples {

@@ -215,7 +215,9 @@ impl Cluster {
                 let mut client = AuthServiceClient::new(endpoint.channel.clone());
                 let message = request(ListLandingOptionsRequest::default());
                 let landing = client.list_landing_options(message).await;
-                landing.map(drop).map_err(|status| format!("{status:?}"))
+                let landing = landing.map_err(|status| format!("{status:?}"))?;
+                let session = landing.into_inner().session;
+                session.ok_or_else(|| "no drill is running".to_owned())
             })
             .await;
         }

@@ -11,8 +11,9 @@ use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::operator::v1::calendar_service_client::CalendarServiceClient;
 use proto::operator::v1::session_service_client::SessionServiceClient;
 use proto::operator::v1::{
-    Answer, CentreMove, CentreRole, DrillResult, GetStatusResponse, LintCalendarRequest, Loss,
-    MustRepeatAnswer, PromotionTerms, RecordDrillRequest, SetTimetableRequest, Verdict,
+    Answer, CentreMove, CentreRole, DrillResult, GetStatusResponse, LintCalendarRequest,
+    ListSessionsRequest, Loss, MustRepeatAnswer, PlanStage, PromotionTerms, RecordDrillRequest,
+    SetTimetableRequest, Verdict,
 };
 use tests::calls::send;
 use tests::cast::{CARD, CCMS_CARD, CHAN, LAU, TAM};
@@ -313,6 +314,16 @@ async fn statements_match_logins_through_drills_role_changes_and_outages() {
     assert!(findings.contains(advice), "{findings}");
     let findings = findings_after_move(&cluster, WEST, EAST).await;
     assert!(!findings.contains("now the primary"), "{findings}");
+
+    // Past sessions are listed where they ran.
+    let (west, list) = (cluster.operators_at(WEST), ListSessionsRequest::default());
+    let listed = send(&west, &list, rpc!(SessionServiceClient::list_sessions)).await;
+    let sessions = listed.unwrap().sessions.into_iter();
+    let sessions: Vec<_> = sessions.filter_map(|entry| entry.session).collect();
+    let first = sessions.iter().find(|one| one.stage() == PlanStage::Closed);
+    assert_eq!(first.unwrap().centre, EAST, "{sessions:?}");
+    let drill = sessions.iter().find(|one| one.session == "forgotten");
+    assert_eq!(drill.unwrap().centre, WEST, "{sessions:?}");
     cluster.end().await;
 }
 

@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::process::{Command, Stdio};
 
 use crate::cluster::{Cluster, TIDEMARK, until};
-use crate::exit::{ALREADY, LOSS, REFUSED, USAGE};
+use crate::exit::{ALREADY, LOSS, PRE_CHECK, REFUSED, USAGE};
 
 fn started() -> Cluster {
     let cluster = Cluster::start();
@@ -156,6 +156,27 @@ fn aborted_promotion_unfreezes_nodes_and_lossless_promotion_exits_with_0() {
     cluster.expect(&again, ALREADY, &["west is the primary"]);
     let ok_if_done = [&again[..], &["--ok-if-done"]].concat();
     cluster.expect(&ok_if_done, 0, &["west is the primary"]);
+}
+
+#[test]
+fn a_write_between_the_approvals_stops_a_lossless_promotion_and_the_advice_works() {
+    let cluster = started();
+    let first = promote(&["--confirm", "west", "--node", "4", "--accept-loss=0"]);
+    cluster.expect(&first, 0, &["1 of 2", "even a login"]);
+    cluster.expect(&create("C00081"), LOSS, &[]);
+    let status = cluster.operator(&["status", "--node", "4"]).1;
+    assert!(status.contains("nodes of west are frozen"), "{status}");
+
+    let second = [&first[..], &["--as", "bob"]].concat();
+    let advice = "centre release --centre west, then tidemark centre switchover --to west";
+    let output = cluster.expect(&second, PRE_CHECK, &["cannot be claimed", advice]);
+    assert!(!output.contains("promote again"), "{output}");
+    let release = ["centre", "release", "--centre", "west", "--reason", "x"];
+    cluster.expect(&release, 0, &[]);
+    cluster.wait_until_protected();
+    let switch = ["centre", "switchover", "--to", "west", "--confirm", "west"];
+    cluster.expect(&[&switch[..], &["--reason", "x"]].concat(), 0, &[]);
+    cluster.expect(&["participant", "show", "C00081"], 0, &["A firm"]);
 }
 
 #[test]

@@ -516,11 +516,13 @@ fn apply_promotion(
         generation: state.header.generation,
         ended: state.tokens().ended(),
     });
+    // With the whole history, the new line also has the record of every acknowledged request, so a
+    // call that was retried throughout the outage may run.
     if !keeps_logins {
         line::end_with_floor(state, context.now);
+        state.header.line_since = context.now;
     }
     state.header.epoch = terms.epoch;
-    state.header.line_since = context.now;
     let has_other = centres.secondary.is_some();
     state.header.protection = Protection {
         // Replication is degraded until the other centre is reinstated.

@@ -5,6 +5,7 @@ use domain::apply::outcome::Result as ApplyResult;
 use domain::apply::request::Key;
 use domain::audit::Kind;
 use domain::auth::portal::LandingOption;
+use domain::topology::promotion::Loss;
 use domain::{Command, Envelope, LineId, Outcome, Rejection, State, UnixMs, apply};
 
 fn suspend(who: &str) -> Command {
@@ -88,6 +89,20 @@ fn request_from_before_the_boundary_cannot_be_retried_after_it() {
         ApplyResult::Rejected(Rejection::LineChanged)
     );
     assert!(main.state.account(&id("AU1")).unwrap().active());
+}
+
+#[test]
+fn a_request_from_before_a_promotion_runs_only_if_nothing_was_lost() {
+    for (loss, runs) in [(Loss::None, true), (Loss::Unknown, false)] {
+        let mut world = World::in_session_1();
+        let key = world.key("suspend AU1");
+        world.at(world.now.plus(5_000));
+        crate::centre::promote(&mut world, loss);
+        let outcome = send(&mut world, key, suspend("AU1"));
+        let is_refused = outcome.result == ApplyResult::Rejected(Rejection::LineChanged);
+        let is_suspended = !world.state.account(&id("AU1")).unwrap().active();
+        assert_eq!((is_suspended, is_refused), (runs, !runs), "{loss}");
+    }
 }
 
 #[test]

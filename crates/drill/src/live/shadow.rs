@@ -114,7 +114,8 @@ async fn open(runner: &mut Runner<'_>, probing: &mut Probing) -> Result<String, 
     let flags = runner.flags;
     // The branch closes by itself after this time, should the runner die.
     let duration = flags.settle.saturating_mul(STEPS_WHILE_OPEN);
-    let duration = duration.saturating_add(flags.close_after.unwrap_or_default());
+    // People see this time, so it is `--close-after` unless the proofs may need longer.
+    let duration = duration.max(flags.close_after.unwrap_or_default());
     let open = Operation::OpenShadow {
         duration_ms: millis(duration).clamp(*DURATION_MS.start(), *DURATION_MS.end()),
         with_participants: flags.with_participants,

@@ -10,6 +10,7 @@ use domain::topology::promotion::Loss;
 use super::fixture::{Drill, at, row, sample};
 use super::result_of;
 use crate::bundle::{BundleSubject, ServiceFacts};
+use crate::run::Sample;
 use crate::verify::impact::Impact;
 use crate::{Severity, view};
 
@@ -186,12 +187,20 @@ fn a_forced_resumption_counts_the_lost_branch_and_the_pause_of_codes() {
         disrupting(50, Kind::SessionAbandoned, disruption(50, 0, Some(80))),
         serving(51, Kind::SessionStarted),
     ];
-    let drill = abandoned(main, Ending::Forced(Fencing::SplitBrainAccepted));
+    let mut drill = abandoned(main, Ending::Forced(Fencing::SplitBrainAccepted));
     assert_eq!(seconds(&drill), [70]);
     let assessment = drill.assess();
     assert_eq!(assessment.verdict().1, "Abandoned");
     assert!(assessment.contents.notes.concat().contains("Suspensions"));
     assert_eq!(impact(&drill).discarded_changes, None);
+
+    // The branch served the prober from 12 s to 16 s. No prober ran from then until 30 s.
+    let at_branch = |second| Sample {
+        centre: drill.plan.session.centre.to_string(),
+        ..sample(second, true)
+    };
+    drill.run.samples = [12, 14, 16, 30].map(at_branch).into();
+    assert_eq!(seconds(&drill), [2, 64]);
 }
 
 /// The old primary's last record is at 20 s, and the promotion at 31 s.

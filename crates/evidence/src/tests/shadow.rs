@@ -194,18 +194,21 @@ fn the_primarys_own_scheduled_close_is_not_blamed_on_a_shadow_drill() {
 }
 
 #[test]
-fn a_login_that_the_main_line_refuses_for_the_drill_is_in_the_matrix() {
-    let drill = shadow_drill(|parts| {
-        parts.main[2] = Row {
-            actor: "front-end/drills".to_owned(),
-            verdict: domain::audit::Verdict::Failed,
-            ..row(15, Kind::LoginVerified, Some(1))
-        };
-    });
-    assert_eq!(
-        drill.assess().contents.participants[0].result,
-        Participation::Failed
-    );
+fn a_login_that_the_main_line_refuses_is_in_the_matrix_only_if_the_drill_admits_the_firm() {
+    for is_admitted in [true, false] {
+        let drill = shadow_drill(|parts| {
+            parts.main[2] = Row {
+                actor: "front-end/drills".to_owned(),
+                verdict: domain::audit::Verdict::Failed,
+                ..row(15, Kind::LoginVerified, Some(1))
+            };
+            let firm = parts.main[2].participant.clone().filter(|_| is_admitted);
+            parts.shadow.participants.extend(firm);
+        });
+        let firms = drill.assess().contents.participants;
+        let has_failed = firms.iter().any(|it| it.result == Participation::Failed);
+        assert_eq!(has_failed, is_admitted);
+    }
 }
 
 #[test]

@@ -302,7 +302,13 @@ impl Contents {
         for id in facts.participants.keys().filter(|id| !id.is_canary()) {
             rows.insert(id, ParticipantRow::default());
         }
+        // A shadow drill refuses the firms that it does not admit, so they did not fail the test.
+        let shadow = facts.plan().and_then(|plan| plan.shadow.as_ref());
         for ((participant, account, class, method), count) in &audit.logins {
+            let is_admitted = shadow.is_none_or(|shadow| shadow.participants.contains(participant));
+            if !is_admitted && count.passed == 0 {
+                continue;
+            }
             let row: &mut ParticipantRow = rows.entry(participant).or_default();
             let [user_otp, user_card, admin_otp, admin_card] = &mut row.accounts;
             let (accounts, class, method) = match (class, method) {

@@ -14,7 +14,7 @@ use super::recovery::duration;
 use crate::bundle::{BundleSubject, ClusterFacts, Extract, ServiceFacts};
 use crate::detail::is_step_of;
 use crate::periods::Periods;
-use crate::run::{Probe, Sample};
+use crate::run::{PAUSE_MS_MAX, Probe, Sample};
 
 /// The most periods of an outage that a report's text names. `report.json` has all of them.
 const SHOWN_MAX: usize = 10;
@@ -75,7 +75,7 @@ impl Impact {
         let service = event.service;
         // A session that opens after the event does not wait for it.
         let due = service.due.iter().filter(|(from, _)| *from <= event.end);
-        let (due, gaps) = (due.collect::<Periods>(), event.gaps());
+        let (due, gaps) = (due.collect::<Periods>(), event.gaps(samples));
         let unserved = gaps.within(&due).between(service.since, service.until);
         let resumed = unserved.iter().map(|(_, until)| until).max();
         let disruptions = event.disruptions(resumed.unwrap_or_default().max(event.end));
@@ -124,8 +124,9 @@ impl Impact {
             outage.push_str(&format!("; {} from {}", duration(one.ms), one.at));
         }
         let refused = format!(
-            "at least {} in the audit trails; the signing node refused at least {} more logins or \
-             other calls. Attempts that reached another node, or none, are not counted",
+            "at least {} in the audit trails because of the outage; the signing node refused at \
+             least {} more logins or other calls. Attempts that reached another node, or none, \
+             are not counted",
             self.refused_logins_at_least, self.refused_calls_at_least
         );
         let tokens = self.tokens_ended.map(|count| count.to_string());
@@ -216,7 +217,7 @@ impl<'a> Event<'a> {
     }
 
     /// The times in which no line served, as far as they touch the event.
-    fn gaps(&self) -> Periods {
+    fn gaps(&self, samples: &[Sample]) -> Periods {
         if self.is_shadow() {
             return Periods::default();
         }
@@ -227,12 +228,13 @@ impl<'a> Event<'a> {
         };
         let at_first = self.audit.served_at_first.then_some(UnixMs(0));
         let mut served = service_periods(rows(Extract::Main), at_first, self.last_contact());
-        // The records of an abandoned branch do not show when people lost access to it.
-        if self
-            .plan
-            .is_some_and(|plan| plan.phase == Phase::RolledOver)
-        {
-            served.extend(service_periods(rows(Extract::Branch), None, None));
+        match self.plan {
+            Some(plan) if plan.phase == Phase::RolledOver => {
+                served.extend(service_periods(rows(Extract::Branch), None, None));
+            }
+            // The records of an abandoned branch do not show when people lost access to it.
+            Some(plan) => served.extend(probed_service(samples, plan.session.centre.as_str())),
+            None => {}
         }
         let gaps = Periods::from_iter(served).gaps();
         gaps.iter()
@@ -265,8 +267,8 @@ impl<'a> Event<'a> {
         let all = [
             (
                 self.last_contact().is_some(),
-                "The outage is counted from the primary's last replicated record. It may have \
-                 stopped serving earlier or later.",
+                "The outage is counted from the primary's last replicated record, so it includes \
+                 any idle time before the primary stopped serving.",
             ),
             (
                 self.promotion.is_some(),
@@ -274,8 +276,8 @@ impl<'a> Event<'a> {
             ),
             (
                 plan.is_some_and(|plan| plan.phase != Phase::RolledOver),
-                "The branch was not rolled over, so all of its time counts as outage. Its tokens \
-                 and refusals may be missing from the counts.",
+                "The branch was not rolled over, so its time counts as outage unless the prober \
+                 was served there. Its tokens and refusals may be missing from the counts.",
             ),
             (
                 !self.has_facts(),
@@ -315,6 +317,16 @@ fn service_periods<'r>(
     let until = last_contact.map_or(UnixMs::NEVER, |last| last.at);
     periods.extend(since.map(|from| (from, until)));
     periods
+}
+
+/// The periods between consecutive calls of the prober that `centre` served.
+fn probed_service(samples: &[Sample], centre: &str) -> Vec<(UnixMs, UnixMs)> {
+    let is_served = |sample: &Sample| sample.error.is_none() && sample.centre == centre;
+    let pairs = samples.iter().zip(samples.iter().skip(1));
+    let served = pairs.filter(|(one, next)| is_served(one) && is_served(next));
+    let periods = served.map(|(one, next)| (one.at, next.at));
+    let probed = |(from, until): &(UnixMs, UnixMs)| until.since(*from) <= PAUSE_MS_MAX;
+    periods.filter(probed).collect()
 }
 
 /// The periods from each failed login of the prober to the end of its next login.

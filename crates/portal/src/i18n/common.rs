@@ -13,6 +13,7 @@ crate::texts! {
         times_note: "All times are Hong Kong time.", "所有時間均為香港時間。";
         times_note_other: "All times are in the time zone ZONE.", "所有時間均以 ZONE 時區顯示。";
         banner_title: "Session at the secondary data centre.", "現正使用後備數據中心。";
+        banner_drill: "This is a drill. You can only log in and out here; use your usual address for everything else.", "現正進行演習。此處只可登入及登出，其他操作請使用平常的網址。";
         banner: "Changes made now, including passwords and 2FA set-up, will not be carried forward to the next business day.", "現時所作的更改（包括密碼及雙重認證設定）不會保留至下一個營業日。";
         error: "Error", "錯誤";
         problem: "There is a problem", "未能完成";

@@ -25,6 +25,7 @@ crate::texts! {
         opens_at: "It opens at", "下次開放時間：";
         opens: "Opens", "開放";
         closes: "Closes", "關閉";
+        closes_by: "Closes at the latest", "最遲關閉";
         centre: "Data centre", "數據中心";
         no_session: "No session is scheduled.", "暫未安排服務時段。";
         no_drill: "This address is only for drills, and none is running. Log in at your usual address.", "此網址只供演習使用，現時沒有演習進行。請使用平常的網址登入。";

@@ -2,7 +2,7 @@
 
 use askama::Template;
 use proto::account::v1::Method;
-use proto::auth::v1::{ListLandingOptionsRequest, ListLandingOptionsResponse};
+use proto::auth::v1::ListLandingOptionsRequest;
 
 use crate::i18n::UserTexts;
 use crate::web::{Reply, Visit, Width, format};
@@ -27,8 +27,6 @@ struct LandingPage<'a> {
     open: bool,
     /// A session is due and nobody serves it, so its hours would mislead.
     interrupted: bool,
-    /// This is a drill's portal, and no shadow drill is running.
-    between_drills: bool,
     hours: Option<Hours<'a>>,
     logged_in: Option<&'a str>,
     options: Vec<Link<'a>>,
@@ -39,12 +37,7 @@ pub(super) async fn show(v: Visit) -> Reply {
     let (language, config) = (v.language(), v.config());
     let t = UserTexts::get(language);
     let portal = v.area().portal().into();
-    let (mut info, between_drills) = match v.call(ListLandingOptionsRequest { portal }).await {
-        Err(failure) if failure.is("SESSION_CLOSED") => {
-            (ListLandingOptionsResponse::default(), true)
-        }
-        listed => (listed?, false),
-    };
+    let mut info = v.call(ListLandingOptionsRequest { portal }).await?;
     let login = v.login().await.ok();
 
     // A person on the way to an application is offered only the options that reach it.
@@ -79,7 +72,6 @@ pub(super) async fn show(v: Visit) -> Reply {
         t,
         open: session.is_some_and(|session| session.open),
         interrupted: session.is_some_and(|session| session.interrupted),
-        between_drills,
         hours: session.map(|session| Hours {
             opens: v.time(session.open_time),
             closes: v.time(session.close_time),

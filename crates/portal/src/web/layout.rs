@@ -97,6 +97,8 @@ pub struct Layout<'a> {
     pub with_script: bool,
     /// The time zone that the footer names.
     pub(crate) zone: Option<&'a TimeZone>,
+    /// Replaces the banner's text with that of a shadow drill.
+    pub(super) for_drills: bool,
     pub(super) narrow: bool,
     pub(super) notice: Option<&'a Notice>,
     pub(super) user: Option<HeaderUser<'a>>,
@@ -118,6 +120,7 @@ impl<'a> Layout<'a> {
             home: "/",
             other_language_url: format!("?lang={}", language.other().tag()),
             on_branch: false,
+            for_drills: false,
             support: "",
             with_script: true,
             zone: None,

@@ -216,6 +216,7 @@ impl Visit {
                 session.open && session.carry_forward() == CarryForward::DiscardedAtRollover
             })
         });
+        layout.for_drills = self.is_for_drills();
         let url = self.url_without_language();
         let separator = if url.contains('?') { '&' } else { '?' };
         layout.other_language_url = match offers_chinese(self.institution()) {
@@ -259,6 +260,11 @@ impl Visit {
     /// The institution's settings, if the cluster has reported them.
     pub(crate) fn institution(&self) -> Option<&Institution> {
         self.0.info.as_ref()?.institution.as_ref()
+    }
+
+    /// Whether this portal serves only shadow drills, in which people can only log in and out.
+    pub(crate) fn is_for_drills(&self) -> bool {
+        self.0.info.as_ref().is_some_and(|info| info.for_drills)
     }
 
     pub(crate) fn zone(&self) -> &TimeZone {

@@ -45,9 +45,9 @@ pub(crate) fn session(
     let follows_primary = plan.is_some_and(|plan| {
         plan.phase == Phase::Open && plan.boundary.is_none() && plan.unplanned.is_none()
     });
-    let centre = primary
-        .filter(|_| follows_primary)
-        .unwrap_or(&session.centre);
+    // The timetable's copy of a past session may name a centre that only became the primary later.
+    let ran_at = plan.map_or(&session.centre, |plan| &plan.session.centre);
+    let centre = primary.filter(|_| follows_primary).unwrap_or(ran_at);
     let shadow = plan.is_some_and(|plan| plan.shadow.is_some());
     // Shadow drills (which run beside production) and sessions abandoned before opening belong to
     // the secondary. Report that role even if their centre has become the primary.

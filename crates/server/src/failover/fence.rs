@@ -163,7 +163,10 @@ impl<'a> OldPrimary<'a> {
             }
             loss_evidence = Some(new);
         }
-        let outcome = self.stop(hook, order, loss_evidence, &frozen).await;
+        let outcome = match self.check_reading(order, loss_evidence.as_ref(), &frozen) {
+            Ok(()) => self.stop(hook, order, loss_evidence, &frozen).await,
+            Err(refusal) => Err(refusal),
+        };
         if outcome.is_err() {
             // Fencing failed, so let the frozen nodes resume. Those that have accepted the
             // promotion order stay stopped.
@@ -190,6 +193,28 @@ impl<'a> OldPrimary<'a> {
         (Some(stopped), reports.ids())
     }
 
+    /// Like `check_loss`. If the old primary could be read, it still works, and keeps writing while
+    /// the new primary is frozen. Repeating the promotion cannot help then, so the refusal says
+    /// what can.
+    fn check_reading(
+        &self,
+        order: &PromotionOrder,
+        loss_evidence: Option<&LossEvidence>,
+        frozen: &BTreeMap<NodeId, FreezeId>,
+    ) -> Result<(), Refusal> {
+        check_loss(order, loss_evidence).map_err(|refusal| match frozen.is_empty() {
+            true => refusal,
+            false => refusal.explained(
+                None,
+                format!(
+                    "{0} goes on serving, without protection while {1} is frozen: run tidemark \
+                     centre release --centre {1}, then tidemark centre switchover --to {1}",
+                    self.name, order.terms.centre
+                ),
+            ),
+        })
+    }
+
     async fn stop(
         &self,
         hook: Option<&Path>,
@@ -197,7 +222,6 @@ impl<'a> OldPrimary<'a> {
         mut loss_evidence: Option<LossEvidence>,
         frozen: &BTreeMap<NodeId, FreezeId>,
     ) -> Result<FenceOutcome, Refusal> {
-        check_loss(order, loss_evidence.as_ref())?;
         let is_silent = loss_evidence
             .as_ref()
             .is_some_and(|loss_evidence| loss_evidence.stopped.is_none());

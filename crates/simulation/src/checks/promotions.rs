@@ -32,7 +32,7 @@ impl TokenFate {
     /// Decides whether the promotion must keep or end tokens. It uses the data loss that operators
     /// accepted and the timetable, and does not call the code under test.
     fn required(terms: &Terms, after: &State) -> Self {
-        let at = after.header().line_since;
+        let at = promoted_at(after);
         let is_old = |time: UnixMs| at.since(time) > SURELY_OLD_MS;
         let drills = || {
             let listed = after.calendar().timetable.iter();
@@ -70,6 +70,12 @@ impl TokenFate {
     }
 }
 
+/// The time of a recent promotion. Replication is degraded from then until the old primary returns.
+fn promoted_at(after: &State) -> UnixMs {
+    let header = after.header();
+    header.protection.degraded_since.unwrap_or(header.clock)
+}
+
 struct ObservedPromotion {
     terms: Terms,
     /// The new line's clock at the promotion, or shortly after it.
@@ -94,7 +100,7 @@ impl ObservedPromotions {
             let epoch = terms.epoch;
             let observed = self.0.entry(epoch).or_insert_with(|| ObservedPromotion {
                 terms: terms.clone(),
-                at: state.header().line_since,
+                at: promoted_at(&state),
                 tokens: TokenFate::required(terms, &state),
             });
             if observed.terms != *terms {

@@ -113,10 +113,12 @@ pub fn text(session: &str, evidence: &Evidence) -> String {
         evidence.audit_head,
     );
     if !evidence.gap_accepted.is_empty() {
-        text.push_str(&format!(
-            "Audit gap accepted: {}\n\n",
-            evidence.gap_accepted
-        ));
+        // An abandoned session stores its reason in the same field.
+        let label = match evidence.session.as_ref().map(Session::stage) {
+            Some(PlanStage::Abandoned) => "Ended without a rollover",
+            Some(_) | None => "Audit gap accepted",
+        };
+        text.push_str(&format!("{label}: {}\n\n", evidence.gap_accepted));
     }
     if evidence.not_available.is_empty() {
         text.push_str(&discarded_changes(evidence));

@@ -23,6 +23,7 @@ async fn a_drill_portal_finds_the_secondary_and_only_logs_in_and_out() {
     let landing = site.browser().get("/").await;
     landing.assert_has("id=\"closed\"");
     landing.assert_has("only for drills, and none is running");
+    assert!(!landing.body.contains("/setup"), "{landing:#?}");
 
     site.cluster.open_shadow(&callers, "shadow-1", true).await;
     Box::pin(site.cluster.set_up_shadow_canary(&callers)).await;
@@ -36,8 +37,18 @@ async fn a_drill_portal_finds_the_secondary_and_only_logs_in_and_out() {
     refused.assert_has("you can only log in and out");
     let account = browser.get("/account").await;
     account.assert_has("Function not available");
+    account.assert_has("This is a drill. You can only log in and out here");
+    assert!(!account.body.contains("/account/password"), "{account:#?}");
+    browser.get("/").await.assert_has("Closes at the latest");
     let left = browser.post("/logout", &account.form(&[])).await;
     left.assert_has("You have logged out");
+
+    site.cluster.close_shadow(&callers, "shadow-1").await;
+    tests::until("the banner is gone", async || {
+        let landing = browser.get("/").await;
+        (!landing.body.contains("secondary-banner")).then_some(())
+    })
+    .await;
     site.end().await;
 }
 

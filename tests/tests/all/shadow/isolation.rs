@@ -16,7 +16,7 @@ use tests::cast::{APP, CCMS_OTP, CHAN, OTP};
 use tests::cluster::{EAST, S1, WEST, refused};
 use tests::shadow::{CANARY, shadow_request};
 
-use super::{DRILL, by_card, is_active, landing, prepared};
+use super::{DRILL, assert_between_drills, by_card, is_active, landing, prepared};
 use crate::metrics::scrape;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -27,7 +27,7 @@ async fn drill_callers_and_production_callers_each_reach_only_their_own_line() {
     let front_at_primary = at(&callers.front, &cluster.centre());
     let production = cluster.with_card(&CHAN).await;
 
-    assert_eq!(refused(landing(&front).await), "SESSION_CLOSED");
+    assert_between_drills(&front).await;
     let early = by_card(&cluster, &front, &CHAN).await;
     assert_eq!(refused(early), "SESSION_CLOSED");
     // Neither the status nor the metrics count these refusals.

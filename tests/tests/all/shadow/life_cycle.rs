@@ -8,7 +8,7 @@ use tests::cluster::{EAST, WEST, refused, until, until_ok};
 use tests::shadow::{DRILL_FRONT_END, DrillCallers};
 use tests::{By, Cluster};
 
-use super::{DRILL, by_card, landing, prepared};
+use super::{DRILL, assert_between_drills, by_card, prepared};
 use crate::centres::{switch, wait_until_protected};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -47,7 +47,7 @@ async fn production_is_served_throughout_a_shadow_drill_and_only_its_audit_trail
     new.unwrap();
 
     cluster.wait_until_branch_is_deleted(DRILL).await;
-    assert_eq!(refused(landing(&drill_front).await), "SESSION_CLOSED");
+    assert_between_drills(&drill_front).await;
     for centre in [EAST, WEST] {
         let events = cluster.audit(&cluster.operators_at(centre), DRILL).await;
         let mut by_drill = events
@@ -71,7 +71,7 @@ async fn assert_cancelled(cluster: &Cluster, callers: &DrillCallers, id: &str) {
     })
     .await;
     let front = cluster.at_secondary(&callers.front);
-    assert_eq!(refused(landing(&front).await), "SESSION_CLOSED");
+    assert_between_drills(&front).await;
     cluster.wait_until_branch_is_deleted(id).await;
 }
 

@@ -27,6 +27,13 @@ async fn prepared() -> (Cluster, DrillCallers) {
     (cluster, callers)
 }
 
+/// Checks that a drill's front end gets the institution's settings, but nothing to log in to.
+async fn assert_between_drills(front: &[Endpoint]) {
+    let shown = landing(front).await.unwrap();
+    assert!(shown.for_drills && shown.institution.is_some(), "{shown:?}");
+    assert_eq!((shown.session, shown.options), (None, Vec::new()));
+}
+
 async fn landing(front: &[Endpoint]) -> Result<ListLandingOptionsResponse, Status> {
     let list = rpc!(AuthServiceClient::list_landing_options);
     send(front, &ListLandingOptionsRequest::default(), list).await

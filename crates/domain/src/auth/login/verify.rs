@@ -116,7 +116,11 @@ pub(super) fn verify(
             .or_else(|| migration::refusal(state, account, method, &session, context.now))
             .or_else(|| overdue(state, proof, context.now))
     };
-    let account = record_success(account.clone(), &login, proof, context.now);
+    let last_login = account.last_login;
+    let mut account = record_success(account.clone(), &login, proof, context.now);
+    if refusal.is_some() && state.has_rules(rules::V5) {
+        account.last_login = last_login;
+    }
     state.put_account(account.clone());
     match refusal {
         Some(refusal) => {

@@ -63,6 +63,19 @@ fn production_callers_and_operators_change_nothing_on_a_shadow_branch() {
 }
 
 #[test]
+fn a_login_that_the_drill_does_not_admit_is_not_the_accounts_last_login() {
+    let mut main = ready();
+    start(&mut main, true);
+    main.at(main.now.plus(MINUTE));
+    let last_login = |world: &World, who| world.state.account(&id(who)).unwrap().last_login;
+    let before = last_login(&main, "BU1");
+    assert!(is_not_enrolled(&drill_login(&mut main, "BU1")));
+    assert_eq!(last_login(&main, "BU1"), before);
+    drill_login(&mut main, "AU1");
+    assert_eq!(last_login(&main, "AU1"), Some(main.now));
+}
+
+#[test]
 fn people_only_log_in_and_out_on_a_shadow_branch() {
     let mut branch = start(&mut ready(), true);
     assert!(issued(&drill_login(&mut branch, "AU1")));

@@ -110,9 +110,11 @@ async fn landing_options(
     call: RpcCall<auth::ListLandingOptionsRequest>,
 ) -> Result<auth::ListLandingOptionsResponse, Refusal> {
     let portal = convert::read_portal(call.body.portal)?;
-    let line = match call.is_shadow {
-        true => edge.router().shadow_line(&call)?,
-        false => edge.router().serving_line(),
+    let (line, is_between_drills) = match call.is_shadow.then(|| edge.router().shadow_line(&call)) {
+        None => (edge.router().serving_line(), false),
+        // A drill's front end needs the institution's name and languages for its closed page.
+        Some(Err(Refusal::ShadowClosed { .. })) => (edge.node().main(), true),
+        Some(branch) => (branch?, false),
     };
     // If a promotion has made this node's main line obsolete, its landing page would be out of
     // date.
@@ -123,7 +125,7 @@ async fn landing_options(
     let now = edge.now(&state);
     let service = match call.is_shadow {
         true => {
-            let plan = state.open_session(now).ok();
+            let plan = state.open_session(now).ok().filter(|_| !is_between_drills);
             plan.map_or(Service::Closed(None), |plan| {
                 Service::Served(plan.session.clone())
             })
@@ -142,7 +144,7 @@ async fn landing_options(
     let offers = state.policy().institution().offers();
     let options = offers
         .filter(|offer| portal.is_none_or(|portal| offer.application.portal() == portal))
-        .filter(on)
+        .filter(|offer| !is_between_drills && on(offer))
         .map(landing_option)
         .collect();
     let links = state.calendar().links_released(now, portal);
@@ -177,6 +179,7 @@ async fn landing_options(
         }),
         links: links.collect(),
         institution: Some(institution(&state)),
+        for_drills: call.is_shadow,
     })
 }
 

@@ -4,7 +4,7 @@ use domain::apply::rules;
 use domain::schedule::calendar::{
     self, Calendar, Purpose, SessionChange, SessionsToMove, Severity, Timetable, Zone,
 };
-use domain::schedule::session::resume;
+use domain::schedule::session::{Phase, resume};
 use domain::{State, UnixMs};
 use proto::operator::v1 as operator;
 use proto::operator::v1::calendar_service_server::CalendarService;
@@ -180,11 +180,15 @@ fn moved(
         false => SessionsToMove::All,
     };
     let (mut moved, _) = calendar.moved(&from, &to, now, which);
-    // A session that is open at the primary stays there until it closes.
+    // A session that is open at the primary stays there until it closes, and one that has ended
+    // early stays where it ran.
     let (open, primary) = (state.header().current.as_ref(), state.primary());
-    for session in &mut moved.timetable {
-        if Some(&session.id) == open && primary.is_some_and(|primary| primary.name == from) {
-            session.centre = from.clone();
+    let is_from_primary = primary.is_some_and(|primary| primary.name == from);
+    for (session, before) in moved.timetable.iter_mut().zip(&calendar.timetable) {
+        let phase = state.plan(&session.id).map(|plan| plan.phase);
+        let has_ended = matches!(phase, Some(Phase::RolledOver | Phase::Abandoned));
+        if has_ended || (Some(&session.id) == open && is_from_primary) {
+            session.centre = before.centre.clone();
         }
     }
     Ok(moved)

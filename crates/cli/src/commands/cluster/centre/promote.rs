@@ -211,9 +211,11 @@ fn print_assessment(found: &AssessPromotionResponse, terms: &PromotionTerms, out
         )),
         reachable => output.note(&format!(
             "node {} of {} is still reachable: try tidemark centre switchover first, which \
-                 loses no data",
+                 loses no data. Whatever it acknowledges while {} is frozen, even a login, is lost \
+                 in a promotion",
             listed(reachable),
-            found.primary
+            found.primary,
+            terms.centre
         )),
     }
 }
@@ -418,9 +420,12 @@ fn confirm_terms(
             waiting.reason
         ));
     }
+    let logins = match terms.accepted_loss() {
+        Loss::None => "Users stay logged in unless a drill may have paused the primary",
+        Loss::AtMost | Loss::Unknown | Loss::Unspecified => "All users are logged out",
+    };
     let warning = format!(
-        "{} will replace {} as the primary. All users are logged out, and {} must be \
-                 wiped before it rejoins.",
+        "{} will replace {} as the primary. {logins}, and {} must be wiped before it rejoins.",
         flags.to, found.primary, found.primary
     );
     confirmed(&flags.confirm, &flags.to, &warning, output)?;

@@ -147,7 +147,7 @@ fn held(status: &GetStatusResponse) -> Check {
         held => Check::problem(
             Level::Warning,
             "holds",
-            format!("{held} on hold after an automatic rollover"),
+            format!("{held} on hold for changes on a discarded branch"),
             "repeat or waive each item: tidemark session answer-holds SESSION",
         ),
     }

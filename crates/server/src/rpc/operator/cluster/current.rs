@@ -5,7 +5,7 @@ use domain::apply::rules;
 use domain::auth::used_steps;
 use domain::schedule::calendar::{Session, interrupts_business};
 use domain::schedule::session::{Ending, Phase, Plan, resume, shadow};
-use domain::{CentreName, State, UnixMs};
+use domain::{CentreName, SessionId, State, UnixMs};
 use proto::operator::v1::Verdict;
 
 use super::reasons::Reason;
@@ -78,7 +78,8 @@ pub(super) fn outage(edge: &Edge, state: &State, service: &Service) -> Option<Re
         ),
         OutageCause::NoLeader => format!(
             "the branch of {id} has no working leader at {centre}: restore its nodes; if they are \
-             lost, resume the primary with tidemark session abandon {id} --fence"
+             lost, {}",
+            forced_resume(id)
         ),
         OutageCause::Unopened => format!(
             "session {id} is due, but not open: {}",
@@ -104,6 +105,14 @@ pub(super) fn outage(edge: &Edge, state: &State, service: &Service) -> Option<Re
     Some((Verdict::Error, format!("SERVICE_DOWN: {text}")))
 }
 
+/// How operators resume the primary without the secondary.
+fn forced_resume(id: &SessionId) -> String {
+    format!(
+        "two operators approve tidemark session abandon {id} with --fence or \
+         --accept-split-brain; see docs/runbooks/abandon.md"
+    )
+}
+
 fn unopened_next_step(edge: &Edge, state: &State, session: &Session) -> String {
     let (id, centre, now) = (&session.id, &session.centre, edge.now(state));
     let open = format!("run tidemark session open {id}");
@@ -118,7 +127,8 @@ fn unopened_next_step(edge: &Edge, state: &State, session: &Session) -> String {
     } else if resume::overdue(state, now).is_some() {
         format!(
             "the primary resumes once a majority of {centre} has promised not to open it; if \
-             {centre} is lost, run tidemark session abandon {id} --fence"
+             {centre} is lost, {}",
+            forced_resume(id)
         )
     } else if state.has_rules(rules::V5) && interrupts_business(state, session, now) {
         let seconds = resume::OPENING_GRACE_MS / 1_000;

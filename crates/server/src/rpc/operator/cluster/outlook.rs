@@ -38,9 +38,11 @@ pub(super) fn estimate(
         contested: is_contested,
     };
     let (claim, reason) = loss_evidence.claim();
+    // Frozen nodes acknowledge nothing, and do not learn that the primary has degraded.
+    let is_frozen = (views.iter()).any(|node| node.centre == other.name && node.is_frozen());
     let (fenced, _) = LossEvidence {
         // The primary can acknowledge fencing only if a majority of its nodes is reachable.
-        stopped: (responding > voters / 2).then_some(FencedPrimaryReport {
+        stopped: (responding > voters / 2 && !is_frozen).then_some(FencedPrimaryReport {
             had_degraded: false,
             extra_entries: None,
         }),
@@ -52,6 +54,10 @@ pub(super) fn estimate(
         (Loss::Unknown, Loss::None) => format!(
             "replication is synchronous; fencing {primary} during a promotion confirms that \
              nothing is lost"
+        ),
+        (Loss::Unknown, _) if is_frozen => format!(
+            "nodes of {} are frozen, so {primary} may be acknowledging writes without them",
+            other.name
         ),
         _ => reason.to_owned(),
     };

@@ -70,8 +70,8 @@ pub(super) fn all(
             .map(|(session, item)| format!("{session} item {item}"))
             .collect();
         let text = format!(
-            "{} is on hold after an automatic rollover: repeat or waive {} with tidemark session \
-             answer-holds",
+            "{} is on hold for a change on a discarded branch: repeat or waive {} with tidemark \
+             session answer-holds",
             describe_hold_subject(&hold.of),
             items.join(", ")
         );
