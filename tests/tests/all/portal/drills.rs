@@ -4,6 +4,7 @@ use client::Pool;
 use proto::operator::v1::Loss;
 use tests::Cluster;
 use tests::cast::{OTP, WONG};
+use tests::cluster::until;
 use tests::shadow::CANARY;
 
 use super::{Instance, Site};
@@ -44,7 +45,7 @@ async fn a_drill_portal_finds_the_secondary_and_only_logs_in_and_out() {
     left.assert_has("You have logged out");
 
     site.cluster.close_shadow(&callers, "shadow-1").await;
-    tests::until("the banner is gone", async || {
+    until("the banner is gone", async || {
         let landing = browser.get("/").await;
         (!landing.body.contains("secondary-banner")).then_some(())
     })

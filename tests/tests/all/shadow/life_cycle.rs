@@ -4,7 +4,7 @@ use credential::keys::key_file::Purpose;
 use domain::schedule::session::Ending;
 use proto::auth::v1::verify_factor_request::Factor;
 use tests::cast::{APP, CARD, CARD_S2, CCMS_CARD, CCMS_OTP, CHAN, LAU, NG, OTP, WONG};
-use tests::cluster::{EAST, WEST, refused, until, until_ok};
+use tests::cluster::{EAST, WEST, until, until_ok};
 use tests::shadow::{DRILL_FRONT_END, DrillCallers};
 use tests::{By, Cluster};
 
