@@ -16,6 +16,7 @@
 //! To add pages, pass a router to [`Portal::merge`]. Its handlers take a [`Visit`], declare their
 //! texts with [`texts!`] and wrap their HTML with [`Visit::page`].
 
+mod batch;
 mod cluster;
 pub mod config;
 mod console;

@@ -143,6 +143,7 @@ impl FrontEnd<'_> {
             act: act.into(),
             client_address: CLIENT_ADDRESS.to_owned(),
             resource: resource.to_owned(),
+            ..BeginStepUpRequest::default()
         };
         let begun = self
             .pool

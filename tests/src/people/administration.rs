@@ -318,6 +318,41 @@ impl Cluster {
         .await
     }
 
+    /// Requests a new address for the person as a batch, and withdraws that batch.
+    pub async fn upload_and_withdraw(&self, maker: &Token, person: &Person) {
+        use proto::admin::v1 as admin;
+        let by = Admin::Token(maker);
+        let create = admin::CreateEmailRequestsRequest {
+            request_id: self.id(),
+            rows: vec![admin::EmailRow {
+                user_id: person.id.to_owned(),
+                email: "uploaded@harbour.example".to_owned(),
+            }],
+            reason: "test".to_owned(),
+            client_address: by.address(),
+            validate_only: false,
+        };
+        let endpoints = by.endpoints(self);
+        let made = call(&endpoints, |channel| {
+            let message = by.request(create.clone());
+            let mut client = ChangeRequestServiceClient::new(channel);
+            async move { client.create_email_requests(message).await }
+        });
+        let withdraw = admin::DecideChangeRequestsRequest {
+            names: vec![made.await.unwrap().name],
+            request_id: self.id(),
+            state: admin::ChangeRequestState::Withdrawn.into(),
+            client_address: by.address(),
+            ..Default::default()
+        };
+        let withdrawn = call(&endpoints, |channel| {
+            let message = by.request(withdraw.clone());
+            let mut client = ChangeRequestServiceClient::new(channel);
+            async move { client.decide_change_requests(message).await }
+        });
+        withdrawn.await.unwrap();
+    }
+
     /// Lists a firm's change requests that the caller may see.
     ///
     /// # Errors

@@ -208,6 +208,7 @@ impl Cluster {
             act: act.into(),
             client_address: ADDRESS.to_owned(),
             resource: resource.to_owned(),
+            ..BeginStepUpRequest::default()
         };
         call(&self.front(), |channel| {
             let message = message.clone();

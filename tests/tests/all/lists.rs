@@ -409,6 +409,7 @@ async fn change_requests_are_listed_page_by_page_and_by_state_s34() {
         state: state.into(),
         page_size,
         page_token: String::new(),
+        ..ListChangeRequestsRequest::default()
     };
     let any = ChangeRequestState::Unspecified;
     let names = |found: Vec<proto::admin::v1::ChangeRequest>| {

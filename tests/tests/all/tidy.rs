@@ -26,7 +26,7 @@ const HEAVY_DEPENDENCIES: [(&str, &[&str]); 12] = [
 ];
 
 /// The workspace crates on which each crate may depend.
-const LAYERS: [(&str, &[&str]); 14] = [
+const LAYERS: [(&str, &[&str]); 15] = [
     ("domain", &[]),
     ("credential", &["domain"]),
     ("proto", &[]),
@@ -34,7 +34,8 @@ const LAYERS: [(&str, &[&str]); 14] = [
     ("listen", &[]),
     ("testkit", &[]),
     ("client", &["proto"]),
-    ("portal", &["client", "listen", "proto"]),
+    ("spreadsheet", &["domain", "credential"]),
+    ("portal", &["client", "listen", "proto", "spreadsheet"]),
     ("consensus", &["domain", "paxos", "proto"]),
     ("evidence", &["domain", "credential"]),
     (
@@ -57,6 +58,7 @@ const LAYERS: [(&str, &[&str]); 14] = [
             "proto",
             "client",
             "server",
+            "spreadsheet",
         ],
     ),
     (

@@ -351,6 +351,12 @@ async fn call_in_session_2(cluster: &Cluster, path: &str, leftovers: &mut Branch
             }
             leftovers.tokens.extend([maker, checker]);
         }
+        "admin.v1.ChangeRequestService/CreateEmailRequests"
+        | "admin.v1.ChangeRequestService/DecideChangeRequests" => {
+            let maker = cluster.with_card(&CHEUNG).await;
+            Box::pin(cluster.upload_and_withdraw(&maker, &LEE)).await;
+            leftovers.tokens.push(maker);
+        }
         "admin.v1.ChangeRequestService/ReviewAct" => {
             let maker = cluster.with_card(&CHEUNG).await;
             let checker = cluster.with_card(&SIT).await;

@@ -317,6 +317,8 @@ pub enum Rejection {
     /// The change request is out of date: after it was made, its target changed or the account lost
     /// access.
     ChangeRequestOutdated,
+    /// A request for the same change is already waiting for a checker.
+    DuplicateRequest,
     /// The account already exists.
     AccountExists,
     /// The user id belonged to a deleted account and cannot be reused.

@@ -94,6 +94,14 @@ impl Command {
                 accounts.iter().map(for_new_account).max().unwrap_or(V1)
             }
             Self::ChangeRequest(change_request::Command::Make { act, .. }) => for_change(act),
+            Self::ChangeRequest(
+                change_request::Command::MakeAddresses { .. }
+                | change_request::Command::DecideMany { .. },
+            )
+            | Self::Change(change::Command::BeginStepUp {
+                act: change::Act::ApproveChanges(_),
+                ..
+            }) => V5,
             Self::Login(login::Command::Verify { proof, .. }) => match proof {
                 Proof::Card(card) => for_card(card.as_ref()),
                 Proof::RejectedCard(_) => V2,

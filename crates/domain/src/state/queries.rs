@@ -216,11 +216,21 @@ impl State {
 
     /// Whether the participant has an active delegated administrator who is not in `excluded`.
     pub(crate) fn has_admin(&self, firm: &ParticipantId, excluded: &[By]) -> bool {
+        self.active_admins(firm, excluded).next().is_some()
+    }
+
+    /// Returns the participant's active delegated administrators, except those in `excluded`.
+    pub(crate) fn active_admins<'a>(
+        &'a self,
+        firm: &'a ParticipantId,
+        excluded: &'a [By],
+    ) -> impl Iterator<Item = &'a Account> {
         self.admins
             .range((firm.clone(), AccountId::first())..)
-            .take_while(|(owner, _)| owner == firm)
+            .take_while(move |(owner, _)| owner == firm)
             .filter(|(_, id)| !excluded.contains(&By::Account(id.clone())))
-            .any(|(_, id)| self.accounts.get(id).is_some_and(Account::active))
+            .filter_map(|(_, id)| self.accounts.get(id))
+            .filter(|account| account.active())
     }
 
     fn has_accounts(&self, firm: &ParticipantId) -> bool {

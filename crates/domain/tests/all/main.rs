@@ -12,6 +12,7 @@ mod account_life;
 mod always_open;
 mod approval;
 mod backup;
+mod batch;
 mod calendar_files;
 mod canary;
 mod card_rejection;

@@ -87,6 +87,8 @@ rpcs! {
     write Requests.approve_change_request(admin::ApproveChangeRequestRequest) -> admin::ApproveChangeRequestResponse;
     write Requests.reject_change_request(admin::RejectChangeRequestRequest) -> admin::RejectChangeRequestResponse;
     write Requests.withdraw_change_request(admin::WithdrawChangeRequestRequest) -> admin::WithdrawChangeRequestResponse;
+    write Requests.create_email_requests(admin::CreateEmailRequestsRequest) -> admin::CreateEmailRequestsResponse;
+    write Requests.decide_change_requests(admin::DecideChangeRequestsRequest) -> admin::DecideChangeRequestsResponse;
     read Requests.list_act_reviews(admin::ListActReviewsRequest) -> admin::ListActReviewsResponse;
     write Requests.review_act(admin::ReviewActRequest) -> admin::ReviewActResponse;
 

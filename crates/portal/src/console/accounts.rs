@@ -1,10 +1,9 @@
-//! Reading accounts and describing their state.
+//! Naming accounts and describing their state.
 
-use proto::account::v1::{Account, AccountStatus, Stage};
-use proto::admin::v1::GetAccountRequest;
+use proto::account::v1::{AccountStatus, Stage};
 
 use crate::i18n::ConsoleTexts;
-use crate::web::{Failure, Login, Tone, Visit};
+use crate::web::{Login, Tone};
 
 /// A short coloured label.
 pub(super) struct Tag {
@@ -47,10 +46,4 @@ pub(super) fn account_name(login: &Login, user_id: &str) -> String {
 pub(super) fn user_url(user_id: &str) -> String {
     let segment: String = url::form_urlencoded::byte_serialize(user_id.as_bytes()).collect();
     format!("/dms/users/{segment}")
-}
-
-pub(super) async fn get_account(v: &Visit, login: &Login, id: &str) -> Result<Account, Failure> {
-    let name = account_name(login, id);
-    let response = v.call_as(&login.token, GetAccountRequest { name }).await?;
-    response.account.ok_or(Failure::NotFound)
 }

@@ -2,14 +2,15 @@
 
 use askama::Template;
 use axum::extract::Path;
-use proto::account::v1::{Account, AccountStatus, Channel, Method, MethodState, Reset};
+use proto::account::v1::{Account, Method};
 use proto::admin::v1::change_act::Act;
 use proto::admin::v1::{
     ChangeAct, CreateChangeRequestRequest, DisableMethodRequest, EndAccountTokensRequest,
     NewAccount, Plain, RevokeCardRequest, SuspendAccountRequest, UpdateAccountRequest,
 };
 
-use super::accounts::{account_name, get_account, user_url};
+use super::accounts::{account_name, user_url};
+use super::offers::Offers;
 use crate::i18n::ConsoleTexts;
 use crate::user::{Operation, begin_step_up, change_reason};
 use crate::web::{Failure, Login, Reply, Visit, Width, format};
@@ -91,35 +92,11 @@ impl Action {
         self.needs_approval() || self.takes_access()
     }
 
-    fn asks_for_method(self) -> bool {
-        matches!(self, Self::DisableMethod | Self::Unlock | Self::AllowMethod)
-    }
-
     fn asks_if_compromised(self) -> bool {
         matches!(
             self,
             Self::SetEmail | Self::ResetPassword | Self::ResetChannel
         )
-    }
-
-    /// Whether the menu offers the action. The cluster decides whether it is allowed.
-    pub(super) fn applies_to(self, account: &Account) -> bool {
-        let suspended = account.status() == AccountStatus::Suspended;
-        let resetting = account.reset() != Reset::Unspecified;
-        let set_up = account.channel() != Channel::Unspecified || resetting;
-        let mut switches = account.method_switches.iter();
-        match self {
-            _ if account.status() == AccountStatus::Deleted => false,
-            Self::Suspend | Self::EndLogins => !suspended,
-            Self::Resume => suspended,
-            Self::RevokeCard => account.has_card,
-            Self::IssueCode => !account.has_card && (!set_up || account.reset() == Reset::Password),
-            Self::ResetPassword | Self::ResetChannel | Self::ResetBoth => set_up,
-            Self::AllowMethod => switches.any(|switch| switch.state() == MethodState::Off),
-            Self::Rename | Self::DisableMethod | Self::Unlock | Self::SetEmail | Self::Delete => {
-                true
-            }
-        }
     }
 }
 
@@ -132,6 +109,7 @@ struct ActionPage<'a> {
     action: Action,
     title: &'a str,
     explanation: &'a str,
+    methods: Vec<Method>,
 }
 
 #[derive(Template)]
@@ -145,11 +123,12 @@ pub(super) async fn show(v: Visit, Path((id, action)): Path<(String, String)>) -
     let (login, t) = (v.login().await?, ConsoleTexts::get(v.language()));
     let action = Action::from_segment(&action)?;
     let (title, explanation) = action.texts(t);
-    let account = get_account(&v, &login, &id).await?;
+    let offers = Offers::read(&v, &login, &id).await?;
     let page = ActionPage {
         v: &v,
         t,
-        account: &account,
+        account: &offers.account,
+        methods: offers.methods(action),
         action,
         title,
         explanation,
@@ -172,6 +151,11 @@ pub(super) async fn submit(v: Visit, Path((id, action)): Path<(String, String)>)
         Action::AllowMethod => Some(Act::AllowMethod(chosen_method(&v)?)),
         Action::Delete => Some(Act::Delete(Plain {})),
         Action::IssueCode => {
+            // Checked here too, so that nobody steps up only to be refused.
+            if !Offers::read(&v, &login, &id).await?.has(action) {
+                let text = ConsoleTexts::get(v.language()).cannot_issue;
+                return Ok(v.failed(&user_url(&id), &Failure::Invalid(text), None));
+            }
             let operation = Operation::IssueCode { account: name };
             return begin_step_up(&v, &login, operation, user_url(&id)).await;
         }
@@ -255,7 +239,12 @@ pub(super) async fn create(v: Visit) -> Reply {
 }
 
 async fn create_request(v: &Visit, login: &Login, request: CreateChangeRequestRequest) -> Reply {
-    let name = v.call_as(&login.token, request).await?.name;
+    let name = match v.call_as(&login.token, request).await {
+        Err(failure) if failure.is("DUPLICATE_REQUEST") => {
+            return Err(Failure::Invalid(ConsoleTexts::get(v.language()).duplicate));
+        }
+        made => made?.name,
+    };
     let url = format!("/dms/requests/{}", format::last_segment(&name));
     Ok(v.done(&url, ConsoleTexts::get(v.language()).request_made))
 }

@@ -5,9 +5,12 @@
 mod accounts;
 mod actions;
 mod audit;
+mod batch;
+mod offers;
 mod readiness;
 mod requests;
 mod reviews;
+mod upload;
 mod users;
 
 use axum::Router;
@@ -29,6 +32,14 @@ pub(crate) fn routes() -> Router {
         .route(
             "/dms/requests/{id}",
             get(requests::show).post(requests::decide),
+        )
+        .route(
+            "/dms/requests/{id}/batch",
+            get(batch::show).post(batch::decide),
+        )
+        .route(
+            crate::web::UPLOAD_PATH,
+            get(upload::show).post(upload::submit),
         )
         .route("/dms/reviews", get(reviews::list).post(reviews::submit))
         .route("/dms/readiness", get(readiness::show))

@@ -2,14 +2,14 @@
 
 use askama::Template;
 use axum::extract::Path;
-use proto::account::v1::{ChangeReason, Channel, Method};
+use proto::account::v1::{Account, ChangeReason, Channel, Method};
 use proto::admin::v1::change_act::Act;
 use proto::admin::v1::{
     ChangeRequest, ChangeRequestState, GetChangeRequestRequest, ListChangeRequestsRequest,
     RejectChangeRequestRequest, WithdrawChangeRequestRequest,
 };
 
-use super::accounts::Tag;
+use super::accounts::{Tag, user_url};
 use crate::i18n::ConsoleTexts;
 use crate::user::{Operation, begin_step_up};
 use crate::web::{Failure, Login, Reply, Tone, Visit, Width, format};
@@ -33,20 +33,33 @@ struct RequestPage<'a> {
     own: bool,
 }
 
-struct RequestView<'a> {
-    id: &'a str,
-    title: &'static str,
-    user_id: &'a str,
-    maker: &'a str,
-    created: String,
-    state: Tag,
-    /// Everything that the checker approves, and the decision if there is one.
+pub(super) struct RequestView<'a> {
+    pub(super) id: &'a str,
+    pub(super) title: &'static str,
+    pub(super) user_id: &'a str,
+    pub(super) person: &'a str,
+    /// Absent if the user is yet to be created.
+    user_url: Option<String>,
+    /// The value that would be replaced. It is known only while the request is open.
+    pub(super) old: String,
+    pub(super) new: String,
+    pub(super) maker: &'a str,
+    pub(super) created: String,
+    pub(super) state: Tag,
+    /// Why the reader cannot approve another administrator's open request.
+    pub(super) obstacle: Option<&'static str>,
+    batch_size: u32,
+    /// The rest of what the checker approves, and the decision if there is one.
     facts: Vec<(&'static str, String)>,
 }
 
 impl<'a> RequestView<'a> {
-    fn new(v: &Visit, t: &ConsoleTexts, request: &'a ChangeRequest) -> Self {
-        let (title, mut facts) = describe(v, t, request);
+    pub(super) fn new(v: &Visit, t: &ConsoleTexts, request: &'a ChangeRequest) -> Self {
+        let act = request.act.as_ref().and_then(|act| act.act.as_ref());
+        let (subject, nobody) = (request.subject.as_ref(), Account::default());
+        let (title, old, new) = describe(v, t, act, subject.unwrap_or(&nobody));
+        let is_open = request.state() == ChangeRequestState::Open;
+        let mut facts = Vec::new();
         facts.push((t.reason, request.reason.clone()));
         match request.change_reason() {
             ChangeReason::LostOrCompromised => facts.push((t.why, t.why_lost.to_owned())),
@@ -66,6 +79,19 @@ impl<'a> RequestView<'a> {
             id: format::last_segment(&request.name),
             title,
             user_id: format::last_segment(&request.account),
+            person: match act {
+                Some(Act::Create(new)) => &new.title,
+                _ => subject.map_or("", |account| &account.title),
+            },
+            user_url: subject.map(|account| user_url(&account.user_id)),
+            old: if is_open {
+                old
+            } else {
+                format::NONE.to_owned()
+            },
+            new,
+            obstacle: obstacle(t, request),
+            batch_size: request.batch_size,
             maker: format::actor(&request.maker),
             created: v.time(request.create_time),
             state: match request.state() {
@@ -82,32 +108,54 @@ impl<'a> RequestView<'a> {
     }
 }
 
-/// Returns the change's title and its arguments.
+/// Returns the change's title, and its old and new value.
 fn describe(
     v: &Visit,
     t: &ConsoleTexts,
-    request: &ChangeRequest,
-) -> (&'static str, Vec<(&'static str, String)>) {
-    let method = |number: i32| {
+    act: Option<&Act>,
+    account: &Account,
+) -> (&'static str, String, String) {
+    let method = |number: i32, state: &str| {
         let method = Method::try_from(number).unwrap_or_default();
         let name = format::method(v.common(), method, Channel::Unspecified);
-        vec![(t.method, name.to_owned())]
+        format!("{name}: {state}")
     };
-    match request.act.as_ref().and_then(|act| act.act.as_ref()) {
-        Some(Act::Create(new)) => (
-            t.create,
-            vec![(t.name, new.title.clone()), (t.email, new.email.clone())],
+    let or_none = |text: &str| if text.is_empty() { t.none } else { text }.to_owned();
+    let texts = |title, old: &str, new: &str| (title, old.to_owned(), new.to_owned());
+    let status = Tag::status(t, account.status()).text;
+    let channel = format::method(v.common(), Method::Unspecified, account.channel());
+    match act {
+        Some(Act::Create(new)) => (t.create, t.none.to_owned(), or_none(&new.email)),
+        Some(Act::Resume(_)) => texts(t.resume, status, t.active),
+        Some(Act::Unlock(it)) => (t.unlock, method(*it, t.has_failures), method(*it, t.active)),
+        Some(Act::SetEmail(email)) => (t.set_email, or_none(&account.email), email.clone()),
+        Some(Act::RegisterCard(card)) => {
+            let old = if account.has_card {
+                t.registered
+            } else {
+                t.none
+            };
+            texts(t.register_card, old, &card.number)
+        }
+        Some(Act::ResetPassword(_)) => texts(t.reset_password, t.in_use, t.user_sets_new),
+        Some(Act::ResetChannel(_)) => texts(t.reset_channel, channel, t.user_sets_new),
+        Some(Act::ResetBoth(_)) => texts(t.reset_both, channel, t.user_sets_new),
+        Some(Act::Delete(_)) => texts(t.delete, status, t.deleted),
+        Some(Act::AllowMethod(it)) => (
+            t.allow_method,
+            method(*it, t.switched_off),
+            method(*it, t.active),
         ),
-        Some(Act::Resume(_)) => (t.resume, Vec::new()),
-        Some(Act::Unlock(number)) => (t.unlock, method(*number)),
-        Some(Act::SetEmail(email)) => (t.set_email, vec![(t.email, email.clone())]),
-        Some(Act::RegisterCard(card)) => (t.register_card, vec![(t.card, card.number.clone())]),
-        Some(Act::ResetPassword(_)) => (t.reset_password, Vec::new()),
-        Some(Act::ResetChannel(_)) => (t.reset_channel, Vec::new()),
-        Some(Act::ResetBoth(_)) => (t.reset_both, Vec::new()),
-        Some(Act::Delete(_)) => (t.delete, Vec::new()),
-        Some(Act::AllowMethod(number)) => (t.allow_method, method(*number)),
-        None => (t.request, Vec::new()),
+        None => texts(t.request, "", ""),
+    }
+}
+
+fn obstacle(t: &ConsoleTexts, request: &ChangeRequest) -> Option<&'static str> {
+    match request.approval_refusal.as_str() {
+        "" | "MAKER_IS_CHECKER" => None,
+        "MAKER_NOT_ACTIVE" => Some(t.obstacle_maker),
+        "EMAIL_JUST_CHANGED" => Some(t.obstacle_email),
+        _ => Some(t.obstacle_outdated),
     }
 }
 
@@ -121,6 +169,7 @@ pub(super) async fn list(v: Visit) -> Reply {
         parent: login.participant(),
         state: state.into(),
         page_token: v.query("page").to_owned(),
+        group_batches: true,
         ..Default::default()
     };
     let found = v.call_as(&login.token, request).await?;
@@ -157,10 +206,12 @@ pub(super) async fn decide(v: Visit, Path(id): Path<String>) -> Reply {
     if found.state() != ChangeRequestState::Open {
         return Err(Failure::Invalid(v.common().request_decided));
     }
+    let obstacle = obstacle(t, &found);
     let ChangeRequest { name, account, .. } = found;
     let url = format!("/dms/requests/{}", format::last_segment(&name));
     match v.field("decision") {
         "approve" => {
+            obstacle.map_or(Ok(()), |why| Err(Failure::Invalid(why)))?;
             let operation = Operation::Approve {
                 request: name,
                 account,

@@ -5,8 +5,10 @@ use axum::extract::Path;
 use proto::account::v1::{Account, AccountClass, AccountStatus, Method, MethodState, Reset};
 use proto::admin::v1::{AccountFilter, ListAccountTokensRequest, ListAccountsRequest};
 
-use super::accounts::{Tag, get_account, stage, user_url};
-use super::actions::ACTIONS;
+use super::accounts::{Tag, stage, user_url};
+use super::actions::{ACTIONS, Action};
+use super::offers::Offers;
+use super::requests::RequestView;
 use crate::i18n::ConsoleTexts;
 use crate::web::{Reply, Visit, Width, format};
 
@@ -48,6 +50,9 @@ impl<'a> UserRow<'a> {
 #[derive(Template)]
 #[template(path = "console/user.html")]
 struct UserPage<'a> {
+    /// Each with the URL segment and title of its remedy.
+    notes: Vec<(String, Option<(&'static str, &'static str)>)>,
+    pending: Vec<RequestView<'a>>,
     t: &'a ConsoleTexts,
     user: UserRow<'a>,
     facts: Vec<(&'a str, String)>,
@@ -119,7 +124,8 @@ pub(super) async fn list(v: Visit) -> Reply {
 
 pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
     let (login, t) = (v.login().await?, ConsoleTexts::get(v.language()));
-    let account = get_account(&v, &login, &id).await?;
+    let offers = Offers::read(&v, &login, &id).await?;
+    let account = &offers.account;
     let mut tokens = Vec::new();
     if account.status() != AccountStatus::Deleted {
         let name = account.name.clone();
@@ -140,15 +146,23 @@ pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
         ACTIONS
             .into_iter()
             .filter(|(_, action)| {
-                action.needs_approval() == with_approval && action.applies_to(&account)
+                let is_pointless = *action == Action::EndLogins && tokens.is_empty();
+                action.needs_approval() == with_approval && offers.has(*action) && !is_pointless
             })
             .map(|(segment, action)| (segment, action.texts(t).0))
             .collect()
     };
+    let notes = offers.notes(t).into_iter().map(|note| {
+        let remedy = ACTIONS.iter().find(|(_, it)| Some(*it) == note.remedy);
+        (note.text, remedy.map(|(url, it)| (*url, it.texts(t).0)))
+    });
+    let pending = offers.pending.iter();
     let page = UserPage {
         t,
-        user: UserRow::new(&v, t, &account),
-        facts: facts(&v, t, &account),
+        user: UserRow::new(&v, t, account),
+        facts: facts(&v, t, account),
+        notes: notes.collect(),
+        pending: pending.map(|it| RequestView::new(&v, t, it)).collect(),
         logins: logins.collect(),
         menus: [(t.at_once, menu(false)), (t.with_approval, menu(true))],
     };

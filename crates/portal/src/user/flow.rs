@@ -111,6 +111,7 @@ pub(super) struct PendingStepUp {
 pub(crate) enum Operation {
     ReplaceChannel,
     Approve { request: String, account: String },
+    ApproveBatch(crate::batch::Shown),
     IssueCode { account: String },
 }
 

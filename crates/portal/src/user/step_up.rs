@@ -1,12 +1,16 @@
 //! Proving the second factor again before a sensitive operation, and then running the operation.
 
 use askama::Template;
-use proto::admin::v1::{ApproveChangeRequestRequest, IssueActivationCodeRequest};
+use proto::admin::v1::{
+    ApproveChangeRequestRequest, ChangeRequestState, DecideChangeRequestsRequest,
+    IssueActivationCodeRequest,
+};
 use proto::auth::v1::verify_step_up_request::Factor;
 use proto::auth::v1::{BeginStepUpRequest, StepUpAct, VerifyStepUpRequest};
 
 use super::flow::{Flow, FlowStage, Operation, PendingStepUp, required_card_url};
-use crate::i18n::UserTexts;
+use crate::batch::Shown;
+use crate::i18n::{ConsoleTexts, UserTexts};
 use crate::web::{Failure, Login, Notice, Reply, Tone, Visit, Width, format};
 
 #[derive(Template)]
@@ -20,7 +24,12 @@ struct StepUpPage<'a> {
 
 /// Starts a step-up. `origin` is the page that shows the operation's result.
 pub(crate) async fn begin(v: &Visit, login: &Login, operation: Operation, origin: String) -> Reply {
+    let mut resources = Vec::new();
     let (act, resource) = match &operation {
+        Operation::ApproveBatch(shown) => {
+            resources = shown.names(v, login).await?;
+            (StepUpAct::ApproveChangeRequests, "")
+        }
         Operation::ReplaceChannel => (StepUpAct::ReplaceChannel, ""),
         Operation::Approve { request, .. } => (StepUpAct::ApproveChangeRequest, request.as_str()),
         Operation::IssueCode { account } => (StepUpAct::IssueActivationCode, account.as_str()),
@@ -28,6 +37,7 @@ pub(crate) async fn begin(v: &Visit, login: &Login, operation: Operation, origin
     let request = BeginStepUpRequest {
         act: act.into(),
         resource: resource.to_owned(),
+        resources,
         ..Default::default()
     };
     let begun = v.call_as(&login.token, request).await?;
@@ -49,6 +59,7 @@ pub(super) async fn show(v: &Visit, flow: &Flow, pending: &PendingStepUp) -> Rep
     let purpose = match &pending.operation {
         Operation::ReplaceChannel => t.step_up_channel.to_owned(),
         Operation::Approve { account, .. } => about(t.step_up_approve, account),
+        Operation::ApproveBatch(_) => ConsoleTexts::get(v.language()).step_up_batch.to_owned(),
         Operation::IssueCode { account } => about(t.step_up_issue, account),
     };
     if let Some(url) = &pending.card_url {
@@ -82,6 +93,7 @@ pub(super) async fn verify(
             return flow.advance(v, FlowStage::ChooseChannel { step_up_id });
         }
         Operation::Approve { request, .. } => approve(v, &login, request).await,
+        Operation::ApproveBatch(shown) => approve_batch(v, &login, shown).await,
         Operation::IssueCode { account } => issue_code(v, &login, account).await,
     };
     flow.finish(v);
@@ -103,13 +115,33 @@ async fn approve(v: &Visit, login: &Login, name: &str) -> Result<Notice, Failure
     ))
 }
 
+async fn approve_batch(v: &Visit, login: &Login, shown: &Shown) -> Result<Notice, Failure> {
+    let names = shown.names(v, login).await?;
+    let text = ConsoleTexts::get(v.language()).batch_approved;
+    let text = text.replace("COUNT", &names.len().to_string());
+    let request = DecideChangeRequestsRequest {
+        names,
+        state: ChangeRequestState::Approved.into(),
+        ..Default::default()
+    };
+    v.call_as(&login.token, request).await?;
+    Ok(Notice::new(Tone::Good, &text))
+}
+
 async fn issue_code(v: &Visit, login: &Login, account: &str) -> Result<Notice, Failure> {
     let request = IssueActivationCodeRequest {
         name: account.to_owned(),
         ..Default::default()
     };
+    let issued = v.call_as(&login.token, request).await?;
+    let expires = ConsoleTexts::get(v.language()).code_expires;
+    let text = format!(
+        "{} {}",
+        UserTexts::get(v.language()).code_issued,
+        expires.replace("TIME", &v.time(issued.expire_time))
+    );
     Ok(Notice {
-        secret: v.call_as(&login.token, request).await?.second_half,
-        ..Notice::new(Tone::Good, UserTexts::get(v.language()).code_issued)
+        secret: issued.second_half,
+        ..Notice::new(Tone::Good, &text)
     })
 }

@@ -77,6 +77,8 @@ pub(super) struct Section {
     pub(super) url: &'static str,
     pub(super) label: &'static str,
     pub(super) current: bool,
+    /// The number of items that wait for the reader.
+    pub(super) waiting: u32,
 }
 
 /// A whole HTML page. Render it with [`askama::Template::render`].

@@ -2,10 +2,9 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use askama::Template;
-use axum::body::{Body, to_bytes};
+use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, RETRY_AFTER};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
@@ -21,9 +20,6 @@ use super::site::Site;
 use super::visit::Visit;
 use crate::i18n::CommonTexts;
 use crate::keys::fingerprint;
-
-const FORM_BYTES_MAX: usize = 16 * 1024;
-const FORM_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The address at the other end of the connection, as a request extension.
 #[derive(Debug, Clone, Copy)]
@@ -47,8 +43,7 @@ pub(crate) async fn handle_page(
     next: Next,
 ) -> Response {
     let (mut parts, body) = request.into_parts();
-    let body = tokio::time::timeout(FORM_TIMEOUT, to_bytes(body, FORM_BYTES_MAX)).await;
-    let body = body.ok().and_then(Result::ok);
+    let body = super::upload::read_form(&parts, body).await;
     let is_form = !parts.method.is_safe();
     let form = body.clone().filter(|_| is_form).unwrap_or_default();
     let info = site.config.cluster.cached_info().await;

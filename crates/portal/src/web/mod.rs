@@ -13,6 +13,7 @@ mod layout;
 mod middleware;
 mod session;
 mod site;
+mod upload;
 mod visit;
 
 pub use assets::Assets;
@@ -23,4 +24,5 @@ pub use middleware::secure_headers;
 pub(crate) use middleware::{PeerAddress, handle_page};
 pub(crate) use session::{Area, Login, LoginCookie};
 pub(crate) use site::Site;
+pub(crate) use upload::{UPLOAD_PATH, uploaded_file};
 pub use visit::Visit;

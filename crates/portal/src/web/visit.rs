@@ -235,11 +235,26 @@ impl Visit {
                 form_token: self.form_token(),
             });
             if self.is_dms() {
-                layout.sections = console_sections(texts, &context.page);
+                let waiting = self.approvable_requests(cookie).await;
+                layout.sections = console_sections(texts, &context.page, waiting);
             }
         }
         context.jar.remove(FLASH_COOKIE);
         layout.render()
+    }
+
+    /// The number of requests that this administrator could approve. A page can do without it.
+    async fn approvable_requests(&self, cookie: &LoginCookie) -> u32 {
+        let firm = cookie.account.split('/').nth(1).unwrap_or_default();
+        let request = proto::admin::v1::ListChangeRequestsRequest {
+            parent: format!("participants/{firm}"),
+            count_only: true,
+            // A node of an earlier release returns a page instead of the number.
+            page_size: 1,
+            ..Default::default()
+        };
+        let found = self.call_as(&cookie.token, request).await;
+        found.map_or(0, |found| found.approvable_count)
     }
 
     /// The page's URL without `lang`, which would override a later choice.
@@ -451,7 +466,7 @@ fn select_language(request: &Parts, query: &Fields, jar: &CookieJar) -> Language
     })
 }
 
-fn console_sections(texts: &CommonTexts, page: &str) -> Vec<Section> {
+fn console_sections(texts: &CommonTexts, page: &str, requests: u32) -> Vec<Section> {
     let sections = [
         ("/dms/users", texts.nav_users),
         ("/dms/requests", texts.nav_requests),
@@ -464,6 +479,7 @@ fn console_sections(texts: &CommonTexts, page: &str) -> Vec<Section> {
         url,
         label,
         current: page.starts_with(url),
+        waiting: if url == "/dms/requests" { requests } else { 0 },
     };
     sections.map(section).into()
 }

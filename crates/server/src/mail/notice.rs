@@ -49,6 +49,7 @@ impl Notice {
                 ("A change was not carried forward", "變更不獲保留通知")
             }
             Kind::Reminder => ("Set up two-factor authentication", "請設定雙重認證"),
+            Kind::RequestsWaiting => ("Requests are waiting for you", "有申請待你審批"),
             Kind::Initiated
             | Kind::PasswordChanged(_)
             | Kind::ChannelReplaced
@@ -70,7 +71,7 @@ impl Notice {
         let (english, chinese) = describe(&self.notice.kind, zone);
         let needs_no_warning = matches!(
             self.notice.kind,
-            Kind::NotCarriedForward { .. } | Kind::Reminder
+            Kind::NotCarriedForward { .. } | Kind::Reminder | Kind::RequestsWaiting
         );
         let (contact, contact_chinese) = (&support.english, &support.chinese);
         let (warning, warning_chinese) = match needs_no_warning {
@@ -178,6 +179,11 @@ fn describe(kind: &Kind, zone: &Zone) -> Bilingual {
         Kind::MethodsChanged => (
             "A login method was enabled or disabled for your account.",
             "你的帳戶登入方式已啟用或停用。",
+        ),
+        Kind::RequestsWaiting => (
+            "Another administrator of your firm has made requests that need your approval. Log in \
+             as an administrator, and open \"Requests\".",
+            "貴公司另一位管理員提交了須由你審批的申請。請以管理員身份登入，然後開啟「申請」。",
         ),
         Kind::SuspiciousAttempts => (
             "There were several failed attempts to log in to your account.",

@@ -209,6 +209,7 @@ fn kinds() -> Vec<Kind> {
             restriction: None,
         },
         Kind::Reminder,
+        Kind::RequestsWaiting,
     ]
 }
 

@@ -4,6 +4,7 @@ mod browser;
 mod console;
 mod drills;
 mod forward_auth;
+mod requests;
 mod robustness;
 mod users;
 

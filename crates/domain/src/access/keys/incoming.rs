@@ -50,7 +50,9 @@ pub(crate) fn encrypted_values_in(command: &Command) -> Vec<&Sealed> {
         Command::ChangeRequest(
             change_request::Command::Approve { .. }
             | change_request::Command::Reject { .. }
-            | change_request::Command::Withdraw { .. },
+            | change_request::Command::Withdraw { .. }
+            | change_request::Command::MakeAddresses { .. }
+            | change_request::Command::DecideMany { .. },
         )
         | Command::Protection(protection::Command::Degrade | protection::Command::Recover)
         | Command::Centre(

@@ -87,7 +87,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
                 let rejection = Rejection::EmailJustChanged { until };
                 return Effect::rejected(rejection, person.event);
             }
-            if code.is_some() && !login::may_mail(state, &person.account.id, context.now) {
+            if code.is_some() && !login::may_mail_step_up(state, &person.account.id, context.now) {
                 return Effect::rejected(Rejection::TooMany, person.event);
             }
             open_procedure(state, &person, *procedure, kind, ends_at)
@@ -252,7 +252,7 @@ fn open_procedure(
         || match &kind {
             // An administrator who has not set up 2FA can step up with a card.
             Kind::StepUp {
-                act: Act::ApproveChange(_) | Act::IssueActivation(_),
+                act: Act::ApproveChange(_) | Act::ApproveChanges(_) | Act::IssueActivation(_),
                 ..
             } => person.account.card.is_some(),
             Kind::StepUp {

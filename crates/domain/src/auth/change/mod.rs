@@ -11,6 +11,7 @@ use crate::auth::card::CardRejection;
 use crate::auth::factor::{CardProof, CodeProof, NewChannel, Sealed, Verdict};
 use crate::auth::initiation::SetUpTarget;
 use crate::auth::token::TokenId;
+use crate::primitives::digest::Digest;
 use crate::primitives::id::{AccountId, ChangeRequestId, FrontEndId, ProcedureId};
 use crate::primitives::table::{Expires, Record};
 use crate::primitives::time::UnixMs;
@@ -48,6 +49,8 @@ pub enum Act {
     ApproveChange(ChangeRequestId),
     /// A delegated administrator issues an activation code for an account.
     IssueActivation(AccountId),
+    /// A delegated administrator approves the set of change requests that has this digest.
+    ApproveChanges(Digest),
 }
 
 /// An operation that one call has started and another must complete: a 2FA set-up, a step-up or a

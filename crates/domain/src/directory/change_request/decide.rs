@@ -2,18 +2,18 @@
 
 use super::{
     Act, ChangeRequest, Command, Decision, REASON_BYTES_MAX, REQUESTS_PER_PARTICIPANT_MAX, basis,
-    carry_out,
+    batch, carry_out,
 };
 use crate::access::approval;
 use crate::access::registration::CallerId;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::{Context, Effect};
+use crate::apply::{Context, Effect, rules};
 use crate::audit::Event;
 use crate::auth::change;
 use crate::auth::token::{self, TokenId};
 use crate::directory::account::{By, Class};
-use crate::directory::participant;
+use crate::directory::{notice, participant};
 use crate::primitives::digest::Digest;
 use crate::primitives::id::{AccountId, ChangeRequestId, ParticipantId};
 use crate::primitives::time::UnixMs;
@@ -21,10 +21,10 @@ use crate::state::State;
 use crate::topology::cluster;
 
 /// The delegated administrator or operator who sent the command.
-struct Person {
-    by: By,
+pub(super) struct Person {
+    pub(super) by: By,
     /// A delegated administrator's participant, or `None` for an operator.
-    firm: Option<ParticipantId>,
+    pub(super) firm: Option<ParticipantId>,
 }
 
 impl Person {
@@ -76,34 +76,55 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             make(state, context.now, &person, &new_request, event)
         }
         Command::Approve { id, token } => {
-            approve(state, context, &person, (id, token.as_ref()), event)
+            let confirm = |state: &mut State, request: &ChangeRequest| {
+                verify_proof(state, context, token.as_ref(), request)
+            };
+            approve(state, context.now, &person, id, event, confirm)
         }
         Command::Reject { id, reason, .. } => {
-            let decision = Decision::Rejected {
-                reason: reason.clone(),
-            };
-            let found = find_request(state, context.now, &person, id).and_then(|request| {
-                check_reason_length(reason)?;
-                may_check(state, &person, &request)?;
-                Ok(request)
-            });
-            decide(state, context.now, found, decision, &person, event)
+            reject(state, context.now, &person, (id, reason), event)
         }
-        Command::Withdraw { id, .. } => {
-            let found = find_request(state, context.now, &person, id).and_then(|request| {
-                let own = request.maker == person.by;
-                own.then_some(request).ok_or(Rejection::NotAllowed)
-            });
-            decide(
-                state,
-                context.now,
-                found,
-                Decision::Withdrawn,
-                &person,
-                event,
-            )
-        }
+        Command::Withdraw { id, .. } => withdraw(state, context.now, &person, id, event),
+        Command::MakeAddresses {
+            addresses, reason, ..
+        } => batch::make(state, context.now, &person, (addresses, reason), event),
+        Command::DecideMany {
+            ids,
+            decision,
+            token,
+        } => batch::decide(state, context, (&person, token), (ids, decision), event),
     }
+}
+
+pub(super) fn reject(
+    state: &mut State,
+    now: UnixMs,
+    person: &Person,
+    (id, reason): (&ChangeRequestId, &str),
+    event: Event,
+) -> Effect {
+    let found = find_request(state, now, person, id).and_then(|request| {
+        check_reason_length(reason)?;
+        may_check(state, person, &request)?;
+        Ok(request)
+    });
+    let reason = reason.to_owned();
+    let decision = Decision::Rejected { reason };
+    decide(state, now, found, decision, person, event)
+}
+
+pub(super) fn withdraw(
+    state: &mut State,
+    now: UnixMs,
+    person: &Person,
+    id: &ChangeRequestId,
+    event: Event,
+) -> Effect {
+    let found = find_request(state, now, person, id).and_then(|request| {
+        let own = request.maker == person.by;
+        own.then_some(request).ok_or(Rejection::NotAllowed)
+    });
+    decide(state, now, found, Decision::Withdrawn, person, event)
 }
 
 /// Authenticates the sender. Operators work on the main line only, and delegated administrators on
@@ -144,37 +165,33 @@ fn person(
 }
 
 /// The arguments of `Command::Make`.
-struct NewRequest<'a> {
-    id: ChangeRequestId,
-    account: &'a AccountId,
-    act: &'a Act,
-    verifier: Option<Digest>,
-    reason: &'a str,
-    change_reason: change::Reason,
-    seen: Option<Digest>,
+pub(super) struct NewRequest<'a> {
+    pub(super) id: ChangeRequestId,
+    pub(super) account: &'a AccountId,
+    pub(super) act: &'a Act,
+    pub(super) verifier: Option<Digest>,
+    pub(super) reason: &'a str,
+    pub(super) change_reason: change::Reason,
+    pub(super) seen: Option<Digest>,
 }
 
-fn make(
-    state: &mut State,
+/// Builds the request, if the person manages its account.
+pub(super) fn draft(
+    state: &State,
     now: UnixMs,
     person: &Person,
     new_request: &NewRequest<'_>,
-    event: Event,
-) -> Effect {
+) -> Result<ChangeRequest, Rejection> {
     let (participant, class) = match new_request.act.new_account() {
         Some(account) => (account.participant.clone(), account.class),
         None => match state.account(new_request.account) {
             Some(account) => (account.participant.clone(), account.class),
-            None if person.firm.is_some() => {
-                return Effect::rejected(Rejection::OtherParticipant, event);
-            }
-            None => return Effect::rejected(Rejection::NoSuchAccount, event),
+            None if person.firm.is_some() => return Err(Rejection::OtherParticipant),
+            None => return Err(Rejection::NoSuchAccount),
         },
     };
-    if let Err(rejection) = person.check_manages(&participant, class, new_request.act) {
-        return Effect::rejected(rejection, event);
-    }
-    let request = ChangeRequest {
+    person.check_manages(&participant, class, new_request.act)?;
+    Ok(ChangeRequest {
         id: new_request.id,
         account: new_request.account.clone(),
         participant,
@@ -188,15 +205,30 @@ fn make(
         made_at: now,
         expires_at: now.plus(state.policy.change_request_life_ms),
         decided: None,
+    })
+}
+
+fn make(
+    state: &mut State,
+    now: UnixMs,
+    person: &Person,
+    new_request: &NewRequest<'_>,
+    event: Event,
+) -> Effect {
+    let request = match draft(state, now, person, new_request) {
+        Ok(request) => request,
+        Err(rejection) => return Effect::rejected(rejection, event),
     };
     let event = describe_request(event, &request);
     let checked = check_reason_length(new_request.reason)
         .and_then(|()| check_verifier_digest(&request))
         .and_then(|()| check_preconditions(state, now, &request, new_request.seen))
-        .and_then(|()| carry_out::validate(state, now, &request, &person.by));
+        .and_then(|()| carry_out::validate(state, now, &request, &person.by))
+        .and_then(|()| check_not_duplicate(state, now, &request));
     match checked {
         Ok(()) => {
             state.change_requests.set(request);
+            notify_checkers(state, person);
             let carry = state.header.line.carry();
             Effect::done(Answer::Changed { carry }, event)
         }
@@ -204,7 +236,35 @@ fn make(
     }
 }
 
-fn check_reason_length(reason: &str) -> Result<(), Rejection> {
+/// Whether the request is open and has not been overtaken, so that a checker could approve it.
+pub(super) fn is_waiting(state: &State, now: UnixMs, request: &ChangeRequest) -> bool {
+    request.open(now) && maker_still_authorised(state, request) && !basis::outdated(state, request)
+}
+
+fn check_not_duplicate(state: &State, now: UnixMs, new: &ChangeRequest) -> Result<(), Rejection> {
+    let mut of_firm = state.change_requests.of_participant(&new.participant, now);
+    let is_same = |other: &ChangeRequest| {
+        other.account == new.account && other.act == new.act && is_waiting(state, now, other)
+    };
+    match state.has_rules(rules::V5) && of_firm.any(is_same) {
+        true => Err(Rejection::DuplicateRequest),
+        false => Ok(()),
+    }
+}
+
+/// Mails the maker's fellow administrators that requests are waiting.
+pub(super) fn notify_checkers(state: &mut State, maker: &Person) {
+    let Some(firm) = maker.firm.as_ref().filter(|_| state.has_rules(rules::V5)) else {
+        return;
+    };
+    let excluded = std::slice::from_ref(&maker.by);
+    let checkers: Vec<_> = state.active_admins(firm, excluded).cloned().collect();
+    for checker in checkers {
+        state.outbox.note(&checker, notice::Kind::RequestsWaiting);
+    }
+}
+
+pub(super) fn check_reason_length(reason: &str) -> Result<(), Rejection> {
     if (1..=REASON_BYTES_MAX).contains(&reason.len()) {
         return Ok(());
     }
@@ -231,10 +291,9 @@ fn check_preconditions(
     request: &ChangeRequest,
     seen: Option<Digest>,
 ) -> Result<(), Rejection> {
-    let first = ChangeRequestId([0; 16]);
     let of_firm = state
         .change_requests
-        .by_participant_from(&request.participant, first, now);
+        .of_participant(&request.participant, now);
     if of_firm.count() >= REQUESTS_PER_PARTICIPANT_MAX {
         return Err(Rejection::TooMany);
     }
@@ -301,14 +360,50 @@ fn maker_still_authorised(state: &State, request: &ChangeRequest) -> bool {
     }
 }
 
-fn approve(
-    state: &mut State,
-    context: &Context<'_>,
+/// Checks everything that an approval needs, except the checker's step-up or signature.
+fn may_approve(
+    state: &State,
+    now: UnixMs,
     person: &Person,
-    (id, token): (&ChangeRequestId, Option<&TokenId>),
+    request: &ChangeRequest,
+) -> Result<(), Rejection> {
+    still_open(request, now)?;
+    may_check(state, person, request)?;
+    if !maker_still_authorised(state, request) {
+        return Err(Rejection::MakerNotActive);
+    }
+    carry_out::validate(state, now, request, &request.maker)?;
+    carry_out::validate(state, now, request, &person.by)?;
+    match basis::outdated(state, request) {
+        true => Err(Rejection::ChangeRequestOutdated),
+        false => Ok(()),
+    }
+}
+
+/// Why `checker`, who may see the request, could not approve it now.
+#[must_use]
+pub fn approval_refusal(
+    state: &State,
+    now: UnixMs,
+    request: &ChangeRequest,
+    checker: &By,
+) -> Option<Rejection> {
+    let person = Person {
+        by: checker.clone(),
+        firm: matches!(checker, By::Account(_)).then(|| request.participant.clone()),
+    };
+    may_approve(state, now, &person, request).err()
+}
+
+/// Approves the request if `confirm` accepts the checker's proof.
+pub(super) fn approve(
+    state: &mut State,
+    now: UnixMs,
+    person: &Person,
+    id: &ChangeRequestId,
     event: Event,
+    confirm: impl FnOnce(&mut State, &ChangeRequest) -> Result<(), Rejection>,
 ) -> Effect {
-    let now = context.now;
     let request = match find_request(state, now, person, id) {
         Ok(request) => request,
         Err(rejection) => return Effect::rejected(rejection, event),
@@ -320,20 +415,8 @@ fn approve(
         let carry = state.header.line.carry();
         return Effect::done(Answer::Changed { carry }, event);
     }
-    let checked = still_open(&request, now)
-        .and_then(|()| may_check(state, person, &request))
-        .and_then(|()| match maker_still_authorised(state, &request) {
-            true => Ok(()),
-            false => Err(Rejection::MakerNotActive),
-        })
-        .and_then(|()| carry_out::validate(state, now, &request, &request.maker))
-        .and_then(|()| carry_out::validate(state, now, &request, &person.by))
-        .and_then(|()| match basis::outdated(state, &request) {
-            true => Err(Rejection::ChangeRequestOutdated),
-            false => Ok(()),
-        })
-        // This check comes last: it uses up the checker's step-up, which a rejection would waste.
-        .and_then(|()| verify_proof(state, context, token, &request));
+    // The proof comes last: it uses up the checker's step-up, which a rejection would waste.
+    let checked = may_approve(state, now, person, &request).and_then(|()| confirm(state, &request));
     if let Err(rejection) = checked {
         return Effect::rejected(rejection, event);
     }
@@ -398,7 +481,7 @@ fn decide(
     Effect::done(Answer::Changed { carry }, event)
 }
 
-fn describe_request(mut event: Event, request: &ChangeRequest) -> Event {
+pub(super) fn describe_request(mut event: Event, request: &ChangeRequest) -> Event {
     event.account = Some(request.account.clone());
     event.participant = Some(request.participant.clone());
     event.class = Some(request.class);

@@ -6,13 +6,18 @@
 //! handle all smartcard registrations, because whoever supplies a card's password hash could choose
 //! the password (S25). The `account` module handles the removal of access.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 mod basis;
+mod batch;
 mod carry_out;
 mod decide;
 
+pub use batch::{BATCH_MAX, NewAddress, address_refusals, batch_step_up};
 pub(crate) use decide::apply;
+pub use decide::approval_refusal;
 
 use imbl::OrdSet;
 
@@ -214,6 +219,12 @@ impl ChangeRequest {
 }
 
 impl ChangeRequest {
+    /// Identifies the requests that one person made together.
+    #[must_use]
+    pub fn batch(&self) -> (UnixMs, &By) {
+        (self.made_at, &self.maker)
+    }
+
     /// Returns the operation that an operator signs to approve this request.
     #[must_use]
     pub fn approved_as(&self) -> approval::Act {
@@ -293,16 +304,16 @@ impl ChangeRequests {
         self.all.iter()
     }
 
-    /// Returns a participant's requests in id order, starting at `from`.
-    pub fn by_participant_from<'a>(
+    /// Returns a participant's requests in id order.
+    pub fn of_participant<'a>(
         &'a self,
-        participant: &'a ParticipantId,
-        from: ChangeRequestId,
+        participant: &ParticipantId,
         now: UnixMs,
-    ) -> impl Iterator<Item = &'a ChangeRequest> + 'a {
+    ) -> impl Iterator<Item = &'a ChangeRequest> + use<'a> {
+        let participant = participant.clone();
         self.by_participant
-            .range((participant.clone(), from)..)
-            .take_while(move |(owner, _)| owner == participant)
+            .range((participant.clone(), ChangeRequestId([0; 16]))..)
+            .take_while(move |(owner, _)| *owner == participant)
             .filter_map(move |(_, id)| self.all.get(id, now))
     }
 
@@ -381,6 +392,24 @@ pub enum Command {
         /// The administrator's token, or `None` for an operator.
         token: Option<TokenId>,
     },
+    /// Creates a request to set each e-mail address, or none if one is refused.
+    MakeAddresses {
+        /// The users and their new addresses.
+        addresses: Vec<NewAddress>,
+        /// The maker's reason.
+        reason: String,
+        /// The administrator's token.
+        token: TokenId,
+    },
+    /// Decides all of the requests alike, or none if one is refused.
+    DecideMany {
+        /// The requests' ids.
+        ids: BTreeSet<ChangeRequestId>,
+        /// The decision.
+        decision: Decision,
+        /// The administrator's token.
+        token: TokenId,
+    },
 }
 
 impl Command {
@@ -392,12 +421,19 @@ impl Command {
             Self::Approve { .. } => "ApproveChangeRequest",
             Self::Reject { .. } => "RejectChangeRequest",
             Self::Withdraw { .. } => "WithdrawChangeRequest",
+            Self::MakeAddresses { .. } => "CreateEmailRequests",
+            Self::DecideMany { .. } => "DecideChangeRequests",
         }
     }
 
     pub(crate) fn kind(&self) -> audit::Kind {
         match self {
-            Self::Make { .. } => audit::Kind::ChangeRequested,
+            Self::Make { .. } | Self::MakeAddresses { .. } => audit::Kind::ChangeRequested,
+            Self::DecideMany { decision, .. } => match decision {
+                Decision::Approved => audit::Kind::ChangeApproved,
+                Decision::Rejected { .. } => audit::Kind::ChangeRejected,
+                Decision::Withdrawn => audit::Kind::ChangeWithdrawn,
+            },
             Self::Approve { .. } => audit::Kind::ChangeApproved,
             Self::Reject { .. } => audit::Kind::ChangeRejected,
             Self::Withdraw { .. } => audit::Kind::ChangeWithdrawn,
@@ -410,6 +446,7 @@ impl Command {
             | Self::Approve { token, .. }
             | Self::Reject { token, .. }
             | Self::Withdraw { token, .. } => token.as_ref(),
+            Self::MakeAddresses { token, .. } | Self::DecideMany { token, .. } => Some(token),
         }
     }
 }

@@ -85,6 +85,8 @@ pub enum Kind {
     Unlocked(Method),
     /// A login method of the account was switched on or off.
     MethodsChanged,
+    /// Another administrator of the firm has made change requests that need a checker.
+    RequestsWaiting,
     /// Logins failed repeatedly.
     SuspiciousAttempts,
     /// Repeated failures locked a password or a channel.
@@ -125,6 +127,7 @@ impl Kind {
             Self::Unlocked(Method::Otp) => "unlocked",
             Self::Unlocked(Method::Smartcard) => "card-unlocked",
             Self::MethodsChanged => "methods-changed",
+            Self::RequestsWaiting => "requests-waiting",
             Self::SuspiciousAttempts => "suspicious-attempts",
             Self::Locked => "locked",
             Self::NotCarriedForward { .. } => "not-carried-forward",
@@ -152,6 +155,7 @@ impl Kind {
             | Self::CardRevoked
             | Self::Unlocked(_)
             | Self::MethodsChanged
+            | Self::RequestsWaiting
             | Self::NotCarriedForward { .. } => PER_HOUR_MAX,
         }
     }
@@ -174,6 +178,7 @@ impl Kind {
             | Self::CardRevoked
             | Self::Unlocked(_)
             | Self::MethodsChanged
+            | Self::RequestsWaiting
             | Self::SuspiciousAttempts
             | Self::Locked
             | Self::NotCarriedForward { .. } => at.plus(HOUR_MS),

@@ -61,6 +61,7 @@ impl People<'_> {
             act: act.into(),
             client_address: ADDRESS.to_owned(),
             resource,
+            ..BeginStepUpRequest::default()
         };
         let begun = front
             .send(message, rpc!(AuthServiceClient::begin_step_up))

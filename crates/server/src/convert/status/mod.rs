@@ -258,6 +258,11 @@ impl Refusal {
         }
     }
 
+    /// The stable reason that the caller would get in the status.
+    pub(crate) fn reason(self) -> String {
+        spec::from_refusal(self).reason
+    }
+
     /// Builds an internal error from its cause.
     pub(crate) fn internal(cause: impl ToString) -> Self {
         Self::Internal(cause.to_string())

@@ -245,6 +245,11 @@ pub(super) fn from_rejection(rejection: Rejection, clock: UnixMs) -> ErrorSpec {
              request if the change is still needed",
         )
         .about("change_request"),
+        R::DuplicateRequest => ErrorSpec::new(
+            Code::AlreadyExists,
+            "DUPLICATE_REQUEST",
+            "a request for this change is already waiting; have it approved, or withdraw it first",
+        ),
         R::AccountExists => ErrorSpec::new(
             Code::AlreadyExists,
             "ACCOUNT_EXISTS",

@@ -81,6 +81,10 @@ fn read_act(body: &auth::BeginStepUpRequest) -> Result<Act, Refusal> {
         auth::StepUpAct::ApproveChangeRequest => {
             change_request::read_name(resource).map(Act::ApproveChange)
         }
+        auth::StepUpAct::ApproveChangeRequests => {
+            let ids = change_request::read_names(&body.resources, "resources")?;
+            Ok(domain::directory::change_request::batch_step_up(&ids))
+        }
         auth::StepUpAct::IssueActivationCode => {
             convert::read_account_name(resource).map(|name| Act::IssueActivation(name.id))
         }
@@ -101,6 +105,7 @@ fn challenge(
     let act = match act {
         Act::ReplaceChannel => "step-up:replace-channel".to_owned(),
         Act::ApproveChange(request) => format!("step-up:approve-change-request:{request}"),
+        Act::ApproveChanges(digest) => format!("step-up:approve-change-requests:{digest}"),
         Act::IssueActivation(account) => format!("step-up:issue-activation-code:{account}"),
     };
     Challenge {

@@ -184,6 +184,14 @@ impl People {
             change_request::Command::Approve { id, .. }
             | change_request::Command::Reject { id, .. }
             | change_request::Command::Withdraw { id, .. } => self.requests.get(id).cloned(),
+            change_request::Command::MakeAddresses { addresses, .. } => {
+                let made = addresses.iter().map(|it| (it.id, it.account.to_string()));
+                self.requests.extend(made);
+                Some(format!("{} requests", addresses.len()))
+            }
+            change_request::Command::DecideMany { ids, .. } => {
+                Some(format!("{} requests", ids.len()))
+            }
         }
     }
 }

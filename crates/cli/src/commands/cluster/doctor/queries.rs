@@ -186,6 +186,7 @@ async fn requests(connection: &Connection, now: UnixMs) -> Result<Vec<Check>, Fa
         state: ChangeRequestState::Open.into(),
         page_size: REQUESTS_MAX,
         page_token: String::new(),
+        ..ListChangeRequestsRequest::default()
     };
     let request = node.request(message, None);
     let answer = read_response(node.change_request().list_change_requests(request).await)?;

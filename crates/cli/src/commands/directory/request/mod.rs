@@ -180,6 +180,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
             state: wanted.into(),
             page_size: 500,
             page_token,
+            ..ListChangeRequestsRequest::default()
         };
         let request = node.request(message, None);
         let answer = read_response(node.change_request().list_change_requests(request).await)?;

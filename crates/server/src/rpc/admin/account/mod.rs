@@ -2,6 +2,7 @@
 
 use credential::keys::associated::{ActivationHalf, AssociatedData};
 use credential::otp::code::Half;
+use domain::auth::factor::Method;
 use domain::directory::account::{Account, Command};
 use domain::primitives::id::{AccountId, ParticipantId};
 use domain::{Answer, State, UnixMs};
@@ -76,8 +77,19 @@ async fn get(
         .ok_or_else(|| scope.not_found(now))?;
     edge.reads()
         .record_for_account(&call, &state, &call.body.name, 1, Some(name.id))?;
+    let methods = |selects: &dyn Fn(Method) -> bool| {
+        let all = [Method::Otp, Method::Smartcard].into_iter();
+        let selected = all.filter(|method| selects(*method));
+        selected.map(|it| convert::method(it).into()).collect()
+    };
+    let has_failures = |method| (account.attempts.get(&method)).is_some_and(|it| !it.is_clear());
+    let chosen_by = (account.email.iter()).flat_map(|email| email.restricted_people(now));
     Ok(admin::GetAccountResponse {
         account: Some(convert::account(&state, account)),
+        unlockable_methods: methods(&has_failures),
+        locked_methods: methods(&|method| account.locked(method)),
+        channel_locked: account.otp.as_ref().is_some_and(|otp| otp.locked()),
+        email_chosen_by: chosen_by.map(super::change_request::actor_name).collect(),
     })
 }
 
@@ -290,13 +302,14 @@ async fn issue_activation(
     let applied = edge
         .propose_or_validate(&call, &line, request, domain::Command::Account(command))
         .await?;
-    let Answer::HalfIssued { carry, .. } = applied.answer else {
+    let Answer::HalfIssued { carry, ends_at } = applied.answer else {
         return Err(edge::unexpected(&applied.answer));
     };
     // A dry run stores no code, so it returns none.
     let second_half = (!body.validate_only).then(|| factor::plain(&half.text()));
     Ok(admin::IssueActivationCodeResponse {
         second_half: second_half.unwrap_or_default(),
+        expire_time: Some(convert::time(ends_at)),
         carry_forward: convert::carry(carry).into(),
         notice: edge.notice_text(carry),
     })

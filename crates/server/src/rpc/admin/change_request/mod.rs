@@ -8,7 +8,7 @@ use domain::auth::change::Reason;
 use domain::auth::factor::{Method, Sealed};
 use domain::directory::account::{By, Imported};
 use domain::directory::change_request::{Act, ChangeRequest, Command, Decision, verifier_digest};
-use domain::primitives::id::{CardNumber, ChangeRequestId, ParticipantId};
+use domain::primitives::id::{CardNumber, ChangeRequestId};
 use domain::{Carry, Rejection, UnixMs};
 use prost_types::Timestamp;
 use proto::account::v1::ChangeReason;
@@ -25,11 +25,14 @@ use crate::edge::request::RpcCall;
 use crate::identity::Caller;
 use crate::rpc::carry_forward;
 use crate::rpc::fields::read_title;
-use crate::rpc::paging;
 use crate::rpc::scope::AdminScope;
 use crate::rpc::service;
 
+mod batch;
+mod list;
 mod review;
+
+pub(crate) use batch::read_names;
 
 const NAME: &str = "changeRequests/";
 
@@ -37,15 +40,19 @@ service! {
     impl ChangeRequestService;
     fn create_change_request(admin::CreateChangeRequestRequest)
         -> admin::CreateChangeRequestResponse = create;
-    fn get_change_request(admin::GetChangeRequestRequest) -> admin::GetChangeRequestResponse = get;
+    fn get_change_request(admin::GetChangeRequestRequest) -> admin::GetChangeRequestResponse = list::get;
     fn list_change_requests(admin::ListChangeRequestsRequest)
-        -> admin::ListChangeRequestsResponse = list;
+        -> admin::ListChangeRequestsResponse = list::list;
     fn approve_change_request(admin::ApproveChangeRequestRequest)
         -> admin::ApproveChangeRequestResponse = approve;
     fn reject_change_request(admin::RejectChangeRequestRequest)
         -> admin::RejectChangeRequestResponse = reject;
     fn withdraw_change_request(admin::WithdrawChangeRequestRequest)
         -> admin::WithdrawChangeRequestResponse = withdraw;
+    fn create_email_requests(admin::CreateEmailRequestsRequest)
+        -> admin::CreateEmailRequestsResponse = batch::create;
+    fn decide_change_requests(admin::DecideChangeRequestsRequest)
+        -> admin::DecideChangeRequestsResponse = batch::decide;
     fn list_act_reviews(admin::ListActReviewsRequest)
         -> admin::ListActReviewsResponse = review::list;
     fn review_act(admin::ReviewActRequest) -> admin::ReviewActResponse = review::review;
@@ -215,97 +222,29 @@ fn read_card(
     ))
 }
 
-async fn get(
-    edge: &Edge,
-    call: RpcCall<admin::GetChangeRequestRequest>,
-) -> Result<admin::GetChangeRequestResponse, Refusal> {
-    let id = read_name(&call.body.name)?;
-    let (_, state) = edge.router().read_latest(&call).await?;
-    let now = edge.now(&state);
-    let scope = AdminScope::of_caller(&call, &state, now)?;
-    let found = state
-        .change_requests()
-        .get(&id, now)
-        .filter(|request| is_visible(&scope, request))
-        .ok_or(Refusal::rejected(Rejection::NoSuchChangeRequest, now))?;
-    let account = Some(found.account.clone());
-    edge.reads()
-        .record_for_account(&call, &state, &call.body.name, 1, account)?;
-    Ok(admin::GetChangeRequestResponse {
-        change_request: Some(to_message(found, now)),
-    })
-}
-
-/// Whether the caller may see the request. A delegated administrator sees only requests about the
-/// users of their own firm.
-fn is_visible(scope: &AdminScope, request: &ChangeRequest) -> bool {
-    scope.covers(&request.participant, request.class)
-}
-
-async fn list(
-    edge: &Edge,
-    call: RpcCall<admin::ListChangeRequestsRequest>,
-) -> Result<admin::ListChangeRequestsResponse, Refusal> {
-    let body = &call.body;
-    let size = paging::read_size(body.page_size)?;
-    let after: Option<ChangeRequestId> = paging::read_token(&body.page_token)?;
-    let wanted = admin::ChangeRequestState::try_from(body.state)
-        .map_err(|_| Refusal::malformed(Field::Other("state"), "a CHANGE_REQUEST_STATE"))?;
-    let (_, state) = edge.router().read_latest(&call).await?;
-    let now = edge.now(&state);
-    let scope = AdminScope::of_caller(&call, &state, now)?;
-    let participant = scope.participant(&body.parent, now)?;
-    let from = after.unwrap_or(ChangeRequestId([0; 16]));
-    let matching = requests(&state, participant.as_ref(), from, now)
-        .filter(|request| after != Some(request.id) && is_visible(&scope, request))
-        .map(|request| (request.id, to_message(request, now)))
-        .filter(|(_, message)| {
-            wanted == admin::ChangeRequestState::Unspecified || message.state() == wanted
-        });
-    let (page, next_page_token) = paging::take(matching, size, |(id, _)| id.to_string());
-    let about = format!("{} {}", body.parent, wanted.as_str_name());
-    edge.reads().record(&call, &state, &about, page.len())?;
-    Ok(admin::ListChangeRequestsResponse {
-        change_requests: page.into_iter().map(|(_, message)| message).collect(),
-        next_page_token,
-    })
-}
-
-fn requests<'a>(
-    state: &'a domain::State,
-    participant: Option<&'a ParticipantId>,
-    from: ChangeRequestId,
-    now: UnixMs,
-) -> Box<dyn Iterator<Item = &'a ChangeRequest> + Send + 'a> {
-    match participant {
-        Some(participant) => Box::new(state.change_requests().by_participant_from(
-            participant,
-            from,
-            now,
-        )),
-        None => {
-            let all = state.change_requests().iter();
-            Box::new(all.filter(move |request| request.id >= from))
-        }
-    }
-}
-
-fn actor_name(actor: &By) -> String {
+pub(super) fn actor_name(actor: &By) -> String {
     match actor {
         By::Account(id) => format!("account/{id}"),
         By::Operator(id) => format!("operator/{id}"),
     }
 }
 
+fn state_of(request: &ChangeRequest, now: UnixMs) -> admin::ChangeRequestState {
+    use admin::ChangeRequestState as State;
+    match &request.decided {
+        None if request.open(now) => State::Open,
+        None => State::Expired,
+        Some((Decision::Approved, ..)) => State::Approved,
+        Some((Decision::Withdrawn, ..)) => State::Withdrawn,
+        Some((Decision::Rejected { .. }, ..)) => State::Rejected,
+    }
+}
+
 /// Converts a change request to a message, without its secrets.
 fn to_message(request: &ChangeRequest, now: UnixMs) -> admin::ChangeRequest {
-    use admin::ChangeRequestState as State;
-    let (state, rejection_reason) = match &request.decided {
-        None if request.open(now) => (State::Open, ""),
-        None => (State::Expired, ""),
-        Some((Decision::Approved, ..)) => (State::Approved, ""),
-        Some((Decision::Withdrawn, ..)) => (State::Withdrawn, ""),
-        Some((Decision::Rejected { reason }, ..)) => (State::Rejected, reason.as_str()),
+    let rejection_reason = match &request.decided {
+        Some((Decision::Rejected { reason }, ..)) => reason.as_str(),
+        Some((Decision::Approved | Decision::Withdrawn, ..)) | None => "",
     };
     let decided = request.decided.as_ref();
     let decide_time: Option<Timestamp> = decided.map(|(_, _, at)| convert::time(*at));
@@ -320,7 +259,7 @@ fn to_message(request: &ChangeRequest, now: UnixMs) -> admin::ChangeRequest {
             act: Some(act_to_message(&request.act)),
         }),
         reason: request.reason.clone(),
-        state: state.into(),
+        state: state_of(request, now).into(),
         maker: actor_name(&request.maker),
         create_time: Some(convert::time(request.made_at)),
         expire_time: Some(convert::time(request.expires_at)),
@@ -332,6 +271,7 @@ fn to_message(request: &ChangeRequest, now: UnixMs) -> admin::ChangeRequest {
         content_digest: request.content().to_string(),
         change_reason: change_reason.into(),
         card_verifier_digest: convert::text_or_empty(request.verifier),
+        ..admin::ChangeRequest::default()
     }
 }
 

@@ -1,11 +1,10 @@
 //! Detects a text file's encoding and decodes it into lines, numbered as an editor numbers them.
 
-use std::fs::File;
 use std::io::{Chain, Cursor, Read as _};
 
 use encoding_rs::{BIG5, Decoder, DecoderResult, Encoding, GBK, UTF_8, UTF_16BE, UTF_16LE};
 
-use super::{FILE_BYTES_MAX, ROW_BYTES_MAX, ReadError, SAVE_AGAIN};
+use super::{FILE_BYTES_MAX, Input, ROW_BYTES_MAX, ReadError, SAVE_AGAIN};
 
 const CHUNK_BYTES: usize = 64 * 1024;
 /// No encoding takes more than three bytes of UTF-8 for one byte of its own.
@@ -42,7 +41,7 @@ enum InputState {
 
 /// The lines of a text file. LF, CRLF and a lone CR each end a line.
 pub(super) struct Lines {
-    input: Chain<Cursor<Vec<u8>>, File>,
+    input: Chain<Cursor<Vec<u8>>, Box<dyn Input>>,
     state: InputState,
     bytes_read: u64,
     decoder: Decoder,
@@ -58,7 +57,7 @@ impl Lines {
     /// `sample` is the start of the file and `rest` continues it.
     pub(super) fn new(
         sample: Vec<u8>,
-        rest: File,
+        rest: Box<dyn Input>,
         requested: Option<&'static Encoding>,
     ) -> Result<Self, ReadError> {
         if sample.starts_with(b"\xff\xfe\0\0") || sample.starts_with(b"\0\0\xfe\xff") {

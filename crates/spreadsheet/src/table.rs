@@ -20,6 +20,7 @@ pub struct Column {
     pub name: &'static str,
     /// Other accepted names, in lower case and without punctuation.
     pub aliases: &'static [&'static str],
+    /// Whether the header must have the column.
     pub required: bool,
     /// All the values that the column allows, if they are few. They identify a data row.
     pub keywords: &'static [&'static str],
@@ -31,6 +32,7 @@ pub struct Layout<const N: usize> {
     pub name: &'static str,
     /// The flag that selects its sheet.
     pub sheet_flag: &'static str,
+    /// The expected columns, in the order of a record's values.
     pub columns: [Column; N],
     /// Columns that together mark another kind of table, which has these columns too.
     pub excluded_by: &'static [Column],
@@ -38,6 +40,7 @@ pub struct Layout<const N: usize> {
 
 /// A data row.
 pub struct Record<const N: usize> {
+    /// The row's first line in an editor, or its number in a spreadsheet program.
     pub line: u32,
     /// The values in the layout's order; `None` where the file lacks the column.
     pub values: [Option<String>; N],

@@ -4,12 +4,10 @@
 //! pipe. The format is recognised by content, never by the file's name.
 
 use std::fs::File;
-use std::io::{self, Read as _};
+use std::io::{self, Cursor, Read, Seek};
 use std::path::Path;
 
 use encoding_rs::Encoding;
-
-use crate::exit::Failure;
 
 mod delimited;
 mod lines;
@@ -22,6 +20,9 @@ pub use table::{Column, Layout, Record};
 const MIB: u64 = 1024 * 1024;
 /// Largest file. A million accounts with password hashes take about 200 MiB, or 400 MiB in UTF-16.
 pub const FILE_BYTES_MAX: u64 = 512 * MIB;
+/// Largest size of a workbook's unpacked parts.
+const FILE_UNPACKED_BYTES_MAX: u64 = 1024 * MIB;
+const UPLOAD_UNPACKED_BYTES_MAX: u64 = 16 * MIB;
 /// Most text in one row, which includes the columns that are ignored.
 const ROW_BYTES_MAX: usize = 256 * 1024;
 /// The header must be among this many lines, or non-empty rows of a sheet.
@@ -35,84 +36,85 @@ const GZIP_MAGIC: &[u8] = b"\x1f\x8b";
 
 const SAVE_AGAIN: &str = "save it as CSV UTF-8, or as an .xlsx workbook without a password";
 
-/// A file and the user's choices for reading it.
-#[derive(Debug, Clone, Copy)]
-pub struct Source<'a> {
-    /// The file.
-    pub path: &'a Path,
-    /// The encoding of text that is not Unicode.
-    pub encoding: Option<&'static Encoding>,
-    /// The sheet, if the file is a workbook.
-    pub sheet: Option<&'a str>,
+/// A file or an upload.
+trait Input: Read + Seek {}
+
+impl<T: Read + Seek> Input for T {}
+
+/// Passes each data row of a file to `visit`, and returns notes on what was skipped or ignored.
+/// `encoding` applies to text that is not Unicode, and `sheet` to a workbook.
+///
+/// # Errors
+/// If the file as a whole cannot be read, or `visit` fails.
+pub fn read_file<const N: usize>(
+    path: &Path,
+    encoding: Option<&'static Encoding>,
+    sheet: Option<&str>,
+    layout: &Layout<N>,
+    visit: &mut dyn FnMut(Record<N>) -> Result<(), ReadError>,
+) -> Result<Vec<String>, ReadError> {
+    let file = File::open(path)?;
+    if file.metadata()?.len() > FILE_BYTES_MAX {
+        return Err(ReadError::too_large());
+    }
+    let workbook = (sheet, FILE_UNPACKED_BYTES_MAX);
+    read(Box::new(file), encoding, workbook, layout, visit)
 }
 
-impl<'a> Source<'a> {
-    /// A file whose encoding and sheet are detected.
-    #[must_use]
-    pub fn new(path: &'a Path) -> Self {
-        Self {
-            path,
-            encoding: None,
-            sheet: None,
-        }
-    }
+/// Like [`read_file`], for a file that a server has received. The caller limits its size.
+///
+/// # Errors
+/// As [`read_file`].
+pub fn read_upload<const N: usize>(
+    bytes: Vec<u8>,
+    encoding: Option<&'static Encoding>,
+    layout: &Layout<N>,
+    visit: &mut dyn FnMut(Record<N>) -> Result<(), ReadError>,
+) -> Result<Vec<String>, ReadError> {
+    let (input, workbook) = (Cursor::new(bytes), (None, UPLOAD_UNPACKED_BYTES_MAX));
+    read(Box::new(input), encoding, workbook, layout, visit)
+}
 
-    /// Passes each data row to `visit`, and returns notes on what was skipped or ignored.
-    pub fn read<const N: usize>(
-        &self,
-        layout: &Layout<N>,
-        visit: &mut dyn FnMut(Record<N>) -> Result<(), ReadError>,
-    ) -> Result<Vec<String>, Failure> {
-        let path = self.path.display();
-        match self.read_by_format(layout, visit) {
-            Ok(notes) => Ok(notes.iter().map(|note| format!("{path}: {note}")).collect()),
-            Err(ReadError { line, what, next }) => {
-                let line = line.map(|line| format!(":{line}")).unwrap_or_default();
-                Err(Failure::pre_check(format!("{path}{line}: {what}")).next(next))
-            }
-        }
+fn read<const N: usize>(
+    mut input: Box<dyn Input>,
+    encoding: Option<&'static Encoding>,
+    (sheet, unpacked_bytes_max): (Option<&str>, u64),
+    layout: &Layout<N>,
+    visit: &mut dyn FnMut(Record<N>) -> Result<(), ReadError>,
+) -> Result<Vec<String>, ReadError> {
+    let mut sample = Vec::new();
+    (&mut input).take(SAMPLE_BYTES).read_to_end(&mut sample)?;
+    if sample.starts_with(OLE_MAGIC) {
+        let what = "this is an old .xls workbook, or a workbook with a password";
+        return Err(ReadError::new(what, SAVE_AGAIN));
     }
-
-    fn read_by_format<const N: usize>(
-        &self,
-        layout: &Layout<N>,
-        visit: &mut dyn FnMut(Record<N>) -> Result<(), ReadError>,
-    ) -> Result<Vec<String>, ReadError> {
-        let mut file = File::open(self.path)?;
-        let metadata = file.metadata()?;
-        if metadata.len() > FILE_BYTES_MAX {
-            return Err(ReadError::too_large());
-        }
-        let mut sample = Vec::new();
-        (&mut file).take(SAMPLE_BYTES).read_to_end(&mut sample)?;
-        if sample.starts_with(OLE_MAGIC) {
-            let what = "this is an old .xls workbook, or a workbook with a password";
-            return Err(ReadError::new(what, SAVE_AGAIN));
-        }
-        if sample.starts_with(GZIP_MAGIC) {
-            return Err(ReadError::new("the file is compressed", "unpack it first"));
-        }
-        if !sample.starts_with(ZIP_MAGIC) {
-            let lines = lines::Lines::new(sample, file, self.encoding)?;
-            return delimited::read(lines, layout, visit);
-        }
-        if !metadata.is_file() {
-            let what = "a workbook cannot be read from a pipe";
-            return Err(ReadError::new(what, "give the path of the .xlsx file"));
-        }
-        workbook::read(file, self.sheet, layout, visit)
+    if sample.starts_with(GZIP_MAGIC) {
+        return Err(ReadError::new("the file is compressed", "unpack it first"));
     }
+    if !sample.starts_with(ZIP_MAGIC) {
+        let lines = lines::Lines::new(sample, input, encoding)?;
+        return delimited::read(lines, layout, visit);
+    }
+    if input.rewind().is_err() {
+        let what = "a workbook cannot be read from a pipe";
+        return Err(ReadError::new(what, "give the path of the .xlsx file"));
+    }
+    workbook::read(input, sheet, unpacked_bytes_max, layout, visit)
 }
 
 /// A fault that makes the whole file unusable, so it is reported once and not for every row.
 #[derive(Debug)]
 pub struct ReadError {
-    line: Option<u32>,
-    what: String,
-    next: String,
+    /// The line of the fault, if it has one.
+    pub line: Option<u32>,
+    /// The fault.
+    pub what: String,
+    /// The remedy. It may name a flag of `account import`.
+    pub next: String,
 }
 
 impl ReadError {
+    /// A fault without a line.
     pub fn new(what: impl Into<String>, next: impl Into<String>) -> Self {
         Self {
             line: None,
@@ -121,6 +123,8 @@ impl ReadError {
         }
     }
 
+    /// Adds the fault's line.
+    #[must_use]
     pub fn at(mut self, line: u32) -> Self {
         self.line = Some(line);
         self

@@ -1,16 +1,13 @@
 //! Reads the rows of an `.xlsx` workbook, after checking how large it is when unpacked.
 
-use std::fs::File;
 use std::io::{BufReader, Read as _, Seek as _};
 
 use calamine::{DataRef, Reader as _, SheetType, SheetVisible, Style, Xlsx, XlsxCellReader};
 use zip::ZipArchive;
 
 use super::table::{Header, Layout, Record, TableReader, listed};
-use super::{MIB, ROW_BYTES_MAX, RawRow, ReadError, SAVE_AGAIN};
+use super::{Input, MIB, ROW_BYTES_MAX, RawRow, ReadError, SAVE_AGAIN};
 
-/// Most bytes of all parts, unpacked. A million accounts take up to about 700 MiB.
-const UNPACKED_BYTES_MAX: u64 = 1024 * MIB;
 /// Lower limits for the parts that calamine holds in memory. Sheets are streamed.
 const PART_BYTES_MAX: [(&str, u64); 2] =
     [("sharedstrings.xml", 384 * MIB), ("styles.xml", 16 * MIB)];
@@ -20,15 +17,16 @@ const PARTS_MAX: usize = 10_000;
 /// Excel keeps 15 significant digits and replaces the others with zeros.
 const EXACT_NUMBER_LIMIT: f64 = 1e15;
 
-type Workbook = Xlsx<BufReader<File>>;
+type Workbook = Xlsx<BufReader<Box<dyn Input>>>;
 
 pub(super) fn read<const N: usize>(
-    mut file: File,
+    mut file: Box<dyn Input>,
     sheet: Option<&str>,
+    unpacked_bytes_max: u64,
     layout: &Layout<N>,
     visit: &mut dyn FnMut(Record<N>) -> Result<(), ReadError>,
 ) -> Result<Vec<String>, ReadError> {
-    check_unpacked_size(&file)?;
+    check_unpacked_size(&mut file, unpacked_bytes_max)?;
     file.rewind()?;
     let mut workbook = Xlsx::new(BufReader::new(file)).map_err(unreadable)?;
     let (name, header) = find_sheet(&mut workbook, sheet, layout)?;
@@ -63,7 +61,7 @@ fn quoted(names: impl Iterator<Item = impl std::fmt::Display>) -> String {
 }
 
 /// Checks the declared sizes first, then unpacks each part once, because they can be false.
-fn check_unpacked_size(file: &File) -> Result<(), ReadError> {
+fn check_unpacked_size(file: &mut dyn Input, bytes_max: u64) -> Result<(), ReadError> {
     let too_large = |limit: String| {
         ReadError::new(
             format!("the workbook is too large when unpacked: the limit is {limit}"),
@@ -79,8 +77,8 @@ fn check_unpacked_size(file: &File) -> Result<(), ReadError> {
         let part = archive.by_index_raw(index).map_err(unreadable)?;
         let name = part.name_raw().to_ascii_lowercase();
         total = total.saturating_add(part.size());
-        if total > UNPACKED_BYTES_MAX {
-            return Err(too_large(format!("{} MiB", UNPACKED_BYTES_MAX / MIB)));
+        if total > bytes_max {
+            return Err(too_large(format!("{} MiB", bytes_max / MIB)));
         }
         if part.size() > MIB && part.size() / RATIO_MAX > part.compressed_size() {
             return Err(too_large(format!("{RATIO_MAX} times its packed size")));
@@ -173,7 +171,7 @@ fn find_sheet<const N: usize>(
 
 /// Groups the non-empty cells of a sheet into rows.
 struct SheetRows<'a> {
-    cells: XlsxCellReader<'a, BufReader<File>>,
+    cells: XlsxCellReader<'a, BufReader<Box<dyn Input>>>,
     row: RawRow,
     row_bytes: usize,
     ended: bool,

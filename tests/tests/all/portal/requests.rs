@@ -1,0 +1,163 @@
+//! Tests uploads, the queue of requests, and the actions that a user's page offers.
+
+use tests::cast::{CHAN, CHEUNG, HO, LAU, LEE, NG, SIT, WONG};
+
+use super::Site;
+use super::browser::{Browser, Page};
+
+async fn two_administrators() -> (Site, Browser, Browser) {
+    let site = Box::pin(Site::start()).await;
+    site.cluster.sets_up_app(&CHEUNG).await;
+    site.cluster.sets_up_app(&SIT).await;
+    let (maker, checker) = (site.logged_in(&CHEUNG).await, site.logged_in(&SIT).await);
+    (site, maker, checker)
+}
+
+async fn upload(browser: &Browser, file: &str) -> Page {
+    let form = browser.get("/dms/requests/upload").await;
+    let token = form.between("name=\"form\" value=\"", "\"");
+    let parts = [("form", token), ("reason", "migration"), ("file", file)].map(|(name, value)| {
+        format!("--cut\r\ncontent-disposition: form-data; name=\"{name}\"\r\n\r\n{value}\r\n")
+    });
+    let body = format!("{}--cut--\r\n", parts.concat());
+    let kind = "content-type: multipart/form-data; boundary=cut\r\n";
+    let page = browser.send(&form.url, kind, Some(&body)).await;
+    match page.status {
+        303 => browser.get(page.header("location")).await,
+        _ => page,
+    }
+}
+
+async fn submit(browser: &Browser, preview: &Page) -> Page {
+    let rows = preview.between("name=\"rows\" value=\"", "\"");
+    let rows = rows.replace("&#34;", "\"");
+    let fields = [("reason", "migration"), ("rows", &rows)];
+    browser.submit(preview, &fields).await
+}
+
+async fn approve(site: &Site, checker: &Browser, page: &Page) -> Page {
+    let shown = page.body.split("name=\"shown\" value=\"").nth(1);
+    let shown = shown.map_or("", |rest| rest.split('"').next().unwrap());
+    let fields = [("decision", "approve"), ("shown", shown)];
+    let form = checker.submit(page, &fields).await;
+    if !form.url.contains("/continue/") {
+        return form;
+    }
+    let code = site.code(&SIT).await;
+    let fields = [("step", "step-up"), ("code", &code)];
+    checker.submit(&form, &fields).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upload_is_previewed_by_row_and_approved_only_as_it_was_shown() {
+    let (site, maker, checker) = Box::pin(two_administrators()).await;
+    for (file, problem) in [
+        ("name;phone\nA;1\n".to_owned(), "The file cannot be read"),
+        ("id,email\nC00001U1,\n".to_owned(), "No row has an address"),
+        (
+            format!("id,email\n{}", "A,a@b.example\n".repeat(501)),
+            "more than 500",
+        ),
+    ] {
+        upload(&maker, &file).await.assert_has(problem);
+    }
+    let file = format!(
+        "\u{feff}User ID;Name;E-mail address\r\n{};x;ho@new.example\r\n{};x;ng@new.example\r\n\
+         {};x;<b>no address\r\n{};x;lau@new.example\r\n{wong};x;one@new.example\r\n\
+         {wong};x;two@new.example\r\n{};x;\r\n",
+        HO.id.to_lowercase(),
+        NG.id,
+        CHAN.id,
+        LAU.id,
+        LEE.id,
+        wong = WONG.id,
+    );
+    let preview = upload(&maker, &file).await;
+    preview.assert_has(
+        "Ready to submit: 2. Left out because of a problem: 4. Unchanged or without an address: 1.",
+    );
+    for problem in ["Enter an address like", "no such user", "Listed twice"] {
+        preview.assert_has(problem);
+    }
+    assert!(!preview.body.contains("<b>"), "{preview:#?}");
+    let batch = submit(&maker, &preview).await;
+    batch.assert_has("Withdraw all");
+    assert!(!batch.body.contains("waiting-requests"), "{batch:#?}");
+    upload(&maker, &file)
+        .await
+        .assert_has("Ready to submit: 0.");
+
+    let queue = checker.get("/dms/requests").await;
+    queue.assert_has("2 users");
+    queue.assert_has("id=\"waiting-requests\">2<");
+    let stale = checker.get(&batch.url).await;
+    let user = maker.get(&format!("/dms/users/{}", NG.id)).await;
+    let request = user.between("<li><a href=\"/dms/requests/", "\"");
+    let request = maker.get(&format!("/dms/requests/{request}")).await;
+    request.assert_has("ng.ck@harbour.example");
+    maker.submit(&request, &[("decision", "withdraw")]).await;
+    let fresh = approve(&site, &checker, &stale).await;
+    fresh.assert_has("have changed since you saw them");
+    let approved = approve(&site, &checker, &fresh).await;
+    approved.assert_has("approved and carried out: 1");
+    for (person, is_changed) in [(&HO, true), (&NG, false)] {
+        let user = maker.get(&format!("/dms/users/{}", person.id)).await;
+        assert_eq!(user.body.contains("@new.example"), is_changed, "{user:#?}");
+    }
+    site.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_queue_is_in_time_order_and_refuses_a_duplicate() {
+    let (site, maker, _) = Box::pin(two_administrators()).await;
+    let people = [&NG, &CHAN, &HO, &WONG, &LEE];
+    for person in people.iter().chain([&&NG]) {
+        let form = maker.get(&format!("/dms/users/{}/delete", person.id)).await;
+        let page = maker.submit(&form, &[("reason", "left")]).await;
+        assert!(page.body.contains("is waiting") || page.body.contains("already waiting"));
+    }
+    let queue = maker.get("/dms/requests").await;
+    let places = people.map(|person| queue.body.find(person.id).unwrap());
+    assert!(places.is_sorted(), "{queue:#?}");
+    assert_eq!(queue.body.matches("<tr>").count(), 1 + people.len());
+    let user = maker.get(&format!("/dms/users/{}", NG.id)).await;
+    user.assert_has("Waiting for approval");
+    assert!(!user.body.contains("/delete"), "{user:#?}");
+    site.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn those_who_chose_an_address_are_told_who_can_issue_its_code() {
+    let (site, maker, checker) = Box::pin(two_administrators()).await;
+    let form = maker.get("/dms/users/new").await;
+    let user = [
+        ("user_id", "C00001U9"),
+        ("title", "Au Ka Man"),
+        ("email", "au@harbour.example"),
+        ("reason", "joined"),
+    ];
+    let request = maker.submit(&form, &user).await;
+    approve(&site, &checker, &checker.get(&request.url).await).await;
+    let user = maker.get("/dms/users/C00001U9").await;
+    user.assert_has(&format!("{}, {} chose this user", CHEUNG.id, SIT.id));
+    for action in ["/issue-code", "/unlock", "/end-logins", "/reset-"] {
+        assert!(!user.body.contains(action), "{action}: {user:#?}");
+    }
+    let form = maker.get("/dms/users/C00001U9/issue-code").await;
+    maker
+        .submit(&form, &[])
+        .await
+        .assert_has("You cannot issue");
+
+    let form = checker
+        .get(&format!("/dms/users/{}/issue-code", LEE.id))
+        .await;
+    let form = checker.submit(&form, &[]).await;
+    let code = site.code(&SIT).await;
+    let fields = [("step", "step-up"), ("code", &code)];
+    checker
+        .submit(&form, &fields)
+        .await
+        .assert_has("It expires at 2023");
+    site.end().await;
+}
