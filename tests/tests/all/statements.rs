@@ -109,6 +109,14 @@ async fn check_node(cluster: &Cluster, node: u64, serving: Option<&str>) -> Resu
             status.summary.contains(" is open") == is_served,
         ),
         ("the outage", has_reason("SERVICE_DOWN") != is_served),
+        (
+            "the outage's command and runbook",
+            status.reasons.iter().all(|reason| {
+                let runbook = reason.split_once("; see docs/runbooks/");
+                !reason.starts_with("SERVICE_DOWN")
+                    || runbook.is_some_and(|(step, _)| step.contains(" tidemark "))
+            }),
+        ),
         ("a reason", !is_served || !has_reason("nobody can log in")),
         (
             "the centres",

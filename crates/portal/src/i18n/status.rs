@@ -8,7 +8,7 @@ crate::texts! {
         denied_title: "Access denied", "拒絕存取";
         denied: "Your certificate does not belong to a registered operator, or the operator is retired.", "你的證書不屬於已登記的操作員，或該操作員已停用。";
         unreadable_title: "The cluster cannot be read", "無法讀取叢集";
-        unreadable: "No node responds, or the nodes refuse the portal's script certificate. The portal's log has the reason. Run tidemark status.", "沒有節點回應，或節點拒絕了入口網站的腳本證書。原因載於入口網站的日誌。請執行 tidemark status。";
+        unreadable: "No node responds, or the nodes refuse the portal's script certificate. The portal's log has the reason. If the nodes are down, people cannot log in. Run tidemark doctor, and follow docs/runbooks/alerts.md#a-node-is-down.", "沒有節點回應，或節點拒絕了入口網站的腳本證書。原因載於入口網站的日誌。如節點已停止運作，用戶將無法登入。請執行 tidemark doctor，並按照 docs/runbooks/alerts.md#a-node-is-down 處理。";
         refresh_on: "Refresh every 10 seconds", "每 10 秒更新";
         refresh_off: "Stop refreshing", "停止更新";
         reported_by: "Reported by node", "報告節點";
@@ -16,6 +16,10 @@ crate::texts! {
         healthy: "Healthy", "正常";
         warning: "Warning", "警告";
         error: "Needs attention", "須即時處理";
+        outage: "People cannot log in", "用戶無法登入";
+        cause: "Cause", "原因";
+        next_step: "Next step", "下一步";
+        runbook: "Runbook", "操作手冊";
 
         primary: "Primary centre", "主數據中心";
         secondary: "Secondary centre", "後備數據中心";
@@ -50,6 +54,8 @@ crate::texts! {
         not_held: "Not held", "未有舉行";
         opening: "Opening", "開啟中";
         open: "Open", "進行中";
+        opened_early: "Opened early", "已提早開啟";
+        not_closed: "Ended, not closed", "已過時，未有關閉";
         not_served: "Due, not served", "已到時，未有服務";
         closed: "Closed", "已結束";
         rolled_over: "Rolled over", "已結轉";

@@ -15,6 +15,8 @@ use crate::web::{Tone, format};
 /// The timetable shows this many finished sessions, and this many in all.
 const PAST_SESSIONS: usize = 2;
 const SESSIONS: usize = 8;
+/// The runbook for an outage for which the node names none.
+const GENERAL_RUNBOOK: &str = "docs/runbooks/alerts.md#nobody-serves";
 
 #[derive(Template)]
 #[template(path = "status.html")]
@@ -26,6 +28,9 @@ pub(super) struct Overview<'a> {
     toggle_url: String,
     clock: String,
     verdict: Tag,
+    outage: Option<Outage<'a>>,
+    /// The verdict's reasons, apart from the outage.
+    reasons: Vec<&'a str>,
     /// The primary comes first.
     centres: Vec<CentreView<'a>>,
     replication: Option<Tag>,
@@ -47,6 +52,44 @@ impl Tag {
             text,
         }
     }
+}
+
+/// The node's `SERVICE_DOWN` reason: a session is due, and no reachable node serves it.
+#[derive(Clone, Copy)]
+struct Outage<'a> {
+    cause: &'a str,
+    /// The next step, with its command. Empty if the node gives none.
+    next: &'a str,
+    runbook: &'a str,
+}
+
+impl<'a> Outage<'a> {
+    /// Splits `SERVICE_DOWN: CAUSE: NEXT; see RUNBOOK`. Older nodes may name no runbook.
+    fn parse(reason: &'a str) -> Option<Self> {
+        let text = reason.strip_prefix("SERVICE_DOWN: ")?;
+        let (text, runbook) = text
+            .rsplit_once("; see ")
+            .unwrap_or((text, GENERAL_RUNBOOK));
+        let (cause, next) = text.split_once(": ").unwrap_or((text, ""));
+        Some(Self {
+            cause,
+            next,
+            runbook,
+        })
+    }
+}
+
+/// Whether people can log in to a session. Its stage cannot show that: it stays open when the
+/// nodes that would close it are down.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SessionService {
+    Future,
+    Served,
+    Unserved,
+    /// Within its hours, but not the production session: a shadow drill, or one that another
+    /// session displaces.
+    Inactive,
+    Past,
 }
 
 struct CentreView<'a> {
@@ -111,13 +154,24 @@ impl<'a> Overview<'a> {
             .iter()
             .skip(past.saturating_sub(PAST_SESSIONS));
         let zone = &snapshot.zone();
-        let unserved = status.session.as_ref().filter(|current| {
-            let has_begun = seconds(current.open_time) <= seconds(status.clock_time);
-            !current.serving && has_begun && !is_past(current)
-        });
+        let outage = status.reasons.iter().find_map(|text| Outage::parse(text));
         let session = |session: &'a Session| {
-            let is_unserved = unserved.is_some_and(|current| current.session == session.session);
-            SessionView::new(t, zone, session, is_past(session), is_unserved)
+            let current = status.session.as_ref();
+            let current = current.filter(|current| current.session == session.session);
+            let service = if current.is_some_and(|current| current.serving) {
+                SessionService::Served
+            } else if is_past(session) {
+                SessionService::Past
+            } else if seconds(session.open_time) > seconds(status.clock_time) {
+                SessionService::Future
+            } else if !session.shadow
+                && (current.is_some() || outage.is_some() || session.stage() == PlanStage::Open)
+            {
+                SessionService::Unserved
+            } else {
+                SessionService::Inactive
+            };
+            SessionView::new(t, zone, session, service)
         };
         Self {
             t,
@@ -131,6 +185,13 @@ impl<'a> Overview<'a> {
                 Verdict::Warning => Tag::new(Tone::Warning, t.warning),
                 Verdict::Error | Verdict::Unspecified => Tag::new(Tone::Bad, t.error),
             },
+            outage,
+            reasons: status
+                .reasons
+                .iter()
+                .map(String::as_str)
+                .filter(|text| Outage::parse(text).is_none())
+                .collect(),
             centres: centres
                 .into_iter()
                 .map(|centre| CentreView::new(t, status, centre))
@@ -218,9 +279,10 @@ impl<'a> SessionView<'a> {
         t: &StatusTexts,
         zone: &TimeZone,
         session: &'a Session,
-        is_past: bool,
-        is_unserved: bool,
+        service: SessionService,
     ) -> Self {
+        let is_past = service == SessionService::Past;
+        let is_unserved = service == SessionService::Unserved;
         Self {
             id: &session.session,
             centre: &session.centre,
@@ -236,7 +298,14 @@ impl<'a> SessionView<'a> {
                 PlanStage::Unspecified if is_past => Tag::new(Tone::Neutral, t.not_held),
                 PlanStage::Unspecified => Tag::new(Tone::Neutral, t.planned),
                 PlanStage::Opening => Tag::new(Tone::Warning, t.opening),
-                PlanStage::Open => Tag::new(Tone::Good, t.open),
+                PlanStage::Open if service == SessionService::Served => {
+                    Tag::new(Tone::Good, t.open)
+                }
+                PlanStage::Open if is_past => Tag::new(Tone::Warning, t.not_closed),
+                PlanStage::Open if service == SessionService::Future => {
+                    Tag::new(Tone::Neutral, t.opened_early)
+                }
+                PlanStage::Open => Tag::new(Tone::Neutral, t.open),
                 PlanStage::Closed => Tag::new(Tone::Neutral, t.closed),
                 PlanStage::RolledOver => Tag::new(Tone::Neutral, t.rolled_over),
                 PlanStage::Abandoned => Tag::new(Tone::Warning, t.abandoned),
@@ -320,4 +389,71 @@ fn line(node: &NodeStatus, branch: bool) -> Option<&LineStatus> {
 
 fn number(value: Option<u64>) -> String {
     value.map_or_else(|| format::NONE.to_owned(), |value| value.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::i18n::Language;
+
+    /// Renders the page at second `now`, with one open session from second 100 to 200.
+    fn page(now: i64, serving: bool, reasons: &[&str]) -> String {
+        let at = |seconds| Some(prost_types::Timestamp { seconds, nanos: 0 });
+        let session = Session {
+            session: "S1".to_owned(),
+            stage: PlanStage::Open.into(),
+            open_time: at(100),
+            close_time: at(200),
+            serving,
+            ..Session::default()
+        };
+        let snapshot = Snapshot {
+            operator: String::new(),
+            status: GetStatusResponse {
+                clock_time: at(now),
+                session: Some(session.clone()),
+                reasons: reasons.iter().map(|text| (*text).to_owned()).collect(),
+                ..GetStatusResponse::default()
+            },
+            sessions: vec![session],
+        };
+        let t = StatusTexts::get(Language::English);
+        let overview = Overview::new(t, &snapshot, false, String::new());
+        overview.render().unwrap()
+    }
+
+    #[test]
+    fn an_open_session_is_green_only_while_it_is_served() {
+        for (now, serving, tag) in [
+            (150, true, "good\">Open<"),
+            (150, false, "bad\">Due, not served<"),
+            (50, false, "\">Opened early<"),
+            (250, false, "warn\">Ended, not closed<"),
+        ] {
+            let page = page(now, serving, &[]);
+            // Once in the session's panel, and once in the timetable.
+            assert_eq!(page.matches(tag).count(), 2, "{page}");
+            assert_eq!(page.contains("tag good"), serving, "{page}");
+        }
+    }
+
+    #[test]
+    fn only_an_outage_says_that_people_cannot_log_in() {
+        let other = "node 2 cannot be reached";
+        assert!(!page(150, true, &[other]).contains("cannot log in"));
+
+        let reason = "SERVICE_DOWN: no leader: run tidemark doctor; see docs/runbooks/nodes.md";
+        let shown = page(150, false, &[reason, other]);
+        for text in [
+            "People cannot log in",
+            ">no leader<",
+            ">run tidemark doctor<",
+            ">docs/runbooks/nodes.md<",
+            other,
+        ] {
+            assert_eq!(shown.matches(text).count(), 1, "{text}: {shown}");
+        }
+        let from_older_node = page(150, false, &["SERVICE_DOWN: no leader: restore its nodes"]);
+        assert!(from_older_node.contains(GENERAL_RUNBOOK));
+    }
 }

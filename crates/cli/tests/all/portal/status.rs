@@ -9,7 +9,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 use super::http::{Browser, Server, between, connect, exchange, status_code};
-use crate::cluster::{Cluster, PRIMARY, code_and_text, tidemark, until_ok};
+use crate::cluster::{Cluster, PRIMARY, SECONDARY, code_and_text, tidemark, until_ok};
 
 const CONFIG: &str = r#"
 listen = "127.0.0.1:0"
@@ -158,4 +158,8 @@ fn only_active_operators_see_the_status_even_while_the_primary_is_down() {
         "{page}"
     );
     wait_for_page(&cluster, port, "operators/carol", "403", &[]);
+
+    cluster.kill(&SECONDARY);
+    let advice = ["cannot log in", "tidemark doctor", "docs/runbooks/"];
+    wait_for_page(&cluster, port, "operators/alice", "503", &advice);
 }

@@ -18,6 +18,9 @@ use crate::edge::monitor::views::{NodeView, current_branch_plan};
 /// after the session's end.
 const UNRECORDED_BRANCH_MS: u64 = 24 * 3_600_000;
 
+/// The runbook for an outage that has none of its own.
+const GENERAL_RUNBOOK: &str = "alerts.md#nobody-serves";
+
 fn role(state: &State, session: &Session) -> &'static str {
     match state.primary() {
         Some(primary) if primary.name == session.centre => "primary",
@@ -64,77 +67,105 @@ pub(super) fn superseded_summary(edge: &Edge, promoted: &CentreName) -> String {
     }
 }
 
-/// Returns the status error for a session that should be open but is not, with the operator's next
-/// step.
+/// Returns the status error for a session that should be open but is not. It names the operator's
+/// next command, and ends with the runbook. The portal's status page relies on that form.
 pub(super) fn outage(edge: &Edge, state: &State, service: &Service) -> Option<Reason> {
     let Service::Down(session, cause) = service else {
         return None;
     };
     let (id, centre) = (&session.id, &session.centre);
-    let text = match cause {
-        OutageCause::NoLeader if role(state, session) == "primary" => format!(
-            "the main line has no working leader at {centre}: restore its nodes; if they are lost, \
-             run tidemark centre promote"
+    let (text, runbook) = match cause {
+        OutageCause::NoLeader if role(state, session) == "primary" => {
+            let secondary = state.centres().and_then(|both| both.secondary.as_ref());
+            let (command, runbook) = match secondary {
+                Some(to) => (format!("centre promote --to {}", to.name), "promotion.md"),
+                None => ("backup restore".to_owned(), "restore.md"),
+            };
+            let text = format!(
+                "the main line has no working leader at {centre}: restore its nodes; if they are \
+                 lost, run tidemark {command}"
+            );
+            (text, runbook)
+        }
+        OutageCause::NoLeader => (
+            format!(
+                "the branch of {id} has no working leader at {centre}: restore its nodes; if they \
+                 are lost, {}",
+                forced_resume(id)
+            ),
+            "abandon.md",
         ),
-        OutageCause::NoLeader => format!(
-            "the branch of {id} has no working leader at {centre}: restore its nodes; if they are \
-             lost, {}",
-            forced_resume(id)
+        OutageCause::Unopened => {
+            let (step, runbook) = unopened_next_step(edge, state, session);
+            let text = format!("session {id} is due, but not open: {step}");
+            (text, runbook)
+        }
+        OutageCause::AwaitsRollover(closed) => (
+            format!(
+                "{centre} is paused in business hours until the rollover: run tidemark session \
+                 rollover {closed}"
+            ),
+            "alerts.md#the-rollover-is-overdue",
         ),
-        OutageCause::Unopened => format!(
-            "session {id} is due, but not open: {}",
-            unopened_next_step(edge, state, session)
-        ),
-        OutageCause::AwaitsRollover(closed) => format!(
-            "{centre} is paused in business hours until the rollover: run tidemark session \
-             rollover {closed}"
-        ),
-        OutageCause::Switchover => {
+        OutageCause::Switchover => (
             "a switchover has stopped the primary, and is not finished: check the nodes of both \
-             centres"
-                .to_owned()
-        }
-        OutageCause::NotStarted => {
-            format!("session {id} is due, but the leader has not started it: check its log")
-        }
-        OutageCause::NoSecondary => {
-            "strict replication refuses every login without the secondary: restore its nodes"
-                .to_owned()
-        }
+             centres with tidemark doctor"
+                .to_owned(),
+            "switchover.md",
+        ),
+        OutageCause::NotStarted => (
+            format!(
+                "session {id} is due, but the leader has not started it: find the leader with \
+                 tidemark status --nodes, and check its log"
+            ),
+            GENERAL_RUNBOOK,
+        ),
+        OutageCause::NoSecondary => (
+            "strict replication refuses every login without the secondary: restore the nodes that \
+             tidemark doctor reports"
+                .to_owned(),
+            "protection.md",
+        ),
     };
-    Some((Verdict::Error, format!("SERVICE_DOWN: {text}")))
+    let text = format!("SERVICE_DOWN: {text}; see docs/runbooks/{runbook}");
+    Some((Verdict::Error, text))
 }
 
 /// How operators resume the primary without the secondary.
 fn forced_resume(id: &SessionId) -> String {
     format!(
-        "two operators approve tidemark session abandon {id} with --fence or \
-         --accept-split-brain; see docs/runbooks/abandon.md"
+        "two operators approve tidemark session abandon {id} with --fence or --accept-split-brain"
     )
 }
 
-fn unopened_next_step(edge: &Edge, state: &State, session: &Session) -> String {
+/// Returns the next step and its runbook.
+fn unopened_next_step(edge: &Edge, state: &State, session: &Session) -> (String, &'static str) {
     let (id, centre, now) = (&session.id, &session.centre, edge.now(state));
     let open = format!("run tidemark session open {id}");
     if state.nodes_of(centre).next().is_none() {
-        format!("{centre} has no nodes; run tidemark calendar move")
+        let step = format!("{centre} has no nodes; run tidemark calendar move");
+        (step, GENERAL_RUNBOOK)
     } else if !edge.router().has_leader(&edge.node().main()) {
-        format!("restore the primary, or {open} --unplanned")
+        let step = format!("restore the primary, or {open} --unplanned");
+        (step, "unplanned.md")
     } else if resume::is_deferred(state, id, now) {
-        "a drill's runner is waiting for the primary to be switched off; if you stop the runner, \
-         the session counts as unopened again"
-            .to_owned()
+        let step = "a drill's runner is waiting for the primary to be switched off; if you stop \
+                    tidemark drill start, the session counts as unopened again";
+        (step.to_owned(), "drill.md")
     } else if resume::overdue(state, now).is_some() {
-        format!(
+        let step = format!(
             "the primary resumes once a majority of {centre} has promised not to open it; if \
              {centre} is lost, {}",
             forced_resume(id)
-        )
+        );
+        (step, "abandon.md")
     } else if state.has_rules(rules::V5) && interrupts_business(state, session, now) {
         let seconds = resume::OPENING_GRACE_MS / 1_000;
-        format!("{open}; otherwise the primary resumes {seconds} s after it stopped")
+        let step = format!("{open}; otherwise the primary resumes {seconds} s after it stopped");
+        (step, "drill.md")
     } else {
-        format!("{open}, or remove it from the timetable")
+        let step = format!("{open}, or remove it from the timetable");
+        (step, "drill.md")
     }
 }
 
