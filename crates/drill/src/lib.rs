@@ -9,7 +9,7 @@ pub mod live;
 pub mod prober;
 pub mod report;
 pub mod scenario;
-mod statements;
+pub mod statements;
 
 /// Converts a duration to whole milliseconds, as reports show them.
 fn millis(time: std::time::Duration) -> u64 {

@@ -35,10 +35,11 @@ struct Signed {
 }
 
 /// The statements of one check, and the proofs that follow from them.
-pub(crate) struct Attested {
+pub struct Attested {
     /// The signed statements in Base64, for the bundle's run record.
-    pub(crate) statements: Vec<String>,
-    pub(crate) proofs: Vec<Proof>,
+    pub statements: Vec<String>,
+    /// The proofs that follow from them.
+    pub proofs: Vec<Proof>,
 }
 
 impl From<Vec<Signed>> for Attested {
@@ -51,7 +52,7 @@ impl From<Vec<Signed>> for Attested {
 }
 
 /// Every node of the profile, regardless of `--node`.
-pub(crate) struct Attestors {
+pub struct Attestors {
     /// Each node with its centre.
     nodes: Vec<(String, Operator)>,
     session: String,
@@ -60,11 +61,7 @@ pub(crate) struct Attestors {
 
 impl Attestors {
     /// Prepares the connections. Each check is retried for up to `settle`.
-    pub(crate) fn new(
-        connection: &Connection,
-        session: &str,
-        settle: Duration,
-    ) -> Result<Self, Failure> {
+    pub fn new(connection: &Connection, session: &str, settle: Duration) -> Result<Self, Failure> {
         let connection = Connection {
             node: None,
             timeout: settle.max(QUICK_CHECK),
@@ -82,7 +79,7 @@ impl Attestors {
     }
 
     /// Proves that the branch starts at the boundary (I1). Waits until the centre runs the branch.
-    pub(crate) async fn boundary(&self, centre: &str) -> Result<Attested, Failure> {
+    pub async fn boundary(&self, centre: &str) -> Result<Attested, Failure> {
         let (mut poller, began) = (self.poller(), Instant::now());
         while poller.tick().await {
             let statements = self.request_all(None, DrillCheck::Boundary, None).await;
@@ -147,17 +144,17 @@ impl Attestors {
 
     /// Proves that the discard list is exact (I5). Before the rollover, the node also compares the
     /// branch's first and last state.
-    pub(crate) async fn discards(&self, centre: &str) -> Result<Attested, Failure> {
+    pub async fn discards(&self, centre: &str) -> Result<Attested, Failure> {
         self.retry_any(Some(centre), DrillCheck::Discards).await
     }
 
     /// Proves that every 2FA set-up was carried forward (I3).
-    pub(crate) async fn initiations(&self) -> Result<Attested, Failure> {
+    pub async fn initiations(&self) -> Result<Attested, Failure> {
         self.retry_any(None, DrillCheck::Initiations).await
     }
 
     /// The proofs that the nodes agree with each other, and with a replay (I4).
-    pub(crate) async fn agreement(&self) -> Result<Attested, Failure> {
+    pub async fn agreement(&self) -> Result<Attested, Failure> {
         let (mut poller, began, mut last) = (self.poller(), Instant::now(), None);
         while poller.tick().await {
             // Each round takes a new entry: nodes keep the digests of recent entries only.

@@ -75,7 +75,7 @@ async fn active_login(
     area: Area,
     headers: &HeaderMap,
 ) -> Result<Option<Login>, client::Error> {
-    let jar = CookieJar::from_headers(headers);
+    let jar = CookieJar::from_headers(headers, config.cookie_security);
     let Some(cookie) = LoginCookie::read(&jar, &config.cookie_keys, area) else {
         return Ok(None);
     };

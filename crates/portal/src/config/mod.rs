@@ -25,6 +25,17 @@ pub use profile::connect;
 use crate::cluster::Cluster;
 use crate::keys::CookieKeys;
 
+/// Whether the portal's cookies need a secure connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum CookieSecurity {
+    /// Cookies are `Secure`, and have the `__Host-` prefix.
+    #[default]
+    Secure,
+    /// Cookies have neither, because some browsers drop `Secure` cookies on `http://localhost`.
+    /// Valid only for plain HTTP on loopback, without proxies or applications.
+    PlainLoopback,
+}
+
 /// Everything that a portal needs to run.
 #[derive(Debug)]
 pub struct Config {
@@ -36,6 +47,8 @@ pub struct Config {
     pub cluster: Cluster,
     /// The keys that encrypt cookies. All instances need the same ones.
     pub cookie_keys: CookieKeys,
+    /// Only the demo changes this. `portal.toml` has no key for it.
+    pub cookie_security: CookieSecurity,
     /// The server certificate. Without it the portal serves plain HTTP.
     pub tls: Option<Arc<rustls::ServerConfig>>,
     /// The proxies whose `X-Forwarded-For` header is believed.
@@ -62,6 +75,7 @@ impl Config {
             public_url,
             cluster,
             cookie_keys,
+            cookie_security: CookieSecurity::Secure,
             tls: None,
             trusted_proxies: TrustedProxies::default(),
             brand: Brand::default(),
@@ -86,6 +100,7 @@ impl Config {
             public_url: file.public_url.0,
             cluster: connect(&folder.join(&file.profile), front_end, back_end)?,
             cookie_keys,
+            cookie_security: CookieSecurity::Secure,
             tls: file.tls.map(|tls| tls.load(folder)).transpose()?,
             trusted_proxies: TrustedProxies(file.trusted_proxies),
             brand: file.brand.load(folder)?,
@@ -117,6 +132,15 @@ impl Config {
                 let why = "public_url is https:// but there is no [tls] section. Add one, or list the proxy that terminates TLS";
                 return Err(ConfigError::new("trusted_proxies", why));
             }
+        }
+        // An `http` URL has passed `is_secure`, so its host is loopback.
+        let is_local = url.scheme() == "http"
+            && self.listen.ip().is_loopback()
+            && self.trusted_proxies.0.is_empty()
+            && self.applications.is_empty();
+        if self.cookie_security == CookieSecurity::PlainLoopback && !is_local {
+            let why = "cookies without Secure need plain HTTP on loopback, and no proxies or applications";
+            return Err(ConfigError::new("cookie_security", why));
         }
         self.brand.validate()?;
         application::validate(&self.applications, url)

@@ -50,6 +50,30 @@ fn plain_http_needs_loopback_or_a_trusted_proxy() {
 }
 
 #[test]
+fn cookies_without_secure_need_plain_http_on_loopback() {
+    let fault = |mut config: Config, networks: &[&str]| {
+        config.trusted_proxies = proxies(networks);
+        assert_eq!(faulty_setting(&config), None);
+        config.cookie_security = CookieSecurity::PlainLoopback;
+        faulty_setting(&config)
+    };
+    let local = || config("127.0.0.1:0", "http://localhost:1");
+    assert_eq!(fault(local(), &[]), None);
+
+    let mut protecting = local();
+    protecting.applications = with_application("http://localhost:2/").applications;
+    assert_eq!(fault(protecting, &[]), Some("cookie_security"));
+    for proxied in [
+        local(),
+        config("0.0.0.0:0", "http://localhost"),
+        config("127.0.0.1:0", "https://localhost"),
+        config("127.0.0.1:0", "https://login.example"),
+    ] {
+        assert_eq!(fault(proxied, &["127.0.0.1"]), Some("cookie_security"));
+    }
+}
+
+#[test]
 fn an_unreadable_brand_colour_is_rejected() {
     let mut config = config("127.0.0.1:0", "http://localhost");
     config.brand.colour = Colour::try_from("#FFCC00".to_owned()).unwrap();

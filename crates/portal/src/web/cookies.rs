@@ -1,4 +1,4 @@
-//! Reading and writing the portal's `__Host-` cookies.
+//! Reading and writing the portal's cookies.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -8,23 +8,36 @@ use axum::http::header::{COOKIE, SET_COOKIE};
 use cookie::time::Duration;
 use cookie::{Cookie, SameSite};
 
+use crate::config::CookieSecurity;
+
 const PREFIX: &str = "__Host-tidemark-";
+/// Browsers refuse a `__Host-` cookie that is not `Secure`.
+const PLAIN_PREFIX: &str = "tidemark-";
+
+fn prefix(security: CookieSecurity) -> &'static str {
+    match security {
+        CookieSecurity::Secure => PREFIX,
+        CookieSecurity::PlainLoopback => PLAIN_PREFIX,
+    }
+}
 
 /// The cookies of one request, and the changes for its response. Names exclude the prefix.
 #[derive(Default)]
 pub(crate) struct CookieJar {
+    security: CookieSecurity,
     received: BTreeMap<String, String>,
     changed: Mutex<BTreeMap<String, Cookie<'static>>>,
 }
 
 impl CookieJar {
-    pub(crate) fn from_headers(headers: &HeaderMap) -> Self {
+    pub(crate) fn from_headers(headers: &HeaderMap, security: CookieSecurity) -> Self {
         let ours = pairs(headers).filter_map(|pair| {
             let pair = str::from_utf8(pair).ok()?;
-            let (name, value) = pair.strip_prefix(PREFIX)?.split_once('=')?;
+            let (name, value) = pair.strip_prefix(prefix(security))?.split_once('=')?;
             Some((name.to_owned(), value.to_owned()))
         });
         Self {
+            security,
             received: ours.collect(),
             changed: Mutex::default(),
         }
@@ -46,9 +59,9 @@ impl CookieJar {
 
     /// Sets a cookie. Without a lifetime it ends when the browser closes.
     pub(crate) fn set(&self, name: &str, value: String, lifetime_seconds: Option<i64>) {
-        let mut cookie = Cookie::build((format!("{PREFIX}{name}"), value))
+        let mut cookie = Cookie::build((format!("{}{name}", prefix(self.security)), value))
             .path("/")
-            .secure(true)
+            .secure(self.security == CookieSecurity::Secure)
             .http_only(true)
             // `Strict` would drop the cookies on the way back from the card listener.
             .same_site(SameSite::Lax)
@@ -95,7 +108,34 @@ mod tests {
         let mut headers = HeaderMap::new();
         let line = "a=é; __Host-tidemark-ccms=x;b=2".as_bytes();
         headers.insert(COOKIE, line.try_into().unwrap());
-        assert_eq!(CookieJar::from_headers(&headers).get("ccms"), Some("x"));
+        let jar = CookieJar::from_headers(&headers, CookieSecurity::Secure);
+        assert_eq!(jar.get("ccms"), Some("x"));
         assert_eq!(CookieJar::foreign(&headers), "a=é; b=2".as_bytes());
+    }
+
+    #[test]
+    fn each_mode_reads_and_writes_only_its_own_cookies() {
+        let mut request = HeaderMap::new();
+        let line = "tidemark-a=1; __Host-tidemark-b=2";
+        request.insert(COOKIE, line.try_into().unwrap());
+        for (security, read, written) in [
+            (
+                CookieSecurity::Secure,
+                "b",
+                "__Host-tidemark-c=3; HttpOnly; SameSite=Lax; Secure; Path=/",
+            ),
+            (
+                CookieSecurity::PlainLoopback,
+                "a",
+                "tidemark-c=3; HttpOnly; SameSite=Lax; Path=/",
+            ),
+        ] {
+            let jar = CookieJar::from_headers(&request, security);
+            assert_eq!(jar.names().collect::<Vec<_>>(), [read]);
+            jar.set("c", "3".to_owned(), None);
+            let mut response = HeaderMap::new();
+            jar.write_to(&mut response);
+            assert_eq!(response[SET_COOKIE], written);
+        }
     }
 }

@@ -179,7 +179,8 @@ pub fn secure_headers(headers: &mut HeaderMap, form_targets: &str) {
     );
     let policy = HeaderValue::from_str(policy.trim_end());
     let policy = policy.unwrap_or(HeaderValue::from_static("default-src 'none'"));
-    headers.insert(CONTENT_SECURITY_POLICY, policy);
+    // A page from `Portal::merge` may bring its own policy.
+    headers.entry(CONTENT_SECURITY_POLICY).or_insert(policy);
     headers
         .entry(CACHE_CONTROL)
         .or_insert(HeaderValue::from_static("no-store"));

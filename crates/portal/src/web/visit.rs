@@ -76,7 +76,7 @@ impl Visit {
         body: &[u8],
     ) -> Option<Self> {
         let keys = &site.config.cookie_keys;
-        let jar = CookieJar::from_headers(&request.headers);
+        let jar = CookieJar::from_headers(&request.headers, site.config.cookie_security);
         let query = Fields::parse(request.uri.query().unwrap_or_default().as_bytes());
         let form = Fields::parse(body);
         let area = Area::from_path(request.uri.path());

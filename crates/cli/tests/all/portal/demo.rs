@@ -1,6 +1,6 @@
 //! Follows the instructions on the page of `demo --serve`.
 
-use super::http::{Browser, Server, between};
+use super::http::{Browser, Server, between, status_code};
 use crate::cluster::until_ok;
 
 const USER: &str = "C00001U1";
@@ -64,6 +64,18 @@ impl Visitor {
         ]);
     }
 
+    /// Waits until exactly these steps are ticked.
+    fn expect_ticks(&mut self, expected: &[&str]) {
+        until_ok(&format!("the ticks {expected:?}"), || {
+            let items = self.demo.open("/demo").split("<li id=\"");
+            let ticked = items.filter_map(|item| item.split_once("\" class=\"done\">"));
+            let ticked: Vec<_> = ticked.map(|(id, _)| id).collect();
+            (ticked == expected)
+                .then_some(())
+                .ok_or_else(|| format!("{ticked:?}"))
+        });
+    }
+
     fn advance(&mut self, to_step: u8) {
         let page = self.demo.open("/demo");
         let position = between(page, "name=\"position\" value=\"", "\"")
@@ -96,8 +108,8 @@ fn a_password_changed_at_the_secondary_is_gone_on_the_next_business_day() {
         .unwrap()
         .trim();
     let mut visitor = Visitor {
-        portal: Browser::new(port),
-        demo: Browser::new(port),
+        portal: Browser::dropping_secure_cookies(port),
+        demo: Browser::dropping_secure_cookies(port),
     };
 
     visitor.portal.open("/setup");
@@ -118,13 +130,33 @@ fn a_password_changed_at_the_secondary_is_gone_on_the_next_business_day() {
     ]);
 
     visitor.advance(2);
+    let mut ticks = vec!["user-1-SetUp"];
+    visitor.expect_ticks(&ticks);
+    assert_eq!(status_code(visitor.demo.open("/demo/report.html")), "404");
     visitor.log_in(OLD_PASSWORD);
+    assert!(visitor.portal.page.contains("Function not available"));
     assert!(visitor.portal.page.contains("secondary-banner"));
     visitor.change_password(OLD_PASSWORD, NEW_PASSWORD);
+    ticks.extend(["user-2-CarriedLogin", "user-2-ChangePassword"]);
+    visitor.expect_ticks(&ticks);
+    // A new login logs the browser's earlier one out.
     visitor.log_in(NEW_PASSWORD);
+    ticks.push("user-2-LogOut");
 
     visitor.advance(3);
+    visitor.expect_ticks(&ticks);
+    let page = &visitor.demo.page;
+    let discarded = between(page, "id=\"discarded\"", "</section>").expect(page);
+    assert_eq!(discarded.matches("scope=\"row\"").count(), 1, "{page}");
+    assert!(discarded.contains("Password changed") && discarded.contains(USER));
+    let report = visitor.demo.open("/demo/report.html");
+    assert!(report.contains("<strong>Passed</strong>"), "{report}");
+    assert!(report.contains("policy: default-src 'none'; style-src 'unsafe-inline';"));
+
     visitor.log_in(OLD_PASSWORD);
+    ticks.push("user-3-NextDayLogin");
+    visitor.expect_ticks(&ticks);
+    assert!(!visitor.portal.page.contains("Function not available"));
     assert!(!visitor.portal.page.contains("secondary-banner"));
     // A login does not reveal which factor was wrong, but this form does.
     visitor.change_password(NEW_PASSWORD, "kites above the reservoir");

@@ -92,6 +92,7 @@ pub(crate) fn status_code(response: &str) -> &str {
 pub(crate) struct Browser {
     port: u16,
     cookies: BTreeMap<String, String>,
+    keeps_secure_cookies: bool,
     pub(crate) path: String,
     /// The last response, with its headers.
     pub(crate) page: String,
@@ -102,8 +103,17 @@ impl Browser {
         Self {
             port,
             cookies: BTreeMap::new(),
+            keeps_secure_cookies: true,
             path: String::new(),
             page: String::new(),
+        }
+    }
+
+    /// A browser that does not count `http://localhost` as secure.
+    pub(crate) fn dropping_secure_cookies(port: u16) -> Self {
+        Self {
+            keeps_secure_cookies: false,
+            ..Self::new(port)
         }
     }
 
@@ -144,6 +154,10 @@ impl Browser {
         self.page = exchange(connect(self.port), &request).unwrap();
         path.clone_into(&mut self.path);
         for line in self.page.lines() {
+            let needs_https = line.contains("; Secure") || line.contains("__Host-");
+            if needs_https && !self.keeps_secure_cookies {
+                continue;
+            }
             match between(line, "set-cookie: ", ";").and_then(|pair| pair.split_once('=')) {
                 Some((name, "")) => drop(self.cookies.remove(name)),
                 Some((name, value)) => drop(self.cookies.insert(name.into(), value.into())),

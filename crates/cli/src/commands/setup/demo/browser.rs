@@ -4,26 +4,27 @@ use std::fs::OpenOptions;
 use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
+use std::sync::Arc;
 
-use credential::pki::authority::{Authority, Validity};
+use portal::config::CookieSecurity;
 use portal::{Config, CookieKeys, Portal};
 use tokio::net::TcpListener;
+use tokio::sync::mpsc;
 
-use super::cluster;
-use super::page::{self, DemoSite, SamplePerson};
+use super::page::{self, DemoSite};
+use super::recorder::Recorder;
 use super::stages::DemoOperators;
+use super::{cluster, people};
 use crate::bootstrap::{self, Plan};
-use crate::commands::setup::certificate::not_made;
-use crate::commands::setup::{init, serve, stop};
+use crate::commands::setup::{serve, stop};
 use crate::exit::{Failure, file_failure};
+use crate::logging;
 use crate::profile::Profile;
 use crate::render::Output;
-use crate::{import, logging};
 use drill::scenario::Drill;
-use drill::scenario::file::Class;
 
-const CARDS_FOLDER: &str = "cards";
-const DAY_MS: u64 = 86_400_000;
+/// How many presses of the page's button may wait for the one in progress.
+const QUEUED_STEPS_MAX: usize = 8;
 
 /// Runs until SIGTERM or SIGINT. The people and their data come from the drill in `file`.
 pub(super) async fn run(
@@ -52,14 +53,31 @@ pub(super) async fn run(
     let mut nodes = Vec::new();
     let demo = async {
         cluster::start_all(&plan, folder, &mut nodes).await?;
-        let site = Box::pin(prepare(&drill, file, folder)).await?;
+        let profile = Profile::read(&folder.join("profile.toml"))?;
+        let rows = people::accounts(&drill, file)?;
+        let people = people::issue_cards(&drill, &rows, &profile)?;
+        let operators = Arc::new(DemoOperators::connect(&profile)?);
+        Box::pin(operators.begin(rows)).await?;
+
+        let recorder = Recorder::new(&profile, folder.join("evidence"));
+        let (requests, queue) = mpsc::channel(QUEUED_STEPS_MAX);
+        let mailboxes = profile.file().mailboxes.iter();
+        let site = DemoSite {
+            operators: Arc::clone(&operators),
+            requests,
+            report: recorder.subscribe(),
+            people,
+            mailboxes: mailboxes.map(|mailbox| profile.path(mailbox)).collect(),
+            cards: folder.join(people::CARDS_FOLDER),
+        };
         let portal = portal(folder, address)?;
         announce(&site, folder, address, output)?;
         logging::enter_daemon_mode();
-        portal
-            .merge(page::routes(site))
-            .serve(listener, std::future::pending())
-            .await;
+        let portal = portal.merge(page::routes(site));
+        tokio::join!(
+            portal.serve(listener, std::future::pending()),
+            Box::pin(operators.advance_on_request(queue, recorder)),
+        );
         Ok(())
     };
     let result = tokio::select! {
@@ -95,56 +113,6 @@ fn add_card_listeners(plan: &Plan, folder: &Path, portal: SocketAddr) -> Result<
     Ok(())
 }
 
-async fn prepare(drill: &Drill, file: &Path, folder: &Path) -> Result<DemoSite, Failure> {
-    let profile = Profile::read(&folder.join("profile.toml"))?;
-    let data = |path| file.with_file_name("").join(path);
-    let rows = import::read(
-        &data(&drill.data.accounts),
-        Some(&data(&drill.data.participants)),
-    )?;
-    let operators = DemoOperators::connect(&profile)?;
-    Box::pin(operators.begin(rows)).await?;
-    let mailboxes = profile.file().mailboxes.iter();
-    Ok(DemoSite {
-        operators,
-        people: issue_cards(drill, &profile)?,
-        mailboxes: mailboxes.map(|mailbox| profile.path(mailbox)).collect(),
-        cards: folder.join(CARDS_FOLDER),
-    })
-}
-
-/// Writes a software card for each person who can set up 2FA alone: that takes a card password and
-/// an e-mail address.
-fn issue_cards(drill: &Drill, profile: &Profile) -> Result<Vec<SamplePerson>, Failure> {
-    let text = |path: &str| profile.text(Path::new(path));
-    let authority =
-        Authority::load(&text("ca/card.pem")?, &text("ca/card.key")?).map_err(not_made)?;
-    let now = init::now()?;
-    let validity = Validity {
-        not_before: now.minus(DAY_MS),
-        not_after: now.plus(30 * DAY_MS),
-    };
-    let mut people = Vec::new();
-    for person in drill.person.iter().filter(|person| person.email.is_some()) {
-        let (Some(card), Some(password)) = (&person.card, person.passwords.get("card")) else {
-            continue;
-        };
-        let user_id = person.account.to_string();
-        let issued = authority
-            .issue_card(card, &user_id, validity)
-            .map_err(not_made)?;
-        let path = profile.path(&Path::new(CARDS_FOLDER).join(format!("{user_id}.pem")));
-        let pem = [issued.certificate_pem.as_str(), issued.key_pem.as_str()].concat();
-        bootstrap::create(&path, &pem, 0o600)?;
-        people.push(SamplePerson {
-            user_id,
-            administrator: person.class != Class::User,
-            card_password: password.clone(),
-        });
-    }
-    Ok(people)
-}
-
 fn portal(folder: &Path, address: SocketAddr) -> Result<Portal, Failure> {
     let failed = |error: &dyn std::fmt::Display| {
         Failure::internal(format!("cannot start the portal: {error}"))
@@ -154,7 +122,11 @@ fn portal(folder: &Path, address: SocketAddr) -> Result<Portal, Failure> {
     let key = CookieKeys::generate_file().map_err(|error| failed(&error))?;
     let keys = CookieKeys::parse(&key).map_err(|error| failed(&error))?;
     let url = origin(address).parse().map_err(|error| failed(&error))?;
-    Portal::new(Config::new(address, url, cluster, keys)).map_err(|error| failed(&error))
+    let config = Config {
+        cookie_security: CookieSecurity::PlainLoopback,
+        ..Config::new(address, url, cluster, keys)
+    };
+    Portal::new(config).map_err(|error| failed(&error))
 }
 
 fn announce(

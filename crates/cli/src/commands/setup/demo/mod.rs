@@ -1,10 +1,15 @@
 //! `demo`: runs six nodes in this process, and plays a drill or serves the portal.
 
 mod browser;
+mod checklist;
 mod cluster;
 mod mailbox;
 mod page;
+mod people;
+mod recorder;
 mod stages;
+mod texts;
+mod view;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -15,8 +15,10 @@ use proto::operator::v1::{
     Answer, ApprovePlanRequest, CloseSessionRequest, MustRepeatAnswer, OpenSessionRequest, PlanAct,
     PlanStage, PreviewRolloverRequest, RollOverRequest, Session, SessionEntry, SetTimetableRequest,
 };
+use tokio::sync::{mpsc, oneshot};
 
 use super::cluster::{PRIMARY, SECONDARY};
+use super::recorder::Recorder;
 use crate::exit::Failure;
 use crate::import::Rows;
 use crate::poll::Poller;
@@ -26,8 +28,8 @@ use drill::scenario::{self, Clock, Connections, StepError};
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The demo's current step.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The demo's stages, in order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Stage {
     Primary,
     Secondary,
@@ -53,6 +55,13 @@ impl Progress {
         format!("{:?}-{}", self.stage(), self.rounds())
     }
 
+    /// The id of the latest session at the secondary, once its branch has started.
+    pub(super) fn latest_branch(&self) -> Option<&str> {
+        let id = format!("secondary-{}", self.rounds());
+        let latest = self.0.iter().find(|session| session.session == id)?;
+        (latest.stage() != PlanStage::Opening).then_some(latest.session.as_str())
+    }
+
     fn rounds(&self) -> usize {
         self.0
             .iter()
@@ -69,6 +78,13 @@ impl Progress {
                 )
         })
     }
+}
+
+/// A press of the button that ends a stage.
+pub(super) struct AdvanceRequest {
+    /// The position that the page showed.
+    pub(super) position: String,
+    pub(super) reply: oneshot::Sender<Result<(), Failure>>,
 }
 
 /// Acts as both operators of the demo cluster.
@@ -113,33 +129,55 @@ impl DemoOperators {
         ))
     }
 
-    /// Takes the next step.
-    pub(super) async fn advance(&self, progress: &Progress) -> Result<(), Failure> {
+    pub(super) fn nodes(&self) -> &Pool {
+        &self.nodes
+    }
+
+    /// Handles the requests one at a time. A step finishes even if its browser disconnects.
+    pub(super) async fn advance_on_request(
+        &self,
+        mut requests: mpsc::Receiver<AdvanceRequest>,
+        mut recorder: Recorder,
+    ) {
+        while let Some(request) = requests.recv().await {
+            let result = Box::pin(self.advance(&request.position, &mut recorder)).await;
+            let _browser_gone = request.reply.send(result);
+        }
+    }
+
+    /// Takes the next step, unless the demo has already left `position`.
+    async fn advance(&self, position: &str, recorder: &mut Recorder) -> Result<(), Failure> {
+        let progress = self.progress().await?;
+        if progress.position() != position {
+            return Ok(());
+        }
         for session in &progress.0 {
             if matches!(session.stage(), PlanStage::Open | PlanStage::Opening) {
                 self.close(session).await?;
             }
         }
-        let (id, centre);
         if let Some(branch) = progress.branch() {
-            (id, centre) = (format!("business-{}", progress.rounds()), PRIMARY);
+            let is_closed = |session: Session| session.stage() == PlanStage::Closed;
+            self.wait_for(&branch.session, PRIMARY, is_closed).await?;
+            recorder.after_closing(&branch.session).await;
             self.roll_over(&branch.session).await?;
-            self.schedule(&id, centre, "business").await?;
+            // The report describes the timetable, so it comes before the next one is set.
+            recorder.after_rollover(&branch.session).await;
+            let id = format!("business-{}", progress.rounds());
+            self.schedule(&id, PRIMARY, "business").await?;
+            self.wait_until_serving(&id, PRIMARY).await
         } else {
-            (id, centre) = (format!("secondary-{}", progress.rounds() + 1), SECONDARY);
-            self.schedule(&id, centre, "connectivity-test").await?;
+            let id = format!("secondary-{}", progress.rounds() + 1);
+            recorder.begin()?;
+            self.schedule(&id, SECONDARY, "connectivity-test").await?;
             self.open_branch(&id).await?;
+            recorder.after_opening(&id).await;
+            self.wait_until_serving(&id, SECONDARY).await
         }
-        self.wait_until_serving(&id, centre).await
     }
 
     async fn schedule(&self, id: &str, centre: &str, purpose: &str) -> Result<(), Failure> {
-        let hong_kong = TimeZone::fixed(Offset::constant(8));
-        let local = || {
-            jiff::Timestamp::now()
-                .to_zoned(hong_kong.clone())
-                .datetime()
-        };
+        let local = || jiff::Timestamp::now().to_zoned(hong_kong()).datetime();
         // No session can include a day's last minute, and opening one takes a moment.
         let mut poller = Poller::new(Duration::from_secs(90), POLL_INTERVAL);
         while poller.tick().await && local().time() >= jiff::civil::time(23, 58, 45, 0) {}
@@ -210,8 +248,6 @@ impl DemoOperators {
     /// Repeats every must-repeat item, which is the safe answer.
     async fn roll_over(&self, id: &str) -> Result<(), Failure> {
         let nodes = self.nodes.in_centre(PRIMARY);
-        self.wait_for(id, PRIMARY, |session| session.stage() == PlanStage::Closed)
-            .await?;
         let message = PreviewRolloverRequest {
             session: id.to_owned(),
             ..PreviewRolloverRequest::default()
@@ -300,7 +336,13 @@ where
     }
 }
 
-/// One session for the rest of today. The weekly rule keeps a demo usable after midnight.
+/// The zone of the demo's timetable.
+pub(super) fn hong_kong() -> TimeZone {
+    TimeZone::fixed(Offset::constant(8))
+}
+
+/// One session for the rest of today. In a connectivity test, a user's login ends at "Function not
+/// available". The weekly rule keeps a demo usable after midnight.
 fn timetable(now: jiff::civil::DateTime, id: &str, centre: &str, purpose: &str) -> String {
     format!(
         r#"[[weekly]]
@@ -320,7 +362,6 @@ centre = "{centre}"
 opens = "{opens}"
 closes = "23:59"
 purpose = "{purpose}"
-business_functions_open = true
 "#,
         date = now.date(),
         opens = now.strftime("%H:%M"),
