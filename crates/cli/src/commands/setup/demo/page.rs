@@ -63,7 +63,7 @@ async fn show(State(site): State<Arc<DemoSite>>, v: Visit) -> Reply {
         portal::Failure::Internal("the demo cluster cannot be read")
     };
     let progress = site.operators.progress().await.map_err(unreadable)?;
-    let checklist = Checklist::read(site.operators.nodes(), &progress).await;
+    let checklist = Box::pin(Checklist::read(site.operators.nodes(), &progress)).await;
     let view = ChecklistView {
         t,
         people: &site.people,

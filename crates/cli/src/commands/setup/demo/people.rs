@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use credential::pki::authority::{Authority, Validity};
+use domain::CardNumber;
 use domain::directory::account::Class;
 use proto::account::v1::AccountClass;
 use proto::admin::v1::AccountRow;
@@ -77,8 +78,10 @@ pub(super) fn issue_cards(
     };
     let mut people = Vec::new();
     for row in rows.accounts.iter().filter(|row| !row.email.is_empty()) {
-        let (Ok(card), Some(password)) = (row.card_number.parse(), card_password(drill, rows, row))
-        else {
+        let (Ok(card), Some(password)) = (
+            CardNumber::parse(&row.card_number),
+            card_password(drill, rows, row),
+        ) else {
             continue;
         };
         let user_id = &row.user_id;

@@ -137,7 +137,8 @@ impl Recorder {
             Subject::Session(session.to_owned()),
             self.folder.join(session),
         );
-        let assessment = publish(&self.connection, &subject, &self.record, &folder).await?;
+        let assessment =
+            Box::pin(publish(&self.connection, &subject, &self.record, &folder)).await?;
         Ok(SignedReport {
             folder,
             result: assessment.result,
