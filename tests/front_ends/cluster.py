@@ -1,4 +1,4 @@
-"""A temporary cluster with one node per centre, for the examples' tests and the portal benchmark."""
+"""A temporary cluster with one node per centre, for the examples' tests and the portal benchmarks."""
 
 import asyncio
 import base64
@@ -13,7 +13,7 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
@@ -49,6 +49,7 @@ class Person:
     user_id: str
     address: str
     seed: bytes = b""
+    portal: account.Portal.ValueType = account.PORTAL_CCMS
 
     @property
     def email(self) -> str:
@@ -62,10 +63,11 @@ class Person:
 
 
 class Cluster:
-    """Runs TIDEMARK_BIN. The nodes' ports start at TIDEMARK_PORT."""
+    """Runs TIDEMARK_BIN. The nodes' ports start at TIDEMARK_PORT plus `port_offset`."""
 
-    def __init__(self, folder: Path):
+    def __init__(self, folder: Path, port_offset: int = 0):
         self.folder = folder
+        self.port_offset = port_offset
         self.ca = folder / "cluster/ca/peer.pem"
         self.cert = folder / "cluster/front-ends/web-1.pem"
         self.key = folder / "cluster/front-ends/web-1.key"
@@ -80,7 +82,7 @@ class Cluster:
     def start(self) -> None:
         # A loopback address per process lets several checkouts run at once.
         host = f"127.79.{os.getpid() // 250 % 250}.{os.getpid() % 250 + 1}"
-        port = os.environ.get("TIDEMARK_PORT", "7510")
+        port = str(int(os.environ.get("TIDEMARK_PORT", "7510")) + self.port_offset)
         self.run("init", "--dir=cluster", "--nodes=1", "--always-open", "--host", host, "--port", port)
         for node, centre in enumerate(("east", "west"), start=1):
             config = f"cluster/nodes/{node}/node.toml"
@@ -154,9 +156,21 @@ class Cluster:
         """Imports users and sets up 2FA for them. Call it once."""
         # Each has an address of their own (RFC 2544), so that no rate limit applies.
         people = [Person(f"C1U{n:06}", f"198.18.{n // 250}.{n % 250 + 1}") for n in range(count)]
+        self.add_firm(people, channel)
+        return people
+
+    def add_firm(
+        self, people: list[Person], channel: account.Channel.ValueType, other_rows: Iterable[str] = ()
+    ) -> None:
+        """Imports firm C1, and sets up 2FA for `people`. `other_rows` are more lines for the import."""
         digest = hashlib.pbkdf2_hmac("sha256", CARD_PASSWORD.encode(), b"saltsaltsaltsalt", 1000)
         card_hash = f"pbkdf2_sha256$1000$saltsaltsaltsalt${base64.b64encode(digest).decode()}"
-        rows = [f"C1,{p.user_id},user,Somebody,{p.email},K{p.user_id},{card_hash}\n" for p in people]
+        classes = {account.PORTAL_CCMS: "user", account.PORTAL_DMS: "da"}
+        rows = [
+            f"C1,{p.user_id},{classes[p.portal]},Somebody,{p.email},K{p.user_id},{card_hash}\n"
+            for p in people
+        ]
+        rows.extend(other_rows)
         header = "participant,id,class,name,email,card,card_password_phc\n"
         (self.folder / "accounts.csv").write_text(header + "".join(rows))
         (self.folder / "firms.csv").write_text("participant,name\nC1,Harbour Securities\n")
@@ -164,7 +178,6 @@ class Cluster:
             self.run("account", "import", "accounts.csv", "--participants=firms.csv", "--as", operator)
 
         asyncio.run(self._set_up_all(people, channel))
-        return people
 
     async def _set_up_all(self, people: list[Person], channel: account.Channel.ValueType) -> None:
         waiting = iter(people)
@@ -181,14 +194,14 @@ class Cluster:
         activate = auth.RequestActivationRequest(
             request_id=new_request_id(),
             user_id=person.user_id,
-            portal=account.PORTAL_CCMS,
+            portal=person.portal,
             client_address=person.address,
         )
         await pool.call(lambda stub: stub.RequestActivation, activate)
         begin = auth.BeginInitiationRequest(
             request_id=new_request_id(),
             user_id=person.user_id,
-            portal=account.PORTAL_CCMS,
+            portal=person.portal,
             activation_code=await asyncio.to_thread(self.mailed_code, person),
             card_password=CARD_PASSWORD,
             channel=channel,
@@ -208,9 +221,9 @@ class Cluster:
 
 
 @contextmanager
-def running_cluster() -> Iterator[Cluster]:
+def running_cluster(port_offset: int = 0) -> Iterator[Cluster]:
     """Starts a cluster. Its folder is kept if the block raises."""
-    cluster = Cluster(Path(tempfile.mkdtemp(prefix="tidemark-")))
+    cluster = Cluster(Path(tempfile.mkdtemp(prefix="tidemark-")), port_offset)
     try:
         # Without a handler, SIGTERM would leave the servers running.
         signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))

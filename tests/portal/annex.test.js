@@ -157,5 +157,12 @@ suite("annex 1", "2023-06-10T17:45", ({ deployment, visit }) => {
     await mak.tab.shows(`tr:has-text("${people.lau.id}")`, "Set up");
   });
 
+  test("Monday: the firm sees who completed session 2", async () => {
+    await mak.tab.goto("/dms/audit");
+    await mak.tab.click('a[href="/dms/audit/sessions"]');
+    await mak.tab.click("tbody a");
+    await mak.tab.shows(`tr:has-text("${people.lau.id}")`, "Completed");
+  });
+
   test("Monday: the repeated suspension is in force", () => ng.cardIsRejected());
 });

@@ -122,6 +122,29 @@ suite("the console", MONDAY, ({ visit }) => {
     assert.equal((await tab.goto(`/dms/users/${lau.id}`)).status(), 404);
   });
 
+  test("the user list sorts, and readiness leads to the people and reminds them", async () => {
+    const { tab } = maker;
+    await tab.goto("/dms/users");
+    await tab.click('thead a:has-text("User ID")');
+    await tab.shows("tbody tr:first-child", "C00001U7");
+    await tab.goto("/dms/readiness");
+    await tab.click('a[href$="stage=no-email"]');
+    await tab.shows("#total", "1 to 1 of 1");
+    await tab.goto("/dms/readiness");
+    await tab.click("#remind");
+    await tab.shows("#notice", "Reminders are on their way");
+    assert.equal(await tab.has("#remind"), false);
+  });
+
+  test("the audit explains a bad filter beside its field, and finds a suspension with its reason", async () => {
+    const { tab } = maker;
+    await tab.goto("/dms/audit");
+    await tab.submit({ user: "two words" });
+    await tab.shows("#user-error", "Enter one user ID");
+    await tab.submit({ user: ng.id });
+    await tab.shows(`tr:has-text("${sit.id} suspended ${ng.id}.")`, "on leave");
+  });
+
   test("a user's login does not open the console", async () => {
     await user.tab.goto("/dms/users");
     assert.equal(user.tab.path, "/dms");

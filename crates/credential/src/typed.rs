@@ -9,6 +9,11 @@ use unicode_normalization::char::is_combining_mark;
 /// The digit zero in the Arabic-Indic, Persian, Devanagari, Bengali, Thai and Myanmar scripts.
 /// Phone keyboards produce these digits, and NFKC does not convert them to ASCII.
 const DIGIT_ZEROS: [u32; 6] = [0x660, 0x6f0, 0x966, 0x9e6, 0xe50, 0x1040];
+/// The characters that keyboards and word processors produce for an apostrophe.
+const APOSTROPHES: [char; 10] = [
+    '\'', '`', '\u{b4}', '\u{2b9}', '\u{2bb}', '\u{2bc}', '\u{2018}', '\u{2019}', '\u{201b}',
+    '\u{2032}',
+];
 
 /// Normalises a user id, participant id or keyword to plain characters, and trims it. Keeps letter
 /// case and inner spaces. The caller must still validate the result.
@@ -34,6 +39,35 @@ pub fn name(text: &str) -> String {
         return text.nfc().collect();
     }
     text
+}
+
+/// Reduces a text to the form in which searches compare it: lower case, and without accents,
+/// apostrophes or differences of width and Unicode form.
+#[must_use]
+pub fn search_key(text: &str) -> String {
+    if text.is_ascii() {
+        return text.replace(['\'', '`'], "").to_ascii_lowercase();
+    }
+    let is_ignored = |c: &char| APOSTROPHES.contains(c) || matches!(c, '\u{300}'..='\u{36f}');
+    // Filter before decomposing too: NFKD turns an acute accent into a space and a mark.
+    let decomposed = text.chars().filter(|c| !is_ignored(c)).nfkd();
+    let bare: String = decomposed.filter(|c| !is_ignored(c)).collect();
+    let mut key = String::with_capacity(bare.len());
+    for letter in plain_characters(&bare).flat_map(char::to_lowercase) {
+        // Unicode does not decompose these letters, but people type them as plain ones.
+        match letter {
+            'ß' => key.push_str("ss"),
+            'æ' => key.push_str("ae"),
+            'œ' => key.push_str("oe"),
+            'ø' => key.push('o'),
+            'ł' => key.push('l'),
+            'đ' => key.push('d'),
+            'ı' => key.push('i'),
+            'ς' => key.push('σ'),
+            other => key.push(other),
+        }
+    }
+    key
 }
 
 /// Removes white space and invisible characters from both ends.
@@ -100,6 +134,23 @@ mod tests {
         assert_eq!(identifier("Ü1"), "Ü1");
         // The Cyrillic letter Es looks like a Latin C, but must not be converted to it.
         assert_eq!(identifier("\u{421}1"), "\u{421}1");
+    }
+
+    #[test]
+    fn search_key_ignores_case_accents_width_form_and_apostrophes() {
+        for typed in [
+            "Zoë O'Brien",
+            "ZOE\u{308} O\u{2019}BRIEN",
+            "Ｚｏｅ\u{3000}Ｏ＇Ｂｒｉｅｎ",
+            "zoe o\u{b4}brien",
+            "zoe\u{a0}o\u{2bc}bri\u{200b}en",
+            "Zoe O`Brien",
+            "zoe obrien",
+        ] {
+            assert_eq!(search_key(typed), "zoe obrien", "{typed:?}");
+        }
+        assert_eq!(search_key("Søren Weiß İŁ"), "soren weiss il");
+        assert_eq!(search_key("\u{f9dc}ｶﾞ"), "\u{9686}ガ");
     }
 
     #[test]

@@ -306,6 +306,7 @@ mod tests {
                 command: domain::Command::Cluster(domain::topology::cluster::Command::Found(
                     Box::new(founding.clone()),
                 )),
+                address: None,
             };
             let at = domain::LogId::default();
             domain::apply(&mut state, &domain::LineId::Main, at, &envelope);

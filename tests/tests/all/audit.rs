@@ -31,6 +31,7 @@ async fn list(
         page_size: 1_000,
         page_token: String::new(),
         filter: Some(filter),
+        newest_first: false,
     };
     let request = match token {
         Some(token) => request_as(message, &token.text),

@@ -227,6 +227,7 @@ async fn leader_that_shuts_down_first_completes_the_writes_that_wait_for_the_sec
             actor: Actor::Node(NodeId(leader)),
             request: None,
             command: Command::Protection(protection::Command::Recover),
+            address: None,
         });
         let leave = async {
             let appended = async || (main.last_log_index() > before).then_some(());

@@ -160,6 +160,7 @@ async fn node_cannot_fake_proof_that_it_or_another_node_holds_a_key() {
                 request: None,
                 command: encoding::encode(&command).into(),
                 deadline_ms: 5_000,
+                address: None,
             }],
         };
         let mut responses = cluster

@@ -133,6 +133,7 @@ async fn notice_is_mailed_only_after_its_change_is_protected() {
         actor: Actor::Operator("alice".parse().unwrap()),
         request: None,
         command: Command::Account(suspend),
+        address: None,
     });
     let unknown = unknown.await;
     assert!(matches!(unknown, Err(Error::OutcomeUnknown)), "{unknown:?}");

@@ -49,6 +49,13 @@ fn message(rpc: &Rpc, fixture: &ReadFixture<'_>) -> ReadCase {
             };
             Recorded(message.encode_to_vec())
         }
+        "admin.v1.AccountService/SearchAccounts" => {
+            let message = admin::SearchAccountsRequest {
+                parent: "participants/C00001".to_owned(),
+                ..Default::default()
+            };
+            Recorded(message.encode_to_vec())
+        }
         "admin.v1.AccountService/ListAccountTokens" => {
             Recorded(admin::ListAccountTokensRequest { name }.encode_to_vec())
         }
@@ -160,6 +167,7 @@ fn message(rpc: &Rpc, fixture: &ReadFixture<'_>) -> ReadCase {
             Recorded(message.encode_to_vec())
         }
         "audit.v1.AuditService/ListAuditTrails"
+        | "audit.v1.AuditService/ListSecondarySessions"
         | "auth.v1.AuthService/ListLandingOptions"
         | "operator.v1.CalendarService/GetCalendar"
         | "operator.v1.CalendarService/LintCalendar"

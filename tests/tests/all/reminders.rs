@@ -127,7 +127,7 @@ async fn uninitiated_users_get_at_most_one_reminder_a_day_r1_r8_r11_r12() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_operators_send_reminders_and_not_while_a_branch_is_open() {
+async fn without_a_token_only_operators_send_reminders_and_not_while_a_branch_is_open() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let result = cluster

@@ -291,6 +291,7 @@ async fn session_report_exits_with_code_6_if_the_main_line_lost_the_boundary_of_
         command: Command::Session(domain::schedule::session::Command::Open {
             session: S2.parse().unwrap(),
         }),
+        address: None,
     });
     let reached = until("the entry is at the secondary", async || {
         (4..=6).all(|node| last(node) > before).then_some(())

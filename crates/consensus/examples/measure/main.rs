@@ -151,6 +151,7 @@ fn memory(accounts: u32) {
             line: LineId::Main,
             request: None,
             command: signed(state, at.index - 1, operator, command),
+            address: None,
         };
         let applied = apply(state, &LineId::Main, at, &envelope);
         assert!(matches!(applied.outcome.result, outcome::Result::Done(_)));

@@ -216,5 +216,6 @@ pub(crate) fn proposal(operator: &str, command: domain::Command) -> Proposal {
         actor: Actor::Operator(OperatorId::parse(operator).unwrap()),
         request: None,
         command,
+        address: None,
     }
 }

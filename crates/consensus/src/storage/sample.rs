@@ -75,6 +75,7 @@ fn envelope(index: u64, actor: Actor, command: Command) -> Envelope {
         line: LineId::Main,
         request: None,
         command,
+        address: None,
     }
 }
 

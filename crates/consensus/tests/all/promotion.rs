@@ -289,6 +289,7 @@ async fn old_primary_reports_a_degradation_that_it_logged_but_had_not_yet_applie
         actor: Actor::Node(NodeId(leader)),
         request: None,
         command: domain::Command::Protection(protection::Command::Degrade),
+        address: None,
     };
     let alone = tokio::join!(main.propose(mark_proposal(1)), main.propose(degrade));
     assert!(alone.0.is_err() && alone.1.is_err(), "{alone:?}");

@@ -28,6 +28,7 @@ async fn run(drill: &Drill, command: Command) -> LogId {
         actor: Actor::Script(runner()),
         request: None,
         command: domain::Command::Session(command),
+        address: None,
     };
     let outcome = drill.cluster.main(1).propose(proposal).await.unwrap();
     assert!(

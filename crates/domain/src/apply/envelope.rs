@@ -1,6 +1,7 @@
 //! The log entry payload: a command with its sender, timestamp and line.
 
 use std::fmt;
+use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
@@ -177,4 +178,7 @@ pub struct Envelope {
     pub request: Option<request::Key>,
     /// The command to apply.
     pub command: Command,
+    /// The IP address of the person for whom a front end sent the command.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address: Option<IpAddr>,
 }

@@ -6,6 +6,7 @@ pub mod planted;
 pub mod request;
 pub mod rules;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use crate::access::approval::Approval;
@@ -175,7 +176,13 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
         .outbox
         .enqueue_staged(at, state.header.clock, &state.calendar.zone);
     state.header.applied = at;
-    let audit = record(state, &context, effect.result.clone(), effect.events);
+    let audit = record(
+        state,
+        &context,
+        envelope.address,
+        effect.result.clone(),
+        effect.events,
+    );
     let outcome = Outcome {
         at,
         clock: state.header.clock,
@@ -368,6 +375,7 @@ fn remove_ended(state: &mut State, now: UnixMs) {
 fn record(
     state: &mut State,
     context: &Context<'_>,
+    address: Option<IpAddr>,
     result: outcome::Result,
     events: Vec<Event>,
 ) -> Vec<audit::Row> {
@@ -380,9 +388,13 @@ fn record(
     let mut approval = context.approval.filter(|_| verdict == Verdict::Done);
     let done = verdict == Verdict::Done;
     let has_facts = state.header.rules_version >= rules::V5;
+    // Only a front end sees the person. Any other caller could name an address of its choice.
+    let address = address.filter(|_| has_facts && matches!(context.actor, Actor::FrontEnd(_)));
     let mut rows = Vec::with_capacity(events.len());
     for event in events {
         let actor = String::from(&*context.caller);
+        // An event that names nobody may be about another firm, which must not see the address.
+        let address = address.filter(|_| event.by.is_some());
         let row = audit::Row {
             sequence: state.header.audit.sequence,
             previous: state.header.audit.hash,
@@ -403,6 +415,7 @@ fn record(
             approval: approval.take().cloned().map(Box::new),
             approved: event.approved.filter(|_| done).map(Box::new),
             facts: event.facts.filter(|_| has_facts).map(Box::new),
+            address,
         };
         state.header.audit = row.head();
         rows.push(row);

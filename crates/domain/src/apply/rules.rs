@@ -68,6 +68,7 @@ impl Command {
             {
                 V5
             }
+            Self::Notice(notice::Command::Remind { token: Some(_), .. }) => V5,
             Self::Registration(registration::Command::Register { registering, .. }) => {
                 needed_if(registering.drill, V5)
             }

@@ -5,6 +5,7 @@ pub(crate) mod disruption;
 mod facts;
 
 use std::fmt;
+use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
@@ -539,6 +540,9 @@ pub struct Row {
     /// `apply::rules`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub facts: Option<Box<Facts>>,
+    /// The person's IP address, as a front end reported it. Written from rules version 5 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address: Option<IpAddr>,
 }
 
 impl Row {

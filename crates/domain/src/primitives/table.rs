@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
 use serde::Serialize;
 
@@ -103,6 +104,19 @@ impl<V: Record> Table<V> {
         self.rows
             .range(key.clone()..)
             .map(|(_, record)| record.as_ref())
+    }
+
+    /// Iterates over the keys whose records differ in `other`, or exist in only one table. Parts
+    /// that the tables still share after a clone are skipped without being read.
+    pub fn changed_keys<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a V::Key>
+    where
+        V: Eq,
+    {
+        self.rows.diff(&other.rows).map(|item| match item {
+            DiffItem::Add(key, _)
+            | DiffItem::Remove(key, _)
+            | DiffItem::Update { new: (key, _), .. } => key,
+        })
     }
 
     /// How many records there are.
@@ -228,6 +242,11 @@ impl<V: Expires> Expiring<V> {
     /// Iterates over the records starting at `key`, including expired ones.
     pub fn iter_from<'a>(&'a self, key: &V::Key) -> impl Iterator<Item = &'a V> + use<'a, V> {
         self.table.iter_from(key)
+    }
+
+    /// Returns the records as a plain table, including expired ones.
+    pub(crate) fn table(&self) -> &Table<V> {
+        &self.table
     }
 
     /// Returns the number of records, including expired ones.

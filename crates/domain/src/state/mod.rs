@@ -5,10 +5,12 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
+mod accounts_snapshot;
 mod digests;
 mod queries;
 mod rows;
 
+pub use accounts_snapshot::AccountsSnapshot;
 pub use digests::{DigestInputs, Digests};
 pub use queries::ERASED_PER_ENTRY;
 pub use rows::{Damaged, Row};

@@ -172,6 +172,7 @@ fn s34_unsigned_approval_is_rejected() {
         line: world.line.clone(),
         request: None,
         command: approve_opening(&world),
+        address: None,
     };
     let at = world.next_log_id();
     let line = world.line.clone();

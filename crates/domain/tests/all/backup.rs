@@ -62,6 +62,7 @@ fn bootstrap(founding: Founding, base: State, at: UnixMs) -> (State, domain::App
         line: LineId::Main,
         request: None,
         command: Command::Cluster(cluster::Command::Found(Box::new(founding))),
+        address: None,
     };
     let log = LogId {
         term: 1,

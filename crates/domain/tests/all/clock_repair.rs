@@ -55,6 +55,7 @@ fn submit_with_key(world: &mut World, key: request::Key) -> ApplyResult {
         line: world.line.clone(),
         request: Some(key),
         command: Command::SetCalendar(Box::new(calendar())),
+        address: None,
     };
     world.propose(envelope).outcome.result
 }

@@ -123,6 +123,7 @@ fn paused_request_can_be_retried_with_the_same_id() {
             line: world.line.clone(),
             request: Some(key),
             command: Command::Login(verify),
+            address: None,
         };
         world.propose(envelope).outcome
     };

@@ -345,6 +345,7 @@ fn policy_update_based_on_an_outdated_version_of_the_policy_is_rejected() {
             line: world.line.clone(),
             request: Some(key),
             command: set("first"),
+            address: None,
         };
         world.propose(envelope).outcome.result
     };

@@ -2,9 +2,12 @@
 
 use crate::world::*;
 use domain::apply::outcome::Result as ApplyResult;
+use domain::apply::rules;
+use domain::auth::token::TokenId;
 use domain::directory::change_request::Act;
 use domain::directory::notice::{self, Kind, Notice, NoticeId, REMINDED_MAX, REMINDERS_ROOM};
 use domain::primitives::id::AccountId;
+use domain::state::AccountsSnapshot;
 use domain::{Answer, Command, Rejection, Row, State, audit};
 
 const ALL: [&str; 12] = [
@@ -15,6 +18,7 @@ fn remind(accounts: &[&str]) -> Command {
     Command::Notice(notice::Command::Remind {
         accounts: accounts.iter().map(|account| id(account)).collect(),
         reason: "go-live is near".to_owned(),
+        token: None,
     })
 }
 
@@ -96,7 +100,7 @@ fn account_is_reminded_at_most_once_per_local_day() {
 }
 
 #[test]
-fn only_an_operator_with_a_reason_can_send_reminders_and_not_while_a_branch_is_open() {
+fn without_a_token_only_an_operator_with_a_reason_can_remind_and_not_while_a_branch_is_open() {
     let mut world = World::in_session_1();
     for other in [front(), back(), node()] {
         let refused = world.rejected(&other, remind(&["AU1"]));
@@ -106,6 +110,7 @@ fn only_an_operator_with_a_reason_can_send_reminders_and_not_while_a_branch_is_o
         let command = notice::Command::Remind {
             accounts: vec![id("AU1")],
             reason,
+            token: None,
         };
         let refused = world.rejected(&operator("ann"), Command::Notice(command));
         assert!(matches!(refused, Rejection::BadValues(_)), "{refused:?}");
@@ -132,6 +137,7 @@ fn reminders_are_rejected_before_they_can_fill_the_email_queue() {
         Command::Notice(notice::Command::Remind {
             accounts: accounts.to_vec(),
             reason: "all".to_owned(),
+            token: None,
         })
     };
     let refused = world.rejected(&operator("ann"), all(&many));
@@ -166,4 +172,64 @@ fn reminders_are_rejected_before_they_can_fill_the_email_queue() {
     };
     world.done(&node(), Command::Notice(sent));
     assert_eq!(reminded(&mut world, &["AU3"]).0, ["AU3"]);
+}
+
+fn remind_as(token: TokenId) -> Command {
+    Command::Notice(notice::Command::Remind {
+        accounts: ALL.map(id).into(),
+        reason: String::new(),
+        token: Some(token),
+    })
+}
+
+#[test]
+fn administrator_reminds_only_the_users_of_the_own_firm() {
+    let mut world = World::in_session_1();
+    let (admin, user) = (world.card_token("AD1"), world.card_token("AU1"));
+    assert_eq!(
+        world.rejected(&front(), remind_as(user)),
+        Rejection::NotAllowed
+    );
+    assert_eq!(
+        world.rejected(&back(), remind_as(admin)),
+        Rejection::TokenEnded
+    );
+    assert!(world.state.outbox().is_empty());
+
+    let before = AccountsSnapshot::new(&world.state);
+    world.done(&front(), remind_as(admin));
+    let users = ["AU1", "AU2", "AU3"].map(id);
+    let notices = world.state.outbox().iter();
+    assert_eq!(
+        Vec::from_iter(notices.map(|one| one.account.clone())),
+        users
+    );
+    assert_eq!(before.changed_in(&world.state, 3).unwrap(), users);
+    assert_eq!(before.changed_in(&world.state, 2), None);
+    let row = world.rows.last().unwrap();
+    let firm = &world.state.account(&id("AD1")).unwrap().participant;
+    assert_eq!(
+        (row.by.as_str(), row.participant.as_ref()),
+        ("AD1", Some(firm))
+    );
+}
+
+#[test]
+fn administrator_cannot_remind_on_a_branch_or_before_rules_version_5() {
+    let mut old = World::in_session_1_under(rules::V4);
+    let token = old.card_token("AD1");
+    let needed = rules::V5;
+    let refused = old.rejected(&front(), remind_as(token));
+    assert_eq!(refused, Rejection::UpgradeIncomplete { needed });
+
+    let mut world = World::in_session_1();
+    world.close("S1", SATURDAY_2000);
+    world.open_session_2(SATURDAY_2000);
+    let mut branch = world.branch();
+    let token = branch.card_token("AD1");
+    assert_eq!(
+        branch.rejected(&front(), remind_as(token)),
+        Rejection::MainLineOnly
+    );
+    assert!(old.state.outbox().is_empty() && branch.state.outbox().is_empty());
 }

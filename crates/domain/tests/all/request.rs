@@ -24,6 +24,7 @@ fn send(world: &mut World, key: Key, command: Command) -> Outcome {
             line: world.line.clone(),
             request: Some(key),
             command,
+            address: None,
         })
         .outcome
 }
@@ -166,6 +167,7 @@ fn retrying_a_completed_login_revokes_the_token_that_its_lost_response_carried()
             codes: 1,
             token,
         }),
+        address: None,
     };
     assert!(issued(&world.propose(verify.clone()).outcome));
     assert!(world.state.tokens().get(&token, world.now).is_some());
@@ -197,6 +199,7 @@ fn entry_dated_far_in_the_future_is_rejected_and_leaves_the_clock_unchanged() {
         line: LineId::Main,
         request: None,
         command: suspend("AU1"),
+        address: None,
     };
     let outcome = world.propose(envelope).outcome;
     assert_eq!(outcome.result, ApplyResult::Rejected(Rejection::ClockJump));
@@ -266,6 +269,7 @@ fn command_addressed_to_another_line_is_not_applied() {
         },
         request: None,
         command: suspend("AU1"),
+        address: None,
     };
     let outcome = world.propose(envelope).outcome;
     assert_eq!(
@@ -285,6 +289,7 @@ fn commands_before_bootstrap_are_rejected() {
         line: LineId::Main,
         request: None,
         command: suspend("AU1"),
+        address: None,
     };
     let at = domain::LogId::default();
     let applied = apply(&mut state, &LineId::Main, at, &envelope);

@@ -25,6 +25,7 @@ fn suspend(world: &mut World, caller: &str, key: Key, who: &str) -> ApplyResult 
             token: None,
             reason: "test".into(),
         }),
+        address: None,
     };
     world.propose(envelope).outcome.result
 }

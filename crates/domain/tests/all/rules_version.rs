@@ -9,8 +9,9 @@ use domain::auth::factor::CodeProof;
 use domain::auth::login::Proof;
 use domain::auth::portal::LandingOption::OtpOnline;
 use domain::auth::totp;
+use domain::directory::account;
 use domain::topology::{centre, cluster};
-use domain::{CentreName, Command, Rejection};
+use domain::{CentreName, Command, Envelope, Rejection};
 
 fn under_version_1() -> World {
     let mut world = World::empty();
@@ -104,4 +105,30 @@ fn next_totp_code_is_accepted_early_only_within_the_clock_skew_that_the_policy_a
         ..Policy::default()
     };
     assert_eq!(too_early.problems().len(), 1);
+}
+
+#[test]
+fn audit_records_get_a_front_ends_client_address_from_rules_version_5_on() {
+    let address = "192.0.2.7".parse().ok();
+    for (version, expected) in [(rules::V4, None), (rules::V5, address)] {
+        let mut world = World::in_session_1_under(version);
+        let token = world.card_token("AD1");
+        let mut suspend = |actor, token, who| {
+            let envelope = Envelope {
+                at: world.now,
+                actor,
+                line: world.line.clone(),
+                request: None,
+                command: Command::Account(account::Command::Suspend {
+                    account: id(who),
+                    token,
+                    reason: "left".to_owned(),
+                }),
+                address,
+            };
+            world.propose(envelope).audit[0].address
+        };
+        assert_eq!(suspend(front(), Some(token), "AU1"), expected);
+        assert_eq!(suspend(operator("ann"), None, "AU2"), None);
+    }
 }

@@ -81,6 +81,7 @@ pub(super) fn row(second: u64, kind: Kind, account: Option<usize>) -> Row {
         approval: None,
         approved: None,
         facts: None,
+        address: None,
     }
 }
 

@@ -14,6 +14,9 @@ use proto::token::v1::token_service_client::TokenServiceClient as Tokens;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
+/// The most that a node sends. A large firm's results of a session come near it.
+const RESPONSE_BYTES_MAX: usize = 8 << 20;
+
 type Pending<T> = std::pin::Pin<Box<dyn Future<Output = Result<Response<T>, Status>> + Send>>;
 
 /// A request message that knows its RPC.
@@ -37,7 +40,8 @@ macro_rules! rpcs {
             rpcs!(@$kind);
 
             fn send(channel: Channel, request: Request<Self>) -> Pending<Self::Response> {
-                Box::pin(async move { $service::new(channel).$method(request).await })
+                let mut client = $service::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+                Box::pin(async move { client.$method(request).await })
             }
         }
     )*};
@@ -73,6 +77,7 @@ rpcs! {
 
     read Accounts.get_account(admin::GetAccountRequest) -> admin::GetAccountResponse;
     read Accounts.list_accounts(admin::ListAccountsRequest) -> admin::ListAccountsResponse;
+    read Accounts.search_accounts(admin::SearchAccountsRequest) -> admin::SearchAccountsResponse;
     write Accounts.suspend_account(admin::SuspendAccountRequest) -> admin::SuspendAccountResponse;
     write Accounts.disable_method(admin::DisableMethodRequest) -> admin::DisableMethodResponse;
     write Accounts.update_account(admin::UpdateAccountRequest) -> admin::UpdateAccountResponse;
@@ -91,7 +96,9 @@ rpcs! {
     write Requests.review_act(admin::ReviewActRequest) -> admin::ReviewActResponse;
 
     read Readiness.get_readiness_report(admin::GetReadinessReportRequest) -> admin::GetReadinessReportResponse;
-    read Readiness.list_unready_accounts(admin::ListUnreadyAccountsRequest) -> admin::ListUnreadyAccountsResponse;
+    write Readiness.send_reminders(admin::SendRemindersRequest) -> admin::SendRemindersResponse;
     read Audit.list_audit_events(audit::ListAuditEventsRequest) -> audit::ListAuditEventsResponse;
+    read Audit.list_secondary_sessions(audit::ListSecondarySessionsRequest) -> audit::ListSecondarySessionsResponse;
+    read Audit.get_completion_matrix(audit::GetCompletionMatrixRequest) -> audit::GetCompletionMatrixResponse;
     read Tokens.introspect_token(token::IntrospectTokenRequest) -> token::IntrospectTokenResponse;
 }

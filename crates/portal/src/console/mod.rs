@@ -5,9 +5,11 @@
 mod accounts;
 mod actions;
 mod audit;
+mod lists;
 mod readiness;
 mod requests;
 mod reviews;
+mod user_list;
 mod users;
 
 use axum::Router;
@@ -15,7 +17,7 @@ use axum::routing::get;
 
 pub(crate) fn routes() -> Router {
     Router::new()
-        .route("/dms/users", get(users::list))
+        .route("/dms/users", get(user_list::list))
         .route(
             "/dms/users/new",
             get(actions::show_create).post(actions::create),
@@ -31,7 +33,18 @@ pub(crate) fn routes() -> Router {
             get(requests::show).post(requests::decide),
         )
         .route("/dms/reviews", get(reviews::list).post(reviews::submit))
-        .route("/dms/readiness", get(readiness::show))
+        .route(
+            "/dms/readiness",
+            get(readiness::show).post(readiness::remind),
+        )
         .route("/dms/readiness.csv", get(readiness::download))
+        .route("/dms/missing-email.csv", get(readiness::download_missing))
         .route("/dms/audit", get(audit::list))
+        .route("/dms/audit.csv", get(audit::download))
+        .route("/dms/audit/sessions", get(audit::sessions::list))
+        .route("/dms/audit/sessions/{id}", get(audit::sessions::show))
+        .route(
+            "/dms/audit/sessions/{id}/users.csv",
+            get(audit::sessions::download),
+        )
 }

@@ -1,158 +1,167 @@
-//! The firm's 2FA readiness: a chart, the accounts that are blocked, and a CSV download.
+//! The firm's 2FA readiness: a chart that links to the people, reminders, and CSV downloads.
 
 use askama::Template;
-use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
-use axum::response::IntoResponse;
-use proto::account::v1::{Account, AccountClass};
-use proto::admin::v1::{
-    GetReadinessReportRequest, ListAccountsRequest, ListUnreadyAccountsRequest, UnreadyReason,
-};
+use proto::account::v1::Stage;
+use proto::admin::v1::{AccountFilter, GetReadinessReportRequest, SendRemindersRequest};
 
-use super::accounts::{Tag, stage, user_url};
-use crate::i18n::ConsoleTexts;
-use crate::web::{Failure, Reply, Tone, Visit, Width, format};
+use super::accounts::{Tag, stage};
+use super::lists::{Csv, for_each_user, number};
+use crate::i18n::{ConsoleTexts, ListTexts};
+use crate::web::{Failure, Notice, Reply, Tone, Visit, Width};
 
-/// Pages of 500 accounts in one download.
-const EXPORT_PAGES_MAX: usize = 100;
+const PATH: &str = "/dms/readiness";
+/// Pages of 256 reminders in one submission: more than the cluster's mail queue takes.
+const REMINDER_PAGES_MAX: usize = 200;
 
 #[derive(Template)]
 #[template(path = "console/readiness.html")]
 struct ReadinessPage<'a> {
     v: &'a Visit,
     t: &'a ConsoleTexts,
+    l: &'a ListTexts,
     percent: u64,
-    segments: Vec<Segment>,
-    rows: Vec<BlockedRow<'a>>,
-    next: Option<String>,
+    segments: [Segment; 3],
+    suspended: String,
+    /// The label of the button that sends reminders, or the reason why there is none.
+    remind: Result<String, &'a str>,
+    has_missing_addresses: bool,
 }
 
 /// One part of the stacked bar. Positions are percentages.
 struct Segment {
     tag: Tag,
-    count: u32,
+    count: String,
+    /// The user list's filter that shows these people.
+    stage: &'static str,
     x: String,
     width: String,
 }
 
-struct BlockedRow<'a> {
-    account: &'a Account,
-    /// Administrators have no page here: operators look after them.
-    url: Option<String>,
-    reason: &'a str,
+/// Fills a number of people into a text that has a singular and a plural form.
+fn with_count(one: &str, many: &str, count: u32) -> String {
+    let text = if count == 1 { one } else { many };
+    text.replace("{count}", &number(count))
 }
 
 pub(super) async fn show(v: Visit) -> Reply {
-    let (login, t) = (v.login().await?, ConsoleTexts::get(v.language()));
+    let login = v.login().await?;
+    let (t, l) = (
+        ConsoleTexts::get(v.language()),
+        ListTexts::get(v.language()),
+    );
     let parent = login.participant();
     let report = v
         .call_as(&login.token, GetReadinessReportRequest { parent })
         .await?;
     let firm = report.participants.into_iter().next().unwrap_or_default();
-    let request = ListUnreadyAccountsRequest {
-        parent: login.participant(),
-        page_token: v.query("page").to_owned(),
-        ..Default::default()
-    };
-    let blocked = v.call_as(&login.token, request).await?;
 
     let total = firm.account_count.max(1);
     let mut x = 0.0;
     let segments = [
-        (t.stage_done, Tone::Good, firm.initiated_count),
-        (t.stage_ready, Tone::Warning, firm.ready_count),
-        (t.stage_no_email, Tone::Bad, firm.without_email_count),
+        (t.stage_done, Tone::Good, "done", firm.initiated_count),
+        (t.stage_ready, Tone::Warning, "ready", firm.ready_count),
+        (
+            t.stage_no_email,
+            Tone::Bad,
+            "no-email",
+            firm.without_email_count,
+        ),
     ]
-    .map(|(text, tone, count)| {
+    .map(|(text, tone, stage, count)| {
         let (start, width) = (x, 100.0 * f64::from(count) / f64::from(total));
         x += width;
         Segment {
             tag: Tag::new(text, tone),
-            count,
+            count: number(count),
+            stage,
             x: format!("{start:.2}"),
             width: format!("{width:.2}"),
         }
     });
-    let rows = blocked.accounts.iter().filter_map(|entry| {
-        let account = entry.account.as_ref()?;
-        let is_user = account.account_class() == AccountClass::User;
-        Some(BlockedRow {
-            account,
-            url: is_user.then(|| user_url(&account.user_id)),
-            reason: match entry.reason() {
-                UnreadyReason::NoEmail => t.stage_no_email,
-                UnreadyReason::Shut => t.shut,
-                UnreadyReason::Unspecified => format::NONE,
-            },
-        })
-    });
-    let next = &blocked.next_page_token;
     let page = ReadinessPage {
         v: &v,
         t,
+        l,
         // Rounded down, so that 100 % means everybody.
         percent: 100 * u64::from(firm.initiated_count) / u64::from(total),
-        segments: segments.into(),
-        rows: rows.collect(),
-        next: (!next.is_empty()).then(|| format::url("/dms/readiness", &[("page", next)])),
+        segments,
+        suspended: number(firm.suspended_count),
+        remind: match firm.remindable_count {
+            _ if firm.ready_count == 0 => Err(l.remind_nobody),
+            _ if login.on_branch => Err(l.remind_on_branch),
+            0 => Err(l.remind_tomorrow),
+            count => Ok(with_count(l.remind_one, l.remind_many, count)),
+        },
+        has_missing_addresses: firm.without_email_count > 0,
     };
     v.page(v.common().nav_readiness, Width::Wide, &page).await
 }
 
-pub(super) async fn download(v: Visit) -> Reply {
-    let (login, t) = (v.login().await?, ConsoleTexts::get(v.language()));
-    // Excel reads the file as UTF-8 only with a byte order mark.
-    let mut csv = String::from('\u{feff}');
-    csv += &csv_row(&[t.user_id, t.name, t.email, t.status, t.stage, t.last_login]);
-    let mut request = ListAccountsRequest {
+/// Reminds everybody who is due. The cluster skips people who were reminded today, so submitting
+/// again completes an interrupted run.
+pub(super) async fn remind(v: Visit) -> Reply {
+    let (login, l) = (v.login().await?, ListTexts::get(v.language()));
+    if login.on_branch {
+        return Err(Failure::Invalid(l.remind_on_branch));
+    }
+    let mut request = SendRemindersRequest {
         parent: login.participant(),
-        page_size: 500,
         ..Default::default()
     };
-    for _ in 0..EXPORT_PAGES_MAX {
-        let page = v.call_as(&login.token, request.clone()).await?;
-        for account in &page.accounts {
-            let last_login = account.last_login_time.map(|at| v.time(Some(at)));
-            csv += &csv_row(&[
-                &account.user_id,
-                &account.title,
-                &account.email,
-                Tag::status(t, account.status()).text,
-                stage(t, account.stage()),
-                &last_login.unwrap_or_default(),
-            ]);
-        }
+    let mut count = 0;
+    for _ in 0..REMINDER_PAGES_MAX {
+        let page = match v.call_as(&login.token, request.clone()).await {
+            Ok(page) => page,
+            Err(failure) if count == 0 => return Err(failure),
+            Err(failure) => {
+                failure.log();
+                break;
+            }
+        };
+        count += page.reminded_count;
         if page.next_page_token.is_empty() {
-            let headers = [
-                (CONTENT_TYPE, "text/csv; charset=utf-8"),
-                (
-                    CONTENT_DISPOSITION,
-                    "attachment; filename=\"2fa-readiness.csv\"",
-                ),
-            ];
-            return Ok((headers, csv).into_response());
+            let text = match count {
+                0 => l.remind_tomorrow.to_owned(),
+                _ => with_count(l.reminded_one, l.reminded_many, count),
+            };
+            return Ok(v.done(PATH, &text));
         }
         request.page_token = page.next_page_token;
     }
-    Err(Failure::Invalid(t.export_too_large))
+    let text = l.reminded_partly.replace("{count}", &number(count));
+    Ok(v.redirect_with(PATH, Notice::new(Tone::Warning, &text)))
 }
 
-/// Quotes every cell, and keeps spreadsheets from running a cell as a formula.
-fn csv_row(cells: &[&str]) -> String {
-    let quoted = cells.iter().map(|cell| {
-        let formula = cell
-            .trim_start()
-            .starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
-        let guard = if formula { "'" } else { "" };
-        format!("\"{guard}{}\"", cell.replace('"', "\"\""))
-    });
-    quoted.collect::<Vec<_>>().join(",") + "\r\n"
+pub(super) async fn download(v: Visit) -> Reply {
+    let (login, t) = (v.login().await?, ConsoleTexts::get(v.language()));
+    let mut csv = Csv::new(&[t.user_id, t.name, t.email, t.status, t.stage, t.last_login]);
+    for_each_user(&v, &login, AccountFilter::default(), |account| {
+        let last_login = account.last_login_time.map(|at| v.time(Some(at)));
+        let cells: [&str; 5] = [
+            &account.title,
+            &account.email,
+            Tag::status(t, account.status()).text,
+            stage(t, account.stage()),
+            &last_login.unwrap_or_default(),
+        ];
+        csv.push_user(&account.user_id, &cells);
+    })
+    .await?;
+    Ok(csv.download("2fa-readiness.csv"))
 }
 
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn cells_stay_text() {
-        let row = super::csv_row(&["=1+1", "a,\"b\"", "陳"]);
-        assert_eq!(row, "\"'=1+1\",\"a,\"\"b\"\"\",\"陳\"\r\n");
-    }
+/// The users without an address, as a file to fill in and upload. The upload finds its columns by
+/// these headings, so they are not translated.
+pub(super) async fn download_missing(v: Visit) -> Reply {
+    let login = v.login().await?;
+    let filter = AccountFilter {
+        stage: Stage::SmartcardOnly.into(),
+        ..Default::default()
+    };
+    let mut csv = Csv::new(&["id", "name", "email"]);
+    for_each_user(&v, &login, filter, |account| {
+        csv.push_user(&account.user_id, &[&account.title, ""]);
+    })
+    .await?;
+    Ok(csv.download("missing-email.csv"))
 }

@@ -1,40 +1,25 @@
-//! Searching the firm's users, and one user's page.
+//! One user's page.
 
 use askama::Template;
 use axum::extract::Path;
-use proto::account::v1::{Account, AccountClass, AccountStatus, Method, MethodState, Reset};
-use proto::admin::v1::{AccountFilter, ListAccountTokensRequest, ListAccountsRequest};
+use proto::account::v1::{Account, AccountStatus, Method, MethodState, Reset};
+use proto::admin::v1::ListAccountTokensRequest;
 
 use super::accounts::{Tag, get_account, stage, user_url};
 use super::actions::ACTIONS;
 use crate::i18n::ConsoleTexts;
 use crate::web::{Reply, Visit, Width, format};
 
-const PAGE_ROWS: usize = 50;
-/// The API filters by exact id only, so a search reads pages. After this many it offers the rest
-/// as the next page.
-const SEARCH_PAGES_MAX: usize = 20;
-
-#[derive(Template)]
-#[template(path = "console/users.html")]
-struct UsersPage<'a> {
-    v: &'a Visit,
-    t: &'a ConsoleTexts,
-    statuses: [(&'a str, &'a str); 6],
-    rows: Vec<UserRow<'a>>,
-    next: Option<String>,
-}
-
-struct UserRow<'a> {
-    account: &'a Account,
-    url: String,
-    status: Tag,
-    stage: &'a str,
-    last_login: String,
+pub(super) struct UserRow<'a> {
+    pub(super) account: &'a Account,
+    pub(super) url: String,
+    pub(super) status: Tag,
+    pub(super) stage: &'a str,
+    pub(super) last_login: String,
 }
 
 impl<'a> UserRow<'a> {
-    fn new(v: &Visit, t: &ConsoleTexts, account: &'a Account) -> Self {
+    pub(super) fn new(v: &Visit, t: &ConsoleTexts, account: &'a Account) -> Self {
         Self {
             account,
             url: user_url(&account.user_id),
@@ -55,66 +40,6 @@ struct UserPage<'a> {
     logins: Vec<(String, &'a str, &'a str)>,
     /// A heading, and each action's URL segment and title.
     menus: [(&'a str, Vec<(&'a str, &'a str)>); 2],
-}
-
-pub(super) async fn list(v: Visit) -> Reply {
-    let (login, t) = (v.login().await?, ConsoleTexts::get(v.language()));
-    let needle = v.query("q").trim().to_lowercase();
-    let status = match v.query("status") {
-        "active" => AccountStatus::Active,
-        "suspended" => AccountStatus::Suspended,
-        "locked" => AccountStatus::Locked,
-        "held" => AccountStatus::Held,
-        "deleted" => AccountStatus::Deleted,
-        _ => AccountStatus::Unspecified,
-    };
-    let mut request = ListAccountsRequest {
-        parent: login.participant(),
-        page_size: if needle.is_empty() { 50 } else { 500 },
-        page_token: v.query("page").to_owned(),
-        filter: Some(AccountFilter {
-            account_class: AccountClass::User.into(),
-            status: status.into(),
-            ..Default::default()
-        }),
-    };
-    let mut found = Vec::new();
-    for _ in 0..SEARCH_PAGES_MAX {
-        let page = v.call_as(&login.token, request.clone()).await?;
-        found.extend(page.accounts.into_iter().filter(|account| {
-            let texts = [&account.user_id, &account.title, &account.email];
-            texts
-                .iter()
-                .any(|text| text.to_lowercase().contains(&needle))
-        }));
-        request.page_token = page.next_page_token;
-        if request.page_token.is_empty() || found.len() >= PAGE_ROWS {
-            break;
-        }
-    }
-    let next = [
-        ("q", v.query("q")),
-        ("status", v.query("status")),
-        ("page", &request.page_token),
-    ];
-    let page = UsersPage {
-        v: &v,
-        t,
-        statuses: [
-            ("", t.all),
-            ("active", t.active),
-            ("suspended", t.suspended),
-            ("locked", t.locked),
-            ("held", t.held),
-            ("deleted", t.deleted),
-        ],
-        rows: found
-            .iter()
-            .map(|account| UserRow::new(&v, t, account))
-            .collect(),
-        next: (!request.page_token.is_empty()).then(|| format::url("/dms/users", &next)),
-    };
-    v.page(v.common().nav_users, Width::Wide, &page).await
 }
 
 pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {

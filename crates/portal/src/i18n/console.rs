@@ -108,12 +108,8 @@ crate::texts! {
         readiness_share: "of your firm's accounts have set up 2FA", "的公司帳戶已設定雙重認證";
         chart_label: "Accounts by 2FA stage. The figures follow.", "各雙重認證階段的帳戶數目，數字見下方。";
         download: "Download CSV", "下載 CSV";
-        unready: "Accounts that cannot set up 2FA", "未能設定雙重認證的帳戶";
-        unready_none: "Nobody is blocked from setting up 2FA.", "所有帳戶均可設定雙重認證。";
-        shut: "Suspended or locked", "已暫停或鎖定";
         export_too_large: "There are too many accounts for one download. Contact support for a report.", "帳戶數目過多，未能一次下載。請聯絡支援人員索取報告。";
 
-        audit_lead: "Records about your firm, oldest first. Reading them is recorded too.", "貴公司的紀錄按時間先後排列。查閱紀錄亦會被記錄。";
         from: "From", "由";
         until: "To", "至";
         source: "Source", "來源";
@@ -122,7 +118,6 @@ crate::texts! {
         result: "Result", "結果";
         succeeded: "Succeeded", "成功";
         failed: "Failed", "失敗";
-        bad_date: "Enter dates as YYYY-MM-DD.", "請以 YYYY-MM-DD 格式輸入日期。";
         incomplete_audit: "Some records are not available at the moment, so this list may be incomplete.", "部分紀錄暫時未能提供，此列表可能並不完整。";
     }
 }

@@ -46,11 +46,15 @@ macro_rules! texts {
 
 mod common;
 mod console;
+mod events;
+mod lists;
 mod status;
 mod user;
 
 pub use common::CommonTexts;
 pub(crate) use console::ConsoleTexts;
+pub(crate) use events::{EVENT_PHRASES, EventPhrase, EventTexts, REFUSALS, Topic};
+pub(crate) use lists::ListTexts;
 pub(crate) use status::StatusTexts;
 pub(crate) use user::UserTexts;
 

@@ -412,31 +412,12 @@ pub fn read_parent(text: &str) -> Result<Option<ParticipantId>, Refusal> {
 /// Converts an account to a message, without its secrets.
 #[must_use]
 pub fn account(state: &State, stored: &Account) -> account::Account {
-    let locked = stored
-        .otp
-        .as_deref()
-        .is_some_and(domain::auth::factor::Otp::locked)
-        || stored.locked(Method::Smartcard)
-        || stored.locked(Method::Otp);
-    let status = match &stored.status {
-        Status::Suspended { .. } => account::AccountStatus::Suspended,
-        Status::Deleted { .. } => account::AccountStatus::Deleted,
-        Status::Active if state.is_held(stored) => account::AccountStatus::Held,
-        Status::Active if locked => account::AccountStatus::Locked,
-        Status::Active => account::AccountStatus::Active,
-    };
-    let stage = match stored.stage() {
-        Stage::NoEmail => account::Stage::SmartcardOnly,
-        Stage::EmailRegistered => account::Stage::EmailRegistered,
-        Stage::Initiated => account::Stage::Initiated,
-        Stage::TwoFactorOnly => account::Stage::TwoFactorOnly,
-    };
     account::Account {
         name: account_name(&stored.participant, stored.class, &stored.id),
         user_id: stored.id.to_string(),
         account_class: class(stored.class).into(),
-        status: status.into(),
-        stage: stage.into(),
+        status: account_status(state, stored).into(),
+        stage: account_stage(stored).into(),
         email: stored
             .email
             .as_ref()
@@ -459,6 +440,31 @@ pub fn account(state: &State, stored: &Account) -> account::Account {
         }
         .into(),
         method_switches: method_switches(&stored.methods),
+    }
+}
+
+pub(crate) fn account_status(state: &State, stored: &Account) -> account::AccountStatus {
+    let locked = stored
+        .otp
+        .as_deref()
+        .is_some_and(domain::auth::factor::Otp::locked)
+        || stored.locked(Method::Smartcard)
+        || stored.locked(Method::Otp);
+    match &stored.status {
+        Status::Suspended { .. } => account::AccountStatus::Suspended,
+        Status::Deleted { .. } => account::AccountStatus::Deleted,
+        Status::Active if state.is_held(stored) => account::AccountStatus::Held,
+        Status::Active if locked => account::AccountStatus::Locked,
+        Status::Active => account::AccountStatus::Active,
+    }
+}
+
+pub(crate) fn account_stage(stored: &Account) -> account::Stage {
+    match stored.stage() {
+        Stage::NoEmail => account::Stage::SmartcardOnly,
+        Stage::EmailRegistered => account::Stage::EmailRegistered,
+        Stage::Initiated => account::Stage::Initiated,
+        Stage::TwoFactorOnly => account::Stage::TwoFactorOnly,
     }
 }
 

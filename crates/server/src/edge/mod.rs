@@ -27,6 +27,7 @@ use crate::admission::hashing::HashingPool;
 use crate::config::authenticator::AuthenticatorIssuer;
 use crate::config::reloadable::Reloadable;
 use crate::convert::status::{self, Refusal};
+use crate::edge::account_index::AccountIndex;
 use crate::edge::monitor::progress::ProgressTracker;
 use crate::edge::monitor::revocation_fetches::RevocationFetches;
 use crate::edge::monitor::tally::Tally;
@@ -36,6 +37,7 @@ use crate::failover::PendingPromotion;
 use crate::mail::{Letter, MailContext, Outbox};
 use crate::transport::method_table::MethodTable;
 
+pub(crate) mod account_index;
 pub mod approvals;
 pub mod browser_card;
 pub(crate) mod card;
@@ -95,6 +97,7 @@ struct Inner {
     router: LineRouter,
     throttle: Throttle,
     keys: KeyStatus,
+    account_index: AccountIndex,
     progress: ProgressTracker,
     revocation_fetches: RevocationFetches,
     tally: Mutex<Option<Tally>>,
@@ -133,6 +136,7 @@ impl Edge {
                 router: LineRouter::new(parts.node.clone()),
                 throttle: Throttle::new(parts.node.clone()),
                 keys: KeyStatus::default(),
+                account_index: AccountIndex::default(),
                 progress: ProgressTracker::default(),
                 revocation_fetches: RevocationFetches::default(),
                 tally: Mutex::default(),
@@ -180,6 +184,10 @@ impl Edge {
 
     pub(crate) fn throttle(&self) -> &Throttle {
         &self.inner.throttle
+    }
+
+    pub(crate) fn account_index(&self) -> &AccountIndex {
+        &self.inner.account_index
     }
 
     pub(crate) fn keys(&self) -> &KeyStatus {
@@ -300,6 +308,7 @@ impl Edge {
             actor: call.caller.actor(),
             request,
             command,
+            address: call.address.get().copied(),
         };
         let outcome = line.propose(proposal).await.map_err(|error| match error {
             line::Error::OutcomeUnknown => Refusal::OutcomeUnknown {
@@ -363,6 +372,7 @@ impl Edge {
                 to: now,
                 offset_ms: None,
             }),
+            address: None,
         };
         let envelope = Envelope {
             at: now,
@@ -370,6 +380,7 @@ impl Edge {
             line: id.clone(),
             request,
             command,
+            address: None,
         };
         at.index = at.index.saturating_add(1);
         domain::apply(&mut state, &id, at, &advance);

@@ -92,6 +92,7 @@ fn row(kind: Kind, actor: &str, detail: String) -> Row {
         approval: None,
         approved: None,
         facts: None,
+        address: None,
     }
 }
 
@@ -199,13 +200,15 @@ impl ReadLog {
     ) -> Result<Candidates, Refusal> {
         let trail = self.0.trail.clone();
         let rows_max = usize::try_from(rows_max).unwrap_or(usize::MAX);
-        tokio::task::spawn_blocking(move || trail.search(from..u64::MAX, &selector, rows_max))
-            .await
-            .map_err(Refusal::internal)?
-            .map_err(|error| Refusal::DataLoss {
-                reason: "LOG_DAMAGED",
-                what: error.to_string(),
-            })
+        tokio::task::spawn_blocking(move || {
+            trail.search(selector.remaining(from), &selector, rows_max)
+        })
+        .await
+        .map_err(Refusal::internal)?
+        .map_err(|error| Refusal::DataLoss {
+            reason: "LOG_DAMAGED",
+            what: error.to_string(),
+        })
     }
 
     /// Appends a record. The OS has it when this function returns, and it is fsynced within a

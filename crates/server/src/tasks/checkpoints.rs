@@ -287,6 +287,7 @@ mod tests {
             approval: None,
             approved: None,
             facts: None,
+            address: None,
         };
         assert!(matches_signed_head(&end, Some(&row)), "first row of a line");
         assert!(matches_signed_head(&row.head(), Some(&row)));

@@ -260,6 +260,7 @@ fn proposal(edge: &Edge, command: keys::Command) -> Proposal {
         actor: Actor::Node(edge.node().id()),
         request: None,
         command: Command::Keys(command),
+        address: None,
     }
 }
 

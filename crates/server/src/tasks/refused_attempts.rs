@@ -54,6 +54,7 @@ pub(crate) async fn record(edge: &Edge) {
         command: domain::Command::Login(Command::Unheard {
             counts: counts.clone(),
         }),
+        address: None,
     };
     let outcome = edge.router().serving_line().propose(proposal).await;
     match outcome.map(|outcome| outcome.result) {

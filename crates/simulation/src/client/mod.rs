@@ -336,6 +336,7 @@ async fn send_mark(id: u64, line: &Line, mark: Mark, shared: &Shared) -> Option<
         actor: Actor::Operator(OperatorId::parse(caller).ok()?),
         request,
         command: mark.command()?,
+        address: None,
     };
     let name = name_of(&reference);
     {

@@ -92,6 +92,7 @@ pub(super) async fn repeat(line: &Line, shared: &Shared) -> Option<()> {
         actor: Actor::Operator(OperatorId::parse(request.caller).ok()?),
         request: Some(request.key),
         command: request.mark.command()?,
+        address: None,
     };
     let outcome = line.propose(proposal).await.ok()?;
     check_window(shared, line, &request, &outcome);

@@ -179,6 +179,7 @@ async fn write(id: u64, node: &Node, shared: &Shared, key: u64) -> Option<()> {
         actor: Actor::Operator(OperatorId::parse("op1").ok()?),
         request: None,
         command: Command::Account(command),
+        address: None,
     };
     let status = match line.propose(proposal).await {
         Ok(done) => match done.result {

@@ -88,6 +88,7 @@ pub(crate) async fn resend(id: u64, line: &Line, shared: &Shared) -> Option<()> 
         actor: Actor::Operator(OperatorId::parse("op1").ok()?),
         request: Some(sent.key),
         command: mark.command()?,
+        address: None,
     };
     let name = name_of(&line.reference());
     let response = line.propose(proposal).await.ok()?;

@@ -123,6 +123,7 @@ pub(super) async fn suspend(line: &Line, shared: &Shared) -> ActionResult {
         actor: Actor::Operator(OperatorId::parse("op2").map_err(text)?),
         request: None,
         command: domain::Command::Account(suspend),
+        address: None,
     };
     let outcome = line.propose(proposal).await.map_err(text)?;
     if let outcome::Result::Done(_) = outcome.result {

@@ -295,6 +295,7 @@ async fn propose_as(node: &Node, name: &str, command: Command) -> Result<(), Act
         actor: Actor::Operator(operator),
         request: None,
         command,
+        address: None,
     };
     submit(&main, proposal, &what).await
 }

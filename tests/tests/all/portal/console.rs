@@ -34,7 +34,6 @@ async fn one_administrator_creates_a_user_and_another_approves_with_a_step_up() 
     let found = maker.get("/dms/users?q=ka+man").await;
     found.assert_has("C00001U9");
     assert!(!found.body.contains("<b>") && !found.body.contains(WONG.id));
-    maker.get("/dms/readiness").await.assert_has("C00001U4");
     maker
         .get("/dms/readiness.csv")
         .await
@@ -68,7 +67,7 @@ async fn suspension_by_one_administrator_is_immediate_and_can_be_reviewed_by_ano
     first
         .get(&format!("/dms/audit?user={}", NG.id))
         .await
-        .assert_has("AccountSuspended");
+        .assert_has("C00001A1 suspended C00001U5.");
 
     assert_eq!(
         first.get(&format!("/dms/users/{}", LAU.id)).await.status,

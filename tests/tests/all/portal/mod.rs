@@ -4,6 +4,7 @@ mod browser;
 mod console;
 mod drills;
 mod forward_auth;
+mod lists;
 mod robustness;
 mod users;
 

@@ -63,6 +63,7 @@ async fn import_and_damage(cluster: &Cluster) {
         actor: Actor::Node(NodeId(EAST)),
         request: None,
         command: domain::Command::Keys(keys::Command::Reseal { key, values }),
+        address: None,
     };
     main.propose(proposal).await.unwrap();
 }

@@ -129,6 +129,7 @@ async fn repeated(cluster: &Cluster, user_id: &str) {
         actor: Actor::Operator("alice".parse().unwrap()),
         request: None,
         command: domain::Command::Account(command),
+        address: None,
     };
     let main = cluster.node(EAST).lines().main();
     let done = main.propose(proposal).await.unwrap();

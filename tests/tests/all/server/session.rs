@@ -234,6 +234,7 @@ async fn audit_listing_handles_invalid_and_extreme_page_sizes_and_page_tokens() 
             page_size,
             page_token: page_token.to_owned(),
             filter: None,
+            newest_first: false,
         };
         client
             .list_audit_events(request)

@@ -114,6 +114,7 @@ async fn read_that_cannot_reach_the_other_centre_returns_local_state_flagged_as_
         actor: Actor::Operator("alice".parse().unwrap()),
         request: None,
         command: Command::SetCalendar(Box::new(calendar)),
+        address: None,
     };
     let set = main.propose(set).await;
     assert!(matches!(set, Err(line::Error::OutcomeUnknown)), "{set:?}");

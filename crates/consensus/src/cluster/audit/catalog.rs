@@ -211,7 +211,7 @@ impl<'n> TrailCatalog<'n> {
     ) -> Result<Candidates, Error> {
         let trail = self.trail_under(self.root_for(name)?, name.to_owned());
         let trail = trail.await?;
-        let search = move || trail.search(from..u64::MAX, &selector, limit);
+        let search = move || trail.search(selector.remaining(from), &selector, limit);
         blocking(move || search().map_err(audit_error)).await
     }
 

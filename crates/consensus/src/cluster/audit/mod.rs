@@ -223,7 +223,7 @@ impl AuditTrails {
         limit: usize,
     ) -> Result<Candidates, Error> {
         let trail = self.existing_trail(line).await?;
-        let search = move || trail.search(from..u64::MAX, &selector, limit);
+        let search = move || trail.search(selector.remaining(from), &selector, limit);
         blocking(move || search().map_err(audit_error)).await
     }
 

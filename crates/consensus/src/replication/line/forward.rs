@@ -159,6 +159,11 @@ fn read(message: &peer::Proposal) -> Result<Proposal, Undecodable> {
         actor: encoding::decode(&message.actor)?,
         request: request.map(encoding::decode).transpose()?,
         command: encoding::decode(&message.command)?,
+        address: message
+            .address
+            .as_deref()
+            .map(encoding::decode)
+            .transpose()?,
     })
 }
 

@@ -1,5 +1,7 @@
 //! A proposal, and the result of one attempt to execute it.
 
+use std::net::IpAddr;
+
 use domain::apply::request;
 use domain::{Actor, Command, LogId, NodeId, Outcome};
 
@@ -14,6 +16,8 @@ pub struct Proposal {
     pub request: Option<request::Key>,
     /// The command to execute.
     pub command: Command,
+    /// The person's IP address, for the audit trail.
+    pub address: Option<IpAddr>,
 }
 
 impl Proposal {
@@ -23,6 +27,7 @@ impl Proposal {
             actor: Actor::Node(node),
             request: None,
             command,
+            address: None,
         }
     }
 }

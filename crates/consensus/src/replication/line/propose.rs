@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use domain::apply::outcome;
+use domain::apply::rules;
 use domain::primitives::encoding;
 use domain::topology::cluster;
 use domain::{Actor, Command, Envelope, LineId, Outcome};
@@ -96,6 +97,9 @@ impl Line {
                         .as_ref()
                         .map(|key| encoding::encode(key).into()),
                     command: encoding::encode(&proposal.command).into(),
+                    address: proposal
+                        .address
+                        .map(|address| encoding::encode(&address).into()),
                     deadline_ms: wire::millis_until(deadline),
                 };
                 self.inner
@@ -158,6 +162,10 @@ impl Line {
             line: self.inner.reference.line.clone(),
             request: proposal.request,
             command: proposal.command,
+            // An older node would drop the field when it stores the entry.
+            address: proposal
+                .address
+                .filter(|_| self.state().has_rules(rules::V5)),
         };
         let bytes = encoding::encode(&envelope).len();
         if bytes > ENVELOPE_BYTES_MAX + domain::auth::revocation::bytes_in(&envelope.command) {
@@ -214,6 +222,7 @@ impl Line {
                 to: next.at,
                 offset_ms: None,
             }),
+            address: None,
         })
     }
 

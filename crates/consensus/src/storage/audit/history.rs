@@ -153,9 +153,14 @@ impl MainHistory {
         let earlier = self.earlier.iter();
         let earlier = earlier.map(|span| (&span.trail, span.start.sequence..span.end.sequence));
         let current = (&self.trail, self.current_start.sequence..u64::MAX);
-        for (trail, range) in earlier.chain([current]) {
-            if from < range.end && found.next.is_none() {
-                let wanted = from.max(range.start)..range.end;
+        let mut epochs: Vec<_> = earlier.chain([current]).collect();
+        if selector.newest_first {
+            epochs.reverse();
+        }
+        let remaining = selector.remaining(from);
+        for (trail, range) in epochs {
+            let wanted = remaining.start.max(range.start)..remaining.end.min(range.end);
+            if !wanted.is_empty() && found.next.is_none() {
                 let more = trail.search(wanted, selector, limit - found.rows.len())?;
                 found.rows.extend(more.rows);
                 found.next = more.next;

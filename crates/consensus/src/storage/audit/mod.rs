@@ -141,6 +141,7 @@ struct TrailShared {
     /// full.
     unindexed: Backlog,
     damage: OnceLock<Error>,
+    bookmarks: search::Bookmarks,
 }
 
 #[derive(Debug)]
@@ -207,6 +208,7 @@ impl Trail {
             unverified: Backlog::new(unverified, wake),
             unindexed: Backlog::new(closed, wake),
             damage: OnceLock::new(),
+            bookmarks: search::Bookmarks::default(),
             inner: Mutex::new(TrailState {
                 full_at: SEGMENT_BYTES_MAX,
                 // An earlier process wrote the newest segment, and may not have fsynced it.

@@ -182,6 +182,11 @@ impl<'a> RowReader<'a> {
         Ok(())
     }
 
+    /// The file offset of the next row.
+    pub(super) fn offset(&self) -> u64 {
+        self.valid_bytes
+    }
+
     /// Skips to the row with this sequence number, without decoding the rows before it.
     pub(super) fn skip_to(&mut self, sequence: u64) -> Result<(), Error> {
         while self.sequence < sequence {

@@ -154,9 +154,12 @@ impl Fixture {
 
     /// Every row that a search returns, matching or not, read in small pages.
     fn candidates(&self, selector: &Selector) -> Vec<Row> {
-        let (trail, mut rows, mut next) = (self.open().unwrap(), Vec::new(), Some(0));
+        let start = if selector.newest_first { u64::MAX } else { 0 };
+        let (trail, mut rows, mut next) = (self.open().unwrap(), Vec::new(), Some(start));
         while let Some(from) = next {
-            let page = trail.search(from..u64::MAX, selector, 50).unwrap();
+            let page = trail
+                .search(selector.remaining(from), selector, 50)
+                .unwrap();
             assert!(page.rows.len() <= 50);
             rows.extend(page.rows);
             next = page.next;
@@ -168,6 +171,13 @@ impl Fixture {
         for selector in selectors() {
             let found = matching(&self.candidates(&selector), &selector);
             assert_eq!(found, matching(&self.rows, &selector), "{selector:?}");
+            let backwards = Selector {
+                newest_first: true,
+                ..selector
+            };
+            let mut reversed = matching(&self.candidates(&backwards), &backwards);
+            reversed.reverse();
+            assert_eq!(reversed, found, "{backwards:?}");
         }
     }
 

@@ -275,6 +275,7 @@ impl Drill {
                 token: None,
                 reason: "test".into(),
             }),
+            address: None,
         };
         // Retry, because the leader may have just stopped. A retry may be rejected as `AlreadySo`.
         until("somebody is suspended on the branch", async || {

@@ -417,6 +417,7 @@ pub fn operator_proposal(main: &Line, name: &str, command: Command) -> Proposal 
         actor: Actor::Operator(OperatorId::parse(name).unwrap()),
         request: None,
         command: signed(&main.state(), applied_index(main), name, command),
+        address: None,
     }
 }
 
@@ -513,6 +514,7 @@ pub fn mark_proposal(mark: u64) -> Proposal {
             new: true,
             seen: None,
         }),
+        address: None,
     }
 }
 

@@ -14,6 +14,7 @@ use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{self, Event};
 use crate::auth::factor::Method;
+use crate::auth::token::TokenId;
 use crate::directory::account::Account;
 use crate::line::LogId;
 use crate::primitives::digest::SetHash;
@@ -286,8 +287,19 @@ impl Outbox {
     /// Whether the account's owner has been reminded today to set up 2FA.
     #[must_use]
     pub fn was_reminded(&self, account: &AccountId, now: UnixMs) -> bool {
+        self.next_reminder_at(account) > now
+    }
+
+    /// Returns the time from which the account's owner may be reminded again.
+    #[must_use]
+    pub fn next_reminder_at(&self, account: &AccountId) -> UnixMs {
         let key = (account.clone(), Kind::Reminder.name().to_owned());
-        self.history.get(&key, now).is_some()
+        let last = self.history.get(&key, UnixMs(0));
+        last.map_or(UnixMs(0), |last| last.until)
+    }
+
+    pub(crate) fn history_table(&self) -> &Table<NoticeHistory> {
+        self.history.table()
     }
 
     /// Returns the counters of discarded notices.
@@ -431,12 +443,15 @@ pub fn notifies_when_discarded(kind: audit::Kind) -> bool {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// Reminds people to set up 2FA, skipping those who need no reminder or had one today. Sent by
-    /// an operator, on the main line only.
+    /// an operator, or by a delegated administrator for the firm's users. Main line only.
     Remind {
         /// The accounts to remind.
         accounts: Vec<AccountId>,
-        /// The reason, for the audit trail.
+        /// The reason, for the audit trail. An administrator may leave it empty.
         reason: String,
+        /// The administrator's token, or `None` for an operator.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        token: Option<TokenId>,
     },
     /// The main line's leader queues notices about changes that a rollover discarded.
     TellForgotten(forgotten::NoticeBatch),
@@ -470,9 +485,11 @@ impl Command {
 pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command) -> Effect {
     let event = Event::new(command.kind());
     match command {
-        Command::Remind { accounts, reason } => {
-            remind::apply(state, context, event, accounts, reason)
-        }
+        Command::Remind {
+            accounts,
+            reason,
+            token,
+        } => remind::apply(state, context, event, accounts, reason, token.as_ref()),
         Command::TellForgotten(part) => forgotten::apply(state, context, event, part),
         Command::Sent { sent, given_up } => settle(state, context, event, sent, given_up),
     }

@@ -1,4 +1,4 @@
-//! Reminders to set up 2FA, sent at an operator's request (R1, R8).
+//! Reminders to set up 2FA, sent for an operator or a delegated administrator (R1, R8).
 //!
 //! The server selects a limited batch of accounts. This module checks each account again, so that
 //! nobody is reminded after setting up 2FA, or twice in a day.
@@ -9,8 +9,10 @@ use super::{Kind, NOTICES_MAX};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::Event;
-use crate::directory::account::{Account, Stage};
+use crate::auth::token::{self, Token, TokenId};
+use crate::directory::account::{Account, Class, Stage};
 use crate::directory::participant;
+use crate::line::LineId;
 use crate::primitives::id::AccountId;
 use crate::primitives::time::UnixMs;
 use crate::schedule::calendar::{Day, Zone};
@@ -42,14 +44,33 @@ pub fn needs_reminder(account: &Account) -> bool {
     }
 }
 
-fn validate(
+/// Checks the sender, and returns the administrator's token unless an operator sent the command.
+fn authorise(
     state: &State,
     context: &Context<'_>,
+    token: Option<&TokenId>,
+) -> Result<Option<Token>, Rejection> {
+    let Some(token) = token else {
+        return cluster::may_set(state, context).map(|()| None);
+    };
+    if state.header.line != LineId::Main {
+        return Err(Rejection::MainLineOnly);
+    }
+    state.open_session(context.now)?;
+    let token = token::presented(state, context, token)?;
+    match token.class {
+        Class::DelegatedAdmin => Ok(Some(token.clone())),
+        Class::User => Err(Rejection::NotAllowed),
+    }
+}
+
+fn validate(
+    state: &State,
+    admin: Option<&Token>,
     accounts: &[AccountId],
     reason: &str,
 ) -> Result<(), Rejection> {
-    cluster::may_set(state, context)?;
-    if !(1..=REASON_BYTES_MAX).contains(&reason.len()) {
+    if reason.len() > REASON_BYTES_MAX || (reason.is_empty() && admin.is_none()) {
         let problem = format!("a reason has 1 to {REASON_BYTES_MAX} bytes");
         return Err(Rejection::BadValues(vec![problem]));
     }
@@ -63,17 +84,32 @@ fn validate(
 pub(super) fn apply(
     state: &mut State,
     context: &Context<'_>,
-    event: Event,
+    mut event: Event,
     accounts: &[AccountId],
     reason: &str,
+    token: Option<&TokenId>,
 ) -> Effect {
-    if let Err(rejection) = validate(state, context, accounts, reason) {
+    let admin = match authorise(state, context, token) {
+        Ok(admin) => admin,
+        Err(rejection) => return Effect::rejected(rejection, event),
+    };
+    if let Some(admin) = &admin {
+        event = event.by(&admin.account);
+        event.participant = Some(admin.participant.clone());
+    }
+    if let Err(rejection) = validate(state, admin.as_ref(), accounts, reason) {
         return Effect::rejected(rejection, event);
     }
     let requested: BTreeSet<&AccountId> = accounts.iter().collect();
     let due: Vec<Account> = requested
         .iter()
         .filter_map(|id| state.account(id))
+        // Skip another firm's account like an unknown one, so that the count reveals nothing.
+        .filter(|account| {
+            admin.as_ref().is_none_or(|admin| {
+                account.participant == admin.participant && account.class == Class::User
+            })
+        })
         .filter(|account| needs_reminder(account) && participant::allows_login(state, account))
         .filter(|account| !state.outbox().was_reminded(&account.id, context.now))
         .cloned()

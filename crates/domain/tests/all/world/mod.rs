@@ -321,6 +321,7 @@ impl World {
             line: self.line.clone(),
             request: None,
             command,
+            address: None,
         })
         .outcome
     }

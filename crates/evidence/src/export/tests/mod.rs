@@ -55,6 +55,7 @@ fn rows(from: Head, count: u64) -> Vec<Row> {
                 approval: None,
                 approved: None,
                 facts: None,
+                address: None,
             };
             head = row.head();
             row

@@ -243,6 +243,7 @@ impl NoticeSender {
             actor: Actor::Node(self.node.id()),
             request: None,
             command: Command::Notice(notice::Command::Sent { sent, given_up }),
+            address: None,
         });
         let line = line.reference().line;
         match proposed.await.map(|outcome| outcome.result) {

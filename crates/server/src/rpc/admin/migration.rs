@@ -17,8 +17,7 @@ use crate::rpc::fields::read_optional_time;
 
 /// The error text for callers who are not operators. They are refused before a command is proposed,
 /// so the attempt leaves no audit record.
-pub(super) const OPERATORS_ONLY: &str =
-    "only operators can manage the migration; use the operator listener";
+const OPERATORS_ONLY: &str = "only operators can manage the migration; use the operator listener";
 
 async fn approve_change<B>(
     edge: &Edge,

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use domain::State;
-use domain::directory::account::{Account, Stage};
+use domain::directory::account::{Account, Class, Stage};
 use domain::directory::participant::allows_login;
 use domain::primitives::id::ParticipantId;
+use domain::{State, UnixMs};
+use proto::account::v1 as wire;
 use proto::admin::v1 as admin;
 use proto::admin::v1::readiness_service_server::ReadinessService;
 
@@ -13,6 +14,7 @@ use super::{migration, participant, remind};
 use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
+use crate::edge::account_index::AccountSummary;
 use crate::edge::request::RpcCall;
 use crate::rpc::paging;
 use crate::rpc::scope::{AdminScope, accounts};
@@ -50,9 +52,33 @@ fn unready_reason(state: &State, account: &Account) -> Option<admin::UnreadyReas
     }
 }
 
-fn state_of(state: &State, firm: &ParticipantId) -> admin::ParticipantState {
-    let firm = state.participant(firm);
-    firm.map_or(admin::ParticipantState::Unspecified, participant::state)
+fn empty_report(state: &State, id: &ParticipantId) -> admin::ParticipantReadiness {
+    let firm = state.participant(id);
+    let firm_state = firm.map_or(admin::ParticipantState::Unspecified, participant::state);
+    admin::ParticipantReadiness {
+        participant: convert::participant_name(id),
+        state: firm_state.into(),
+        ..Default::default()
+    }
+}
+
+fn count(firm: &mut admin::ParticipantReadiness, account: &AccountSummary, now: UnixMs) {
+    firm.account_count += 1;
+    match account.stage {
+        wire::Stage::SmartcardOnly | wire::Stage::Unspecified => firm.without_email_count += 1,
+        wire::Stage::EmailRegistered => firm.ready_count += 1,
+        wire::Stage::Initiated => firm.initiated_count += 1,
+        wire::Stage::TwoFactorOnly => {
+            firm.initiated_count += 1;
+            firm.two_factor_only_count += 1;
+        }
+    }
+    if account.status == wire::AccountStatus::Suspended {
+        firm.suspended_count += 1;
+    }
+    if account.remindable_from.is_some_and(|from| from <= now) {
+        firm.remindable_count += 1;
+    }
 }
 
 async fn report(
@@ -64,26 +90,24 @@ async fn report(
     let scope = AdminScope::of_caller(&call, &state, now)?;
     let participant = scope.participant(&call.body.parent, now)?;
     let mut firms: BTreeMap<ParticipantId, admin::ParticipantReadiness> = BTreeMap::new();
-    for account in accounts(&state, &scope, participant.as_ref(), None) {
-        let firm = firms.entry(account.participant.clone()).or_insert_with(|| {
-            admin::ParticipantReadiness {
-                participant: convert::participant_name(&account.participant),
-                state: state_of(&state, &account.participant).into(),
-                ..Default::default()
+    if let AdminScope::UsersOf(own) = &scope {
+        // The console asks on every view of its readiness page, so use the index.
+        let mut firm = empty_report(&state, own);
+        let counted = edge.account_index().read(&state, own, move |roster| {
+            for account in roster.summaries() {
+                if account.class == Class::User && account.status != wire::AccountStatus::Deleted {
+                    count(&mut firm, account, now);
+                }
             }
+            (firm.account_count > 0).then_some(firm)
         });
-        firm.account_count += 1;
-        let count = match account.stage() {
-            Stage::NoEmail => &mut firm.without_email_count,
-            Stage::EmailRegistered => &mut firm.ready_count,
-            Stage::Initiated | Stage::TwoFactorOnly => &mut firm.initiated_count,
-        };
-        *count += 1;
-        if account.stage() == Stage::TwoFactorOnly {
-            firm.two_factor_only_count += 1;
-        }
-        if !account.active() {
-            firm.suspended_count += 1;
+        firms.extend(counted.await?.map(|firm| (own.clone(), firm)));
+    } else {
+        for account in accounts(&state, &scope, participant.as_ref(), None) {
+            let firm = firms
+                .entry(account.participant.clone())
+                .or_insert_with(|| empty_report(&state, &account.participant));
+            count(firm, &AccountSummary::new(&state, account), now);
         }
     }
     edge.reads()

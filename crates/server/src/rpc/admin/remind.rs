@@ -3,10 +3,9 @@
 use domain::directory::notice::{self, Command, REMINDED_MAX};
 use domain::directory::participant::allows_login;
 use domain::primitives::id::{AccountId, ParticipantId};
-use domain::{Answer, State, UnixMs};
+use domain::{Answer, LineId, Rejection, State, UnixMs};
 use proto::admin::v1 as admin;
 
-use super::migration::OPERATORS_ONLY;
 use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::request::RpcCall;
@@ -22,12 +21,13 @@ struct Recipient {
 /// Returns up to `limit` accounts that are due a reminder today, starting after the id `after`.
 fn due(
     state: &State,
+    scope: &AdminScope,
     participant: Option<&ParticipantId>,
     after: Option<&AccountId>,
     now: UnixMs,
     limit: usize,
 ) -> Vec<Recipient> {
-    accounts(state, &AdminScope::All, participant, after)
+    accounts(state, scope, participant, after)
         .filter(|account| notice::needs_reminder(account) && allows_login(state, account))
         .filter(|account| !state.outbox().was_reminded(&account.id, now))
         .take(limit)
@@ -42,13 +42,25 @@ pub(super) async fn send(
     edge: &Edge,
     call: RpcCall<admin::SendRemindersRequest>,
 ) -> Result<admin::SendRemindersResponse, Refusal> {
-    call.require_operator(OPERATORS_ONLY)?;
+    if call.token.is_none() {
+        call.require_operator("only operators and delegated administrators can send reminders")?;
+    }
     let body = &call.body;
-    let key = call.key(&body.request_id, edge.keyring())?;
+    let (key, _) = edge.begin_write(&call, &body.request_id, &body.client_address)?;
+    let token = call.admin_token()?;
+    let serving = edge.router().serving_line().state();
+    // The main line does not know a branch's tokens, and would report them as expired.
+    if token.is_some() && serving.header().line != LineId::Main {
+        let now = edge.now(&serving);
+        AdminScope::of_caller(&call, &serving, now)?;
+        return Err(Refusal::rejected(Rejection::MainLineOnly, now));
+    }
     let size = convert::page_size(body.page_size, REMINDED_MAX, REMINDED_MAX)?;
     let after: Option<AccountId> = paging::read_token(&body.page_token)?;
-    let participant = convert::read_parent(&body.parent)?;
     let (line, state) = edge.router().read_latest(&call).await?;
+    let now = edge.now(&state);
+    let scope = AdminScope::of_caller(&call, &state, now)?;
+    let participant = scope.participant(&body.parent, now)?;
     if let Some(id) = &participant
         && state.participant(id).is_none()
     {
@@ -56,13 +68,13 @@ pub(super) async fn send(
             what: format!("participant {id}"),
         });
     }
-    let now = edge.now(&state);
-    let from =
-        |after: Option<&AccountId>, limit| due(&state, participant.as_ref(), after, now, limit);
+    let from = |after: Option<&AccountId>, limit| {
+        due(&state, &scope, participant.as_ref(), after, now, limit)
+    };
     let mut page = from(after.as_ref(), size.saturating_add(1));
     let more = page.len() > size;
     page.truncate(size);
-    let token = |last: Option<&AccountId>, more: bool| {
+    let page_token = |last: Option<&AccountId>, more: bool| {
         let last = last.filter(|_| more);
         last.map(ToString::to_string).unwrap_or_default()
     };
@@ -71,13 +83,14 @@ pub(super) async fn send(
             .record(&call, &state, &body.parent, page.len())?;
         return Ok(admin::SendRemindersResponse {
             reminded_count: u32::try_from(page.len()).unwrap_or(u32::MAX),
-            next_page_token: token(page.last().map(|recipient| &recipient.id), more),
+            next_page_token: page_token(page.last().map(|recipient| &recipient.id), more),
             accounts: page.into_iter().map(|recipient| recipient.name).collect(),
         });
     }
     let command = domain::Command::Notice(Command::Remind {
         accounts: page.into_iter().map(|recipient| recipient.id).collect(),
         reason: call.reason(&body.reason)?,
+        token,
     });
     let applied = edge.propose(&call, &line, Some(key), command).await?;
     let Answer::Reminded { count, through } = applied.answer else {
@@ -89,6 +102,6 @@ pub(super) async fn send(
     Ok(admin::SendRemindersResponse {
         reminded_count: count,
         accounts: Vec::new(),
-        next_page_token: token(through.as_ref(), more),
+        next_page_token: page_token(through.as_ref(), more),
     })
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use consensus::storage::audit::Selector;
 use credential::typed::identifier;
-use domain::audit::{Kind, Row};
+use domain::audit::{Kind, Row, Verdict};
 use domain::primitives::id::{AccountId, ParticipantId, SessionId};
 use domain::{State, UnixMs};
 use proto::audit::v1 as wire;
@@ -27,6 +27,8 @@ pub(super) struct Filter {
     from: Option<UnixMs>,
     until: Option<UnixMs>,
     session: Option<SessionId>,
+    by: Option<AccountId>,
+    unsuccessful: bool,
     /// For a delegated administrator, the only participant whose events may be read.
     own: Option<ParticipantId>,
 }
@@ -71,6 +73,10 @@ impl Filter {
             from: read_optional_time(requested.from_time.as_ref(), "filter.from_time")?,
             until: read_optional_time(requested.until_time.as_ref(), "filter.until_time")?,
             session: optional(&requested.session, "filter.session", SessionId::parse)?,
+            by: optional(&requested.by, "filter.by", |id| {
+                AccountId::from_stored(&identifier(id))
+            })?,
+            unsuccessful: requested.unsuccessful,
             own,
         })
     }
@@ -85,6 +91,8 @@ impl Filter {
             && accepts(self.account.as_ref(), row.account.as_ref())
             && accepts(self.participant.as_ref(), row.participant.as_ref())
             && accepts(self.session.as_ref(), row.session.as_ref())
+            && self.by.as_ref().is_none_or(|by| by.as_str() == row.by)
+            && !(self.unsuccessful && row.verdict == Verdict::Done)
             && (self.kinds.is_empty() || self.kinds.contains(&row.kind))
             && self.from.is_none_or(|from| row.at >= from)
             && self.until.is_none_or(|until| row.at < until)
@@ -98,6 +106,7 @@ impl Filter {
             participant: self.own.clone().or_else(|| self.participant.clone()),
             from: self.from,
             until: self.until,
+            newest_first: false,
         }
     }
 
@@ -117,6 +126,8 @@ impl std::fmt::Display for Filter {
         terms.extend(self.from.map(|at| format!("from={}", at.0)));
         terms.extend(self.until.map(|at| format!("until={}", at.0)));
         terms.extend(self.session.as_ref().map(|id| format!("session={id}")));
+        terms.extend(self.by.as_ref().map(|id| format!("by={id}")));
+        terms.extend(self.unsuccessful.then(|| "unsuccessful".to_owned()));
         f.write_str(&terms.join(" "))
     }
 }

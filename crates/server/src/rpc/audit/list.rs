@@ -1,6 +1,7 @@
 //! Lists audit events page by page.
 
 use consensus::cluster::audit::TrailCatalog;
+use consensus::storage::audit::Selector;
 use consensus::storage::layout;
 use domain::SessionId;
 use proto::audit::v1 as wire;
@@ -25,7 +26,7 @@ pub(super) async fn list(
 ) -> Result<wire::ListAuditEventsResponse, Refusal> {
     let body = &call.body;
     let size = convert::page_size(body.page_size, PAGE_DEFAULT, PAGE_MAX)?;
-    let mut from: u64 = paging::read_token(&body.page_token)?.unwrap_or(0);
+    let token: Option<u64> = paging::read_token(&body.page_token)?;
     let source = source(edge, &call).await?;
     let records = match source.is_main() {
         true => edge.router().view_main(&call).await.records(),
@@ -33,15 +34,32 @@ pub(super) async fn list(
     };
     let state = edge.router().serving_line().state();
     let filter = Filter::read(edge, &call, &state, &source, body.filter.as_ref())?;
+    let selector = Selector {
+        newest_first: body.newest_first,
+        ..filter.selector()
+    };
+    let mut from = match body.newest_first {
+        true => token.unwrap_or(records).min(records),
+        false => token.unwrap_or(0),
+    };
     // Find the missing ranges before scanning. Otherwise the scan could skip missing rows that
     // arrive just afterwards, and the response would report no gap for them.
     let mut gaps = coverage::gaps(edge, &source, &body.line).await?;
-    gaps.retain(|gap| gap.end_sequence.is_none_or(|end| end > from));
+    let remaining = selector.remaining(from);
+    gaps.retain(|gap| {
+        gap.first_sequence <= remaining.end
+            && gap.end_sequence.is_none_or(|end| end > remaining.start)
+    });
     let mut events = Vec::new();
     let mut next = None;
+    // The newest rows often fill a page, so start with a small batch.
+    let mut batch = match body.newest_first {
+        true => u32::try_from(2 * size).unwrap_or(ROWS_PER_READ),
+        false => ROWS_PER_READ,
+    };
     'scan: for _ in 0..SCANS_MAX {
-        let found = source.search(edge, from, filter.selector(), ROWS_PER_READ);
-        let found = found.await?;
+        let found = source.search(edge, from, selector.clone(), batch).await?;
+        batch = ROWS_PER_READ.min(4 * batch);
         next = None;
         for row in &found.rows {
             if row.sequence >= records {
@@ -49,7 +67,7 @@ pub(super) async fn list(
             }
             if filter.matches(row) {
                 if events.len() >= size {
-                    next = Some(row.sequence);
+                    next = Some(row.sequence + u64::from(body.newest_first));
                     break 'scan;
                 }
                 events.push(event(row));

@@ -18,12 +18,14 @@ use crate::edge::Edge;
 use crate::edge::request::RpcCall;
 
 mod coverage;
+mod detail;
 mod evidence;
 mod export;
 mod filter;
 mod list;
 mod matrix;
 mod service_facts;
+mod sessions;
 mod watch;
 
 /// The number of audit rows in one read.
@@ -47,6 +49,8 @@ service! {
         -> wire::ListAuditTrailsResponse = coverage::list_trails;
     fn get_completion_matrix(wire::GetCompletionMatrixRequest)
         -> wire::GetCompletionMatrixResponse = matrix::matrix;
+    fn list_secondary_sessions(wire::ListSecondarySessionsRequest)
+        -> wire::ListSecondarySessionsResponse = sessions::list;
 }
 
 /// An audit trail to read from.
@@ -94,8 +98,9 @@ impl Source {
     ) -> Result<Candidates, Refusal> {
         let (audit, limit) = (edge.node().audit(), rows_max as usize);
         let catalog = TrailCatalog::new(audit);
+        let first = selector.remaining(from).start;
         let found = match self {
-            Self::Line(line) if self.is_main() && !is_in_current_epoch(edge, line, from) => {
+            Self::Line(line) if self.is_main() && !is_in_current_epoch(edge, line, first) => {
                 catalog.search_main(from, selector, limit).await
             }
             Self::Line(line) => audit.search(line, from, selector, limit).await,
@@ -200,6 +205,11 @@ pub(super) fn event(row: &Row) -> wire::AuditEvent {
             .approval
             .as_deref()
             .map(crate::edge::approvals::statement),
+        client_address: convert::text_or_empty(row.address.as_ref()),
+        reason: detail::reason(row).unwrap_or_default().to_owned(),
+        related_kind: detail::related_kind(row).unwrap_or_default().to_owned(),
+        method: row.method.map(convert::method).unwrap_or_default().into(),
+        refusal: detail::refusal(row).unwrap_or_default().to_owned(),
     }
 }
 

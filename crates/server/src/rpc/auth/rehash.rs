@@ -68,6 +68,7 @@ async fn propose(
         actor,
         request: None,
         command: domain::Command::Login(command),
+        address: None,
     };
     let outcome = line.propose(proposal).await;
     match outcome.map_err(|error| error.to_string())?.result {

@@ -202,6 +202,7 @@ async fn store_on(edge: &Edge, line: &Line, list: &List) -> Result<(), FetchErro
                 actor: Actor::Node(edge.node().id()),
                 request: None,
                 command: Command::SetRevocationList(Box::new(list.clone())),
+                address: None,
             };
             match line.propose(proposal).await?.result {
                 outcome::Result::Rejected(rejection) => rejection,

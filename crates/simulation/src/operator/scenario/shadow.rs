@@ -61,6 +61,7 @@ async fn propose_as_script(node: &Node, command: Command) -> Result<(), ActionEr
         actor: Actor::Script(script_id()?),
         request: None,
         command: domain::Command::Session(command),
+        address: None,
     };
     submit(&node.main(), proposal, &what).await
 }

@@ -182,6 +182,7 @@ impl Feed<'_> {
                 page_size: PAGE,
                 page_token,
                 filter: None,
+                newest_first: false,
             };
             let request = node.request(message, None);
             let page = read_response(node.audit().list_audit_events(request).await)?;

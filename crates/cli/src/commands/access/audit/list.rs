@@ -84,6 +84,7 @@ pub(super) async fn run(flags: &List, output: Output) -> Result<(), Failure> {
             page_size: i32::try_from(left).unwrap_or(i32::MAX),
             page_token,
             filter: Some(filter.clone()),
+            newest_first: false,
         };
         let request = node.request(message, None);
         let answer = read_response(node.audit().list_audit_events(request).await)?;

@@ -135,6 +135,7 @@ pub(super) async fn report(
             page_size: PAGE,
             page_token,
             filter: None,
+            newest_first: false,
         };
         let request = operator.request(message, None);
         let answer = read_response(operator.audit().list_audit_events(request).await)?;

@@ -95,6 +95,7 @@ impl Pages<'_> {
             page_token,
             dry_run: change.dry_run,
             reason: change.reason.clone().unwrap_or_default(),
+            client_address: String::new(),
         };
         let call = |request| {
             let mut client = self.node.readiness();

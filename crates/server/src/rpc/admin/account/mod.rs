@@ -21,6 +21,7 @@ use crate::rpc::scope::{AdminScope, accounts};
 use crate::rpc::service;
 
 mod emergency;
+mod search;
 mod tokens;
 
 service! {
@@ -28,6 +29,8 @@ service! {
     type WatchAccountTokensStream = tokens::TokenEventStream;
     fn get_account(admin::GetAccountRequest) -> admin::GetAccountResponse = get;
     fn list_accounts(admin::ListAccountsRequest) -> admin::ListAccountsResponse = list;
+    fn search_accounts(admin::SearchAccountsRequest)
+        -> admin::SearchAccountsResponse = search::search;
     fn suspend_account(admin::SuspendAccountRequest) -> admin::SuspendAccountResponse = suspend;
     fn update_account(admin::UpdateAccountRequest) -> admin::UpdateAccountResponse = update;
     fn revoke_card(admin::RevokeCardRequest) -> admin::RevokeCardResponse = revoke_card;

@@ -256,6 +256,7 @@ async fn close_on_line(
             actor,
             request: None,
             command: command(),
+            address: None,
         };
         if let Err(error) = main.propose(follow).await {
             tracing::info!(%session, %error, "branch closed; the main line will close the session later");

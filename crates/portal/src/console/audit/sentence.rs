@@ -1,0 +1,216 @@
+//! Writes an audit event as a sentence in the reader's language.
+
+use proto::account::v1::{Channel, Method};
+use proto::audit::v1::AuditEvent;
+
+use crate::i18n::{CommonTexts, EVENT_PHRASES, EventPhrase, EventTexts, Language, REFUSALS};
+use crate::web::format;
+
+/// An event in words.
+pub(super) struct Description {
+    pub(super) sentence: String,
+    /// Why the operation failed, and the login method. May be empty.
+    pub(super) note: String,
+    pub(super) by: String,
+    pub(super) failed: bool,
+}
+
+impl Description {
+    pub(super) fn new(language: Language, event: &AuditEvent) -> Self {
+        let texts = EventTexts::get(language);
+        let failed = event.verdict != "Done";
+        let by = actor(texts, &event.by);
+        let verb = |phrase: &EventPhrase, is_past| {
+            let english = if is_past {
+                phrase.past
+            } else {
+                phrase.infinitive
+            };
+            language.pick(english, phrase.chinese)
+        };
+        // A newer cluster may report a kind that has no phrase here. Its name is better than nothing.
+        let words = |kind: &str, is_past| match phrase(variant(event, kind)) {
+            Some(phrase) => verb(phrase, is_past).to_owned(),
+            None if is_past => texts.did_other.replace("{kind}", kind),
+            None => texts.do_other.replace("{kind}", kind),
+        };
+        let change = match event.related_kind.as_str() {
+            "" => texts.some_change.to_owned(),
+            kind => words(kind, false),
+        };
+        let user = Some(event.account.as_str()).filter(|id| !id.is_empty());
+        let sentence = if failed { texts.failed } else { texts.done }
+            .replace("{verb}", &words(&event.kind, !failed))
+            .replace("{change}", &change)
+            .replace("{user}", user.unwrap_or(texts.some_user))
+            .replace("{by}", &by);
+
+        let mut notes = Vec::from_iter(failed.then(|| cause(language, event)));
+        if event.method() != Method::Unspecified && shows_method(&event.kind) {
+            let common = CommonTexts::get(language);
+            let method = format::method(common, event.method(), Channel::Unspecified);
+            notes.push(texts.method.replace("{method}", method));
+        }
+        Self {
+            sentence: language.pick(sentence.clone(), chinese_spacing(&sentence)),
+            note: notes.join(language.pick(" ", "")),
+            by,
+            failed,
+        }
+    }
+}
+
+/// Keeps only the spaces that have Latin text on one side and no punctuation on the other.
+fn chinese_spacing(sentence: &str) -> String {
+    let mut text = String::new();
+    for word in sentence.split_whitespace() {
+        let is_latin = |c: char| c.is_ascii();
+        let has_latin = text.ends_with(is_latin) || word.starts_with(is_latin);
+        if has_latin && !text.is_empty() && !word.starts_with(['。', '」']) {
+            text.push(' ');
+        }
+        text.push_str(word);
+    }
+    text
+}
+
+fn phrase(kind: &str) -> Option<&'static EventPhrase> {
+    EVENT_PHRASES.iter().find(|phrase| phrase.kind == kind)
+}
+
+/// Selects the phrase for the kinds that cover several operations.
+fn variant<'a>(event: &AuditEvent, kind: &'a str) -> &'a str {
+    let is_off = event.method() != Method::Unspecified || event.kind.starts_with("Act");
+    match kind {
+        "MethodsSet" if event.account.is_empty() => kind,
+        "MethodsSet" if is_off => "MethodsSet/off",
+        "MethodsSet" => "MethodsSet/on",
+        "NoticeSent" if event.related_kind == "reminder" => "NoticeSent/reminder",
+        _ => kind,
+    }
+}
+
+/// Other kinds record how the person had logged in, which is beside their point.
+fn shows_method(kind: &str) -> bool {
+    matches!(
+        kind,
+        "LoginBegun" | "LoginVerified" | "ConnectivityCompleted" | "MethodsSet"
+    )
+}
+
+/// People are named by user id. Nodes, scripts and front ends are all "the service" to a firm.
+fn actor(texts: &EventTexts, by: &str) -> String {
+    match by.split_once(['/', ' ']) {
+        None => by.to_owned(),
+        Some(("operator", name)) => texts.operator.replace("{name}", name),
+        Some(_) => texts.service.to_owned(),
+    }
+}
+
+fn cause(language: Language, event: &AuditEvent) -> String {
+    let texts = EventTexts::get(language);
+    let known = REFUSALS.iter().find(|(code, _, _)| *code == event.refusal);
+    match (known, event.refusal.as_str()) {
+        (Some((_, english, chinese)), _) => language.pick(*english, *chinese).to_owned(),
+        (None, "") if event.kind == "LoginBegun" => texts.wrong_password.to_owned(),
+        (None, "") => texts.not_accepted.to_owned(),
+        (None, code) => texts.refused.replace("{code}", code),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn event(kind: &str, by: &str, related_kind: &str) -> AuditEvent {
+        AuditEvent {
+            kind: kind.to_owned(),
+            by: by.to_owned(),
+            related_kind: related_kind.to_owned(),
+            account: "U1".to_owned(),
+            verdict: "Done".to_owned(),
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn events_read_as_sentences_in_both_languages() {
+        for (event, english, chinese) in [
+            (
+                event("ChangeApproved", "A2", "PasswordReset"),
+                "A2 approved the request to reset the password of U1.",
+                "A2 已批准「重設 U1 的密碼」的申請。",
+            ),
+            (
+                event("ActReviewed", "operator ann", "MethodsSet"),
+                "Operator ann reviewed the decision to switch off a login method of U1.",
+                "操作員 ann 已覆核「停用 U1 的一種登入方式」的操作。",
+            ),
+            (
+                event("NoticeSent", "node/1", "reminder"),
+                "The service mailed U1 a reminder to set up 2FA.",
+                "系統已向 U1 寄出設定雙重身份驗證的提示。",
+            ),
+            (
+                event("Invented", "A1", ""),
+                "A1 carried out the operation Invented.",
+                "A1 已執行操作 Invented。",
+            ),
+        ] {
+            let sentence = |language| Description::new(language, &event).sentence;
+            assert_eq!(sentence(Language::English), english);
+            assert_eq!(sentence(Language::Chinese), chinese);
+        }
+    }
+
+    #[test]
+    fn refusal_is_explained_without_its_code() {
+        let refused = AuditEvent {
+            verdict: "IssuerChoseEmail".to_owned(),
+            refusal: "IssuerChoseEmail".to_owned(),
+            ..event("ActivationIssued", "A1", "")
+        };
+        let text = Description::new(Language::English, &refused);
+        assert_eq!(
+            text.sentence,
+            "A1 could not issue an activation code for U1."
+        );
+        assert!(
+            text.failed && text.note.starts_with("Whoever chose"),
+            "{}",
+            text.note
+        );
+    }
+
+    #[test]
+    fn every_documented_kind_that_a_firm_can_see_has_a_phrase() {
+        let subjects = [
+            "Logins",
+            "Credentials",
+            "Accounts",
+            "Participants",
+            "Approvals",
+            "Mail",
+        ];
+        let without_firm = [
+            "TokenTouched",
+            "AttemptsUnheard",
+            "RevocationListSet",
+            "AccountsImported",
+            "ForgottenTold",
+        ];
+        let manual = include_str!("../../../../../docs/audit-events.md");
+        let rows = manual.lines().filter_map(|line| line.strip_prefix("| "));
+        let rows = rows.filter(|row| subjects.iter().any(|subject| row.starts_with(subject)));
+        let kinds: Vec<&str> = rows
+            .flat_map(|row| row.split('`').skip(1).step_by(2))
+            .collect();
+        assert!(kinds.len() > 40, "{kinds:?}");
+        for kind in kinds {
+            assert!(
+                phrase(kind).is_some() || without_firm.contains(&kind),
+                "{kind}"
+            );
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! What the console's long lists share: numbered pages, filter errors and CSV downloads.
+
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::response::{IntoResponse, Response};
+use proto::account::v1::Account;
+use proto::admin::v1::{AccountFilter, ListAccountsRequest};
+
+use crate::i18n::{ConsoleTexts, ListTexts};
+use crate::web::{Failure, Login, Visit, format};
+
+pub(super) const PAGE_ROWS: u32 = 50;
+/// Pages of 500 accounts in one download.
+const EXPORT_PAGES_MAX: usize = 100;
+
+/// Writes a number with thousands separators, as both languages do.
+pub(super) fn number(value: u32) -> String {
+    match value {
+        0..1000 => value.to_string(),
+        _ => format!("{},{:03}", number(value / 1000), value % 1000),
+    }
+}
+
+/// The number of the requested page, from 1.
+pub(super) fn page_number(v: &Visit) -> u32 {
+    v.query("page").parse().unwrap_or(1).max(1)
+}
+
+/// The number of rows before a page.
+pub(super) fn rows_before(page: u32) -> u32 {
+    (page - 1).saturating_mul(PAGE_ROWS)
+}
+
+pub(super) fn last_page(total: u32) -> u32 {
+    total.div_ceil(PAGE_ROWS).max(1)
+}
+
+/// The position in a list, and the links to the neighbouring pages.
+pub(super) struct Pager {
+    pub(super) summary: String,
+    pub(super) previous: Option<String>,
+    pub(super) next: Option<String>,
+}
+
+impl Pager {
+    /// `kept` holds the query parameters that the links keep.
+    pub(super) fn new(
+        l: &ListTexts,
+        (page, total): (u32, u32),
+        path: &str,
+        kept: &[(&str, &str)],
+    ) -> Self {
+        let url = |page: u32| {
+            format::url(
+                path,
+                &[kept, &[("page", page.to_string().as_str())]].concat(),
+            )
+        };
+        let last_row = rows_before(page).saturating_add(PAGE_ROWS).min(total);
+        let summary = l
+            .showing
+            .replace("{first}", &number(rows_before(page) + 1))
+            .replace("{last}", &number(last_row))
+            .replace("{total}", &number(total));
+        Self {
+            summary,
+            previous: (page > 1).then(|| url(page - 1)),
+            next: (page < last_page(total)).then(|| url(page + 1)),
+        }
+    }
+}
+
+/// The filter fields whose values cannot be used, each with its message.
+#[derive(Default)]
+pub(super) struct FilterErrors(pub(super) Vec<(&'static str, &'static str)>);
+
+impl FilterErrors {
+    pub(super) fn of(&self, field: &str) -> Option<&'static str> {
+        let found = self.0.iter().find(|(name, _)| *name == field);
+        found.map(|(_, text)| *text)
+    }
+}
+
+/// A CSV file for a spreadsheet program.
+pub(super) struct Csv(String);
+
+impl Csv {
+    /// `headings` must need no quoting.
+    pub(super) fn new(headings: &[&str]) -> Self {
+        // Excel reads the file as UTF-8 only with a byte order mark.
+        Self(format!("\u{feff}{}\r\n", headings.join(",")))
+    }
+
+    /// Adds a row that starts with a user id. A spreadsheet would turn an id such as `007` into a
+    /// number, so that one is written as a text formula, which the import's reader understands.
+    pub(super) fn push_user(&mut self, user_id: &str, cells: &[&str]) {
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
+        if user_id.starts_with(|c: char| c.is_ascii_digit()) && user_id.chars().all(is_plain) {
+            self.0 += &format!("\"=\"\"{user_id}\"\"\",");
+            self.push(cells);
+        } else {
+            self.push(&[&[user_id], cells].concat());
+        }
+    }
+
+    /// Quotes every cell, and keeps spreadsheets from running a cell as a formula.
+    pub(super) fn push(&mut self, cells: &[&str]) {
+        let quoted = cells.iter().map(|cell| {
+            let formula = cell
+                .trim_start()
+                .starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
+            let guard = if formula { "'" } else { "" };
+            format!("\"{guard}{}\"", cell.replace('"', "\"\""))
+        });
+        self.0 += &quoted.collect::<Vec<_>>().join(",");
+        self.0 += "\r\n";
+    }
+
+    pub(super) fn download(self, file_name: &str) -> Response {
+        let disposition = format!("attachment; filename=\"{file_name}\"");
+        let headers = [
+            (CONTENT_TYPE, "text/csv; charset=utf-8".to_owned()),
+            (CONTENT_DISPOSITION, disposition),
+        ];
+        (headers, self.0).into_response()
+    }
+}
+
+/// Calls `visit` with each of the firm's users that match the filter, by user id.
+pub(super) async fn for_each_user(
+    v: &Visit,
+    login: &Login,
+    filter: AccountFilter,
+    mut visit: impl FnMut(&Account),
+) -> Result<(), Failure> {
+    let mut request = ListAccountsRequest {
+        parent: login.participant(),
+        page_size: 500,
+        page_token: String::new(),
+        filter: Some(filter),
+    };
+    for _ in 0..EXPORT_PAGES_MAX {
+        let page = v.call_as(&login.token, request.clone()).await?;
+        page.accounts.iter().for_each(&mut visit);
+        if page.next_page_token.is_empty() {
+            return Ok(());
+        }
+        request.page_token = page.next_page_token;
+    }
+    let t = ConsoleTexts::get(v.language());
+    Err(Failure::Invalid(t.export_too_large))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cells_stay_text() {
+        let mut csv = Csv(String::new());
+        csv.push(&["=1+1", "a,\"b\"", "陳"]);
+        csv.push_user("007", &["Bond"]);
+        csv.push_user("1\"&A1", &[]);
+        let rows = [
+            "\"'=1+1\",\"a,\"\"b\"\"\",\"陳\"",
+            r#""=""007""","Bond""#,
+            r#""1""&A1""#,
+        ];
+        assert_eq!(csv.0, rows.join("\r\n") + "\r\n");
+    }
+
+    #[test]
+    fn numbers_have_thousands_separators() {
+        assert_eq!(
+            [999, 1_000, 1_020_003].map(number),
+            ["999", "1,000", "1,020,003"]
+        );
+    }
+}

@@ -1,0 +1,208 @@
+//! One firm's accounts in every sort order, and the search over them.
+
+use std::cmp::Ordering;
+use std::ops::Range;
+use std::sync::Arc;
+
+use credential::typed::search_key;
+use domain::directory::account::{Account, Class};
+use domain::directory::notice::needs_reminder;
+use domain::{AccountId, ParticipantId, State, UnixMs};
+use proto::account::v1::{AccountStatus, Stage};
+use proto::admin::v1::AccountOrder;
+
+use crate::convert;
+
+/// The facts about an account that lists filter and count by.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct AccountSummary {
+    pub(crate) class: Class,
+    pub(crate) status: AccountStatus,
+    pub(crate) stage: Stage,
+    /// The time from which a reminder may be sent; `None` if the account needs none.
+    pub(crate) remindable_from: Option<UnixMs>,
+}
+
+impl AccountSummary {
+    pub(crate) fn new(state: &State, account: &Account) -> Self {
+        let next_reminder = || state.outbox().next_reminder_at(&account.id);
+        Self {
+            class: account.class,
+            status: convert::account_status(state, account),
+            stage: convert::account_stage(account),
+            remindable_from: needs_reminder(account).then(next_reminder),
+        }
+    }
+}
+
+/// A Bloom filter of the pairs of adjacent bytes in a text. It rules out most accounts without
+/// reading their text.
+fn byte_pairs(text: &str) -> u128 {
+    let pairs = text.bytes().zip(text.bytes().skip(1));
+    pairs.fold(0, |bits, (first, second)| {
+        let pair = u32::from(first) << 8 | u32::from(second);
+        bits | 1 << (pair.wrapping_mul(0x9e37_79b1) >> 25)
+    })
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct Entry {
+    id: AccountId,
+    summary: AccountSummary,
+    last_login: Option<UnixMs>,
+    /// The search keys of the name, the address and the id, separated by line breaks.
+    text: String,
+    title: Range<usize>,
+    email: Range<usize>,
+    byte_pairs: u128,
+}
+
+impl Entry {
+    fn new(state: &State, account: &Account) -> Self {
+        let title = search_key(&account.title);
+        let email = search_key(account.email.as_ref().map_or("", |email| &email.address));
+        let text = format!("{title}\n{email}\n{}", search_key(account.id.as_str()));
+        Self {
+            id: account.id.clone(),
+            summary: AccountSummary::new(state, account),
+            last_login: account.last_login,
+            title: 0..title.len(),
+            email: title.len() + 1..title.len() + 1 + email.len(),
+            byte_pairs: byte_pairs(&text),
+            text,
+        }
+    }
+
+    fn part(&self, bytes: &Range<usize>) -> &str {
+        self.text.get(bytes.clone()).unwrap_or_default()
+    }
+
+    fn compare(&self, other: &Self, order: AccountOrder) -> Ordering {
+        let by_field = match order {
+            AccountOrder::Unspecified => Ordering::Equal,
+            AccountOrder::Title => self.part(&self.title).cmp(other.part(&other.title)),
+            AccountOrder::Email => self.part(&self.email).cmp(other.part(&other.email)),
+            AccountOrder::LastLogin => self.last_login.cmp(&other.last_login),
+        };
+        by_field.then_with(|| self.id.cmp(&other.id))
+    }
+}
+
+/// The conditions, order and page of a search.
+#[derive(Debug)]
+pub(crate) struct Search {
+    /// Words that must all occur, as typed.
+    pub(crate) query: String,
+    /// Leaves out delegated administrators.
+    pub(crate) users_only: bool,
+    /// `Unspecified` matches all accounts that are not deleted.
+    pub(crate) status: AccountStatus,
+    /// Empty matches every stage.
+    pub(crate) stages: Vec<Stage>,
+    pub(crate) order: AccountOrder,
+    pub(crate) descending: bool,
+    /// The positions of the wanted accounts among all that match.
+    pub(crate) page: Range<usize>,
+}
+
+impl Search {
+    fn accepts(&self, summary: &AccountSummary) -> bool {
+        let has_status = match self.status {
+            AccountStatus::Unspecified => summary.status != AccountStatus::Deleted,
+            AccountStatus::Active
+            | AccountStatus::Suspended
+            | AccountStatus::Locked
+            | AccountStatus::Deleted
+            | AccountStatus::Held => summary.status == self.status,
+        };
+        has_status
+            && (!self.users_only || summary.class == Class::User)
+            && (self.stages.is_empty() || self.stages.contains(&summary.stage))
+    }
+}
+
+/// A firm's accounts, including deleted ones.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Roster {
+    by_id: Vec<Arc<Entry>>,
+    /// The same entries in each other order.
+    sorted: [(AccountOrder, Vec<Arc<Entry>>); 3],
+}
+
+impl Roster {
+    pub(super) fn build(state: &State, firm: &ParticipantId) -> Self {
+        // The state's index by participant omits deleted accounts.
+        let accounts = state.accounts().filter(|one| one.participant == *firm);
+        let by_id: Vec<_> = accounts
+            .map(|account| Arc::new(Entry::new(state, account)))
+            .collect();
+        let orders = [
+            AccountOrder::Title,
+            AccountOrder::Email,
+            AccountOrder::LastLogin,
+        ];
+        let sorted = orders.map(|order| {
+            let mut entries = by_id.clone();
+            entries.sort_by(|one, other| one.compare(other, order));
+            (order, entries)
+        });
+        Self { by_id, sorted }
+    }
+
+    fn lists(&mut self) -> impl Iterator<Item = (AccountOrder, &mut Vec<Arc<Entry>>)> {
+        let sorted = self.sorted.iter_mut().map(|(order, list)| (*order, list));
+        sorted.chain([(AccountOrder::Unspecified, &mut self.by_id)])
+    }
+
+    pub(super) fn remove(&mut self, id: &AccountId) {
+        let position = self.by_id.binary_search_by(|entry| entry.id.cmp(id)).ok();
+        let Some(entry) = position.and_then(|at| self.by_id.get(at)).cloned() else {
+            return;
+        };
+        for (order, list) in self.lists() {
+            if let Ok(at) = list.binary_search_by(|other| other.compare(&entry, order)) {
+                list.remove(at);
+            }
+        }
+    }
+
+    /// Adds an account that is not in the roster.
+    pub(super) fn insert(&mut self, state: &State, account: &Account) {
+        let entry = Arc::new(Entry::new(state, account));
+        for (order, list) in self.lists() {
+            let at = list.partition_point(|other| other.compare(&entry, order).is_lt());
+            list.insert(at, Arc::clone(&entry));
+        }
+    }
+
+    pub(crate) fn summaries(&self) -> impl Iterator<Item = &AccountSummary> {
+        self.by_id.iter().map(|entry| &entry.summary)
+    }
+
+    /// Returns the ids on the requested page, and the number of all matches.
+    pub(crate) fn search(&self, search: &Search) -> (Vec<AccountId>, usize) {
+        let query = search_key(&search.query);
+        let words: Vec<&str> = query.split_whitespace().collect();
+        let pairs = words.iter().fold(0, |bits, word| bits | byte_pairs(word));
+        let (mut page, mut total) = (Vec::new(), 0);
+        let visit = |entry: &Arc<Entry>| {
+            let entry = &**entry;
+            if entry.byte_pairs & pairs == pairs
+                && search.accepts(&entry.summary)
+                && (words.is_empty() || words.iter().all(|word| entry.text.contains(word)))
+            {
+                if search.page.start <= total && total < search.page.end {
+                    page.push(entry.id.clone());
+                }
+                total += 1;
+            }
+        };
+        let sorted = self.sorted.iter().find(|(order, _)| *order == search.order);
+        let entries = sorted.map_or(&self.by_id, |(_, list)| list).iter();
+        match search.descending {
+            true => entries.rev().for_each(visit),
+            false => entries.for_each(visit),
+        }
+        (page, total)
+    }
+}

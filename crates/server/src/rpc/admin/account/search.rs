@@ -1,0 +1,70 @@
+//! Searches, sorts and counts one participant's accounts.
+
+use proto::account::v1::{AccountStatus, Stage};
+use proto::admin::v1 as admin;
+
+use crate::convert;
+use crate::convert::status::{Field, Refusal};
+use crate::edge::Edge;
+use crate::edge::account_index::Search;
+use crate::edge::request::RpcCall;
+use crate::rpc::paging;
+use crate::rpc::scope::AdminScope;
+
+const QUERY_BYTES_MAX: usize = 256;
+
+pub(super) async fn search(
+    edge: &Edge,
+    call: RpcCall<admin::SearchAccountsRequest>,
+) -> Result<admin::SearchAccountsResponse, Refusal> {
+    let body = &call.body;
+    let (_, state) = edge.router().read_latest(&call).await?;
+    let now = edge.now(&state);
+    let scope = AdminScope::of_caller(&call, &state, now)?;
+    let firm = scope
+        .participant(&body.parent, now)?
+        .ok_or_else(|| Refusal::malformed(Field::Other("parent"), "one participant"))?;
+    if state.firm(&firm).is_none() {
+        let what = format!("participant {firm}");
+        return Err(Refusal::NotFound { what });
+    }
+    let search = read_search(body, &scope)?;
+    let about = format!(
+        "{} {:?} {:?} {:?}",
+        body.parent, search.query, search.status, search.stages
+    );
+    let index = edge.account_index();
+    let found = index.read(&state, &firm, move |roster| roster.search(&search));
+    let (ids, total) = found.await?;
+    edge.reads().record(&call, &state, &about, ids.len())?;
+    let accounts = ids.iter().filter_map(|id| state.account(id));
+    Ok(admin::SearchAccountsResponse {
+        accounts: accounts.map(|one| convert::account(&state, one)).collect(),
+        total_size: u32::try_from(total).unwrap_or(u32::MAX),
+    })
+}
+
+fn read_search(body: &admin::SearchAccountsRequest, scope: &AdminScope) -> Result<Search, Refusal> {
+    let unknown = |name| Refusal::malformed(Field::Other(name), "a value defined in the API");
+    if body.query.len() > QUERY_BYTES_MAX {
+        let should_be = format!("at most {QUERY_BYTES_MAX} bytes");
+        return Err(Refusal::malformed(Field::Other("query"), &should_be));
+    }
+    let mut stages = Vec::new();
+    for stage in &body.stages {
+        let stage = Stage::try_from(*stage).map_err(|_| unknown("stages"))?;
+        if !stages.contains(&stage) {
+            stages.push(stage);
+        }
+    }
+    let skip = usize::try_from(body.skip).unwrap_or(usize::MAX);
+    Ok(Search {
+        query: body.query.clone(),
+        users_only: matches!(scope, AdminScope::UsersOf(_)),
+        status: AccountStatus::try_from(body.status).map_err(|_| unknown("status"))?,
+        stages,
+        order: admin::AccountOrder::try_from(body.order).map_err(|_| unknown("order"))?,
+        descending: body.descending,
+        page: skip..skip.saturating_add(paging::read_size(body.page_size)?),
+    })
+}
