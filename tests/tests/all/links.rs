@@ -80,7 +80,10 @@ async fn login_page_shows_a_configured_web_link_only_from_its_release_date_r7() 
     let [pack, _, monday] = shown.as_slice() else {
         unreachable!("three links: {shown:?}");
     };
-    assert_eq!(pack.text.as_ref().unwrap().zh_hant, "雙重認證資料套");
+    assert_eq!(
+        pack.text.as_ref().unwrap().zh_hant,
+        "雙重身份驗證推出資料冊"
+    );
     assert_eq!(monday.link, "monday");
     assert_eq!(monday.url, "https://clearing.example/monday?lang=en");
     // A text without a Chinese version falls back to English (R12).

@@ -251,6 +251,7 @@ impl Population {
             proof: Some(Proof::CardPassword(CARD.to_owned())),
             channel: OtpKind::Authenticator.into(),
             client_address: address(number),
+            check_code_only: false,
         };
         let begun = node.begin_initiation(request(begin)).await;
         let begun = begun.map_err(failure_key)?.into_inner();
@@ -267,6 +268,7 @@ impl Population {
             code: person.code()?,
             new_password: PASSWORD.to_owned(),
             client_address: address(number),
+            check_password_only: false,
         };
         let confirmed = node.confirm_initiation(request(confirm)).await;
         confirmed.map_err(failure_key)?;

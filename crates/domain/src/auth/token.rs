@@ -90,6 +90,14 @@ impl Token {
     pub fn method(&self) -> Method {
         self.option.method()
     }
+    /// Returns when the token expires, even if it stays active. The timetable may have changed
+    /// since the login, so the current session may close earlier or even have another id.
+    #[must_use]
+    pub fn expiry(&self, state: &State) -> UnixMs {
+        let current = state.header.current.as_ref();
+        let plan = state.plan(current.unwrap_or(&self.session));
+        plan.map_or(self.ends_at, |plan| self.ends_at.min(plan.session.closes))
+    }
     /// Returns the token's scope ids. `state` must be the state that holds the token.
     #[must_use]
     pub fn scopes<'a>(&self, state: &'a State) -> &'a [String] {

@@ -22,6 +22,13 @@ use crate::{CentreName, NodeId, Rejection, SessionId, UnixMs};
 pub const ERASED_PER_ENTRY: usize = 64;
 
 impl State {
+    /// Limits an expiry time to the close of the current session, which ends every token and code.
+    #[must_use]
+    pub fn expiry_in_session(&self, expiry: UnixMs) -> UnixMs {
+        let plan = self.header.current.as_ref().and_then(|id| self.plan(id));
+        plan.map_or(expiry, |plan| expiry.min(plan.session.closes))
+    }
+
     /// The digests of the state.
     #[must_use]
     pub fn digests(&self) -> Digests {

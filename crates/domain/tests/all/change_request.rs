@@ -24,7 +24,7 @@ pub(crate) fn account<'a>(world: &'a World, who: &str) -> &'a Account {
     world.state.account(&id(who)).unwrap()
 }
 
-fn new_user(firm: &str, name: &str) -> Act {
+pub(crate) fn new_user(firm: &str, name: &str) -> Act {
     Act::Create(Box::new(Imported {
         id: id(name),
         participant: domain::ParticipantId::parse(firm).unwrap(),

@@ -473,3 +473,22 @@ fn full_email_queue_drops_its_oldest_notification_and_counts_the_loss() {
     assert_eq!(world.state.outbox().counts().dropped, 1);
     assert!(!ids(&world).contains(&first.id));
 }
+
+#[test]
+fn created_account_is_welcomed_once_it_is_approved_and_only_under_rules_version_5() {
+    for (version, expected) in [(4, vec![]), (5, vec![notice_for("AU9", Kind::Welcome)])] {
+        let mut world = World::in_session_1_under(version);
+        let (maker, checker) = (world.card_token("AD1"), world.card_token("AD2"));
+        let create = crate::change_request::new_user("A", "AU9");
+        let (request, _) = world.make(&front(), Some(maker), "AU9", create);
+        let welcomes = |world: &World| {
+            let mut notices = waiting(world);
+            notices.retain(|(_, _, kind)| *kind == Kind::Welcome);
+            notices
+        };
+        assert!(welcomes(&world).is_empty());
+        world.approve_change(&front(), Some(checker), request);
+        assert!(world.state.account(&id("AU9")).is_some());
+        assert_eq!(welcomes(&world), expected);
+    }
+}

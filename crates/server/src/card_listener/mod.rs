@@ -45,6 +45,9 @@ struct CardQuery {
     ticket: String,
     #[serde(default)]
     state: String,
+    /// `return` if the front end shows card problems in its own pages.
+    #[serde(default)]
+    problems: String,
 }
 
 /// Serves one request per connection, until the node stops.
@@ -92,21 +95,30 @@ fn respond(
         return response(StatusCode::OK, "text/css", page::STYLESHEET.to_owned());
     }
     let query = Query::try_from_uri(request.uri()).ok();
-    let result = match query.filter(|_| path == Some("/card")) {
-        Some(Query(query)) => exchange(edge, &query, chain),
+    let query = query.filter(|_| path == Some("/card"));
+    let result = match &query {
+        Some(Query(query)) => exchange(edge, query, chain),
         None => Err((CardProblem::BadLink, None)),
     };
-    match result {
-        Ok(location) => {
-            let mut redirect = response(StatusCode::SEE_OTHER, HTML, String::new());
-            redirect.headers_mut().insert(header::LOCATION, location);
-            redirect
-        }
-        Err((problem, back)) => {
-            let (status, page) = problem.render(back.as_deref());
-            response(status, HTML, page)
-        }
+    let (problem, back) = match result {
+        Ok(location) => return redirect(location),
+        Err(failure) => failure,
+    };
+    let returns = query.is_some_and(|query| query.problems == "return");
+    let location = back.as_ref().filter(|_| returns);
+    let location = location.map(|back| format!("{back}&problem={}", problem.code()));
+    if let Some(location) = location.and_then(|url| HeaderValue::try_from(url).ok()) {
+        return redirect(location);
     }
+    let state = edge.node().main().state();
+    let (status, page) = problem.render(state.policy(), back.as_deref());
+    response(status, HTML, page)
+}
+
+fn redirect(location: HeaderValue) -> Response<String> {
+    let mut redirect = response(StatusCode::SEE_OTHER, HTML, String::new());
+    redirect.headers_mut().insert(header::LOCATION, location);
+    redirect
 }
 
 /// Checks the login's ticket and the card. Returns the front end's return URL, with an encrypted

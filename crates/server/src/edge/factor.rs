@@ -213,6 +213,21 @@ pub async fn new_password(
     account: Option<&Account>,
     method: Method,
 ) -> Result<Sealed, Refusal> {
+    let password = check_new_password(edge, text, account).await?;
+    let verifier = edge.parts().pool.hash(lane, password).await?;
+    let associated = AssociatedData::verifier(&binding_id(account), method);
+    Ok(encrypt(edge, verifier.as_bytes(), &associated)?)
+}
+
+/// Parses and validates a new password for the account.
+///
+/// # Errors
+/// As [`new_password`].
+pub async fn check_new_password(
+    edge: &Edge,
+    text: &str,
+    account: Option<&Account>,
+) -> Result<Password, Refusal> {
     let password = Password::parse(text).map_err(|error| match error {
         Malformed::TooLong { .. } => Refusal::PasswordTooLong,
         Malformed::Empty | Malformed::TooShort { .. } | Malformed::Alphabet => {
@@ -229,9 +244,7 @@ pub async fn new_password(
             .map(|email| email.address.as_str()),
     };
     check_new(edge, &password, &person).await?;
-    let verifier = edge.parts().pool.hash(lane, password).await?;
-    let associated = AssociatedData::verifier(&binding_id(account), method);
-    Ok(encrypt(edge, verifier.as_bytes(), &associated)?)
+    Ok(password)
 }
 
 /// Checks a new password against the password rules and the list of breached passwords.

@@ -224,7 +224,10 @@ impl Edge {
 
     /// Queues a mail with a one-time code. `entry` is the log entry that stored the code, and
     /// `state` must already include it.
-    pub fn mail(&self, to: &Email, letter: Letter, state: &State, entry: LogId) {
+    pub fn mail(&self, to: &Email, mut letter: Letter, state: &State, entry: LogId) {
+        if let Some(expiry) = letter.expiry_mut() {
+            *expiry = state.expiry_in_session(*expiry);
+        }
         let context = MailContext::for_entry(state, entry);
         self.parts().outbox.post(&to.address, letter, context);
     }

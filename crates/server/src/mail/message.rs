@@ -99,22 +99,25 @@ impl<'a> OutgoingMessage<'a> {
         }
     }
 
-    /// The body: one part per language, each ending with the institution's name.
+    /// The body: one part per language, each with its drill warning and the institution's name.
     fn body(&self) -> Zeroizing<String> {
         let (sender, (english, chinese)) = (&self.context.sender, self.letter.text(self.context));
-        let warning = match (self.context.mark, &sender.chinese_name) {
-            (Mark::Real, _) => String::new(),
-            (Mark::Drill, None) => format!("{DRILL_WARNING}\n"),
-            (Mark::Drill, Some(_)) => format!("{DRILL_WARNING}{DRILL_WARNING_CHINESE}\n"),
+        let part = |warning: &str, text: &str, name: &str| {
+            let warning = match self.context.mark {
+                Mark::Real => String::new(),
+                Mark::Drill => format!("{warning}\n"),
+            };
+            let end = if name.is_empty() { "" } else { "\n" };
+            Zeroizing::new(format!("{warning}{text}{name}{end}"))
         };
-        let signature = |name: &str| match name {
-            "" => String::new(),
-            name => format!("{name}\n"),
-        };
-        let chinese_name = sender.chinese_name.as_deref();
-        let chinese = chinese_name.map(|name| format!("\n{chinese}{}", signature(name)));
-        let (signed, chinese) = (signature(&sender.name), chinese.unwrap_or_default());
-        Zeroizing::new(format!("{warning}{}{signed}{chinese}", *english))
+        let english = part(DRILL_WARNING, &english, &sender.name);
+        match &sender.chinese_name {
+            None => english,
+            Some(name) => {
+                let chinese = part(DRILL_WARNING_CHINESE, &chinese, name);
+                Zeroizing::new(format!("{}\n{}", *english, *chinese))
+            }
+        }
     }
 
     /// Builds the SMTP envelope. Otherwise `lettre` would parse it from the `To` header, which

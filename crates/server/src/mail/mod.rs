@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use credential::otp::code::{Code, Half};
 use domain::access::policy::SupportText;
+use domain::auth::initiation::RequiredProof;
 use domain::auth::institution::{Institution, Language};
 use domain::primitives::encoding;
 use domain::schedule::calendar::Zone;
@@ -24,6 +25,7 @@ use zeroize::Zeroizing;
 use crate::config::MailTransport;
 
 pub mod address;
+mod code;
 mod failure;
 mod folder;
 mod message;
@@ -31,6 +33,7 @@ mod notice;
 pub mod post;
 mod smtp;
 mod stats;
+mod time;
 
 pub use failure::{DeliveryError, DeliveryStep, FailureCause};
 use folder::MailFolder;
@@ -165,8 +168,8 @@ pub enum Letter {
     LoginCode(Code, UnixMs),
     /// A one-time code that verifies an OTP channel or confirms an operation.
     ConfirmationCode(Code, UnixMs),
-    /// The mailed half of an activation code.
-    ActivationCode(Half, UnixMs),
+    /// The mailed half of an activation code, and the proof that the person needs with it.
+    ActivationCode(Half, UnixMs, RequiredProof),
     /// A notice, which tells a person about an event on their account.
     Notice(Notice),
 }
@@ -203,63 +206,29 @@ impl Letter {
         }
     }
 
-    /// The body in English and Chinese. Only the English part holds a code.
-    fn text(&self, context: &MailContext) -> (Zeroizing<String>, String) {
-        let MailContext {
-            entry,
-            support,
-            zone,
-            ..
-        } = context;
+    /// The expiry time that the mail states, if it holds a code.
+    pub(crate) fn expiry_mut(&mut self) -> Option<&mut UnixMs> {
+        match self {
+            Self::LoginCode(_, expiry)
+            | Self::ConfirmationCode(_, expiry)
+            | Self::ActivationCode(_, expiry, _) => Some(expiry),
+            Self::Notice(_) => None,
+        }
+    }
+
+    /// The body in English and Chinese. Each is complete without the other.
+    fn text(&self, context: &MailContext) -> (Zeroizing<String>, Zeroizing<String>) {
         let (english, chinese) = match self {
-            Self::LoginCode(code, expiry) => {
-                let (code, expiry) = (code.text(), zone.format(*expiry));
-                let english = format!(
-                    "Your one-time password.\nCode: {code}\nIt can be used once, until {expiry}. \
-                     Never share it with anyone."
-                );
-                let chinese = format!(
-                    "你的一次性密碼已列於上方，\n只可使用一次，有效至 {expiry}。切勿向任何人透露。"
-                );
-                (Zeroizing::new(english), chinese)
-            }
+            Self::LoginCode(code, expiry) => code::LOGIN.text(code.text(), *expiry, context),
             Self::ConfirmationCode(code, expiry) => {
-                let (code, expiry) = (code.text(), zone.format(*expiry));
-                let english = format!(
-                    "Your confirmation code.\nCode: {code}\nIt can be used once, until {expiry}, and \
-                     is not a login code. Never share it with anyone."
-                );
-                let chinese = format!(
-                    "你的確認碼已列於上方，\n只可使用一次，有效至 {expiry}，不能用作登入。切勿向任何人透露。"
-                );
-                (Zeroizing::new(english), chinese)
+                code::CONFIRMATION.text(code.text(), *expiry, context)
             }
-            Self::ActivationCode(half, expiry) => {
-                let (half, expiry) = (half.text(), zone.format(*expiry));
-                let english = format!(
-                    "Your activation code.\nCode: {}\nIt can be used once, until {expiry}. You also \
-                     need your smartcard, its password, or the code from your administrator.",
-                    *half,
-                );
-                let chinese = format!(
-                    "你的啟動碼已列於上方，\n只可使用一次，有效至 {expiry}，並須配合智能卡、其密碼或管理員提供的代碼。"
-                );
-                (Zeroizing::new(english), chinese)
+            Self::ActivationCode(half, expiry, proof) => {
+                code::activation(*proof).text(&half.text(), *expiry, context)
             }
-            Self::Notice(notice) => {
-                let (english, chinese) = notice.text(support, zone);
-                return (Zeroizing::new(english), chinese);
-            }
+            Self::Notice(notice) => notice.text(&context.support, &context.zone),
         };
-        let english = format!(
-            "{}\nIf you did not request it, contact {} immediately.\nReference: {entry}\n",
-            *english, support.english
-        );
-        let chinese = format!(
-            "{chinese}\n如你並無提出要求，請立即聯絡：{}。\n參考編號：{entry}\n",
-            support.chinese
-        );
-        (Zeroizing::new(english), chinese)
+        (Zeroizing::new(english), Zeroizing::new(chinese))
     }
 
     /// The Message-ID. Retries reuse it, so that the recipient's server can drop duplicates.

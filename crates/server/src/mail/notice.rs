@@ -48,7 +48,8 @@ impl Notice {
             Kind::NotCarriedForward { .. } => {
                 ("A change was not carried forward", "變更不獲保留通知")
             }
-            Kind::Reminder => ("Set up two-factor authentication", "請設定雙重認證"),
+            Kind::Reminder => ("Set up two-factor authentication", "請設定雙重身份驗證"),
+            Kind::Welcome => ("Welcome: set up your account", "歡迎：請設定你的帳戶"),
             Kind::Initiated
             | Kind::PasswordChanged(_)
             | Kind::ChannelReplaced
@@ -86,10 +87,10 @@ impl Notice {
         let notice::Notice {
             account, at, id, ..
         } = &self.notice;
-        let at = zone.format(*at);
+        let (at, at_chinese) = super::time::readable(zone, *at);
         (
             format!("Account {account}, {at}\n{english}\n{warning}\nReference: {id}\n"),
-            format!("帳戶 {account}，{at}\n{chinese}\n{warning_chinese}\n參考編號：{id}\n"),
+            format!("帳戶 {account}，{at_chinese}\n{chinese}\n{warning_chinese}\n參考編號：{id}\n"),
         )
     }
 }
@@ -120,7 +121,14 @@ fn describe(kind: &Kind, zone: &Zone) -> Bilingual {
         Kind::Initiated => (
             "Two-factor authentication was set up for your account. The code that confirmed the \
              set-up cannot be used to log in: use a new code.",
-            "你的帳戶已設定雙重認證。用於確認設定的驗證碼不能用作登入，請使用新的驗證碼。",
+            "你的帳戶已設定雙重身份驗證。用於確認設定的驗證碼不能用作登入，請使用新的驗證碼。",
+        ),
+        Kind::Welcome => (
+            "An account was created for you. The account name above is your user ID.\n\
+             To start, open the login page and choose \"Set up two-factor authentication\". You \
+             will get an activation code by e-mail, which says what else you need.",
+            "我們已為你開立帳戶，上述帳戶名稱即你的用戶識別碼。\n\
+             請開啟登入頁面並選擇「設定雙重身份驗證」。你會收到載有啟動碼的電郵，當中會說明所需的其他證明。",
         ),
         Kind::PasswordChanged(Method::Otp) => (
             "The password of your account was changed.",
@@ -128,7 +136,7 @@ fn describe(kind: &Kind, zone: &Zone) -> Bilingual {
         ),
         Kind::PasswordChanged(Method::Smartcard) => (
             "The password of your smartcard login was changed.",
-            "你的智能卡登入密碼已更改。",
+            "你的聰明卡登入密碼已更改。",
         ),
         Kind::ChannelReplaced => (
             "The delivery method for your one-time passwords was changed.",
@@ -140,13 +148,13 @@ fn describe(kind: &Kind, zone: &Zone) -> Bilingual {
         ),
         Kind::PasswordReset => (
             "Your password was reset and no longer works. Request an activation code on the login \
-             page to set a new one.",
-            "你的帳戶密碼已被重設，原有密碼已失效。請於登入頁面索取啟動碼，以設定新密碼。",
+             page to set a new one. You will also need a one-time password.",
+            "你的帳戶密碼已被重設，原有密碼已失效。請於登入頁面索取啟動碼，以設定新密碼。你亦需要一次性密碼。",
         ),
         Kind::ChannelReset => (
             "Your one-time password method was reset and no longer works. Request an activation \
-             code on the login page to set it up again.",
-            "你收取一次性密碼的途徑已被重設，原有途徑已失效。請於登入頁面索取啟動碼，以重新設定。",
+             code on the login page to set it up again. You will also need your current password.",
+            "你收取一次性密碼的途徑已被重設，原有途徑已失效。請於登入頁面索取啟動碼，以重新設定。你亦需要現有密碼。",
         ),
         Kind::OtpRevoked => (
             "Your password and one-time password method were revoked. Request an activation code \
@@ -161,11 +169,11 @@ fn describe(kind: &Kind, zone: &Zone) -> Bilingual {
         Kind::Deleted => ("Your account was deleted.", "你的帳戶已被刪除。"),
         Kind::CardRegistered => (
             "A smartcard was registered for your account.",
-            "你的帳戶已登記智能卡。",
+            "你的帳戶已登記聰明卡。",
         ),
         Kind::CardRevoked => (
             "The smartcard of your account was revoked.",
-            "你的帳戶智能卡已被撤銷。",
+            "你的帳戶聰明卡已被撤銷。",
         ),
         Kind::Unlocked(Method::Otp) => (
             "Your password was unlocked. You can use it again.",
@@ -173,7 +181,7 @@ fn describe(kind: &Kind, zone: &Zone) -> Bilingual {
         ),
         Kind::Unlocked(Method::Smartcard) => (
             "Your smartcard password was unlocked. You can use it again.",
-            "你的智能卡登入密碼已解鎖，可再次使用。",
+            "你的聰明卡登入密碼已解鎖，可再次使用。",
         ),
         Kind::MethodsChanged => (
             "A login method was enabled or disabled for your account.",
@@ -198,7 +206,7 @@ fn describe(kind: &Kind, zone: &Zone) -> Bilingual {
         Kind::Reminder => (
             "You have not set up two-factor authentication yet. Request an activation code on the \
              login page to start.",
-            "你的帳戶尚未設定雙重認證，請於登入頁面索取啟動碼。",
+            "你的帳戶尚未設定雙重身份驗證，請於登入頁面索取啟動碼。",
         ),
     };
     (english.to_owned(), chinese.to_owned())
@@ -292,8 +300,8 @@ fn describe_change(kind: audit::Kind) -> (&'static str, &'static str) {
         Audited::AccountRenamed => ("name changed", "更改名稱"),
         Audited::AccountDeleted => ("account deleted", "刪除帳戶"),
         Audited::EmailSet => ("e-mail address changed", "更改電郵地址"),
-        Audited::CardRegistered => ("smartcard registered", "登記智能卡"),
-        Audited::CardRevoked => ("smartcard revoked", "撤銷智能卡"),
+        Audited::CardRegistered => ("smartcard registered", "登記聰明卡"),
+        Audited::CardRevoked => ("smartcard revoked", "撤銷聰明卡"),
         _ => ("account changed", "更改帳戶"),
     }
 }

@@ -101,12 +101,16 @@ async fn code_email_has_the_support_contact_and_a_reference_in_both_languages_r1
     let letters = [
         (Letter::LoginCode(code(), UnixMs(0)), "12345678"),
         (Letter::ConfirmationCode(code(), UnixMs(0)), "12345678"),
-        (Letter::ActivationCode(half, UnixMs(0)), &*shown),
+        (
+            Letter::ActivationCode(half, UnixMs(0), RequiredProof::Card),
+            &*shown,
+        ),
     ];
     for (letter, code) in letters {
         let mail = sent(&letter, Mark::Real).await;
-        let code = format!("Code: {code}");
-        assert!(mail.lines().any(|line| line == code), "{mail}");
+        for expected in [format!("Code: {code}"), format!("代碼：{code}")] {
+            assert!(mail.lines().any(|line| line == expected), "{mail}");
+        }
         let (english, chinese) = mail.split_once("\r\n\r\n你的").unwrap();
         assert!(
             english.contains("the hotline of the clearing house immediately.\r\nReference: 1-1-7"),
@@ -119,6 +123,30 @@ async fn code_email_has_the_support_contact_and_a_reference_in_both_languages_r1
         assert!(mail.contains("X-Tidemark-Drill: no"), "{mail}");
         assert!(!mail.contains("://"), "{mail}");
         assert!(!mail.contains("DRILL"), "{mail}");
+    }
+}
+
+#[test]
+fn times_are_local_cut_to_the_minute_and_name_their_zone() {
+    for (zone, english, chinese) in [
+        (
+            "Asia/Hong_Kong",
+            "22:14 on 10 June 2023 (Hong Kong time)",
+            "2023年6月10日 22:14（香港時間）",
+        ),
+        (
+            "America/New_York",
+            "10:14 on 10 June 2023 (New York time)",
+            "2023年6月10日 10:14（New York 時間）",
+        ),
+        (
+            "Etc/GMT-10",
+            "00:14 on 11 June 2023 (Etc/GMT-10 time)",
+            "2023年6月11日 00:14（Etc/GMT-10 時間）",
+        ),
+    ] {
+        let found = time::readable(&Zone::named(zone).unwrap(), AT_2214.plus(59_999));
+        assert_eq!(found, (english.to_owned(), chinese.to_owned()));
     }
 }
 
@@ -159,7 +187,7 @@ async fn mail_is_signed_with_the_institution_name_and_uses_only_the_configured_l
     let code = Letter::LoginCode(Code::parse("12345678").ok().unwrap(), AT_2214);
     let both = sent_with_context(&code, &context(&institution)).await;
     assert!(
-        both.contains("1-1-7\r\nThames Clearing\r\n\r\n你的"),
+        both.contains("1-1-7\r\nThames Clearing\r\n\r\n演習："),
         "{both}"
     );
     assert!(both.contains("1-1-7\r\n泰晤士結算\r\n"), "{both}");
@@ -185,6 +213,7 @@ fn kinds() -> Vec<Kind> {
         (domain::audit::Kind::ChannelReplaced, AT_2214.plus(60_000)),
     ];
     vec![
+        Kind::Welcome,
         Kind::Initiated,
         Kind::PasswordChanged(Method::Otp),
         Kind::PasswordChanged(Method::Smartcard),
@@ -219,7 +248,7 @@ async fn notification_email_has_the_support_contact_and_a_reference_in_both_lang
         let mail = sent(&Letter::Notice(main_notice(kind)), Mark::Real).await;
         let (english, chinese) = mail.split_once("\r\n帳戶 C00001U1").unwrap();
         assert!(
-            english.contains("Account C00001U1, 2023-06-10 22:14:00+08:00"),
+            english.contains("Account C00001U1, 22:14 on 10 June 2023 (Hong Kong time)"),
             "{mail}"
         );
         assert!(

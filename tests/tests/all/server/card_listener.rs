@@ -213,6 +213,17 @@ async fn failed_card_tls_authentication_returns_an_error_page_and_no_login_proof
     )
     .await;
     refuses(it.holder(&stranger), &path, "cannot be used").await;
+    refuses(it.holder(&stranger), &path, "For help, contact").await;
+    let returning = format!("{path}&problems=return");
+    let returned = it.get(&it.holder(&stranger), &returning).await;
+    assert!(returned.starts_with("HTTP/1.1 303"), "{returned}");
+    assert!(
+        returned.contains("&problem=card-rejected\r\n"),
+        "{returned}"
+    );
+    assert!(!returned.contains("proof="), "{returned}");
+    let forged = "/card?ticket=AAAA&problems=return";
+    refuses(it.holder(&card), forged, "invalid or has expired").await;
     refuses(
         it.holder(&card),
         "/card?ticket=AAAA",

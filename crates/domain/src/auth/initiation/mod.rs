@@ -158,6 +158,32 @@ pub enum SecondProof {
     CurrentPassword(Verdict),
 }
 
+/// The kind of `SecondProof` that an account accepts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RequiredProof {
+    /// The smartcard's signature or its password.
+    Card,
+    /// The second half of the activation code, from an administrator.
+    IssuedHalf,
+    /// The existing password for OTP logins.
+    CurrentPassword,
+}
+
+impl RequiredProof {
+    /// If only the channel was reset, nothing but the existing password counts. Otherwise a person
+    /// who has a smartcard must use it.
+    #[must_use]
+    pub fn for_account(account: &Account) -> Self {
+        if account.set_up() == Some(SetUp::Channel) {
+            Self::CurrentPassword
+        } else if account.card.is_some() {
+            Self::Card
+        } else {
+            Self::IssuedHalf
+        }
+    }
+}
+
 /// The steps of an initiation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
@@ -438,7 +464,8 @@ fn second_right(
     proofs: &ActivationProofs<'_>,
     now: UnixMs,
 ) -> bool {
-    let channel_alone = account.set_up() == Some(SetUp::Channel);
+    let required = RequiredProof::for_account(account);
+    let channel_alone = required == RequiredProof::CurrentPassword;
     match proofs.second {
         SecondProof::CurrentPassword(verdict) if channel_alone => {
             password_right(account, Method::Otp, *verdict, proofs.address, now)
@@ -458,10 +485,8 @@ fn second_right(
         SecondProof::CardSignature(proof) => {
             card::check(state, account, proof.as_ref(), now).is_ok()
         }
-        // A person who has a smartcard must use it. An administrator's half of the code is accepted
-        // only for accounts without a card.
         SecondProof::IssuedHalf { matched } => {
-            *matched && activation.issued(now).is_some() && account.card.is_none()
+            *matched && activation.issued(now).is_some() && required == RequiredProof::IssuedHalf
         }
     }
 }

@@ -2,12 +2,14 @@
 
 use super::{Act, ChangeRequest};
 use crate::apply::outcome::Rejection;
+use crate::apply::rules;
 use crate::audit::{Event, RepeatReason};
 use crate::auth::attempts::Attempts;
 use crate::auth::change::Reason;
 use crate::auth::factor::{Card, Method, Reset};
 use crate::auth::migration::Switch;
 use crate::directory::account::{Account, By, Email, Status};
+use crate::directory::notice;
 use crate::line::Carry;
 use crate::primitives::id::CardNumber;
 use crate::primitives::time::UnixMs;
@@ -135,6 +137,9 @@ pub(super) fn carry_out(
     let repeat = repeat(state, request, &account);
     let event = Event::for_account(request.act.kind(), &account).repeat(repeat);
     match &request.act {
+        Act::Create(_) if state.has_rules(rules::V5) => {
+            state.outbox.note(&account, notice::Kind::Welcome);
+        }
         Act::Create(_) => {}
         Act::Resume => account.status = Status::Active,
         Act::Unlock(method) => account.attempts_mut(*method).unlock(now),

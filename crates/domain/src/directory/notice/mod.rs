@@ -102,6 +102,8 @@ pub enum Kind {
     },
     /// The account has yet to be set up for 2FA.
     Reminder,
+    /// The account was created by a change request. Needs rules version 5.
+    Welcome,
 }
 
 impl Kind {
@@ -129,6 +131,7 @@ impl Kind {
             Self::Locked => "locked",
             Self::NotCarriedForward { .. } => "not-carried-forward",
             Self::Reminder => "reminder",
+            Self::Welcome => "welcome",
         }
     }
 
@@ -138,7 +141,8 @@ impl Kind {
     fn count_max(&self) -> u32 {
         match self {
             Self::SuspiciousAttempts | Self::Locked | Self::Reminder => 1,
-            Self::Initiated
+            Self::Welcome
+            | Self::Initiated
             | Self::PasswordChanged(_)
             | Self::ChannelReplaced
             | Self::EmailChanged
@@ -160,7 +164,8 @@ impl Kind {
     fn counted_until(&self, at: UnixMs, zone: &Zone) -> UnixMs {
         match self {
             Self::Reminder => remind::day_ends(at, zone),
-            Self::Initiated
+            Self::Welcome
+            | Self::Initiated
             | Self::PasswordChanged(_)
             | Self::ChannelReplaced
             | Self::EmailChanged

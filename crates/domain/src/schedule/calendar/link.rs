@@ -5,7 +5,7 @@
 //! [[link]]
 //! id = "guide"
 //! text = "Two-factor authentication: registration guide"
-//! text_zh_hant = "雙重認證登記指引"       # default: the English text
+//! text_zh_hant = "雙重身份驗證登記指引"       # default: the English text
 //! url = "https://www.example.com/guide"
 //! from = "2023-06-02"                    # inclusive, in the calendar's time zone
 //! portals = ["CCMS", "DMS"]              # default: both

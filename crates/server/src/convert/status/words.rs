@@ -27,7 +27,7 @@ const CHINESE: &[(&str, &str)] = &[
     ("METHOD_OFF", "此登入方式已停用，請使用另一登入方式"),
     (
         "REVOCATION_LIST_OVERDUE",
-        "此智能卡發行機構的撤銷清單已過期，其智能卡暫時不能登入；請使用一次性密碼登入",
+        "此聰明卡發行機構的撤銷清單已過期，其聰明卡暫時不能登入；請使用一次性密碼登入",
     ),
     ("NOT_ENROLLED", "參與者並未登記參加本節"),
     (
@@ -40,7 +40,7 @@ const CHINESE: &[(&str, &str)] = &[
     ),
     ("WRONG_PORTAL", "此帳戶須使用另一入口"),
     ("EMAIL_JUST_CHANGED", "電郵地址剛更改，暫不發送驗證碼"),
-    ("STEP_UP_REQUIRED", "請先驗證現有的途徑或智能卡"),
+    ("STEP_UP_REQUIRED", "請先驗證現有的途徑或聰明卡"),
     ("PROCEDURE_ENDED", START_AGAIN),
     ("ALREADY_DONE", START_AGAIN),
     ("LINE_CHANGED", START_AGAIN),

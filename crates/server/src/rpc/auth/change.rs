@@ -149,7 +149,7 @@ pub(super) async fn begin_step_up(
     // A retry generates a new code, but the state keeps the first one. Mail only the stored code.
     let is_first = encrypted.is_some() && stored == encrypted.as_ref();
     if let (Some(code), Some(email), true) = (code, &person.account.email, is_first) {
-        let letter = Letter::ConfirmationCode(code, ends_at);
+        let letter = Letter::ConfirmationCode(code, ends_at.min(person.token.ends_at));
         edge.mail(email, letter, &line.state(), applied.at);
     }
     let challenge = challenge(&line, &person, &act, nonce, ends_at);
@@ -253,7 +253,7 @@ pub(super) async fn begin_replacement(
     let applied = edge.propose(&call, &line, Some(key), command).await?;
     let ends_at = procedure_expiry(applied.answer)?;
     if let (Some(code), Some(email)) = (enrolment.code, &account.email) {
-        let letter = Letter::ConfirmationCode(code, ends_at);
+        let letter = Letter::ConfirmationCode(code, ends_at.min(token.ends_at));
         edge.mail(email, letter, &line.state(), applied.at);
     }
     Ok(auth::BeginReplaceChannelResponse {

@@ -127,7 +127,8 @@ impl LoginLines {
     fn mail_code(&self, edge: &Edge, state: &State, login: &Login, code: Code, entry: LogId) {
         let account = login.subject.account().and_then(|id| state.account(id));
         if let Some(email) = account.and_then(|account| account.email.as_ref()) {
-            let letter = Letter::LoginCode(code, login.code_ends);
+            // A code is useless once its login has expired.
+            let letter = Letter::LoginCode(code, login.code_ends.min(login.ends_at));
             // The issuing line decides whether the mail is marked as part of a drill.
             edge.mail(email, letter, &self.issuing().state(), entry);
         }
@@ -502,6 +503,8 @@ fn issued_token(
     issued: &IssuedToken,
     scopes: Vec<String>,
 ) -> auth::VerifyFactorResponse {
+    let account = state.account(&issued.account);
+    let firm = state.participant(&issued.participant);
     auth::VerifyFactorResponse {
         access_token: factor::plain(&token.text()),
         expire_time: Some(convert::time(issued.ends_at)),
@@ -512,5 +515,7 @@ fn issued_token(
         carry_forward: convert::carry(issued.carry).into(),
         notice: edge.notice_text(issued.carry),
         initiation_required: issued.initiation_required,
+        account_title: account.map(|one| one.title.clone()).unwrap_or_default(),
+        participant_title: firm.map(|one| one.title.clone()).unwrap_or_default(),
     }
 }

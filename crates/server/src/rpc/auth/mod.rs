@@ -222,6 +222,7 @@ async fn logout(
 }
 
 fn own_token(state: &State, token: &Token, current: bool) -> auth::OwnToken {
+    let expiry = token.expiry(state);
     auth::OwnToken {
         token_id: token.id.to_string(),
         portal: convert::portal(token.option.portal()).into(),
@@ -229,7 +230,8 @@ fn own_token(state: &State, token: &Token, current: bool) -> auth::OwnToken {
         channel: convert::channel(token.channel).into(),
         scopes: token.scopes(state).to_vec(),
         create_time: Some(convert::time(token.issued_at)),
-        expire_time: Some(convert::time(token.ends_at.min(token.idle_until))),
+        expire_time: Some(convert::time(expiry)),
+        idle_expire_time: Some(convert::time(expiry.min(token.idle_until))),
         current,
     }
 }

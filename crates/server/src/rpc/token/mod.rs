@@ -148,14 +148,12 @@ async fn introspection<B>(
     if request.activity && !touch(edge, call, line, state, token, now).await? {
         return Ok(wire::Introspection::default());
     }
-    // End the token with the current session. The timetable may have changed since the login, so
-    // that session may close earlier or even have another id.
-    let current = state.header().current.as_ref();
-    let plan = state.plan(current.unwrap_or(&token.session));
-    let ends_at = plan.map_or(token.ends_at, |plan| token.ends_at.min(plan.session.closes));
+    let ends_at = token.expiry(state);
     if ends_at <= now {
         return Ok(wire::Introspection::default());
     }
+    let current = state.header().current.as_ref();
+    let plan = state.plan(current.unwrap_or(&token.session));
     let functions = match (
         plan.map(|plan| plan.session.business_functions_open),
         portal,

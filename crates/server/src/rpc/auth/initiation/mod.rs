@@ -5,11 +5,11 @@ use credential::otp::code::{Code, Half};
 use credential::pki::card::Challenge;
 use domain::auth::change::Kind;
 use domain::auth::factor::{ChannelKind, CodeProof, Method, NewChannel, Sealed, Verdict};
-use domain::auth::initiation::{self, Command, SecondProof, SetUpTarget};
+use domain::auth::initiation::{self, Command, RequiredProof, SecondProof, SetUpTarget};
 use domain::auth::portal::Portal;
 use domain::directory::account::{Account, SetUp};
 use domain::primitives::id::{AccountId, ProcedureId};
-use domain::{Answer, State, UnixMs};
+use domain::{Answer, Rejection, State, UnixMs};
 use proto::auth::v1 as auth;
 
 mod second;
@@ -106,7 +106,8 @@ fn mail_half(
         return;
     };
     if let Some(email) = &account.email {
-        let letter = Letter::ActivationCode(half, activation.mailed_ends);
+        let proof = RequiredProof::for_account(account);
+        let letter = Letter::ActivationCode(half, activation.mailed_ends, proof);
         edge.mail(email, letter, state, entry);
     }
 }
@@ -121,7 +122,10 @@ pub(super) async fn begin(
     let key = call.key(&body.request_id, edge.keyring())?;
     let portal = convert::required_portal(body.portal)?;
     let address = call.client_address(&body.client_address)?;
-    let kind = convert::read_channel(body.channel)?;
+    let kind = match body.check_code_only {
+        true => ChannelKind::Email,
+        false => convert::read_channel(body.channel)?,
+    };
     let (line, state) = edge.router().read_latest(&call).await?;
     edge.throttle().charge(&call, address)?;
     let claimed = canary::claimed_user(edge, &call, &state, &body.user_id)?;
@@ -138,7 +142,13 @@ pub(super) async fn begin(
         ActivationHalf::Mailed,
         &body.activation_code,
     )?;
-    let submitted = body.proof.as_ref().map(SubmittedProof::read).transpose()?;
+    // A wrong code goes on to the state machine, which counts it and rejects it like any other.
+    if let Some(account) = account.filter(|_| body.check_code_only && code_matched) {
+        edge.throttle().refund(&call, address, &account.id);
+        return requirements(account);
+    }
+    let proof = body.proof.as_ref().filter(|_| !body.check_code_only);
+    let submitted = proof.map(SubmittedProof::read).transpose()?;
     // Check the second credential only if the mailed code is right. A guess without the code then
     // reveals nothing, and costs no password hashing.
     let second = match (account, activation, submitted) {
@@ -185,11 +195,29 @@ pub(super) async fn begin(
     let carry = line.reference().line.carry();
     Ok(auth::BeginInitiationResponse {
         initiation_id: procedure.to_string(),
-        expire_time: Some(convert::time(ends_at)),
+        expire_time: Some(convert::time(state.expiry_in_session(ends_at))),
         authenticator: pending.authenticator,
         set_up: convert::set_up(pending.set_up).into(),
         carry_forward: convert::carry(carry).into(),
         notice: edge.notice_text(carry),
+        ..Default::default()
+    })
+}
+
+/// Describes the set-up that the account needs. Only the holder of the mailed code may learn this.
+fn requirements(account: &Account) -> Result<auth::BeginInitiationResponse, Refusal> {
+    let set_up = account.set_up().ok_or(Refusal::CredentialsRejected)?;
+    let kept = account.otp.as_ref().filter(|_| set_up == SetUp::Password);
+    let second_proof = match RequiredProof::for_account(account) {
+        RequiredProof::Card => auth::SecondProof::Card,
+        RequiredProof::IssuedHalf => auth::SecondProof::SecondHalf,
+        RequiredProof::CurrentPassword => auth::SecondProof::CurrentPassword,
+    };
+    Ok(auth::BeginInitiationResponse {
+        set_up: convert::set_up(set_up).into(),
+        second_proof: second_proof.into(),
+        kept_channel: convert::channel(kept.map(|otp| otp.channel.kind())).into(),
+        ..Default::default()
     })
 }
 
@@ -293,11 +321,18 @@ pub(super) async fn confirm(
         setting.is_some() && belongs_to_caller(&procedure.front_end, &call.caller)
     });
     let in_progress = in_progress.map(|procedure| procedure.id.0);
+    let account = found.and_then(|procedure| state.account(&procedure.account));
+    if body.check_password_only {
+        edge.throttle().charge_step(&call, address, in_progress)?;
+        let ended = || Refusal::rejected(Rejection::ProcedureEnded, now);
+        let account = in_progress.and(account).ok_or_else(ended)?;
+        factor::check_new_password(edge, &body.new_password, Some(account)).await?;
+        return Ok(auth::ConfirmInitiationResponse::default());
+    }
     match in_progress.filter(|_| matches!(setting, Some(SetUpTarget::Password { .. }))) {
         Some(reset) => edge.throttle().charge_code(&call, address, reset, &state)?,
         None => edge.throttle().charge_step(&call, address, in_progress)?,
     }
-    let account = found.and_then(|procedure| state.account(&procedure.account));
     // Propose even if the initiation is not found. An earlier attempt may have completed it, and a
     // retry must get that attempt's result.
     let proof = match (account, setting) {
