@@ -59,18 +59,17 @@ suite("smartcards", MONDAY, ({ deployment, visit }) => {
     await sender.isLoggedOut();
   });
 
-  test("a browser without a card gets an explanation, and a link back to try again", async () => {
+  test("a browser without a card gets an explanation in the portal, and can try again", async () => {
     const visitor = await visit(chan);
     const { tab } = visitor;
     await visitor.tryCard();
-    await tab.shows("main", "did not present a smartcard");
-    await tab.click("main a");
+    await tab.shows("#notice", "did not present a smartcard");
     assert.equal(new URL(tab.page.url()).origin, PORTAL);
     await tab.shows("h1", "Present your smartcard");
   });
 
   test("a card is the second proof for 2FA set-up", async () => {
-    await holder.setUp({ channel: "app", proof: { proof: "card" } });
+    await holder.setUp({ channel: "app", proof: "card" });
     await holder.logInWithOtp();
   });
 
@@ -90,8 +89,13 @@ suite("smartcards", MONDAY, ({ deployment, visit }) => {
   test("a card that is not valid at the cluster's time gets a page with the reason", async () => {
     const early = await visit(wong, { card: { ...wong.card, validFrom: "20240101000000Z" } });
     await early.tryCard();
-    await early.tab.shows("main", "This smartcard cannot be used");
-    await early.tab.shows("main", "Reason:");
+    await early.tab.shows("#notice", "has expired or is not valid yet");
     await early.isLoggedOut();
+  });
+
+  test("a damaged link gets the node's own page, with the support contact", async () => {
+    const { tab } = await visit(chan);
+    await tab.goto(`${CARD_LISTENERS.east}/card?ticket=AAAA`);
+    await tab.shows("main", "For help, contact");
   });
 });

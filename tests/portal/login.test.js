@@ -67,6 +67,29 @@ suite("logging in", MONDAY, ({ deployment, visit }) => {
     assert.deepEqual(await purposes(), ["one-time-code"]);
   });
 
+  test("the first field has the focus, and an error's link leads to its field", async () => {
+    const user = await visit(wong);
+    const { tab } = user;
+    await user.openLogin("otp");
+    await tab.page.waitForSelector("#user_id:focus");
+    await tab.submit({ user_id: wong.id });
+    await tab.shows("#password-error", "Enter your password");
+    assert.equal(await tab.page.inputValue("#user_id"), wong.id);
+    await tab.page.click("#notice a");
+    assert.ok(await tab.has("#password:focus"));
+    assert.equal(await tab.has(".password button"), false);
+  });
+
+  test("with JavaScript, a button shows and hides the password", async () => {
+    const user = await visit(wong, { scripts: true });
+    const { page } = user.tab;
+    await user.openLogin("otp");
+    for (const [name, type] of [["Show: Password", "text"], ["Hide: Password", "password"]]) {
+      await page.getByRole("button", { name }).click();
+      assert.equal(await page.getAttribute("#password", "type"), type);
+    }
+  });
+
   test("a pasted code may have spaces, a hyphen and full-width digits", async () => {
     const [user, code] = await atCodePage(wong);
     const fullWidth = code.slice(3).replace(/\d/g, (digit) => String.fromCodePoint(0xff10 + Number(digit)));

@@ -9,3 +9,20 @@ addEventListener("pageshow", (event) => {
   // A page restored by the back button may show data of a login that has ended.
   if (event.persisted) location.reload();
 });
+
+// Adds a show-password button to each password field.
+for (const box of document.querySelectorAll(".password")) {
+  const input = box.querySelector("input");
+  const button = Object.assign(document.createElement("button"), { type: "button", className: "button quiet" });
+  const show = (shown) => {
+    input.type = shown ? "text" : "password";
+    button.textContent = shown ? box.dataset.hide : box.dataset.show;
+    button.setAttribute("aria-label", `${button.textContent}: ${input.labels[0].textContent}`);
+  };
+  show(false);
+  button.setAttribute("aria-controls", input.id);
+  button.addEventListener("click", () => show(input.type === "password"));
+  // Browsers remember what is sent from a text field, and offer it to the next person.
+  input.form.addEventListener("submit", () => show(false));
+  box.append(button);
+}

@@ -34,4 +34,6 @@ pub use i18n::{CommonTexts, Language, Translated};
 pub use keys::CookieKeys;
 pub use server::Portal;
 pub use status::StatusPage;
-pub use web::{Assets, Failure, Layout, Notice, Reply, Tone, Visit, Width, secure_headers};
+pub use web::{
+    Assets, Failure, FieldErrors, Layout, Notice, Reply, Tone, Visit, Width, secure_headers,
+};

@@ -61,7 +61,7 @@ export class Tab {
     }
   }
 
-  async submit(fields = {}, button = "main form button") {
+  async submit(fields = {}, button = "main form button:not([type=button])") {
     await this.fill(fields);
     return this.click(button);
   }

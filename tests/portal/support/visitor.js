@@ -86,31 +86,35 @@ export class Visitor {
   }
 
   /** Returns the mailed activation code. */
-  async requestActivation(goal = "both") {
+  async requestActivation() {
     await this.tab.goto(`${this.base}/setup`);
-    return this.deployment.mailbox.codeAfter(this.person.email, () => this.tab.submit({ user_id: this.person.id, goal }));
+    return this.deployment.mailbox.codeAfter(this.person.email, () => this.tab.submit({ user_id: this.person.id }));
   }
 
   /**
-   * Sets up 2FA or completes a reset. `proof` holds the fields of the second proof, and defaults to
-   * the card's password. `channel` is "app" or "email", or is left out to keep the channel.
+   * Sets up 2FA or completes a reset. `proof` is "card" or holds the field of the second proof, and
+   * defaults to the card's password. `channel` is "app" or "email", or is left out to keep the channel.
    */
   async setUp({ goal = "both", channel, password = this.person.password, proof = { card_password: this.person.cardPassword } }) {
-    const fields = { activation_code: await this.requestActivation(goal), ...proof, ...(channel && { channel }) };
+    await this.tab.submit({ activation_code: await this.requestActivation() });
+    if (channel) await this.tab.submit({ channel });
     const prove = async () => {
-      await this.tab.submit(fields);
-      if (proof.proof === "card") await this.tab.click("#card-link");
+      if (proof === "card") {
+        await this.tab.click("#use-card");
+        await this.tab.click("#card-link");
+      } else await this.tab.submit(proof);
+      if (goal !== "channel") await this.tab.submit({ new_password: password, repeat_password: password });
     };
-    const code = await this.#enrol(channel, prove);
-    await this.tab.submit(goal === "channel" ? { code } : { new_password: password, repeat_password: password, code });
+    await this.tab.submit({ code: await this.#enrol(channel, prove) });
     await this.tab.shows("#notice", "Set-up is complete");
+    assert.equal(await this.tab.page.inputValue("#user_id"), this.person.id);
   }
 
   /** Runs `action`, which leads to the enrolment page, and returns a code from the channel. */
   async #enrol(channel, action) {
     const arrive = async () => {
       await action();
-      await this.tab.shows("h1", "Finish the set-up");
+      await this.tab.shows("h1", channel === "app" ? "Connect your authenticator app" : "Enter a code to finish");
     };
     if (channel === "email") this.person.app = undefined;
     if (channel !== "app") return this.codeAfter(arrive);
@@ -148,11 +152,11 @@ export class Visitor {
     await this.tab.click(`main a[href$="/${action}"]`);
   }
 
-  /** Returns the fields with which a user without a card proves who they are. */
+  /** Returns the field with which a user without a card proves who they are. */
   async issueSecondHalf(user, method) {
     await this.openAction(user, "issue-code");
     await this.stepUp(method);
     await this.tab.shows("#notice", "Give this code to the user");
-    return { proof: "second_half", second_half: await this.tab.text("#issued-code") };
+    return { second_half: await this.tab.text("#issued-code") };
   }
 }

@@ -7,10 +7,11 @@ use proto::auth::v1::{
     ChangePasswordRequest, EndOwnTokensRequest, ListOwnTokensRequest, LogoutRequest,
 };
 
+use super::REJECTED;
 use super::flow::Flow;
 use super::landing::Link;
 use crate::i18n::UserTexts;
-use crate::web::{Failure, Login, Notice, Reply, Tone, Visit, Width, format};
+use crate::web::{Failure, FormCheck, Login, Notice, Reply, Tone, Visit, Width, format};
 
 #[derive(Template)]
 #[template(path = "user/account.html")]
@@ -45,6 +46,7 @@ struct LoginRow<'a> {
     id: &'a str,
     started: String,
     ends: String,
+    ends_idle: String,
     method: &'a str,
     access: String,
     current: bool,
@@ -58,7 +60,7 @@ pub(super) async fn show(v: Visit) -> Reply {
         .filter(|known| login.functions_open && login.scopes.contains(&known.scope))
         .map(|known| Link {
             url: known.url.to_string(),
-            label: known.name.get(v.language()),
+            label: known.name.get(v.language()).to_owned(),
             hint: "",
         });
     let page = AccountPage {
@@ -91,15 +93,19 @@ pub(super) async fn show_password(v: Visit) -> Reply {
 
 pub(super) async fn change_password(v: Visit) -> Reply {
     let login = v.login().await?;
+    let (t, mut form) = (UserTexts::get(v.language()), FormCheck::new(&v));
+    let current_password = form.required("current_password");
+    let new_password = new_password(&v, &mut form);
+    form.finish()?;
     let request = ChangePasswordRequest {
-        current_password: v.field("current_password").to_owned(),
-        new_password: new_password(&v)?,
+        current_password,
+        new_password,
         reason: change_reason(&v)?.into(),
         ..Default::default()
     };
-    v.call_as(&login.token, request).await?;
-    let text = UserTexts::get(v.language()).password_changed;
-    Ok(v.done(&format!("{}/account", v.base()), text))
+    let changed = v.call_as(&login.token, request).await;
+    changed.map_err(|failure| failure.beside(REJECTED, "current_password", t.password_wrong))?;
+    Ok(v.done(&format!("{}/account", v.base()), t.password_changed))
 }
 
 pub(super) async fn show_logins(v: Visit) -> Reply {
@@ -114,6 +120,7 @@ pub(super) async fn show_logins(v: Visit) -> Reply {
         id: &token.token_id,
         started: v.time(token.create_time),
         ends: v.time(token.expire_time),
+        ends_idle: v.time(token.idle_expire_time),
         method: format::method(v.common(), token.method(), token.channel()),
         access: scope_names(&v, &token.scopes),
         current: token.current,
@@ -178,20 +185,19 @@ pub(super) async fn password_rules(v: &Visit) -> String {
     v.language().text(text).to_owned()
 }
 
-/// Returns the new password if it was typed the same twice. The cluster checks the rules.
-pub(super) fn new_password(v: &Visit) -> Result<String, Failure> {
-    if v.field("new_password") != v.field("repeat_password") {
-        return Err(Failure::Invalid(
-            UserTexts::get(v.language()).passwords_differ,
-        ));
-    }
-    v.required("new_password")
+/// Returns the new password, which must be typed the same twice. The cluster checks the rules.
+pub(super) fn new_password(v: &Visit, form: &mut FormCheck<'_>) -> String {
+    let password = form.required("new_password");
+    let is_same = form.required("repeat_password") == password;
+    let text = UserTexts::get(v.language()).passwords_differ;
+    form.ensure(is_same, "repeat_password", text);
+    password
 }
 
 pub(crate) fn change_reason(v: &Visit) -> Result<ChangeReason, Failure> {
     match v.field("why") {
         "routine" => Ok(ChangeReason::Routine),
         "lost" => Ok(ChangeReason::LostOrCompromised),
-        _ => Err(Failure::Invalid(v.common().incomplete)),
+        _ => Err(Failure::field("why", v.common().choose_one)),
     }
 }

@@ -1,6 +1,7 @@
 //! Replacing one's OTP channel. The step-up comes first, so no password has to wait in a cookie.
 
 use askama::Template;
+use proto::account::v1::Channel;
 use proto::auth::v1::BeginReplaceChannelRequest;
 
 use super::account::change_reason;
@@ -49,7 +50,7 @@ pub(super) async fn choose(v: &Visit, flow: &Flow, step_up_id: &str) -> Reply {
         step_up_id: step_up_id.to_owned(),
         channel: chosen_channel(v).into(),
         reason: change_reason(v)?.into(),
-        current_password: v.field("current_password").to_owned(),
+        current_password: v.required("current_password")?,
         ..Default::default()
     };
     let begun = v.call_as(&login.token, request).await?;
@@ -58,6 +59,9 @@ pub(super) async fn choose(v: &Visit, flow: &Flow, step_up_id: &str) -> Reply {
         kind: EnrolmentKind::Replacement,
         user_id: login.user_id().to_owned(),
         authenticator: begun.authenticator.map(Into::into),
+        by_mail: chosen_channel(v) == Channel::Email,
+        deadline: None,
+        password: None,
     };
     flow.advance(v, FlowStage::Enrol(pending))
 }

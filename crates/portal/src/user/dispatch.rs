@@ -5,7 +5,7 @@ use axum::response::Response;
 use proto::auth::v1::{verify_factor_request, verify_step_up_request};
 
 use super::flow::{Flow, FlowStage};
-use super::{channel, enrol, login, setup, step_up};
+use super::{REJECTED, channel, enrol, login, setup, step_up};
 use crate::i18n::UserTexts;
 use crate::web::{Failure, Notice, Reply, Tone, Visit, format};
 
@@ -36,8 +36,13 @@ pub(super) async fn submit(v: Visit, Path(id): Path<String>) -> Reply {
             login::verify(&v, &flow, pending, code).await
         }
         (FlowStage::Login(pending), "resend") => login::resend(&v, &flow, pending).await,
-        (FlowStage::Activation(pending), "activation") => setup::submit(&v, &flow, pending).await,
-        (FlowStage::Enrol(pending), "enrol") => enrol::confirm(&v, &flow, pending).await,
+        (FlowStage::Activation(pending), _) => setup::submit(&v, &flow, pending).await,
+        (FlowStage::Enrol(pending), "password") if pending.needs_password() => {
+            enrol::choose_password(&v, &flow, pending).await
+        }
+        (FlowStage::Enrol(pending), "enrol") if !pending.needs_password() => {
+            enrol::confirm(&v, &flow, pending).await
+        }
         (FlowStage::StepUp(pending), "step-up") => {
             let code = verify_step_up_request::Factor::Code(v.required("code")?);
             step_up::verify(&v, &flow, pending, code).await
@@ -50,9 +55,14 @@ pub(super) async fn submit(v: Visit, Path(id): Path<String>) -> Reply {
     };
     match reply {
         Err(failure) if failure.ends_flow() => Ok(flow.abort(&v, &failure, None)),
-        Err(failure) if matches!(flow.step, FlowStage::Login(_)) => {
-            let text = UserTexts::get(v.language()).login_rejected;
-            Ok(v.failed(&flow.url(), &failure, Some(text)))
+        Err(failure) => {
+            let t = UserTexts::get(v.language());
+            Err(match v.field("step") {
+                "login" => failure.beside(REJECTED, "code", t.login_rejected),
+                "enrol" | "step-up" => failure.beside(REJECTED, "code", t.code_wrong),
+                "channel" => failure.beside(REJECTED, "current_password", t.password_wrong),
+                _ => failure,
+            })
         }
         reply => reply,
     }
@@ -61,10 +71,19 @@ pub(super) async fn submit(v: Visit, Path(id): Path<String>) -> Reply {
 /// Receives the browser from the card listener, and passes it to the flow's own area. A forwarded
 /// link ends here, because only the browser that began the flow has its cookie.
 pub(super) async fn card_return(v: Visit) -> Response {
-    match Flow::load(&v, v.query("state")) {
-        Some(flow) => v.redirect(&format::url(&flow.url(), &[("proof", v.query("proof"))])),
-        None => flow_is_gone(&v),
-    }
+    let Some(flow) = Flow::load(&v, v.query("state")) else {
+        return flow_is_gone(&v);
+    };
+    let t = UserTexts::get(v.language());
+    let text = match v.query("problem") {
+        "" => return v.redirect(&format::url(&flow.url(), &[("proof", v.query("proof"))])),
+        "link-expired" => return flow.abort(&v, &Failure::Invalid(v.common().start_again), None),
+        "no-card" => t.card_missing,
+        "card-dates" => t.card_dates,
+        "card-revoked" => t.card_revoked,
+        _ => t.card_unusable,
+    };
+    v.redirect_with(&flow.url(), Notice::new(Tone::Bad, text))
 }
 
 /// Always redirects, so that the proof does not stay in the address bar.

@@ -1,4 +1,5 @@
-//! The last step of a set-up, a reset or a channel replacement: prove the channel with a code.
+//! The last steps of a set-up, a reset or a channel replacement: choose a password, if one is
+//! needed, and prove the channel with a code.
 
 use std::fmt::Write as _;
 
@@ -7,9 +8,10 @@ use proto::auth::v1::{ConfirmInitiationRequest, ConfirmReplaceChannelRequest};
 use qrcode::{Color, QrCode};
 
 use super::account::{new_password, password_rules};
-use super::flow::{AuthenticatorKey, EnrolmentKind, Flow, PendingEnrolment, SetupGoal};
+use super::flow::{AuthenticatorKey, EnrolmentKind, Flow, FlowStage, PendingEnrolment};
+use super::login::url_after_setup;
 use crate::i18n::UserTexts;
-use crate::web::{Failure, LoginCookie, Reply, Visit, Width, format};
+use crate::web::{Failure, FormCheck, LoginCookie, Reply, Visit, Width, format};
 
 /// The blank border that scanners need, in modules.
 const QUIET_ZONE: usize = 4;
@@ -19,6 +21,9 @@ const QUIET_ZONE: usize = 4;
 struct EnrolPage<'a> {
     v: &'a Visit,
     t: &'a UserTexts,
+    eyebrow: &'a str,
+    title: &'a str,
+    deadline: Option<String>,
     qr: Option<QrImage<'a>>,
     user_id: &'a str,
     password_rules: Option<&'a str>,
@@ -58,38 +63,58 @@ impl<'a> QrImage<'a> {
     }
 }
 
-fn sets_password(kind: EnrolmentKind) -> bool {
-    matches!(
-        kind,
-        EnrolmentKind::Setup(SetupGoal::Both | SetupGoal::Password)
-    )
-}
-
 pub(super) async fn show(v: &Visit, flow: &Flow, pending: &PendingEnrolment) -> Reply {
+    let t = UserTexts::get(v.language());
+    let mut eyebrow = t.setup;
     if pending.kind == EnrolmentKind::Replacement {
         v.login().await?;
+        eyebrow = t.change_channel;
     }
-    let t = UserTexts::get(v.language());
-    let rules = password_rules(v).await;
+    let (rules, needs_password) = (password_rules(v).await, pending.needs_password());
+    let key = pending.authenticator.as_ref().filter(|_| !needs_password);
+    let deadline = pending.deadline.map(|seconds| {
+        let at = prost_types::Timestamp { seconds, nanos: 0 };
+        format::time_as("%H:%M", v.zone(), Some(at))
+    });
     let page = EnrolPage {
         v,
         t,
-        qr: pending
-            .authenticator
-            .as_ref()
-            .map(QrImage::new)
-            .transpose()?,
+        eyebrow,
+        title: match key {
+            _ if needs_password => t.choose_password,
+            Some(_) => t.connect_app,
+            None => t.finish_title,
+        },
+        deadline,
+        qr: key.map(QrImage::new).transpose()?,
         user_id: &pending.user_id,
-        password_rules: sets_password(pending.kind).then_some(rules.as_str()),
-        code_hint: match pending.authenticator {
-            Some(_) => t.code_from_app,
-            // The existing channel stays, and the cluster does not say which it is.
-            None if pending.kind == EnrolmentKind::Setup(SetupGoal::Password) => t.code_hint,
-            None => t.code_from_mail,
+        password_rules: needs_password.then_some(rules.as_str()),
+        code_hint: match pending.by_mail {
+            true => t.code_from_mail,
+            false => t.code_from_app,
         },
         restart: &flow.restart,
     };
-    v.page(t.finish_title, Width::Narrow, &page).await
+    v.page(page.title, Width::Narrow, &page).await
+}
+
+/// Has the cluster check the password now, so that its errors appear on its own page.
+pub(super) async fn choose_password(v: &Visit, flow: &Flow, pending: &PendingEnrolment) -> Reply {
+    let mut form = FormCheck::new(v);
+    let password = new_password(v, &mut form);
+    form.finish()?;
+    let request = ConfirmInitiationRequest {
+        initiation_id: pending.id.clone(),
+        new_password: password.clone(),
+        check_password_only: true,
+        ..Default::default()
+    };
+    v.call(request).await?;
+    let pending = PendingEnrolment {
+        password: Some(password),
+        ..pending.clone()
+    };
+    flow.advance(v, FlowStage::Enrol(pending))
 }
 
 pub(super) async fn confirm(v: &Visit, flow: &Flow, pending: &PendingEnrolment) -> Reply {
@@ -105,11 +130,10 @@ pub(super) async fn confirm(v: &Visit, flow: &Flow, pending: &PendingEnrolment) 
         flow.finish(v);
         return Ok(v.done(&format!("{}/account", v.base()), t.channel_changed));
     }
-    let password = sets_password(pending.kind).then(|| new_password(v));
     let request = ConfirmInitiationRequest {
         initiation_id: pending.id.clone(),
         code,
-        new_password: password.transpose()?.unwrap_or_default(),
+        new_password: pending.password.clone().unwrap_or_default(),
         ..Default::default()
     };
     v.call(request).await?;
@@ -123,5 +147,9 @@ pub(super) async fn confirm(v: &Visit, flow: &Flow, pending: &PendingEnrolment) 
             ..cookie.clone()
         })?;
     }
-    Ok(v.done(v.home(), t.setup_done))
+    let text = match pending.by_mail {
+        true => t.setup_done_mail,
+        false => t.setup_done_app,
+    };
+    Ok(v.done(&url_after_setup(v, &flow.restart).await, text))
 }

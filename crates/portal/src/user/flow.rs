@@ -50,17 +50,33 @@ pub(super) struct PendingLogin {
     pub(super) next: Option<String>,
 }
 
-/// Waits for the activation code and the second proof.
+/// Waits for the activation code, the choice of a channel and the second proof, in that order.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct PendingActivation {
     pub(super) user_id: String,
-    pub(super) goal: SetupGoal,
     pub(super) card_url: Option<String>,
-    /// The code and the channel, while the browser visits the card listener.
-    pub(super) awaiting_card: Option<(String, i32)>,
+    /// Set once the cluster has accepted the mailed code.
+    pub(super) accepted: Option<AcceptedCode>,
 }
 
-/// What the person says was reset. It selects the form's fields; the cluster decides what is set.
+/// A right activation code, and what the cluster says that its account needs.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct AcceptedCode {
+    pub(super) code: String,
+    pub(super) proof: ProofKind,
+    /// The channel that the person chose, or that the account keeps.
+    pub(super) channel: Option<i32>,
+}
+
+/// The proof that a person needs besides the mailed code.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum ProofKind {
+    Card,
+    SecondHalf,
+    CurrentPassword,
+}
+
+/// The factors being set up.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum SetupGoal {
     Both,
@@ -68,13 +84,29 @@ pub(super) enum SetupGoal {
     Channel,
 }
 
-/// Waits for a code that proves the channel.
+/// Waits for the new password, if one is needed, and then for a code that proves the channel.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct PendingEnrolment {
     pub(super) id: String,
     pub(super) kind: EnrolmentKind,
     pub(super) user_id: String,
     pub(super) authenticator: Option<AuthenticatorKey>,
+    pub(super) by_mail: bool,
+    /// When the cluster ends a set-up, in seconds since 1970.
+    pub(super) deadline: Option<i64>,
+    /// The cluster sets the password and the channel in one call, and an app's code is too
+    /// short-lived to be asked for first. So the password waits here, encrypted like the app's key.
+    pub(super) password: Option<String>,
+}
+
+impl PendingEnrolment {
+    pub(super) fn needs_password(&self) -> bool {
+        let sets_password = matches!(
+            self.kind,
+            EnrolmentKind::Setup(SetupGoal::Both | SetupGoal::Password)
+        );
+        sets_password && self.password.is_none()
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -198,7 +230,7 @@ impl Flow {
         let page = CardPage {
             t,
             purpose,
-            url: format!("{card_url}&state={}", self.id),
+            url: format!("{card_url}&problems=return&state={}", self.id),
             restart: &self.restart,
         };
         v.page(t.card_title, Width::Narrow, &page).await

@@ -9,7 +9,7 @@ use crate::web::{Reply, Visit, Width, format};
 
 pub(super) struct Link<'a> {
     pub(super) url: String,
-    pub(super) label: &'a str,
+    pub(super) label: String,
     pub(super) hint: &'a str,
 }
 
@@ -24,6 +24,8 @@ struct Hours<'a> {
 struct LandingPage<'a> {
     v: &'a Visit,
     t: &'a UserTexts,
+    title: &'a str,
+    setup: String,
     open: bool,
     /// A session is due and nobody serves it, so its hours would mislead.
     interrupted: bool,
@@ -58,18 +60,34 @@ pub(super) async fn show(v: Visit) -> Reply {
     let login_path = format!("{}/login", v.base());
     let options = info.options.iter().map(|option| Link {
         url: format::url(&login_path, &[("option", &option.option), ("next", &next)]),
-        label: method_title(t, option.method()),
-        hint: language.text(option.label.as_ref()),
+        label: format!(
+            "{} – {}",
+            method_title(t, option.method()),
+            language.text(option.label.as_ref())
+        ),
+        hint: match option.method() == Method::Smartcard {
+            true => t.with_card_hint,
+            false => t.with_otp_hint,
+        },
     });
     let links = info.links.iter().map(|link| Link {
         url: link.url.clone(),
-        label: language.text(link.text.as_ref()),
+        label: language.text(link.text.as_ref()).to_owned(),
         hint: "",
     });
+    // Set-up ends at the login page, which must be one that reaches the application.
+    let mut otp_options = info.options.iter();
+    let otp_option = otp_options.find(|option| target.is_some() && option.method() == Method::Otp);
+    let otp_option = otp_option.map_or("", |option| option.option.as_str());
     let session = info.session.as_ref();
     let page = LandingPage {
         v: &v,
         t,
+        title: if v.is_dms() { t.log_in_admin } else { t.log_in },
+        setup: format::url(
+            &format!("{}/setup", v.base()),
+            &[("option", otp_option), ("next", &next)],
+        ),
         open: session.is_some_and(|session| session.open),
         interrupted: session.is_some_and(|session| session.interrupted),
         hours: session.map(|session| Hours {
@@ -81,7 +99,7 @@ pub(super) async fn show(v: Visit) -> Reply {
         options: options.collect(),
         links: links.collect(),
     };
-    v.page(t.log_in, Width::Wide, &page).await
+    v.page(page.title, Width::Wide, &page).await
 }
 
 pub(super) fn method_title(t: &UserTexts, method: Method) -> &'static str {

@@ -14,7 +14,7 @@ use proto::auth::v1::{
 use super::flow::{Flow, FlowStage, PendingLogin, required_card_url};
 use super::landing::method_title;
 use crate::i18n::UserTexts;
-use crate::web::{Failure, LoginCookie, Notice, Reply, Tone, Visit, Width, format};
+use crate::web::{Failure, FormCheck, LoginCookie, Notice, Reply, Tone, Visit, Width, format};
 
 #[derive(Template)]
 #[template(path = "user/login.html")]
@@ -25,6 +25,8 @@ struct LoginPage<'a> {
     access: &'a str,
     password_label: &'a str,
     by_card: bool,
+    user_id: &'a str,
+    setup: String,
 }
 
 #[derive(Template)]
@@ -49,6 +51,8 @@ pub(super) async fn show(v: Visit) -> Reply {
         access: v.language().text(option.label.as_ref()),
         password_label: if by_card { t.card_password } else { t.password },
         by_card,
+        user_id: v.query("user"),
+        setup: entry_url(&v, "setup", &option.option, v.query("user")),
     };
     v.page(page.title, Width::Narrow, &page).await
 }
@@ -57,11 +61,13 @@ pub(super) async fn begin(v: Visit) -> Reply {
     let Some(option) = chosen_option(&v).await? else {
         return Ok(choose_again(&v));
     };
-    let user_id = v.required("user_id")?;
+    let mut form = FormCheck::new(&v);
+    let (user_id, password) = (form.required("user_id"), form.required("password"));
+    form.finish()?;
     let request = BeginLoginRequest {
         user_id: user_id.clone(),
         option: option.option.clone(),
-        password: v.field("password").to_owned(),
+        password,
         ..Default::default()
     };
     let begun = v.call(request).await?;
@@ -74,19 +80,12 @@ pub(super) async fn begin(v: Visit) -> Reply {
     let by_card = option.method() == Method::Smartcard;
     let card_url = by_card.then(|| required_card_url(&v, begun.card_challenge));
     let next = v.config().allowed_destination(v.query("next"));
-    // A long destination is left out, or the flow would not fit in its cookie.
-    let short_next = next.as_deref().filter(|next| next.len() <= 256);
-    let restart = format::url(
-        &format!("{}/login", v.base()),
-        &[
-            ("option", &option.option),
-            ("next", short_next.unwrap_or_default()),
-        ],
-    );
+    let user_id = normalised.unwrap_or(user_id);
+    let restart = entry_url(&v, "login", &option.option, &user_id);
     let pending = PendingLogin {
         login_id: begun.login_id,
         expires_ms,
-        user_id: normalised.unwrap_or(user_id).chars().take(64).collect(),
+        user_id: user_id.chars().take(64).collect(),
         card_url: card_url.transpose()?,
         next,
     };
@@ -151,6 +150,8 @@ pub(super) async fn verify(
         account: verified.account,
         scopes: verified.scopes,
         needs_setup: verified.initiation_required,
+        name: verified.account_title,
+        firm: verified.participant_title,
     })?;
     let account = format!("{}/account", v.base());
     Ok(v.redirect(match &pending.next {
@@ -171,6 +172,45 @@ fn is_final(failure: &Failure) -> bool {
     ]
     .iter()
     .any(|reason| failure.is(reason))
+}
+
+/// Returns the URL of the `login` or `setup` page, with the current request's destination. Long
+/// values are left out, or a flow that holds the URL would not fit in its cookie.
+pub(super) fn entry_url(v: &Visit, page: &str, option: &str, user_id: &str) -> String {
+    let next = v.config().allowed_destination(v.query("next"));
+    let parameters = [
+        ("option", option, 64),
+        ("user", user_id, 48),
+        ("next", next.as_deref().unwrap_or_default(), 256),
+    ];
+    let parameters = parameters
+        .map(|(name, value, bytes_max)| (name, if value.len() <= bytes_max { value } else { "" }));
+    format::url(&format!("{}/{page}", v.base()), &parameters)
+}
+
+/// Returns the OTP login page that follows a set-up. `setup_url` is where the set-up began: the
+/// login keeps its option, user id and destination.
+pub(super) async fn url_after_setup(v: &Visit, setup_url: &str) -> String {
+    let query = setup_url.split_once('?').unwrap_or_default().1;
+    let pairs: Vec<_> = url::form_urlencoded::parse(query.as_bytes()).collect();
+    let value = |name: &str| {
+        let found = pairs.iter().find(|(key, _)| key == name);
+        found.map_or("", |(_, value)| &**value)
+    };
+    let info = v.config().cluster.info().await;
+    let options = info.iter().flat_map(|info| &info.options);
+    let option = options
+        .filter(|option| option.method() == Method::Otp && option.portal() == v.area().portal())
+        .min_by_key(|option| option.option != value("option"));
+    let Some(option) = option else {
+        return v.home().to_owned();
+    };
+    let parameters = [
+        ("option", option.option.as_str()),
+        ("user", value("user")),
+        ("next", value("next")),
+    ];
+    format::url(&format!("{}/login", v.base()), &parameters)
 }
 
 /// Returns the option in the URL, if this area offers it.

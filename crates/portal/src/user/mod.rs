@@ -21,6 +21,9 @@ pub(crate) use step_up::begin as begin_step_up;
 
 use crate::web::{Area, Visit};
 
+/// The cluster's reason for any wrong password, code or card.
+const REJECTED: &str = "CREDENTIALS_REJECTED";
+
 pub(crate) fn routes() -> Router {
     let mut router = Router::new()
         .route("/card/return", get(dispatch::card_return))

@@ -1,25 +1,56 @@
-//! The first two steps of 2FA set-up and of the three resets: request and prove an activation code.
+//! The first steps of 2FA set-up and of the three resets, one question to a page: the user id, the
+//! mailed code, the channel and the second proof.
+//!
+//! The pages are the same for every user id until the mailed code is right. Only then does the
+//! cluster say what the account needs.
 
 use askama::Template;
 use proto::account::v1::Channel;
 use proto::auth::v1::begin_initiation_request::Proof;
-use proto::auth::v1::{BeginInitiationRequest, RequestActivationRequest, SetUp};
+use proto::auth::v1::{BeginInitiationRequest, RequestActivationRequest, SecondProof, SetUp};
 
+use super::REJECTED;
 use super::flow::{
-    EnrolmentKind, Flow, FlowStage, PendingActivation, PendingEnrolment, SetupGoal, card_url,
+    AcceptedCode, EnrolmentKind, Flow, FlowStage, PendingActivation, PendingEnrolment, ProofKind,
+    SetupGoal, card_url,
 };
+use super::login::entry_url;
 use crate::i18n::UserTexts;
-use crate::web::{Failure, Reply, Visit, Width, format};
+use crate::web::{Failure, FormCheck, Reply, Visit, Width, format};
 
-/// Far longer than a code, even a pasted one with spaces. It bounds the flow's cookie.
-const CODE_CHARS_MAX: usize = 128;
+/// What a page asks for after the user id.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Question {
+    Code,
+    Channel,
+    Proof(ProofKind),
+}
+
+impl Question {
+    fn next(pending: &PendingActivation) -> Self {
+        match &pending.accepted {
+            None => Self::Code,
+            Some(accepted) if accepted.channel.is_none() => Self::Channel,
+            Some(accepted) => Self::Proof(accepted.proof),
+        }
+    }
+
+    /// The value of the form's `step` field.
+    fn step(self) -> &'static str {
+        match self {
+            Self::Code => "activation",
+            Self::Channel => "channel",
+            Self::Proof(_) => "proof",
+        }
+    }
+}
 
 #[derive(Template)]
 #[template(path = "user/setup.html")]
 struct SetupPage<'a> {
     v: &'a Visit,
     t: &'a UserTexts,
-    user_id: String,
+    user_id: &'a str,
 }
 
 #[derive(Template)]
@@ -27,16 +58,19 @@ struct SetupPage<'a> {
 struct ActivationPage<'a> {
     v: &'a Visit,
     t: &'a UserTexts,
-    by_current_password: bool,
-    choose_channel: bool,
-    card_offered: bool,
+    title: &'a str,
+    user_id: &'a str,
+    question: Question,
+    card_page: Option<String>,
     restart: &'a str,
 }
 
 pub(super) async fn show(v: Visit) -> Reply {
     let t = UserTexts::get(v.language());
-    let account = v.login_cookie().map_or("", |cookie| &cookie.account);
-    let user_id = format::last_segment(account).to_owned();
+    let user_id = match (v.query("user"), v.login_cookie()) {
+        ("", Some(cookie)) => format::last_segment(&cookie.account),
+        (user_id, _) => user_id,
+    };
     v.page(t.setup, Width::Narrow, &SetupPage { v: &v, t, user_id })
         .await
 }
@@ -54,58 +88,102 @@ pub(super) async fn request_code(v: Visit) -> Reply {
         .map(|challenge| challenge.user_id.clone());
     let pending = PendingActivation {
         user_id: normalised.unwrap_or(user_id).chars().take(64).collect(),
-        goal: match v.field("goal") {
-            "password" => SetupGoal::Password,
-            "channel" => SetupGoal::Channel,
-            _ => SetupGoal::Both,
-        },
         card_url: card_url(challenge),
-        awaiting_card: None,
+        accepted: None,
     };
-    Flow::start(
-        &v,
-        format!("{}/setup", v.base()),
-        FlowStage::Activation(pending),
-    )
+    let restart = entry_url(&v, "setup", v.query("option"), &pending.user_id);
+    Flow::start(&v, restart, FlowStage::Activation(pending))
 }
 
 pub(super) async fn show_activation(v: &Visit, flow: &Flow, pending: &PendingActivation) -> Reply {
-    // The card page has its own URL, so that going back offers the other proofs again.
-    if let (Some(url), Some(_), "card") =
-        (&pending.card_url, &pending.awaiting_card, v.query("with"))
-    {
+    let (t, question) = (UserTexts::get(v.language()), Question::next(pending));
+    let card_url = pending.card_url.as_ref();
+    let card_url = card_url.filter(|_| question == Question::Proof(ProofKind::Card));
+    // The card page has its own URL, so that going back offers the card's password again.
+    if let (Some(url), "card") = (card_url, v.query("with")) {
         return flow.show_card(v, url, "").await;
     }
-    let t = UserTexts::get(v.language());
     let page = ActivationPage {
         v,
         t,
-        by_current_password: pending.goal == SetupGoal::Channel,
-        choose_channel: pending.goal != SetupGoal::Password,
-        card_offered: pending.card_url.is_some(),
+        title: match question {
+            Question::Code => t.activation_title,
+            Question::Channel => t.channel_title,
+            Question::Proof(_) => t.proof_title,
+        },
+        user_id: &pending.user_id,
+        question,
+        card_page: card_url.map(|_| format!("{}?with=card", flow.url())),
         restart: &flow.restart,
     };
-    v.page(t.activation_title, Width::Narrow, &page).await
+    v.page(page.title, Width::Narrow, &page).await
 }
 
 pub(super) async fn submit(v: &Visit, flow: &Flow, pending: &PendingActivation) -> Reply {
-    let code = v.required("activation_code")?;
-    let channel = chosen_channel(v).into();
-    let proof = match v.field("proof") {
-        "card_password" => Proof::CardPassword(v.required("card_password")?),
-        "current_password" => Proof::CurrentPassword(v.required("current_password")?),
-        "second_half" => Proof::SecondHalf(v.required("second_half")?),
-        "card" if pending.card_url.is_some() => {
-            let pending = PendingActivation {
-                awaiting_card: Some((code.chars().take(CODE_CHARS_MAX).collect(), channel)),
-                ..pending.clone()
-            };
-            flow.advance(v, FlowStage::Activation(pending))?;
-            return Ok(v.redirect(&format!("{}?with=card", flow.url())));
-        }
-        _ => return Err(Failure::Invalid(v.common().incomplete)),
+    let question = Question::next(pending);
+    if v.field("step") != question.step() {
+        // Another tab has moved the flow on since this form was shown.
+        return Ok(v.redirect(&flow.url()));
+    }
+    let accepted = match &pending.accepted {
+        None => check_code(v, pending).await?,
+        Some(accepted) if question == Question::Channel => AcceptedCode {
+            channel: Some(chosen_channel(v).into()),
+            ..accepted.clone()
+        },
+        Some(accepted) => return prove(v, flow, pending, accepted).await,
     };
-    begin(v, flow, pending, (code, channel), proof).await
+    let pending = PendingActivation {
+        accepted: Some(accepted),
+        ..pending.clone()
+    };
+    flow.advance(v, FlowStage::Activation(pending))
+}
+
+async fn check_code(v: &Visit, pending: &PendingActivation) -> Result<AcceptedCode, Failure> {
+    let code = v.required("activation_code")?;
+    let request = BeginInitiationRequest {
+        user_id: pending.user_id.clone(),
+        portal: v.area().portal().into(),
+        activation_code: code.clone(),
+        check_code_only: true,
+        ..Default::default()
+    };
+    let text = UserTexts::get(v.language()).activation_wrong;
+    let needs = v.call(request).await;
+    let needs = needs.map_err(|failure| failure.beside(REJECTED, "activation_code", text))?;
+    Ok(AcceptedCode {
+        code,
+        proof: match needs.second_proof() {
+            SecondProof::Card | SecondProof::Unspecified => ProofKind::Card,
+            SecondProof::SecondHalf => ProofKind::SecondHalf,
+            SecondProof::CurrentPassword => ProofKind::CurrentPassword,
+        },
+        channel: (needs.set_up() == SetUp::Password).then_some(needs.kept_channel),
+    })
+}
+
+async fn prove(
+    v: &Visit,
+    flow: &Flow,
+    pending: &PendingActivation,
+    accepted: &AcceptedCode,
+) -> Reply {
+    let t = UserTexts::get(v.language());
+    let (field, proof, text): (_, fn(String) -> Proof, _) = match accepted.proof {
+        ProofKind::Card => ("card_password", Proof::CardPassword, t.proof_password_wrong),
+        ProofKind::SecondHalf => ("second_half", Proof::SecondHalf, t.proof_half_wrong),
+        ProofKind::CurrentPassword => (
+            "current_password",
+            Proof::CurrentPassword,
+            t.proof_password_wrong,
+        ),
+    };
+    let mut form = FormCheck::new(v);
+    let proof = proof(form.required(field));
+    form.finish()?;
+    let reply = begin(v, flow, pending, accepted, proof).await;
+    reply.map_err(|failure| failure.beside(REJECTED, field, text))
 }
 
 pub(super) async fn accept_card(
@@ -114,12 +192,13 @@ pub(super) async fn accept_card(
     pending: &PendingActivation,
     proof: String,
 ) -> Reply {
-    let Some(entered) = pending.awaiting_card.clone() else {
+    let accepted = pending.accepted.as_ref();
+    let Some(accepted) = accepted.filter(|accepted| accepted.channel.is_some()) else {
         return Ok(v.redirect(&flow.url()));
     };
     let text = UserTexts::get(v.language()).card_rejected;
-    let reply = begin(v, flow, pending, entered, Proof::BrowserCardProof(proof)).await;
-    // The mailed code may still be good with another proof.
+    let reply = begin(v, flow, pending, accepted, Proof::BrowserCardProof(proof)).await;
+    // The mailed code may still be good with the card's password.
     reply.or_else(|failure| Ok(v.failed(&flow.url(), &failure, Some(text))))
 }
 
@@ -127,17 +206,18 @@ async fn begin(
     v: &Visit,
     flow: &Flow,
     pending: &PendingActivation,
-    (activation_code, channel): (String, i32),
+    accepted: &AcceptedCode,
     proof: Proof,
 ) -> Reply {
     let request = BeginInitiationRequest {
         user_id: pending.user_id.clone(),
         portal: v.area().portal().into(),
-        activation_code,
+        activation_code: accepted.code.clone(),
         proof: Some(proof),
-        channel,
+        channel: accepted.channel.unwrap_or_default(),
         ..Default::default()
     };
+    let by_mail = request.channel() == Channel::Email;
     let begun = v.call(request).await?;
     let goal = match begun.set_up() {
         SetUp::Password => SetupGoal::Password,
@@ -149,6 +229,9 @@ async fn begin(
         kind: EnrolmentKind::Setup(goal),
         user_id: pending.user_id.clone(),
         authenticator: begun.authenticator.map(Into::into),
+        by_mail,
+        deadline: begun.expire_time.map(|at| at.seconds),
+        password: None,
     };
     flow.advance(v, FlowStage::Enrol(pending))
 }

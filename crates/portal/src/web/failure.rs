@@ -1,9 +1,12 @@
 //! Why a request failed, and how that is explained to the person.
 
+use std::time::Duration;
+
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use tonic::Code;
 
+use super::fields::FieldErrors;
 use super::layout::{Notice, Tone};
 use crate::cluster::is_closed;
 use crate::i18n::{CommonTexts, Language};
@@ -18,6 +21,8 @@ pub enum Failure {
     Cluster(Box<client::Error>),
     /// The input is invalid. The text is in the visitor's language.
     Invalid(&'static str),
+    /// Fields of the submitted form are invalid.
+    Fields(FieldErrors),
     /// The page needs a login, and there is no active one.
     LoginRequired,
     /// There is no such page.
@@ -27,6 +32,29 @@ pub enum Failure {
 }
 
 impl Failure {
+    /// Creates the error of one form field.
+    pub(crate) fn field(field: &str, text: &str) -> Self {
+        let mut errors = FieldErrors::default();
+        errors.add(field, text);
+        Self::Fields(errors)
+    }
+
+    /// Turns the cluster's rejection with this reason into the error of a form field.
+    pub(crate) fn beside(self, reason: &str, field: &str, text: &str) -> Self {
+        let Self::Cluster(error) = &self else {
+            return self;
+        };
+        if !error.is(reason) || error.outcome_unknown() {
+            return self;
+        }
+        let mut errors = FieldErrors {
+            errors: Vec::new(),
+            reference: error.metadata("reference").unwrap_or_default().to_owned(),
+        };
+        errors.add(field, text);
+        Self::Fields(errors)
+    }
+
     /// Whether the cluster rejected the call with this reason.
     pub(crate) fn is(&self, reason: &str) -> bool {
         matches!(self, Self::Cluster(error) if error.is(reason))
@@ -42,7 +70,7 @@ impl Failure {
             Self::Cluster(error) if is_unavailable(error) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Cluster(error) if is_not_found(error) => StatusCode::NOT_FOUND,
             Self::Cluster(error) if is_fault(error) => StatusCode::BAD_GATEWAY,
-            Self::Cluster(_) | Self::Invalid(_) => StatusCode::BAD_REQUEST,
+            Self::Cluster(_) | Self::Invalid(_) | Self::Fields(_) => StatusCode::BAD_REQUEST,
             Self::LoginRequired => StatusCode::UNAUTHORIZED,
             Self::NotFound => StatusCode::NOT_FOUND,
             Self::Internal(_) => StatusCode::INTERNAL_SERVER_ERROR,
@@ -59,7 +87,11 @@ impl Failure {
                 "a call to the cluster failed"
             ),
             Self::Internal(fault) => tracing::error!(fault, "a page failed"),
-            Self::Cluster(_) | Self::Invalid(_) | Self::LoginRequired | Self::NotFound => {}
+            Self::Cluster(_)
+            | Self::Invalid(_)
+            | Self::Fields(_)
+            | Self::LoginRequired
+            | Self::NotFound => {}
         }
     }
 
@@ -74,9 +106,21 @@ impl Failure {
             return Notice::new(Tone::Warning, &text);
         }
         match self {
-            Self::Cluster(error) => Notice {
-                reference: error.metadata("reference").unwrap_or_default().to_owned(),
-                ..Notice::new(Tone::Bad, explain(error, language, submitted))
+            Self::Cluster(error) => {
+                let wait = error.retry_delay().filter(|_| error.is("RATE_LIMITED"));
+                let text = wait.map(|wait| rate_limited(texts, wait));
+                let text = text
+                    .as_deref()
+                    .unwrap_or_else(|| explain(error, language, submitted));
+                Notice {
+                    reference: error.metadata("reference").unwrap_or_default().to_owned(),
+                    ..Notice::new(Tone::Bad, text)
+                }
+            }
+            Self::Fields(form) => Notice {
+                fields: form.errors.clone(),
+                reference: form.reference.clone(),
+                ..Notice::new(Tone::Bad, "")
             },
             Self::Invalid(text) => Notice::new(Tone::Bad, text),
             Self::LoginRequired => Notice::new(Tone::Neutral, texts.login_ended),
@@ -128,6 +172,16 @@ fn is_flow_over(error: &client::Error) -> bool {
     )
 }
 
+/// States the cluster's wait, rounded up so that a person who follows it is not refused again.
+fn rate_limited(texts: &CommonTexts, wait: Duration) -> String {
+    let seconds = wait.as_millis().div_ceil(1000).max(2);
+    let (text, count) = match seconds {
+        ..120 => (texts.wait_seconds, seconds),
+        _ => (texts.wait_minutes, seconds.div_ceil(60)),
+    };
+    text.replace("COUNT", &count.to_string())
+}
+
 /// Returns the portal's own wording if it has one, and otherwise the cluster's.
 fn explain(error: &client::Error, language: Language, submitted: bool) -> &str {
     let texts = CommonTexts::get(language);
@@ -143,7 +197,6 @@ fn explain(error: &client::Error, language: Language, submitted: bool) -> &str {
         "TOO_MANY" => texts.too_many,
         "WRONG_PORTAL" => texts.wrong_portal,
         "MALFORMED_USER_ID" => texts.bad_user_id,
-        "PASSWORD_TOO_LONG" => texts.password_too_long,
         "MAKER_IS_CHECKER" => texts.maker_is_checker,
         "ISSUER_CHOSE_EMAIL" => texts.issuer_chose_email,
         "CHANGE_REQUEST_DECIDED" | "CHANGE_REQUEST_EXPIRED" => texts.request_decided,
@@ -158,5 +211,19 @@ fn explain(error: &client::Error, language: Language, submitted: bool) -> &str {
             error.message(),
             error.localised_message().unwrap_or(texts.refused),
         ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stated_wait_is_never_shorter_than_the_real_one() {
+        let texts = CommonTexts::get(Language::English);
+        for (wait_ms, stated) in [(29_001, "30 seconds"), (840_001, "15 minutes")] {
+            let text = rate_limited(texts, Duration::from_millis(wait_ms));
+            assert!(text.contains(stated), "{text}");
+        }
     }
 }

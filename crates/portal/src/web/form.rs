@@ -8,10 +8,9 @@ use url::Url;
 
 const LIFETIME_SECONDS: i64 = 3600;
 /// The fields that are refilled after an error. No password or one-time password is among them.
-const KEPT_FIELDS: [&str; 10] = [
+const KEPT_FIELDS: [&str; 9] = [
     "user_id",
-    "goal",
-    "proof",
+    "second_half",
     "channel",
     "why",
     "method",

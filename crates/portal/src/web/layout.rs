@@ -5,6 +5,7 @@ use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 
 use super::assets::Assets;
+use super::fields::FieldError;
 use super::format::DEFAULT_ZONE;
 use crate::i18n::{CommonTexts, Language};
 
@@ -52,6 +53,9 @@ pub struct Notice {
     pub(crate) reference: String,
     /// An activation code to show once.
     pub(crate) secret: String,
+    /// The errors of single fields, which replace `text`.
+    #[serde(default)]
+    pub(crate) fields: Vec<FieldError>,
 }
 
 impl Notice {
@@ -63,12 +67,15 @@ impl Notice {
             text: text.chars().take(300).collect(),
             reference: String::new(),
             secret: String::new(),
+            fields: Vec::new(),
         }
     }
 }
 
 pub(super) struct HeaderUser<'a> {
     pub(super) id: &'a str,
+    pub(super) name: &'a str,
+    pub(super) firm: &'a str,
     pub(super) base: &'a str,
     pub(super) form_token: &'a str,
 }

@@ -4,9 +4,11 @@
 //! a reload and the language switch therefore never send a form again.
 
 mod assets;
+mod check;
 mod cookies;
 mod duplicates;
 mod failure;
+mod fields;
 mod form;
 pub(crate) mod format;
 mod layout;
@@ -16,8 +18,10 @@ mod site;
 mod visit;
 
 pub use assets::Assets;
+pub(crate) use check::FormCheck;
 pub(crate) use cookies::{CookieJar, unix_seconds};
 pub use failure::{Failure, Reply};
+pub use fields::FieldErrors;
 pub use layout::{Layout, Notice, Tone, Width};
 pub use middleware::secure_headers;
 pub(crate) use middleware::{PeerAddress, handle_page};

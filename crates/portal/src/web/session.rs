@@ -78,6 +78,11 @@ pub(crate) struct LoginCookie {
     pub(crate) account: String,
     pub(crate) scopes: Vec<String>,
     pub(crate) needs_setup: bool,
+    /// The person's and the firm's name at the time of the login.
+    #[serde(default)]
+    pub(crate) name: String,
+    #[serde(default)]
+    pub(crate) firm: String,
 }
 
 impl LoginCookie {
@@ -97,6 +102,8 @@ pub(crate) struct Login {
     pub(crate) account: String,
     pub(crate) scopes: Vec<String>,
     pub(crate) needs_setup: bool,
+    pub(crate) name: String,
+    pub(crate) firm: String,
     pub(crate) by_card: bool,
     /// False after a connectivity-test login.
     pub(crate) functions_open: bool,
@@ -110,6 +117,8 @@ impl Login {
         Self {
             token: cookie.token,
             needs_setup: cookie.needs_setup,
+            name: cookie.name,
+            firm: cookie.firm,
             by_card: token.method() == Method::Smartcard,
             functions_open: token.function_status.is_empty(),
             on_branch: token.carry_forward() == CarryForward::DiscardedAtRollover,

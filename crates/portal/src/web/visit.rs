@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cookies::{CookieJar, unix_seconds};
 use super::failure::{Failure, Reply};
+use super::fields;
 use super::form::{Fields, FormToken};
 use super::format;
 use super::layout::{HeaderUser, Layout, Notice, Section, Tone, Width};
@@ -231,6 +232,8 @@ impl Visit {
         if let Some(cookie) = context.cookie.as_ref().filter(|_| confirmed.is_some()) {
             layout.user = Some(HeaderUser {
                 id: format::last_segment(&cookie.account),
+                name: &cookie.name,
+                firm: &cookie.firm,
                 base: self.base(),
                 form_token: self.form_token(),
             });
@@ -303,7 +306,9 @@ impl Visit {
     /// Returns a field that must not be blank.
     pub(crate) fn required(&self, name: &str) -> Result<String, Failure> {
         match self.field(name) {
-            value if value.trim().is_empty() => Err(Failure::Invalid(self.common().incomplete)),
+            value if value.trim().is_empty() => {
+                Err(Failure::field(name, fields::missing(self.common(), name)))
+            }
             value => Ok(value.to_owned()),
         }
     }
@@ -316,6 +321,13 @@ impl Visit {
             .unwrap_or(default)
     }
 
+    /// Returns the error to show beside a field; empty if it has none.
+    pub(crate) fn error(&self, name: &str) -> &str {
+        let mut errors = self.0.flash.iter().flat_map(|flash| &flash.notice.fields);
+        let found = errors.find(|error| error.field == name);
+        found.map_or("", |error| &error.text)
+    }
+
     pub(crate) fn is_chosen(&self, name: &str, value: &str, default: &str) -> bool {
         self.kept(name, default) == value
     }
@@ -326,9 +338,18 @@ impl Visit {
     }
 
     /// Redirects, and explains on the next page why a submission failed. `text` replaces the
-    /// general wording for rejected credentials.
+    /// general wording for rejected credentials. A value that the cluster rejected gets its error
+    /// beside its field, if the form has that field.
     pub(crate) fn failed(&self, url: &str, failure: &Failure, text: Option<&str>) -> Response {
         failure.log();
+        if let Failure::Cluster(error) = failure
+            && let Some((field, text)) = fields::rejected(error, self.language())
+            && self.0.form.get(field).is_some()
+        {
+            let reason = error.reason().unwrap_or_default();
+            let failure = failure.clone().beside(reason, field, text);
+            return self.redirect_with(url, failure.notice(self.language(), true));
+        }
         let mut notice = failure.notice(self.language(), true);
         if let Some(text) = text.filter(|_| failure.is("CREDENTIALS_REJECTED")) {
             text.clone_into(&mut notice.text);

@@ -37,6 +37,20 @@ impl Page {
         assert!(self.body.contains(text), "no {text:?} in {self:#?}");
     }
 
+    /// Asserts that the error stands beside the field, and that the summary links to it.
+    #[track_caller]
+    pub(super) fn assert_error(&self, field: &str, text: &str) {
+        let beside = self.between(&format!("id=\"{field}-error\">"), "<input");
+        let summary = self.between(&format!("<a href=\"#{field}\">"), "</a>");
+        assert!(beside.contains(text) && summary.contains(text), "{self:#?}");
+        let input = self.between(&format!("<input id=\"{field}\""), ">");
+        let described = format!("{field}-error\"");
+        assert!(
+            input.contains("aria-invalid") && input.contains(&described),
+            "{input}"
+        );
+    }
+
     /// Encodes the fields together with the page's form token.
     pub(super) fn form(&self, fields: &[(&str, &str)]) -> String {
         let mut form = url::form_urlencoded::Serializer::new(String::new());

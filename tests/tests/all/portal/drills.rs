@@ -33,7 +33,7 @@ async fn a_drill_portal_finds_the_secondary_and_only_logs_in_and_out() {
 
     let browser = site.logged_in(&WONG).await;
     let form = browser.get("/setup").await;
-    let fields = [("user_id", WONG.id), ("goal", "both")];
+    let fields = [("user_id", WONG.id)];
     let refused = browser.submit(&form, &fields).await;
     refused.assert_has("you can only log in and out");
     let account = browser.get("/account").await;

@@ -4,7 +4,9 @@ mod browser;
 mod console;
 mod drills;
 mod forward_auth;
+mod new_user;
 mod robustness;
+mod setup;
 mod users;
 
 use std::net::SocketAddr;

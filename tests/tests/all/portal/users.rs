@@ -1,48 +1,18 @@
-//! Tests the portal's user flows: setting up 2FA, logging in, managing the account and logging out.
+//! Tests the portal's user flows: logging in, managing the account and logging out.
 
-use tests::cast::{APP, CARD, LEE, OTP, OTP_S2, WONG};
+use tests::cast::{LEE, OTP, OTP_S2, WONG};
 
 use super::Site;
+use super::setup::mail_with;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn user_can_set_up_an_authenticator_log_in_change_the_password_and_log_out() {
+async fn user_can_log_in_change_the_password_and_log_out() {
     let site = Box::pin(Site::start()).await;
-    let browser = site.browser();
-    let landing = browser.get("/").await;
-    landing.assert_has("Login with OTP");
+    let landing = site.browser().get("/").await;
+    landing.assert_has("Login with OTP – Online Functions");
+    landing.assert_has("Login with OTP – Overnight Report Download");
     landing.assert_has("Registration guide for users");
-
-    let form = browser.get("/setup").await;
-    let form = browser
-        .submit(&form, &[("user_id", WONG.id), ("goal", "both")])
-        .await;
-    let mailed = site.cluster.mailed(&WONG, "activation-code").await;
-    let proof = [
-        ("step", "activation"),
-        ("activation_code", &mailed),
-        ("proof", "card_password"),
-        ("card_password", CARD),
-        ("channel", "app"),
-    ];
-    let form = browser.submit(&form, &proof).await;
-    let key = form.between("id=\"key\">", "<").replace(' ', "");
-    site.cluster.authenticators().enrol_app(&WONG, APP, &key);
-    let code = site.code(&WONG).await;
-    let finish = |repeated| {
-        [
-            ("step", "enrol"),
-            ("code", code.as_str()),
-            ("new_password", OTP),
-            ("repeat_password", repeated),
-        ]
-    };
-    let form = browser.submit(&form, &finish("a slip")).await;
-    form.assert_has("not the same");
-    form.assert_has("class=\"qr\"");
-    browser
-        .submit(&form, &finish(OTP))
-        .await
-        .assert_has("Set-up is complete");
+    site.cluster.sets_up_app(&WONG).await;
 
     let (first, second) = (site.logged_in(&WONG).await, site.logged_in(&WONG).await);
     first
@@ -60,6 +30,14 @@ async fn user_can_set_up_an_authenticator_log_in_change_the_password_and_log_out
         ("repeat_password", OTP_S2),
         ("why", "routine"),
     ];
+    let blank = first.submit(&form, &[("why", "lost")]).await;
+    blank.assert_error("current_password", "Enter your password");
+    blank.assert_error("new_password", "Enter a new password");
+    blank.assert_has("value=\"lost\" required checked");
+    let mut mistyped = change;
+    mistyped[0].1 = "a slip";
+    let form = first.submit(&blank, &mistyped).await;
+    form.assert_error("current_password", "not your current password");
     let account = first.submit(&form, &change).await;
     account.assert_has("Your password has been changed");
     second
@@ -128,5 +106,42 @@ async fn portal_warns_during_a_drill_that_changes_will_be_discarded() {
             .await
             .assert_has("will not be carried forward");
     }
+    site.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mailed_code_works_until_the_stated_time_and_both_pages_give_one_end_of_the_login() {
+    let site = Box::pin(Site::start()).await;
+    site.cluster.sets_up_mail(&LEE).await;
+    let browser = site.browser();
+    let form = site.begin_login(&browser, &LEE, OTP).await;
+    form.assert_has("No code? Check your password");
+    let code = site.cluster.mailed(&LEE, "login-code").await;
+    let mail = mail_with(&site, &code);
+    assert!(
+        mail.contains("until 18:05 on 10 June 2023 (Hong Kong time)"),
+        "{mail}"
+    );
+    assert!(
+        mail.contains("有效至 2023年6月10日 18:05（香港時間）"),
+        "{mail}"
+    );
+    site.cluster.at("2023-06-10 18:04").await;
+    site.portal.follow_clock(&site.cluster).await;
+    let fields = [("step", "login"), ("code", &code)];
+    let account = browser.submit(&form, &fields).await;
+
+    let name = site.cluster.account(&LEE).await.unwrap().title;
+    let header = account.between("class=\"person\"", "</a>");
+    assert!(
+        header.contains(&name) && header.contains("Firm C00001"),
+        "{header}"
+    );
+    let logins = browser.get("/account/logins").await;
+    let ends = account.between("Ends by</dt><dd>", "<");
+    assert_eq!(ends, "2023-06-10 20:00");
+    assert_eq!(logins.between("data-label=\"Ends by\">", "<"), ends);
+    let idle = logins.between("data-label=\"Ends if not used\">", "<");
+    assert_eq!(idle, "2023-06-10 18:19");
     site.end().await;
 }

@@ -101,21 +101,18 @@ fn a_password_changed_at_the_secondary_is_gone_on_the_next_business_day() {
     };
 
     visitor.portal.open("/setup");
-    let code = visitor.submit_for_code(&[("user_id", USER), ("goal", "both")], "activation-code");
-    let activation = [
-        ("step", "activation"),
-        ("activation_code", &code),
-        ("proof", "card_password"),
-        ("card_password", card_password),
-        ("channel", "email"),
-    ];
-    let code = visitor.submit_for_code(&activation, "channel-code");
+    let code = visitor.submit_for_code(&[("user_id", USER)], "activation-code");
+    let portal = &mut visitor.portal;
+    portal.submit(&[("step", "activation"), ("activation_code", &code)]);
+    portal.submit(&[("step", "channel"), ("channel", "email")]);
+    let proof = [("step", "proof"), ("card_password", card_password)];
+    let code = visitor.submit_for_code(&proof, "channel-code");
     visitor.portal.submit(&[
-        ("step", "enrol"),
+        ("step", "password"),
         ("new_password", OLD_PASSWORD),
         ("repeat_password", OLD_PASSWORD),
-        ("code", &code),
     ]);
+    visitor.portal.submit(&[("step", "enrol"), ("code", &code)]);
 
     visitor.advance(2);
     visitor.log_in(OLD_PASSWORD);
