@@ -238,20 +238,37 @@ pub(super) async fn show_create(v: Visit) -> Reply {
 
 pub(super) async fn create(v: Visit) -> Reply {
     let login = v.login().await?;
+    let (texts, mut form) = (v.common(), crate::web::FormCheck::new(&v));
+    // The cluster reports one error at a time, so the id is looked up on its own.
+    let user_id = form.required("user_id");
+    let existing = get_account(&v, &login, user_id.trim()).await;
+    let is_malformed = matches!(&existing, Err(failure) if failure.is("MALFORMED_NAME"));
+    form.ensure(!is_malformed, "user_id", texts.bad_user_id);
+    form.ensure(existing.is_err(), "user_id", texts.id_taken);
     let account = NewAccount {
-        title: v.required("title")?,
+        title: form.required("title"),
         email: v.field("email").trim().to_owned(),
         card: None,
     };
+    // This catches only slips. The cluster applies the full rules.
+    let parts = account.email.split_once('@');
+    let is_plausible = parts.is_some_and(|(name, domain)| !name.is_empty() && domain.contains('.'));
+    form.ensure(
+        account.email.is_empty() || is_plausible,
+        "email",
+        texts.bad_email,
+    );
     let request = CreateChangeRequestRequest {
-        account: account_name(&login, v.required("user_id")?.trim()),
+        account: account_name(&login, user_id.trim()),
         act: Some(ChangeAct {
             act: Some(Act::Create(account)),
         }),
-        reason: v.required("reason")?,
+        reason: form.required("reason"),
         ..Default::default()
     };
-    create_request(&v, &login, request).await
+    form.finish()?;
+    let reply = create_request(&v, &login, request).await;
+    reply.map_err(|failure| failure.beside("OTHER_PARTICIPANT", "user_id", texts.id_taken))
 }
 
 async fn create_request(v: &Visit, login: &Login, request: CreateChangeRequestRequest) -> Reply {
