@@ -5,8 +5,10 @@ mod console;
 mod drills;
 mod forward_auth;
 mod lists;
+mod new_user;
 mod requests;
 mod robustness;
+mod setup;
 mod users;
 
 use std::net::SocketAddr;
