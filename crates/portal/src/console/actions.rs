@@ -6,7 +6,8 @@ use proto::account::v1::{Account, Method};
 use proto::admin::v1::change_act::Act;
 use proto::admin::v1::{
     ChangeAct, CreateChangeRequestRequest, DisableMethodRequest, EndAccountTokensRequest,
-    NewAccount, Plain, RevokeCardRequest, SuspendAccountRequest, UpdateAccountRequest,
+    GetAccountRequest, NewAccount, Plain, RevokeCardRequest, SuspendAccountRequest,
+    UpdateAccountRequest,
 };
 
 use super::accounts::{account_name, user_url};
@@ -225,7 +226,8 @@ pub(super) async fn create(v: Visit) -> Reply {
     let (texts, mut form) = (v.common(), crate::web::FormCheck::new(&v));
     // The cluster reports one error at a time, so the id is looked up on its own.
     let user_id = form.required("user_id");
-    let existing = get_account(&v, &login, user_id.trim()).await;
+    let name = account_name(&login, user_id.trim());
+    let existing = v.call_as(&login.token, GetAccountRequest { name }).await;
     let is_malformed = matches!(&existing, Err(failure) if failure.is("MALFORMED_NAME"));
     form.ensure(!is_malformed, "user_id", texts.bad_user_id);
     form.ensure(existing.is_err(), "user_id", texts.id_taken);
