@@ -157,7 +157,12 @@ impl Person {
     pub(super) async fn check_new_token(&self, before: Option<(u64, UnixMs)>) -> Option<()> {
         let (token, (generation, requested_at)) = (self.tokens.last()?, before?);
         let (node, is_active) = self.introspect(token, (next(self.node), BACK)).await?;
+        // A token expires at its session's end, before the closing entry raises the generation.
+        let responder = self.shared.nodes().remove(&node)?;
+        let main = responder.main().state();
+        let latest = responder.time().max(main.header().clock);
         let must_be_active = self.who.id != SUSPENDED
+            && main.open_session(latest).is_ok()
             && self.generation_at(node, &token.on) == Some(generation)
             && self.shared.time().since(requested_at) < NEW_MS_MAX;
         if must_be_active && !is_active {
