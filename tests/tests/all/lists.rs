@@ -396,8 +396,6 @@ async fn change_requests_are_listed_page_by_page_and_by_state_s34() {
         let act = Act::SetEmail(format!("ho{number}@harbour.example"));
         made.push(cluster.make(by, &HO.resource(), act).await.unwrap());
     }
-    // Requests are listed by name, not by creation time.
-    made.sort_unstable();
     let act = Act::SetEmail("yip2@lionrock.example".to_owned());
     cluster.make(stranger, &YIP.resource(), act).await.unwrap();
     cluster.withdraw(by, &made[0]).await.unwrap();

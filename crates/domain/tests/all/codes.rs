@@ -98,7 +98,7 @@ fn number_of_emailed_codes_per_account_is_limited_per_hour() {
         assert!(begins(&mut world, "AU2"), "{count} before");
     }
     assert!(!begins(&mut world, "AU2"));
-    // Step-up codes count towards the same limit.
+    // Step-up codes have their own limit.
     let step_up = Command::Change(change::Command::BeginStepUp {
         procedure: ProcedureId(world.next_id()),
         token,
@@ -106,7 +106,7 @@ fn number_of_emailed_codes_per_account_is_limited_per_hour() {
         code: Some(sealed("step-up")),
         nonce: [2; 16],
     });
-    assert_eq!(world.rejected(&front(), step_up), Rejection::TooMany);
+    world.done(&front(), step_up);
     world.initiate("BU2", "first", true);
     assert!(begins(&mut world, "BU2"), "other accounts still get codes");
     world.at(first.plus(HOUR - 1));

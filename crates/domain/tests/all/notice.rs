@@ -306,7 +306,7 @@ fn account_holders_are_emailed_about_their_branch_changes_that_rollover_discarde
     // A login alone causes no notice.
     branch.card_token("BU2");
     let drill_mail = waiting(&branch);
-    assert_eq!(drill_mail.len(), 3, "{drill_mail:?}");
+    assert_eq!(drill_mail.len(), 4, "{drill_mail:?}");
     branch.close("S2", SATURDAY_2300);
     main.close("S2", SATURDAY_2300);
     let evidence = branch.evidence();

@@ -41,9 +41,15 @@ fn request_with_a_stale_etag_is_rejected() {
     assert_eq!(make(&mut world, seen), CARRIED);
 }
 
+/// A world in which the same change can be requested twice. Such pairs outlive an upgrade.
+fn with_duplicates() -> World {
+    World::in_session_1_under(domain::apply::rules::V4)
+}
+
 #[test]
 fn pending_request_to_resume_an_account_cannot_lift_a_later_suspension_s34() {
-    let (mut world, maker, checker) = two_admins();
+    let mut world = with_duplicates();
+    let (maker, checker) = (world.card_token("AD1"), world.card_token("AD2"));
     world.suspend(&operator("ann"), None, "AU1");
     let (forgotten, _) = world.make(&front(), Some(maker), "AU1", Act::Resume);
     world.apply_change("AU1", Act::Resume);
@@ -163,7 +169,7 @@ const OUTDATED_CASES: [OutdatedCase; 7] = [
 #[test]
 fn change_request_cannot_be_approved_once_the_field_that_it_targets_has_changed_s34() {
     for (at, (act, prepare, invalidate)) in OUTDATED_CASES.into_iter().enumerate() {
-        let (mut world, _, _) = two_admins();
+        let mut world = with_duplicates();
         world.initiate("AU1", "first", false);
         prepare(&mut world);
         let (maker, checker) = match act() {

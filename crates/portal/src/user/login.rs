@@ -216,8 +216,9 @@ pub(super) async fn url_after_setup(v: &Visit, setup_url: &str) -> String {
 /// Returns the option in the URL, if this area offers it.
 async fn chosen_option(v: &Visit) -> Result<Option<LandingOption>, Failure> {
     let options = match v.config().cluster.info().await {
-        Some(info) => info.options.clone(),
-        None => v.call(ListLandingOptionsRequest::default()).await?.options,
+        // The cache has no options for a moment after a shadow drill opens.
+        Some(info) if !info.options.is_empty() => info.options.clone(),
+        Some(_) | None => v.call(ListLandingOptionsRequest::default()).await?.options,
     };
     Ok(options
         .into_iter()

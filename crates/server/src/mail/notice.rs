@@ -144,8 +144,8 @@ fn describe(kind: &Kind, zone: &Zone) -> Bilingual {
             "你的帳戶收取一次性密碼的途徑已更改。",
         ),
         Kind::EmailChanged => (
-            "The e-mail address of your account was changed.",
-            "你的帳戶電郵地址已更改。",
+            "A new e-mail address was registered for your account.",
+            "你的帳戶已登記新的電郵地址。",
         ),
         Kind::PasswordReset => (
             "Your password was reset and no longer works. Request an activation code on the login \

@@ -302,7 +302,8 @@ async fn support_contact_is_localised_and_never_a_link_r11_r12_s29() {
 
 #[tokio::test]
 async fn rollover_notice_lists_each_discarded_change_with_its_time() {
-    let kind = kinds().into_iter().rev().nth(1).unwrap();
+    let is_rollover = |kind: &Kind| matches!(kind, Kind::NotCarriedForward { .. });
+    let kind = kinds().into_iter().find(is_rollover).unwrap();
     let mail = sent(&Letter::Notice(main_notice(kind)), Mark::Real).await;
     let english =
         "Your change at 22:14 in session S2-2023-06-10 was not carried forward: password changed.";

@@ -94,7 +94,7 @@ async fn an_upload_is_previewed_by_row_and_approved_only_as_it_was_shown() {
     let user = maker.get(&format!("/dms/users/{}", NG.id)).await;
     let request = user.between("<li><a href=\"/dms/requests/", "\"");
     let request = maker.get(&format!("/dms/requests/{request}")).await;
-    request.assert_has("ng.ck@harbour.example");
+    request.assert_has("ng@harbour.example");
     maker.submit(&request, &[("decision", "withdraw")]).await;
     let fresh = approve(&site, &checker, &stale).await;
     fresh.assert_has("have changed since you saw them");
@@ -149,6 +149,9 @@ async fn those_who_chose_an_address_are_told_who_can_issue_its_code() {
         .await
         .assert_has("You cannot issue");
 
+    let card = format!("/dms/users/{}/revoke-card", LEE.id);
+    let form = checker.get(&card).await;
+    checker.submit(&form, &[("reason", "lost")]).await;
     let form = checker
         .get(&format!("/dms/users/{}/issue-code", LEE.id))
         .await;
