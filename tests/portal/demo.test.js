@@ -101,9 +101,13 @@ function declare({ deployment, visit }) {
 
   test("on the next business day, only the earlier passwords work", async () => {
     await advanceTo(3);
-    await administrator.otpIsRejected({ password: changed });
+    const mailed = () => administrator.deployment.mailbox.codes(administrator.person.email).length;
+    const before = mailed();
+    await administrator.openLogin("otp");
+    await administrator.tab.submit({ user_id: administrator.person.id, password: changed });
     await isTicked();
     for (const visitor of [user, administrator]) await visitor.logInWithOtp();
+    assert.equal(mailed(), before + 1, "only the right password gets a code");
     assert.equal(await user.tab.has("#function-status"), false);
     await isTicked("user-3-NextDayLogin", "administrator-3-NextDayLogin");
   });
