@@ -64,6 +64,7 @@ suite("annex 1", "2023-06-10T17:45", ({ deployment, visit }) => {
     await cheung.setUp({ channel: "app" });
     await cheung.logInWithOtp();
     await cheung.tab.goto("/dms/readiness");
+    await cheung.tab.click('a[href="/dms/users?stage=no-email"]');
     await cheung.tab.shows("main table", people.ho.id);
   });
 
