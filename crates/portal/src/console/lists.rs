@@ -1,4 +1,4 @@
-//! What the console's long lists share: numbered pages, filter errors and CSV downloads.
+//! Shared parts of the console's long lists: paging, filter errors and CSV downloads.
 
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};

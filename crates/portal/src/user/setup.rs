@@ -18,7 +18,7 @@ use super::login::entry_url;
 use crate::i18n::UserTexts;
 use crate::web::{Failure, FormCheck, Reply, Visit, Width, format};
 
-/// What a page asks for after the user id.
+/// A set-up step that follows the user id.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Question {
     Code,

@@ -194,8 +194,8 @@ impl<'a> OldPrimary<'a> {
     }
 
     /// Like `check_loss`. If the old primary could be read, it still works, and keeps writing while
-    /// the new primary is frozen. Repeating the promotion cannot help then, so the refusal says
-    /// what can.
+    /// the new primary is frozen. Repeating the promotion cannot help then, so the refusal
+    /// advises a switchover.
     fn check_reading(
         &self,
         order: &PromotionOrder,

@@ -21,7 +21,7 @@ use evidence::{Proof, Verdict};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What the demo page shows of a verified bundle.
+/// The summary of a verified bundle for the demo page.
 #[derive(Clone)]
 pub(super) struct SignedReport {
     /// Holds the bundle and `report.html`.
