@@ -94,6 +94,13 @@ impl Cluster {
         cluster.clock.now().await.unwrap();
         let (participants, accounts) = cast::rows(params);
         cluster.imports(participants, accounts).await;
+        // Writes need only a quorum, and a promotion leaves out a node that has received nothing.
+        until("every node has the initial state", async || {
+            let mut nodes = cluster.nodes.iter().flatten();
+            let has_state = |node: &Node| node.lines().main().state().founding().is_some();
+            nodes.all(has_state).then_some(())
+        })
+        .await;
         cluster
     }
 

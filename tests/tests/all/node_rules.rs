@@ -92,6 +92,7 @@ async fn minority_of_nodes_is_promoted_only_if_both_operators_declare_the_others
 async fn promotion_with_tampered_parameters_is_rejected_and_does_not_fence_the_primary() {
     let cluster = started().await;
     let terms = assessed(&cluster).await;
+    assert_eq!(terms.voters.len(), 3, "{terms:?}");
 
     let mut alone = declaring(&terms, &[5, 6]);
     alone.voters.retain(|node, _| *node == 4);
