@@ -138,6 +138,34 @@ fn a_waiting_request_cannot_be_made_again_from_version_5() {
 }
 
 #[test]
+fn a_rejection_records_the_reason_of_the_checker_from_version_5() {
+    for (version, expected) in [(V5, ": no ticket"), (V4, ": leaver")] {
+        let mut world = World::in_session_1_under(version);
+        let (maker, checker) = (world.card_token("AD1"), world.card_token("AD2"));
+        let request = ChangeRequestId(world.next_id());
+        let make = change_request::Command::Make {
+            id: request,
+            account: id("AU1"),
+            act: Act::Delete,
+            reason: "leaver".to_owned(),
+            change_reason: change::Reason::default(),
+            token: Some(maker),
+            seen: None,
+            verifier: None,
+        };
+        result(&mut world, make).unwrap();
+        let reject = change_request::Command::Reject {
+            id: request,
+            reason: "no ticket".to_owned(),
+            token: Some(checker),
+        };
+        result(&mut world, reject).unwrap();
+        let detail = world.rows.last().unwrap().detail.as_deref().unwrap();
+        assert!(detail.ends_with(expected), "{detail}");
+    }
+}
+
+#[test]
 fn a_batch_sends_one_notice_to_the_other_administrator() {
     let (mut world, maker, _) = two_admins();
     upload(&mut world, maker, &["AU1", "AU2"]).unwrap();

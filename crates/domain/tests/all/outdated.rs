@@ -7,7 +7,7 @@ use domain::auth::change::Reason;
 use domain::auth::factor::Method;
 use domain::auth::portal::LandingOption;
 use domain::directory::account;
-use domain::directory::change_request::{Act, Command as Change};
+use domain::directory::change_request::{Act, Command as Change, approval_refusal};
 use domain::{ChangeRequestId, Command, Rejection};
 
 #[test]
@@ -59,6 +59,10 @@ fn pending_request_to_resume_an_account_cannot_lift_a_later_suspension_s34() {
     let approved = world.approve_change(&front(), Some(checker), forgotten);
     assert_eq!(refused(&approved), Rejection::ChangeRequestOutdated);
     assert_eq!(account(&world, "AU1"), &before);
+    let (state, now) = (&world.state, world.now);
+    let stored = state.change_requests().get(&forgotten, now).unwrap();
+    let for_maker = approval_refusal(state, now, stored, &stored.maker);
+    assert_eq!(for_maker, Some(Rejection::ChangeRequestOutdated));
     // A new request, made after the second suspension, succeeds.
     world.apply_change("AU1", Act::Resume);
     assert!(account(&world, "AU1").active());

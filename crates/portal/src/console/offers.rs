@@ -82,7 +82,6 @@ impl Offers {
 
     fn is_requested(&self, action: Action) -> bool {
         let outdated = ["CHANGE_REQUEST_OUTDATED", "MAKER_NOT_ACTIVE"];
-        // A maker always gets `MAKER_IS_CHECKER`, so its own outdated request still hides the action.
         let pending = self.pending.iter();
         let waiting = pending.filter(|it| !outdated.contains(&it.approval_refusal.as_str()));
         let mut acts = waiting.filter_map(|it| it.act.as_ref()?.act.as_ref());

@@ -46,7 +46,7 @@ pub(super) struct RequestView<'a> {
     pub(super) maker: &'a str,
     pub(super) created: String,
     pub(super) state: Tag,
-    /// Why the reader cannot approve another administrator's open request.
+    /// Why the open request cannot be approved.
     pub(super) obstacle: Option<&'static str>,
     batch_size: u32,
     /// The rest of what the checker approves, and the decision if there is one.

@@ -107,7 +107,7 @@ crate::texts! {
         has_failures: "Failed attempts", "有登入失敗紀錄";
         pending: "Waiting for approval", "等候審批";
         duplicate: "The same request is already waiting. Have it approved, or withdraw it first.", "相同的申請正等候審批。請先完成審批或撤回該申請。";
-        obstacle_outdated: "This can no longer be approved, because the account has changed. Reject it.", "帳戶已有變更，此申請不能再獲批准，請予以拒絕。";
+        obstacle_outdated: "This can no longer be approved, because the account has changed. Reject or withdraw it.", "帳戶已有變更，此申請不能再獲批准，請予以拒絕或撤回。";
         obstacle_maker: "This cannot be approved while the administrator who requested it has no access.", "申請人現時沒有存取權，此申請不能獲批准。";
         obstacle_email: "You or the requester chose this user's e-mail address, so other administrators must do this.", "你或申請人曾設定此用戶的電郵地址，因此須由其他管理員處理。";
         locked_password: "Too many wrong passwords have locked the login with OTP.", "因密碼錯誤次數過多，以一次性密碼登入的方式已被鎖定。";

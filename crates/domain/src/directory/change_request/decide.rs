@@ -392,7 +392,13 @@ pub fn approval_refusal(
         by: checker.clone(),
         firm: matches!(checker, By::Account(_)).then(|| request.participant.clone()),
     };
-    may_approve(state, now, &person, request).err()
+    match may_approve(state, now, &person, request).err()? {
+        // The maker needs to know this too, to make a new request.
+        Rejection::MakerIsChecker if basis::outdated(state, request) => {
+            Some(Rejection::ChangeRequestOutdated)
+        }
+        rejection => Some(rejection),
+    }
 }
 
 /// Approves the request if `confirm` accepts the checker's proof.
@@ -469,7 +475,13 @@ fn decide(
         Ok(request) => request,
         Err(rejection) => return Effect::rejected(rejection, event),
     };
-    let event = describe_request(event, &request);
+    let mut event = describe_request(event, &request);
+    if let Decision::Rejected { reason } = &decision
+        && state.has_rules(rules::V5)
+    {
+        // The maker's reason is in the record of the request.
+        event = event.detail(request_detail(&request, reason));
+    }
     if let Err(rejection) = still_open(&request, now) {
         return Effect::rejected(rejection, event);
     }
@@ -488,10 +500,9 @@ pub(super) fn describe_request(mut event: Event, request: &ChangeRequest) -> Eve
     let id = request.id.to_string();
     event
         .facts(crate::audit::Facts::ChangeRequest { id })
-        .detail(format!(
-            "{} ({}): {}",
-            request.act.kind(),
-            request.id,
-            request.reason
-        ))
+        .detail(request_detail(request, &request.reason))
+}
+
+fn request_detail(request: &ChangeRequest, reason: &str) -> String {
+    format!("{} ({}): {reason}", request.act.kind(), request.id)
 }
