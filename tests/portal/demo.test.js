@@ -129,6 +129,8 @@ function declare({ deployment, visit }) {
     const [report] = await Promise.all([guide.context.waitForEvent("page"), guide.page.click("#report a.button")]);
     assert.equal(await report.innerText(".verdict strong"), "Passed");
     assert.notEqual(await report.evaluate(() => getComputedStyle(document.body).maxWidth), "none", "its styles apply");
+    await report.setViewportSize({ width: 320, height: 600 });
+    assert.ok(await report.evaluate(() => document.querySelector("main") && document.documentElement.scrollWidth <= 320));
   });
 
   test("a second round starts with an empty session 2, and gets its own report", async () => {

@@ -111,6 +111,19 @@ pub struct ReadError {
     pub what: String,
     /// The remedy. It may name a flag of `account import`.
     pub next: String,
+    /// The class of the fault, for callers that explain it in another language.
+    pub kind: ReadErrorKind,
+}
+
+/// The faults of a file that have their own remedy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReadErrorKind {
+    /// The text has another encoding than the assumed one.
+    Encoding,
+    /// The header row, or a required column, is missing.
+    Header,
+    /// Any other fault.
+    Other,
 }
 
 impl ReadError {
@@ -120,7 +133,13 @@ impl ReadError {
             line: None,
             what: what.into(),
             next: next.into(),
+            kind: ReadErrorKind::Other,
         }
+    }
+
+    fn of_kind(mut self, kind: ReadErrorKind) -> Self {
+        self.kind = kind;
+        self
     }
 
     /// Adds the fault's line.

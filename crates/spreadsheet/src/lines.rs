@@ -4,7 +4,7 @@ use std::io::{Chain, Cursor, Read as _};
 
 use encoding_rs::{BIG5, Decoder, DecoderResult, Encoding, GBK, UTF_8, UTF_16BE, UTF_16LE};
 
-use super::{FILE_BYTES_MAX, Input, ROW_BYTES_MAX, ReadError, SAVE_AGAIN};
+use super::{FILE_BYTES_MAX, Input, ROW_BYTES_MAX, ReadError, ReadErrorKind, SAVE_AGAIN};
 
 const CHUNK_BYTES: usize = 64 * 1024;
 /// No encoding takes more than three bytes of UTF-8 for one byte of its own.
@@ -149,6 +149,7 @@ impl Lines {
                 "name its encoding with --encoding ({COMMON_ENCODINGS}), or save it as CSV UTF-8"
             ),
         )
+        .of_kind(ReadErrorKind::Encoding)
         .at(self.number)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{FILE_BYTES_MAX, HEADER_SEARCH_ROWS, RawRow, ReadError};
+use super::{FILE_BYTES_MAX, HEADER_SEARCH_ROWS, RawRow, ReadError, ReadErrorKind};
 
 /// Most data rows: all that one import can hold.
 const DATA_ROWS_MAX: usize =
@@ -145,11 +145,12 @@ impl Header {
         // One matching word may be a value, such as a title or a name.
         if self.score(layout).1 < 2 && missing.len() > 1 {
             let what = format!("no header row in the first {HEADER_SEARCH_ROWS} rows");
-            return Err(ReadError::new(what, expected));
+            return Err(ReadError::new(what, expected).of_kind(ReadErrorKind::Header));
         }
         if !missing.is_empty() {
             let what = format!("the header lacks required columns: {}", missing.join(", "));
-            return Err(ReadError::new(what, expected).at(self.line));
+            let error = ReadError::new(what, expected).of_kind(ReadErrorKind::Header);
+            return Err(error.at(self.line));
         }
         if self.is_other_table(layout) {
             let others = layout.excluded_by.iter().map(|column| column.name);

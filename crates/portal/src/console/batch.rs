@@ -21,6 +21,7 @@ struct BatchPage<'a> {
     open: bool,
     own: bool,
     approvable: usize,
+    shared: usize,
     fingerprint: String,
 }
 
@@ -43,6 +44,7 @@ pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
         open: requests.iter().any(batch::is_open),
         own: format::actor(&request.maker) == login.user_id(),
         approvable: approvable.len(),
+        shared: rows.iter().filter(|row| row.address_shared).count(),
         fingerprint: Shown::fingerprint_of(&approvable),
     };
     v.page(t.batch, Width::Wide, &page).await

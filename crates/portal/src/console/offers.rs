@@ -89,6 +89,7 @@ impl Offers {
             matches!(
                 (action, act),
                 (Action::Resume, Act::Resume(_))
+                    | (Action::SetEmail, Act::SetEmail(_))
                     | (Action::ResetPassword, Act::ResetPassword(_))
                     | (Action::ResetChannel, Act::ResetChannel(_))
                     | (Action::ResetBoth, Act::ResetBoth(_))
@@ -107,7 +108,9 @@ impl Offers {
             Action::Suspend | Action::EndLogins => !suspended,
             Action::Resume => suspended,
             Action::RevokeCard => account.has_card,
-            Action::IssueCode => self.needs_code() && has_email && !self.chose_email,
+            Action::IssueCode => {
+                self.needs_code() && has_email && !self.chose_email && !self.details.email_on_hold
+            }
             Action::ResetPassword => may_reset && has_email && account.reset() != Reset::Password,
             Action::ResetChannel => may_reset && has_email && account.reset() != Reset::Channel,
             Action::ResetBoth => may_reset,
@@ -139,12 +142,23 @@ impl Offers {
         if details.channel_locked && self.account.reset() != Reset::Channel {
             note(t.locked_channel, Some(Action::ResetChannel));
         }
+        if self.account.reset() != Reset::Unspecified {
+            note(t.reset_waits, None);
+        }
+        if details.email_on_hold {
+            note(t.email_on_hold, None);
+        }
         if self.account.email.is_empty() {
             note(t.needs_email, Some(Action::SetEmail));
         } else if self.chose_email && (self.needs_code() || self.is_set_up()) {
             let people = details.email_chosen_by.iter();
             let people: Vec<&str> = people.map(|name| format::actor(name)).collect();
-            note(&t.chose_email.replace("PEOPLE", &people.join(", ")), None);
+            let until = match details.email_unproved {
+                true => t.until_set_up,
+                false => t.until_hold_ends,
+            };
+            let text = t.chose_email.replace("UNTIL", until);
+            note(&text.replace("PEOPLE", &people.join(", ")), None);
         }
         notes
     }
@@ -184,5 +198,26 @@ mod tests {
         });
         assert_eq!(remedies(&by_passwords), [Some(Action::Unlock)]);
         assert_eq!(by_passwords.methods(Action::Unlock), [Method::Smartcard]);
+    }
+
+    #[test]
+    fn no_code_is_offered_while_the_address_receives_none() {
+        for email_on_hold in [false, true] {
+            let offers = Offers {
+                account: Account {
+                    email: "a@b.example".to_owned(),
+                    ..Account::default()
+                },
+                pending: Vec::new(),
+                details: GetAccountResponse {
+                    email_on_hold,
+                    ..GetAccountResponse::default()
+                },
+                chose_email: false,
+            };
+            assert_eq!(offers.has(Action::IssueCode), !email_on_hold);
+            let notes = offers.notes(ConsoleTexts::get(Language::English));
+            assert_eq!(notes.len(), usize::from(email_on_hold));
+        }
     }
 }

@@ -48,6 +48,8 @@ pub(super) struct RequestView<'a> {
     pub(super) state: Tag,
     /// Why the open request cannot be approved.
     pub(super) obstacle: Option<&'static str>,
+    pub(super) address_shared: bool,
+    pub(super) rejection_reason: &'a str,
     batch_size: u32,
     /// The rest of what the checker approves, and the decision if there is one.
     facts: Vec<(&'static str, String)>,
@@ -62,6 +64,8 @@ impl<'a> RequestView<'a> {
         let mut facts = Vec::new();
         facts.push((t.reason, request.reason.clone()));
         match request.change_reason() {
+            // A first address replaces nothing.
+            _ if matches!(act, Some(Act::SetEmail(_))) && old == t.none => {}
             ChangeReason::LostOrCompromised => facts.push((t.why, t.why_lost.to_owned())),
             ChangeReason::Routine => facts.push((t.why, t.why_routine.to_owned())),
             ChangeReason::Unspecified => {}
@@ -91,6 +95,8 @@ impl<'a> RequestView<'a> {
             },
             new,
             obstacle: obstacle(t, request),
+            address_shared: request.address_shared,
+            rejection_reason: &request.rejection_reason,
             batch_size: request.batch_size,
             maker: format::actor(&request.maker),
             created: v.time(request.create_time),

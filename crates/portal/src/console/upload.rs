@@ -2,14 +2,12 @@
 
 use askama::Template;
 use proto::admin::v1::{CreateEmailRequestsRequest, EmailRow, EmailRowCheck};
-use spreadsheet::{Column, Layout, ReadError, Record};
+use spreadsheet::{Column, Layout, ReadError, ReadErrorKind, Record};
 
 use super::accounts::Tag;
 use crate::batch::BATCH_MAX;
 use crate::i18n::ConsoleTexts;
-use crate::web::{
-    Failure, Login, Notice, Reply, Tone, UPLOAD_PATH, Visit, Width, format, uploaded_file,
-};
+use crate::web::{Failure, Login, Reply, Tone, Visit, Width, format, uploaded_file};
 
 const ADDRESSES: Layout<2> = Layout {
     name: "users",
@@ -49,6 +47,8 @@ struct PreviewPage<'a> {
     /// The rows with a problem come first.
     rows: Vec<PreviewRow>,
     valid_count: usize,
+    /// The number of valid rows whose address somebody else has too.
+    shared: usize,
     /// The valid rows, for the form that submits them.
     valid_json: String,
 }
@@ -67,6 +67,8 @@ struct PreviewRow {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum RowOutcome {
     Problem,
+    /// Valid, but somebody else has the address too.
+    Shared,
     Valid,
     Unchanged,
 }
@@ -76,6 +78,9 @@ impl PreviewRow {
         let problem = |text| (RowOutcome::Problem, Tag::new(text, Tone::Bad));
         let (outcome, result) = match check.refusal.as_str() {
             _ if record.problem.is_some() => problem(t.row_unreadable),
+            "" if check.address_shared => {
+                (RowOutcome::Shared, Tag::new(t.row_shared, Tone::Warning))
+            }
             "" => (RowOutcome::Valid, Tag::new(t.row_valid, Tone::Good)),
             "ALREADY_SO" => (RowOutcome::Unchanged, Tag::new(t.row_same, Tone::Neutral)),
             "MALFORMED_EMAIL" => problem(t.row_bad_email),
@@ -156,20 +161,17 @@ fn read_rows(file: Vec<u8>, encoding: &str) -> Result<(Vec<Record<2>>, usize), R
 
 async fn preview(v: &Visit, login: &Login, reason: String) -> Reply {
     let t = ConsoleTexts::get(v.language());
-    let file = uploaded_file(v).ok_or(Failure::Invalid(t.no_file))?;
+    let refused = |text: &str| Failure::field("file", text);
+    let file = uploaded_file(v).ok_or_else(|| refused(t.no_file))?;
     let encoding = v.field("encoding").to_owned();
     let read = tokio::task::spawn_blocking(move || read_rows(file, &encoding)).await;
     let (records, blank) = match read.map_err(|_| Failure::Internal("reading a file failed"))? {
-        Ok((records, _)) if records.is_empty() => return Err(Failure::Invalid(t.no_rows)),
+        Ok((records, _)) if records.is_empty() => return Err(refused(t.no_rows)),
         Ok((records, _)) if records.len() > BATCH_MAX => {
-            return Err(Failure::Invalid(t.too_many_rows));
+            return Err(refused(t.too_many_rows));
         }
         Ok(read) => read,
-        Err(ReadError { line, what, .. }) => {
-            let line = line.map(|line| format!("{} {line}: ", t.row));
-            let text = format!("{} ({}{what})", t.file_unreadable, line.unwrap_or_default());
-            return Ok(v.redirect_with(UPLOAD_PATH, Notice::new(Tone::Bad, &text)));
-        }
+        Err(error) => return Err(refused(&explain(t, &error))),
     };
     let request = CreateEmailRequestsRequest {
         rows: records.iter().map(email_row).collect(),
@@ -185,8 +187,8 @@ async fn preview(v: &Visit, login: &Login, reason: String) -> Reply {
     leave_out_repeated_users(t, &mut rows);
     rows.sort_by_key(|row| row.outcome);
     let with = |outcome| rows.iter().filter(move |row| row.outcome == outcome);
-    let valid = with(RowOutcome::Valid).map(|it| (&it.row.user_id, &it.row.email));
-    let valid: Vec<_> = valid.collect();
+    let valid = with(RowOutcome::Shared).chain(with(RowOutcome::Valid));
+    let valid: Vec<_> = valid.map(|it| (&it.row.user_id, &it.row.email)).collect();
     let skipped = with(RowOutcome::Unchanged).count() + blank;
     let page = PreviewPage {
         v,
@@ -196,10 +198,23 @@ async fn preview(v: &Visit, login: &Login, reason: String) -> Reply {
             .replace("PROBLEMS", &with(RowOutcome::Problem).count().to_string())
             .replace("SKIPPED", &skipped.to_string()),
         valid_count: valid.len(),
+        shared: with(RowOutcome::Shared).count(),
         valid_json: serde_json::json!(valid).to_string(),
         rows,
     };
     v.page(t.preview, Width::Wide, &page).await
+}
+
+fn explain(t: &ConsoleTexts, error: &ReadError) -> String {
+    match error.kind {
+        ReadErrorKind::Encoding => t.file_encoding.to_owned(),
+        ReadErrorKind::Header => t.file_header.to_owned(),
+        ReadErrorKind::Other => {
+            let line = error.line.map(|line| format!("{} {line}: ", t.row));
+            let line = line.unwrap_or_default();
+            format!("{} ({line}{})", t.file_unreadable, error.what)
+        }
+    }
 }
 
 /// If a file gives one user two addresses, either may be the wrong one.
@@ -208,13 +223,14 @@ fn leave_out_repeated_users(t: &ConsoleTexts, rows: &mut [PreviewRow]) {
     let keys: Vec<_> = keys
         .map(|it| (it.account.clone(), it.row.email.clone()))
         .collect();
-    for row in rows.iter_mut().filter(|it| it.outcome == RowOutcome::Valid) {
-        let differs = |(account, email): &(String, String)| {
-            *account == row.account && *email != row.row.email
+    for (index, row) in rows.iter_mut().enumerate() {
+        // One row is enough if the others have the same address.
+        let excludes = |(other, (account, email)): (usize, &(String, String))| {
+            *account == row.account && (*email != row.row.email || other < index)
         };
-        if keys.iter().any(differs) {
+        if !row.account.is_empty() && keys.iter().enumerate().any(excludes) {
             row.outcome = RowOutcome::Problem;
-            row.result = Tag::new(t.row_duplicate, Tone::Bad);
+            row.result = Tag::new(t.row_repeated, Tone::Bad);
         }
     }
 }

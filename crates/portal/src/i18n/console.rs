@@ -59,7 +59,7 @@ crate::texts! {
         create: "Create user", "新增用戶";
         rename: "Change name", "更改姓名";
         set_email: "Set e-mail address", "設定電郵地址";
-        set_email_text: "A changed address receives no codes for a waiting period, and the old address is notified.", "更改後的地址在等候期內不會收到驗證碼，原有地址將獲通知。";
+        set_email_text: "If the user already has an address, it is notified, and the new one receives no codes for a waiting period.", "如用戶已有地址，該地址將獲通知，而新地址在等候期內不會收到驗證碼。";
         suspend: "Suspend", "暫停帳戶";
         suspend_text: "The user is logged out and cannot log in until two administrators resume the account.", "用戶將被登出，直至兩位管理員恢復帳戶前均不能登入。";
         resume: "Resume", "恢復帳戶";
@@ -79,7 +79,7 @@ crate::texts! {
         revoke_otp: "Revoke OTP", "撤銷一次性密碼";
         end_logins: "End all logins", "結束所有登入";
         issue_code: "Issue activation code", "發出啟動碼";
-        issue_code_text: "For a user without a smartcard. You confirm your identity, then pass the code on by voice.", "適用於沒有聰明卡的用戶。你須先核實身分，再以口頭方式轉達啟動碼。";
+        issue_code_text: "For a user without a smartcard. You confirm your identity, then pass the code on by voice.", "適用於沒有聰明卡的用戶。你須先核實身份，再以口頭方式轉達啟動碼。";
 
         requests_lead: "Changes that give access need a second administrator.", "授予存取權的更改須由另一位管理員批准。";
         request: "Request", "申請";
@@ -92,7 +92,7 @@ crate::texts! {
         withdrawn: "Withdrawn", "已撤回";
         expired: "Expired", "已過期";
         approve: "Approve", "批准";
-        approve_text: "You confirm your identity first. The change is then made at once.", "你須先核實身分，更改隨即生效。";
+        approve_text: "You confirm your identity first. The change is then made at once.", "你須先核實身份，更改隨即生效。";
         reject: "Reject", "拒絕";
         rejection_reason: "Reason for rejection", "拒絕原因";
         withdraw: "Withdraw", "撤回";
@@ -106,7 +106,7 @@ crate::texts! {
         user_sets_new: "The user sets a new one", "由用戶重新設定";
         has_failures: "Failed attempts", "有登入失敗紀錄";
         pending: "Waiting for approval", "等候審批";
-        duplicate: "The same request is already waiting. Have it approved, or withdraw it first.", "相同的申請正等候審批。請先完成審批或撤回該申請。";
+        duplicate: "A request for this change is already waiting. Have it decided, or withdraw it first.", "此項更改已有申請等候審批。請先完成審批或撤回該申請。";
         obstacle_outdated: "This can no longer be approved, because the account has changed. Reject or withdraw it.", "帳戶已有變更，此申請不能再獲批准，請予以拒絕或撤回。";
         obstacle_maker: "This cannot be approved while the administrator who requested it has no access.", "申請人現時沒有存取權，此申請不能獲批准。";
         obstacle_email: "You or the requester chose this user's e-mail address, so other administrators must do this.", "你或申請人曾設定此用戶的電郵地址，因此須由其他管理員處理。";
@@ -114,7 +114,11 @@ crate::texts! {
         locked_card_password: "Too many wrong passwords have locked the login with the smartcard.", "因密碼錯誤次數過多，以聰明卡登入的方式已被鎖定。";
         locked_channel: "Too many wrong codes have locked the OTP method. They came with the right password, so ask whether somebody else knows it.", "因驗證碼錯誤次數過多，一次性密碼接收方式已被鎖定。當時輸入的密碼正確，請查詢是否有他人得知該密碼。";
         needs_email: "Without an e-mail address, this user cannot set up 2FA.", "此用戶沒有電郵地址，未能設定雙重身份驗證。";
-        chose_email: "PEOPLE chose this user's e-mail address, and so cannot issue an activation code or reset the account for now. Another administrator can. If your firm has none, contact support.", "此用戶的電郵地址由 PEOPLE 設定，因此他們暫時不能發出啟動碼或重設帳戶。其他管理員可以處理；如貴公司沒有其他管理員，請聯絡支援人員。";
+        chose_email: "PEOPLE chose this user's e-mail address, and so cannot issue an activation code or reset the account until UNTIL. Another administrator can. If your firm has none, contact support.", "此用戶的電郵地址由 PEOPLE 設定，因此在UNTIL之前，他們不能發出啟動碼或重設帳戶。其他管理員可以處理；如貴公司沒有其他管理員，請聯絡支援人員。";
+        until_set_up: "the user has set it up", "用戶完成設定";
+        until_hold_ends: "the address's waiting period ends", "地址的等候期結束";
+        email_on_hold: "The e-mail address has changed, and receives no codes during its waiting period. Until then, the user cannot set up or complete a reset.", "電郵地址已更改，等候期內不會收到驗證碼。在此之前，用戶不能進行設定或完成重設。";
+        reset_waits: "The user must choose “Complete a reset” on the login page. Login with OTP does not work until then.", "用戶須在登入頁面選擇「完成重設」，在此之前不能以一次性密碼登入。";
         cannot_issue: "You cannot issue an activation code for this user.", "你不能為此用戶發出啟動碼。";
         code_expires: "It expires at TIME.", "啟動碼於 TIME 失效。";
 
@@ -128,7 +132,10 @@ crate::texts! {
         no_file: "Choose a file that is not empty.", "請選擇一個有內容的檔案。";
         no_rows: "No row has an address. Fill in the email column, save the file and upload it again.", "沒有任何一列填有地址。請填寫 email 欄，儲存後再上載。";
         too_many_rows: "The file has more than 500 addresses. Split it into smaller files.", "檔案載有超過 500 個地址，請分拆成較小的檔案。";
-        file_unreadable: "The file cannot be read. It needs the headings id and email. Save it as .xlsx, or choose its text encoding.", "未能讀取檔案。檔案須有 id 及 email 標題；請另存為 .xlsx，或選擇其文字編碼。";
+        file_unreadable: "The file cannot be read. Correct it, or save it as .xlsx.", "未能讀取檔案。請更正檔案，或另存為 .xlsx。";
+        file_encoding: "The file has another text encoding. Choose it below, or save the file as .xlsx.", "檔案使用其他文字編碼。請在下方選擇，或另存為 .xlsx。";
+        file_header: "The file needs a row with the headings id and email.", "檔案須有一列 id 及 email 標題。";
+        file_too_large: "The file is larger than 1 MB. Remove the other columns and sheets, or split it.", "檔案超過 1 MB。請刪除其他欄位及工作表，或分拆檔案。";
         preview: "Preview", "預覽";
         preview_summary: "Ready to submit: VALID. Left out because of a problem: PROBLEMS. Unchanged or without an address: SKIPPED. Nothing has been submitted yet.", "可提交：VALID。因問題而略過：PROBLEMS。沒有更改或沒有地址：SKIPPED。現時尚未提交任何申請。";
         upload_again: "Upload another file", "上載另一個檔案";
@@ -139,7 +146,12 @@ crate::texts! {
         row_same: "Already has this address", "已使用此地址";
         row_no_user: "Your firm has no such user", "貴公司沒有此用戶";
         row_bad_email: "Enter an address like name@example.com", "請輸入如 name@example.com 的地址";
-        row_duplicate: "Listed twice, or a request is already waiting", "重複列出，或已有申請等候審批";
+        row_duplicate: "A request for this user is already waiting", "此用戶已有申請等候審批";
+        row_repeated: "Listed twice in the file", "在檔案中重複列出";
+        row_shared: "Ready, but the address is shared", "可提交，但地址與他人相同";
+        address_shared: "Another person has this address too, and would receive this user's codes.", "另一人亦使用此地址，並會收到此用戶的驗證碼。";
+        shared_count: "Addresses that another person has too: COUNT. They are marked below; check each one.", "與他人相同的地址：COUNT 個，已在下方標示，請逐一核對。";
+        choosers_barred: "The maker and the checker cannot issue activation codes to these users. Users without a smartcard need a third administrator, or support.", "申請人及審批人均不能向這些用戶發出啟動碼。沒有聰明卡的用戶須由第三位管理員或支援人員處理。";
         row_no_room: "Your firm has reached its limit of requests", "貴公司的申請數目已達上限";
         row_unreadable: "The row's cells are shifted or unreadable", "此列的儲存格錯位或無法讀取";
         batch: "Uploaded e-mail addresses", "已上載的電郵地址";
@@ -153,7 +165,7 @@ crate::texts! {
         batch_withdrawn: "The waiting requests have been withdrawn.", "待處理的申請已撤回。";
         reject_all: "Reject all", "全部拒絕";
         withdraw_all: "Withdraw all", "全部撤回";
-        step_up_batch: "Confirm your identity to approve the addresses that you have just checked.", "請核實身分，以批准你剛才核對的電郵地址。";
+        step_up_batch: "Confirm your identity to approve the addresses that you have just checked.", "請核實身份，以批准你剛才核對的電郵地址。";
 
         reviews_lead: "One administrator can take access away at once. Another reviews it here. A review undoes nothing.", "管理員可即時收回存取權，其後由另一位管理員在此覆核。覆核不會撤銷該操作。";
         reviewed: "Reviewed", "已覆核";

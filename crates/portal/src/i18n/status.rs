@@ -8,7 +8,7 @@ crate::texts! {
         denied_title: "Access denied", "拒絕存取";
         denied: "Your certificate does not belong to a registered operator, or the operator is retired.", "你的證書不屬於已登記的操作員，或該操作員已停用。";
         unreadable_title: "The cluster cannot be read", "無法讀取叢集";
-        unreadable: "No node responds, or the nodes refuse the portal's script certificate. The portal's log has the reason. If the nodes are down, people cannot log in. Run tidemark doctor, and follow docs/runbooks/alerts.md#a-node-is-down.", "沒有節點回應，或節點拒絕了入口網站的腳本證書。原因載於入口網站的日誌。如節點已停止運作，用戶將無法登入。請執行 tidemark doctor，並按照 docs/runbooks/alerts.md#a-node-is-down 處理。";
+        unreadable: "No node responds, or the nodes refuse the portal's script certificate. The portal's log has the reason. If the nodes are down, people cannot log in. Run tidemark doctor, and follow docs/runbooks/alerts.md#no-leader.", "沒有節點回應，或節點拒絕了入口網站的腳本證書。原因載於入口網站的日誌。如節點已停止運作，用戶將無法登入。請執行 tidemark doctor，並按照 docs/runbooks/alerts.md#no-leader 處理。";
         refresh_on: "Refresh every 10 seconds", "每 10 秒更新";
         refresh_off: "Stop refreshing", "停止更新";
         reported_by: "Reported by node", "報告節點";
@@ -17,6 +17,8 @@ crate::texts! {
         warning: "Warning", "警告";
         error: "Needs attention", "須即時處理";
         outage: "People cannot log in", "用戶無法登入";
+        codes_paused: "One-time passwords are refused for a moment", "一次性密碼暫時不獲接納";
+        silent_nodes: "Nodes that did not respond to this page", "沒有回應本頁的節點數目";
         cause: "Cause", "原因";
         next_step: "Next step", "下一步";
         runbook: "Runbook", "操作手冊";

@@ -74,9 +74,11 @@ crate::texts! {
 
         setup: "Set up two-factor authentication", "設定雙重身份驗證";
         setup_lead: "Use this page the first time, and after a reset. We will send an activation code to your registered e-mail address.", "首次使用或帳戶重設後，請在此設定。系統會將啟動碼發送至你的登記電郵地址。";
+        setup_as_admin: "Delegated administrators set up on their own page", "獲授權管理員須在另一頁面設定";
+        setup_as_user: "Users set up on their own page", "用戶須在另一頁面設定";
         send_code: "Send activation code", "發送啟動碼";
         activation_title: "Check your e-mail", "查看電郵";
-        activation_sent: "If this account can be set up, a code has been sent to its registered e-mail address. If none arrives, contact your administrator or support.", "如此帳戶可以進行設定，啟動碼已發送至其登記電郵地址。如未有收到，請聯絡你的管理員或支援人員。";
+        activation_sent: "If this account can be set up, a code has been sent to its registered e-mail address. At most three are sent in an hour; after that, use the last one. If none arrives, contact your administrator or support.", "如此帳戶可以進行設定，啟動碼已發送至其登記電郵地址。每小時最多發送三次，其後請使用最後收到的啟動碼。如未有收到，請聯絡你的管理員或支援人員。";
         activation_code: "Activation code from the e-mail", "電郵內的啟動碼";
         half_hint: "10 letters and digits, such as 7K2MD-9XQ4B.", "共 10 個字母及數字，例如 7K2MD-9XQ4B。";
         activation_wrong: "That code is not correct or has expired. Enter the 10 letters and digits from the newest e-mail. After five wrong tries, start again.", "啟動碼不正確或已過期。請輸入最新電郵內的 10 個字母及數字。輸錯五次後須重新開始。";
@@ -84,7 +86,7 @@ crate::texts! {
         proof_title: "Confirm your identity", "核實身份";
         proof_card_lead: "Enter the password that you use with your smartcard.", "請輸入你使用聰明卡登入時的密碼。";
         proof_use_card: "Use my smartcard instead", "改用聰明卡";
-        proof_half_user: "You need a second code. Ask your firm's delegated administrator to issue it and read it out to you.", "你需要第二組啟動碼。請聯絡貴公司的獲授權管理員發出，並以口頭方式告知你。";
+        proof_half_user: "You need a second code. Ask your firm's delegated administrator to issue it and read it out to you. Those who registered your e-mail address cannot; if no other can, contact support.", "你需要第二組啟動碼。請聯絡貴公司的獲授權管理員發出，並以口頭方式告知你。曾登記你電郵地址的管理員不能發出；如沒有其他管理員，請聯絡支援人員。";
         proof_half_admin: "You need a second code. Ask support to issue it and read it out to you.", "你需要第二組啟動碼。請聯絡支援人員發出，並以口頭方式告知你。";
         proof_password_lead: "Your OTP method was reset. Your password is still the same.", "你的一次性密碼接收方式已重設，密碼則維持不變。";
         proof_password_wrong: "That password was not accepted. Type it again. After five wrong tries, or once the e-mailed code has expired, start again.", "密碼未獲接納，請重新輸入。如輸錯五次或電郵內的啟動碼已過期，須重新開始。";

@@ -29,6 +29,8 @@ pub(super) struct Snapshot {
     pub(super) operator: String,
     pub(super) status: GetStatusResponse,
     pub(super) sessions: Vec<Session>,
+    /// The number of nodes that did not respond. Their peers take a few seconds to notice.
+    pub(super) silent_nodes: usize,
 }
 
 impl Snapshot {
@@ -39,7 +41,7 @@ impl Snapshot {
 
     /// Returns `None` unless `key` is the registered key of an active operator.
     pub(super) async fn fetch(nodes: &[Endpoint], key: &str) -> Result<Option<Self>, Error> {
-        let (endpoint, status) = newest_status(nodes).await?;
+        let ((endpoint, status), responses) = newest_status(nodes).await?;
         let node = Pool::new([endpoint]).with_timeouts(TIMEOUTS);
         let Some(operator) = find_operator(&node, key).await? else {
             return Ok(None);
@@ -48,12 +50,16 @@ impl Snapshot {
             operator,
             status,
             sessions: sessions(&node).await?,
+            silent_nodes: nodes.len() - responses,
         }))
     }
 }
 
 /// Calls all nodes, because the first to respond may be cut off or belong to a fenced primary.
-async fn newest_status(nodes: &[Endpoint]) -> Result<(Endpoint, GetStatusResponse), Error> {
+/// Also returns the number of responses.
+async fn newest_status(
+    nodes: &[Endpoint],
+) -> Result<((Endpoint, GetStatusResponse), usize), Error> {
     let mut calls = JoinSet::new();
     for endpoint in nodes.iter().cloned() {
         calls.spawn(tokio::time::timeout(STATUS_TIMEOUT, async move {
@@ -71,10 +77,11 @@ async fn newest_status(nodes: &[Endpoint]) -> Result<(Endpoint, GetStatusRespons
             Ok(Err(_)) | Err(_) => {}
         }
     }
+    let count = responses.len();
     let newest = responses
         .into_iter()
         .max_by_key(|(_, status)| freshness(status));
-    newest.ok_or_else(|| error.into())
+    Ok((newest.ok_or(error)?, count))
 }
 
 /// Orders responses by the main line's epoch and position. On a tie, the node that reaches more

@@ -31,6 +31,7 @@ pub(super) struct Overview<'a> {
     outage: Option<Outage<'a>>,
     /// The verdict's reasons, apart from the outage.
     reasons: Vec<&'a str>,
+    silent_nodes: usize,
     /// The primary comes first.
     centres: Vec<CentreView<'a>>,
     replication: Option<Tag>,
@@ -155,6 +156,8 @@ impl<'a> Overview<'a> {
             .skip(past.saturating_sub(PAST_SESSIONS));
         let zone = &snapshot.zone();
         let outage = status.reasons.iter().find_map(|text| Outage::parse(text));
+        let mut reasons = status.reasons.iter();
+        let are_codes_paused = reasons.any(|text| text.starts_with("CODES_PAUSED:"));
         let session = |session: &'a Session| {
             let current = status.session.as_ref();
             let current = current.filter(|current| current.session == session.session);
@@ -181,11 +184,13 @@ impl<'a> Overview<'a> {
             toggle_url,
             clock: format::time_as("%Y-%m-%d %H:%M:%S", zone, status.clock_time),
             verdict: match status.verdict() {
-                Verdict::Ok => Tag::new(Tone::Good, t.healthy),
-                Verdict::Warning => Tag::new(Tone::Warning, t.warning),
+                Verdict::Ok if snapshot.silent_nodes == 0 => Tag::new(Tone::Good, t.healthy),
+                Verdict::Warning if are_codes_paused => Tag::new(Tone::Warning, t.codes_paused),
+                Verdict::Ok | Verdict::Warning => Tag::new(Tone::Warning, t.warning),
                 Verdict::Error | Verdict::Unspecified => Tag::new(Tone::Bad, t.error),
             },
             outage,
+            silent_nodes: snapshot.silent_nodes,
             reasons: status
                 .reasons
                 .iter()
@@ -250,6 +255,8 @@ impl NodeView {
             LineRole::Unspecified => t.stopped,
         };
         let main = line(node, false).filter(|main| main.role() != LineRole::Unspecified);
+        // A promoted node's last heartbeat came from the old primary, and only gets older.
+        let is_leader = main.is_some_and(|main| main.role() == LineRole::Leader);
         Self {
             id: node.node_id,
             state: match (stall, main) {
@@ -265,7 +272,7 @@ impl NodeView {
                     .filter(|_| node.reachable)
                     .and_then(|main| health::lag(&status.nodes, main)),
             ),
-            lag: match node.canary_age_ms.filter(|_| node.reachable) {
+            lag: match node.canary_age_ms.filter(|_| node.reachable && !is_leader) {
                 Some(ms @ ..10_000) => format!("{ms} ms"),
                 Some(ms) => format!("{} s", ms / 1000),
                 None => format::NONE.to_owned(),
@@ -396,8 +403,18 @@ mod tests {
     use super::*;
     use crate::i18n::Language;
 
-    /// Renders the page at second `now`, with one open session from second 100 to 200.
     fn page(now: i64, serving: bool, reasons: &[&str]) -> String {
+        render(&snapshot(now, serving, reasons))
+    }
+
+    fn render(snapshot: &Snapshot) -> String {
+        let t = StatusTexts::get(Language::English);
+        let overview = Overview::new(t, snapshot, false, String::new());
+        overview.render().unwrap()
+    }
+
+    /// The status at second `now`, with one open session from second 100 to 200.
+    fn snapshot(now: i64, serving: bool, reasons: &[&str]) -> Snapshot {
         let at = |seconds| Some(prost_types::Timestamp { seconds, nanos: 0 });
         let session = Session {
             session: "S1".to_owned(),
@@ -407,7 +424,7 @@ mod tests {
             serving,
             ..Session::default()
         };
-        let snapshot = Snapshot {
+        Snapshot {
             operator: String::new(),
             status: GetStatusResponse {
                 clock_time: at(now),
@@ -416,10 +433,22 @@ mod tests {
                 ..GetStatusResponse::default()
             },
             sessions: vec![session],
-        };
-        let t = StatusTexts::get(Language::English);
-        let overview = Overview::new(t, &snapshot, false, String::new());
-        overview.render().unwrap()
+            silent_nodes: 0,
+        }
+    }
+
+    #[test]
+    fn the_heading_reports_silent_nodes_and_paused_codes() {
+        let mut healthy = snapshot(150, true, &[]);
+        healthy.status.set_verdict(Verdict::Ok);
+        assert!(render(&healthy).contains("<h2>Healthy"));
+        healthy.silent_nodes = 1;
+        let shown = render(&healthy);
+        assert!(shown.contains("<h2>Warning") && shown.contains("this page: 1"));
+
+        let mut paused = snapshot(150, true, &["CODES_PAUSED: until later"]);
+        paused.status.set_verdict(Verdict::Warning);
+        assert!(render(&paused).contains("<h2>One-time passwords are refused"));
     }
 
     #[test]

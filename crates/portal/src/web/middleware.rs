@@ -17,8 +17,9 @@ use super::form::is_cross_origin;
 use super::format;
 use super::layout::{Notice, Tone, Width};
 use super::site::Site;
+use super::upload::UPLOAD_PATH;
 use super::visit::Visit;
-use crate::i18n::CommonTexts;
+use crate::i18n::{CommonTexts, ConsoleTexts};
 use crate::keys::fingerprint;
 
 /// The address at the other end of the connection, as a request extension.
@@ -93,6 +94,10 @@ async fn check_form(visit: &Visit, headers: &HeaderMap, complete: bool) -> Optio
     let texts = visit.common();
     let foreign = is_cross_origin(headers, &visit.config().public_url);
     let (status, text) = match visit.submitted() {
+        _ if !complete && visit.url_without_language() == UPLOAD_PATH => {
+            let text = ConsoleTexts::get(visit.language()).file_too_large;
+            return Some(visit.failed(UPLOAD_PATH, &Failure::field("file", text), None));
+        }
         _ if !complete => (StatusCode::PAYLOAD_TOO_LARGE, texts.form_too_large),
         Some(token) if !foreign => {
             // Logging out must work from a page of any age.

@@ -2,6 +2,7 @@
 
 use domain::UnixMs;
 use domain::auth::initiation::RequiredProof;
+use domain::directory::account::SetUp;
 
 use super::{MailContext, time};
 
@@ -9,21 +10,26 @@ use super::{MailContext, time};
 pub(super) struct CodeWording {
     purpose: (&'static str, &'static str),
     advice: (&'static str, &'static str),
+    /// Whether the person also needs a code from the OTP channel that a password reset keeps.
+    needs_otp: bool,
 }
 
 pub(super) const LOGIN: CodeWording = CodeWording {
     purpose: ("Your one-time password.", "你的一次性密碼如下。"),
     advice: ("Enter it on the login page.", "請在登入頁面輸入。"),
+    needs_otp: false,
 };
 
 pub(super) const CONFIRMATION: CodeWording = CodeWording {
     purpose: ("Your confirmation code.", "你的確認碼如下。"),
     advice: ("It is not a login code.", "此碼不能用作登入。"),
+    needs_otp: false,
 };
 
-pub(super) fn activation(proof: RequiredProof) -> CodeWording {
+pub(super) fn activation(proof: RequiredProof, set_up: SetUp) -> CodeWording {
     CodeWording {
         purpose: ("Your activation code.", "你的啟動碼如下。"),
+        needs_otp: set_up == SetUp::Password,
         advice: match proof {
             RequiredProof::Card => (
                 "You also need your smartcard or its password.",
@@ -51,14 +57,21 @@ impl CodeWording {
     ) -> (String, String) {
         let (entry, support) = (context.entry, &context.support);
         let until = time::readable(&context.zone, expiry);
+        let (otp, otp_chinese) = match self.needs_otp {
+            true => (
+                " The last step needs a one-time password.",
+                "最後一步須輸入一次性密碼。",
+            ),
+            false => ("", ""),
+        };
         let english = format!(
-            "{}\nCode: {code}\nIt can be used once, until {}.\n{}\n\
+            "{}\nCode: {code}\nIt can be used once, until {}.\n{}{otp}\n\
              Never share it with anyone.\n\
              If you did not request it, contact {} immediately.\nReference: {entry}\n",
             self.purpose.0, until.0, self.advice.0, support.english
         );
         let chinese = format!(
-            "{}\n代碼：{code}\n只可使用一次，有效至 {}。\n{}\n切勿向任何人透露。\n\
+            "{}\n代碼：{code}\n只可使用一次，有效至 {}。\n{}{otp_chinese}\n切勿向任何人透露。\n\
              如你並無提出要求，請立即聯絡：{}。\n參考編號：{entry}\n",
             self.purpose.1, until.1, self.advice.1, support.chinese
         );

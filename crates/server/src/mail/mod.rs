@@ -14,6 +14,7 @@ use credential::otp::code::{Code, Half};
 use domain::access::policy::SupportText;
 use domain::auth::initiation::RequiredProof;
 use domain::auth::institution::{Institution, Language};
+use domain::directory::account::SetUp;
 use domain::primitives::encoding;
 use domain::schedule::calendar::Zone;
 use domain::{Carry, Digest, LineRef, LogId, State, UnixMs};
@@ -169,7 +170,7 @@ pub enum Letter {
     /// A one-time code that verifies an OTP channel or confirms an operation.
     ConfirmationCode(Code, UnixMs),
     /// The mailed half of an activation code, and the proof that the person needs with it.
-    ActivationCode(Half, UnixMs, RequiredProof),
+    ActivationCode(Half, UnixMs, (RequiredProof, SetUp)),
     /// A notice, which tells a person about an event on their account.
     Notice(Notice),
 }
@@ -223,8 +224,8 @@ impl Letter {
             Self::ConfirmationCode(code, expiry) => {
                 code::CONFIRMATION.text(code.text(), *expiry, context)
             }
-            Self::ActivationCode(half, expiry, proof) => {
-                code::activation(*proof).text(&half.text(), *expiry, context)
+            Self::ActivationCode(half, expiry, (proof, set_up)) => {
+                code::activation(*proof, *set_up).text(&half.text(), *expiry, context)
             }
             Self::Notice(notice) => notice.text(&context.support, &context.zone),
         };

@@ -149,8 +149,9 @@ fn describe(kind: &Kind, zone: &Zone) -> Bilingual {
         ),
         Kind::PasswordReset => (
             "Your password was reset and no longer works. Request an activation code on the login \
-             page to set a new one. You will also need a one-time password.",
-            "你的帳戶密碼已被重設，原有密碼已失效。請於登入頁面索取啟動碼，以設定新密碼。你亦需要一次性密碼。",
+             page to set a new one. You will also need a one-time password, and either \
+             your smartcard or, if you have none, a second code from your administrator or support.",
+            "你的帳戶密碼已被重設，原有密碼已失效。請於登入頁面索取啟動碼，以設定新密碼。你亦需要一次性密碼及聰明卡；如沒有聰明卡，則需要由管理員或支援人員提供的第二組啟動碼。",
         ),
         Kind::ChannelReset => (
             "Your one-time password method was reset and no longer works. Request an activation \
@@ -230,6 +231,9 @@ fn not_carried_forward(
     let has_old_password = password_changes
         .iter()
         .any(|kind| changes.contains_key(kind));
+    // After a revocation that is discarded too, the earlier set-up is back.
+    let was_set_up = changes.contains_key(&audit::Kind::Initiated)
+        && !changes.contains_key(&audit::Kind::OtpRevoked);
     let mut changes: Vec<(UnixMs, audit::Kind)> =
         changes.iter().map(|(kind, at)| (*at, *kind)).collect();
     changes.sort_unstable();
@@ -262,6 +266,11 @@ fn not_carried_forward(
             "Some access that was removed in that session stays removed. A separate notice \
              describes it.",
             "於該節被取消的部分權限仍然無效，詳情請參閱另一份通知。",
+        ),
+        None if was_set_up => (
+            "Your account is as it was before that session. Set up two-factor authentication \
+             again on the login page.",
+            "你的帳戶與該節之前相同。請於登入頁面重新設定雙重身份驗證。",
         ),
         None if has_old_password => (
             "Use your earlier password. All other settings are also as they were before that \

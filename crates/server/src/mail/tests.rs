@@ -102,7 +102,7 @@ async fn code_email_has_the_support_contact_and_a_reference_in_both_languages_r1
         (Letter::LoginCode(code(), UnixMs(0)), "12345678"),
         (Letter::ConfirmationCode(code(), UnixMs(0)), "12345678"),
         (
-            Letter::ActivationCode(half, UnixMs(0), RequiredProof::Card),
+            Letter::ActivationCode(half, UnixMs(0), (RequiredProof::Card, SetUp::Both)),
             &*shown,
         ),
     ];

@@ -38,7 +38,9 @@ impl<'a> Source<'a> {
         let path = self.path.display();
         match spreadsheet::read_file(self.path, self.encoding, self.sheet, layout, visit) {
             Ok(notes) => Ok(notes.iter().map(|note| format!("{path}: {note}")).collect()),
-            Err(ReadError { line, what, next }) => {
+            Err(ReadError {
+                line, what, next, ..
+            }) => {
                 let line = line.map(|line| format!(":{line}")).unwrap_or_default();
                 Err(Failure::pre_check(format!("{path}{line}: {what}")).next(next))
             }

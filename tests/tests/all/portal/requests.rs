@@ -52,14 +52,15 @@ async fn approve(site: &Site, checker: &Browser, page: &Page) -> Page {
 async fn an_upload_is_previewed_by_row_and_approved_only_as_it_was_shown() {
     let (site, maker, checker) = Box::pin(two_administrators()).await;
     for (file, problem) in [
-        ("name;phone\nA;1\n".to_owned(), "The file cannot be read"),
+        ("name;phone\nA;1\n".to_owned(), "the headings id and email"),
+        ("id,email\nA,\"a\n".to_owned(), "Row 2: a quote opens here"),
         ("id,email\nC00001U1,\n".to_owned(), "No row has an address"),
         (
             format!("id,email\n{}", "A,a@b.example\n".repeat(501)),
             "more than 500",
         ),
     ] {
-        upload(&maker, &file).await.assert_has(problem);
+        upload(&maker, &file).await.assert_error("file", problem);
     }
     let file = format!(
         "\u{feff}User ID;Name;E-mail address\r\n{};x;ho@new.example\r\n{};x;ng@new.example\r\n\
@@ -92,6 +93,7 @@ async fn an_upload_is_previewed_by_row_and_approved_only_as_it_was_shown() {
     queue.assert_has("id=\"waiting-requests\">2<");
     let stale = checker.get(&batch.url).await;
     let user = maker.get(&format!("/dms/users/{}", NG.id)).await;
+    assert!(!user.body.contains("/set-email"), "{user:#?}");
     let request = user.between("<li><a href=\"/dms/requests/", "\"");
     let request = maker.get(&format!("/dms/requests/{request}")).await;
     request.assert_has("ng@harbour.example");
@@ -104,6 +106,23 @@ async fn an_upload_is_previewed_by_row_and_approved_only_as_it_was_shown() {
         let user = maker.get(&format!("/dms/users/{}", person.id)).await;
         assert_eq!(user.body.contains("@new.example"), is_changed, "{user:#?}");
     }
+    site.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_maker_and_the_checker_are_warned_of_shared_addresses() {
+    let (site, maker, checker) = Box::pin(two_administrators()).await;
+    let file = format!(
+        "id,email\n{},same@new.example\n{},Same@new.example\n{},ng@harbour.example\n\
+         {},own@new.example\n",
+        HO.id, CHAN.id, WONG.id, LEE.id
+    );
+    let preview = upload(&maker, &file).await;
+    preview.assert_has("Ready to submit: 4.");
+    preview.assert_has("another person has too: 3.");
+    let batch = checker.get(&submit(&maker, &preview).await.url).await;
+    let warnings = batch.body.matches("Another person has this address");
+    assert_eq!(warnings.count(), 3, "{batch:#?}");
     site.end().await;
 }
 
@@ -140,6 +159,7 @@ async fn those_who_chose_an_address_are_told_who_can_issue_its_code() {
     approve(&site, &checker, &checker.get(&request.url).await).await;
     let user = maker.get("/dms/users/C00001U9").await;
     user.assert_has(&format!("{}, {} chose this user", CHEUNG.id, SIT.id));
+    user.assert_has("until the user has set it up");
     for action in ["/issue-code", "/unlock", "/end-logins", "/reset-"] {
         assert!(!user.body.contains(action), "{action}: {user:#?}");
     }

@@ -131,6 +131,8 @@ async fn after_a_reset_the_page_and_the_mail_ask_for_the_proof_that_the_account_
     site.cluster.sets_up_mail(&LEE).await;
     reset(&site, &LEE, Act::ResetPassword(Plain {})).await;
     let (form, mailed) = request_code(&site, &browser, "/setup", &LEE).await;
+    let mail = mail_with(&site, &mailed);
+    assert!(mail.contains("needs a one-time password"), "{mail}");
     let form = enter_code(&browser, &form, &mailed).await;
     let form = prove(&browser, &form, "card_password", CARD).await;
     let code = site.cluster.mailed(&LEE, "channel-code").await;

@@ -392,12 +392,11 @@ pub fn approval_refusal(
         by: checker.clone(),
         firm: matches!(checker, By::Account(_)).then(|| request.participant.clone()),
     };
-    match may_approve(state, now, &person, request).err()? {
-        // The maker needs to know this too, to make a new request.
-        Rejection::MakerIsChecker if basis::outdated(state, request) => {
-            Some(Rejection::ChangeRequestOutdated)
-        }
-        rejection => Some(rejection),
+    let refusal = may_approve(state, now, &person, request).err()?;
+    // A maker needs to know of an outdated request too, to make a new one.
+    match refusal == Rejection::MakerIsChecker && basis::outdated(state, request) {
+        true => Some(Rejection::ChangeRequestOutdated),
+        false => Some(refusal),
     }
 }
 

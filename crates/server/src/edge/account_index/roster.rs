@@ -25,7 +25,11 @@ pub(crate) struct AccountSummary {
 
 impl AccountSummary {
     pub(crate) fn new(state: &State, account: &Account) -> Self {
-        let next_reminder = || state.outbox().next_reminder_at(&account.id);
+        let codes_from = account.email.as_ref().map(|email| email.codes_from);
+        let next_reminder = || {
+            let next = state.outbox().next_reminder_at(&account.id);
+            next.max(codes_from.unwrap_or_default())
+        };
         Self {
             class: account.class,
             status: convert::account_status(state, account),
@@ -177,6 +181,20 @@ impl Roster {
 
     pub(crate) fn summaries(&self) -> impl Iterator<Item = &AccountSummary> {
         self.by_id.iter().map(|entry| &entry.summary)
+    }
+
+    /// The accounts that have this e-mail address and are not deleted.
+    pub(crate) fn holders(&self, address: &str) -> impl Iterator<Item = &AccountId> {
+        let key = search_key(address);
+        let mut lists = self.sorted.iter();
+        let by_email = lists.find(|(order, _)| *order == AccountOrder::Email);
+        let entries = by_email.map_or(&[][..], |(_, list)| list);
+        let first = entries.partition_point(|entry| entry.part(&entry.email) < key.as_str());
+        let later = entries.get(first..).unwrap_or_default().iter();
+        later
+            .take_while(move |entry| entry.part(&entry.email) == key)
+            .filter(|entry| entry.summary.status != AccountStatus::Deleted)
+            .map(|entry| &entry.id)
     }
 
     /// Returns the ids on the requested page, and the number of all matches.

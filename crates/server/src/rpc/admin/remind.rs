@@ -29,6 +29,8 @@ fn due(
 ) -> Vec<Recipient> {
     accounts(state, scope, participant, after)
         .filter(|account| notice::needs_reminder(account) && allows_login(state, account))
+        // A reminder would ask for a code that a changed address does not receive yet.
+        .filter(|account| account.email.as_ref().is_some_and(|it| it.gets_codes(now)))
         .filter(|account| !state.outbox().was_reminded(&account.id, now))
         .take(limit)
         .map(|account| Recipient {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use credential::otp::code::{Code, Half};
 use credential::pki::authority::Authority;
 use domain::auth::initiation::RequiredProof;
+use domain::directory::account::SetUp;
 use domain::{ClusterId, LogId, NodeId, State, UnixMs};
 use futures::future::join_all;
 use prometheus_client::registry::Registry;
@@ -224,7 +225,7 @@ async fn emails_stuck_on_a_hung_recipient_do_not_delay_a_login_code_for_someone_
     let outbox = fixture.outbox();
     for _ in 0..=PENDING_CODES_MAX {
         let half = Half::parse("ABCDE-FGHJK").ok().unwrap();
-        let letter = Letter::ActivationCode(half, UnixMs(0), RequiredProof::Card);
+        let letter = Letter::ActivationCode(half, UnixMs(0), (RequiredProof::Card, SetUp::Both));
         outbox.post("stuck@firm.example", letter, about());
     }
     assert_eq!(outbox.stats().status().abandoned_count, 1);

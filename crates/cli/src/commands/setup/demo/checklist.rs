@@ -132,10 +132,15 @@ impl Checklist {
         };
         // These steps show that a set-up is carried forward, so a later set-up does not count.
         let needs_carried = matches!(task, Task::CarriedLogin | Task::NextDayLogin);
+        let is_carried = |login: &AuditRecord| {
+            let mut earlier = records.iter().take_while(|it| !std::ptr::eq(*it, login));
+            self.has_set_up_at_primary(login)
+                && !earlier.any(|it| it.is(Kind::Initiated) && it.account == login.account)
+        };
         records.iter().find(|record| {
             record.class == Some(class)
                 && task.is_completed_by(record)
-                && (!needs_carried || self.has_set_up_at_primary(record))
+                && (!needs_carried || is_carried(record))
         })
     }
 
@@ -230,6 +235,9 @@ mod tests {
                 record(Kind::RolledOver, ""),
                 record(Kind::Initiated, "late"),
                 record(Kind::LoginVerified, "late"),
+                // The rollover revoked this set-up, so the login uses a new one.
+                record(Kind::Initiated, "early"),
+                record(Kind::LoginVerified, "early"),
             ]
         };
         let branch = || {

@@ -39,7 +39,7 @@ portal::texts! {
         log_out: "Log out", "登出";
         log_out_hint: "The button is at the top of your account's page.", "按鈕位於帳戶頁面頂部。";
         next_day_login: "Log in with session 1's password", "以第一節的密碼登入";
-        next_day_login_hint: "The password from session 2 no longer works.", "第二節的密碼已經失效。";
+        next_day_login_hint: "The password from session 2 no longer works. If you reported the old one as compromised, your 2FA is revoked instead, and this step stays open.", "第二節的密碼已經失效。如你曾報告舊密碼外洩，你的雙重身份驗證已被撤銷，此步驟將不能完成。";
 
         discarded: "Discarded changes", "已捨棄的變更";
         nothing_discarded: "Nothing was changed in session 2.", "第二節沒有任何變更。";
@@ -65,14 +65,14 @@ portal::texts! {
 
         people: "Sample people", "範例用戶";
         people_text: "Any of them can play the steps. The first firm has two administrators, so one can approve the other's requests in a private window.", "任何一位均可進行上述步驟。第一間公司有兩位管理員，其中一位可在私密視窗批核另一位的申請。";
-        user_id: "User ID", "用戶編號";
+        user_id: "User ID", "用戶識別碼";
         name: "Name", "姓名";
         role: "Role", "身份";
         user: "User", "用戶";
         administrator: "Administrator", "管理員";
         card_password: "Smartcard password", "聰明卡密碼";
         cards: "Import a sample smartcard", "匯入範例聰明卡";
-        cards_text: "Convert a card with this command, and import card.p12 into your browser. For another person, change the user ID. The browser will warn about the card listener's certificate, which the demo issued.", "以此指令轉換聰明卡，再把 card.p12 匯入瀏覽器。如要使用其他人的聰明卡，請更改用戶編號。聰明卡連接埠的證書由示範簽發，瀏覽器會發出警告。";
+        cards_text: "Convert a card with this command, and import card.p12 into your browser. For another person, change the user ID. The browser will warn about the card listener's certificate, which the demo issued.", "以此指令轉換聰明卡，再把 card.p12 匯入瀏覽器。如要使用其他人的聰明卡，請更改用戶識別碼。聰明卡連接埠的證書由示範簽發，瀏覽器會發出警告。";
         mailbox: "Mailbox", "郵箱";
         check_mail: "Check for mail", "查看新郵件";
         no_mail: "No mail yet.", "暫無郵件。";

@@ -93,6 +93,8 @@ async fn get(
         locked_methods: methods(&|method| account.locked(method)),
         channel_locked: account.otp.as_ref().is_some_and(|otp| otp.locked()),
         email_chosen_by: chosen_by.map(super::change_request::actor_name).collect(),
+        email_unproved: account.email.as_ref().is_some_and(|it| it.unproved),
+        email_on_hold: account.email.as_ref().is_some_and(|it| !it.gets_codes(now)),
     })
 }
 

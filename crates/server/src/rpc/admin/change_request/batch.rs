@@ -13,6 +13,7 @@ use domain::primitives::id::ChangeRequestId;
 use domain::{AccountId, Rejection, State, UnixMs};
 use proto::admin::v1 as admin;
 
+use super::shared_address::{self, WantedAddress};
 use super::{name_of, read_email, read_name};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
@@ -88,7 +89,9 @@ pub(super) async fn create(
     let carry = if body.validate_only {
         let count = rows.len();
         edge.reads().record(&call, &state, "validate only", count)?;
-        response.checks = check_rows(&state, now, token, &body.rows, rows);
+        let wanted = rows.iter().flatten().map(wanted_address).collect();
+        let shared = shared_address::find(edge, &state, (&token.participant, now), wanted).await?;
+        response.checks = check_rows(&state, now, token, (&body.rows, rows), &shared);
         line.reference().line.carry()
     } else {
         let addresses = rows.into_iter().collect::<Result<Vec<_>, _>>()?;
@@ -105,18 +108,24 @@ pub(super) async fn create(
     Ok(response)
 }
 
+fn wanted_address(new: &NewAddress) -> WantedAddress {
+    (new.account.clone(), new.address.clone())
+}
+
 fn check_rows(
     state: &State,
     now: UnixMs,
     maker: &Token,
-    rows: &[admin::EmailRow],
-    parsed: Vec<Result<NewAddress, Refusal>>,
+    (rows, parsed): (&[admin::EmailRow], Vec<Result<NewAddress, Refusal>>),
+    shared: &BTreeSet<WantedAddress>,
 ) -> Vec<admin::EmailRowCheck> {
     let valid: Vec<NewAddress> = parsed.iter().flatten().cloned().collect();
     let by = (&maker.account, &maker.participant);
     let mut refusals = address_refusals(state, now, by, &valid).into_iter();
     let refused = |rejection: Rejection| Refusal::rejected(rejection, now);
     let checks = rows.iter().zip(parsed).map(|(row, parsed)| {
+        let is_shared = |new| shared.contains(&wanted_address(new));
+        let address_shared = parsed.as_ref().is_ok_and(is_shared);
         let refusal = match parsed {
             Ok(_) => refusals.next().flatten().map(refused),
             Err(refusal) => Some(refusal),
@@ -126,6 +135,7 @@ fn check_rows(
         admin::EmailRowCheck {
             subject: user.map(|account| convert::account(state, account)),
             refusal: refusal.map(Refusal::reason).unwrap_or_default(),
+            address_shared,
         }
     });
     checks.collect()

@@ -1,11 +1,14 @@
 //! Reads change requests, as the caller may see and decide them.
 
+use std::sync::Arc;
+
 use domain::directory::account::By;
 use domain::directory::change_request::{ChangeRequest, approval_refusal};
 use domain::primitives::id::ChangeRequestId;
 use domain::{Rejection, State, UnixMs};
 use proto::admin::v1 as admin;
 
+use super::shared_address::{self, wanted_by};
 use super::{read_name, to_message};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
@@ -16,7 +19,7 @@ use crate::rpc::scope::AdminScope;
 
 /// The caller, and the state that it reads.
 struct Reader<'a> {
-    state: &'a State,
+    state: &'a Arc<State>,
     now: UnixMs,
     scope: AdminScope,
     /// The caller, if it is a delegated administrator.
@@ -24,7 +27,7 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn new<B>(edge: &Edge, call: &RpcCall<B>, state: &'a State) -> Result<Self, Refusal> {
+    fn new<B>(edge: &Edge, call: &RpcCall<B>, state: &'a Arc<State>) -> Result<Self, Refusal> {
         let now = edge.now(state);
         let scope = AdminScope::of_caller(call, state, now)?;
         let checker = match scope {
@@ -67,6 +70,25 @@ impl<'a> Reader<'a> {
             approval_refusal: refusal.map(reason).unwrap_or_default(),
             ..to_message(request, self.now)
         }
+    }
+
+    /// Like `message`, and marks the shared addresses for a delegated administrator.
+    async fn messages(
+        &self,
+        edge: &Edge,
+        requests: &[&ChangeRequest],
+    ) -> Result<Vec<admin::ChangeRequest>, Refusal> {
+        let mut messages: Vec<_> = requests.iter().map(|it| self.message(it)).collect();
+        if let AdminScope::UsersOf(firm) = &self.scope {
+            let wanted = requests.iter().map(|it| wanted_by(it, self.now));
+            let wanted: Vec<_> = wanted.collect();
+            let all = wanted.iter().flatten().cloned().collect();
+            let shared = shared_address::find(edge, self.state, (firm, self.now), all).await?;
+            for (message, wanted) in messages.iter_mut().zip(wanted) {
+                message.address_shared = wanted.is_some_and(|it| shared.contains(&it));
+            }
+        }
+        Ok(messages)
     }
 
     /// The requests that a list selects, oldest first.
@@ -123,7 +145,7 @@ pub(super) async fn get(
     edge.reads()
         .record_for_account(&call, &state, &call.body.name, 1, account)?;
     Ok(admin::GetChangeRequestResponse {
-        change_request: Some(reader.message(found)),
+        change_request: reader.messages(edge, &[found]).await?.pop(),
     })
 }
 
@@ -156,13 +178,16 @@ pub(super) async fn list(
     let (page, next_page_token) = paging::take(later, size, |(_, last, _)| last.id.to_string());
     let about = format!("{} {}", body.parent, body.state().as_str_name());
     edge.reads().record(&call, &state, &about, page.len())?;
-    let messages = page
-        .into_iter()
-        .map(|(first, _, size)| admin::ChangeRequest {
-            batch_size: if body.group_batches { count(size) } else { 0 },
+    response.change_requests = if body.group_batches {
+        let message = |(first, _, size)| admin::ChangeRequest {
+            batch_size: count(size),
             ..reader.message(first)
-        });
-    response.change_requests = messages.collect();
+        };
+        page.into_iter().map(message).collect()
+    } else {
+        let requests: Vec<_> = page.into_iter().map(|(request, ..)| request).collect();
+        reader.messages(edge, &requests).await?
+    };
     response.next_page_token = next_page_token;
     Ok(response)
 }

@@ -31,6 +31,7 @@ use crate::rpc::service;
 mod batch;
 mod list;
 mod review;
+mod shared_address;
 
 pub(crate) use batch::read_names;
 

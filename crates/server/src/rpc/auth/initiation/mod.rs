@@ -106,8 +106,9 @@ fn mail_half(
         return;
     };
     if let Some(email) = &account.email {
-        let proof = RequiredProof::for_account(account);
-        let letter = Letter::ActivationCode(half, activation.mailed_ends, proof);
+        let set_up = account.set_up().unwrap_or(SetUp::Both);
+        let needs = (RequiredProof::for_account(account), set_up);
+        let letter = Letter::ActivationCode(half, activation.mailed_ends, needs);
         edge.mail(email, letter, state, entry);
     }
 }

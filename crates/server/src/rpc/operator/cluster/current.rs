@@ -78,12 +78,15 @@ pub(super) fn outage(edge: &Edge, state: &State, service: &Service) -> Option<Re
         OutageCause::NoLeader if role(state, session) == "primary" => {
             let secondary = state.centres().and_then(|both| both.secondary.as_ref());
             let (command, runbook) = match secondary {
-                Some(to) => (format!("centre promote --to {}", to.name), "promotion.md"),
+                Some(to) => (
+                    format!("centre promote --to {} --reason \"{centre} lost\"", to.name),
+                    "promotion.md",
+                ),
                 None => ("backup restore".to_owned(), "restore.md"),
             };
             let text = format!(
                 "the main line has no working leader at {centre}: restore its nodes; if they are \
-                 lost, run tidemark {command}"
+                 lost, power them off or isolate them, and then run tidemark {command}"
             );
             (text, runbook)
         }
