@@ -97,6 +97,27 @@ async fn write_reports_an_unknown_outcome_if_leadership_is_lost_while_awaiting_t
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn node_that_has_not_seen_the_degradation_does_not_acknowledge_a_forwarded_write() {
+    let mut cluster = six(Mode::Sync).await;
+    cluster.assert_nodes_agree().await;
+    cut_off(&mut cluster).await;
+    let (leader, forwarder) = (cluster.wait_leader().await, cluster.main(4));
+    let response = tokio::spawn(async move { forwarder.propose(mark_proposal(1)).await });
+    until("committed", async || {
+        last_mark(&cluster.main(leader)) == "mark 1"
+    })
+    .await;
+    // A promotion freezes a node like this. The leader then degrades, and responds to node 4.
+    cluster.main(4).stop().await;
+    let result = response.await.unwrap();
+    assert!(protection_state(&cluster, leader).degraded_since.is_some());
+    // On a very slow machine, the leader degrades before the node stops.
+    if protection_state(&cluster, 4).degraded_since.is_none() {
+        assert_eq!(result.unwrap_err(), Error::OutcomeUnknown);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn stopping_leader_transfers_leadership_to_another_voter_if_the_first_choice_refuses() {
     let cluster = six(Mode::Sync).await;
     cluster.assert_nodes_agree().await;

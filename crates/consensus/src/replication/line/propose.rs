@@ -62,9 +62,13 @@ impl Line {
                     return Err(Error::OutcomeUnknown);
                 }
                 Attempt::Done(log_id, outcome) => {
-                    // The outcome is final even if this node is slow to apply the entry.
                     if !self.wait_applied(log_id.index, deadline).await {
                         tracing::warn!(%log_id, "this node has not applied a committed entry in time");
+                        // Only the applied state shows whether replication degraded meanwhile.
+                        // Without it, an unprotected write would be acknowledged as protected.
+                        if self.inner.reference.line == LineId::Main {
+                            return Err(Error::OutcomeUnknown);
+                        }
                     }
                     return Ok(outcome);
                 }
