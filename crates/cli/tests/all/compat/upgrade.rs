@@ -38,6 +38,10 @@ fn rolling_upgrade_from_previous_release_loses_nothing_i11() {
     let began = Instant::now();
     cluster.use_binary(&current);
     for node in SECONDARY.into_iter().chain(PRIMARY) {
+        if PRIMARY.last() == Some(&node) {
+            // The old CLI cannot read the records of the next rules version, which follows this node.
+            operators.expect(&previous, &["audit", "verify", "--all-nodes"]);
+        }
         let (code, log) = cluster.terminate(node);
         assert_eq!(code, DONE, "node {node}: {log}");
         await_progress(&grpc, &clients);
@@ -59,8 +63,8 @@ fn rolling_upgrade_from_previous_release_loses_nothing_i11() {
     for binary in operators.binaries {
         let session = operators.expect(binary, &["session", "show", S2]);
         assert!(session.contains("alice, bob"), "{session}");
-        operators.expect(binary, &["audit", "verify", "--all-nodes"]);
     }
+    operators.expect(&current, &["audit", "verify", "--all-nodes"]);
 
     let count =
         |kind: fn(&ClientAttempt) -> bool| record.acknowledged().filter(|one| kind(one)).count();
