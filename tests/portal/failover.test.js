@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setTimeout as pause } from "node:timers/promises";
 import { APPLICATION, CARD_LISTENERS } from "./support/deployment.js";
 import { chan, wong } from "./support/people.js";
 import { MONDAY, suite } from "./support/suite.js";
@@ -65,7 +66,16 @@ suite("failover", MONDAY, ({ deployment, visit }) => {
     const promote = ["centre", "promote", "--to", "west", "--confirm", "west", "--node", "2", "--reason", "east is lost"];
     await deployment.bothOperators([...promote, "--accept-loss=unknown", "--accept-split-brain"], [0, DONE_WITH_WARNING]);
     await user.isLoggedOut();
-    await user.logInWithOtp({ password: changed });
+    await user.openLogin("otp");
+    const code = await user.enterPassword({ password: changed });
+    await user.tab.submit({ code });
+    // With an unknown loss, codes pause for up to 37 seconds. The page says for how long.
+    const wait = (await user.tab.text("#notice")).match(/Wait (\d+) second/);
+    if (wait) {
+      await pause(wait[1] * 1000);
+      await user.tab.submit({ code });
+    }
+    await user.isLoggedIn();
     await logInWithCardAt("west");
   });
 });
