@@ -40,8 +40,8 @@ impl Tls {
     #[must_use]
     pub fn from_pem(ca: &str, certificate: &str, key: &str, server_name: &str) -> Self {
         let config = ClientTlsConfig::new()
-            .ca_certificate(Certificate::from_pem(ca))
-            .identity(Identity::from_pem(certificate, key))
+            .ca_certificate(Certificate::from_pem(separate_blocks(ca)))
+            .identity(Identity::from_pem(separate_blocks(certificate), key))
             .domain_name(server_name);
         Self(config)
     }
@@ -93,6 +93,13 @@ impl Tls {
             channel: self.channel(address)?,
         })
     }
+}
+
+/// Repairs PEM files that were joined without a newline, or with a byte-order mark between them.
+/// The parser would silently skip the second certificate.
+fn separate_blocks(pem: &str) -> String {
+    pem.replace('\u{feff}', "")
+        .replace("----------BEGIN ", "-----\n-----BEGIN ")
 }
 
 /// Hides the private key.

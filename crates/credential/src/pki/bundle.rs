@@ -1,21 +1,58 @@
 //! A PEM file of trusted CA certificates (trust anchors). Replacing a CA adds certificates to it,
-//! and later removes some.
+//! and later removes some. A certificate chain is read and written in the same way.
 
 use std::time::Duration;
 
 use data_encoding::BASE64;
 use rustls_pki_types::{CertificateDer, UnixTime};
 use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
+use x509_parser::x509::X509Version;
 
 use domain::UnixMs;
 
 use crate::pki::certificate::{self, Error};
 
 const PEM_LINE_BYTES: usize = 48;
+/// The most certificates that are added to a chain.
+const ADDED_INTERMEDIATES_MAX: usize = 6;
 
 /// CA certificates, in the order of their file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bundle(Vec<CertificateDer<'static>>);
+
+/// The top of a certificate chain, with the distinguished name of a CA.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ChainEnd {
+    /// The chain ends with this self-signed certificate.
+    Root(String),
+    /// The chain lacks the certificate of this issuer.
+    MissingIssuer(String),
+}
+
+/// The names that link a certificate into a chain. Signatures are left to the verifier.
+struct Link {
+    subject: Vec<u8>,
+    issuer: Vec<u8>,
+    issuer_text: String,
+    is_ca: bool,
+}
+
+impl Link {
+    fn parse(der: &[u8]) -> Option<Self> {
+        let parsed = certificate::parse(der).ok()?;
+        Some(Self {
+            subject: parsed.subject().as_raw().to_vec(),
+            issuer: parsed.issuer().as_raw().to_vec(),
+            issuer_text: parsed.issuer().to_string(),
+            // Version 1 has no extension that marks a CA.
+            is_ca: parsed.is_ca() || parsed.version() == X509Version::V1,
+        })
+    }
+
+    fn is_root(&self) -> bool {
+        self.subject == self.issuer
+    }
+}
 
 impl Bundle {
     /// Reads a PEM text.
@@ -39,6 +76,62 @@ impl Bundle {
             pem.push_str("-----END CERTIFICATE-----\n");
         }
         pem
+    }
+
+    /// The certificates, in the order of their file.
+    #[must_use]
+    pub fn certificates(&self) -> &[CertificateDer<'static>] {
+        &self.0
+    }
+
+    /// Returns this chain, followed by the intermediate CAs that it lacks and `anchors` has.
+    #[must_use]
+    pub fn completed_from(&self, anchors: &Self) -> Self {
+        let mut chain = self.clone();
+        for _ in 0..ADDED_INTERMEDIATES_MAX {
+            let links = chain.links();
+            let is_missing = |der: &CertificateDer<'_>| {
+                Link::parse(der).is_some_and(|ca| {
+                    ca.is_ca && !ca.is_root() && links.iter().any(|one| one.issuer == ca.subject)
+                })
+            };
+            let mut others = anchors.without(&chain).0.into_iter();
+            match others.find(is_missing) {
+                Some(intermediate) => chain.0.push(intermediate),
+                None => break,
+            }
+        }
+        chain
+    }
+
+    /// Follows this chain from its first certificate, and returns where it ends.
+    #[must_use]
+    pub fn chain_end(&self) -> Option<ChainEnd> {
+        let links = self.links();
+        let mut last = links.first()?;
+        // The number of steps is bounded, because two CAs can certify each other.
+        for _ in &links {
+            if last.is_root() {
+                return Some(ChainEnd::Root(last.issuer_text.clone()));
+            }
+            match links.iter().find(|one| one.subject == last.issuer) {
+                Some(issuer) => last = issuer,
+                None => break,
+            }
+        }
+        Some(ChainEnd::MissingIssuer(last.issuer_text.clone()))
+    }
+
+    /// Whether these are all end-entity certificates that a CA issued. As trust anchors they accept
+    /// nobody, not even their own holders.
+    #[must_use]
+    pub fn has_only_leaves(&self) -> bool {
+        let mut links = self.0.iter().map(|der| Link::parse(der));
+        links.all(|link| link.is_some_and(|link| !link.is_ca && !link.is_root()))
+    }
+
+    fn links(&self) -> Vec<Link> {
+        self.0.iter().filter_map(|der| Link::parse(der)).collect()
     }
 
     /// Whether the bundle has no certificates.

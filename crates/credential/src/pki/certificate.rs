@@ -6,9 +6,10 @@ use std::fmt;
 use std::str::FromStr;
 
 use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject;
+use rustls_pki_types::pem::{self, PemObject};
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
+use zeroize::Zeroizing;
 
 use domain::UnixMs;
 use domain::primitives::id::{
@@ -26,9 +27,15 @@ const SCHEME: &str = "tidemark://";
 /// An error from reading a caller's identity from a certificate.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The data is not a certificate, or is too large.
-    #[error("the certificate cannot be read")]
+    /// The data is not a certificate.
+    #[error("the certificate cannot be read: it is damaged, or not X.509")]
     Unreadable,
+    /// The certificate exceeds [`CERTIFICATE_BYTES_MAX`].
+    #[error("the certificate is larger than {CERTIFICATE_BYTES_MAX} bytes")]
+    TooLarge,
+    /// The text is not a list of PEM certificates.
+    #[error("expected PEM certificates, but {0}")]
+    Pem(PemProblem),
     /// The certificate has no URI, or more than one.
     #[error("the certificate must have exactly one URI {SCHEME}<cluster>/<role>/<id>")]
     Uri,
@@ -41,6 +48,59 @@ pub enum Error {
     /// The id in the URI is invalid.
     #[error("the certificate's URI: {0}")]
     Id(#[from] id::Malformed),
+}
+
+/// Why a text lacks the expected PEM block. It never quotes the text, which may hold a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum PemProblem {
+    /// There is no text.
+    #[error("the file is empty")]
+    Empty,
+    /// There is no PEM block.
+    #[error(
+        "the file is not PEM; convert DER with `openssl x509`, `openssl req` or `openssl pkey`, \
+         and PKCS #12 with `openssl pkcs12`"
+    )]
+    NotPem,
+    /// A block does not end.
+    #[error("the file is truncated: a PEM block has no END line; copy it again")]
+    Truncated,
+    /// A block has an invalid first line, or invalid Base64.
+    #[error("a PEM block is damaged; copy the file again")]
+    Damaged,
+    /// A PKCS #7 container, in which many CAs deliver a chain.
+    #[error("the file is PKCS #7; convert it with `openssl pkcs7 -print_certs -in FILE`")]
+    Pkcs7,
+    /// The blocks are of another kind.
+    #[error("the file holds {0}")]
+    OtherKind(&'static str),
+}
+
+impl PemProblem {
+    /// Explains the parser's error for this text.
+    pub(crate) fn from_error(text: &str, error: &pem::Error) -> Self {
+        const KINDS: [(&str, &str); 6] = [
+            ("BEGIN CERTIFICATE-----", "a certificate"),
+            ("REQUEST-----", "a certificate request"),
+            ("PRIVATE KEY-----", "a private key"),
+            ("PUBLIC KEY-----", "a public key"),
+            ("CRL-----", "a revocation list"),
+            ("-----BEGIN ", "another kind of PEM block"),
+        ];
+        let is_indented = |line: &str| line.find("-----BEGIN ").is_some_and(|column| column > 0);
+        if matches!(error, pem::Error::MissingSectionEnd { .. }) {
+            Self::Truncated
+        } else if !matches!(error, pem::Error::NoItemsFound) || text.lines().any(is_indented) {
+            Self::Damaged
+        } else if text.trim().is_empty() {
+            Self::Empty
+        } else if text.contains("-----BEGIN PKCS7-----") {
+            Self::Pkcs7
+        } else {
+            let kind = KINDS.into_iter().find(|(label, _)| text.contains(*label));
+            kind.map_or(Self::NotPem, |(_, kind)| Self::OtherKind(kind))
+        }
+    }
 }
 
 /// The role and id of a certificate's holder.
@@ -173,13 +233,19 @@ pub fn not_after(der: &[u8]) -> Result<UnixMs, Error> {
 /// The certificates of a PEM text, the leaf first.
 ///
 /// # Errors
-/// [`Error::Unreadable`] if there is none, or one is damaged.
+/// [`Error::Pem`] if there is none, or a PEM block is damaged.
 pub fn from_pem(pem: &str) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
-    match read {
-        Ok(certificates) if !certificates.is_empty() => Ok(certificates),
-        Ok(_) | Err(_) => Err(Error::Unreadable),
-    }
+    // `cat` joins two lines if a file lacks its last newline, and keeps a byte-order mark. The
+    // parser would silently skip the next certificate. The text may also hold a private key.
+    let text = Zeroizing::new(pem.replace('\u{feff}', ""));
+    let text = Zeroizing::new(text.replace("----------BEGIN ", "-----\n-----BEGIN "));
+    let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
+    let error = match read {
+        Ok(certificates) if !certificates.is_empty() => return Ok(certificates),
+        Ok(_) => pem::Error::NoItemsFound,
+        Err(error) => error,
+    };
+    Err(Error::Pem(PemProblem::from_error(&text, &error)))
 }
 
 /// The first certificate of a PEM text. Fails like [`from_pem`].
@@ -189,7 +255,7 @@ pub(crate) fn first_from_pem(pem: &str) -> Result<CertificateDer<'static>, Error
 
 pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, Error> {
     if der.len() > CERTIFICATE_BYTES_MAX {
-        return Err(Error::Unreadable);
+        return Err(Error::TooLarge);
     }
     match X509Certificate::from_der(der) {
         Ok(([], certificate)) => Ok(certificate),
@@ -253,7 +319,7 @@ mod tests {
         assert_eq!(peer(b"").err(), Some(Error::Unreadable));
         assert_eq!(peer(&[0x30; 100]).err(), Some(Error::Unreadable));
         let large = vec![0x30; CERTIFICATE_BYTES_MAX + 1];
-        assert_eq!(spki_fingerprint(&large).err(), Some(Error::Unreadable));
-        assert_eq!(from_pem("").err(), Some(Error::Unreadable));
+        assert_eq!(spki_fingerprint(&large).err(), Some(Error::TooLarge));
+        assert_eq!(from_pem("").err(), Some(Error::Pem(PemProblem::Empty)));
     }
 }

@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 
 use domain::topology::cluster::KeyPin;
 
-use crate::pki::certificate::{self, CERTIFICATE_BYTES_MAX};
+use crate::pki::certificate::{self, CERTIFICATE_BYTES_MAX, PemProblem};
 
 /// The signature scheme for each kind of key. Each matches the algorithm that rcgen infers from
 /// such a key.
@@ -31,8 +31,14 @@ const RSA_EXPONENT_MIN: u64 = 65_537;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The text holds no private key.
-    #[error("no unencrypted private key found; expected PEM in PKCS #8, SEC1 or PKCS #1 format")]
-    NoPrivateKey,
+    #[error("expected a PEM private key in PKCS #8, SEC1 or PKCS #1 format, but {0}")]
+    NoPrivateKey(PemProblem),
+    /// The private key needs a passphrase.
+    #[error(
+        "the private key is encrypted; write an unencrypted copy with \
+         `openssl pkey -in FILE -out NEW`"
+    )]
+    Encrypted,
     /// The key is damaged, or its algorithm or size is unsupported.
     #[error(
         "the key is damaged or of an unsupported type; use P-256, P-384, or RSA with 2048, 3072 \
@@ -40,8 +46,11 @@ pub enum Error {
     )]
     Unsupported,
     /// The text holds no certificate request.
-    #[error("no certificate request found; expected PEM that begins with CERTIFICATE REQUEST")]
-    NoRequest,
+    #[error("expected a PEM certificate request, but {0}")]
+    NoRequest(PemProblem),
+    /// The request is not valid PKCS #10.
+    #[error("the certificate request is damaged, or larger than {CERTIFICATE_BYTES_MAX} bytes")]
+    DamagedRequest,
     /// The request is not signed by its own key.
     #[error("the certificate request's signature is invalid, or uses an unsupported algorithm")]
     RequestSignature,
@@ -91,11 +100,15 @@ impl PublicKey {
     /// # Errors
     /// If the request cannot be read or verified.
     pub fn from_request(pem: &str) -> Result<Self, Error> {
-        let der = CertificateSigningRequestDer::from_pem_slice(pem.as_bytes()).ok();
-        let der = der.filter(|der| der.len() <= CERTIFICATE_BYTES_MAX);
-        let der = der.ok_or(Error::NoRequest)?;
+        // Windows and Java write the older label.
+        let pem = pem.replace(" NEW CERTIFICATE REQUEST-", " CERTIFICATE REQUEST-");
+        let der = CertificateSigningRequestDer::from_pem_slice(pem.as_bytes())
+            .map_err(|error| Error::NoRequest(PemProblem::from_error(&pem, &error)))?;
+        if der.len() > CERTIFICATE_BYTES_MAX {
+            return Err(Error::DamagedRequest);
+        }
         let (_, request) =
-            X509CertificationRequest::from_der(&der).map_err(|_| Error::NoRequest)?;
+            X509CertificationRequest::from_der(&der).map_err(|_| Error::DamagedRequest)?;
         let key = Self::from_spki(request.certification_request_info.subject_pki.raw)?;
         request
             .verify_signature()
@@ -138,6 +151,22 @@ impl PublicKey {
     }
 }
 
+/// Decodes the first private key of a PEM text, without checking its type.
+///
+/// # Errors
+/// If there is none, or it is encrypted.
+pub fn der_from_pem(pem: &str) -> Result<PrivateKeyDer<'static>, Error> {
+    PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|error| {
+        if pem.contains("BEGIN ENCRYPTED PRIVATE KEY") || pem.contains("4,ENCRYPTED") {
+            return Error::Encrypted;
+        }
+        if pem.contains("BEGIN OPENSSH PRIVATE KEY") {
+            return Error::NoPrivateKey(PemProblem::OtherKind("an OpenSSH key"));
+        }
+        Error::NoPrivateKey(PemProblem::from_error(pem, &error))
+    })
+}
+
 /// A private key, with the PEM text that it was read from.
 pub struct PrivateKey {
     signer: Box<dyn Signer>,
@@ -160,8 +189,7 @@ impl PrivateKey {
     /// # Errors
     /// If there is none, or its type is unsupported.
     pub fn from_pem(pem: &str) -> Result<Self, Error> {
-        let der = PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| Error::NoPrivateKey)?;
-        let der = Zeroizing::new(der);
+        let der = Zeroizing::new(der_from_pem(pem)?);
         let key = rustls::crypto::ring::sign::any_supported_type(&der);
         let key = key.map_err(|_| Error::Unsupported)?;
         let spki = key.public_key().ok_or(Error::Unsupported)?;

@@ -7,8 +7,8 @@ use domain::apply::rules;
 use domain::{ClusterId, Digest, NodeId, UnixMs};
 
 use super::authority::{self, Authority, Validity};
-use super::bundle::Bundle;
-use super::certificate::{self, Holder};
+use super::bundle::{Bundle, ChainEnd};
+use super::certificate::{self, Holder, PemProblem};
 use super::key::{Error, PrivateKey, PublicKey};
 use super::subject::Subject;
 use crate::approval;
@@ -113,7 +113,77 @@ fn csr_must_be_validly_self_signed_and_contributes_only_its_public_key() {
     let reversed: String = in_signature.chars().rev().collect();
     let altered = PublicKey::from_request(&request.replace(in_signature, &reversed));
     assert_eq!(altered, Err(Error::RequestSignature));
-    assert_eq!(PublicKey::from_request(key.pem()), Err(Error::NoRequest));
+    let wrong_kind = Error::NoRequest(PemProblem::OtherKind("a private key"));
+    assert_eq!(PublicKey::from_request(key.pem()), Err(wrong_kind));
+    let older_label = request.replace("CERTIFICATE REQUEST", "NEW CERTIFICATE REQUEST");
+    assert_eq!(PublicKey::from_request(&older_label), Ok(public));
+}
+
+#[test]
+fn pem_errors_name_their_cause() {
+    let ca = Authority::create("test", VALIDITY).unwrap();
+    let (pem, key) = (ca.certificate_pem(), ca.key_pem());
+    let relabelled = |label: &str| pem.replace("CERTIFICATE", label);
+    for (text, cause) in [
+        (" \n".to_owned(), "is empty"),
+        ("0\u{fffd}\u{1}".to_owned(), "is not PEM"),
+        (pem[..pem.len() / 2].to_owned(), "is truncated"),
+        (pem.replacen("MII", "M?I", 1), "is damaged"),
+        (format!("  {pem}"), "is damaged"),
+        (relabelled("PKCS7"), "openssl pkcs7 -print_certs"),
+        (relabelled("CERTIFICATE REQUEST"), "a certificate request"),
+        (key.to_owned(), "holds a private key"),
+    ] {
+        let error = certificate::from_pem(&text).unwrap_err().to_string();
+        assert!(error.contains(cause), "{cause}: {error}");
+    }
+    let header = "KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00\n\n";
+    for (text, cause) in [
+        (key.replace("PRIVATE", "ENCRYPTED PRIVATE"), "is encrypted"),
+        (key.replacen("KEY-----\n", header, 1), "is encrypted"),
+        (key.replace("PRIVATE", "OPENSSH PRIVATE"), "an OpenSSH key"),
+        (key.replace("PRIVATE", "PUBLIC"), "holds a public key"),
+        (key[..key.len() / 2].to_owned(), "is truncated"),
+        (pem.to_owned(), "holds a certificate"),
+    ] {
+        let error = PrivateKey::from_pem(&text).err().unwrap().to_string();
+        assert!(error.contains(cause), "{cause}: {error}");
+    }
+}
+
+#[test]
+fn concatenated_certificate_files_are_read_in_full() {
+    let ca = Authority::create("test", VALIDITY).unwrap();
+    let pem = ca.certificate_pem().trim_end();
+    for joint in ["", "\n", "\r\n", "\u{feff}", "\n\u{feff}"] {
+        let read = certificate::from_pem(&format!("{pem}{joint}{pem}")).unwrap();
+        assert_eq!(read.len(), 2, "{joint:?}");
+    }
+}
+
+#[test]
+fn a_chain_is_completed_with_its_own_intermediates_only() {
+    let root = Authority::create_root("root", VALIDITY).unwrap();
+    let upper = root.create_intermediate("upper", VALIDITY).unwrap();
+    let lower = upper.create_intermediate("lower", VALIDITY).unwrap();
+    let other = root.create_intermediate("other", VALIDITY).unwrap();
+    let bundle = |cas: &[&Authority]| {
+        let pem: String = cas.iter().map(|ca| ca.certificate_pem()).collect();
+        Bundle::from_pem(&pem).unwrap()
+    };
+    let key = PrivateKey::generate().unwrap();
+    let leaf = lower.certify(&operator(), key.public(), VALIDITY).unwrap();
+    let (leaf, trusted) = (Bundle::from_pem(&leaf).unwrap(), bundle(&[&root]));
+    assert!(leaf.has_only_leaves() && !trusted.has_only_leaves());
+    assert!(!trusted.accepts(leaf.certificates(), NOW));
+    let missing = ChainEnd::MissingIssuer("CN=lower".to_owned());
+    assert_eq!(leaf.chain_end(), Some(missing));
+
+    let chain = leaf.completed_from(&bundle(&[&root, &other, &upper, &lower]));
+    assert_eq!(chain, leaf.followed_by(&bundle(&[&lower, &upper])));
+    assert!(trusted.accepts(chain.certificates(), NOW));
+    let end = chain.followed_by(&trusted).chain_end();
+    assert_eq!(end, Some(ChainEnd::Root("CN=root".to_owned())));
 }
 
 #[test]
