@@ -5,12 +5,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use consensus::cluster::monitor::facts;
+use credential::pki::bundle::{Bundle, ChainEnd};
 use credential::pki::certificate::{self, Holder};
+use credential::pki::key;
 use domain::{ClusterId, NodeId};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{CertificateError, RootCertStore, ServerConfig};
@@ -25,7 +26,8 @@ use crate::identity::Listener;
 
 /// The TLS configurations of one node.
 pub(crate) struct Credentials {
-    chain: Vec<CertificateDer<'static>>,
+    /// The node's certificate, and the intermediates that it sends.
+    chain: Bundle,
     front: ListenerTls,
     back: ListenerTls,
     operator: ListenerTls,
@@ -49,55 +51,77 @@ impl std::fmt::Debug for Credentials {
 }
 
 impl Credentials {
-    /// Reads the files, and checks that the key belongs to the certificate.
+    /// Reads the files. Checks that the key belongs to the certificate, and that clients can accept
+    /// its chain.
     pub(crate) fn read(config: &Config) -> Result<Self, Error> {
-        let (chain_pem, chain) = read_certificates(&config.certificate)?;
+        let own_chain = read_chain(&config.certificate)?;
         let key_pem = Zeroizing::new(read(&config.private_key)?);
-        let key = PrivateKeyDer::from_pem_slice(key_pem.as_bytes()).map_err(|_| {
-            unusable(
-                &config.private_key,
-                "it holds no unencrypted PEM private key",
-            )
-        })?;
-        let mut all_expiries = expiries("node", &chain_pem);
+        let key =
+            key::der_from_pem(&key_pem).map_err(|error| unusable(&config.private_key, error))?;
+        let peer_anchors = read_anchors(&config.anchors.peer)?;
+        // An intermediate among the anchors satisfies this node and its peers. Clients may trust
+        // only the root, so they need it in the handshake.
+        let chain = own_chain.completed_from(&peer_anchors);
+        let mut all_expiries = expiries("node", &own_chain.to_pem());
         let mut load = |listener: Listener| {
             let path = anchor_file(config, listener);
-            let (pem, anchors) = read_certificates(path)?;
-            all_expiries.extend(expiries(&format!("anchor/{}", listener.role()), &pem));
+            let anchors = match listener {
+                Listener::Peer => peer_anchors.clone(),
+                Listener::Front | Listener::Back | Listener::Operator => read_anchors(path)?,
+            };
+            let name = format!("anchor/{}", listener.role());
+            all_expiries.extend(expiries(&name, &anchors.to_pem()));
             let mut roots = RootCertStore::empty();
-            let (_, skipped_anchors) = roots.add_parsable_certificates(anchors);
+            let (_, skipped_anchors) =
+                roots.add_parsable_certificates(anchors.certificates().iter().cloned());
             let roots = Arc::new(roots);
             let verifier = WebPkiClientVerifier::builder(Arc::clone(&roots))
                 .build()
-                .map_err(|_| unusable(path, "it holds no usable trust anchor"))?;
+                .map_err(|_| unusable(path, "all of its certificates are damaged"))?;
             let mut server = ServerConfig::builder()
                 .with_client_cert_verifier(Arc::clone(&verifier))
-                .with_single_cert(chain.clone(), key.clone_key())
+                .with_single_cert(chain.certificates().to_vec(), key.clone_key())
                 .map_err(|error| key_error(config, &error))?;
             server.alpn_protocols = vec![b"h2".to_vec()];
-            let tls = ListenerTls {
+            Ok::<_, Error>(ListenerTls {
                 config: Arc::new(server),
                 roots,
                 verifier,
                 skipped_anchors,
-            };
-            Ok::<_, Error>((tls, pem))
+            })
         };
-        let (back, _) = load(Listener::Back)?;
-        let (front, _) = load(Listener::Front)?;
-        let (peer, peer_anchors) = load(Listener::Peer)?;
-        let (operator, _) = load(Listener::Operator)?;
-        Ok(Self {
+        let back = load(Listener::Back)?;
+        let front = load(Listener::Front)?;
+        let peer = load(Listener::Peer)?;
+        let operator = load(Listener::Operator)?;
+        let credentials = Self {
             client: ClientTlsConfig::new()
-                .identity(Identity::from_pem(chain_pem, key_pem.as_bytes()))
-                .ca_certificate(Certificate::from_pem(peer_anchors)),
+                .identity(Identity::from_pem(chain.to_pem(), key_pem.as_bytes()))
+                .ca_certificate(Certificate::from_pem(peer_anchors.to_pem())),
             chain,
             front,
             back,
             operator,
             peer,
             expiries: all_expiries,
-        })
+        };
+        let checked = credentials.check_chain(NodeId(config.node));
+        checked.map_err(|problem| unusable(&config.certificate, problem))?;
+        Ok(credentials)
+    }
+
+    /// Refuses a chain that every client would reject while the health probes pass. A start
+    /// tolerates the rest: the probes report expiry, the clock may be wrong after a boot, and only
+    /// peers verify the internal name.
+    fn check_chain(&self, node: NodeId) -> Result<(), String> {
+        use CertificateError::{ExpiredContext, NotValidForNameContext, NotValidYetContext};
+        match self.verify_as_server(node) {
+            Ok(())
+            | Err(rustls::Error::InvalidCertificate(
+                ExpiredContext { .. } | NotValidYetContext { .. } | NotValidForNameContext { .. },
+            )) => Ok(()),
+            Err(error) => Err(describe(&error, &self.chain, node)),
+        }
     }
 
     /// Checks new credentials before a reload uses them; a start checks less. No trust anchor may
@@ -120,26 +144,39 @@ impl Credentials {
     }
 
     fn check_certificate(&self, cluster: ClusterId, node: NodeId) -> Result<(), String> {
-        let (leaf, intermediates) = self.chain.split_first().ok_or("it is empty")?;
+        let leaf = self.chain.certificates().first().ok_or("it is empty")?;
         let found = certificate::peer(leaf).map_err(|error| error.to_string())?;
         let holder = Holder::Node(node);
         let expected = certificate::Identity { cluster, holder };
         if found.identity != expected {
             return Err(format!("it names {}, not {expected}", found.identity));
         }
-        let name = ServerName::try_from(peer_name(node)).map_err(|error| error.to_string())?;
-        let now = UnixTime::now();
+        self.verify_as_server(node)
+            .and_then(|()| self.verify_as_client())
+            .map_err(|error| describe(&error, &self.chain, node))
+    }
+
+    /// Verifies the chain as a peer does that connects to this node. The name is checked last.
+    fn verify_as_server(&self, node: NodeId) -> Result<(), rustls::Error> {
+        let chain = self.chain.certificates().split_first();
+        let (leaf, intermediates) = chain.ok_or(rustls::Error::NoCertificatesPresented)?;
+        let name = ServerName::try_from(peer_name(node))
+            .map_err(|error| rustls::Error::General(error.to_string()))?;
         WebPkiServerVerifier::builder(Arc::clone(&self.peer.roots))
             .build()
-            .map_err(|error| error.to_string())?
-            .verify_server_cert(leaf, intermediates, &name, &[], now)
-            .and_then(|_| {
-                self.peer
-                    .verifier
-                    .verify_client_cert(leaf, intermediates, now)
-            })
+            .map_err(|error| rustls::Error::General(error.to_string()))?
+            .verify_server_cert(leaf, intermediates, &name, &[], UnixTime::now())
             .map(drop)
-            .map_err(describe)
+    }
+
+    /// Verifies the chain as a peer does that this node connects to.
+    fn verify_as_client(&self) -> Result<(), rustls::Error> {
+        let chain = self.chain.certificates().split_first();
+        let (leaf, intermediates) = chain.ok_or(rustls::Error::NoCertificatesPresented)?;
+        self.peer
+            .verifier
+            .verify_client_cert(leaf, intermediates, UnixTime::now())
+            .map(drop)
     }
 
     /// The TLS server configuration of a listener.
@@ -190,9 +227,35 @@ pub(crate) fn read_certificates(
     path: &Path,
 ) -> Result<(String, Vec<CertificateDer<'static>>), Error> {
     let pem = read(path)?;
-    let certificates = certificate::from_pem(&pem)
-        .map_err(|_| unusable(path, "it is not a complete list of PEM certificates"))?;
+    let certificates = certificate::from_pem(&pem).map_err(|error| unusable(path, error))?;
     Ok((pem, certificates))
+}
+
+fn read_bundle(path: &Path) -> Result<Bundle, Error> {
+    Bundle::from_pem(&read(path)?).map_err(|error| unusable(path, error))
+}
+
+fn read_chain(path: &Path) -> Result<Bundle, Error> {
+    let request = path.with_extension("csr");
+    if !path.exists() && request.exists() {
+        let problem = format!(
+            "it does not exist; have your CA sign {}, and save the certificate here, followed by \
+             its intermediate certificates",
+            request.display()
+        );
+        return Err(unusable(path, problem));
+    }
+    read_bundle(path)
+}
+
+fn read_anchors(path: &Path) -> Result<Bundle, Error> {
+    let anchors = read_bundle(path)?;
+    if anchors.has_only_leaves() {
+        let problem = "it holds no CA certificate, so every client would be rejected; replace it \
+                       with the certificate of the clients' CA";
+        return Err(unusable(path, problem));
+    }
+    Ok(anchors)
 }
 
 pub(crate) fn unusable(path: &Path, problem: impl Display) -> Error {
@@ -208,27 +271,55 @@ fn key_error(config: &Config, error: &rustls::Error) -> Error {
     }
     if matches!(error, rustls::Error::InconsistentKeys(_)) {
         let certificate = config.certificate.display();
-        let problem = format!("it is not the key of the first certificate in {certificate}");
+        let problem = format!(
+            "it is not the key of the first certificate in {certificate}; the node's own \
+             certificate must come before any intermediates"
+        );
         return unusable(&config.private_key, problem);
     }
-    unusable(
-        &config.private_key,
-        "the key is damaged or of an unsupported type",
-    )
+    unusable(&config.private_key, key::Error::Unsupported)
 }
 
-fn describe(error: rustls::Error) -> String {
-    use CertificateError::{BadSignature, ExpiredContext, NotValidYetContext, UnknownIssuer};
+/// Explains why the node's own chain was rejected, with the next step.
+fn describe(error: &rustls::Error, chain: &Bundle, node: NodeId) -> String {
+    use CertificateError::{
+        BadSignature, ExpiredContext, NotValidForNameContext, NotValidYetContext, UnknownIssuer,
+    };
+    const NEW_CA: &str = "To change to a new CA, follow docs/runbooks/rotate-ca.md: every node and \
+                          every client must trust it first";
+    const REISSUE: &str = "have it issued again as docs/certificates.md, \"Required names\", \
+                           describes";
     let rustls::Error::InvalidCertificate(problem) = error else {
         return error.to_string();
     };
-    if matches!(problem, UnknownIssuer | BadSignature) {
-        "its issuer is not in anchors.peer; add the issuer at every node first".to_owned()
+    if matches!(problem, UnknownIssuer) {
+        match chain.chain_end() {
+            Some(ChainEnd::MissingIssuer(name)) => format!(
+                "the chain is incomplete: its issuer is not in anchors.peer or in this file. \
+                 Append the intermediate certificate {name:?} to this file. {NEW_CA}"
+            ),
+            Some(ChainEnd::Root(name)) => format!(
+                "its chain ends at {name:?}, which is not this cluster's CA; install a \
+                 certificate from the CA in anchors.peer. {NEW_CA}"
+            ),
+            None => format!("its chain does not lead to anchors.peer. {NEW_CA}"),
+        }
+    } else if matches!(problem, BadSignature) {
+        format!(
+            "it was signed by another CA with the same name; install a certificate from the CA in \
+             anchors.peer. {NEW_CA}"
+        )
     } else if matches!(problem, ExpiredContext { .. }) {
-        "it has expired".to_owned()
+        format!(
+            "it has expired, or an intermediate certificate has; run `tidemark certificate renew \
+             node/{node} --dir DIR`, with --csr for your own CA"
+        )
     } else if matches!(problem, NotValidYetContext { .. }) {
-        "it is not valid yet".to_owned()
+        "it is not valid yet; check this machine's clock".to_owned()
+    } else if matches!(problem, NotValidForNameContext { .. }) {
+        let name = peer_name(node);
+        format!("peers would reject it: it lacks the DNS name {name}; {REISSUE}")
     } else {
-        format!("peers would reject it: {problem}")
+        format!("peers would reject it: {problem}; {REISSUE}")
     }
 }

@@ -74,13 +74,19 @@ fn reason(listener: Listener, error: &rustls::Error) -> String {
     use CertificateError::{BadSignature, ExpiredContext, NotValidYetContext, UnknownIssuer};
     use rustls::Error::{AlertReceived, InvalidCertificate, InvalidMessage};
     if matches!(error, InvalidCertificate(UnknownIssuer | BadSignature)) {
-        format!("the issuer of the client's certificate is not in anchors.{listener}")
+        format!(
+            "the issuer of the client's certificate is not in anchors.{listener}; append any \
+             intermediate certificates to the client's, or see docs/certificates.md, \"Failed \
+             handshakes\""
+        )
     } else if matches!(error, InvalidCertificate(ExpiredContext { .. })) {
         "the client's certificate has expired; see tidemark certificate renew".to_owned()
     } else if matches!(error, InvalidCertificate(NotValidYetContext { .. })) {
         "the client's certificate is not valid yet; check the clocks".to_owned()
     } else if matches!(error, AlertReceived(UnknownCA | DecryptError)) {
-        "the client does not trust the issuer of this node's certificate".to_owned()
+        "the client does not trust the issuer of this node's certificate; give it the current \
+         ca/peer.pem, or append any intermediate certificates to this node's"
+            .to_owned()
     } else if matches!(error, AlertReceived(CertificateExpired)) {
         "by the client's clock, this node's certificate has expired or is not valid yet".to_owned()
     } else if matches!(error, AlertReceived(BadCertificate)) {
