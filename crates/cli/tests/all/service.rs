@@ -93,12 +93,22 @@ fn each_key_file_that_others_can_read_gets_one_warning() {
     }
 }
 
-fn expect(socket: &UnixDatagram, message: &str) {
+fn receive(socket: &UnixDatagram) -> String {
     let timeout = Duration::from_secs(60);
     socket.set_read_timeout(Some(timeout)).unwrap();
     let mut buffer = [0; 64];
-    let length = socket.recv(&mut buffer).expect(message);
-    assert_eq!(str::from_utf8(&buffer[..length]), Ok(message));
+    let length = socket.recv(&mut buffer).unwrap();
+    str::from_utf8(&buffer[..length]).unwrap().to_owned()
+}
+
+#[track_caller]
+fn expect(socket: &UnixDatagram, message: &str) {
+    assert_eq!(receive(socket), message);
+}
+
+fn monotonic_us() -> u128 {
+    let now = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
+    Duration::try_from(now).unwrap().as_micros()
 }
 
 #[test]
@@ -114,10 +124,13 @@ fn a_node_without_a_quorum_reports_ready_reloading_and_stopping() {
         if certificate_is_broken {
             fs::write(cluster.path("nodes/1/node.pem"), "half a file").unwrap();
         }
-        let process = cluster.process(1).to_string();
+        let (process, before) = (cluster.process(1).to_string(), monotonic_us());
         let sent = Command::new("kill").args(["-HUP", &process]).status();
         assert!(sent.unwrap().success());
-        expect(&socket, "RELOADING=1");
+        let message = receive(&socket);
+        let time = message.strip_prefix("RELOADING=1\nMONOTONIC_USEC=");
+        let time: u128 = time.expect(&message).parse().unwrap();
+        assert!((before..=monotonic_us()).contains(&time), "{message}");
         expect(&socket, "READY=1");
     }
     assert_eq!(cluster.terminate(1).0, DONE);

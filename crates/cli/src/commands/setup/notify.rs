@@ -5,6 +5,8 @@ use std::io;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
+use rustix::time::{ClockId, clock_gettime};
+
 const SEND_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A state that the service manager tracks.
@@ -24,14 +26,21 @@ pub(crate) fn notify(state: ServiceState) {
         return;
     };
     let message = match state {
-        ServiceState::Ready => "READY=1",
-        ServiceState::Reloading => "RELOADING=1",
-        ServiceState::Stopping => "STOPPING=1",
+        ServiceState::Ready => "READY=1".to_owned(),
+        // `Type=notify-reload` uses the time to match this message to its reload request.
+        ServiceState::Reloading => format!("RELOADING=1\nMONOTONIC_USEC={}", monotonic_us()),
+        ServiceState::Stopping => "STOPPING=1".to_owned(),
     };
-    if let Err(error) = send(&socket, message) {
-        let socket = socket.display();
+    if let Err(error) = send(&socket, &message) {
+        let (socket, message) = (socket.display(), message.replace('\n', " "));
         tracing::warn!("cannot send {message} to NOTIFY_SOCKET {socket}: {error}");
     }
+}
+
+/// `CLOCK_MONOTONIC` in microseconds. `Instant` does not expose its value.
+fn monotonic_us() -> i128 {
+    let now = clock_gettime(ClockId::Monotonic);
+    i128::from(now.tv_sec) * 1_000_000 + i128::from(now.tv_nsec) / 1_000
 }
 
 fn send(name: &OsStr, message: &str) -> io::Result<()> {
