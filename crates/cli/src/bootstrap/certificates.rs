@@ -18,6 +18,7 @@ use zeroize::Zeroizing;
 use super::{Plan, PlannedNode, create};
 use crate::args::read_input;
 use crate::exit::Failure;
+use crate::profile::Profile;
 
 /// How many days the certificates of a new cluster are valid.
 pub(crate) const CERTIFICATE_DAYS: u16 = 730;
@@ -48,7 +49,7 @@ impl KeySources {
         if self.external_ca.is_some() {
             text.push_str(&format!(
                 "\nBefore the first start, have your CA sign each .csr file in {dir}, and save \
-                 the certificate beside it as .pem."
+                 the certificate beside it as .pem, followed by any intermediate certificates."
             ));
         }
         if self.operator_requests.is_some() {
@@ -64,6 +65,26 @@ impl KeySources {
             );
         }
         text
+    }
+
+    /// The profile that operators pass to commands, for the cluster in `dir`.
+    pub(crate) fn profile_hint(&self, dir: &Path) -> String {
+        match self.operator_requests {
+            Some(_) => "DIR/operators/ID.profile.toml".to_owned(),
+            None => shell_word(&dir.join("profile.toml")),
+        }
+    }
+
+    /// The warning for a cluster in `dir` whose operators do not keep their own keys.
+    pub(crate) fn shared_keys_warning(&self, dir: &Path) -> Option<String> {
+        self.operator_requests.is_none().then(|| {
+            format!(
+                "every operator's private key is written to {}, so one person can give two \
+                 approvals. For production, have each operator run `tidemark certificate request`, \
+                 and add --operator-requests",
+                dir.join("operators").display()
+            )
+        })
     }
 
     /// The public key that an operator handed in, if operators keep their own keys.
@@ -170,8 +191,26 @@ pub(crate) fn not_made(error: authority::Error) -> Failure {
 }
 
 pub(crate) fn read_bundle(path: &Path) -> Result<Bundle, Failure> {
-    Bundle::from_pem(&read_pem(path)?)
-        .map_err(|_| unusable(path, "it is not a complete list of PEM certificates"))
+    Bundle::from_pem(&read_pem(path)?).map_err(|error| unusable(path, error))
+}
+
+/// Reads the profile of a cluster folder, for a command that has `--dir` and no `--profile`.
+pub(crate) fn read_folder_profile(dir: &Path) -> Result<Profile, Failure> {
+    let path = dir.join("profile.toml");
+    Profile::read(&path).map_err(|failure| match path.exists() {
+        true => failure,
+        false => failure.next("pass --dir with the folder that tidemark init created"),
+    })
+}
+
+/// Formats a path for a suggested command, so that a shell reads it as one word.
+pub(crate) fn shell_word(path: &Path) -> String {
+    let text = path.display().to_string();
+    let is_plain = |letter: char| letter.is_alphanumeric() || "/._-+:@,=".contains(letter);
+    match text.chars().all(is_plain) {
+        true => text,
+        false => format!("'{}'", text.replace('\'', r"'\''")),
+    }
 }
 
 /// Reads the certificates of one of the institution's CAs.
@@ -179,7 +218,8 @@ pub(crate) fn read_external_ca(folder: &Path, role: CaRole) -> Result<Bundle, Fa
     let path = folder.join(format!("{}.pem", role.name()));
     let bundle = read_bundle(&path)?;
     if !bundle.has_only_cas() {
-        return Err(unusable(&path, "it has a certificate that is not a CA's"));
+        let problem = "it has a certificate that is damaged, or not a CA's";
+        return Err(unusable(&path, problem).next("keep only CA certificates in the file"));
     }
     Ok(bundle)
 }
@@ -192,7 +232,9 @@ pub(crate) fn read_request(path: &Path, holder: &Holder) -> Result<PublicKey, Fa
     });
     key.map_err(|failure| {
         failure.next(format!(
-            "create a request: tidemark certificate request {holder} --dir DIR"
+            "have the holder run `tidemark certificate request {holder} --dir NEW_DIR`, and copy \
+             the .csr file to {}",
+            path.display()
         ))
     })
 }
@@ -218,19 +260,34 @@ pub(crate) enum Ca {
 }
 
 impl Ca {
-    /// Loads a CA with its key, and refuses one that has expired.
-    pub(crate) fn load(dir: &Path, role: CaRole, now: UnixMs) -> Result<Self, Failure> {
+    /// Loads a CA with its key, and refuses one that has expired. `with_own_ca` is the step to take
+    /// instead if the institution runs the CA.
+    pub(crate) fn load(
+        dir: &Path,
+        role: CaRole,
+        now: UnixMs,
+        with_own_ca: &str,
+    ) -> Result<Self, Failure> {
+        let (path, key_path) = (role.file(dir, "pem"), role.file(dir, "key"));
         let restore = |failure: Failure| {
-            failure.next(
-                "restore ca/ from offline storage; for your own CA, write a certificate request \
-                 instead (docs/certificates.md)",
-            )
+            failure.next(format!(
+                "restore the current ca/ from offline storage. With your own CA, {with_own_ca}. If \
+                 the key is lost, follow docs/runbooks/rotate-ca.md, starting with `tidemark \
+                 certificate rotate-ca begin --ca {} --dir {}`",
+                role.name(),
+                shell_word(dir)
+            ))
         };
-        let key_path = role.file(dir, "key");
-        let pem = read_pem(&role.file(dir, "pem")).map_err(restore)?;
+        let certificates = read_bundle(&path).map_err(|failure| {
+            failure.next("restore the file, or copy it from a node's anchors/ folder")
+        })?;
         let key = read_pem(&key_path).map_err(restore)?;
-        let authority = Authority::load(&pem, &key);
-        let authority = authority.map_err(|error| restore(unusable(&key_path, error)))?;
+        let authority = Authority::load(&certificates.to_pem(), &key).map_err(|error| {
+            match matches!(error, authority::Error::Certificate(_)) {
+                true => unusable(&path, error),
+                false => restore(unusable(&key_path, error)),
+            }
+        })?;
         let ca = Self::Local(Box::new(authority));
         match ca.not_after() {
             Some(end) if end <= now => {
@@ -311,8 +368,9 @@ impl Ca {
 /// The next step when a CA is too old to issue certificates.
 pub(crate) fn rotation_hint(dir: &Path) -> String {
     format!(
-        "tidemark certificate rotate-ca begin --dir {} (docs/runbooks/rotate-ca.md)",
-        dir.display()
+        "follow docs/runbooks/rotate-ca.md, starting with `tidemark certificate rotate-ca begin \
+         --dir {}`",
+        shell_word(dir)
     )
 }
 

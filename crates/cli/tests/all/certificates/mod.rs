@@ -1,5 +1,6 @@
 //! Tests the certificate commands: renewal, CA rotation, operators' keys and external CAs.
 
+mod advice;
 mod own_keys;
 mod renewal;
 

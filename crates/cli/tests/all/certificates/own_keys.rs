@@ -14,20 +14,21 @@ use crate::exit::{PRE_CHECK, USAGE};
 
 const ALICE: &str = "alice/operators/alice.profile.toml";
 const BOB: &str = "bob/operators/bob.profile.toml";
+const SHARED_KEYS: &str = "one person can give two approvals";
 
-fn test_key(table: &str, name: &str) -> String {
+pub(super) fn test_key(table: &str, name: &str) -> String {
     let keys = read(repository("crates/credential/src/pki/test_keys.toml"));
     let keys: toml::Table = keys.parse().unwrap();
     keys[table][name].as_str().unwrap().to_owned()
 }
 
-fn write(cluster: &Cluster, path: &str, text: &str) {
+pub(super) fn write(cluster: &Cluster, path: &str, text: &str) {
     let path = cluster.parent().join(path);
     fs::create_dir_all(path.parent().unwrap()).unwrap();
     fs::write(path, text).unwrap();
 }
 
-fn copy(cluster: &Cluster, from: &str, to: &str) {
+pub(super) fn copy(cluster: &Cluster, from: &str, to: &str) {
     write(cluster, to, &read(cluster.parent().join(from)));
 }
 
@@ -46,7 +47,7 @@ fn deliver_certificate(cluster: &Cluster, from: &str, id: &str) {
     }
 }
 
-fn init(flags: &str) -> String {
+pub(super) fn init(flags: &str) -> String {
     let port = free_ports();
     format!("init --dir cluster --nodes 1 --always-open --port {port} {flags}")
 }
@@ -62,7 +63,7 @@ fn register(cluster: &Cluster, certificate: &str, profiles: [&str; 2]) {
 fn warns_of_shared_profile(cluster: &Cluster, profile: &str) -> bool {
     let (_, report) = run(cluster, &format!("doctor --profile {profile}"));
     assert!(report.contains("certificates of nodes"), "{report}");
-    report.contains("one person can give two approvals")
+    report.contains(SHARED_KEYS)
 }
 
 #[test]
@@ -103,13 +104,35 @@ fn operators_keep_rsa_and_p384_keys_and_their_approvals_verify_offline() {
     let (_, key) = keys.split_once("\"checkpoint_key\": \"").unwrap();
     let verify = format!("audit verify audit.bin --key {}", &key[..64]);
     expect(&cluster, &verify, 0, "2 operators' approvals good");
+
+    // A restore warns unless the operators keep their keys there too.
+    let take = format!("backup take --out nightly.backup --reason test --profile {BOB}");
+    expect(&cluster, &take, 0, "");
+    let restore = |flags: &str, text: &str| {
+        let line = "backup restore nightly.backup --keys cluster/nodes/1/keys.toml --by alice";
+        expect(&cluster, &format!("{line} --reason test {flags}"), 0, text)
+    };
+    for flags in ["--init shared --dry-run", "--init shared"] {
+        assert!(restore(flags, SHARED_KEYS).contains("add --operator-requests"));
+    }
+    let output = restore(
+        "--init own --operator-requests requests",
+        "Give each operator",
+    );
+    assert!(!output.contains(SHARED_KEYS) && !output.contains("own/profile.toml"));
+    for id in ["alice", "bob", "carol"] {
+        let exists = |path: String| cluster.parent().join(path).exists();
+        assert!(exists(format!("shared/operators/{id}.key")));
+        assert!(!exists(format!("own/operators/{id}.key")));
+        assert!(exists(format!("own/operators/{id}.profile.toml")));
+    }
 }
 
 #[test]
 fn doctor_warns_of_a_shared_profile_until_the_operators_have_replaced_their_keys() {
     let shared = "cluster/profile.toml";
     let mut cluster = Cluster::empty(Path::new(TIDEMARK));
-    expect(&cluster, &init(""), 0, "");
+    expect(&cluster, &init(""), 0, SHARED_KEYS);
     cluster.spawn(&NODES);
     wait_until_healthy(&cluster, shared);
     until("doctor warns", || warns_of_shared_profile(&cluster, shared));
@@ -137,14 +160,14 @@ fn doctor_warns_of_a_shared_profile_until_the_operators_have_replaced_their_keys
 }
 
 /// An institution's root CA and issuing CA. Certificates get the names from the request.
-struct InstitutionCa {
+pub(super) struct InstitutionCa {
     root: CertifiedIssuer<'static, KeyPair>,
-    issuing: CertifiedIssuer<'static, KeyPair>,
+    pub(super) issuing: CertifiedIssuer<'static, KeyPair>,
 }
 
 impl InstitutionCa {
     /// Creates both CAs, and writes the root to `folder` as the anchor of every listener.
-    fn create(cluster: &Cluster, folder: &str) -> Self {
+    pub(super) fn create(cluster: &Cluster, folder: &str) -> Self {
         let params = |name: String| {
             let mut params = CertificateParams::default();
             params.distinguished_name.push(DnType::CommonName, name);
@@ -163,7 +186,7 @@ impl InstitutionCa {
     }
 
     /// Signs `NAME.csr`, and saves the chain as `NAME.pem`.
-    fn sign(&self, cluster: &Cluster, name: &str) {
+    pub(super) fn sign(&self, cluster: &Cluster, name: &str) {
         self.sign_changed(cluster, name, |_| {});
     }
 

@@ -10,15 +10,17 @@ use proto::operator::v1::{GetStatusResponse, NodeCertificate};
 use server::health::rules;
 
 use super::{Check, Level, NodeProbe};
-use crate::bootstrap::certificates::utc;
+use crate::bootstrap::certificates::{read_bundle, unusable, utc};
 use crate::commands::setup::init;
+use crate::exit::Failure;
 use crate::profile::{Identity, Profile};
 use crate::render::wire;
 
 const DAY_MS: u64 = 86_400_000;
 /// What to do about a CA.
-const ROTATE: &str =
-    "run tidemark certificate rotate-ca begin --dir DIR; see docs/runbooks/rotate-ca.md";
+const ROTATE: &str = "follow docs/runbooks/rotate-ca.md to its end, starting with `tidemark \
+                      certificate rotate-ca begin --dir DIR`; if that was done, copy the current \
+                      file from the cluster folder";
 
 /// What to do about a node's or caller's certificate.
 fn renew(holder: &str) -> String {
@@ -26,7 +28,9 @@ fn renew(holder: &str) -> String {
         true => "copy node.pem to the node, and send it SIGHUP",
         false => "and give the certificate to its holder",
     };
-    format!("run tidemark certificate renew {holder} --dir DIR, {then}")
+    format!(
+        "run `tidemark certificate renew {holder} --dir DIR` (with --csr for your own CA), {then}"
+    )
 }
 
 fn level(now: UnixMs, not_after: UnixMs) -> Level {
@@ -179,7 +183,7 @@ pub(super) fn of_profile(profile: &Profile) -> Vec<Check> {
     let mut soonest: Option<UnixMs> = None;
     for (whose, path) in named {
         match ends(profile, &path) {
-            Some(not_after) => {
+            Ok(not_after) => {
                 soonest = soonest.into_iter().chain([not_after]).min();
                 let next = match path == file.ca {
                     true => ROTATE.to_owned(),
@@ -192,10 +196,10 @@ pub(super) fn of_profile(profile: &Profile) -> Vec<Check> {
                     next,
                 });
             }
-            None => checks.push(Check::problem(
+            Err(failure) => checks.push(Check::problem(
                 Level::Warning,
                 NAME,
-                format!("{whose}: {} cannot be read", profile.path(&path).display()),
+                format!("{whose}: {}", failure.what),
                 "restore the file, or remove its entry from the profile",
             )),
         }
@@ -225,13 +229,15 @@ pub(super) fn shared_profile(profile: &Profile, status: &GetStatusResponse) -> O
 }
 
 /// When the first of a file's certificates ends.
-fn ends(profile: &Profile, path: &Path) -> Option<UnixMs> {
-    let pem = profile.text(path).ok()?;
-    let certificates = credential::pki::certificate::from_pem(&pem).ok()?;
-    let ends = certificates
-        .iter()
-        .map(|der| credential::pki::certificate::not_after(der).ok());
-    ends.collect::<Option<Vec<UnixMs>>>()?.into_iter().min()
+fn ends(profile: &Profile, path: &Path) -> Result<UnixMs, Failure> {
+    let path = profile.path(path);
+    let bundle = read_bundle(&path)?;
+    let mut first = UnixMs(u64::MAX);
+    for der in bundle.certificates() {
+        let end = credential::pki::certificate::not_after(der);
+        first = first.min(end.map_err(|error| unusable(&path, error))?);
+    }
+    Ok(first)
 }
 
 #[cfg(test)]

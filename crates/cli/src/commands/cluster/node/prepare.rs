@@ -11,12 +11,11 @@ use server::config::input_file::InputFile;
 
 use super::args::Prepare;
 use crate::args::read_input;
-use crate::bootstrap::certificates::{Issued, not_made, valid_for};
+use crate::bootstrap::certificates::{Issued, not_made, read_folder_profile, valid_for};
 use crate::bootstrap::{PlannedNode, configuration, create};
 use crate::commands::setup::certificate;
 use crate::commands::setup::init::now;
 use crate::exit::{Failure, file_failure};
-use crate::profile::Profile;
 use crate::render::Output;
 
 /// Files that all nodes share, and whether each is secret.
@@ -60,7 +59,7 @@ pub(super) fn run(flags: &Prepare, output: Output) -> Result<(), Failure> {
         let last = NODE_SLOTS - 1;
         return Err(Failure::usage(format!("--node must be from 1 to {last}")));
     }
-    let profile = Profile::read(&flags.dir.join("profile.toml"))?;
+    let profile = read_folder_profile(&flags.dir)?;
     let folder = flags.dir.join(format!("nodes/{}", flags.node));
     if folder.exists() {
         return Err(
@@ -78,8 +77,14 @@ pub(super) fn run(flags: &Prepare, output: Output) -> Result<(), Failure> {
     let authority = certificate::node_ca(&flags.dir, flags.csr)?;
     let validity = valid_for(flags.days, now()?);
     // The new node gets the plain HTTP listeners that the others have, at the same offsets.
-    let others = server::Config::read(&like.join("node.toml")).ok();
-    let others = others.as_ref().map(|config| &config.listen);
+    let others = server::Config::read(&like.join("node.toml"));
+    if let Err(error) = &others {
+        output.note(&format!(
+            "warning: {error}\n  next: compare the new node.toml with another node's; it may lack \
+             listen.health, listen.metrics, card_identity and authenticator_issuer"
+        ));
+    }
+    let others = others.as_ref().ok().map(|config| &config.listen);
     let like_others = |other: Option<&HostPort>, offset: u16| {
         let port = other.and(flags.port.checked_add(offset))?;
         Some(flags.host.with_port(port))
@@ -105,10 +110,17 @@ pub(super) fn run(flags: &Prepare, output: Output) -> Result<(), Failure> {
     });
     output.data(&document, || {
         let (folder, centre) = (folder.display(), &flags.centre);
+        let sign = match flags.csr {
+            true => {
+                "have your CA sign node.csr, and save the certificate as node.pem, followed by any \
+                 intermediate certificates. Then "
+            }
+            false => "",
+        };
         format!(
             "{folder}\n\
                  next:\n\
-                 1. copy the directory to the machine, and start the node: tidemark serve \
+                 1. {sign}copy the directory to the machine, and start the node: tidemark serve \
                  --config {folder}/node.toml\n\
                  2. register it (two operators): tidemark node add {} --centre {centre} \
                  --address {} --reason TEXT\n\

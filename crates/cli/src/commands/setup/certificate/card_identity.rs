@@ -36,7 +36,7 @@ pub(super) fn run(file: &Path, output: Output) -> Result<(), Failure> {
 
 fn first_certificate(path: &Path) -> Result<Vec<u8>, Failure> {
     let mut bytes = Vec::new();
-    let read = std::fs::File::open(path)
+    let read = toolkit::stream::open(path)
         .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
         .map_err(|error| file_failure("read", path, &error))?;
     if read as u64 > FILE_BYTES_MAX {
@@ -47,6 +47,12 @@ fn first_certificate(path: &Path) -> Result<Vec<u8>, Failure> {
         return Err(Failure::pre_check(what).next("give a file with the card's certificate"));
     }
     let text = String::from_utf8_lossy(&bytes);
-    let pem = certificate::from_pem(text.trim_start_matches('\u{feff}')).unwrap_or_default();
-    Ok(pem.first().map_or(bytes, |der| der.to_vec()))
+    if !text.contains("-----BEGIN ") {
+        return Ok(bytes);
+    }
+    let chain = certificate::from_pem(&text).map_err(|error| {
+        let what = format!("{} is not an X.509 certificate: {error}", path.display());
+        Failure::pre_check(what).next("export the card's authentication certificate")
+    })?;
+    Ok(chain.first().map_or_else(Vec::new, |der| der.to_vec()))
 }

@@ -5,31 +5,40 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
+use credential::pki::bundle::Bundle;
 use credential::pki::certificate::{self, Holder};
 use credential::pki::key::{PrivateKey, PublicKey};
 use credential::pki::subject::Subject;
 use domain::UnixMs;
 
-use crate::bootstrap::certificates::{read_pem, unusable};
+use crate::bootstrap::certificates::{read_bundle, read_pem, unusable};
 use crate::exit::{Failure, file_failure};
 
-/// Parses `ROLE/ID`.
-pub(super) fn parse_holder(text: &str) -> Option<Holder> {
+/// Parses `ROLE/ID`. The error is the reason why the text is invalid.
+pub(super) fn parse_holder(text: &str) -> Result<Holder, String> {
     let uri = format!("tidemark://{}/{text}", domain::ClusterId([0; 16]));
-    let identity = uri.parse::<certificate::Identity>().ok()?;
-    Some(identity.holder)
+    match uri.parse::<certificate::Identity>() {
+        Ok(identity) => Ok(identity.holder),
+        Err(certificate::Error::Id(malformed)) => Err(malformed.to_string()),
+        Err(_) => Err("it is not a known role, a slash and an id, in lower case".to_owned()),
+    }
 }
 
 /// Parses `ROLE/ID`, and refuses a node.
 pub(super) fn parse_caller(text: &str) -> Result<Holder, Failure> {
     match parse_holder(text) {
-        Some(Holder::Node(_)) => Err(Failure::usage(
+        Ok(Holder::Node(_)) => Err(Failure::usage(
             "this command does not issue node certificates; use `tidemark node prepare` or \
              `tidemark certificate renew`",
         )),
-        Some(holder) => Ok(holder),
-        None => Err(Failure::usage(format!("\"{text}\" is not a valid caller"))
-            .next("write ROLE/ID, such as operator/carol, front-end/web-3, script/saturday")),
+        Ok(holder) => Ok(holder),
+        Err(cause) => {
+            let what = format!("\"{text}\" is not a valid caller: {cause}");
+            Err(Failure::usage(what).next(
+                "write ROLE/ID, such as operator/carol, front-end/web-3, back-end/core-2 or \
+                 script/saturday",
+            ))
+        }
     }
 }
 
@@ -40,7 +49,7 @@ pub(super) fn read_key(path: &Path) -> Result<PrivateKey, Failure> {
 /// A node's or caller's existing certificate. It may have expired.
 pub(super) struct CertificateFile {
     pub(super) path: PathBuf,
-    pub(super) pem: String,
+    pub(super) chain: Bundle,
     pub(super) subject: Subject,
     pub(super) key: PublicKey,
     pub(super) not_after: UnixMs,
@@ -48,15 +57,15 @@ pub(super) struct CertificateFile {
 
 impl CertificateFile {
     pub(super) fn read(path: PathBuf) -> Result<Self, Failure> {
-        let pem = read_pem(&path)?.to_string();
+        let chain = read_bundle(&path)?;
         let damaged = |error: certificate::Error| unusable(&path, error);
-        let chain = certificate::from_pem(&pem).map_err(damaged)?;
-        let leaf = chain.first().map_or(&[][..], |der| der.as_ref());
+        let leaf = chain.certificates().first();
+        let leaf = leaf.map_or(&[][..], |der| der.as_ref());
         Ok(Self {
             subject: Subject::from_certificate(leaf).map_err(damaged)?,
             not_after: certificate::not_after(leaf).map_err(damaged)?,
             key: PublicKey::from_certificate(leaf).map_err(|error| unusable(&path, error))?,
-            pem,
+            chain,
             path,
         })
     }

@@ -16,7 +16,8 @@ use credential::pki::subject::Subject;
 
 pub(crate) use crate::bootstrap::certificates::not_made;
 use crate::bootstrap::certificates::{
-    Ca, CaRole, certificate_path, read_request, rotation_hint, utc, valid_for,
+    Ca, CaRole, certificate_path, read_folder_profile, read_request, rotation_hint, shell_word,
+    utc, valid_for,
 };
 use crate::bootstrap::create;
 use crate::commands::setup::certificate::args::{Certificate, Issue};
@@ -43,7 +44,7 @@ pub fn run(flags: &Certificate, output: Output) -> Result<(), Failure> {
 pub(crate) fn node_ca(dir: &Path, csr: bool) -> Result<Ca, Failure> {
     match csr {
         true => Ok(Ca::External(String::new())),
-        false => Ca::load(dir, CaRole::Peer, now()?),
+        false => Ca::load(dir, CaRole::Peer, now()?, "add --csr"),
     }
 }
 
@@ -80,11 +81,35 @@ fn own_profile(
     Ok(Some(path))
 }
 
+/// The commands that certify the key that `holder` already has in `out`.
+fn keep_key_hint(dir: &Path, out: &Path, holder: &Holder) -> String {
+    let certificate = certificate_path(out, holder);
+    let request = shell_word(&certificate.with_extension("csr"));
+    let (dir, out) = (shell_word(dir), shell_word(out));
+    match certificate.exists() {
+        true => format!(
+            "run `tidemark certificate renew {} --dir {dir}`",
+            shell_word(&certificate)
+        ),
+        false => format!(
+            "run `tidemark certificate request {holder} --dir {out}` and then `tidemark \
+             certificate issue {holder} --dir {dir} --out {out} --request {request}`"
+        ),
+    }
+}
+
 fn issue(flags: &Issue, output: Output) -> Result<(), Failure> {
-    let profile = Profile::read(&flags.dir.join("profile.toml"))?;
+    let profile = read_folder_profile(&flags.dir)?;
     let holder = files::parse_caller(&flags.caller)?;
     let (role, now) = (CaRole::for_holder(&holder), now()?);
-    let ca = Ca::load(&flags.dir, role, now)?;
+    let out = flags.out.as_ref().unwrap_or(&flags.dir);
+    let with_own_ca = format!(
+        "have it sign the request from `tidemark certificate request {holder} --dir {} --profile \
+         {}`",
+        shell_word(out),
+        shell_word(profile.source())
+    );
+    let ca = Ca::load(&flags.dir, role, now, &with_own_ca)?;
     let request = flags.request.as_deref();
     let given = request
         .map(|path| read_request(path, &holder))
@@ -92,14 +117,13 @@ fn issue(flags: &Issue, output: Output) -> Result<(), Failure> {
     let subject = Subject::new(Some(profile.cluster()), holder.clone());
     let validity = valid_for(flags.days, now);
     let issued = ca.issue(&subject, given, validity).map_err(not_made)?;
-    let out = flags.out.as_ref().unwrap_or(&flags.dir);
     let path = certificate_path(out, &holder);
     let new_files = issued.files(&path);
     if let Some((existing, ..)) = new_files.iter().rfind(|(path, ..)| path.exists()) {
+        let keep = keep_key_hint(&flags.dir, out, &holder);
         return Err(
             Failure::pre_check(format!("{} already exists", existing.display())).next(format!(
-                "to keep the key, run tidemark certificate renew {holder}; for a new key, pass \
-                 --out with another folder"
+                "to keep the key, {keep}; for a new key, pass --out with another folder"
             )),
         );
     }
@@ -120,6 +144,7 @@ fn issue(flags: &Issue, output: Output) -> Result<(), Failure> {
         } else {
             "wrote"
         };
+        let argument = shell_word(&path);
         let (key, path) = (path.with_extension("key"), path.display());
         let mut text = format!(
             "{holder}: public key {}\n{verb} certificate  {path}",
@@ -136,7 +161,8 @@ fn issue(flags: &Issue, output: Output) -> Result<(), Failure> {
             ));
         }
         format!(
-            "{text}\nNext, two operators each run: tidemark caller register {path} --reason TEXT"
+            "{text}\nNext, two operators each run: tidemark caller register {argument} --reason \
+             TEXT"
         )
     })
 }

@@ -12,11 +12,11 @@ use credential::pki::certificate::Holder;
 use super::args::Renew;
 use super::files::{CertificateFile, parse_holder, read_key, replace};
 use crate::bootstrap::certificates::{
-    Ca, CaRole, certificate_path, not_made, rotation_hint, unusable, utc, valid_for,
+    Ca, CaRole, certificate_path, not_made, read_folder_profile, rotation_hint, unusable, utc,
+    valid_for,
 };
 use crate::commands::setup::init::now;
 use crate::exit::Failure;
-use crate::profile::Profile;
 use crate::render::{Output, Table};
 
 pub(super) fn run(flags: &Renew, output: Output) -> Result<(), Failure> {
@@ -42,12 +42,21 @@ fn find(dir: &Path, name: &str) -> Result<CertificateFile, Failure> {
     if Path::new(name).is_file() {
         return CertificateFile::read(name.into());
     }
-    let holder = parse_holder(name).ok_or_else(|| {
-        Failure::usage(format!("\"{name}\" is neither a file nor a node or caller"))
+    let mut holder = parse_holder(name).map_err(|cause| {
+        let what = format!("\"{name}\" is neither a file nor a node or caller: {cause}");
+        Failure::usage(what)
             .next("write ROLE/ID, such as node/1, operator/alice or front-end/web-1")
     })?;
-    let found = CertificateFile::read(certificate_path(dir, &holder))
-        .map_err(|failure| failure.next("check --dir, or pass the path of the certificate"))?;
+    // `status` shows a replaced node as 1001, but its certificate still names node 1.
+    if let Holder::Node(id) = &mut holder {
+        *id = id.slot();
+    }
+    let path = certificate_path(dir, &holder);
+    let next = match path.exists() {
+        true => "copy the current certificate from its holder to this file",
+        false => "check --dir, or pass the path of the certificate",
+    };
+    let found = CertificateFile::read(path).map_err(|failure| failure.next(next))?;
     if found.subject.holder != holder {
         let problem = format!("it names {}, not {holder}", found.subject.holder);
         return Err(unusable(&found.path, problem));
@@ -61,14 +70,15 @@ fn write_certificates(
     certificates: &[CertificateFile],
     output: Output,
 ) -> Result<(), Failure> {
-    let cluster = Profile::read(&flags.dir.join("profile.toml"))?.cluster();
+    let cluster = read_folder_profile(&flags.dir)?.cluster();
     let now = now()?;
     let validity = valid_for(flags.days, now);
     let (mut cas, mut renewed) = (BTreeMap::new(), Vec::new());
     for old in certificates {
         let holder = &old.subject.holder;
         if old.subject.cluster != Some(cluster) {
-            return Err(unusable(&old.path, "it belongs to another cluster"));
+            let failure = unusable(&old.path, "it belongs to another cluster");
+            return Err(failure.next("pass --dir with that cluster's folder"));
         }
         if flags.new_key && !matches!(holder, Holder::Node(_)) {
             let what = format!("--new-key is for nodes: a new key of {holder} must be registered");
@@ -77,7 +87,7 @@ fn write_certificates(
         let role = CaRole::for_holder(holder);
         let ca = match cas.entry(role) {
             Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => entry.insert(Ca::load(&flags.dir, role, now)?),
+            Entry::Vacant(entry) => entry.insert(Ca::load(&flags.dir, role, now, "add --csr")?),
         };
         let key = (!flags.new_key).then(|| old.key.clone());
         let new = ca.issue(&old.subject, key, validity).map_err(not_made)?;
@@ -128,6 +138,12 @@ fn write_requests(
             output.note(&format!("skipped {holder}: its private key is not here"));
             continue;
         }
+        if !key_path.exists() {
+            let what = format!("a request needs the private key {}", key_path.display());
+            return Err(Failure::pre_check(what).next(format!(
+                "have {holder} run `tidemark certificate renew CERTIFICATE --csr` where the key is"
+            )));
+        }
         let key = read_key(&key_path)?;
         if *key.public() != old.key {
             let problem = format!("it is not the key of {}", old.path.display());
@@ -145,7 +161,8 @@ fn write_requests(
         document.push(serde_json::json!({"holder": holder, "request": path}));
         table.row([holder, path.display().to_string()]);
     }
-    let next = "Have your CA sign each request, and save the certificate over the old one.";
+    let next = "Have your CA sign each request. Save the certificate over the old one, followed by \
+                any intermediate certificates.";
     report(flags, document, &table, next, output)
 }
 

@@ -25,7 +25,8 @@ pub(super) fn run(flags: &Request, output: Output) -> Result<(), Failure> {
     } else {
         read_key(&key_path)?
     };
-    require_approval_key(&key_path, &holder, key.public())?;
+    require_approval_key(&key_path, &holder, key.public())
+        .map_err(|failure| failure.next("to generate a new key, pass --dir with a new folder"))?;
     let subject = Subject::new(profile.as_ref().map(Profile::cluster), holder.clone());
     replace(&path, &subject.request(&key).map_err(not_made)?, 0o644)?;
     let own = match &profile {
@@ -43,7 +44,8 @@ pub(super) fn run(flags: &Request, output: Output) -> Result<(), Failure> {
             "{holder}: public key {pin}\n\
              {verb} private key  {}\n\
              wrote request      {}\n\
-             Hand in only the request. Save the certificate as {}.",
+             Hand in only the request. Save the certificate as {}, followed by any intermediate \
+             certificates.",
             key_path.display(),
             path.display(),
             certificate.display(),

@@ -8,17 +8,16 @@ use std::path::Path;
 
 use credential::pki::authority::Authority;
 use credential::pki::bundle::Bundle;
-use credential::pki::certificate;
 use domain::UnixMs;
 
 use super::args::{BeginRotation, RotateCa, Rotation};
 use super::files::{CertificateFile, node_folders, replace};
 use crate::bootstrap::certificates::{
-    CA_DAYS, CaRole, not_made, read_bundle, read_external_ca, unusable, utc, valid_for,
+    CA_DAYS, CaRole, certificate_path, not_made, read_bundle, read_external_ca,
+    read_folder_profile, shell_word, unusable, utc, valid_for,
 };
 use crate::commands::setup::init::now;
 use crate::exit::{Exit, Failure, file_failure};
-use crate::profile::Profile;
 use crate::render::Output;
 
 const PREVIOUS_CERTIFICATES: &str = "previous.pem";
@@ -119,13 +118,14 @@ fn require_own_ca(dir: &Path, role: CaRole) -> Result<(), Failure> {
     }
     let what = format!("{} is missing, so this may be your own CA", key.display());
     Err(Failure::pre_check(what).next(
-        "name the CAs to replace, such as --ca peer,front,back,operator; or pass --external-ca",
+        "to change to new CAs of your own, pass --external-ca. To have tidemark generate them, \
+         name them, such as --ca peer,front,back,operator",
     ))
 }
 
 fn begin(flags: &BeginRotation, output: Output) -> Result<(), Failure> {
     let (dir, now) = (&flags.rotation.dir, now()?);
-    Profile::read(&dir.join("profile.toml"))?;
+    read_folder_profile(dir)?;
     let mut planned = Vec::new();
     for mut rotation in CaRotation::read_all(&flags.rotation)? {
         let (role, is_new) = (rotation.role, rotation.new.is_empty());
@@ -208,23 +208,36 @@ fn finish(flags: &Rotation, output: Output) -> Result<(), Failure> {
 
 /// Refuses to remove a CA that a certificate in the folder still depends on.
 fn require_renewed(dir: &Path, rotations: &[CaRotation], now: UnixMs) -> Result<(), Failure> {
-    let mut stale = Vec::new();
+    let (mut stale, mut arguments, mut needs_request) = (Vec::new(), Vec::new(), false);
     for file in CertificateFile::read_all(dir)? {
-        let role = CaRole::for_holder(&file.subject.holder);
-        let chain = certificate::from_pem(&file.pem).unwrap_or_default();
+        let holder = &file.subject.holder;
+        let role = CaRole::for_holder(holder);
         let rotation = rotations.iter().find(|rotation| rotation.role == role);
-        if rotation.is_some_and(|rotation| !rotation.new.accepts(&chain, now)) {
-            stale.push(file.subject.holder.to_string());
+        if rotation.is_some_and(|rotation| !rotation.new.accepts(file.chain.certificates(), now)) {
+            stale.push(holder.to_string());
+            // The holder's name does not select a copy under another file name.
+            arguments.push(match file.path == certificate_path(dir, holder) {
+                true => holder.to_string(),
+                false => shell_word(&file.path),
+            });
+            needs_request |= !role.file(dir, "key").exists();
         }
     }
     if stale.is_empty() {
         return Ok(());
     }
-    let (stale, dir) = (stale.join(" "), dir.display());
-    Err(
-        Failure::pre_check(format!("no valid certificate from the new CA: {stale}"))
-            .next(format!("tidemark certificate renew {stale} --dir {dir}")),
-    )
+    let (arguments, dir) = (arguments.join(" "), shell_word(dir));
+    let renew = format!("tidemark certificate renew {arguments} --dir {dir}");
+    let next = match needs_request {
+        true => format!(
+            "if your new CA has already signed them, append its intermediate certificates to each \
+             file. Otherwise have it sign the requests from `{renew} --csr`. If tidemark generated \
+             the new CA, restore ca/*.key and omit --csr"
+        ),
+        false => format!("run `{renew}`"),
+    };
+    let what = format!("no valid certificate from the new CA: {}", stale.join(" "));
+    Err(Failure::pre_check(what).next(next))
 }
 
 fn report(

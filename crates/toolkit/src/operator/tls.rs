@@ -1,0 +1,70 @@
+//! Explains why a profile's certificates do not give a connection to a node.
+
+use std::fmt::Display;
+use std::path::Path;
+
+use credential::pki::certificate;
+use credential::pki::key::PrivateKey;
+use zeroize::Zeroizing;
+
+use crate::exit::Failure;
+use crate::profile::{Identity, Profile};
+
+/// Returns the next step for a failed call, if its message shows a rejected certificate. tonic
+/// reports the TLS error only as text.
+#[must_use]
+pub fn next_step(message: &str) -> Option<&'static str> {
+    let has = |part: &str| message.contains(part);
+    if has("invalid peer certificate: UnknownIssuer") || has("certificate: BadSignature") {
+        Some(
+            "copy the cluster's current ca/peer.pem to the file that `ca` names in the profile. If \
+             it is current, append the intermediate certificates to the node's node.pem, and send \
+             the node SIGHUP",
+        )
+    } else if has("certificate not valid for name") {
+        Some(
+            "correct `server_name` in the profile, or have the node's certificate issued with that \
+             name",
+        )
+    } else if has("certificate expired") || has("certificate not valid yet") {
+        Some(
+            "check this machine's clock. If it is right, follow \
+             docs/runbooks/expired-certificates.md",
+        )
+    } else if has("received fatal alert") {
+        Some(
+            "the node rejected your certificate; its log gives the reason after \"a TLS handshake \
+             failed\"",
+        )
+    } else {
+        None
+    }
+}
+
+/// Finds the file that makes an identity unusable. The TLS library's error names none.
+pub(super) fn check_files(profile: &Profile, identity: &Identity) -> Result<(), Failure> {
+    let unusable = |file: &Path, problem: &dyn Display| {
+        let path = profile.path(file);
+        Failure::pre_check(format!("cannot use {}: {problem}", path.display()))
+    };
+    let read = |file: &Path| {
+        certificate::from_pem(&profile.text(file)?).map_err(|error| unusable(file, &error))
+    };
+    read(&profile.file().ca)?;
+    let chain = read(&identity.cert)?;
+    let leaf = chain.first().map_or(&[][..], |der| der.as_ref());
+    let pin = certificate::spki_fingerprint(leaf);
+    let pin = pin.map_err(|error| unusable(&identity.cert, &error))?;
+    let key = PrivateKey::from_pem(&Zeroizing::new(profile.text(&identity.key)?));
+    let key = key.map_err(|error| unusable(&identity.key, &error))?;
+    if key.public().pin() != pin {
+        let certificate = profile.path(&identity.cert);
+        let problem = format!(
+            "it is not the key of the first certificate in {}",
+            certificate.display()
+        );
+        return Err(unusable(&identity.key, &problem)
+            .next("install this key's certificate, followed by any intermediate certificates"));
+    }
+    Ok(())
+}
