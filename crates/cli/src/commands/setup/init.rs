@@ -21,6 +21,8 @@ const PORTS_A_NODE: u16 = 10;
 
 /// The default of `--server-name`.
 pub const DEFAULT_SERVER_NAME: &str = "www.ccass.com";
+/// The default of `--back-ends`. Released scripts and portal configurations name it.
+const DEFAULT_BACK_END: &str = "ccms-1";
 
 /// Flags of `init`.
 #[derive(Debug, Clone, Args)]
@@ -74,7 +76,7 @@ pub struct Init {
     #[arg(long, value_delimiter = ',', default_value = "web-1")]
     pub front_ends: Vec<String>,
     /// The initial back ends: systems that validate tokens.
-    #[arg(long, value_delimiter = ',', default_value = "ccms-1")]
+    #[arg(long, value_delimiter = ',', default_value = DEFAULT_BACK_END)]
     pub back_ends: Vec<String>,
     /// The initial timetable. People can log in only during its sessions.
     #[arg(long, value_name = "FILE")]
@@ -101,27 +103,56 @@ pub struct Init {
 pub fn run(flags: &Init, output: Output) -> Result<(), Failure> {
     let plan = plan(flags)?;
     let cluster = bootstrap::found(&plan, &flags.dir)?;
-    if plan.simulated.is_none() && plan.server_name == DEFAULT_SERVER_NAME {
-        output.note(&format!(
-            "warning: the nodes' certificates name {DEFAULT_SERVER_NAME}, the domain of the Hong \
-             Kong clearing house. For anything but a trial, run init again with --server-name and \
-             a name that you own."
-        ));
+    let warnings = warnings(&plan, flags);
+    for warning in &warnings {
+        output.note(&format!("warning: {warning}"));
     }
     let document = serde_json::json!({
         "cluster": cluster.to_string(),
         "folder": flags.dir,
         "nodes": plan.nodes.iter().map(|node| node.id.0).collect::<Vec<u64>>(),
+        "warnings": warnings,
     });
     output.data(&document, || next_steps(&plan, cluster, flags))
 }
 
+/// Lists the defaults that do not suit this cluster. A simulated clock marks a trial.
+fn warnings(plan: &Plan, flags: &Init) -> Vec<String> {
+    let is_trial = plan.simulated.is_some();
+    let is_other_institution = plan.institution.as_ref().is_some_and(|institution| {
+        let mut applications = institution.applications.iter();
+        !applications.any(|application| application.id == "ccms")
+    });
+    let mut warnings = Vec::new();
+    if plan.server_name == DEFAULT_SERVER_NAME && (is_other_institution || !is_trial) {
+        warnings.push(format!(
+            "the nodes' certificates name {DEFAULT_SERVER_NAME}, the domain of the Hong Kong \
+             clearing house. For anything but a trial, run init again with a new --dir, and \
+             --server-name with a name that you own"
+        ));
+    }
+    if is_other_institution && flags.back_ends == [DEFAULT_BACK_END] {
+        warnings.push(format!(
+            "the back end is named {DEFAULT_BACK_END}, after an application that this institution \
+             does not have. To name your own, run init again with a new --dir, and --back-ends"
+        ));
+    }
+    if is_other_institution && flags.time_zone.is_none() && flags.timetable.is_none() {
+        warnings.push(format!(
+            "the time zone is {} by default. To choose another, run init again with a new --dir, \
+             and --time-zone",
+            plan.calendar.zone.name()
+        ));
+    }
+    if !is_trial {
+        warnings.extend(flags.sources.shared_keys_warning(&flags.dir));
+    }
+    warnings
+}
+
 fn next_steps(plan: &Plan, cluster: domain::ClusterId, flags: &Init) -> String {
     let (dir, count) = (flags.dir.display(), plan.nodes.len());
-    let profile = match flags.sources.operator_requests {
-        Some(_) => "DIR/operators/ID.profile.toml".to_owned(),
-        None => format!("{dir}/profile.toml"),
-    };
+    let profile = flags.sources.profile_hint(&flags.dir);
     let mut text = format!(
         "created cluster {cluster}: {count} nodes in {}\n\
          start each node:  tidemark serve --config {dir}/nodes/1/node.toml\n\
@@ -139,11 +170,14 @@ fn next_steps(plan: &Plan, cluster: domain::ClusterId, flags: &Init) -> String {
 
 /// Converts the flags to a cluster plan.
 pub(crate) fn plan(flags: &Init) -> Result<Plan, Failure> {
-    let wrong = |error: &dyn std::fmt::Display| Failure::usage(error.to_string());
-    let primary: CentreName = flags.primary.parse().map_err(|error| wrong(&error))?;
+    let centre = |flag: &str, name: &str| {
+        let parsed = name.parse::<CentreName>();
+        parsed.map_err(|error| Failure::usage(format!("{flag}: {error}")))
+    };
+    let primary = centre("--primary", &flags.primary)?;
     let secondary = match flags.single_centre {
         true => None,
-        false => Some(flags.secondary.parse().map_err(|error| wrong(&error))?),
+        false => Some(centre("--secondary", &flags.secondary)?),
     };
     if secondary.as_ref() == Some(&primary) {
         return Err(Failure::usage("--primary and --secondary must differ"));
@@ -343,6 +377,26 @@ mod tests {
         let health = plan.nodes.iter().filter_map(|node| node.health.as_ref());
         let ports: Vec<u16> = health.map(|address| address.port()).collect();
         assert_eq!(ports, [7014, 7024]);
+    }
+
+    #[test]
+    fn each_preset_default_on_another_institutions_cluster_has_a_warning() {
+        let warned = |flags: &str| {
+            let london = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/london");
+            let institution = format!("{london}/institution.toml");
+            let line = "init --dir never --simulated-clock 2023-06-10T17:55 --institution";
+            let words = line.split(' ').chain([institution.as_str()]);
+            let flags = Line::parse_from(words.chain(flags.split_whitespace())).init;
+            warnings(&plan(&flags).unwrap(), &flags)
+        };
+        let defaults = warned("");
+        assert_eq!(defaults.len(), 3, "{defaults:?}");
+        for flag in ["--server-name", "--back-ends", "--time-zone"] {
+            assert!(defaults.iter().any(|text| text.contains(flag)), "{flag}");
+        }
+        let chosen =
+            warned("--server-name a.example --back-ends margin-1 --time-zone Europe/London");
+        assert!(chosen.is_empty(), "{chosen:?}");
     }
 
     #[test]

@@ -37,7 +37,9 @@ pub(super) fn run(flags: &Restore, output: Output) -> Result<(), Failure> {
     let keys = KeyFile::read(&flags.keys)?;
     output.note("decrypting the backup");
     let opened = file::open(&flags.file, &keys)?;
-    let settings = NodeSettings::choose(flags, opened.deployment.as_ref());
+    let mut settings = NodeSettings::choose(flags, opened.deployment.as_ref());
+    let shared_keys = flags.sources.shared_keys_warning(&flags.init);
+    settings.warnings.extend(shared_keys);
     let plan = plan(flags, &settings, &opened)?;
     let by: OperatorId = flags
         .by
@@ -112,12 +114,13 @@ fn print_result(
             backup.id,
             backup.cluster,
             backup.accounts,
-            backup.clock,
+            plan.calendar.zone.format(backup.clock),
             settings.text()
         );
         let Some(cluster) = cluster else {
             return format!("{from}\ndry run: the backup can be restored; nothing was written");
         };
+        let profile = flags.sources.profile_hint(&flags.init);
         format!(
             "{from}\n\
                  cluster {cluster}: {} nodes in {}, account digest {}\n\
@@ -125,7 +128,7 @@ fn print_result(
                  1. distribute the new certificates in {dir}/operators, front-ends and \
                  back-ends; the old ones are no longer trusted\n\
                  2. start each node: tidemark serve --config {dir}/nodes/1/node.toml\n\
-                 3. check the cluster: tidemark status --profile {dir}/profile.toml\n\
+                 3. check the cluster: tidemark status --profile {profile}\n\
                  4. move {dir}/ca/*.key to offline storage; no node needs them{}",
             plan.nodes.len(),
             plan.centres(),
@@ -215,10 +218,13 @@ fn plan(
     if now.plus(BEHIND_MS_MAX) < opened.backup.clock {
         let what = format!(
             "the current time, {}, is earlier than the backup's, {}",
-            now, opened.backup.clock
+            plan.calendar.zone.format(now),
+            plan.calendar.zone.format(opened.backup.clock)
         );
-        return Err(Failure::pre_check(what)
-            .next("correct this machine's clock, or pass a later --simulated-clock"));
+        return Err(Failure::pre_check(what).next(match plan.simulated {
+            Some(_) => "omit --simulated-clock, or pass a later time",
+            None => "correct this machine's clock",
+        }));
     }
     Ok(plan)
 }

@@ -3,8 +3,6 @@
 //! Flags come first, then the settings in the backup. A backup taken by version 0.1.0 has none, so
 //! a `node.toml` beside the key file is used. A default is used last, and never silently.
 
-use std::path::Path;
-
 use credential::backup::Deployment;
 
 use super::args::Restore;
@@ -16,7 +14,7 @@ pub(super) struct NodeSettings {
     pub(super) server_name: String,
     pub(super) health: bool,
     pub(super) metrics: bool,
-    /// The values that were not read from the backup or a flag, for the operator to check.
+    /// The defaults that the operator should check.
     pub(super) warnings: Vec<String>,
 }
 
@@ -25,13 +23,16 @@ impl NodeSettings {
         let mut warnings = Vec::new();
         let old = recorded.cloned().or_else(|| {
             let path = flags.keys.with_file_name("node.toml");
-            let found = from_node_config(&path)?;
+            let config = path.is_file().then(|| server::Config::read(&path))?;
+            let config = config
+                .map_err(|error| warnings.push(format!("the old settings are not used: {error}")))
+                .ok()?;
             warnings.push(format!(
                 "this backup does not record the server name or the listeners; those that no flag \
                  sets are taken from {}",
                 path.display()
             ));
-            Some(found)
+            Some(server::config::deployment::from_config(&config))
         });
         let mut listener = |name: &str, (on, off): (bool, bool), old: Option<bool>| {
             if !on && !off && old.is_none() {
@@ -75,11 +76,6 @@ impl NodeSettings {
             state(self.metrics)
         )
     }
-}
-
-fn from_node_config(path: &Path) -> Option<Deployment> {
-    let config = path.is_file().then(|| server::Config::read(path))?.ok()?;
-    Some(server::config::deployment::from_config(&config))
 }
 
 #[cfg(test)]
