@@ -10,9 +10,10 @@ pub struct Login {
     /// The person's user id. Passwords and codes are read from a hidden prompt, or one per line
     /// from stdin.
     pub user: String,
-    /// Log in to the first application for users (ccms) or for delegated administrators (dms).
-    #[arg(long, value_enum, default_value_t)]
-    pub portal: Portal,
+    /// Log in to the institution's first application for users (or `ccms`), or for delegated
+    /// administrators (or `dms`). Default: users, if the institution has an application for them.
+    #[arg(long, value_enum)]
+    pub portal: Option<Portal>,
     /// Log in to this application, through its first option with a one-time code.
     #[arg(long, value_name = "ID", conflicts_with_all = ["portal", "option"])]
     pub application: Option<String>,
@@ -39,14 +40,15 @@ pub struct Login {
     pub profile: PathBuf,
 }
 
-/// A portal.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
+/// The audience of an application, as an institution file names it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Portal {
     /// For users.
-    #[default]
-    Ccms,
+    #[value(alias = "ccms")]
+    Users,
     /// For delegated administrators.
-    Dms,
+    #[value(alias = "dms")]
+    Administrators,
 }
 
 /// The source of one-time codes.

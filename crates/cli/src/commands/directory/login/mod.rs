@@ -132,10 +132,11 @@ impl<'a> FrontEnd<'a> {
                     return;
                 }
             },
-            Err(_) => self.output.note(
-                "No operator of this profile can look up the e-mail address, so the newest mail \
-                 to anyone is read. Log in one person at a time.",
-            ),
+            Err(error) => self.output.note(&format!(
+                "No operator of this profile can look up the e-mail address ({}), so the newest \
+                 mail to anyone is read. Log in one person at a time.",
+                error.what
+            )),
         }
         self.outbox = Some(Mailbox::open(profile));
     }
@@ -147,8 +148,8 @@ impl<'a> FrontEnd<'a> {
     ) -> Result<VerifyFactorResponse, Failure> {
         let next = format!(
             "check the password, and use a code that has not been used before. A delegated \
-             administrator needs --portal dms, and a new account needs --set-up. To see whether \
-             the account is locked: tidemark account show {}",
+             administrator needs --portal administrators, and a new account needs --set-up. To see \
+             whether the account is locked: tidemark account show {}",
             self.flags.user
         );
         let message = BeginLoginRequest {
@@ -219,6 +220,13 @@ fn failure(error: &client::Error, if_rejected: &str) -> Failure {
     let failure = refusal::failure(error.status(), RequestKind::Read);
     if error.is("CREDENTIALS_REJECTED") || error.is("PROCEDURE_ENDED") {
         failure.next(if_rejected)
+    } else if error.is("WRONG_PORTAL") {
+        failure.next(
+            "pass --portal administrators for a delegated administrator, or --portal users for \
+             anyone else",
+        )
+    } else if let Some(next) = operator::tls::next_step(error.message()) {
+        failure.next(next)
     } else if error.is("LINE_CHANGED") {
         failure.next("the service changed sessions during this login; log in again")
     } else if error.is_transient() {

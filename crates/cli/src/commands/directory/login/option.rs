@@ -4,7 +4,7 @@ use client::rpc;
 use domain::auth::portal::LandingOption as PresetOption;
 use proto::account::v1::{self as account, Method};
 use proto::auth::v1::auth_service_client::AuthServiceClient;
-use proto::auth::v1::{LandingOption, ListLandingOptionsRequest};
+use proto::auth::v1::{LandingOption, ListLandingOptionsRequest, Scope};
 
 use super::args::Portal;
 use super::{FrontEnd, failure};
@@ -22,13 +22,14 @@ pub(super) async fn choose(front: &FrontEnd<'_>) -> Result<LandingOption, Failur
     options.retain(|option| option.method() == Method::Otp);
 
     let flags = front.flags;
-    let (portal, preset, application) = match flags.portal {
-        Portal::Ccms => (account::Portal::Ccms, PresetOption::OtpOnline, "ccms"),
-        Portal::Dms => (account::Portal::Dms, PresetOption::OtpSecurity, "dms"),
-    };
     let institution = listed.institution.unwrap_or_default();
     local_time::set_zone(&institution.time_zone);
     let scopes = institution.scopes;
+    let audience = flags.portal.unwrap_or_else(|| default_audience(&scopes));
+    let (portal, preset, application) = match audience {
+        Portal::Users => (account::Portal::Ccms, PresetOption::OtpOnline, "ccms"),
+        Portal::Administrators => (account::Portal::Dms, PresetOption::OtpSecurity, "dms"),
+    };
     let is_preset = scopes.is_empty() || scopes.iter().any(|one| one.application == application);
     if options.is_empty() && is_preset && flags.option.is_none() && flags.application.is_none() {
         // The method is off. BeginLogin reports since when, and audits the attempt.
@@ -48,6 +49,15 @@ pub(super) async fn choose(front: &FrontEnd<'_>) -> Result<LandingOption, Failur
     chosen.cloned().ok_or_else(|| not_offered(&options))
 }
 
+/// Users, unless the institution has applications only for delegated administrators.
+fn default_audience(scopes: &[Scope]) -> Portal {
+    let is_administrative = |scope: &Scope| scope.portal() == account::Portal::Dms;
+    match !scopes.is_empty() && scopes.iter().all(is_administrative) {
+        true => Portal::Administrators,
+        false => Portal::Users,
+    }
+}
+
 fn not_offered(options: &[LandingOption]) -> Failure {
     if options.is_empty() {
         return Failure::pre_check("the cluster offers no login with a one-time code")
@@ -59,4 +69,23 @@ fn not_offered(options: &[LandingOption]) -> Failure {
         .collect();
     Failure::usage("the cluster offers no such login with a one-time code")
         .next(format!("pass --option with one of: {}", offered.join(", ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_audience_is_one_that_the_institution_has() {
+        let [users, administrators] =
+            [account::Portal::Ccms, account::Portal::Dms].map(|portal| Scope {
+                portal: portal.into(),
+                ..Scope::default()
+            });
+        let both = [administrators.clone(), users];
+        assert_eq!(default_audience(&both), Portal::Users);
+        assert_eq!(default_audience(&[administrators]), Portal::Administrators);
+        // A node of release 0.1.0 lists no scopes.
+        assert_eq!(default_audience(&[]), Portal::Users);
+    }
 }

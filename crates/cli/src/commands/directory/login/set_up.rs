@@ -23,8 +23,8 @@ pub(super) async fn run(
 ) -> Result<Option<Zeroizing<String>>, Failure> {
     let output = front.output;
     let next = format!(
-        "check --portal (dms for a delegated administrator) and --proof, and start again. Without \
-         a smartcard, first get a new second half: tidemark account issue-code {}",
+        "check --proof, and start again. A delegated administrator needs --portal administrators. \
+         Without a smartcard, first get a new second half: tidemark account issue-code {}",
         front.flags.user
     );
     let begun = begin(front, portal, &next).await?;
