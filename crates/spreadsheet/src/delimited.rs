@@ -4,6 +4,7 @@
 //! after `, `, accepts a quote that is never closed, and has no limit on a row's size.
 
 use super::lines::{Line, Lines};
+use super::note::{Note, NoteKind};
 use super::table::{Header, Layout, Record, TableReader};
 use super::{HEADER_SEARCH_ROWS, ROW_BYTES_MAX, RawRow, ReadError};
 
@@ -18,12 +19,12 @@ pub(super) fn read<const N: usize>(
     mut lines: Lines,
     layout: &Layout<N>,
     visit: &mut dyn FnMut(Record<N>) -> Result<(), ReadError>,
-) -> Result<Vec<String>, ReadError> {
+) -> Result<Vec<Note>, ReadError> {
     let mut notes = Vec::from_iter(lines.note());
     let start = lines.by_ref().take(HEADER_SEARCH_ROWS);
     let start: Vec<Line> = start.collect::<Result<_, _>>()?;
     if start.len() < HEADER_SEARCH_ROWS && start.iter().all(|line| line.text.trim().is_empty()) {
-        return Ok(vec!["warning: the file is empty".to_owned()]);
+        return Ok(vec![Note::new(NoteKind::EmptyFile)]);
     }
     let (delimiter, header) = find_header(&start, layout)?;
     let (header_line, width) = (header.line(), header.width());

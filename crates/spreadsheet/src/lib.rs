@@ -1,20 +1,22 @@
 //! Reads a table from delimited text or an Excel workbook, as spreadsheet programs save it.
 //!
-//! Files are streamed, so memory use follows the rows that the caller keeps. Text may come from a
-//! pipe. The format is recognised by content, never by the file's name.
+//! Text is streamed, and a workbook is held in its packed form. Neither needs seeking, so both may
+//! come from a pipe. The format is recognised by content, never by the file's name.
 
 use std::fs::File;
-use std::io::{self, Cursor, Read, Seek};
-use std::path::Path;
+use std::io::{self, Cursor, Read};
 
 use encoding_rs::Encoding;
 
+mod damage;
 mod delimited;
 mod lines;
+mod note;
 mod table;
 mod workbook;
 
 pub use lines::parse_encoding;
+pub use note::{Note, NoteKind};
 pub use table::{Column, Layout, Record};
 
 const MIB: u64 = 1024 * 1024;
@@ -34,26 +36,23 @@ const ZIP_MAGIC: &[u8] = b"PK\x03\x04";
 const OLE_MAGIC: &[u8] = b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1";
 const GZIP_MAGIC: &[u8] = b"\x1f\x8b";
 
+/// The end of a record's problem if a formula has no result.
+pub const UNCALCULATED: &str = "its formula was never calculated; recalculate the workbook in a \
+                                spreadsheet program and save it, or enter the value";
 const SAVE_AGAIN: &str = "save it as CSV UTF-8, or as an .xlsx workbook without a password";
 
-/// A file or an upload.
-trait Input: Read + Seek {}
-
-impl<T: Read + Seek> Input for T {}
-
-/// Passes each data row of a file to `visit`, and returns notes on what was skipped or ignored.
+/// Passes each data row of a file to `visit`, and returns notes on skipped and doubtful parts.
 /// `encoding` applies to text that is not Unicode, and `sheet` to a workbook.
 ///
 /// # Errors
 /// If the file as a whole cannot be read, or `visit` fails.
 pub fn read_file<const N: usize>(
-    path: &Path,
+    file: File,
     encoding: Option<&'static Encoding>,
     sheet: Option<&str>,
     layout: &Layout<N>,
     visit: &mut dyn FnMut(Record<N>) -> Result<(), ReadError>,
-) -> Result<Vec<String>, ReadError> {
-    let file = File::open(path)?;
+) -> Result<Vec<Note>, ReadError> {
     if file.metadata()?.len() > FILE_BYTES_MAX {
         return Err(ReadError::too_large());
     }
@@ -70,18 +69,18 @@ pub fn read_upload<const N: usize>(
     encoding: Option<&'static Encoding>,
     layout: &Layout<N>,
     visit: &mut dyn FnMut(Record<N>) -> Result<(), ReadError>,
-) -> Result<Vec<String>, ReadError> {
+) -> Result<Vec<Note>, ReadError> {
     let (input, workbook) = (Cursor::new(bytes), (None, UPLOAD_UNPACKED_BYTES_MAX));
     read(Box::new(input), encoding, workbook, layout, visit)
 }
 
 fn read<const N: usize>(
-    mut input: Box<dyn Input>,
+    mut input: Box<dyn Read>,
     encoding: Option<&'static Encoding>,
     (sheet, unpacked_bytes_max): (Option<&str>, u64),
     layout: &Layout<N>,
     visit: &mut dyn FnMut(Record<N>) -> Result<(), ReadError>,
-) -> Result<Vec<String>, ReadError> {
+) -> Result<Vec<Note>, ReadError> {
     let mut sample = Vec::new();
     (&mut input).take(SAMPLE_BYTES).read_to_end(&mut sample)?;
     if sample.starts_with(OLE_MAGIC) {
@@ -95,11 +94,13 @@ fn read<const N: usize>(
         let lines = lines::Lines::new(sample, input, encoding)?;
         return delimited::read(lines, layout, visit);
     }
-    if input.rewind().is_err() {
-        let what = "a workbook cannot be read from a pipe";
-        return Err(ReadError::new(what, "give the path of the .xlsx file"));
+    let mut bytes = sample;
+    let left = FILE_BYTES_MAX + 1 - bytes.len() as u64;
+    input.take(left).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > FILE_BYTES_MAX {
+        return Err(ReadError::too_large());
     }
-    workbook::read(input, sheet, unpacked_bytes_max, layout, visit)
+    workbook::read(&bytes, sheet, unpacked_bytes_max, layout, visit)
 }
 
 /// A fault that makes the whole file unusable, so it is reported once and not for every row.
@@ -187,6 +188,8 @@ struct RawRow {
     width: Option<usize>,
     /// The non-empty cells by column index: trimmed text, or why the cell has no reliable text.
     cells: Vec<(usize, Result<String, &'static str>)>,
+    /// The reasons to check the row, if it turns out to hold data.
+    warnings: Vec<NoteKind>,
 }
 
 impl RawRow {

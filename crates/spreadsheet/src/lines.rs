@@ -1,10 +1,11 @@
 //! Detects a text file's encoding and decodes it into lines, numbered as an editor numbers them.
 
-use std::io::{Chain, Cursor, Read as _};
+use std::io::{Chain, Cursor, Read};
 
 use encoding_rs::{BIG5, Decoder, DecoderResult, Encoding, GBK, UTF_8, UTF_16BE, UTF_16LE};
 
-use super::{FILE_BYTES_MAX, Input, ROW_BYTES_MAX, ReadError, ReadErrorKind, SAVE_AGAIN};
+use super::note::{Note, NoteKind};
+use super::{FILE_BYTES_MAX, ROW_BYTES_MAX, ReadError, ReadErrorKind, SAVE_AGAIN};
 
 const CHUNK_BYTES: usize = 64 * 1024;
 /// No encoding takes more than three bytes of UTF-8 for one byte of its own.
@@ -41,7 +42,7 @@ enum InputState {
 
 /// The lines of a text file. LF, CRLF and a lone CR each end a line.
 pub(super) struct Lines {
-    input: Chain<Cursor<Vec<u8>>, Box<dyn Input>>,
+    input: Chain<Cursor<Vec<u8>>, Box<dyn Read>>,
     state: InputState,
     bytes_read: u64,
     decoder: Decoder,
@@ -57,7 +58,7 @@ impl Lines {
     /// `sample` is the start of the file and `rest` continues it.
     pub(super) fn new(
         sample: Vec<u8>,
-        rest: Box<dyn Input>,
+        rest: Box<dyn Read>,
         requested: Option<&'static Encoding>,
     ) -> Result<Self, ReadError> {
         if sample.starts_with(b"\xff\xfe\0\0") || sample.starts_with(b"\0\0\xfe\xff") {
@@ -80,10 +81,9 @@ impl Lines {
     }
 
     /// A note if the file's own encoding overrides `--encoding`.
-    pub(super) fn note(&self) -> Option<String> {
+    pub(super) fn note(&self) -> Option<Note> {
         let (used, requested) = (self.decoder.encoding(), self.requested?);
-        (used != requested)
-            .then(|| format!("the text is {}, so --encoding was not applied", used.name()))
+        Note::listing(NoteKind::EncodingOverridden, [used.name()]).filter(|_| used != requested)
     }
 
     fn next_line(&mut self) -> Result<Option<Line>, ReadError> {

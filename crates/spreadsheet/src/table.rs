@@ -1,7 +1,9 @@
 //! Finds a table's header and maps the rows below it to the expected columns.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::damage::ColumnDamage;
+use super::note::{LISTED_MAX, Note, NoteKind};
 use super::{FILE_BYTES_MAX, HEADER_SEARCH_ROWS, RawRow, ReadError, ReadErrorKind};
 
 /// Most data rows: all that one import can hold.
@@ -11,8 +13,6 @@ const DATA_ROWS_MAX: usize =
 const LINES_MAX: u32 = 4_000_000;
 /// Longest value in an expected column. No valid value comes close.
 const VALUE_BYTES_MAX: usize = 1024;
-/// Most items that a note lists.
-const LISTED_MAX: usize = 10;
 
 /// An expected column.
 pub struct Column {
@@ -126,6 +126,12 @@ impl Header {
         self.cells.last().map_or(0, |cell| cell.index + 1)
     }
 
+    /// The index and the name of each expected column.
+    pub(super) fn expected_columns(&self) -> impl Iterator<Item = (usize, &str)> {
+        let cells = self.cells.iter().filter(|cell| cell.position.is_some());
+        cells.map(|cell| (cell.index, cell.text.as_str()))
+    }
+
     /// Orders candidates: whether the row is this table's header, then its expected columns.
     pub(super) fn score<const N: usize>(&self, layout: &Layout<N>) -> (bool, usize) {
         let found = (0..N).filter(|position| self.named(*position).next().is_some());
@@ -217,9 +223,9 @@ pub(super) struct TableReader<'a, const N: usize> {
     visit: &'a mut dyn FnMut(Record<N>) -> Result<(), ReadError>,
     data_rows: usize,
     text_bytes: u64,
-    title_lines: Vec<u32>,
-    empty_lines: Vec<u32>,
-    repeated_header_lines: Vec<u32>,
+    /// The notes that list lines.
+    notes: BTreeMap<NoteKind, Note>,
+    damage: [ColumnDamage; N],
     unnamed_columns: BTreeSet<usize>,
 }
 
@@ -235,9 +241,8 @@ impl<'a, const N: usize> TableReader<'a, N> {
             visit,
             data_rows: 0,
             text_bytes: 0,
-            title_lines: Vec::new(),
-            empty_lines: Vec::new(),
-            repeated_header_lines: Vec::new(),
+            notes: BTreeMap::new(),
+            damage: std::array::from_fn(|_| ColumnDamage::default()),
             unnamed_columns: BTreeSet::new(),
         }
     }
@@ -249,26 +254,37 @@ impl<'a, const N: usize> TableReader<'a, N> {
             return Err(ReadError::too_large());
         }
         if row.cells.is_empty() {
-            self.empty_lines.push(row.line);
+            self.note(NoteKind::EmptyRows, row.line);
         } else if row.line < self.header.line {
             self.check_is_no_data(&row)?;
-            self.title_lines.push(row.line);
+            self.note(NoteKind::TitleRows, row.line);
         } else if row.line == self.header.line {
             return Ok(());
         } else if self.header.is_repeated_by(&row) {
-            self.repeated_header_lines.push(row.line);
+            self.note(NoteKind::RepeatedHeaders, row.line);
         } else {
             self.data_rows += 1;
             if self.data_rows > DATA_ROWS_MAX {
                 return Err(ReadError::too_many(DATA_ROWS_MAX, "rows"));
             }
+            for kind in &row.warnings {
+                self.note(*kind, row.line);
+            }
             let record = self.record(row);
+            for (damage, value) in self.damage.iter_mut().zip(&record.values) {
+                damage.check(record.line, value.as_deref().unwrap_or_default());
+            }
             return (self.visit)(record);
         }
         if row.line > LINES_MAX {
             return Err(ReadError::too_many(LINES_MAX, "lines"));
         }
         Ok(())
+    }
+
+    fn note(&mut self, kind: NoteKind, line: u32) {
+        let note = self.notes.entry(kind).or_insert_with(|| Note::new(kind));
+        note.push(line);
     }
 
     /// Sorting a sheet can move its header into the data. The rows above must not be dropped.
@@ -338,45 +354,28 @@ impl<'a, const N: usize> TableReader<'a, N> {
         })
     }
 
-    /// Notes on everything that was skipped or ignored.
-    pub(super) fn finish(self) -> Vec<String> {
-        let mut notes = Vec::new();
-        for (kind, lines) in [
-            ("title rows above the header", &self.title_lines),
-            ("empty rows", &self.empty_lines),
-            ("repeated header rows", &self.repeated_header_lines),
-        ] {
-            let unit = if lines.len() == 1 { "line" } else { "lines" };
-            if !lines.is_empty() {
-                notes.push(format!("skipped {kind}: {unit} {}", listed(lines.iter())));
-            }
-        }
-        let unknown = self
-            .header
-            .cells
-            .iter()
-            .filter(|cell| cell.position.is_none());
-        let unknown = listed(unknown.map(|cell| format!("\"{}\"", cell.text)));
-        let columns = self.layout.columns.iter().enumerate();
-        let absent = columns.filter(|(position, _)| self.header.named(*position).next().is_none());
-        for (what, list) in [
-            ("warning: ignored unknown columns", unknown),
-            (
-                "warning: ignored values in columns without a name",
-                listed(self.unnamed_columns.iter()),
-            ),
-            (
-                "optional columns are missing and read as empty",
-                listed(absent.map(|(_, column)| column.name)),
-            ),
-        ] {
-            if !list.is_empty() {
-                notes.push(format!("{what}: {list}"));
-            }
-        }
+    /// Notes on everything that was skipped or is doubtful.
+    pub(super) fn finish(self) -> Vec<Note> {
+        let mut notes: Vec<Note> = self.notes.into_values().collect();
+        let cells = self.header.cells.iter();
+        let unknown = cells.filter(|cell| cell.position.is_none());
+        let unknown = unknown.map(|cell| format!("\"{}\"", cell.text));
+        notes.extend(Note::listing(NoteKind::UnknownColumns, unknown));
+        notes.extend(Note::listing(
+            NoteKind::UnnamedColumns,
+            &self.unnamed_columns,
+        ));
+        let (header, columns) = (&self.header, self.layout.columns.iter().enumerate());
+        let absent = columns.filter(|(position, _)| header.named(*position).next().is_none());
+        let absent = absent.map(|(_, column)| column.name);
+        notes.extend(Note::listing(NoteKind::AbsentColumns, absent));
         if self.data_rows == 0 {
-            notes.push("warning: there are no rows below the header".to_owned());
+            notes.push(Note::new(NoteKind::NoRows));
         }
+        for (damage, column) in self.damage.into_iter().zip(&self.layout.columns) {
+            notes.extend(damage.finish(column.name));
+        }
+        notes.sort_by_key(|note| note.kind);
         notes
     }
 }

@@ -17,10 +17,12 @@ use proto::account::v1::AccountClass;
 use proto::admin::v1::{AccountRow, ParticipantRow};
 
 use crate::exit::Failure;
-use crate::import::spreadsheet::{Column, Layout, ReadError, Record, Source};
+use crate::import::spreadsheet::{Column, Layout, Note, NoteKind, ReadError, Record, Source};
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod warning_tests;
 
 /// Most rows in one log entry of an import.
 pub const ROWS_MAX: usize = domain::directory::account::IMPORT_ROWS_MAX;
@@ -100,7 +102,7 @@ pub struct ImportFiles {
     pub rows: Rows,
     /// The faults of the other rows, at most [`PROBLEMS_MAX`].
     pub problems: Vec<Problem>,
-    /// Notes on rows, columns and sheets that were skipped.
+    /// Notes on rows, columns and sheets that were skipped, and warnings of doubtful values.
     pub notes: Vec<String>,
 }
 
@@ -135,10 +137,23 @@ impl ImportFiles {
     /// If a file as a whole cannot be read, is too large or is ambiguous.
     pub fn read(accounts: Source<'_>, participants: Option<Source<'_>>) -> Result<Self, Failure> {
         let mut files = Self::default();
+        let mut participant_notes = match participants {
+            Some(source) => files.read_participants(source)?,
+            None => Vec::new(),
+        };
+        let mut account_notes = files.read_accounts(accounts)?;
         if let Some(source) = participants {
-            files.read_participants(source)?;
+            if source.path == accounts.path {
+                drop_sheet_warning(&mut participant_notes, &account_notes);
+                drop_sheet_warning(&mut account_notes, &participant_notes);
+            }
+            let names = files.rows.participants.iter();
+            let names = names.map(|row| (row.line, &row.title));
+            files.notes = describe(source, &participant_notes, names);
         }
-        files.read_accounts(accounts)?;
+        let names = files.rows.accounts.iter().map(|row| (row.line, &row.title));
+        let notes = describe(accounts, &account_notes, names);
+        files.notes.extend(notes);
         Ok(files)
     }
 
@@ -149,7 +164,7 @@ impl ImportFiles {
         }
     }
 
-    fn read_participants(&mut self, source: Source<'_>) -> Result<(), Failure> {
+    fn read_participants(&mut self, source: Source<'_>) -> Result<Vec<Note>, Failure> {
         let mut ids = BTreeSet::<ParticipantId>::new();
         let mut unreadable = Vec::new();
         let notes = source.read(&PARTICIPANTS, &mut |record| {
@@ -170,12 +185,6 @@ impl ImportFiles {
             }
             Ok(())
         })?;
-        self.notes.extend(notes);
-        let rows = self.rows.participants.iter();
-        self.notes.extend(encoding_note(
-            source,
-            rows.map(|row| (row.line, &row.title)),
-        ));
         for (line, id) in unreadable {
             if ids.insert(id.clone()) {
                 self.rows.participants.push(ParticipantRow {
@@ -185,12 +194,12 @@ impl ImportFiles {
                 });
             }
         }
-        Ok(())
+        Ok(notes)
     }
 
-    fn read_accounts(&mut self, source: Source<'_>) -> Result<(), Failure> {
+    fn read_accounts(&mut self, source: Source<'_>) -> Result<Vec<Note>, Failure> {
         let mut validator = AccountValidator::default();
-        let notes = source.read(&ACCOUNTS, &mut |record| {
+        source.read(&ACCOUNTS, &mut |record| {
             check_card_columns(&record)?;
             let line = record.line;
             match validator.validate(record) {
@@ -202,15 +211,35 @@ impl ImportFiles {
                 }
             }
             Ok(())
-        })?;
-        self.notes.extend(notes);
-        let rows = self.rows.accounts.iter();
-        self.notes.extend(encoding_note(
-            source,
-            rows.map(|row| (row.line, &row.title)),
-        ));
-        Ok(())
+        })
     }
+}
+
+/// If one workbook holds both tables, the sheet of the other table is not left unread.
+fn drop_sheet_warning(notes: &mut Vec<Note>, other_table: &[Note]) {
+    let mut others = other_table.iter();
+    let chosen = others.find(|note| note.kind == NoteKind::SheetChosen);
+    let Some(sheet) = chosen.and_then(|note| note.items.first()) else {
+        return;
+    };
+    notes.retain_mut(|note| {
+        if note.kind != NoteKind::SkippedSheets {
+            return true;
+        }
+        note.items.retain(|item| !item.starts_with(sheet.as_str()));
+        !note.items.is_empty()
+    });
+}
+
+/// The notes on one file, each with its path.
+fn describe<'a>(
+    source: Source<'_>,
+    notes: &[Note],
+    names: impl Iterator<Item = (u32, &'a String)>,
+) -> Vec<String> {
+    let path = source.path.display();
+    let notes = notes.iter().map(|note| format!("{path}: {note}"));
+    notes.chain(encoding_note(source, names)).collect()
 }
 
 /// A wrong `--encoding` often decodes without an error, so the user is shown a name to check.

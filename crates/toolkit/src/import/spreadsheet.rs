@@ -3,7 +3,9 @@
 use std::path::Path;
 
 use encoding_rs::Encoding;
-pub use spreadsheet::{Column, FILE_BYTES_MAX, Layout, ReadError, Record, parse_encoding};
+pub use spreadsheet::{
+    Column, FILE_BYTES_MAX, Layout, Note, NoteKind, ReadError, Record, parse_encoding,
+};
 
 use crate::exit::Failure;
 
@@ -29,21 +31,21 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Passes each data row to `visit`, and returns notes on what was skipped or ignored.
+    /// Passes each data row to `visit`, and returns notes on skipped and doubtful parts.
     pub fn read<const N: usize>(
         &self,
         layout: &Layout<N>,
         visit: &mut dyn FnMut(Record<N>) -> Result<(), ReadError>,
-    ) -> Result<Vec<String>, Failure> {
-        let path = self.path.display();
-        match spreadsheet::read_file(self.path, self.encoding, self.sheet, layout, visit) {
-            Ok(notes) => Ok(notes.iter().map(|note| format!("{path}: {note}")).collect()),
-            Err(ReadError {
-                line, what, next, ..
-            }) => {
-                let line = line.map(|line| format!(":{line}")).unwrap_or_default();
-                Err(Failure::pre_check(format!("{path}{line}: {what}")).next(next))
-            }
-        }
+    ) -> Result<Vec<Note>, Failure> {
+        let file = crate::stream::open(self.path).map_err(ReadError::from);
+        file.and_then(|file| spreadsheet::read_file(file, self.encoding, self.sheet, layout, visit))
+            .map_err(|error| {
+                let line = error
+                    .line
+                    .map(|line| format!(":{line}"))
+                    .unwrap_or_default();
+                let what = format!("{}{line}: {}", self.path.display(), error.what);
+                Failure::pre_check(what).next(error.next)
+            })
     }
 }

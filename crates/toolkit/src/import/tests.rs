@@ -14,12 +14,15 @@ use crate::import::spreadsheet::{FILE_BYTES_MAX, parse_encoding};
 
 const HEADER: &str = "participant,id,class,name,email,card,card_password_phc";
 
-fn fixture(name: &str) -> PathBuf {
+pub(super) fn fixture(name: &str) -> PathBuf {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/import");
     folder.join(name)
 }
 
-fn read_as(bytes: impl AsRef<[u8]>, encoding: Option<&str>) -> Result<ImportFiles, Failure> {
+pub(super) fn read_as(
+    bytes: impl AsRef<[u8]>,
+    encoding: Option<&str>,
+) -> Result<ImportFiles, Failure> {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("a.csv");
     std::fs::write(&path, bytes).unwrap();
@@ -30,7 +33,7 @@ fn read_as(bytes: impl AsRef<[u8]>, encoding: Option<&str>) -> Result<ImportFile
     ImportFiles::read(source, None)
 }
 
-fn read_bytes(bytes: impl AsRef<[u8]>) -> ImportFiles {
+pub(super) fn read_bytes(bytes: impl AsRef<[u8]>) -> ImportFiles {
     read_as(bytes, None).unwrap()
 }
 
@@ -67,13 +70,13 @@ fn assert_same_as_clean(files: &ImportFiles, case: &str) {
     assert_eq!(found.collect::<Vec<_>>(), expected, "{case}");
 }
 
-fn assert_contains(text: &str, expected: &[&str]) {
+pub(super) fn assert_contains(text: &str, expected: &[&str]) {
     for words in expected {
         assert!(text.contains(words), "no \"{words}\" in: {text}");
     }
 }
 
-fn lines_of(files: &ImportFiles) -> Vec<u32> {
+pub(super) fn lines_of(files: &ImportFiles) -> Vec<u32> {
     files.rows.accounts.iter().map(|row| row.line).collect()
 }
 
@@ -333,7 +336,7 @@ fn numeric_cells_are_read_as_shown_or_refused() {
 }
 
 /// The workbook fixture with one part changed.
-fn edited_workbook(part: &str, edit: impl Fn(String) -> String) -> Vec<u8> {
+pub(super) fn edited_workbook(part: &str, edit: impl Fn(String) -> String) -> Vec<u8> {
     let file = std::fs::File::open(fixture("workbook.xlsx")).unwrap();
     let mut archive = zip::ZipArchive::new(file).unwrap();
     let mut writer = zip::ZipWriter::new(Cursor::new(Vec::new()));

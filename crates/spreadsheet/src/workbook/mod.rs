@@ -1,119 +1,88 @@
-//! Reads the rows of an `.xlsx` workbook, after checking how large it is when unpacked.
+//! Reads the rows of an `.xlsx` workbook.
 
-use std::io::{BufReader, Read as _, Seek as _};
+use std::io::Cursor;
 
 use calamine::{DataRef, Reader as _, SheetType, SheetVisible, Style, Xlsx, XlsxCellReader};
-use zip::ZipArchive;
 
+use self::markup::SheetMarkup;
+use self::package::unreadable;
+use super::note::{Note, NoteKind};
 use super::table::{Header, Layout, Record, TableReader, listed};
-use super::{Input, MIB, ROW_BYTES_MAX, RawRow, ReadError, SAVE_AGAIN};
+use super::{ROW_BYTES_MAX, RawRow, ReadError};
 
-/// Lower limits for the parts that calamine holds in memory. Sheets are streamed.
-const PART_BYTES_MAX: [(&str, u64); 2] =
-    [("sharedstrings.xml", 384 * MIB), ("styles.xml", 16 * MIB)];
-/// Highest compression ratio of a part above 1 MiB. Sheets stay below 50; ZIP bombs reach 1,000.
-const RATIO_MAX: u64 = 200;
-const PARTS_MAX: usize = 10_000;
+mod markup;
+mod package;
+
 /// Excel keeps 15 significant digits and replaces the others with zeros.
 const EXACT_NUMBER_LIMIT: f64 = 1e15;
 
-type Workbook = Xlsx<BufReader<Box<dyn Input>>>;
+type Workbook<'b> = Xlsx<Cursor<&'b [u8]>>;
 
 pub(super) fn read<const N: usize>(
-    mut file: Box<dyn Input>,
+    bytes: &[u8],
     sheet: Option<&str>,
     unpacked_bytes_max: u64,
     layout: &Layout<N>,
     visit: &mut dyn FnMut(Record<N>) -> Result<(), ReadError>,
-) -> Result<Vec<String>, ReadError> {
-    check_unpacked_size(&mut file, unpacked_bytes_max)?;
-    file.rewind()?;
-    let mut workbook = Xlsx::new(BufReader::new(file)).map_err(unreadable)?;
+) -> Result<Vec<Note>, ReadError> {
+    let checked = package::checked(bytes, unpacked_bytes_max)?;
+    let bytes: &[u8] = &checked;
+    let mut workbook: Workbook<'_> = Xlsx::new(Cursor::new(bytes)).map_err(unreadable)?;
     let (name, header) = find_sheet(&mut workbook, sheet, layout)?;
-    let mut notes = Vec::new();
-    let others = workbook
-        .sheet_names()
-        .into_iter()
-        .filter(|other| *other != name);
-    let others = quoted(others);
-    if !others.is_empty() {
-        notes.push(format!("read sheet \"{name}\" and skipped {others}"));
-    }
+    let mut notes = notes_on_other_sheets(&mut workbook, &name);
+    let sheets = workbook.sheets_metadata();
+    let position = sheets.iter().position(|sheet| sheet.name == name);
+    let markup = SheetMarkup::read(bytes, position.unwrap_or_default(), &header)?;
+    notes.extend(markup.notes());
     let mut table = TableReader::new(layout, header, visit);
     let mut rows = SheetRows::new(&mut workbook, &name)?;
-    while let Some(row) = rows.next_row()? {
-        table.push(row)?;
+    while let Some(mut row) = rows.next_row()? {
+        markup.apply(&mut row);
+        if !row.cells.is_empty() {
+            table.push(row)?;
+        }
     }
     notes.extend(table.finish());
     Ok(notes)
 }
 
-/// The libraries' messages name XML and ZIP internals, which do not help the user.
-fn unreadable<E>(_: E) -> ReadError {
-    ReadError::new(
-        "this is not an .xlsx workbook, or it is damaged",
-        SAVE_AGAIN,
-    )
+fn notes_on_other_sheets(workbook: &mut Workbook<'_>, chosen: &str) -> Vec<Note> {
+    let mut others = workbook.sheets_metadata().to_vec();
+    others.retain(|sheet| sheet.name != chosen);
+    if others.is_empty() {
+        return Vec::new();
+    }
+    let mut all = Note::new(NoteKind::SheetChosen);
+    all.push(format!("\"{chosen}\""));
+    let mut with_data = Vec::new();
+    for sheet in others {
+        let name = match sheet.visible == SheetVisible::Visible {
+            true => format!("\"{}\"", sheet.name),
+            false => format!("\"{}\" (hidden)", sheet.name),
+        };
+        all.push(&name);
+        if sheet.typ == SheetType::WorkSheet && !is_empty(workbook, &sheet.name) {
+            with_data.push(name);
+        }
+    }
+    let mut notes = vec![all];
+    notes.extend(Note::listing(NoteKind::SkippedSheets, with_data));
+    notes
+}
+
+/// A sheet that cannot be read may hold data.
+fn is_empty(workbook: &mut Workbook<'_>, name: &str) -> bool {
+    let first = SheetRows::new(workbook, name).and_then(|mut rows| rows.next_filled_row());
+    matches!(first, Ok(None))
 }
 
 fn quoted(names: impl Iterator<Item = impl std::fmt::Display>) -> String {
     listed(names.map(|name| format!("\"{name}\"")))
 }
 
-/// Checks the declared sizes first, then unpacks each part once, because they can be false.
-fn check_unpacked_size(file: &mut dyn Input, bytes_max: u64) -> Result<(), ReadError> {
-    let too_large = |limit: String| {
-        ReadError::new(
-            format!("the workbook is too large when unpacked: the limit is {limit}"),
-            "check where the file came from; if it is right, save the sheet as CSV UTF-8",
-        )
-    };
-    let mut archive = ZipArchive::new(BufReader::new(file)).map_err(unreadable)?;
-    if archive.len() > PARTS_MAX {
-        return Err(too_large(format!("{PARTS_MAX} parts")));
-    }
-    let mut total = 0_u64;
-    for index in 0..archive.len() {
-        let part = archive.by_index_raw(index).map_err(unreadable)?;
-        let name = part.name_raw().to_ascii_lowercase();
-        total = total.saturating_add(part.size());
-        if total > bytes_max {
-            return Err(too_large(format!("{} MiB", bytes_max / MIB)));
-        }
-        if part.size() > MIB && part.size() / RATIO_MAX > part.compressed_size() {
-            return Err(too_large(format!("{RATIO_MAX} times its packed size")));
-        }
-        for (suffix, limit) in PART_BYTES_MAX {
-            if name.ends_with(suffix.as_bytes()) && part.size() > limit {
-                return Err(too_large(format!("{} MiB for {suffix}", limit / MIB)));
-            }
-        }
-    }
-    let mut chunk = Vec::new();
-    for index in 0..archive.len() {
-        let mut part = archive.by_index(index).map_err(unreadable)?;
-        let is_xml = part.name_raw().to_ascii_lowercase().ends_with(b".xml");
-        let mut left = part.size();
-        loop {
-            chunk.clear();
-            let read = (&mut part).take(MIB).read_to_end(&mut chunk);
-            let read = read.map_err(unreadable)? as u64;
-            left = left.checked_sub(read).ok_or_else(|| unreadable(()))?;
-            if read < MIB {
-                break;
-            }
-            // The XML parser holds the text between two tags in memory.
-            if is_xml && !chunk.contains(&b'<') {
-                return Err(too_large("1 MiB for one value".to_owned()));
-            }
-        }
-    }
-    Ok(())
-}
-
 /// The requested sheet, or else the only visible sheet that has the layout's header.
 fn find_sheet<const N: usize>(
-    workbook: &mut Workbook,
+    workbook: &mut Workbook<'_>,
     requested: Option<&str>,
     layout: &Layout<N>,
 ) -> Result<(String, Header), ReadError> {
@@ -132,7 +101,7 @@ fn find_sheet<const N: usize>(
         let mut rows = SheetRows::new(workbook, &name)?;
         let mut failure = None;
         let start = std::iter::from_fn(|| {
-            let row = rows.next_row();
+            let row = rows.next_filled_row();
             row.map_err(|error| failure = Some(error)).ok().flatten()
         });
         let header = Header::closest(start, layout);
@@ -170,15 +139,15 @@ fn find_sheet<const N: usize>(
 }
 
 /// Groups the non-empty cells of a sheet into rows.
-struct SheetRows<'a> {
-    cells: XlsxCellReader<'a, BufReader<Box<dyn Input>>>,
+struct SheetRows<'a, 'b> {
+    cells: XlsxCellReader<'a, Cursor<&'b [u8]>>,
     row: RawRow,
     row_bytes: usize,
     ended: bool,
 }
 
-impl<'a> SheetRows<'a> {
-    fn new(workbook: &'a mut Workbook, name: &str) -> Result<Self, ReadError> {
+impl<'a, 'b> SheetRows<'a, 'b> {
+    fn new(workbook: &'a mut Workbook<'b>, name: &str) -> Result<Self, ReadError> {
         Ok(Self {
             cells: workbook.worksheet_cells_reader(name).map_err(unreadable)?,
             row: RawRow::default(),
@@ -187,6 +156,16 @@ impl<'a> SheetRows<'a> {
         })
     }
 
+    fn next_filled_row(&mut self) -> Result<Option<RawRow>, ReadError> {
+        while let Some(row) = self.next_row()? {
+            if !row.cells.is_empty() {
+                return Ok(Some(row));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Includes rows without values, because a formula without a result looks like an empty cell.
     fn next_row(&mut self) -> Result<Option<RawRow>, ReadError> {
         while !self.ended {
             let cell = self.cells.next_cell_with_style_id().map_err(unreadable)?;
@@ -216,12 +195,12 @@ impl<'a> SheetRows<'a> {
             if self.row_bytes + self.row.cells.len() > ROW_BYTES_MAX {
                 return Err(ReadError::row_too_long(line));
             }
-            if let Some(row) = finished.filter(|row| !row.cells.is_empty()) {
+            if let Some(row) = finished.filter(|row| row.line > 0) {
                 return Ok(Some(row));
             }
         }
         let last = std::mem::take(&mut self.row);
-        Ok(Some(last).filter(|row| !row.cells.is_empty()))
+        Ok(Some(last).filter(|row| row.line > 0))
     }
 }
 
