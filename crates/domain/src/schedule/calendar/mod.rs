@@ -14,7 +14,6 @@ mod always_open;
 mod day;
 mod file;
 mod holidays;
-mod icalendar;
 mod interrupted;
 mod link;
 mod lint;
@@ -27,7 +26,9 @@ mod zone;
 pub use always_open::due_session;
 pub(crate) use always_open::due_when_always_open;
 pub use day::{DateTimeError, Day, TimeOfDay, Weekday};
-pub use holidays::{parse as parse_holidays, parse_in as parse_holidays_in};
+pub use holidays::{
+    Holidays, join_split_characters, parse as parse_holidays, parse_in as parse_holidays_in,
+};
 pub use interrupted::interrupts_business;
 pub use link::{LINKS_MAX, Link, URL_BYTES_MAX, Url};
 pub use lint::{Finding, Severity, lint_for_cluster};

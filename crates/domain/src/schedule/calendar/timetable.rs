@@ -263,7 +263,7 @@ fn session(
         )
         .unwrap_or_default();
     let (day, day_title) = heading?;
-    let last_day = if overnight { day.tomorrow()? } else { *day };
+    let last_day = day.tomorrow().filter(|_| overnight).unwrap_or(*day);
     let opens = opens.and_then(|time| local_timestamp(&mut fields, "opens", zone, *day, time));
     let closes =
         closes.and_then(|time| local_timestamp(&mut fields, "closes", zone, last_day, time));
@@ -312,7 +312,10 @@ fn local_timestamp(
     day: Day,
     time: TimeOfDay,
 ) -> Option<UnixMs> {
-    let at = zone.at(day, time)?;
+    let Some(at) = zone.at(day, time) else {
+        fields.report(field, &format!("{day} is out of range; check the year"));
+        return None;
+    };
     if zone.local(at) != Some((day, time)) {
         let (name, to) = (zone.name(), zone.time_of(at));
         let what = format!("{time} does not exist on {day} in {name}: the clocks jump to {to}");

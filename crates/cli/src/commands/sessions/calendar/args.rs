@@ -2,14 +2,14 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 
 use crate::args::{Change, Connection, MaybeConnection};
 
 /// Timetable and holiday commands.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Calendar {
-    /// Check the current calendar, or a timetable file, for problems.
+    /// Check the current calendar, or timetable and holidays files, for problems.
     #[command(
         after_help = "Example:\n  tidemark calendar lint --offline --timetable timetable.toml"
     )]
@@ -33,12 +33,16 @@ pub enum Calendar {
 
 /// Flags of `calendar lint`.
 #[derive(Debug, Clone, Args)]
+#[command(group = ArgGroup::new("files").args(["timetable", "holidays"]).multiple(true))]
 pub struct Lint {
     /// Check this file instead of the current timetable.
     #[arg(long, value_name = "FILE")]
     pub timetable: Option<PathBuf>,
-    /// Check the file without contacting a node. Needs no profile.
-    #[arg(long, requires = "timetable")]
+    /// Check this holidays file, and list its holidays and the entries that it skips.
+    #[arg(long, value_name = "FILE")]
+    pub holidays: Option<PathBuf>,
+    /// Check the files without contacting a node. Needs no profile.
+    #[arg(long, requires = "files")]
     pub offline: bool,
     #[command(flatten)]
     pub connection: MaybeConnection,
@@ -60,7 +64,7 @@ pub struct Set {
     /// The timetable file. Without it, the timetable is unchanged.
     #[arg(required_unless_present_any = ["holidays", "reopen"])]
     pub timetable: Option<PathBuf>,
-    /// The holidays file: one date a line, or iCalendar. Without it, the holidays stay as they are.
+    /// The holidays file: dates and ranges, or iCalendar. Without it, the holidays are unchanged.
     #[arg(long, value_name = "FILE")]
     pub holidays: Option<PathBuf>,
     /// Reopen an always-open service after `session close`.

@@ -1,8 +1,8 @@
 //! `calendar`: checks, shows and sets the timetable and the holidays.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use domain::schedule::calendar::{Timetable, parse_holidays_in};
+use domain::schedule::calendar::{Day, Holidays, Problem, Timetable, Zone};
 use proto::operator::v1::{
     CentreMove, GetCalendarRequest, LintCalendarRequest, Session, SetTimetableRequest, Verdict,
 };
@@ -18,6 +18,7 @@ use crate::render::{Output, Table, local_time, wire};
 
 pub mod args;
 mod changes;
+pub(crate) mod holidays;
 
 use changes::ChangeList;
 
@@ -49,16 +50,22 @@ struct LintFinding {
 
 async fn lint(flags: &Lint, output: Output) -> Result<(), Failure> {
     let timetable = flags.timetable.as_deref().map(read).transpose()?;
-    let (found, changes) = if flags.offline {
-        (check(&timetable.unwrap_or_default()), ChangeList::default())
+    let holidays_text = flags.holidays.as_deref().map(read).transpose()?;
+    let (mut found, changes) = if flags.offline {
+        let found = timetable.as_deref().map(check).unwrap_or_default();
+        (found, ChangeList::default())
     } else {
         let connection = flags
             .connection
             .get("check a file offline: --offline --timetable FILE")?;
-        lint_at_node(&connection, timetable.unwrap_or_default()).await?
+        lint_at_node(&connection, timetable.clone().unwrap_or_default()).await?
     };
+    let zone = holidays_zone(timetable.as_deref());
+    let holidays = holidays_text.and_then(|text| check_holidays(&text, &zone, &mut found));
     let errors = found.iter().filter(|row| row.verdict == "ERROR").count();
-    let document = serde_json::json!({ "findings": found, "changes": changes });
+    let names = holidays.as_ref().map(holidays::named).unwrap_or_default();
+    let document =
+        serde_json::json!({ "findings": found, "changes": changes, "holiday_names": names });
     let text = || {
         let mut lines: Vec<String> = found
             .iter()
@@ -70,6 +77,11 @@ async fn lint(flags: &Lint, output: Output) -> Result<(), Failure> {
         if flags.timetable.is_some() && !flags.offline && (errors == 0 || !changes.is_empty()) {
             lines.push(changes.text());
         }
+        lines.extend(
+            holidays
+                .as_ref()
+                .map(|it| holidays::table(it, holidays::today())),
+        );
         lines.join("\n")
     };
     if output.csv() {
@@ -82,7 +94,7 @@ async fn lint(flags: &Lint, output: Output) -> Result<(), Failure> {
     } else {
         Err(
             Failure::pre_check(format!("the calendar has {}", counted(errors, "error")))
-                .next("correct the timetable file, then run tidemark calendar set FILE"),
+                .next("correct the file, then load it with tidemark calendar set"),
         )
     }
 }
@@ -107,6 +119,26 @@ fn check(timetable: &str) -> Vec<LintFinding> {
         .collect()
 }
 
+/// Checks a holidays file offline, and adds its notes or problems to the findings.
+fn check_holidays(text: &str, zone: &Zone, found: &mut Vec<LintFinding>) -> Option<Holidays> {
+    let parsed = holidays::parse(text, zone);
+    let (verdict, texts): (&'static str, Vec<String>) = match &parsed {
+        Ok(holidays) => ("WARNING", holidays.notes.clone()),
+        Err(problems) => ("ERROR", problems.iter().map(ToString::to_string).collect()),
+    };
+    found.extend(texts.iter().map(|text| LintFinding {
+        verdict,
+        text: format!("holidays: {}", text.trim_start_matches("warning: ")),
+    }));
+    parsed.ok()
+}
+
+/// The zone in which holidays are read: that of the new timetable, or else the cluster's.
+fn holidays_zone(timetable: Option<&str>) -> Zone {
+    let zone = timetable.and_then(|text| Timetable::parse(text).ok()?.zone);
+    zone.unwrap_or_else(local_time::zone)
+}
+
 async fn lint_at_node(
     connection: &Connection,
     timetable_toml: String,
@@ -118,7 +150,7 @@ async fn lint_at_node(
         verdict: verdict(finding.verdict()),
         text: finding.text,
     });
-    Ok((found.collect(), ChangeList::new(&answer.changes)))
+    Ok((found.collect(), ChangeList::new(&answer.changes, None)))
 }
 
 /// Prints the calendar's lint findings after the primary has changed.
@@ -255,24 +287,11 @@ fn timetable_or_template(timetable: &str) -> &str {
     }
 }
 
-/// Every problem in the files that can be found offline.
-fn problems(flags: &Set, timetable: Option<&str>, holidays: Option<&str>) -> Vec<String> {
-    let with_path = |path: &Option<PathBuf>, problems: Vec<domain::schedule::calendar::Problem>| {
-        let path = path.as_deref().unwrap_or_else(|| Path::new("-"));
-        problems
-            .iter()
-            .map(|problem| format!("{}: {problem}", path.display()))
-            .collect::<Vec<String>>()
-    };
-    let (zone, timetable) = match timetable.map(Timetable::parse).transpose() {
-        Ok(timetable) => (timetable.and_then(|timetable| timetable.zone), None),
-        Err(problems) => (None, Some(problems)),
-    };
-    let zone = zone.unwrap_or_else(local_time::zone);
-    let holidays = holidays.and_then(|text| parse_holidays_in(text, &zone).err());
-    [(&flags.timetable, timetable), (&flags.holidays, holidays)]
-        .into_iter()
-        .flat_map(|(path, problems)| with_path(path, problems.unwrap_or_default()))
+fn with_path(path: Option<&Path>, problems: &[Problem]) -> Vec<String> {
+    let path = path.unwrap_or(Path::new("-")).display();
+    let problems = problems.iter();
+    problems
+        .map(|problem| format!("{path}: {problem}"))
         .collect()
 }
 
@@ -281,7 +300,18 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     let holidays = flags.holidays.as_deref().map(read).transpose()?;
     // Connecting finds the zone in which the holidays are read. A bad file is reported first.
     let node = Operator::connect(&flags.connection).await;
-    let problems = problems(flags, timetable.as_deref(), holidays.as_deref());
+    let invalid = timetable
+        .as_deref()
+        .and_then(|text| Timetable::parse(text).err());
+    let mut problems = with_path(flags.timetable.as_deref(), &invalid.unwrap_or_default());
+    let zone = holidays_zone(timetable.as_deref());
+    let holidays = holidays
+        .map(|text| holidays::parse(&text, &zone))
+        .transpose();
+    let holidays = holidays.unwrap_or_else(|invalid| {
+        problems.extend(with_path(flags.holidays.as_deref(), &invalid));
+        None
+    });
     if !problems.is_empty() {
         return Err(Failure::pre_check(format!(
             "invalid calendar; nothing was changed:\n  {}",
@@ -289,13 +319,16 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
         ))
         .next("correct the files, then run the command again"));
     }
+    if let (Some(path), Some(holidays)) = (&flags.holidays, &holidays) {
+        holidays::print_notes(path, holidays, output);
+    }
     let message = SetTimetableRequest {
         timetable_toml: timetable.unwrap_or_default(),
-        holidays,
+        holidays: holidays.as_ref().map(holidays::plain_list),
         reopen: flags.reopen,
         ..SetTimetableRequest::default()
     };
-    submit(&node?, &flags.change, message, output).await
+    submit(&node?, &flags.change, message, holidays.as_ref(), output).await
 }
 
 async fn move_sessions(flags: &Move, output: Output) -> Result<(), Failure> {
@@ -307,7 +340,7 @@ async fn move_sessions(flags: &Move, output: Output) -> Result<(), Failure> {
         ..SetTimetableRequest::default()
     };
     let node = Operator::connect(&flags.connection).await?;
-    submit(&node, &flags.change, message, output).await?;
+    submit(&node, &flags.change, message, None, output).await?;
     if !flags.change.dry_run {
         warn_after_role_change(&node, output).await;
     }
@@ -319,6 +352,7 @@ async fn submit(
     node: &Operator,
     change: &Change,
     message: SetTimetableRequest,
+    holidays: Option<&Holidays>,
     output: Output,
 ) -> Result<(), Failure> {
     let message = SetTimetableRequest {
@@ -328,18 +362,26 @@ async fn submit(
     let answer = send!(node.calendar().set_timetable(message), change)?;
     local_time::set_zone(&answer.zone);
     let sessions = rows(&answer.sessions);
-    let changes = ChangeList::new(&answer.changes);
+    let changes = ChangeList::new(&answer.changes, holidays);
     let document = serde_json::json!({
         "dry_run": change.dry_run, "sessions": sessions, "holidays": answer.holidays,
-        "changes": changes,
+        "changes": changes, "holiday_names": holidays.map(holidays::named).unwrap_or_default(),
+        "notes": holidays.map(|it| it.notes.clone()).unwrap_or_default(),
     });
     if change.dry_run {
         output.note("dry run: nothing was changed");
     }
     output.data(&document, || {
-        let holidays = answer.holidays.len();
+        let from: Option<Day> = answer
+            .sessions
+            .first()
+            .and_then(|it| it.business_day.parse().ok());
+        let names = holidays.filter(|it| !it.names.is_empty());
+        let names = names.map(|it| format!("{}\n\n", holidays::table(it, from)));
         format!(
-            "{holidays} holidays\n{}\n\n{}",
+            "{} holidays\n{}{}\n\n{}",
+            answer.holidays.len(),
+            names.unwrap_or_default(),
             table(&sessions).text(),
             changes.text()
         )
@@ -349,6 +391,20 @@ async fn submit(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn lint_reports_a_skipped_observance_and_only_the_holiday_is_sent() {
+        let file = "BEGIN:VCALENDAR\nBEGIN:VEVENT\nDTSTART:20280214\nSUMMARY:Valentine's Day\n\
+                    DESCRIPTION:Observance\nEND:VEVENT\nBEGIN:VEVENT\nDTSTART:20280414\n\
+                    SUMMARY:Good Friday\nEND:VEVENT\nEND:VCALENDAR\n";
+        let mut found = Vec::new();
+        let parsed = check_holidays(file, &Zone::HongKong, &mut found).unwrap();
+        assert_eq!(holidays::plain_list(&parsed), "2028-04-14");
+        assert_eq!(found.len(), 1);
+        assert!(found[0].text.contains("Valentine's Day"));
+        assert!(check_holidays("2028-01-26 to", &Zone::HongKong, &mut found).is_none());
+        assert_eq!(found[1].verdict, "ERROR");
+    }
 
     #[test]
     fn an_empty_timetable_is_shown_as_a_valid_template() {

@@ -1,5 +1,7 @@
 //! Parsing and interpreting timetable and holiday files.
 
+mod holidays;
+
 use std::collections::BTreeSet;
 
 use crate::world::MONDAY_0800;
@@ -130,6 +132,14 @@ fn timetable_day_is_rejected_if_its_date_is_missing_or_contradicts_its_heading()
 }
 
 #[test]
+fn session_before_1970_is_refused_and_not_dropped() {
+    let file = "[[day]]\ndate = 1028-06-13\n[[day.session]]\nid = 'a'\ncentre = 'east'\n\
+                opens = '08:00'\ncloses = '09:00'";
+    let problems = Timetable::parse(file).unwrap_err();
+    assert!(problems[0].what.contains("check the year"), "{problems:?}");
+}
+
+#[test]
 fn timetable_diff_lists_the_added_moved_and_removed_sessions() {
     let changes = |new: &Calendar| -> Vec<String> {
         let changes = read(WEEKLY).changes_to(new, MONDAY_0800, &east());
@@ -182,7 +192,7 @@ fn holidays_are_read_from_icalendar() {
 #[test]
 fn ambiguous_icalendar_event_is_rejected_with_its_line_number() {
     for (event, cause) in [
-        ("DTSTART;VALUE=DATE:20270101\nRRULE:FREQ=YEARLY", "repeats"),
+        ("DTSTART;VALUE=DATE:20270101\nRRULE:FREQ=HOURLY", "HOURLY"),
         ("DTSTART:20270101T090000", "whole day"),
         ("DTSTART:20270101\nDTEND:20280101", "longer than"),
         ("DTSTART:20270230", "not a date"),
