@@ -14,3 +14,4 @@ pub mod operator;
 pub mod poll;
 pub mod profile;
 pub mod render;
+pub mod stream;

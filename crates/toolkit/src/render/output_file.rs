@@ -7,13 +7,15 @@ use std::path::{Path, PathBuf};
 
 use tempfile::NamedTempFile;
 
+use super::stdout;
 use crate::exit::{Failure, file_failure};
+use crate::stream;
 
 /// A file that a command streams into. Dropping it before `finish` leaves the path unchanged.
 pub enum OutputFile {
     /// A temporary file, and the path that it will replace.
     Staged(NamedTempFile, PathBuf),
-    /// A pipe, a device, or a file in a folder that is not writable.
+    /// Stdout, a pipe, a device, or a file in a folder that is not writable.
     InPlace(File),
 }
 
@@ -23,6 +25,10 @@ impl OutputFile {
     }
 
     fn open(path: &Path) -> io::Result<Self> {
+        // Opening stdout by name would truncate a file that the shell appends to.
+        if stream::is_stdout(path) {
+            return stdout::open().map(Self::InPlace);
+        }
         let earlier = fs::metadata(path).ok();
         if earlier.as_ref().is_some_and(|earlier| !earlier.is_file()) {
             return File::create(path).map(Self::InPlace);

@@ -7,25 +7,35 @@ use std::fs::File;
 use std::io::{self, Write as _};
 use std::os::fd::AsFd as _;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
 use tokio::sync::Notify;
 
 use crate::exit::Failure;
+use crate::logging;
 
 static FIRST_ERROR: OnceLock<io::Error> = OnceLock::new();
 static FAILED: Notify = Notify::const_new();
+static RESERVED: AtomicBool = AtomicBool::new(false);
+
+/// Reserves stdout for the content of a file. The command's report then goes to stderr.
+pub fn reserve() {
+    RESERVED.store(true, Ordering::Relaxed);
+}
 
 /// Writes the text, unless an earlier write failed: output with a hole would look complete.
 pub(super) fn write(text: &str) {
-    if FIRST_ERROR.get().is_none() {
+    if RESERVED.load(Ordering::Relaxed) {
+        logging::write_stderr(text);
+    } else if FIRST_ERROR.get().is_none() {
         record(open().and_then(|mut file| file.write_all(text.as_bytes())));
     }
 }
 
 /// `io::Stdout` hides `EBADF`, so writes go to a duplicate of its descriptor.
-fn open() -> io::Result<File> {
+pub(super) fn open() -> io::Result<File> {
     io::stdout().as_fd().try_clone_to_owned().map(File::from)
 }
 
