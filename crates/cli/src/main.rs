@@ -3,7 +3,6 @@
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
-use clap::Parser as _;
 use tidemark::exit::{Exit, Failure};
 use tidemark::logging;
 use tidemark::parser::{Command, Tidemark};
@@ -15,7 +14,7 @@ use tidemark::render::{Format, Output, stdout};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let exit = match Tidemark::try_parse() {
+    let exit = match Tidemark::from_process() {
         Ok(flags) => run(flags)
             .unwrap_or_else(|error| report(&Failure::internal(format!("cannot start: {error}")))),
         Err(usage) if usage.use_stderr() => {

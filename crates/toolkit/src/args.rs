@@ -8,6 +8,7 @@ use server::config::input_file::InputFile;
 
 use crate::exit::{Exit, Failure, file_failure};
 use crate::render::Output;
+use crate::value;
 
 /// Which cluster to connect to, and as whom.
 #[derive(Debug, Clone, Args)]
@@ -19,7 +20,7 @@ pub struct Connection {
     #[arg(long = "as", value_name = "NAME")]
     pub operator: Option<String>,
     /// Use only this node: its id from `tidemark status`, or its number in the profile.
-    #[arg(long, value_name = "NUMBER")]
+    #[arg(long, value_name = "NUMBER", value_parser = value::node)]
     pub node: Option<u64>,
     /// How long to wait for a response.
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
@@ -36,7 +37,7 @@ pub struct MaybeConnection {
     #[arg(long = "as", value_name = "NAME")]
     pub operator: Option<String>,
     /// Use only this node: its id from `tidemark status`, or its number in the profile.
-    #[arg(long, value_name = "NUMBER")]
+    #[arg(long, value_name = "NUMBER", value_parser = value::node)]
     pub node: Option<u64>,
     /// How long to wait for a response.
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
@@ -120,15 +121,13 @@ pub fn read_input(kind: InputFile, path: &Path) -> Result<String, Failure> {
         .map_err(|error| file_failure("read", path, &error))
 }
 
-/// Reads `30s`, `500ms` or `2m`.
+/// Reads a duration that is greater than zero, such as `30s` or `2h 30m`.
 pub fn duration(text: &str) -> Result<Duration, String> {
-    let signed: jiff::SignedDuration = text
-        .parse()
-        .map_err(|_| format!("\"{text}\" is not a valid time; write it as 30s, 500ms or 2m"))?;
-    Duration::try_from(signed)
-        .ok()
-        .filter(|time| !time.is_zero())
-        .ok_or_else(|| "the time must be greater than 0".to_owned())
+    let time = value::duration_or_zero(text)?;
+    if time.is_zero() {
+        return Err("the time must be greater than 0".to_owned());
+    }
+    Ok(time)
 }
 
 #[cfg(test)]

@@ -15,3 +15,4 @@ pub mod poll;
 pub mod profile;
 pub mod render;
 pub mod stream;
+pub mod value;

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use credential::pki::certificate::Holder;
 use domain::{BackEndId, CentreName, ClusterId, FrontEndId, OperatorId, ScriptId};
@@ -13,6 +14,7 @@ use server::config::input_file::InputFile;
 
 use crate::args::read_input;
 use crate::exit::{Failure, file_failure};
+use crate::stream;
 
 /// The contents of the profile file.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -113,13 +115,26 @@ pub struct Profile {
     folder: PathBuf,
 }
 
+/// Keeps the text of a profile that came through a pipe: many commands read it more than once.
+fn read_text(path: &Path) -> std::io::Result<String> {
+    static PIPED: OnceLock<(PathBuf, String)> = OnceLock::new();
+    if let Some((_, text)) = PIPED.get().filter(|(piped, _)| piped == path) {
+        return Ok(text.clone());
+    }
+    let text = InputFile::Profile.read_text(path)?;
+    if stream::is_stdin(path) || stream::is_pipe_or_device(path) {
+        PIPED.get_or_init(|| (path.to_owned(), text.clone()));
+    }
+    Ok(text)
+}
+
 impl Profile {
     /// Reads a profile file.
     ///
     /// # Errors
     /// If it cannot be read, has unknown fields, or names no node.
     pub fn read(path: &Path) -> Result<Self, Failure> {
-        let text = InputFile::Profile.read_text(path).map_err(|error| {
+        let text = read_text(path).map_err(|error| {
             file_failure("read", path, &error).next(
                 "check --profile or TIDEMARK_PROFILE; `tidemark init` writes DIR/profile.toml",
             )
@@ -181,6 +196,7 @@ impl Profile {
     /// # Errors
     /// If the profile has no such operator.
     pub fn operator(&self, name: Option<&str>) -> Result<(&OperatorId, &Identity), Failure> {
+        let name = name.map(|name| name.strip_prefix("operator/").unwrap_or(name));
         let found = match name {
             Some(name) => self
                 .file
@@ -275,9 +291,23 @@ operator = "127.0.0.1:7012"
         let profile = read(PROFILE).unwrap();
         assert_eq!(profile.operator(None).unwrap().0.as_str(), "alice");
         assert_eq!(profile.operator(Some("bob")).unwrap().0.as_str(), "bob");
+        let printed = profile.operator(Some("operator/bob")).unwrap();
+        assert_eq!(printed.0.as_str(), "bob");
         let missing = profile.operator(Some("carol")).unwrap_err();
         assert_eq!(missing.exit, crate::exit::Exit::Usage);
         assert_eq!(missing.next.unwrap(), "pass --as with one of: alice, bob");
+    }
+
+    #[test]
+    fn a_profile_from_a_pipe_can_be_read_twice() {
+        use std::io::Write as _;
+        use std::os::fd::AsRawFd as _;
+        let (reader, mut writer) = std::io::pipe().unwrap();
+        writer.write_all(PROFILE.as_bytes()).unwrap();
+        drop(writer);
+        let path = PathBuf::from(format!("/dev/fd/{}", reader.as_raw_fd()));
+        let first = Profile::read(&path).unwrap();
+        assert_eq!(Profile::read(&path).unwrap().cluster(), first.cluster());
     }
 
     #[test]

@@ -58,3 +58,15 @@ pub fn refuse_terminal(path: &Path) -> Result<(), Failure> {
     }
     Ok(())
 }
+
+/// Refuses a stream for a file that the command reads and then replaces.
+///
+/// # Errors
+/// If `path` is stdin, stdout, a pipe or a device.
+pub fn require_replaceable(path: &Path) -> Result<(), Failure> {
+    if is_stdin(path) || is_stdout(path) || is_pipe_or_device(path) {
+        let what = format!("cannot update {}: it is not a regular file", path.display());
+        return Err(Failure::pre_check(what).next("give the path of a file"));
+    }
+    Ok(())
+}

@@ -57,7 +57,8 @@ pub(crate) fn confirmed(
         .clone()
         .or_else(|| output.ask(&format!("{question} Type {id} to continue:")));
     match given {
-        Some(given) if given == id => Ok(()),
+        // The target may be printed as a resource name, such as `participants/ID`.
+        Some(given) if given == id || given.ends_with(&format!("/{id}")) => Ok(()),
         Some(given) => Err(Failure::usage(format!(
             "\"{given}\" is not {id}; nothing was changed"
         ))),

@@ -1,6 +1,6 @@
 //! The top-level command line: its commands, and the dispatch to their modules.
 
-use clap::{Args, CommandFactory as _, Parser, Subcommand};
+use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use crate::commands::access::{audit, caller, canary, institution, log, policy, script};
 use crate::commands::cluster::{backup, bench, centre, clock, doctor, key, node, status};
@@ -11,16 +11,31 @@ use crate::exit::Failure;
 use crate::render::{Format, Output};
 
 pub mod help;
+mod streams;
 
 /// Identity service for two data centres: login with a password and one-time code, or a smartcard.
 #[derive(Debug, Parser)]
 #[command(name = "tidemark", version, propagate_version = true, help_template = help::template())]
+#[command(mut_subcommands = streams::declare)]
 pub struct Tidemark {
     /// The format of the data on stdout. Progress and errors go to stderr.
     #[arg(long, value_enum, default_value_t, global = true)]
     pub output: Format,
     #[command(subcommand)]
     pub command: Command,
+}
+
+impl Tidemark {
+    /// Parses the arguments of this process, and assigns its stdin and stdout.
+    ///
+    /// # Errors
+    /// Wrong usage, or the text of `--help` or `--version`.
+    pub fn from_process() -> Result<Self, clap::Error> {
+        let mut command = Self::command();
+        let matches = command.try_get_matches_from_mut(std::env::args_os())?;
+        streams::assign(&command, &matches)?;
+        Self::from_arg_matches(&matches).map_err(|error| error.format(&mut command))
+    }
 }
 
 /// The top-level commands. `help::GROUPS` orders them in `--help`.
@@ -222,11 +237,4 @@ impl Command {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_flags_are_consistent() {
-        Tidemark::command().debug_assert();
-    }
-}
+mod tests;

@@ -49,6 +49,7 @@ mod rolling_restart;
 mod service;
 mod sizes;
 mod status_and_doctor;
+mod streams;
 mod time_zone;
 mod true_status;
 mod unix;

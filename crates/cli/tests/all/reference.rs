@@ -28,6 +28,19 @@ The examples assume that `TIDEMARK_PROFILE` is set.
 | 7 | Digests or records that must be equal differ. Escalate. |
 | 8 | The state is already as requested. Nothing was changed. |
 
+## Files and values
+
+`-` means stdin or stdout where an argument's description says so. Every other path argument refuses it. Only one argument can read stdin; use `<(COMMAND)` for a second. When a file goes to stdout, the command's report goes to stderr, also as JSON. Binary data is never written to a terminal.
+
+Arguments accept values as the commands print them:
+
+| Value | Examples |
+|---|---|
+| Time | `2023-06-10 18:00:07+08:00`, `2023-06-10T10:00:07Z`. Without an offset, in the cluster's zone: `2023-06-10 18:00`, `2023-06-10`. |
+| Duration | `500ms`, `1 min 5 s`, `2h 30m`, `3d` |
+| Id | `C00001` or `participants/C00001`; `alice` or `operator/alice` |
+| Log index | `128734`, `128,734`, or the log id `3-1-128734` |
+
 ## Shared flags
 
 Each command lists which of these sets it takes.

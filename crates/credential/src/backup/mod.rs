@@ -278,6 +278,12 @@ impl<R: Read> RecordReader<R> {
         piece.ok_or_else(|| self.damaged("the last piece is missing"))
     }
 
+    /// Reads the remaining pieces and verifies the checksum.
+    fn skip_rest(&mut self) -> Result<(), Error> {
+        while !self.next_piece()?.is_last {}
+        self.finish()
+    }
+
     /// Verifies that only the checksum follows the last piece.
     fn finish(&mut self) -> Result<(), Error> {
         match self.next()? {
@@ -349,8 +355,7 @@ pub fn read_header(from: impl Read) -> Result<Backup, Error> {
 /// `NotABackup`, `Damaged`, or an I/O error.
 pub fn check(from: impl Read) -> Result<Backup, Error> {
     let mut records = RecordReader::open(from)?;
-    while !records.next_piece()?.is_last {}
-    records.finish()?;
+    records.skip_rest()?;
     Ok(records.header.backup)
 }
 
@@ -360,7 +365,20 @@ pub struct BackupReader<R> {
     cipher: PieceCipher,
     piece: Zeroizing<Vec<u8>>,
     read: usize,
-    ended: bool,
+    progress: Progress,
+}
+
+/// How far a `BackupReader` has read the file's records.
+#[derive(Clone, Copy)]
+enum Progress {
+    /// More pieces follow.
+    Pieces,
+    /// Only the checksum follows.
+    Checksum,
+    /// The whole file is authenticated.
+    Ended,
+    /// The file's structure or checksum is wrong.
+    Damaged { piece: u64, why: &'static str },
 }
 
 impl<R: Read> BackupReader<R> {
@@ -369,14 +387,18 @@ impl<R: Read> BackupReader<R> {
     /// # Errors
     /// `NotABackup`, `Damaged`, `Key`, or an I/O error.
     pub fn open(keyring: &Keyring, from: R) -> Result<Self, Error> {
-        let records = RecordReader::open(from)?;
-        let cipher = PieceCipher::derive(keyring, &records.header, &records.header_bytes)?;
+        let mut records = RecordReader::open(from)?;
+        let cipher = match PieceCipher::derive(keyring, &records.header, &records.header_bytes) {
+            Ok(cipher) => cipher,
+            // A damaged header can name a key that never existed.
+            Err(missing) => return records.skip_rest().and(Err(missing)),
+        };
         Ok(Self {
             records,
             cipher,
             piece: Zeroizing::default(),
             read: 0,
-            ended: false,
+            progress: Progress::Pieces,
         })
     }
 
@@ -394,8 +416,32 @@ impl<R: Read> BackupReader<R> {
         self.records.header.deployment.as_ref()
     }
 
+    /// Reads the rest of the file without decrypting it, and verifies the checksum. After a failed
+    /// read, this separates damage from a wrong key, without a second pass over the input.
+    ///
+    /// # Errors
+    /// `Damaged`, or an I/O error.
+    pub fn check_rest(mut self) -> Result<(), Error> {
+        match self.progress {
+            Progress::Pieces => self.records.skip_rest(),
+            Progress::Checksum => self.records.finish(),
+            Progress::Ended => Ok(()),
+            Progress::Damaged { piece, why } => Err(Error::Damaged { piece, why }),
+        }
+    }
+
+    fn note_damage(&mut self, error: &Error) {
+        if let Error::Damaged { piece, why } = *error {
+            self.progress = Progress::Damaged { piece, why };
+        }
+    }
+
     fn advance(&mut self) -> Result<(), Error> {
-        let piece = self.records.next_piece()?;
+        let piece = self.records.next_piece();
+        let piece = piece.inspect_err(|error| self.note_damage(error))?;
+        if piece.is_last {
+            self.progress = Progress::Checksum;
+        }
         let (nonce, statement) = self.cipher.next(piece.is_last);
         self.piece = Zeroizing::new(piece.ciphertext);
         self.read = 0;
@@ -413,8 +459,9 @@ impl<R: Read> BackupReader<R> {
         };
         self.piece.truncate(length);
         if piece.is_last {
-            self.records.finish()?;
-            self.ended = true;
+            let finished = self.records.finish();
+            finished.inspect_err(|error| self.note_damage(error))?;
+            self.progress = Progress::Ended;
         }
         Ok(())
     }
@@ -423,7 +470,7 @@ impl<R: Read> BackupReader<R> {
 impl<R: Read> Read for BackupReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.read >= self.piece.len() {
-            if self.ended {
+            if matches!(self.progress, Progress::Ended) {
                 return Ok(0);
             }
             self.advance()?;

@@ -105,6 +105,26 @@ fn any_altered_byte_is_detected_with_or_without_the_key() {
 }
 
 #[test]
+fn one_pass_separates_damage_from_a_wrong_key() {
+    let is_intact = |keyring: &Keyring, file: &[u8]| match BackupReader::open(keyring, file) {
+        Ok(mut reader) => {
+            assert!(reader.read_to_end(&mut Vec::new()).is_err());
+            reader.check_rest().is_ok()
+        }
+        Err(error) => matches!(error, Error::Key { .. }),
+    };
+    let (ours, theirs) = (keyring(1), keyring(2));
+    let file = parts(&ours, 4, 1).concat();
+    assert!(is_intact(&theirs, &file));
+    for at in 0..file.len() {
+        let mut altered = file.clone();
+        altered[at] ^= 1;
+        assert!(!is_intact(&ours, &altered), "byte {at}");
+        assert!(!is_intact(&ours, &file[..at]), "{at} bytes");
+    }
+}
+
+#[test]
 fn truncated_or_extended_backup_is_rejected() {
     let keyring = keyring(1);
     let file = parts(&keyring, 4, 1).concat();

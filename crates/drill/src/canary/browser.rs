@@ -48,7 +48,7 @@ impl DrillPortal {
     /// Parses `--via`. Only a portal on this machine may be reached without TLS.
     pub(crate) fn parse_url(text: &str) -> Result<Url, String> {
         let wrong = || "write the portal's address as https://HOST, or http://localhost".to_owned();
-        let url = Url::parse(text).map_err(|_| wrong())?;
+        let url = Url::parse(text).map_err(|error| format!("{error}; {}", wrong()))?;
         let is_local = match url.host().ok_or_else(wrong)? {
             Host::Domain(name) => name == "localhost",
             Host::Ipv4(address) => address.is_loopback(),

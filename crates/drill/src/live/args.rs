@@ -12,6 +12,7 @@ use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use domain::drill::DrillKind;
 use toolkit::args::{Connection, duration};
+use toolkit::value::duration_or_zero;
 use url::Url;
 
 use crate::canary::DrillPortal;
@@ -90,11 +91,4 @@ pub struct Start {
 fn kinds() -> impl clap::builder::TypedValueParser<Value = DrillKind> {
     let names = PossibleValuesParser::new(DrillKind::ALL.map(DrillKind::name));
     names.try_map(|name| DrillKind::from_name(&name).ok_or("unknown kind of drill"))
-}
-
-fn duration_or_zero(text: &str) -> Result<Duration, String> {
-    match text.parse::<jiff::SignedDuration>() {
-        Ok(time) if time.is_zero() => Ok(Duration::ZERO),
-        Ok(_) | Err(_) => duration(text),
-    }
 }

@@ -75,7 +75,13 @@ pub(super) async fn check(runner: &mut Runner<'_>) -> Result<(), Failure> {
         Some(7) => Exit::Mismatch,
         Some(_) | None => Exit::PreCheck,
     };
-    let failure = Failure::new(exit, "doctor found errors; nothing was changed");
+    // Without findings, doctor itself failed, and only its stderr has the cause.
+    let cause = match errors.is_empty() {
+        true => String::from_utf8_lossy(&result.stderr),
+        false => "".into(),
+    };
+    let what = format!("doctor found errors; nothing was changed\n{cause}");
+    let failure = Failure::new(exit, what.trim_end());
     Err(failure.next(match errors.is_empty() {
         true => "tidemark doctor".to_owned(),
         false => format!("see {}", runner.folder.path().join("doctor.txt").display()),

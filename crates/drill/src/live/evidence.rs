@@ -1,5 +1,6 @@
 //! Ends a drill: writes its evidence, and records its result in the cluster.
 
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use domain::UnixMs;
@@ -19,6 +20,7 @@ use toolkit::exit::{Exit, Failure, file_failure};
 use toolkit::operator::queries::{entries, fetch_evidence};
 use toolkit::operator::{Operator, write_response};
 use toolkit::poll::timed_out;
+use toolkit::render::output_file::OutputFile;
 use toolkit::render::wire;
 
 /// Business that waits for a rollover starts within this time of it.
@@ -201,13 +203,14 @@ pub(super) fn write_junit(
     evidence: Option<&Path>,
     failure: Option<&Failure>,
 ) -> Result<(), Failure> {
-    let written = match evidence {
-        Some(folder) => {
-            std::fs::read(folder.join("junit.xml")).and_then(|xml| std::fs::write(path, xml))
-        }
-        None => std::fs::write(path, junit_without_evidence(failure)),
+    let xml = match evidence.map(|folder| folder.join("junit.xml")) {
+        Some(from) => std::fs::read(&from).map_err(|error| file_failure("read", &from, &error))?,
+        None => junit_without_evidence(failure).into_bytes(),
     };
-    written.map_err(|error| file_failure("write", path, &error))
+    let mut file = OutputFile::create(path)?;
+    file.write_all(&xml)
+        .map_err(|error| file_failure("write", path, &error))?;
+    file.finish(path)
 }
 
 fn junit_without_evidence(failure: Option<&Failure>) -> String {

@@ -1,7 +1,7 @@
 //! `drill verify`: checks an evidence bundle, or the `report.json` of `drill run`, offline.
 
 use std::fs::File;
-use std::io::Read as _;
+use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -13,9 +13,12 @@ use evidence::{Assessment, Verdict, counted, summary};
 use super::{BUNDLE_FILE, finish, publish, read_summary};
 use toolkit::exit::{Exit, Failure, file_failure};
 use toolkit::render::Output;
+use toolkit::stream;
 
 /// Enough of a file to hold a bundle's first line, or a report's `schema`, which is its first key.
 const HEAD_BYTES: u64 = 128;
+/// The largest bundle that is accepted from a pipe.
+const PIPED_GIB_MAX: u64 = 4;
 
 /// Flags of `drill verify`.
 #[derive(Debug, Clone, Args)]
@@ -61,7 +64,7 @@ pub fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
     if flags.keys.is_empty() {
         return verify_report(path, flags.cluster, output);
     }
-    let file = File::open(path).map_err(|error| file_failure("read", path, &error))?;
+    let file = open_bundle(path)?;
     let assessment = publish::assess(&file, path, &flags.keys)?;
     check_cluster(&assessment.cluster, flags.cluster)?;
     if let Some(folder) = &flags.dir {
@@ -69,6 +72,30 @@ pub fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
         output.note(&format!("report: {}", folder.join("report.html").display()));
     }
     finish(&assessment, output)
+}
+
+/// Opens a bundle. Verification reads it twice, so a pipe is copied to an unnamed temporary file.
+fn open_bundle(path: &Path) -> Result<File, Failure> {
+    let input = stream::open_binary(path)?;
+    if input.metadata().is_ok_and(|found| found.is_file()) {
+        return Ok(input);
+    }
+    let copy = || -> io::Result<File> {
+        let (mut copy, mut head) = (tempfile::tempfile()?, Vec::new());
+        (&input).take(HEAD_BYTES).read_to_end(&mut head)?;
+        copy.write_all(&head)?;
+        // The head is enough to reject any other input.
+        let limit = PIPED_GIB_MAX << 30;
+        if head.starts_with(BEGINNING) && io::copy(&mut (&input).take(limit), &mut copy)? == limit {
+            let problem = format!("it is larger than {PIPED_GIB_MAX} GiB");
+            return Err(io::Error::other(problem));
+        }
+        Ok(copy)
+    };
+    copy().map_err(|error| {
+        file_failure("make a temporary copy of", path, &error)
+            .next("save the bundle to a file and give its path, or set TMPDIR to another folder")
+    })
 }
 
 /// Rejects the paths that are easy to give by mistake. Two different files are named `report.json`:
@@ -175,6 +202,21 @@ mod tests {
     use std::fs;
 
     use super::*;
+
+    #[test]
+    fn bundle_from_a_pipe_can_be_read_again() {
+        use std::io::Seek as _;
+        use std::os::fd::AsRawFd as _;
+        let bytes = [BEGINNING, [7_u8; 1_000].as_slice()].concat();
+        let (reader, mut writer) = io::pipe().unwrap();
+        writer.write_all(&bytes).unwrap();
+        drop(writer);
+        let path = PathBuf::from(format!("/dev/fd/{}", reader.as_raw_fd()));
+        let (mut file, mut found) = (open_bundle(&path).unwrap(), Vec::new());
+        file.rewind().unwrap();
+        file.read_to_end(&mut found).unwrap();
+        assert_eq!(found, bytes);
+    }
 
     #[test]
     fn wrong_path_is_refused_with_the_command_for_the_bundle() {

@@ -163,7 +163,11 @@ impl Operator {
                     }
                 }
                 Some(Ok((node, Err(status)))) => {
-                    failures.push(format!("node {}: {}", node.node, status.message()));
+                    failures.push(format!(
+                        "node {}: {}",
+                        node.node,
+                        refusal::describe(&status)
+                    ));
                 }
                 Some(Err(error)) => failures.push(error.to_string()),
                 None => {}

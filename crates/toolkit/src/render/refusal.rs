@@ -54,6 +54,25 @@ pub fn retry_after(status: &Status) -> Option<Duration> {
         .and_then(|info| info.retry_delay)
 }
 
+/// The message of a status, followed by its causes. For a broken connection, tonic's own message is
+/// only "transport error".
+#[must_use]
+pub fn describe(status: &Status) -> String {
+    let mut what = status.message().to_owned();
+    if what.is_empty() {
+        what = format!("the request failed: {}", status.code().description());
+    }
+    let first = std::error::Error::source(status);
+    for cause in std::iter::successors(first, |&cause| cause.source()) {
+        let cause = cause.to_string();
+        // Some layers repeat the text of the next one, and the outermost adds nothing.
+        if !what.contains(&cause) && cause != "transport error" {
+            what = format!("{what}: {cause}");
+        }
+    }
+    what
+}
+
 /// Converts a gRPC error to a failure.
 #[must_use]
 pub fn failure(status: &Status, kind: RequestKind) -> Failure {
@@ -72,10 +91,7 @@ pub fn failure(status: &Status, kind: RequestKind) -> Failure {
         }
         _ => next,
     };
-    let mut what = status.message().to_owned();
-    if what.is_empty() {
-        what = format!("the request failed: {}", status.code().description());
-    }
+    let what = describe(status);
     let fields = status.get_details_bad_request();
     let fields = fields
         .into_iter()
@@ -320,6 +336,15 @@ mod tests {
 
     fn change() -> RequestKind {
         RequestKind::Change(uuid::Uuid::nil())
+    }
+
+    #[test]
+    fn a_transport_error_keeps_its_cause() {
+        let mut status = Status::unavailable("tcp connect error");
+        let cause = std::io::Error::other("Connection refused");
+        status.set_source(std::sync::Arc::new(cause));
+        let what = read_failure(status).what;
+        assert_eq!(what, "tcp connect error: Connection refused");
     }
 
     #[test]

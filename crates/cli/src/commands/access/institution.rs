@@ -69,8 +69,9 @@ pub(crate) fn read(path: &Path) -> Result<Box<Institution>, Failure> {
 async fn current_policy(node: &Operator) -> Result<Policy, Failure> {
     let request = node.request(GetPolicyRequest {}, None);
     let text = read_response(node.policy().get_policy(request).await)?.policy_toml;
-    toml::from_str(&text).map_err(|_| {
-        Failure::pre_check("the cluster's policy has settings that this version does not know")
+    toml::from_str(&text).map_err(|error| {
+        let what = "the cluster's policy has settings that this version does not know";
+        Failure::pre_check(format!("{what}: {}", error.message()))
             .next("use the tidemark version that the nodes run")
     })
 }

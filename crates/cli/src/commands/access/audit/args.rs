@@ -39,7 +39,7 @@ pub struct Verify {
     #[arg(long = "key", value_name = "HEX")]
     pub keys: Vec<PublicKey>,
     /// `main`, a session id for that session's branch, or `reads` for the node's record of reads.
-    #[arg(long, default_value = "main")]
+    #[arg(long, default_value = "main", value_parser = crate::value::line)]
     pub line: String,
     /// Verify and compare the trails of all nodes.
     #[arg(long, conflicts_with = "file")]
@@ -55,7 +55,7 @@ pub struct Verify {
 #[derive(Debug, Clone, Args)]
 pub struct Export {
     /// `main`, a session id for that session's branch, or `reads` for the node's record of reads.
-    #[arg(long, default_value = "main")]
+    #[arg(long, default_value = "main", value_parser = crate::value::line)]
     pub line: String,
     /// The file to write.
     pub file: PathBuf,
@@ -67,10 +67,10 @@ pub struct Export {
 #[derive(Debug, Clone, Args)]
 pub struct Filter {
     /// Only events about this user id.
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "ID", value_parser = crate::value::user)]
     pub account: Option<String>,
     /// Only events about this participant's accounts.
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "ID", value_parser = crate::value::participant)]
     pub participant: Option<String>,
     /// Only these kinds of event, such as `PasswordChanged`.
     #[arg(long = "kind", value_name = "KIND", value_delimiter = ',')]
@@ -84,7 +84,7 @@ pub struct Filter {
 #[derive(Debug, Clone, Args)]
 pub struct List {
     /// `main`, a session id, `reads`, or the name of a trail dropped from an old primary.
-    #[arg(long, default_value = "main")]
+    #[arg(long, default_value = "main", value_parser = crate::value::line)]
     pub line: String,
     #[command(flatten)]
     pub filter: Filter,
@@ -105,7 +105,7 @@ pub struct List {
 #[derive(Debug, Clone, Args)]
 pub struct Watch {
     /// `main`, a session id or `reads`. Default: the main line and any running branch.
-    #[arg(long)]
+    #[arg(long, value_parser = crate::value::line)]
     pub line: Option<String>,
     #[command(flatten)]
     pub filter: Filter,

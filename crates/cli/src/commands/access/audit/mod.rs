@@ -117,7 +117,7 @@ fn verify_file(path: &Path, flags: &Verify, output: Output) -> Result<(), Failur
     }
     local_time::use_utc();
     let failed = |error: std::io::Error| file_failure("read", path, &error);
-    let mut file = std::fs::File::open(path).map_err(failed)?;
+    let mut file = crate::stream::open_binary(path)?;
     let mut part = vec![0; PART_BYTES];
     let progress = progress::bytes("verifying");
     let mut chain = ExportVerifier::trusting(&flags.keys);
@@ -307,6 +307,7 @@ async fn read<E>(
 
 async fn export(flags: &Export, output: Output) -> Result<(), Failure> {
     use std::io::Write as _;
+    crate::stream::refuse_terminal(&flags.file)?;
     let node = Operator::connect(&flags.connection).await?;
     let mut chain = ExportVerifier::default();
     let failed = |error: std::io::Error| file_failure("write", &flags.file, &error);

@@ -30,6 +30,7 @@ pub(super) struct FeedPosition {
 impl FeedPosition {
     /// Reads the file. If there is none, the feed starts with the oldest event.
     pub(super) fn load(path: &Path, source: &str) -> Result<Self, Failure> {
+        crate::stream::require_replaceable(path)?;
         let mut bytes = Vec::new();
         match File::open(path).and_then(|file| file.take(BYTES_MAX).read_to_end(&mut bytes)) {
             Ok(_) => {}
@@ -46,7 +47,7 @@ impl FeedPosition {
             Ok(saved) if saved.version > VERSION => "is from a newer tidemark version".to_owned(),
             Ok(saved) if saved.source == source => return Ok(saved),
             Ok(saved) => format!("is for {}, not for {source}", saved.source),
-            Err(_) => "is damaged, or is not a position file".to_owned(),
+            Err(error) => format!("is damaged, or is not a position file: {error}"),
         };
         Err(Failure::pre_check(format!("{} {problem}", path.display()))
             .next("name a new file with --position-file to start again from the oldest event"))

@@ -78,7 +78,7 @@ pub struct Register {
     #[arg(value_name = "CERTIFICATE")]
     pub certificate: PathBuf,
     /// A portal that the front end may serve. Default: both.
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, value_delimiter = ',')]
     pub portal: Vec<Portal>,
     /// The front end or back end reaches only shadow drills, and never production.
     #[arg(long)]

@@ -25,7 +25,7 @@ pub enum Log {
 #[derive(Debug, Clone, Args)]
 pub struct Export {
     /// `main`, or a session id for that session's branch.
-    #[arg(long, default_value = "main")]
+    #[arg(long, default_value = "main", value_parser = crate::value::line)]
     pub line: String,
     /// The file to write.
     pub file: PathBuf,
@@ -39,7 +39,7 @@ pub struct List {
     /// The exported log.
     pub file: PathBuf,
     /// Start at this log index.
-    #[arg(long, value_name = "INDEX", default_value_t = 0)]
+    #[arg(long, value_name = "INDEX", default_value_t = 0, value_parser = crate::value::log_index)]
     pub from: u64,
     /// The maximum number of entries.
     #[arg(long, default_value_t = 1_000)]

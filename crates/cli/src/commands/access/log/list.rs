@@ -39,6 +39,7 @@ impl Entry {
 }
 
 pub(super) fn run(flags: &List, output: Output) -> Result<(), Failure> {
+    super::check_input(&flags.file)?;
     let damaged = |error: image::Error| Failure::mismatch(error.to_string());
     let log = export::read_log(&flags.file).map_err(damaged)?;
     let header = log.header().clone();

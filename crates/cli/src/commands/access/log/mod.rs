@@ -2,6 +2,7 @@
 //! digests from the log alone (I4).
 
 use std::io::Write as _;
+use std::path::Path;
 
 use consensus::storage::export::{self, Start};
 use proto::operator::v1::ExportLogRequest;
@@ -12,6 +13,7 @@ use crate::operator::{Operator, read_response};
 use crate::render::Output;
 use crate::render::output_file::OutputFile;
 use crate::render::refusal::read_failure;
+use crate::stream;
 
 pub mod args;
 mod list;
@@ -29,6 +31,7 @@ pub async fn run(flags: &Log, output: Output) -> Result<(), Failure> {
 }
 
 async fn write(flags: &Export, output: Output) -> Result<(), Failure> {
+    stream::refuse_terminal(&flags.file)?;
     let node = Operator::connect(&flags.connection).await?;
     let message = ExportLogRequest {
         line: flags.line.clone(),
@@ -55,7 +58,17 @@ async fn write(flags: &Export, output: Output) -> Result<(), Failure> {
     })
 }
 
+/// Refuses to wait for a log that is typed at the terminal.
+fn check_input(path: &Path) -> Result<(), Failure> {
+    if stream::is_stdin(path) {
+        stream::open_binary(path)?;
+    }
+    Ok(())
+}
+
 fn replay(flags: &Replay, output: Output) -> Result<(), Failure> {
+    check_input(&flags.file)?;
+    flags.restored_from.as_deref().map_or(Ok(()), check_input)?;
     let damaged = |error: &dyn std::fmt::Display| Failure::mismatch(error.to_string());
     let replayed = export::replay(&flags.file, flags.restored_from.as_deref())
         .map_err(|error| damaged(&error))?;

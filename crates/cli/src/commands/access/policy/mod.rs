@@ -57,9 +57,12 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     let seen = node.seen().await?;
     let request = node.request(GetPolicyRequest {}, None);
     let before = read_response(node.policy().get_policy(request).await)?.policy_toml;
-    let etag = flags.etag.as_deref().map(str::parse).transpose();
-    let etag: Option<Digest> = etag
-        .map_err(|_| Failure::usage("--etag is not valid; copy it from `tidemark policy show`"))?;
+    let etag = flags.etag.as_deref().map(str::parse::<Digest>).transpose();
+    let etag: Option<Digest> = etag.map_err(|error| {
+        Failure::usage(format!(
+            "--etag is not valid: {error}; copy it from `tidemark policy show`"
+        ))
+    })?;
     // An invalid file is sent unsigned, so that the node reports all of its problems at once.
     let approval = match toml::from_str::<domain::access::policy::Policy>(&text) {
         Ok(policy) if !flags.change.dry_run => {

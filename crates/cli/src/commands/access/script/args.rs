@@ -33,7 +33,7 @@ pub enum Script {
 #[derive(Debug, Clone, Args)]
 pub struct List {
     /// Only this script's grants.
-    #[arg(long, value_name = "SCRIPT")]
+    #[arg(long, value_name = "SCRIPT", value_parser = crate::value::script)]
     pub script: Option<String>,
     #[command(flatten)]
     pub connection: Connection,
@@ -43,18 +43,24 @@ pub struct List {
 #[derive(Debug, Clone, Args)]
 pub struct Grant {
     /// The script's id.
+    #[arg(value_parser = crate::value::script)]
     pub script: String,
     /// The session. The grant covers its current plan only. Omit it for shadow drills and
     /// switchovers.
     pub session: Option<String>,
     /// An operation that the script may run. Repeatable.
-    #[arg(long = "act", value_enum, required_unless_present = "shadow")]
+    #[arg(
+        long = "act",
+        value_enum,
+        value_delimiter = ',',
+        required_unless_present = "shadow"
+    )]
     pub acts: Vec<Act>,
     /// Allow any number of shadow drills with canaries, and nothing else.
     #[arg(long, conflicts_with_all = ["session", "acts", "runs"])]
     pub shadow: bool,
     /// With --shadow, let this participant's people log in on the drill's branch. Repeatable.
-    #[arg(long = "participant", value_name = "ID", conflicts_with = "acts")]
+    #[arg(long = "participant", value_name = "ID", conflicts_with = "acts", value_parser = crate::value::participant)]
     pub participants: Vec<String>,
     /// The start of the grant in the cluster's time zone, such as `2023-06-10 20:00`. A date means
     /// the start of that day. Default: when the first operator approves.
@@ -88,6 +94,8 @@ pub enum Act {
     Switchover,
     /// Log in as canary accounts, as often as needed.
     Canary,
+    /// Run shadow drills. `canary,shadow` is the same as --shadow.
+    Shadow,
 }
 
 /// Flags of `script approve` and `script withdraw`.

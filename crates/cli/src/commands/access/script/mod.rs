@@ -6,8 +6,7 @@ use std::collections::BTreeSet;
 
 use domain::access::approval::Act;
 use domain::access::script::{STANDING, ScriptOperation, Terms};
-use domain::schedule::calendar::Day;
-use domain::{Digest, ParticipantId};
+use domain::{Digest, ParticipantId, ScriptId, SessionId};
 use proto::operator::v1::{
     ApproveGrantRequest, Grant, GrantState, GrantTerms, ScriptAct, WithdrawGrantRequest,
 };
@@ -20,7 +19,6 @@ use crate::commands::{already, approved, would};
 use crate::exit::Failure;
 pub(crate) use crate::operator::queries::grants as all;
 use crate::operator::{Operator, send};
-use crate::render::local_time::LocalTime;
 use crate::render::{Output, Table, local_time, wire};
 
 /// Lists, grants, approves or withdraws.
@@ -136,7 +134,9 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
 
 /// Converts the terms to the form that operators sign.
 fn signed(terms: &GrantTerms) -> Result<Terms, Failure> {
-    let wrong = |what: &str| Failure::usage(format!("{what} is not well-formed"));
+    let wrong = |what: &str, cause: &dyn std::fmt::Display| {
+        Failure::usage(format!("{what} is not well-formed: {cause}"))
+    };
     let deeds = terms.acts().map(|act| match act {
         ScriptAct::Open => Ok(ScriptOperation::Open),
         ScriptAct::Close => Ok(ScriptOperation::Close),
@@ -145,19 +145,20 @@ fn signed(terms: &GrantTerms) -> Result<Terms, Failure> {
         ScriptAct::SwitchOver => Ok(ScriptOperation::SwitchOver),
         ScriptAct::Canary => Ok(ScriptOperation::Canary),
         ScriptAct::Shadow => Ok(ScriptOperation::Shadow),
-        ScriptAct::Unspecified => Err(wrong("the act")),
+        ScriptAct::Unspecified => Err(wrong("the act", &"this version does not know it")),
     });
     let (session, plan) = match terms.session.as_str() {
         "" => (STANDING, Ok(Digest::ZERO)),
         session => (session, terms.plan_digest.parse::<Digest>()),
     };
     let participants = terms.participants.iter().map(|id| {
-        ParticipantId::parse(id).map_err(|_| wrong(&format!("the participant's id \"{id}\"")))
+        ParticipantId::parse(id)
+            .map_err(|error| wrong(&format!("the participant's id \"{id}\""), &error))
     });
     Ok(Terms {
-        script: terms.script.parse().map_err(|_| wrong("the script's id"))?,
-        session: session.parse().map_err(|_| wrong("the session's id"))?,
-        plan: plan.map_err(|_| wrong("the plan's digest"))?,
+        script: ScriptId::parse(&terms.script).map_err(|error| wrong("the script's id", &error))?,
+        session: SessionId::parse(session).map_err(|error| wrong("the session's id", &error))?,
+        plan: plan.map_err(|error| wrong("the plan's digest", &error))?,
         participants: participants.collect::<Result<BTreeSet<ParticipantId>, Failure>>()?,
         deeds: deeds.collect::<Result<BTreeSet<ScriptOperation>, Failure>>()?,
         from: wire::unix_ms(terms.start_time.as_ref()),
@@ -191,14 +192,6 @@ async fn submit_approval(
     approved(output, &what, answer.approval_count, answer.needed_count)
 }
 
-/// Reads a local time, or a date, which means the start of that day.
-fn moment_or_day(text: &str) -> Result<LocalTime, Failure> {
-    match text.parse::<Day>() {
-        Ok(_) => moment(&format!("{text} 00:00")),
-        Err(_) => moment(text),
-    }
-}
-
 fn granted_acts(flags: &args::Grant) -> BTreeSet<ScriptAct> {
     if flags.shadow {
         return BTreeSet::from([ScriptAct::Shadow, ScriptAct::Canary]);
@@ -210,6 +203,7 @@ fn granted_acts(flags: &args::Grant) -> BTreeSet<ScriptAct> {
         args::Act::OpenUnplanned => ScriptAct::OpenUnplanned,
         args::Act::Switchover => ScriptAct::SwitchOver,
         args::Act::Canary => ScriptAct::Canary,
+        args::Act::Shadow => ScriptAct::Shadow,
     });
     acts.collect()
 }
@@ -249,8 +243,8 @@ async fn default_start(
 }
 
 async fn grant(flags: &args::Grant, output: Output) -> Result<(), Failure> {
-    let from = flags.from.as_deref().map(moment_or_day).transpose()?;
-    let until = moment_or_day(&flags.until)?;
+    let from = flags.from.as_deref().map(moment).transpose()?;
+    let until = moment(&flags.until)?;
     let node = Operator::connect(&flags.connection).await?;
     let acts = granted_acts(flags);
     let mut terms = GrantTerms {

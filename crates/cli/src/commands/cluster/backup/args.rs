@@ -69,7 +69,7 @@ pub struct Restore {
     #[arg(long, value_name = "DIR")]
     pub init: PathBuf,
     /// Your operator name, which must be an operator of the new cluster.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", value_parser = crate::value::operator)]
     pub by: String,
     /// The reason, recorded in the audit trail.
     #[arg(long, value_name = "TEXT")]
@@ -123,7 +123,7 @@ pub struct Restore {
     /// For a cluster with a simulated clock: the time to resume at, such as 2023-06-10T17:55.
     /// Default: the time of the backup.
     #[arg(long, value_name = "TIME")]
-    pub simulated_clock: Option<jiff::civil::DateTime>,
+    pub simulated_clock: Option<crate::render::local_time::LocalTime>,
     /// Validate the backup and the flags, and write nothing.
     #[arg(long)]
     pub dry_run: bool,

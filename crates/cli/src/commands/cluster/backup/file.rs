@@ -1,7 +1,7 @@
-//! Reads, decrypts and verifies a backup file.
+//! Reads, decrypts and verifies a backup file. Each function reads it once, so it can be a pipe.
 
 use std::fs::File;
-use std::io::{self, BufReader};
+use std::io::{self, BufRead as _, BufReader};
 use std::path::Path;
 
 use consensus::storage::image::{self, Image, Kind};
@@ -15,6 +15,7 @@ use domain::{LineId, State};
 
 use crate::commands::cluster::key::file::KeyFile;
 use crate::exit::{Failure, file_failure};
+use crate::stream;
 
 /// How much is read at once.
 const BUFFER_BYTES: usize = 1 << 18;
@@ -47,8 +48,19 @@ pub(super) fn header(path: &Path) -> Result<Backup, Failure> {
 }
 
 fn reader(path: &Path) -> Result<BufReader<File>, Failure> {
-    let opened = File::open(path).map_err(|error| file_failure("read", path, &error))?;
-    Ok(BufReader::with_capacity(BUFFER_BYTES, opened))
+    let mut reader = BufReader::with_capacity(BUFFER_BYTES, stream::open_binary(path)?);
+    let start = reader.fill_buf();
+    if start
+        .map_err(|error| file_failure("read", path, &error))?
+        .is_empty()
+    {
+        let what = format!(
+            "{} is empty, so it is not a tidemark backup",
+            path.display()
+        );
+        return Err(Failure::mismatch(what).next("check the command that wrote it"));
+    }
+    Ok(reader)
 }
 
 /// Verifies the checksum, which needs no key.
@@ -58,19 +70,25 @@ pub(super) fn verify_checksum(path: &Path) -> Result<Backup, Failure> {
 
 /// Decrypts a backup, and checks its contents against its header.
 pub(super) fn open(path: &Path, keys: &KeyFile) -> Result<VerifiedBackup, Failure> {
-    // Checksum first, to distinguish corruption from a wrong key file.
-    verify_checksum(path)?;
-    let opener = checked(path, BackupReader::open(&keys.ring, reader(path)?))?;
+    let mut opener = checked(path, BackupReader::open(&keys.ring, reader(path)?))?;
     let backup = opener.backup().clone();
     let deployment = opener.deployment().cloned();
     let held: Vec<u32> = keys.ring.keys().map(|(id, _, _)| id).collect();
     if let Some(lacking) = backup.keys.iter().find(|id| !held.contains(id)) {
+        checked(path, opener.check_rest())?;
         let what = format!("the backup needs key {lacking}, which is not in the key file");
         return Err(
             Failure::pre_check(what).next("copy that key from an older version of the key file")
         );
     }
-    let read = image::read_from(path, BufReader::with_capacity(BUFFER_BYTES, opener));
+    let read = image::read_from(path, BufReader::with_capacity(BUFFER_BYTES, &mut opener));
+    if let Err(image::Error::File { source, .. }) = &read
+        && source.kind() != io::ErrorKind::InvalidData
+    {
+        return Err(file_failure("read", path, source));
+    }
+    // The checksum distinguishes corruption from a wrong key file.
+    checked(path, opener.check_rest())?;
     let image = read.map_err(|error| unreadable(path, error))?;
     compare(path, &backup, &image)?;
     let state = image.state;
@@ -94,9 +112,6 @@ pub(super) fn open(path: &Path, keys: &KeyFile) -> Result<VerifiedBackup, Failur
 
 fn unreadable(path: &Path, error: image::Error) -> Failure {
     match error {
-        image::Error::File { source, .. } if source.kind() != io::ErrorKind::InvalidData => {
-            file_failure("read", path, &source)
-        }
         image::Error::File { source, .. } => {
             let what = format!("{}: {source}", path.display());
             Failure::mismatch(what).next(

@@ -6,20 +6,21 @@ use std::path::{Path, PathBuf};
 
 use bytesize::ByteSize;
 use domain::topology::backup::Backup;
-use proto::operator::v1::{TakeBackupRequest, TakeBackupResponse};
-use tonic::Streaming;
+use proto::operator::v1::TakeBackupRequest;
 
 use self::args::{Backup as Flags, Show, Take, Verify};
+use self::download::Download;
 use super::format::listed;
 use super::key::file::KeyFile;
 use crate::commands::interrupt::Interrupts;
 use crate::exit::{Failure, file_failure};
 use crate::operator::{Operator, send};
-use crate::render::refusal::read_failure;
 use crate::render::{Output, local_time};
 
 pub mod args;
+mod download;
 mod file;
+mod piped;
 mod restore;
 mod settings;
 
@@ -166,16 +167,18 @@ impl Drop for PartialFile {
 /// Takes a backup. An interrupt deletes the partial file.
 async fn take(flags: &Take, output: Output) -> Result<(), Failure> {
     let mut interrupts = Interrupts::catch()?;
+    let is_piped = piped::is_pipe(&flags.out);
     tokio::select! {
         biased;
-        () = interrupts.recv() => {
-            Err(Failure::internal("interrupted; no backup was taken, and the partial file was deleted"))
-        }
-        done = download(flags, output) => done,
+        () = interrupts.recv() => Err(Failure::internal(match is_piped {
+            true => "interrupted; the backup is incomplete, so discard the output",
+            false => "interrupted; no backup was taken, and the partial file was deleted",
+        })),
+        done = download(flags, is_piped, output) => done,
     }
 }
 
-async fn download(flags: &Take, output: Output) -> Result<(), Failure> {
+async fn download(flags: &Take, is_piped: bool, output: Output) -> Result<(), Failure> {
     let reason = flags.change.reason.clone().unwrap_or_default();
     if reason.is_empty() {
         let what = "a backup requires a reason for the audit trail";
@@ -184,7 +187,8 @@ async fn download(flags: &Take, output: Output) -> Result<(), Failure> {
     // The parent directory must be known, to fsync it.
     let out = std::path::absolute(&flags.out);
     let out = &out.map_err(|error| file_failure("write", &flags.out, &error))?;
-    let part = PartialFile::begin(out)?;
+    crate::stream::refuse_terminal(out)?;
+    let part = (!is_piped).then(|| PartialFile::begin(out)).transpose()?;
     let node = Operator::connect(&flags.connection).await?;
     let message = TakeBackupRequest {
         reason,
@@ -201,9 +205,12 @@ async fn download(flags: &Take, output: Output) -> Result<(), Failure> {
             )
         });
     }
-    let (part, bytes) = receive(&node, parts, part).await?;
-    part.end(out)?;
-    let backup = file::header(out)?;
+    let mut download = Download::new(&node, parts);
+    let backup = match part {
+        Some(part) => save(&mut download, part, out).await?,
+        None => piped::forward(&mut download, out).await?,
+    };
+    let bytes = download.finish();
     let mut document = document(&backup);
     if let Some(fields) = document.as_object_mut() {
         fields.insert("file".to_owned(), serde_json::json!(out));
@@ -211,36 +218,31 @@ async fn download(flags: &Take, output: Output) -> Result<(), Failure> {
     }
     output.data(&document, || {
         let (file, size) = (out.display(), ByteSize(bytes));
+        let saved = if is_piped {
+            Path::new("FILE")
+        } else {
+            out.as_path()
+        };
         format!(
-            "{}\nfile      {file}, {size}\nnext: tidemark backup verify {file} --keys FILE",
-            text(&backup)
+            "{}\nfile      {file}, {size}\nnext: tidemark backup verify {} --keys FILE",
+            text(&backup),
+            saved.display()
         )
     })
 }
 
-/// Writes the stream to the file, and fails if the node stops sending.
-async fn receive(
-    node: &Operator,
-    mut parts: Streaming<TakeBackupResponse>,
+/// Writes the download to a file, verifies it, and returns its header.
+async fn save(
+    download: &mut Download,
     mut part: PartialFile,
-) -> Result<(PartialFile, u64), Failure> {
-    let bar = crate::render::progress::bytes("received");
-    let mut bytes = 0_u64;
-    loop {
-        let next = tokio::time::timeout(node.timeout(), parts.message()).await;
-        let next = next.map_err(|_| {
-            Failure::internal(format!("node {} stopped sending the backup", node.node()))
-                .next("run the command again with another --node")
-        })?;
-        let next = next.map_err(read_failure)?;
-        let Some(next) = next else {
-            return Ok((part, bytes));
-        };
+    out: &Path,
+) -> Result<Backup, Failure> {
+    while let Some(next) = download.receive().await? {
         let written = part.file.write_all(&next.chunk);
         written.map_err(|error| part.failed(&error))?;
-        bytes = bytes.saturating_add(u64::try_from(next.chunk.len()).unwrap_or(0));
-        bar.set_position(bytes);
     }
+    part.end(out)?;
+    file::header(out)
 }
 
 fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {

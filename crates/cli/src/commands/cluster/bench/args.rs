@@ -53,7 +53,7 @@ pub struct Run {
           value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..=100_000))]
     pub people: usize,
     /// Send requests only to these nodes. Default: every node of the serving centre.
-    #[arg(long, value_name = "NODE", value_delimiter = ',')]
+    #[arg(long, value_name = "NODE", value_delimiter = ',', value_parser = crate::value::node)]
     pub nodes: Vec<u64>,
     /// How long.
     #[command(flatten)]

@@ -56,9 +56,8 @@ pub struct Report {
 }
 
 fn target_ms(text: &str) -> Result<u64, String> {
-    let time = text.parse::<jiff::SignedDuration>().ok();
-    time.and_then(|time| u64::try_from(time.as_millis()).ok())
-        .ok_or_else(|| "write the time as 0s, 500ms or 2h".to_owned())
+    let time = crate::value::duration_or_zero(text)?;
+    u64::try_from(time.as_millis()).map_err(|_| "the time is too long".to_owned())
 }
 
 /// Flags of `centre reinstate`.
@@ -69,7 +68,7 @@ pub struct Reinstate {
     pub centre: String,
     /// Nodes that are permanently lost; required unless a majority responds. They are not added
     /// back, and writes that only they held cannot be listed.
-    #[arg(long, value_name = "NUMBER,…", value_delimiter = ',')]
+    #[arg(long, value_name = "NUMBER,…", value_delimiter = ',', value_parser = crate::value::node)]
     pub name_dead: Vec<u64>,
     /// Save the audit records of the lost writes to this JSON file.
     #[arg(long, value_name = "FILE")]
@@ -96,7 +95,7 @@ pub struct Promote {
     pub accept_split_brain: bool,
     /// Unreachable nodes to exclude; required unless a majority of the centre responds. They must
     /// be wiped before they rejoin.
-    #[arg(long, value_name = "NUMBER,…", value_delimiter = ',')]
+    #[arg(long, value_name = "NUMBER,…", value_delimiter = ',', value_parser = crate::value::node)]
     pub name_dead: Vec<u64>,
     /// Freeze the nodes, show the possible data loss, and unfreeze them again.
     #[arg(long)]
@@ -117,10 +116,12 @@ fn accepted_loss(text: &str) -> Result<Loss, String> {
     match text {
         "0" => Ok(Loss::None),
         "unknown" => Ok(Loss::Unknown),
-        entries => entries
-            .parse()
-            .map(Loss::AtMost)
-            .map_err(|_| "expected 0, a number of entries, or unknown".to_owned()),
+        entries => {
+            let entries = entries.strip_prefix("at most ").unwrap_or(entries);
+            crate::value::count(entries.strip_suffix(" entries").unwrap_or(entries))
+                .map(Loss::AtMost)
+                .map_err(|_| "expected 0, a number of entries, or unknown".to_owned())
+        }
     }
 }
 

@@ -335,7 +335,7 @@ async fn confirm_and_sign(
         () = interrupts.recv() => {
             Err(Failure::new(Exit::Refused, "interrupted; nothing was promoted"))
         }
-        decided = decided => decided.map_err(|_| Failure::internal("the confirmation prompt failed; nothing was promoted"))?,
+        decided = decided => decided.map_err(|error| Failure::internal(format!("the confirmation prompt failed: {error}; nothing was promoted")))?,
         () = tokio::time::sleep(PROMPT_MAX) => {
             Err(Failure::usage("not confirmed within 10 minutes; nothing was promoted"))
         }

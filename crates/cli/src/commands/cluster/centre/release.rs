@@ -51,7 +51,11 @@ async fn would_release(flags: &Release, output: Output) -> Result<(), Failure> {
         match status {
             Ok(Ok(status)) if status.sealed_epoch > 0 => sealed.push(node),
             Ok(Ok(_)) => {}
-            Ok(Err(_)) | Err(_) => silent.push(node),
+            Ok(Err(failure)) => {
+                output.note(&format!("node {node}: {}", failure.what));
+                silent.push(node);
+            }
+            Err(_) => silent.push(node),
         }
     }
     let document = serde_json::json!({ "sealed": sealed, "not_asked": silent });

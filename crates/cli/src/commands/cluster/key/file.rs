@@ -83,6 +83,7 @@ pub(super) fn list(path: &Path, output: Output) -> Result<(), Failure> {
 /// If the file is invalid, is full, already has the id, or cannot be written.
 pub(super) fn add(flags: &Add, output: Output) -> Result<(), Failure> {
     let path = &flags.file;
+    crate::stream::require_replaceable(path)?;
     let KeyFile {
         text: before,
         ring: keyring,

@@ -44,7 +44,7 @@ pub struct Prepare {
     #[arg(long, value_name = "DIR")]
     pub dir: PathBuf,
     /// A node number that has never been used.
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = crate::value::node)]
     pub node: u64,
     /// The centre that the node joins.
     #[arg(long, value_name = "CENTRE")]
@@ -67,7 +67,7 @@ pub struct Prepare {
 #[derive(Debug, Clone, Args)]
 pub struct Add {
     /// The node's number, as in its configuration.
-    #[arg(value_name = "NODE")]
+    #[arg(value_name = "NODE", value_parser = crate::value::node)]
     pub number: u64,
     /// The centre that the node joins.
     #[arg(long, value_name = "CENTRE")]
@@ -85,7 +85,7 @@ pub struct Add {
 #[derive(Debug, Clone, Args)]
 pub struct Move {
     /// The node's number, as shown by `node list`.
-    #[arg(value_name = "NODE")]
+    #[arg(value_name = "NODE", value_parser = crate::value::node)]
     pub number: u64,
     /// Host and port of its peer listener. The node must already be running there.
     #[arg(long, value_name = "HOST:PORT")]
@@ -100,7 +100,7 @@ pub struct Move {
 #[derive(Debug, Clone, Args)]
 pub struct Remove {
     /// The node's number, as shown by `node list`.
-    #[arg(value_name = "NODE")]
+    #[arg(value_name = "NODE", value_parser = crate::value::node)]
     pub number: u64,
     #[command(flatten)]
     pub connection: Connection,
@@ -114,7 +114,7 @@ pub struct Remove {
 #[derive(Debug, Clone, Args)]
 pub struct Replace {
     /// The node's number, as shown by `node list`.
-    #[arg(value_name = "NODE")]
+    #[arg(value_name = "NODE", value_parser = crate::value::node)]
     pub number: u64,
     /// Host and port of the new node's peer listener. Default: unchanged.
     #[arg(long, value_name = "HOST:PORT")]

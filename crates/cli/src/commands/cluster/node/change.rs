@@ -15,11 +15,11 @@ use crate::render::Output;
 use crate::render::refusal::malformed;
 
 fn read(change: &NodesChange) -> Result<Change, Failure> {
-    let centre = change.centre.parse();
+    let centre = domain::CentreName::parse(&change.centre);
     Ok(Change {
-        centre: centre.map_err(|_| {
+        centre: centre.map_err(|error| {
             Failure::usage(format!(
-                "invalid centre name \"{}\"; see tidemark node list",
+                "invalid centre name \"{}\": {error}; see tidemark node list",
                 change.centre
             ))
         })?,

@@ -66,7 +66,7 @@ pub struct Import {
 #[derive(Debug, Clone, Args)]
 pub struct Remind {
     /// Only this participant's people.
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "ID", value_parser = crate::value::participant)]
     pub participant: Option<String>,
     #[command(flatten)]
     pub connection: Connection,
@@ -78,7 +78,7 @@ pub struct Remind {
 #[derive(Debug, Clone, Args)]
 pub struct Reviews {
     /// Only this participant and its accounts.
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "ID", value_parser = crate::value::participant)]
     pub participant: Option<String>,
     /// Include items reviewed in the last 30 days.
     #[arg(long)]
@@ -110,7 +110,7 @@ fn act(text: &str) -> Result<u64, String> {
 #[derive(Debug, Clone, Args)]
 pub struct Readiness {
     /// Only this participant.
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "ID", value_parser = crate::value::participant)]
     pub participant: Option<String>,
     /// List each account and its stage instead of totals.
     #[arg(long)]

@@ -111,7 +111,7 @@ pub struct Show {
 #[derive(Debug, Clone, Args)]
 pub struct List {
     /// Only this participant's accounts.
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "ID", value_parser = crate::value::participant)]
     pub participant: Option<String>,
     /// Only accounts of this class.
     #[arg(long, value_enum)]
@@ -154,12 +154,15 @@ pub enum Status {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Stage {
     /// Has a card but no e-mail address, so cannot set up 2FA.
+    #[value(alias = "smartcard only", alias = "no e-mail")]
     SmartcardOnly,
     /// Has an e-mail address, but has not set up 2FA.
+    #[value(alias = "e-mail registered", alias = "not initiated")]
     EmailRegistered,
     /// Has set up 2FA, and still has a card.
     Initiated,
     /// Has set up 2FA, and has no card.
+    #[value(alias = "2FA only")]
     TwoFactorOnly,
 }
 

@@ -49,9 +49,9 @@ pub struct Whose {
     #[arg(long)]
     pub service: bool,
     /// For this participant's accounts.
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "ID", value_parser = crate::value::participant)]
     pub participant: Option<String>,
-    /// For one account: participants/P/users/U or participants/P/delegatedAdmins/D.
+    /// For one account: its user id, or its resource name.
     #[arg(long, value_name = "NAME")]
     pub account: Option<String>,
 }

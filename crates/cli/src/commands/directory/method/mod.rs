@@ -14,6 +14,7 @@ use proto::admin::v1::{
 use proto::approval::v1::Approval;
 
 use super::account::person::allow_method;
+use super::account::shown::find;
 use crate::args::{Change, Connection};
 use crate::commands::directory::method::args::{
     Approve, GoLive, Method, OnDay, Set, State, Which, Withdraw,
@@ -251,8 +252,12 @@ async fn set_for_account(
         )),
         (State::Off, effective_time) => {
             let node = Operator::serving(&flags.connection).await?;
+            let account = match account.contains('/') {
+                true => account.to_owned(),
+                false => find(&node, account).await?.name,
+            };
             let message = DisableMethodRequest {
-                name: account.to_owned(),
+                name: account.clone(),
                 method: method.into(),
                 effective_time: effective_time.map(LocalTime::resolve),
                 reason: flags.change.reason.clone().unwrap_or_default(),

@@ -43,6 +43,7 @@ pub enum State {
 #[derive(Debug, Clone, Args)]
 pub struct Enrol {
     /// The participant's id.
+    #[arg(value_parser = crate::value::participant)]
     pub participant: String,
     /// The session's id.
     pub session: String,

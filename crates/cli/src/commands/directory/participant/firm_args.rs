@@ -39,6 +39,7 @@ pub enum Firm {
 #[derive(Debug, Clone, Args)]
 pub struct Show {
     /// The participant's id.
+    #[arg(value_parser = crate::value::participant)]
     pub participant: String,
     #[command(flatten)]
     pub connection: Connection,
@@ -59,6 +60,7 @@ pub struct Suspend {
 #[derive(Debug, Clone, Args)]
 pub struct ParticipantFlags {
     /// The participant's id.
+    #[arg(value_parser = crate::value::participant)]
     pub participant: String,
     #[command(flatten)]
     pub connection: Connection,
@@ -79,6 +81,7 @@ pub struct Delete {
 #[derive(Debug, Clone, Args)]
 pub struct Named {
     /// The participant's id.
+    #[arg(value_parser = crate::value::participant)]
     pub participant: String,
     /// The firm's name.
     pub title: String,

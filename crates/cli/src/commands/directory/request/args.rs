@@ -33,7 +33,7 @@ pub enum Request {
 #[derive(Debug, Clone, Args)]
 pub struct List {
     /// Only requests about this participant's accounts.
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "ID", value_parser = crate::value::participant)]
     pub participant: Option<String>,
     /// Include decided and expired requests.
     #[arg(long)]

@@ -166,8 +166,11 @@ async fn records(nodes: Pool, session: Option<&str>) -> Result<Vec<AuditRecord>,
         let call = nodes.send(message.clone(), rpc!(AuditServiceClient::list_audit_events));
         let page = Box::pin(call).await.map_err(StepError::from)?;
         for event in page.events {
-            records.push(serde_json::from_str(&event.detail_json).map_err(|_| {
-                Failure::internal(format!("audit record {} is unreadable", event.sequence))
+            records.push(serde_json::from_str(&event.detail_json).map_err(|error| {
+                Failure::internal(format!(
+                    "audit record {} is unreadable: {error}",
+                    event.sequence
+                ))
             })?);
         }
         if page.next_page_token.is_empty() {
