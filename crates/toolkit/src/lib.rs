@@ -14,3 +14,5 @@ pub mod operator;
 pub mod poll;
 pub mod profile;
 pub mod render;
+pub mod stream;
+pub mod value;
