@@ -7,15 +7,19 @@ use std::{fmt, io};
 
 use rustls::CertificateError;
 
+use super::ReplySubject;
+
 /// A step of a delivery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DeliveryStep {
     /// Building the message.
     Compose,
-    /// Waiting for a connection.
+    /// Waiting for a turn under the rate limit, or for a connection.
     Queue,
     /// Writing to the mail folder.
     Folder,
+    /// Requesting an OAuth access token.
+    Token,
     /// Name resolution and the TCP connect.
     Connect,
     /// The TLS handshake.
@@ -43,8 +47,9 @@ impl DeliveryStep {
     fn names(self) -> (&'static str, &'static str) {
         match self {
             Self::Compose => ("compose", "building the message"),
-            Self::Queue => ("queue", "waiting for a free connection"),
+            Self::Queue => ("queue", "waiting to send"),
             Self::Folder => ("folder", "writing to the mail folder"),
+            Self::Token => ("token", "requesting an OAuth access token"),
             Self::Connect => ("connect", "connecting to the mail server"),
             Self::Tls => ("tls", "the TLS handshake with the mail server"),
             Self::Greeting => ("greeting", "the SMTP greeting"),
@@ -56,6 +61,14 @@ impl DeliveryStep {
             Self::Data => ("data", "DATA"),
             Self::Content => ("content", "sending the message content"),
         }
+    }
+
+    /// Whether a failure at this step can depend on the message or its recipient.
+    pub(super) fn involves_message(self) -> bool {
+        matches!(
+            self,
+            Self::Compose | Self::RcptTo | Self::Data | Self::Content
+        )
     }
 
     /// Builds an error for this step.
@@ -86,12 +99,22 @@ pub enum FailureCause {
         code: u16,
         /// The enhanced status code (RFC 3463), if there is one.
         status: Option<String>,
+        /// The thing that the server objects to.
+        subject: ReplySubject,
+    },
+    /// The token server's response holds no token.
+    #[error("the token server returned HTTP {status}{detail}")]
+    TokenResponse {
+        /// The HTTP status.
+        status: u16,
+        /// The OAuth error codes or the defect, after a space; or nothing.
+        detail: String,
     },
     /// The step took too long.
     #[error("timed out")]
     Timeout,
     /// The server closed the connection.
-    #[error("the mail server closed the connection")]
+    #[error("the server closed the connection")]
     Closed,
     /// An error from the operating system.
     #[error("{0}")]
@@ -108,6 +131,9 @@ pub enum FailureCause {
     /// Too many one-time codes are already waiting to be mailed.
     #[error("too many codes are waiting")]
     QueueFull,
+    /// More mail is waiting than the rate limit lets through in time.
+    #[error("more mail is waiting than the rate limit allows")]
+    OverRate,
     /// The stored address cannot be put in a message.
     #[error("the recipient's address is not valid")]
     Address,
@@ -132,13 +158,32 @@ impl DeliveryError {
         None
     }
 
+    /// The subject of the server's reply, if the failure is a reply.
+    #[must_use]
+    pub fn reply_subject(&self) -> Option<ReplySubject> {
+        if let FailureCause::Reply { subject, .. } = self.cause {
+            return Some(subject);
+        }
+        None
+    }
+
     /// Whether other messages would fail too. That is so for failures before `RCPT TO`, where
-    /// nothing depends on the message. It is also so for reply 530 (authentication required), which
-    /// some servers send at a later step.
+    /// nothing depends on the message, and for later replies about this node or the server.
     #[must_use]
     pub fn affects_all_mail(&self) -> bool {
-        use DeliveryStep::{Compose, Content, Data, RcptTo};
-        !matches!(self.step, Compose | RcptTo | Data | Content) || self.reply_code() == Some(530)
+        use ReplySubject::{Recipient, Relaying, Unknown};
+        let may_be_specific = matches!(
+            self.reply_subject(),
+            None | Some(Recipient | Relaying | Unknown)
+        );
+        !(self.step.involves_message() && may_be_specific)
+    }
+
+    /// Whether the server's settings or limits are the cause, even if some messages still pass.
+    pub(super) fn may_affect_other_mail(&self) -> bool {
+        self.affects_all_mail()
+            || self.is_throttling()
+            || self.reply_subject() == Some(ReplySubject::Relaying)
     }
 
     /// Whether another attempt within seconds may succeed.
@@ -146,37 +191,55 @@ impl DeliveryError {
     pub fn is_transient(&self) -> bool {
         use FailureCause as Cause;
         match self.cause {
-            Cause::Reply { code, .. } => code < 500,
-            Cause::Timeout | Cause::Closed | Cause::Io(_) | Cause::Protocol | Cause::QueueFull => {
-                true
-            }
+            // Some servers report their rate limit with a 5xx code.
+            Cause::Reply { code, subject, .. } => code < 500 || subject == ReplySubject::Rate,
+            Cause::TokenResponse { status, .. } => matches!(status, 408 | 429 | 500..),
+            Cause::Timeout
+            | Cause::Closed
+            | Cause::Io(_)
+            | Cause::Protocol
+            | Cause::QueueFull
+            | Cause::OverRate => true,
             Cause::Tls(_) | Cause::Unsupported(_) | Cause::Address => false,
         }
     }
 
-    /// Whether the server asks for fewer connections or a lower rate.
+    /// Whether the server demands fewer connections or a lower rate.
     pub(super) fn is_throttling(&self) -> bool {
-        let code = self.reply_code();
-        matches!(code, Some(421 | 432)) || (self.affects_all_mail() && matches!(code, Some(..500)))
+        let by_code = matches!(self.reply_code(), Some(421 | 432 | 454));
+        self.reply_subject() == Some(ReplySubject::Rate)
+            || (self.is_unexplained_deferral() && (by_code || !self.step.involves_message()))
+    }
+
+    /// Whether the reply is throttling, or could be throttling in unknown words.
+    pub(super) fn may_be_throttling(&self) -> bool {
+        self.is_throttling() || self.is_unexplained_deferral()
+    }
+
+    fn is_unexplained_deferral(&self) -> bool {
+        self.reply_subject() == Some(ReplySubject::Unknown) && self.is_transient()
     }
 
     /// Whether a working server rejected only this message.
     pub(super) fn is_refusal(&self) -> bool {
         let declined = self.reply_code().is_some() || !self.is_transient();
-        declined && !self.affects_all_mail() && !self.is_throttling()
+        declined && !self.may_affect_other_mail()
     }
 
     /// The `step` and `reason` metric labels.
     pub(super) fn labels(&self) -> (&'static str, &'static str) {
         let reason = match self.cause {
-            FailureCause::Reply { code: ..500, .. } => "4xx",
-            FailureCause::Reply { .. } => "5xx",
+            FailureCause::Reply { code: ..500, .. }
+            | FailureCause::TokenResponse {
+                status: 400..500, ..
+            } => "4xx",
+            FailureCause::Reply { .. } | FailureCause::TokenResponse { status: 500.., .. } => "5xx",
             FailureCause::Timeout => "timeout",
             FailureCause::Closed | FailureCause::Io(_) => "io",
             FailureCause::Tls(_) => "tls",
-            FailureCause::Protocol => "protocol",
+            FailureCause::Protocol | FailureCause::TokenResponse { .. } => "protocol",
             FailureCause::Unsupported(_) => "unsupported",
-            FailureCause::QueueFull => "full",
+            FailureCause::QueueFull | FailureCause::OverRate => "full",
             FailureCause::Address => "address",
         };
         (self.step.names().0, reason)
@@ -184,33 +247,70 @@ impl DeliveryError {
 
     /// The advice to show to an operator.
     pub(super) fn advice(&self) -> &'static str {
-        use DeliveryStep as Step;
-        const CHECK_LOGIN: &str = "check mail.smtp.user and mail.smtp.password_file";
-        match self.step {
-            Step::Folder => "check the mail folder's permissions and free space",
-            Step::Queue => "check the mail server's load, or raise mail.smtp.connections",
-            Step::Connect => "check that the mail server runs at mail.smtp.host and mail.smtp.port",
-            Step::Tls => "check mail.smtp.security, mail.smtp.host and mail.smtp.anchors",
-            _ if self.is_throttling() => {
-                "check the mail server's log and limits, or lower mail.smtp.connections"
+        const CHECK_LOGIN: &str =
+            "check mail.smtp.user, and mail.smtp.password_file or [mail.smtp.oauth]";
+        const CHECK_ADDRESS: &str =
+            "check the mail server's log; correct a wrong address with tidemark account set-email";
+        const CHECK_LIMITS: &str = "check the mail server's log and limits; set or lower \
+                                    mail.smtp.messages_per_minute, or lower mail.smtp.connections";
+        use {DeliveryStep as Step, ReplySubject as Subject};
+        match self.reply_subject().unwrap_or(Subject::Unknown) {
+            Subject::Rate => CHECK_LIMITS,
+            Subject::Password => "replace mail.smtp.password_file with [mail.smtp.oauth]",
+            Subject::Login => CHECK_LOGIN,
+            Subject::Client => {
+                "allow this node's IP address at the mail server, and check its reverse DNS name; \
+                 or log in with mail.smtp.user"
             }
-            Step::Greeting | Step::StartTls => {
-                "check the mail server's log, and that mail.smtp.security matches mail.smtp.port"
+            Subject::EhloName => "set mail.smtp.ehlo_name to this node's full DNS name",
+            Subject::Sender => {
+                "set mail.from to an address that the mail server allows this node to use"
             }
-            Step::Ehlo => "check the mail server's log and mail.smtp.ehlo_name",
-            Step::Auth => CHECK_LOGIN,
-            _ if self.reply_code() == Some(530) => CHECK_LOGIN,
-            Step::MailFrom => "check the mail server's log, and that it accepts mail.from",
-            Step::Compose | Step::RcptTo | Step::Data | Step::Content => {
-                "check the mail server's log; correct a wrong address with tidemark account set-email"
+            Subject::Relaying => {
+                "allow this node to relay to the recipient's domain at the mail server (in Postfix: \
+                 mynetworks and smtpd_relay_restrictions), or log in with mail.smtp.user"
             }
+            Subject::Server => "correct the mail server's configuration; its log names the fault",
+            Subject::Recipient if self.step.involves_message() => CHECK_ADDRESS,
+            Subject::Recipient | Subject::Unknown => match self.step {
+                Step::Folder => "check the mail folder's permissions and free space",
+                Step::Queue if self.cause == FailureCause::OverRate => {
+                    "raise the mail server's rate limit, and mail.smtp.messages_per_minute if it is set"
+                }
+                Step::Queue => "check the mail server's load, or raise mail.smtp.connections",
+                Step::Token if matches!(self.cause, FailureCause::TokenResponse { .. }) => {
+                    "check token_url, client_id and scope in [mail.smtp.oauth], and that the client \
+                     secret is right and has not expired"
+                }
+                Step::Token => "check mail.smtp.oauth.token_url and mail.smtp.oauth.anchors",
+                Step::Connect => {
+                    "check that the mail server runs at mail.smtp.host and mail.smtp.port"
+                }
+                Step::Tls => "check mail.smtp.security, mail.smtp.host and mail.smtp.anchors",
+                _ if self.is_throttling() => CHECK_LIMITS,
+                Step::Greeting | Step::StartTls => {
+                    "check the mail server's log, and that mail.smtp.security matches mail.smtp.port"
+                }
+                Step::Ehlo => "check the mail server's log and mail.smtp.ehlo_name",
+                Step::Auth => CHECK_LOGIN,
+                Step::MailFrom => "check the mail server's log, and that it accepts mail.from",
+                Step::Compose => CHECK_ADDRESS,
+                Step::RcptTo if matches!(self.cause, FailureCause::Unsupported(_)) => CHECK_ADDRESS,
+                Step::RcptTo | Step::Data | Step::Content => {
+                    "check the mail server's log: the cause may be this node, mail.from or the recipient"
+                }
+            },
         }
     }
 }
 
 impl fmt::Display for DeliveryError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} failed: {}", self.step.names().1, self.cause)
+        write!(f, "{} failed: {}", self.step.names().1, self.cause)?;
+        match self.reply_subject().and_then(ReplySubject::description) {
+            Some(subject) => write!(f, ": {subject}"),
+            None => Ok(()),
+        }
     }
 }
 
@@ -228,7 +328,7 @@ fn describe_tls(error: &rustls::Error) -> String {
                 "its certificate is not from a trusted authority"
             }
             Invalid::NotValidForName | Invalid::NotValidForNameContext { .. } => {
-                "its certificate is for another host name"
+                "its certificate is for another host name, or lacks a subjectAltName"
             }
             Invalid::Expired | Invalid::ExpiredContext { .. } => "its certificate has expired",
             Invalid::NotValidYet | Invalid::NotValidYetContext { .. } => {

@@ -1,6 +1,6 @@
 //! Outgoing mail: one-time codes, activation codes and notices of changes (docs/mail.md).
 //!
-//! A code is mailed after its log entry is committed, and is retried from memory for a few seconds.
+//! A code is mailed after its log entry is committed, and is retried from memory for a short time.
 //! A notice stays in its line's state until [`post`] has sent it. Every message is in the
 //! institution's languages (R12) and holds no link (S29). Mail from a branch is labelled as drill
 //! mail.
@@ -32,6 +32,7 @@ mod folder;
 mod message;
 mod notice;
 pub mod post;
+mod reply;
 mod smtp;
 mod stats;
 mod time;
@@ -40,6 +41,7 @@ pub use failure::{DeliveryError, DeliveryStep, FailureCause};
 use folder::MailFolder;
 use message::OutgoingMessage;
 pub use notice::Notice;
+pub use reply::ReplySubject;
 use smtp::SmtpRelay;
 pub use stats::DeliveryStats;
 
@@ -56,6 +58,8 @@ const AFTER_RESPONSE: Duration = Duration::from_millis(20);
 const CODE_RETRY_DELAYS_MS: [u64; 7] = [250, 500, 1_000, 2_000, 4_000, 4_000, 4_000];
 /// The time after which mailing a code is no longer retried, even if attempts remain.
 const CODE_RETRY_WINDOW: Duration = Duration::from_secs(40);
+/// The same for a code that the mail server has throttled. It outlasts a limit per minute.
+const THROTTLED_RETRY_WINDOW: Duration = Duration::from_secs(90);
 
 /// An error in the mail configuration.
 #[derive(Debug, thiserror::Error)]
@@ -321,10 +325,10 @@ impl Outbox {
         })
     }
 
-    /// Reads the mail server's trust anchors and password again.
+    /// Reads the mail server's trust anchors, and the password or client secret, again.
     ///
     /// # Errors
-    /// [`Error`]. The previous trust anchors and password then stay in use.
+    /// [`Error`]. The previous ones then stay in use.
     pub fn reload(&self) -> Result<(), Error> {
         if let Transport::Smtp(relay) = &*self.transport {
             relay.reload()?;
@@ -339,6 +343,14 @@ impl Outbox {
             return Some(Box::pin(relay.check()).await);
         }
         None
+    }
+
+    /// How many more notices the rate limit lets through soon.
+    fn notice_capacity(&self) -> usize {
+        if let Transport::Smtp(relay) = &*self.transport {
+            return relay.notice_capacity();
+        }
+        usize::MAX
     }
 
     /// The results of deliveries so far.
@@ -396,12 +408,22 @@ impl Outbox {
     ) -> Result<(), DeliveryError> {
         let queued_at = Instant::now();
         let mut delays = CODE_RETRY_DELAYS_MS.map(Duration::from_millis).into_iter();
+        let mut window = CODE_RETRY_WINDOW;
+        // Once the code has been throttled, the last delay is repeated until the window ends.
+        let mut repeated = None;
         loop {
             let Err(error) = self.attempt(to, letter, context, queued_at).await else {
                 return Ok(());
             };
-            let in_window = |delay: &Duration| queued_at.elapsed() + *delay < CODE_RETRY_WINDOW;
-            match delays.next().filter(in_window) {
+            if error.may_be_throttling() {
+                window = THROTTLED_RETRY_WINDOW;
+                repeated = CODE_RETRY_DELAYS_MS
+                    .last()
+                    .copied()
+                    .map(Duration::from_millis);
+            }
+            let in_window = |delay: &Duration| queued_at.elapsed() + *delay < window;
+            match delays.next().or(repeated).filter(in_window) {
                 Some(delay) if error.is_transient() => {
                     tracing::debug!(kind = letter.kind(), %error, "mail delivery will be retried");
                     tokio::time::sleep(delay).await;
@@ -436,7 +458,7 @@ impl Outbox {
             match &*self.transport {
                 Transport::Folder(folder) => folder.deliver(&message).await,
                 Transport::Smtp(relay) => {
-                    relay.deliver(&message, letter.priority(), queued_at).await
+                    Box::pin(relay.deliver(&message, letter.priority(), queued_at)).await
                 }
                 #[cfg(feature = "simulation")]
                 Transport::Sink(sink) => {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use proto::account::v1::AccountClass;
 use proto::admin::v1::account_service_client::AccountServiceClient;
-use proto::admin::v1::{AccountRow, SuspendAccountRequest};
+use proto::admin::v1::{AccountRow, SendRemindersRequest, SuspendAccountRequest};
 use server::config::SmtpSecurity;
 use tests::cluster::{Cluster, Shape, until};
 use uuid::Uuid;
@@ -13,8 +13,11 @@ use uuid::Uuid;
 use super::support::{import_accounts, server_certificate};
 
 mod delivery;
+mod oauth;
+mod postfix;
 pub(super) mod relay;
 
+use delivery::{IDA, about, login_code};
 use relay::{CONTENT, Fault, HANDSHAKE, ScriptedRelay};
 
 /// A node that sends mail through a scripted relay, with the accounts U1 to U3.
@@ -112,6 +115,84 @@ async fn email_to_a_rejected_recipient_is_retried_without_delaying_other_emails(
     suspend(&cluster, &["U1", "U2", "U3"]).await;
     until_waiting(&cluster, 2).await;
     assert_eq!(relay.messages_to("u3@firm.example").len(), 1);
+    relay.recover();
+    until_waiting(&cluster, 0).await;
+    assert_eq!(relay.messages().len(), 3);
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_login_code_is_lost_while_1500_reminders_meet_a_rate_limit_of_14_a_second() {
+    let (cluster, relay) = node_with_relay().await;
+    for first in [4_u32, 504, 1_004] {
+        let numbers = first..(first + 500).min(1_501);
+        let rows = numbers.map(|n| row(n, &format!("u{n}@firm.example")));
+        Box::pin(cluster.imports(Vec::new(), rows.collect())).await;
+    }
+    relay.limit_rate("RCPT", 14);
+    let (mut reminded, mut page_token) = (0, String::new());
+    loop {
+        let request = SendRemindersRequest {
+            page_token,
+            ..cluster.reminders("participants/-")
+        };
+        let page = cluster
+            .remind(cluster.operators(1), &request)
+            .await
+            .unwrap();
+        reminded += page.reminded_count;
+        page_token = page.next_page_token;
+        if page_token.is_empty() {
+            break;
+        }
+    }
+    assert_eq!(reminded, 1_500);
+
+    // The codes come from another node, so only the reminders' back-off can make room for them.
+    let other_node = delivery::open(server::config::Smtp {
+        security: SmtpSecurity::Tls,
+        anchors: Some(cluster.node_file(1, "anchors/peer.pem")),
+        ..delivery::settings(relay.port)
+    });
+    let other_node = other_node.unwrap();
+    for _ in 0..8 {
+        other_node.post(IDA, login_code(), about());
+    }
+    until("all codes and further reminders are sent", async || {
+        let codes = other_node.stats().status();
+        assert_eq!(codes.abandoned_count, 0);
+        (codes.sent_count == 8 && waiting(&cluster) <= 1_480).then_some(())
+    })
+    .await;
+    let refused = relay
+        .events("RCPT")
+        .len()
+        .saturating_sub(relay.messages().len());
+    assert!(refused < 100, "{refused} attempts were refused");
+    assert_eq!(
+        cluster
+            .status(1)
+            .await
+            .mail_delivery
+            .unwrap()
+            .abandoned_count,
+        0
+    );
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn relay_that_denies_one_domain_is_blamed_for_it_and_still_gets_the_other_notices() {
+    let (cluster, relay) = node_with_relay().await;
+    let denied = Fault::Reply("554 5.7.1 <u1@firm.example>: Relay access denied\r\n");
+    relay.fail("RCPT TO:<u1@", denied);
+    suspend(&cluster, &["U1", "U2", "U3"]).await;
+    until_waiting(&cluster, 1).await;
+    let failure = until("the failure is reported", async || {
+        cluster.status(1).await.mail_delivery.unwrap().failure
+    })
+    .await;
+    assert!(failure.advice.contains("mynetworks"), "{failure:?}");
     relay.recover();
     until_waiting(&cluster, 0).await;
     assert_eq!(relay.messages().len(), 3);

@@ -138,6 +138,7 @@ impl NoticeSender {
         let lines: Vec<Line> = std::iter::once(node.main()).chain(node.branch()).collect();
         let keys: Vec<String> = lines.iter().map(line_key).collect();
         self.lines.retain(|key, _| keys.contains(key));
+        let capacity = self.outbox.notice_capacity();
         for (line, key) in lines.iter().zip(keys) {
             let state = line.state();
             // Until a branch applies its first entry, its state is a copy of the main line's. The
@@ -153,16 +154,21 @@ impl NoticeSender {
             }
             let mut progress = self.lines.remove(&key).unwrap_or_default();
             progress.retain_waiting(state.outbox());
-            self.start_due(line, &state, &mut progress);
+            self.start_due(line, &state, &mut progress, capacity);
             self.commit(line, &state, &progress).await;
             self.lines.insert(key, progress);
         }
     }
 
-    fn start_due(&mut self, line: &Line, state: &State, progress: &mut LineProgress) {
-        let room = self
-            .relay
-            .admit(IN_FLIGHT_MAX.saturating_sub(progress.in_flight()));
+    fn start_due(
+        &mut self,
+        line: &Line,
+        state: &State,
+        progress: &mut LineProgress,
+        capacity: usize,
+    ) {
+        let room = IN_FLIGHT_MAX.saturating_sub(progress.in_flight());
+        let room = self.relay.admit(room.min(capacity));
         // Use the node's time too. A closed branch's clock has stopped, so its notices would
         // otherwise never age.
         let now = self.node.time().max(state.header().clock);
@@ -197,15 +203,21 @@ impl NoticeSender {
                 progress.record_sent(notice);
             }
             Ok(Err(error)) if error.affects_all_mail() => {
-                if self.relay.record_failure(attempt.began, self.pace) {
-                    let next = error.advice();
-                    tracing::warn!(%error, next, "notices are queued until the mail server recovers");
+                pause_notices(&mut self.relay, &attempt, &error, self.pace);
+                if error.step.involves_message() {
+                    // The reply may depend on the recipient after all, so try other notices first.
+                    progress.defer(notice, self.pace);
+                } else {
+                    progress.requeue(notice);
                 }
-                progress.requeue(notice);
             }
             Ok(Err(error)) => {
                 if error.is_refusal() {
                     self.relay.record_success();
+                } else if error.may_affect_other_mail() && !progress.has_failed(notice) {
+                    // Only a first attempt counts, so that one refused domain cannot keep all
+                    // notices paused.
+                    pause_notices(&mut self.relay, &attempt, &error, self.pace);
                 }
                 if attempt.is_final(&error) {
                     tracing::warn!(%notice, %account, %error, "a notice could not be delivered and will not be retried");
@@ -253,6 +265,18 @@ impl NoticeSender {
             }
             Err(error) => tracing::debug!(%line, %error, "sent notices are not recorded yet"),
         }
+    }
+}
+
+fn pause_notices(
+    relay: &mut RelayHealth,
+    attempt: &NoticeAttempt,
+    error: &DeliveryError,
+    pace: RetryPace,
+) {
+    if relay.record_failure(attempt.began, pace) {
+        let next = error.advice();
+        tracing::warn!(%error, next, "notices are queued until the mail server recovers");
     }
 }
 

@@ -159,6 +159,11 @@ impl LineProgress {
         self.deferred.entry(id).or_default().fail(pace);
     }
 
+    /// Whether an earlier attempt to send this notice was deferred.
+    pub(super) fn has_failed(&self, id: NoticeId) -> bool {
+        self.deferred.contains_key(&id)
+    }
+
     /// Makes the notice due again as soon as the mail server works.
     pub(super) fn requeue(&mut self, id: NoticeId) {
         self.in_flight.remove(&id);

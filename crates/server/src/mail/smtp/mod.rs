@@ -6,14 +6,18 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::message::OutgoingMessage;
-use super::{DeliveryError, DeliveryStep, Error, FailureCause, Priority};
+use super::{DeliveryError, DeliveryStep, Error, FailureCause, Priority, THROTTLED_RETRY_WINDOW};
 use crate::config::Smtp;
 
-mod channel;
+mod connect;
+mod oauth;
+mod pace;
 mod session;
 mod settings;
 mod slots;
+mod stream;
 
+use pace::SendPacer;
 use session::SmtpSession;
 use settings::RelaySettings;
 use slots::ConnectionSlots;
@@ -23,6 +27,8 @@ const IDLE_MAX: Duration = Duration::from_secs(30);
 /// How long a delivery keeps its connection permit after the server has throttled it. Without this
 /// pause, one connection over the server's limit would rapidly take and fail every queued message.
 const THROTTLE_PAUSE: Duration = Duration::from_millis(250);
+/// How long a notice waits for its turn. After that, it returns to the outbox.
+const NOTICE_WAIT_MAX: Duration = Duration::from_secs(600);
 /// The total timeout of `check`, the test connection to the mail server. A drill waits for that
 /// test.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
@@ -31,6 +37,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 pub(super) struct SmtpRelay {
     config: Smtp,
     settings: Mutex<Arc<RelaySettings>>,
+    pacer: SendPacer,
     slots: ConnectionSlots,
     idle: Arc<Mutex<IdleSessions>>,
 }
@@ -49,13 +56,14 @@ impl SmtpRelay {
         let settings = RelaySettings::from_config(config)?;
         Ok(Self {
             config: config.clone(),
+            pacer: SendPacer::new(settings.rate),
             slots: ConnectionSlots::new(settings.connections),
             settings: Mutex::new(Arc::new(settings)),
             idle: Arc::default(),
         })
     }
 
-    /// Reads the mail server's trusted CAs and password again. On an error, the old ones stay in
+    /// Reads the mail server's trusted CAs and secrets again. On an error, the old ones stay in
     /// use.
     pub(super) fn reload(&self) -> Result<(), Error> {
         let settings = RelaySettings::from_config(&self.config)?;
@@ -71,12 +79,30 @@ impl SmtpRelay {
         priority: Priority,
         queued_at: Instant,
     ) -> Result<(), DeliveryError> {
-        let _slot = self.slots.acquire(priority, queued_at).await?;
+        let deadline = match priority {
+            Priority::Login | Priority::Activation => queued_at + THROTTLED_RETRY_WINDOW,
+            Priority::Notice => queued_at + NOTICE_WAIT_MAX,
+        };
+        let (turn, _slot) = loop {
+            let turn = tokio::time::timeout_at(deadline, self.pacer.next_turn(priority)).await;
+            let turn = turn.map_err(|_| DeliveryStep::Queue.failed(FailureCause::OverRate))?;
+            let slot = self.slots.acquire(priority, queued_at).await?;
+            // The server may have throttled another message while this one waited for a slot.
+            if !self.pacer.has_lapsed(turn) {
+                break (turn, slot);
+            }
+        };
         let result = self.transact(message).await;
+        self.pacer.record(turn, &result);
         if result.as_ref().is_err_and(DeliveryError::is_throttling) {
             tokio::time::sleep(THROTTLE_PAUSE).await;
         }
         result
+    }
+
+    /// How many more notices the rate limit lets through soon.
+    pub(super) fn notice_capacity(&self) -> usize {
+        self.pacer.notice_capacity()
     }
 
     /// Tests the mail server: connects and logs in as for a delivery, then disconnects without
@@ -97,9 +123,12 @@ impl SmtpRelay {
             && session.reset().await
         {
             match self.send_on(session, message, &settings).await {
-                // The reused connection may have reached the server's limit on messages, so retry
-                // on a new one.
-                Err(error) if error.step == DeliveryStep::MailFrom && error.is_transient() => {}
+                // The reused connection may have reached the server's limit on messages, or its
+                // login may have ended. So retry on a new one.
+                Err(error)
+                    if error.step == DeliveryStep::MailFrom
+                        && (error.is_transient()
+                            || matches!(error.reply_code(), Some(530 | 535))) => {}
                 result => return result,
             }
         }

@@ -1,96 +1,197 @@
-//! The client side of one SMTP session (RFC 5321), always over TLS.
+//! One SMTP session (RFC 5321) on `lettre`'s client, always over TLS.
 //!
-//! The `lettre` crate's async client is not used, for three reasons. It does not limit the length
-//! of a reply line. It runs the TLS handshake, the greeting and `EHLO` as one call. And it reports
-//! TLS errors as connection errors.
+//! The commands are sent one by one, so that each has a timeout and a failure names its step
+//! (decision 19).
 
+use std::error::Error as _;
+use std::fmt::{Debug, Display};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use data_encoding::BASE64;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
-use tokio::net::{TcpStream, lookup_host};
-use tokio_rustls::client::TlsStream;
+use lettre::transport::smtp::Error as SmtpError;
+use lettre::transport::smtp::authentication::Mechanism;
+use lettre::transport::smtp::client::AsyncSmtpConnection;
+use lettre::transport::smtp::commands::{Data, Mail, Rcpt, Rset, Starttls};
+use lettre::transport::smtp::extension::{ClientId, Extension, MailBodyParameter, MailParameter};
+use lettre::transport::smtp::response::Response;
+use lettre::transport::smtp::response::Severity::{self, PositiveCompletion, PositiveIntermediate};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-use super::channel::ExpectedReply::{Completed, Continue};
-use super::channel::{CommandChannel, run_step};
-use super::settings::RelaySettings;
+use super::connect::{connect, run_step};
+use super::settings::{RelayLogin, RelaySettings};
+use super::stream::RelayStream;
 use crate::config::SmtpSecurity;
 use crate::mail::message::{BodyEncoding, OutgoingMessage};
-use crate::mail::{DeliveryError, DeliveryStep as Step, FailureCause};
+use crate::mail::{DeliveryError, DeliveryStep as Step, FailureCause, reply};
 
-/// How many of the host's addresses are tried.
-const ADDRESSES_MAX: usize = 4;
 /// The timeout for the reply to the message content is this many times the usual one. Servers scan
 /// the message before they reply, and a retry after a timeout could deliver it twice.
 const CONTENT_TIMEOUT_FACTOR: u32 = 3;
 /// The timeout for `RSET` and `QUIT`. A new connection is cheaper than a long wait.
 const HOUSEKEEPING_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// An encrypted connection that is ready for `MAIL FROM`.
+/// A connection to the mail server. Outside this module, it is encrypted and ready for `MAIL FROM`.
 pub(super) struct SmtpSession {
-    channel: CommandChannel<Box<TlsStream<TcpStream>>>,
-    extensions: ServerExtensions,
+    connection: Box<AsyncSmtpConnection>,
     timeout: Duration,
+    /// The expiry of the access token with which the session logged in.
+    expires_at: Option<Instant>,
 }
-
-/// The SMTP extensions that the server offers: every line of its `EHLO` reply except the first.
-struct ServerExtensions(Vec<String>);
 
 impl SmtpSession {
     pub(super) async fn open(settings: &RelaySettings) -> Result<Self, DeliveryError> {
+        match &settings.login {
+            None => Box::pin(Self::open_encrypted(settings)).await,
+            Some(RelayLogin::Password { user, password }) => {
+                let mut session = Box::pin(Self::open_encrypted(settings)).await?;
+                session.log_in_with_password(user, password).await?;
+                Ok(session)
+            }
+            Some(RelayLogin::Token { user, tokens }) => {
+                let mut began = Some(Instant::now());
+                loop {
+                    let token = Box::pin(tokens.get()).await?;
+                    let mut session = Box::pin(Self::open_encrypted(settings)).await?;
+                    session.expires_at = Some(token.expires_at);
+                    let Err(error) = session.log_in_with_token(user, &token.secret).await else {
+                        return Ok(session);
+                    };
+                    if !matches!(error.reply_code(), Some(500..)) {
+                        return Err(error);
+                    }
+                    tokens.discard(&token).await;
+                    // A cached token may have been revoked, so try once more with a new one.
+                    if began.take().is_none_or(|at| token.requested_at >= at) {
+                        return Err(error);
+                    }
+                }
+            }
+        }
+    }
+
+    async fn open_encrypted(settings: &RelaySettings) -> Result<Self, DeliveryError> {
         let timeout = settings.timeout;
-        let mut socket = connect(settings).await?;
-        let local = socket.local_addr();
-        let local = local.map_err(|error| Step::Connect.failed_io(&error))?;
-        let name = settings.ehlo_name(local.ip());
-        if settings.security == SmtpSecurity::Starttls {
-            let mut plain = CommandChannel::new(socket, timeout);
-            plain.exchange(Step::Greeting, "", Completed).await?;
-            if !ehlo(&mut plain, &name).await?.offers("STARTTLS") {
+        let failed = |error: io::Error| Step::Connect.failed_io(&error);
+        let mut socket = connect(&settings.host, settings.port, timeout).await?;
+        let name = ClientId::Domain(settings.ehlo_name(socket.local_addr().map_err(failed)?.ip()));
+        let upgrades = settings.security == SmtpSecurity::Starttls;
+        if upgrades {
+            // `lettre` does not return its stream, so it gets a duplicate of the socket. Its buffer
+            // is dropped with it, so that plain text cannot pass as an encrypted reply.
+            let original = socket.into_std().map_err(failed)?;
+            let duplicate = original.try_clone().and_then(TcpStream::from_std);
+            let duplicate = duplicate.map_err(failed)?;
+            let mut plain = Self::greet(duplicate, false, &name, timeout).await?;
+            if !plain.offers(Extension::StartTls) {
                 let missing = FailureCause::Unsupported("TLS, and mail is never sent in clear");
                 return Err(Step::StartTls.failed(missing));
             }
-            let request = "STARTTLS\r\n";
-            plain.exchange(Step::StartTls, request, Completed).await?;
-            socket = plain.into_stream();
+            plain
+                .command(Step::StartTls, Starttls, PositiveCompletion)
+                .await?;
+            drop(plain);
+            socket = TcpStream::from_std(original).map_err(failed)?;
         }
         let handshake = settings.tls.connect(settings.host.clone(), socket);
-        let stream = run_step(Step::Tls, timeout, handshake).await?;
-        let mut channel = CommandChannel::new(Box::new(stream), timeout);
-        if settings.security == SmtpSecurity::Tls {
-            channel.exchange(Step::Greeting, "", Completed).await?;
-        }
-        let mut session = Self {
-            extensions: ehlo(&mut channel, &name).await?,
-            channel,
-            timeout,
-        };
-        if let Some((user, password)) = &settings.login {
-            session.authenticate(user, password).await?;
-        }
-        Ok(session)
+        let stream = Box::new(run_step(Step::Tls, timeout, handshake).await?);
+        Self::greet(stream, upgrades, &name, timeout).await
     }
 
-    async fn authenticate(&mut self, user: &str, password: &str) -> Result<(), DeliveryError> {
-        let line = |prefix: &str, secret: &str| {
-            let encoded = Zeroizing::new(BASE64.encode(secret.as_bytes()));
-            Zeroizing::new(format!("{prefix}{}\r\n", *encoded))
+    /// Reads the greeting, unless that was done before `STARTTLS`, and sends `EHLO`.
+    async fn greet<S>(
+        inner: S,
+        supply_greeting: bool,
+        name: &ClientId,
+        timeout: Duration,
+    ) -> Result<Self, DeliveryError>
+    where
+        S: AsyncRead + AsyncWrite + Send + Sync + Unpin + Debug + 'static,
+    {
+        let has_written = Arc::new(AtomicBool::new(false));
+        let stream = Box::new(RelayStream {
+            inner,
+            supply_greeting,
+            has_written: Arc::clone(&has_written),
+        });
+        let hello = Box::pin(AsyncSmtpConnection::connect_with_transport(stream, name));
+        let result = tokio::time::timeout(timeout, hello).await;
+        let step = match has_written.load(Ordering::Relaxed) {
+            true => Step::Ehlo,
+            false => Step::Greeting,
         };
-        let channel = &mut self.channel;
-        let last = if self.extensions.offers_auth("PLAIN") {
+        let result = result.map_err(|_| step.failed(FailureCause::Timeout))?;
+        Ok(Self {
+            connection: Box::new(result.map_err(|error| failure(step, &error))?),
+            timeout,
+            expires_at: None,
+        })
+    }
+
+    fn offers(&self, extension: Extension) -> bool {
+        self.connection.server_info().supports_feature(extension)
+    }
+
+    async fn command(
+        &mut self,
+        step: Step,
+        command: impl Display,
+        expected: Severity,
+    ) -> Result<(), DeliveryError> {
+        let reply = positive_reply(step, self.timeout, self.connection.command(command)).await?;
+        require(step, &reply, expected)
+    }
+
+    async fn log_in_with_password(
+        &mut self,
+        user: &str,
+        password: &str,
+    ) -> Result<(), DeliveryError> {
+        if self.offers(Extension::Authentication(Mechanism::Plain)) {
             let secret = Zeroizing::new(format!("\0{user}\0{password}"));
-            line("AUTH PLAIN ", &secret)
-        } else if self.extensions.offers_auth("LOGIN") {
-            for request in ["AUTH LOGIN\r\n", line("", user).as_str()] {
-                channel.exchange(Step::Auth, request, Continue).await?;
-            }
-            line("", password)
-        } else {
+            let line = auth_command("PLAIN", Some(secret.as_str()));
+            return self
+                .command(Step::Auth, line.as_str(), PositiveCompletion)
+                .await;
+        }
+        // This is tried even if it does not seem to be offered: `lettre` overlooks the `AUTH=LOGIN`
+        // of old servers. Nothing secret is sent unless the server agrees.
+        let line = auth_command("LOGIN", None);
+        let started = self
+            .command(Step::Auth, line.as_str(), PositiveIntermediate)
+            .await;
+        if let Err(error) = &started
+            && matches!(error.reply_code(), Some(500..))
+            && !self.offers(Extension::Authentication(Mechanism::Login))
+        {
             return Err(Step::Auth.failed(FailureCause::Unsupported("AUTH PLAIN or AUTH LOGIN")));
-        };
-        channel.exchange(Step::Auth, &*last, Completed).await?;
+        }
+        started?;
+        for (text, expected) in [(user, PositiveIntermediate), (password, PositiveCompletion)] {
+            let line = base64_line("", text);
+            self.command(Step::Auth, line.as_str(), expected).await?;
+        }
         Ok(())
+    }
+
+    async fn log_in_with_token(&mut self, user: &str, token: &str) -> Result<(), DeliveryError> {
+        if !self.offers(Extension::Authentication(Mechanism::Xoauth2)) {
+            return Err(Step::Auth.failed(FailureCause::Unsupported("AUTH XOAUTH2")));
+        }
+        let secret = Zeroizing::new(format!("user={user}\x01auth=Bearer {token}\x01\x01"));
+        let line = auth_command("XOAUTH2", Some(secret.as_str()));
+        let request = self.connection.command(line.as_str());
+        let reply = positive_reply(Step::Auth, self.timeout, request).await?;
+        if reply.code().severity == PositiveCompletion {
+            return Ok(());
+        }
+        // A challenge means that the token is refused. The reply code follows an empty response.
+        self.command(Step::Auth, "\r\n", PositiveCompletion).await
     }
 
     /// Runs one mail transaction.
@@ -99,127 +200,95 @@ impl SmtpSession {
         message: &OutgoingMessage<'_>,
     ) -> Result<(), DeliveryError> {
         let (from, to) = (&message.from.email, &message.to);
-        let (encoding, body) = if self.extensions.offers("8BITMIME") {
-            (BodyEncoding::EightBit, " BODY=8BITMIME")
+        let mut parameters = Vec::new();
+        let encoding = if self.offers(Extension::EightBitMime) {
+            parameters.push(MailParameter::Body(MailBodyParameter::EightBitMime));
+            BodyEncoding::EightBit
         } else {
-            (BodyEncoding::QuotedPrintable, "")
+            BodyEncoding::QuotedPrintable
         };
-        let mut utf8 = "";
-        for (step, address) in [(Step::MailFrom, from), (Step::RcptTo, to)] {
-            if address.user().is_ascii() {
-                continue;
-            }
-            if !self.extensions.offers("SMTPUTF8") {
+        let international = [(Step::MailFrom, from), (Step::RcptTo, to)]
+            .into_iter()
+            .find_map(|(step, address)| (!address.user().is_ascii()).then_some(step));
+        if let Some(step) = international {
+            if !self.offers(Extension::SmtpUtfEight) {
                 let missing = FailureCause::Unsupported("SMTPUTF8, which this address needs");
                 return Err(step.failed(missing));
             }
-            utf8 = " SMTPUTF8";
+            parameters.push(MailParameter::SmtpUtfEight);
         }
-        let content = dot_stuff(&message.format(encoding)?);
-        let channel = &mut self.channel;
-        channel.timeout = self.timeout;
-        let request = format!("MAIL FROM:<{from}>{body}{utf8}\r\n");
-        channel.exchange(Step::MailFrom, request, Completed).await?;
-        let request = format!("RCPT TO:<{to}>\r\n");
-        channel.exchange(Step::RcptTo, request, Completed).await?;
-        channel.exchange(Step::Data, "DATA\r\n", Continue).await?;
-        channel.timeout = self.timeout * CONTENT_TIMEOUT_FACTOR;
-        channel.exchange(Step::Content, content, Completed).await?;
-        Ok(())
+        let content = message.format(encoding)?;
+        let mail = Mail::new(Some(from.clone()), parameters);
+        self.command(Step::MailFrom, mail, PositiveCompletion)
+            .await?;
+        let recipient = Rcpt::new(to.clone(), Vec::new());
+        self.command(Step::RcptTo, recipient, PositiveCompletion)
+            .await?;
+        self.command(Step::Data, Data, PositiveIntermediate).await?;
+        let timeout = self.timeout * CONTENT_TIMEOUT_FACTOR;
+        let request = self.connection.message(&content);
+        let reply = positive_reply(Step::Content, timeout, request).await?;
+        require(Step::Content, &reply, PositiveCompletion)
     }
 
-    /// Ends any open transaction. Returns whether the connection still works.
+    /// Ends any open transaction. Returns whether the connection can take another message.
     pub(super) async fn reset(&mut self) -> bool {
-        self.channel.timeout = HOUSEKEEPING_TIMEOUT;
-        let reply = self.channel.exchange(Step::MailFrom, "RSET\r\n", Completed);
-        reply.await.is_ok()
+        if self.expires_at.is_some_and(|at| at <= Instant::now()) {
+            return false;
+        }
+        let reset = self.command(Step::MailFrom, Rset, PositiveCompletion);
+        matches!(
+            tokio::time::timeout(HOUSEKEEPING_TIMEOUT, reset).await,
+            Ok(Ok(()))
+        )
     }
 
     /// Sends `QUIT` and closes the connection, ignoring errors.
     pub(super) async fn quit(mut self) {
-        let close = async {
-            let _reply = self
-                .channel
-                .exchange(Step::Connect, "QUIT\r\n", Completed)
-                .await;
-            self.channel.into_stream().shutdown().await
-        };
-        let _closed = tokio::time::timeout(HOUSEKEEPING_TIMEOUT, close).await;
+        let _closed = tokio::time::timeout(HOUSEKEEPING_TIMEOUT, self.connection.abort()).await;
     }
 }
 
-impl ServerExtensions {
-    /// Returns the parameters of each extension line with this keyword. `=` also separates words,
-    /// because old servers write `AUTH=LOGIN`.
-    fn parameters(&self, keyword: &str) -> impl Iterator<Item = impl Iterator<Item = &str>> {
-        self.0.iter().filter_map(move |line| {
-            let mut words = line.split([' ', '=']);
-            let matches = words.next()?.eq_ignore_ascii_case(keyword);
-            matches.then_some(words)
-        })
-    }
-
-    fn offers(&self, keyword: &str) -> bool {
-        self.parameters(keyword).next().is_some()
-    }
-
-    fn offers_auth(&self, mechanism: &str) -> bool {
-        let mut offered = self.parameters("AUTH").flatten();
-        offered.any(|name| name.eq_ignore_ascii_case(mechanism))
+async fn positive_reply(
+    step: Step,
+    timeout: Duration,
+    request: impl Future<Output = Result<Response, SmtpError>>,
+) -> Result<Response, DeliveryError> {
+    match tokio::time::timeout(timeout, request).await {
+        Ok(result) => result.map_err(|error| failure(step, &error)),
+        Err(_) => Err(step.failed(FailureCause::Timeout)),
     }
 }
 
-/// Tries each address with its own timeout, so that a dead address does not block the others.
-async fn connect(settings: &RelaySettings) -> Result<TcpStream, DeliveryError> {
-    let lookup = lookup_host((settings.host.to_str().into_owned(), settings.port));
-    let addresses = run_step(Step::Connect, settings.timeout, lookup).await?;
-    let mut failure = Step::Connect.failed(FailureCause::Io("the host has no address".to_owned()));
-    for address in addresses.take(ADDRESSES_MAX) {
-        let connect = async {
-            let socket = TcpStream::connect(address).await?;
-            socket.set_nodelay(true)?;
-            Ok(socket)
-        };
-        match run_step(Step::Connect, settings.timeout, connect).await {
-            Ok(socket) => return Ok(socket),
-            Err(error) => failure = error,
-        }
+fn require(step: Step, reply: &Response, expected: Severity) -> Result<(), DeliveryError> {
+    match reply.code().severity == expected {
+        true => Ok(()),
+        false => Err(step.failed(FailureCause::Protocol)),
     }
-    Err(failure)
 }
 
-async fn ehlo<S: AsyncRead + AsyncWrite + Unpin>(
-    channel: &mut CommandChannel<S>,
-    name: &str,
-) -> Result<ServerExtensions, DeliveryError> {
-    let request = format!("EHLO {name}\r\n");
-    let lines = channel.exchange(Step::Ehlo, request, Completed).await?;
-    Ok(ServerExtensions(lines.into_iter().skip(1).collect()))
+/// Converts `lettre`'s error, which must not be logged: it quotes the server's reply.
+fn failure(step: Step, error: &SmtpError) -> DeliveryError {
+    let source = error.source();
+    if let Some(code) = error.status() {
+        let text = source.map(ToString::to_string).unwrap_or_default();
+        return step.failed(reply::failure_cause(code.into(), &text));
+    }
+    match source.and_then(|source| source.downcast_ref::<io::Error>()) {
+        Some(error) => step.failed_io(error),
+        None => step.failed(FailureCause::Protocol),
+    }
 }
 
-/// Doubles each leading dot and appends the end-of-data line (RFC 5321 §4.5.2).
-fn dot_stuff(message: &[u8]) -> Zeroizing<Vec<u8>> {
-    let mut content = Zeroizing::new(Vec::with_capacity(message.len() + 64));
-    for line in message.split_inclusive(|byte| *byte == b'\n') {
-        if line.starts_with(b".") {
-            content.push(b'.');
-        }
-        content.extend_from_slice(line);
+/// The `AUTH` command (RFC 4954), with an optional initial response.
+fn auth_command(mechanism: &str, response: Option<&str>) -> Zeroizing<String> {
+    match response {
+        Some(secret) => base64_line(&format!("AUTH {mechanism} "), secret),
+        None => Zeroizing::new(format!("AUTH {mechanism}\r\n")),
     }
-    if !content.ends_with(b"\r\n") {
-        content.extend_from_slice(b"\r\n");
-    }
-    content.extend_from_slice(b".\r\n");
-    content
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn smtp_dot_stuffing_keeps_a_body_line_of_one_dot_from_ending_the_message() {
-        assert_eq!(*dot_stuff(b"a\r\n.\r\n.b"), b"a\r\n..\r\n..b\r\n.\r\n");
-        assert_eq!(*dot_stuff(b"a.\r\n"), b"a.\r\n.\r\n");
-    }
+fn base64_line(prefix: &str, secret: &str) -> Zeroizing<String> {
+    let encoded = Zeroizing::new(BASE64.encode(secret.as_bytes()));
+    Zeroizing::new(format!("{prefix}{}\r\n", *encoded))
 }

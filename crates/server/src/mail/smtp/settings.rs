@@ -2,15 +2,17 @@
 
 use std::net::IpAddr;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::{ClientConfig, RootCertStore};
+use rustls::RootCertStore;
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, ServerName};
 use tokio_rustls::TlsConnector;
 use zeroize::Zeroizing;
 
+use super::connect::tls_connector;
+use super::oauth::TokenSource;
+use super::pace::RateLimit;
 use crate::config::input_file::InputFile;
 use crate::config::{Smtp, SmtpSecurity};
 use crate::mail::Error;
@@ -19,6 +21,19 @@ use crate::mail::address::{ascii_domain, is_qualified};
 const TIMEOUT_SECONDS_DEFAULT: u64 = 10;
 /// The default number of connections. Microsoft 365 allows three at a time per sender.
 const CONNECTIONS_DEFAULT: usize = 3;
+const CODE_RESERVE_PERCENT_DEFAULT: u32 = 50;
+
+/// The credentials for SMTP authentication.
+pub(super) enum RelayLogin {
+    Password {
+        user: String,
+        password: Zeroizing<String>,
+    },
+    Token {
+        user: String,
+        tokens: Box<TokenSource>,
+    },
+}
 
 /// The settings needed to open an SMTP connection.
 pub(super) struct RelaySettings {
@@ -26,11 +41,11 @@ pub(super) struct RelaySettings {
     pub(super) port: u16,
     pub(super) security: SmtpSecurity,
     pub(super) tls: TlsConnector,
-    /// The user name and password for SMTP authentication, if configured.
-    pub(super) login: Option<(String, Zeroizing<String>)>,
+    pub(super) login: Option<RelayLogin>,
     /// The timeout for one step.
     pub(super) timeout: Duration,
     pub(super) connections: usize,
+    pub(super) rate: RateLimit,
     ehlo_name: Option<String>,
 }
 
@@ -51,17 +66,15 @@ impl RelaySettings {
             let invalid = "ehlo_name must be a host name, such as node1.clearing.example";
             ascii_domain(name).ok_or(Error::Setting(invalid))
         });
-        let login = match (&config.user, &config.password_file) {
-            (Some(user), Some(file)) => Some((user.clone(), read_password(file)?)),
-            _ => None,
-        };
+        let timeout = Duration::from_secs(seconds);
         Ok(Self {
             host,
             port: config.port,
             security: config.security,
-            tls: tls_connector(config.anchors.as_deref())?,
-            login,
-            timeout: Duration::from_secs(seconds),
+            tls: read_anchors("mail.smtp.anchors", config.anchors.as_deref())?,
+            login: read_login(config, timeout)?,
+            timeout,
+            rate: rate_limit(config)?,
             connections,
             ehlo_name: ehlo_name.transpose()?,
         })
@@ -90,15 +103,51 @@ fn default_ehlo_name(host_name: &str, local: IpAddr) -> String {
     }
 }
 
-fn tls_connector(anchors: Option<&Path>) -> Result<TlsConnector, Error> {
-    let mut roots = RootCertStore::empty();
+fn rate_limit(config: &Smtp) -> Result<RateLimit, Error> {
+    let reserve = config.code_reserve_percent;
+    let problem = match (config.messages_per_minute, reserve) {
+        (None, None) => return Ok(RateLimit::default()),
+        (Some(rate @ 6..=60_000), None | Some(0..=90)) => {
+            let reserve = reserve.unwrap_or(CODE_RESERVE_PERCENT_DEFAULT);
+            return Ok(RateLimit::new(rate, reserve));
+        }
+        (None, Some(_)) => "code_reserve_percent needs mail.smtp.messages_per_minute",
+        (Some(6..=60_000), Some(_)) => "code_reserve_percent must be from 0 to 90",
+        (Some(_), _) => "messages_per_minute must be from 6 to 60000",
+    };
+    Err(Error::Setting(problem))
+}
+
+fn read_login(config: &Smtp, timeout: Duration) -> Result<Option<RelayLogin>, Error> {
+    let Some(user) = config.user.clone() else {
+        return Ok(None);
+    };
+    if let Some(oauth) = &config.oauth {
+        let secret = read_secret(
+            "mail.smtp.oauth.client_secret_file",
+            &oauth.client_secret_file,
+        )?;
+        let tls = read_anchors("mail.smtp.oauth.anchors", oauth.anchors.as_deref())?;
+        let tokens = Box::new(TokenSource::new(oauth, &secret, tls, timeout)?);
+        return Ok(Some(RelayLogin::Token { user, tokens }));
+    }
+    let Some(file) = &config.password_file else {
+        return Ok(None);
+    };
+    let password = read_secret("mail.smtp.password_file", file)?;
+    Ok(Some(RelayLogin::Password { user, password }))
+}
+
+/// Builds a TLS client that trusts the certificates in `anchors`, or else the public authorities.
+fn read_anchors(setting: &'static str, anchors: Option<&Path>) -> Result<TlsConnector, Error> {
+    let (mut roots, mut pinned) = (RootCertStore::empty(), Vec::new());
     if let Some(path) = anchors {
-        let pem = read_file("mail.smtp.anchors", InputFile::Pem, path)?;
-        let certificates = CertificateDer::pem_slice_iter(pem.as_bytes());
-        roots.add_parsable_certificates(certificates.filter_map(Result::ok));
+        let pem = read_file(setting, InputFile::Pem, path)?;
+        pinned.extend(CertificateDer::pem_slice_iter(pem.as_bytes()).filter_map(Result::ok));
+        roots.add_parsable_certificates(pinned.iter().cloned());
         if roots.is_empty() {
             return Err(Error::File {
-                setting: "mail.smtp.anchors",
+                setting,
                 path: path.to_owned(),
                 source: std::io::Error::other("the file holds no PEM certificate"),
             });
@@ -106,16 +155,11 @@ fn tls_connector(anchors: Option<&Path>) -> Result<TlsConnector, Error> {
     } else {
         roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    Ok(TlsConnector::from(Arc::new(config)))
+    Ok(tls_connector(roots, pinned)?)
 }
 
-fn read_password(path: &Path) -> Result<Zeroizing<String>, Error> {
-    let text = read_file("mail.smtp.password_file", InputFile::Secret, path)?;
+fn read_secret(setting: &'static str, path: &Path) -> Result<Zeroizing<String>, Error> {
+    let text = read_file(setting, InputFile::Secret, path)?;
     Ok(Zeroizing::new(text.trim_end().to_owned()))
 }
 

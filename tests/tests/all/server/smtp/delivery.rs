@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use credential::otp::code::{Code, Half};
-use credential::pki::authority::Authority;
+use credential::pki::authority::{Authority, IssuedCertificate};
 use domain::auth::initiation::RequiredProof;
 use domain::directory::account::SetUp;
 use domain::{ClusterId, LogId, NodeId, State, UnixMs};
@@ -18,11 +18,12 @@ use server::mail::{
     PENDING_CODES_MAX,
 };
 use tests::cluster::until;
+use zeroize::Zeroizing;
 
 use super::relay::{CONTENT, Fault, GREETING, HANDSHAKE, ScriptedRelay};
 use crate::server::support::VALID;
 
-const IDA: &str = "ida@firm.example";
+pub(super) const IDA: &str = "ida@firm.example";
 
 /// Each event that the relay replies to, with the client's step at that point.
 const STEPS: [(&str, Step); 8] = [
@@ -37,36 +38,44 @@ const STEPS: [(&str, Step); 8] = [
 ];
 
 /// A relay, and settings that work with it.
-struct Fixture {
-    relay: Arc<ScriptedRelay>,
-    smtp: Smtp,
-    folder: tempfile::TempDir,
+pub(super) struct Fixture {
+    pub(super) relay: Arc<ScriptedRelay>,
+    pub(super) smtp: Smtp,
+    pub(super) folder: tempfile::TempDir,
 }
 
 impl Fixture {
-    async fn start(security: SmtpSecurity) -> Self {
+    pub(super) async fn start(security: SmtpSecurity) -> Self {
         Self::with_certificate_for("localhost", security).await
     }
 
     async fn with_certificate_for(name: &str, security: SmtpSecurity) -> Self {
         let authority = Authority::create("relay", VALID).unwrap();
-        let certificate = authority.issue_node(ClusterId([7; 16]), NodeId(9), &[name], &[], VALID);
-        let relay = ScriptedRelay::start(&certificate.unwrap(), security).await;
+        Self::with_anchor(
+            &issue(&authority, name),
+            authority.certificate_pem(),
+            security,
+        )
+        .await
+    }
+
+    async fn with_anchor(
+        certificate: &IssuedCertificate,
+        anchor: &str,
+        security: SmtpSecurity,
+    ) -> Self {
+        let relay = ScriptedRelay::start(certificate, security).await;
         let folder = tempfile::tempdir().unwrap();
         let file = |name: &str, text: &str| {
             std::fs::write(folder.path().join(name), text).unwrap();
             Some(folder.path().join(name))
         };
         let smtp = Smtp {
-            host: "localhost".to_owned(),
-            port: relay.port,
             security,
-            anchors: file("anchors.pem", authority.certificate_pem()),
+            anchors: file("anchors.pem", anchor),
             user: Some("user".to_owned()),
             password_file: file("password", "secret\n"),
-            ehlo_name: None,
-            timeout_seconds: Some(30),
-            connections: None,
+            ..settings(relay.port)
         };
         Self {
             relay,
@@ -75,11 +84,11 @@ impl Fixture {
         }
     }
 
-    fn outbox(&self) -> Outbox {
+    pub(super) fn outbox(&self) -> Outbox {
         open(self.smtp.clone()).unwrap()
     }
 
-    async fn failure(&self) -> DeliveryError {
+    pub(super) async fn failure(&self) -> DeliveryError {
         send(&self.outbox(), IDA).await.unwrap_err()
     }
 
@@ -89,22 +98,45 @@ impl Fixture {
     }
 }
 
-fn open(smtp: Smtp) -> Result<Outbox, server::mail::Error> {
+pub(super) fn issue(authority: &Authority, name: &str) -> IssuedCertificate {
+    let certificate = authority.issue_node(ClusterId([7; 16]), NodeId(9), &[name], &[], VALID);
+    certificate.unwrap()
+}
+
+/// The least settings for a relay on this port.
+pub(super) fn settings(port: u16) -> Smtp {
+    Smtp {
+        host: "localhost".to_owned(),
+        port,
+        security: Starttls,
+        anchors: None,
+        user: None,
+        password_file: None,
+        ehlo_name: None,
+        timeout_seconds: Some(30),
+        connections: None,
+        messages_per_minute: None,
+        code_reserve_percent: None,
+        oauth: None,
+    }
+}
+
+pub(super) fn open(smtp: Smtp) -> Result<Outbox, server::mail::Error> {
     Outbox::open(&Mail {
         from: "結算所 <no-reply@clearing.example>".to_owned(),
         transport: MailTransport::Smtp(smtp),
     })
 }
 
-fn login_code() -> Letter {
+pub(super) fn login_code() -> Letter {
     Letter::LoginCode(Code::parse("12345678").ok().unwrap(), UnixMs(0))
 }
 
-fn about() -> MailContext {
+pub(super) fn about() -> MailContext {
     MailContext::for_entry(&State::unfounded(), LogId::default())
 }
 
-async fn send(outbox: &Outbox, to: &str) -> Result<(), DeliveryError> {
+pub(super) async fn send(outbox: &Outbox, to: &str) -> Result<(), DeliveryError> {
     outbox.send(to, &login_code(), &about()).await
 }
 
@@ -331,6 +363,67 @@ async fn tls_failure_is_reported_with_its_cause_and_nothing_is_sent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn relay_certificate_that_is_itself_an_anchor_is_accepted_if_its_name_and_dates_are_right() {
+    let (mut expired, mut future) = (VALID, VALID);
+    expired.not_after = VALID.not_before.plus(1_000);
+    future.not_before = UnixMs(VALID.not_after.0 - 1_000);
+    let other = Authority::create("localhost", VALID).unwrap();
+    for (name, validity, is_anchor, problem) in [
+        ("localhost", VALID, true, None),
+        ("other.example", VALID, true, Some("for another host name")),
+        ("localhost", expired, true, Some("has expired")),
+        ("localhost", future, true, Some("not valid yet")),
+        (
+            "localhost",
+            VALID,
+            false,
+            Some("not from a trusted authority"),
+        ),
+    ] {
+        // As from `openssl req -x509`: marked as an authority, and with only a common name.
+        let own = Authority::create(name, validity).unwrap();
+        let mut certificate = issue(&other, name);
+        certificate.certificate = own.certificate().clone();
+        certificate.key_pem = Zeroizing::new(own.key_pem().to_owned());
+        let anchor = if is_anchor { &own } else { &other };
+        let fixture = Fixture::with_anchor(&certificate, anchor.certificate_pem(), Starttls).await;
+        match (send(&fixture.outbox(), IDA).await, problem) {
+            (Ok(()), None) => assert_eq!(fixture.relay.messages().len(), 1),
+            (Err(error), Some(problem)) => assert!(error.to_string().contains(problem), "{error}"),
+            (result, _) => panic!("{result:?} instead of {problem:?}"),
+        }
+    }
+    for name in ["localhost", "other.example"] {
+        let leaf = issue(&other, name);
+        let fixture = Fixture::with_anchor(&leaf, &leaf.certificate_pem, Tls).await;
+        let result = send(&fixture.outbox(), IDA).await;
+        assert_eq!(result.is_ok(), name == "localhost", "{result:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn plain_text_after_the_starttls_reply_is_not_taken_for_an_encrypted_reply() {
+    let fixture = Fixture::start(Starttls).await;
+    let injected = Fault::Reply("220 go ahead\r\n554 injected\r\n");
+    fixture.relay.fail("STARTTLS", injected);
+    send(&fixture.outbox(), IDA).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn burst_of_codes_within_the_configured_rate_is_never_throttled() {
+    let mut fixture = Fixture::start(Tls).await;
+    fixture.relay.limit_rate("MAIL", 14);
+    fixture.smtp.messages_per_minute = Some(360);
+    let (outbox, began) = (fixture.outbox(), Instant::now());
+    for _ in 0..16 {
+        outbox.post(IDA, login_code(), about());
+    }
+    fixture.wait_for_messages(16).await;
+    assert!(began.elapsed() > Duration::from_secs(2));
+    assert_eq!(outbox.stats().status().failed_attempt_count, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn reload_uses_the_new_smtp_password_and_keeps_the_last_one_if_the_file_is_missing() {
     let fixture = Fixture::start(Tls).await;
     let (outbox, password) = (fixture.outbox(), fixture.folder.path().join("password"));
@@ -353,6 +446,18 @@ async fn invalid_settings_are_rejected_with_a_specific_error() {
     for (error, expected) in [
         (refusal(|it| it.host.push_str(":25")), "mail.smtp.host"),
         (refusal(|it| it.connections = Some(0)), "connections"),
+        (
+            refusal(|it| it.messages_per_minute = Some(0)),
+            "from 6 to 60000",
+        ),
+        (
+            refusal(|it| it.code_reserve_percent = Some(10)),
+            "needs mail.smtp.messages_per_minute",
+        ),
+        (
+            refusal(|it| (it.messages_per_minute, it.code_reserve_percent) = (Some(60), Some(100))),
+            "from 0 to 90",
+        ),
         (
             refusal(|it| it.timeout_seconds = Some(0)),
             "timeout_seconds",

@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use credential::pki::authority::IssuedCertificate;
 use rustls_pki_types::PrivateKeyDer;
@@ -41,15 +42,7 @@ impl ScriptedRelay {
         certificate: &IssuedCertificate,
         security: SmtpSecurity,
     ) -> Arc<Self> {
-        let key = PrivateKeyDer::from_pem_slice(certificate.key_pem.as_bytes()).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let config = rustls::ServerConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .with_no_client_auth()
-            .with_single_cert(vec![certificate.certificate.clone()], key)
-            .unwrap();
-        let tls = TlsAcceptor::from(Arc::new(config));
+        let tls = tls_acceptor(certificate);
         let listener = TcpListener::bind("localhost:0").await.unwrap();
         let relay = Arc::new(Self {
             port: listener.local_addr().unwrap().port(),
@@ -83,6 +76,23 @@ impl ScriptedRelay {
     pub(crate) fn fail_once(&self, prefix: &'static str, fault: Fault) {
         let mut fault = Some(fault);
         self.script(move |event| fault.take_if(|_| event.starts_with(prefix)));
+    }
+
+    /// Replies 454 to events that start with `prefix`, once `limit` of them have passed within a
+    /// second.
+    pub(crate) fn limit_rate(&self, prefix: &'static str, limit: usize) {
+        let mut passed: Vec<Instant> = Vec::new();
+        self.script(move |event| {
+            if !event.starts_with(prefix) {
+                return None;
+            }
+            passed.retain(|at| at.elapsed() < Duration::from_secs(1));
+            if passed.len() >= limit {
+                return Some(Fault::Reply("454 Throttling failure\r\n"));
+            }
+            passed.push(Instant::now());
+            None
+        });
     }
 
     pub(crate) fn recover(&self) {
@@ -135,7 +145,9 @@ impl ScriptedRelay {
         loop {
             let command = read_through(&mut stream, "\r\n").await?;
             let normal = match command.get(..4) {
-                Some("EHLO") => "250-relay\r\n250-STARTTLS\r\n250-AUTH PLAIN\r\n250 8BITMIME\r\n",
+                Some("EHLO") => {
+                    "250-relay\r\n250-STARTTLS\r\n250-AUTH PLAIN XOAUTH2\r\n250 8BITMIME\r\n"
+                }
                 Some("STAR") => "220 go ahead\r\n",
                 Some("AUTH") => "235 welcome\r\n",
                 Some("DATA") => "354 go ahead\r\n",
@@ -177,7 +189,19 @@ impl ScriptedRelay {
     }
 }
 
-async fn read_through(
+pub(super) fn tls_acceptor(certificate: &IssuedCertificate) -> TlsAcceptor {
+    let key = PrivateKeyDer::from_pem_slice(certificate.key_pem.as_bytes()).unwrap();
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let config = rustls::ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(vec![certificate.certificate.clone()], key)
+        .unwrap();
+    TlsAcceptor::from(Arc::new(config))
+}
+
+pub(super) async fn read_through(
     stream: &mut BufReader<impl AsyncRead + Unpin>,
     end: &str,
 ) -> io::Result<String> {
