@@ -233,7 +233,7 @@ crl("21-octet number", root, "NumberOrTime", number=2**160)
 crl("partition a", root, "1 http://crl.example/a.crl", scope("http://crl.example/a.crl"))
 crl("partition b", root, "1 http://crl.example/b.crl", scope("http://crl.example/b.crl"), critical=False)
 crl("authorities only", root, "1 CAs only", scope(authorities=True))
-crl("non-critical delta", root, "Delta", x509.DeltaCRLIndicator(1), number=2, critical=False)
+crl("non-critical delta", root, "2", x509.DeltaCRLIndicator(1), number=2, critical=False)
 crl("non-critical indirect", root, "Indirect", scope(indirect=True), critical=False)
 crl("signer without cRLSign", authority("I", root, usage(certificates=True)), "KeyUsage")
 

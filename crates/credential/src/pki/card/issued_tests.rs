@@ -85,7 +85,7 @@ impl Case {
             .iter()
             .filter_map(|der| ParsedCertificate::parse(der))
             .collect();
-        revocation::read_der(&decoded(&self.signed), &self.anchors(), &chain)
+        revocation::read_der(&decoded(&self.signed), &self.anchors(), &chain, Some(NOW))
     }
 }
 

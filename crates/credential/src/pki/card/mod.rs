@@ -13,7 +13,7 @@ use x509_cert::der::asn1::ObjectIdentifier;
 
 use domain::auth::card::CardRejection;
 use domain::auth::portal::Portal;
-use domain::auth::revocation::Certificate;
+use domain::auth::revocation::{Certificate, Issuer};
 use domain::line::LineRef;
 use domain::primitives::id::CardNumber;
 use domain::{Digest, UnixMs};
@@ -134,6 +134,8 @@ pub struct VerifiedCard {
     pub number: CardNumber,
     /// The card's certificate and the intermediates. The caller must check them for revocation.
     pub chain: Vec<Certificate>,
+    /// The issuer of each certificate in `chain`, for display.
+    pub issuers: Vec<Issuer>,
     /// The SHA-256 of the card's certificate, for the audit trail.
     pub certificate: Digest,
 }
@@ -161,8 +163,8 @@ pub fn verify(
 
 /// Validates the card's certificate chain, key usage and signature, and reads its card number.
 ///
-/// `chain` is in DER: the card's certificate, then the intermediates in any order. `now` is the
-/// cluster's time.
+/// `chain` is in DER: the card's certificate, then the intermediates in any order. Configured
+/// intermediates can be left out. `now` is the cluster's time.
 ///
 /// # Errors
 /// [`Error`] for the first check that fails.
@@ -213,7 +215,8 @@ fn validate(
     };
     let card = ParsedCertificate::parse(der.as_ref()).ok_or(certificate::Error::Unreadable)?;
     let others = others.iter().map(AsRef::as_ref);
-    let intermediates: Vec<_> = others.filter_map(ParsedCertificate::parse).collect();
+    let mut intermediates: Vec<_> = others.filter_map(ParsedCertificate::parse).collect();
+    intermediates.extend_from_slice(anchors.intermediates());
     let builder = PathBuilder {
         anchors: anchors.certificates(),
         intermediates: &intermediates,
@@ -228,6 +231,7 @@ fn validate(
     let verified = VerifiedCard {
         number,
         chain: path.for_revocation().map_err(Error::Chain)?,
+        issuers: path.issuers().map(|one| one.as_issuer.clone()).collect(),
         certificate: sha256(der.as_ref()),
     };
     Ok((card, verified))

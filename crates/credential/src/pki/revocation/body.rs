@@ -5,11 +5,13 @@
 
 use x509_cert::ext::pkix::crl::dp::IssuingDistributionPoint;
 use x509_parser::prelude::{ASN1Time, FromDer, RevokedCertificate, X509Extension};
+use x509_parser::x509::ReasonCode;
 
 use domain::UnixMs;
-use domain::auth::revocation::{Issuer, IssuerId, List, Partition, REVOKED_MAX, Serial};
+use domain::auth::revocation::{Delta, List, Partition, REVOKED_MAX, Serial};
 
 use super::Error;
+use super::signer::ValidSigner;
 use crate::pki::x509::certificate::{DistinguishedName, displayable};
 use crate::pki::x509::der::{self, CONTEXT_0, DerElement, INTEGER, SEQUENCE};
 use crate::pki::x509::distribution_point;
@@ -24,11 +26,22 @@ const REASON_CODE: &[u8] = &[0x55, 0x1d, 21];
 const DELTA_INDICATOR: &[u8] = &[0x55, 0x1d, 27];
 const ISSUING_DISTRIBUTION_POINT: &[u8] = &[0x55, 0x1d, 28];
 const CERTIFICATE_ISSUER: &[u8] = &[0x55, 0x1d, 29];
+const FRESHEST_CRL: &[u8] = &[0x55, 0x1d, 46];
+
+/// The serial numbers in a list, each kind sorted.
+#[derive(Default)]
+struct Entries {
+    revoked: Vec<Serial>,
+    /// Those of `revoked` that are on hold.
+    holds: Vec<Serial>,
+    /// Those that a delta list removes from its base.
+    removed: Vec<Serial>,
+}
 
 /// The fields of a `TBSCertList`, the signed part of a revocation list.
 pub(super) struct ListBody<'a> {
     pub(super) issuer: DistinguishedName,
-    this_update: UnixMs,
+    pub(super) this_update: UnixMs,
     next_update: Option<UnixMs>,
     entries: &'a [u8],
     extensions: &'a [u8],
@@ -56,8 +69,9 @@ impl<'a> ListBody<'a> {
         })
     }
 
-    pub(super) fn into_list(self, issuer: Issuer, anchor: IssuerId) -> Result<List, Error> {
-        let (mut number, mut partition) = (None, None);
+    pub(super) fn into_list(self, signer: ValidSigner) -> Result<List, Error> {
+        let (mut number, mut partition, mut base) = (None, None, None);
+        let mut announces_deltas = false;
         let mut rest = self.extensions;
         while !rest.is_empty() {
             let (after, extension) =
@@ -65,7 +79,10 @@ impl<'a> ListBody<'a> {
             rest = after;
             match extension.oid.as_bytes() {
                 CRL_NUMBER => number = crl_number(extension.value),
-                DELTA_INDICATOR => return Err(Error::Delta),
+                DELTA_INDICATOR => {
+                    base = Some(crl_number(extension.value).ok_or(Error::Unreadable)?)
+                }
+                FRESHEST_CRL => announces_deltas = true,
                 ISSUING_DISTRIBUTION_POINT => partition = self.partition(extension.value)?,
                 _ => ignore(&extension)?,
             }
@@ -75,15 +92,24 @@ impl<'a> ListBody<'a> {
         let short_number = number.as_bytes().iter().try_fold(0_u64, |value, byte| {
             Some(value.checked_mul(256)? | u64::from(*byte))
         });
+        let Entries {
+            revoked,
+            holds,
+            removed,
+        } = self.entries(base.is_some())?;
         Ok(List {
-            issuer,
-            anchor,
+            issuer: signer.issuer,
+            anchor: signer.anchor,
             number: short_number.unwrap_or(u64::MAX),
             this_update: self.this_update,
             next_update,
-            serials: self.serials()?,
+            serials: revoked,
             long_number: short_number.is_none().then_some(number),
             partition,
+            signer: Some(signer.signer),
+            delta: base.map(|base| Delta { base, removed }),
+            holds,
+            announces_deltas,
         })
     }
 
@@ -95,11 +121,11 @@ impl<'a> ListBody<'a> {
         Ok(distribution_point::partition(&point, &self.issuer.parsed))
     }
 
-    fn serials(&self) -> Result<Vec<Serial>, Error> {
-        let mut serials = Vec::new();
+    fn entries(&self, is_delta: bool) -> Result<Entries, Error> {
+        let mut all = Entries::default();
         let mut rest = self.entries;
         while !rest.is_empty() {
-            if serials.len() == REVOKED_MAX {
+            if all.revoked.len() + all.removed.len() == REVOKED_MAX {
                 return Err(Error::TooLarge);
             }
             let (after, entry) =
@@ -112,11 +138,23 @@ impl<'a> ListBody<'a> {
                     _ => ignore(extension)?,
                 }
             }
-            serials.push(Serial::from_bytes(entry.raw_serial()).ok_or(Error::Unreadable)?);
+            let serial = Serial::from_bytes(entry.raw_serial()).ok_or(Error::Unreadable)?;
+            let reason = entry.reason_code().map(|(_, reason)| reason);
+            // Only a delta list may remove an entry. In a full list, every entry revokes.
+            if is_delta && reason == Some(ReasonCode::RemoveFromCRL) {
+                all.removed.push(serial);
+                continue;
+            }
+            if reason == Some(ReasonCode::CertificateHold) {
+                all.holds.push(serial.clone());
+            }
+            all.revoked.push(serial);
         }
-        serials.sort_unstable();
-        serials.dedup();
-        Ok(serials)
+        for serials in [&mut all.revoked, &mut all.holds, &mut all.removed] {
+            serials.sort_unstable();
+            serials.dedup();
+        }
+        Ok(all)
     }
 }
 

@@ -1,23 +1,27 @@
 //! Reads a card authority's revocation list (RFC 5280 §5) and verifies its signature.
 //!
-//! Complete and partitioned lists are accepted. Delta and indirect lists would be mistaken for
-//! complete ones, so they are rejected even if the extension that identifies them is not critical.
+//! Full, partitioned and delta lists are accepted. An indirect list would be mistaken for its
+//! signer's own, so it is rejected even if the extension that identifies it is not critical.
 
 mod body;
+#[cfg(test)]
+mod key_change_tests;
+mod signer;
 
 use std::borrow::Cow;
 
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
 
+use domain::UnixMs;
 use domain::auth::card::CardRejection;
-use domain::auth::revocation::{Issuer, IssuerId, List, REVOKED_MAX};
+use domain::auth::revocation::{List, REVOKED_MAX};
 
 use self::body::ListBody;
+use self::signer::SignerSearch;
 use crate::pki::card::{self, Anchors, CHAIN_MAX};
-use crate::pki::x509::certificate::{KeyUsage, ParsedCertificate};
-use crate::pki::x509::path::{CertificatePath, PathBuilder};
-use crate::pki::x509::signature::{SignatureError, SignedData};
+use crate::pki::x509::certificate::ParsedCertificate;
+use crate::pki::x509::signature::SignedData;
 
 /// The maximum size of a revocation list file.
 pub const LIST_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -42,8 +46,9 @@ pub enum Error {
     Certificate(#[from] card::Error),
     /// The list is not signed by a trusted authority.
     #[error(
-        "the list is not signed by a configured card anchor; if an intermediate authority signed \
-         it, append the certificates from that authority up to the anchor to the list, in PEM"
+        "the list is not signed by a configured card anchor; if an intermediate authority or a new \
+         key signed it, append the certificates from the signer up to the anchor to the list, in \
+         PEM, or add them to revocation_lists.intermediates"
     )]
     Signature,
     /// The signature algorithm or the issuer's key is unsupported.
@@ -57,9 +62,12 @@ pub enum Error {
         "the list needs a CRL number of at most 20 octets, and a nextUpdate after its thisUpdate"
     )]
     NumberOrTime,
-    /// The list is a delta list.
-    #[error("this is a delta list; set the authority's full list instead")]
-    Delta,
+    /// The signer's certificate chains to a trust anchor, but the path is not valid.
+    #[error(
+        "the certificate of the list's signer is not valid: {0}; supply its current certificate, \
+         or get a list signed with a valid key"
+    )]
+    InvalidSigner(CardRejection),
     /// The list is indirect, or covers attribute certificates.
     #[error(
         "this is an indirect list or one of attribute certificates; set the card issuer's own list"
@@ -70,51 +78,49 @@ pub enum Error {
     CriticalExtension(String),
 }
 
-/// Parses a revocation list in DER or PEM. Verifies that it was signed by a trust anchor, or by an
-/// intermediate CA that chains to one. A PEM file can hold the intermediates, in any order.
+/// Parses a revocation list in DER or PEM, and verifies that its signer has a valid path to a trust
+/// anchor at `now`. The path can use the configured intermediates, and those in a PEM file.
 ///
-/// The intermediates' dates and constraints are checked at each card login, not here. That is safe
-/// because a list can revoke only certificates that were issued with the key that signed it.
+/// `domain` checks that no certificate on that path is revoked.
+///
+/// # Errors
+/// [`Error`].
+pub fn read_at(file: &[u8], anchors: &Anchors, now: UnixMs) -> Result<List, Error> {
+    read_file(file, anchors, Some(now))
+}
+
+/// Like [`read_at`], but validates the signer as of the time at which the list was issued.
 ///
 /// # Errors
 /// [`Error`].
 pub fn read(file: &[u8], anchors_pem: &str) -> Result<List, Error> {
-    read_with_intermediates(file, anchors_pem, &[])
+    read_file(file, &Anchors::from_pem(anchors_pem)?, None)
 }
 
-/// Like [`read`], but also takes intermediate CA certificates, because a DER file cannot contain
-/// any.
-///
-/// # Errors
-/// [`Error`].
-pub fn read_with_intermediates(
-    file: &[u8],
-    anchors_pem: &str,
-    more: &[CertificateDer<'_>],
-) -> Result<List, Error> {
+fn read_file(file: &[u8], anchors: &Anchors, now: Option<UnixMs>) -> Result<List, Error> {
     if file.len() > LIST_BYTES_MAX {
         return Err(Error::TooLarge);
     }
-    let (der, mut intermediates) = split_file(file)?;
-    for certificate in more {
-        intermediates.extend(ParsedCertificate::parse(certificate));
-    }
-    read_der(&der, &Anchors::from_pem(anchors_pem)?, &intermediates)
+    let (der, appended) = split_file(file)?;
+    read_der(&der, anchors, &appended, now)
 }
 
 pub(crate) fn read_der(
     der: &[u8],
     anchors: &Anchors,
-    intermediates: &[ParsedCertificate],
+    appended: &[ParsedCertificate],
+    now: Option<UnixMs>,
 ) -> Result<List, Error> {
     let signed = SignedData::parse(der).ok_or(Error::Unreadable)?;
     let body = ListBody::parse(signed.body).ok_or(Error::Unreadable)?;
-    let builder = PathBuilder {
+    let pool = [anchors.certificates(), appended, anchors.intermediates()].concat();
+    let search = SignerSearch {
         anchors: anchors.certificates(),
-        intermediates,
+        pool: &pool,
+        now: now.unwrap_or(body.this_update),
     };
-    let (issuer, anchor) = find_signer(&signed, &body, &builder)?;
-    body.into_list(issuer, anchor)
+    let signer = search.find(&signed, &body.issuer)?;
+    body.into_list(signer)
 }
 
 /// Splits a file into the DER list and up to `CHAIN_MAX` certificates.
@@ -138,51 +144,10 @@ fn split_file(file: &[u8]) -> Result<(Cow<'_, [u8]>, Vec<ParsedCertificate>), Er
     Ok((Cow::Owned(list.to_vec()), intermediates))
 }
 
-/// Returns the authority that signed the list, and its trust anchor.
-fn find_signer<'a>(
-    signed: &SignedData<'_>,
-    body: &ListBody<'_>,
-    builder: &PathBuilder<'a>,
-) -> Result<(Issuer, IssuerId), Error> {
-    let all_authorities = |path: &CertificatePath<'a>| {
-        let all = path.certificates.iter().all(|one| one.is_authority());
-        all.then_some(()).ok_or(CardRejection::NotAnAuthority)
-    };
-    let anchors = builder.anchors.iter().map(|anchor| (anchor, true));
-    let intermediates = builder.intermediates.iter().map(|one| (one, false));
-    let mut named: Vec<_> = anchors
-        .chain(intermediates)
-        .filter(|(signer, _)| signer.subject.matches(&body.issuer))
-        .collect();
-    // Prefer a signer whose name matches byte for byte. A card's chain is built the same way, so
-    // the list and the card get the same issuer.
-    named.sort_by_key(|(signer, _)| signer.subject.raw != body.issuer.raw);
-    let mut error = Error::Signature;
-    for (signer, is_anchor) in named {
-        let anchor = match is_anchor {
-            true => Ok(signer),
-            false => builder
-                .find(signer, all_authorities)
-                .map(|path| path.anchor),
-        };
-        let Ok(anchor) = anchor else { continue };
-        match signed.verify_list(&signer.key) {
-            Ok(()) if signer.key_usage(KeyUsage::ListSigning) == Some(false) => {
-                error = Error::KeyUsage
-            }
-            Ok(()) => return Ok((signer.as_issuer.clone(), anchor.as_issuer.id)),
-            Err(SignatureError::Unsupported) => error = Error::UnsupportedAlgorithm,
-            Err(SignatureError::Invalid) => {}
-        }
-    }
-    Err(error)
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
 
-    use domain::UnixMs;
     use domain::auth::revocation::Serial;
 
     use super::*;

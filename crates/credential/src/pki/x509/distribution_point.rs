@@ -10,7 +10,7 @@ use domain::auth::revocation::{
     CertificateScope, Coverage, DistributionPoint, POINT_NAMES_MAX, Partition, ReasonSet,
 };
 
-use super::certificate::{DISTRIBUTION_POINTS, ParsedCertificate, displayable};
+use super::certificate::{DISTRIBUTION_POINTS, DistinguishedName, ParsedCertificate, displayable};
 use super::der;
 
 /// Extracts a certificate's distribution points and CA flag. If a CA splits its revocation list
@@ -42,6 +42,11 @@ pub(crate) fn coverage(certificate: &ParsedCertificate) -> Coverage {
         is_authority: certificate.is_authority(),
         points,
     }
+}
+
+/// Returns the digest of a CA's name, which all its keys share.
+pub(crate) fn authority_name(name: &DistinguishedName) -> Digest {
+    name_digest(&GeneralName::DirectoryName(name.parsed.clone()))
 }
 
 /// Reads which certificates and revocation reasons a list is limited to. Returns `None` if the

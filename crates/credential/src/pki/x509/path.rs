@@ -22,7 +22,7 @@ use x509_cert::{Certificate, TbsCertificate, Version};
 
 use domain::UnixMs;
 use domain::auth::card::CardRejection;
-use domain::auth::revocation::{self, Serial};
+use domain::auth::revocation::{self, AuthorityId, Serial};
 
 use super::certificate::{
     BASIC_CONSTRAINTS, DISTRIBUTION_POINTS, EXTENDED_KEY_USAGE, KEY_USAGE, KeyUsage,
@@ -58,17 +58,34 @@ impl<'a> PathBuilder<'a> {
         target: &'a ParsedCertificate,
         accept: impl Fn(&CertificatePath<'a>) -> Result<(), CardRejection>,
     ) -> Result<CertificatePath<'a>, CardRejection> {
+        let intermediates = self.possible_issuers(target);
         // Prefer issuer names that match byte for byte. A CA may have two certificates that encode
         // its name differently, and choosing the other one would miss its revocation lists, which
         // are stored under the encoded name.
-        let identical = self.search(target, &accept, |issuer, subject| {
+        let identical = self.search(target, &intermediates, &accept, |issuer, subject| {
             issuer.subject.raw == subject.issuer.raw
         });
         identical.or_else(|_| {
-            self.search(target, &accept, |issuer, subject| {
+            self.search(target, &intermediates, &accept, |issuer, subject| {
                 issuer.subject.matches(&subject.issuer)
             })
         })
+    }
+
+    /// Returns the intermediates whose names can lead to `target`. The others would use up the
+    /// search's signature checks.
+    fn possible_issuers(&self, target: &'a ParsedCertificate) -> Vec<&'a ParsedCertificate> {
+        let mut rest: Vec<&'a ParsedCertificate> = self.intermediates.iter().collect();
+        let (mut found, mut pending) = (Vec::new(), vec![target]);
+        while let Some(below) = pending.pop() {
+            let (issuers, others): (Vec<_>, Vec<_>) = rest
+                .into_iter()
+                .partition(|one| one.subject.matches(&below.issuer));
+            rest = others;
+            found.extend_from_slice(&issuers);
+            pending.extend(issuers);
+        }
+        found
     }
 
     /// Searches from the trust anchors downwards, so that no signature is verified with an
@@ -76,6 +93,7 @@ impl<'a> PathBuilder<'a> {
     fn search(
         &self,
         target: &'a ParsedCertificate,
+        intermediates: &[&'a ParsedCertificate],
         accept: &impl Fn(&CertificatePath<'a>) -> Result<(), CardRejection>,
         names_link: fn(&ParsedCertificate, &ParsedCertificate) -> bool,
     ) -> Result<CertificatePath<'a>, CardRejection> {
@@ -88,7 +106,8 @@ impl<'a> PathBuilder<'a> {
         let mut checks = 0;
         while let Some(above) = partial.pop_front() {
             let issuer = above.certificates.first().copied().unwrap_or(above.anchor);
-            let unused = self.intermediates.iter().filter(|one| !above.contains(one));
+            let unused = intermediates.iter().copied();
+            let unused = unused.filter(|one| !above.contains(one));
             let candidates = unused.map(|one| (one, false));
             for (candidate, is_target) in std::iter::once((target, true)).chain(candidates) {
                 if checks == SIGNATURE_CHECKS_MAX || !names_link(issuer, candidate) {
@@ -120,13 +139,18 @@ impl<'a> PathBuilder<'a> {
 }
 
 impl CertificatePath<'_> {
+    /// The certificate being validated, or the anchor if the path has no other.
+    pub(crate) fn target(&self) -> &ParsedCertificate {
+        self.certificates.first().copied().unwrap_or(self.anchor)
+    }
+
     fn contains(&self, other: &ParsedCertificate) -> bool {
         let mut all = self.certificates.iter().chain([&self.anchor]);
         all.any(|one| one.as_issuer.id == other.as_issuer.id)
     }
 
     /// Each certificate's issuer, in the order of `certificates`.
-    fn issuers(&self) -> impl Iterator<Item = &ParsedCertificate> {
+    pub(crate) fn issuers(&self) -> impl Iterator<Item = &ParsedCertificate> {
         let intermediates = self.certificates.iter().skip(1).copied();
         intermediates.chain([self.anchor])
     }
@@ -159,6 +183,27 @@ impl CertificatePath<'_> {
         Ok(())
     }
 
+    /// As `validate`, for the signer of a revocation list. Name constraints do not apply to a CA's
+    /// certificate for its own new key, just as they do not when it is in a card's chain.
+    pub(crate) fn validate_signer(&self, now: UnixMs) -> Result<(), CardRejection> {
+        let result = self.validate(now);
+        match self.certificates.split_first() {
+            Some((own, above))
+                if result == Err(CardRejection::NameConstraint) && own.is_self_issued() =>
+            {
+                let issuer = CertificatePath {
+                    anchor: self.anchor,
+                    certificates: above.to_vec(),
+                };
+                match above.is_empty() {
+                    true => Ok(()),
+                    false => issuer.validate_signer(now),
+                }
+            }
+            Some(_) | None => result,
+        }
+    }
+
     /// Returns the data for the revocation check: each certificate's issuer, serial number and
     /// distribution points.
     pub(crate) fn for_revocation(&self) -> Result<Vec<revocation::Certificate>, CardRejection> {
@@ -170,6 +215,10 @@ impl CertificatePath<'_> {
                     serial: Serial::from_bytes(&certificate.serial)
                         .ok_or(CardRejection::Malformed)?,
                     coverage: Some(distribution_point::coverage(certificate)),
+                    authority: Some(AuthorityId {
+                        name: distribution_point::authority_name(&issuer.subject),
+                        anchor: self.anchor.as_issuer.id,
+                    }),
                 })
             })
             .collect()

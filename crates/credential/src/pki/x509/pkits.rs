@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use domain::UnixMs;
 use domain::access::policy::Policy;
+use domain::auth::revocation::ListSet;
 
 use super::certificate::ParsedCertificate;
 use super::der::{CONTEXT_0, DerElement};
@@ -54,24 +55,11 @@ const ALSO_INVALID: [&str; 7] = [
     "DifferentPoliciesTest12",
 ];
 
-/// The tests in which tidemark deliberately differs from the result that PKITS expects.
-/// docs/security.md gives the reasons.
-const DIFFERENT: [&str; 23] = [
+/// The valid paths that tidemark deliberately refuses. docs/security.md gives the reasons.
+const REFUSED: [&str; 10] = [
     // DSA is not supported.
     "ValidDSAParameterInheritanceTest5",
     "ValidDSASignaturesTest4",
-    // These sign the revocation list with another key than the certificate, which is not supported.
-    "ValidBasicSelfIssuedCRLSigningKeyTest6",
-    "ValidBasicSelfIssuedNewWithOldTest4",
-    "ValidBasicSelfIssuedOldWithNewTest1",
-    "ValidSelfIssuedDNnameConstraintsTest19",
-    "ValidSelfIssuedinhibitAnyPolicyTest7",
-    "ValidSelfIssuedinhibitAnyPolicyTest9",
-    "ValidSelfIssuedinhibitPolicyMappingTest7",
-    "ValidSelfIssuedpathLenConstraintTest15",
-    "ValidSelfIssuedpathLenConstraintTest17",
-    "ValidSelfIssuedrequireExplicitPolicyTest6",
-    "ValidSeparateCertificateandCRLKeysTest19",
     // Serial numbers are compared as unsigned.
     "ValidNegativeSerialNumberTest14",
     // Indirect revocation lists are not supported.
@@ -82,9 +70,6 @@ const DIFFERENT: [&str; 23] = [
     "ValidcRLIssuerTest29",
     "ValidcRLIssuerTest30",
     "ValidcRLIssuerTest33",
-    // Delta revocation lists are not supported.
-    "InvaliddeltaCRLTest4",
-    "ValiddeltaCRLTest5",
 ];
 
 /// Whether the certificate that signed the message has current revocation lists and is not revoked.
@@ -124,18 +109,15 @@ fn check_signer(message: &str, anchors: &Anchors) -> Option<bool> {
     let path = builder.find(target, |path| path.validate(NOW)).ok()?;
     let lists: Vec<_> = tagged(CONTEXT_0 + 1)
         .iter()
-        .filter_map(|list| revocation::read_der(list.raw, anchors, &certificates).ok())
+        .filter_map(|list| revocation::read_der(list.raw, anchors, &certificates, Some(NOW)).ok())
         .collect();
+    let lists = ListSet::new(lists.iter());
     let policy = Policy {
         revocation_list_required: true,
         ..Policy::default()
     };
     let good = path.for_revocation().unwrap().iter().all(|certificate| {
-        let own = lists
-            .iter()
-            .filter(|list| list.issuer.id == certificate.issuer);
-        certificate.check_lists_current(own, &policy, NOW).is_ok()
-            && !lists.iter().any(|list| list.revokes(certificate))
+        lists.check_current(certificate, &policy, NOW).is_ok() && !lists.revokes(certificate)
     });
     Some(good)
 }
@@ -156,7 +138,7 @@ fn nist_pkits_certificate_validation_results_differ_only_in_the_documented_cases
     let anchor = std::fs::read(folder.join("certs/TrustAnchorRootCertificate.crt")).unwrap();
     let anchors = Anchors::from_certificates(&[anchor.into()]).unwrap();
     let mut sections: BTreeMap<u8, (usize, usize)> = BTreeMap::new();
-    let mut different = Vec::new();
+    let (mut accepted, mut refused) = (Vec::new(), Vec::new());
     for entry in std::fs::read_dir(folder.join("smime")).unwrap() {
         let file = entry.unwrap().path();
         let name = test_name(&file);
@@ -182,16 +164,24 @@ fn nist_pkits_certificate_validation_results_differ_only_in_the_documented_cases
         *all += 1;
         if valid == expected {
             *passed += 1;
+        } else if valid {
+            accepted.push(name.to_owned());
         } else {
-            different.push(name.to_owned());
+            refused.push(name.to_owned());
         }
     }
     for (section, (passed, all)) in &sections {
         println!("4.{section}: {passed} of {all}");
     }
-    assert_eq!(sections.values().map(|(_, all)| all).sum::<usize>(), 224);
-    different.sort();
-    let mut documented = DIFFERENT;
+    let total: usize = sections.values().map(|(_, all)| all).sum();
+    refused.sort();
+    let passed = total - accepted.len() - refused.len();
+    println!("in all: {passed} of {total}");
+    println!("invalid paths that are accepted: {accepted:#?}");
+    println!("valid paths that are refused: {refused:#?}");
+    assert_eq!(total, 224);
+    assert!(accepted.is_empty(), "invalid paths are accepted");
+    let mut documented = REFUSED;
     documented.sort_unstable();
-    assert_eq!(different, documented);
+    assert_eq!(refused, documented);
 }

@@ -1,26 +1,32 @@
-//! Smartcard revocation lists (S36). An issuer has one list, or one per partition (a subset of its
-//! certificates). The server has already verified their signatures against the trust anchors.
+//! Smartcard revocation lists (S36). Each key of an authority has one full list, or one per
+//! partition (a subset of its certificates). A delta list can update each full list. The server has
+//! already verified their signatures against the trust anchors.
 //!
-//! Any list from an issuer can revoke any of its certificates. Partitions decide only which lists
+//! Any list of an authority can revoke any of its certificates. Partitions decide only which lists
 //! must be up to date for a certificate to be accepted. A list is kept after its authority is
 //! removed from the trust anchors, so that its cards stay revoked if the authority is added again.
 
+mod list_set;
 mod partition;
+mod signer;
 mod update;
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub use list_set::ListSet;
 pub use partition::{
     CertificateScope, Coverage, DistributionPoint, POINT_NAMES_MAX, Partition, ReasonSet,
 };
+pub use signer::{AuthorityId, SIGNER_ITEMS_MAX, Signer};
 pub use update::check_update;
 pub(crate) use update::set;
 
 use crate::access::policy::Policy;
 use crate::apply::envelope::Command;
 use crate::apply::outcome::Rejection;
+use crate::apply::rules;
 use crate::auth::card::CardRejection;
 use crate::auth::factor::CardProof;
 use crate::line::Carry;
@@ -66,10 +72,33 @@ impl Serial {
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
+
+    /// Compares by value. `Ord` compares byte by byte, which is the order of stored entries.
+    fn is_at_most(&self, other: &Self) -> bool {
+        (self.0.len(), &self.0) <= (other.0.len(), &other.0)
+    }
+
+    fn to_decimal(&self) -> String {
+        // Least significant digit first.
+        let mut digits: Vec<u32> = vec![0];
+        for byte in &self.0 {
+            let mut carry = u32::from(*byte);
+            for digit in &mut digits {
+                carry += *digit * 256;
+                *digit = carry % 10;
+                carry /= 10;
+            }
+            while carry > 0 {
+                digits.push(carry % 10);
+                carry /= 10;
+            }
+        }
+        digits.iter().rev().map(u32::to_string).collect()
+    }
 }
 
-/// Identifies a certificate authority by the digest of its subject and key. An authority that
-/// changes its key gets a new id.
+/// Identifies one key of a certificate authority, by the digest of its subject and that key. See
+/// [`AuthorityId`] for the identity that survives a change of key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct IssuerId(pub Digest);
 
@@ -100,6 +129,9 @@ pub struct Certificate {
     /// rules of release 0.1.0, which has no partitions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub coverage: Option<Coverage>,
+    /// The issuer's identity across its keys. `None` below rules version 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub authority: Option<AuthorityId>,
 }
 
 impl Certificate {
@@ -132,7 +164,7 @@ impl Certificate {
 /// A certificate revocation list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct List {
-    /// The authority whose certificates the list covers.
+    /// The authority whose certificates the list covers, and the key that signed the list.
     pub issuer: Issuer,
     /// The trust anchor of the issuer, which is usually the issuer itself.
     pub anchor: IssuerId,
@@ -150,10 +182,33 @@ pub struct List {
     /// The certificates that the list covers; `None` for all of its issuer's certificates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partition: Option<Partition>,
+    /// The signer's path to the trust anchors. `None` below rules version 5, where a list applies
+    /// only to the certificates that its own key issued.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signer: Option<Signer>,
+    /// Present if this is a delta list. `serials` then holds the entries that it adds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delta: Option<Delta>,
+    /// Those of `serials` that are revoked temporarily (`certificateHold`), sorted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub holds: Vec<Serial>,
+    /// Whether the authority publishes delta lists for this one (`freshestCRL`).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub announces_deltas: bool,
 }
 
-/// The issuer and partition, which stay the same when a list is renewed.
-type ListKey = (IssuerId, Option<Digest>);
+/// The fields that only a delta list has (RFC 5280 §5.2.4).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Delta {
+    /// The CRL number of the oldest full list that the delta list can update.
+    pub base: Serial,
+    /// The serial numbers that it removes from the full list (`removeFromCRL`), sorted.
+    pub removed: Vec<Serial>,
+}
+
+/// The key, the partition and whether it is a delta list. These stay the same when a list is
+/// renewed. A full list sorts before its delta, so a rollover repeats them in a valid order.
+type ListKey = (IssuerId, Option<Digest>, bool);
 
 impl List {
     /// Returns the end of the list's grace period. After it, the certificates that the list covers
@@ -163,66 +218,104 @@ impl List {
         self.next_update.plus(policy.revocation_grace_ms)
     }
 
-    /// Whether the list revokes the certificate.
+    /// Whether the list has an entry for the certificate. [`ListSet::revokes`] also considers the
+    /// lists that can cancel the entry.
     #[must_use]
     pub fn revokes(&self, certificate: &Certificate) -> bool {
-        self.issuer.id == certificate.issuer
-            && self.serials.binary_search(&certificate.serial).is_ok()
+        self.applies_to(certificate) && self.serials.binary_search(&certificate.serial).is_ok()
+    }
+
+    /// Whether the list applies to the certificates that this key of this authority issued.
+    #[must_use]
+    pub fn is_for(&self, issuer: IssuerId, authority: Option<&AuthorityId>) -> bool {
+        let mut both = self.signer.iter().zip(authority);
+        self.issuer.id == issuer || both.any(|(signer, authority)| signer.signs_for(authority))
     }
 
     /// Formats the issuer and partition for display.
     #[must_use]
     pub fn title(&self) -> String {
+        let kind = if self.delta.is_some() { " (delta)" } else { "" };
         match &self.partition {
-            Some(partition) => format!("{} [{}]", self.issuer, partition.label),
-            None => self.issuer.to_string(),
+            Some(partition) => format!("{} [{}]{kind}", self.issuer, partition.label),
+            None => format!("{}{kind}", self.issuer),
         }
     }
 
     /// Returns the list's CRL number in decimal.
     #[must_use]
     pub fn number_text(&self) -> String {
-        let Some(Serial(bytes)) = &self.long_number else {
-            return self.number.to_string();
-        };
-        // Least significant digit first.
-        let mut digits: Vec<u32> = Vec::new();
-        for byte in bytes {
-            let mut carry = u32::from(*byte);
-            for digit in &mut digits {
-                carry += *digit * 256;
-                *digit = carry % 10;
-                carry /= 10;
-            }
-            while carry > 0 {
-                digits.push(carry % 10);
-                carry /= 10;
-            }
-        }
-        digits.iter().rev().map(u32::to_string).collect()
+        self.full_number().to_decimal()
     }
 
-    /// Whether the list is overdue only because its authority now divides its certificates among
-    /// different lists. The old list still revokes certificates, but operators cannot renew it, so
-    /// they need no warning.
+    /// Returns the CRL number of a delta list's base in decimal.
+    #[must_use]
+    pub fn base_number_text(&self) -> Option<String> {
+        self.delta.as_ref().map(|delta| delta.base.to_decimal())
+    }
+
+    /// Returns the serial numbers that a delta list removes from its base.
+    #[must_use]
+    pub fn removed(&self) -> &[Serial] {
+        let removed = self.delta.as_ref().map(|delta| delta.removed.as_slice());
+        removed.unwrap_or_default()
+    }
+
+    /// Whether the list is overdue only because its authority has changed its key or its
+    /// partitions, or has issued a delta list since. The old list still revokes certificates, but
+    /// operators need no warning.
     #[must_use]
     pub fn is_superseded(&self, state: &State, now: UnixMs) -> bool {
-        self.next_update <= now
-            && issuer_lists(state, self.issuer.id).any(|other| {
-                let partition = other.partition.as_ref();
-                now < other.next_update
-                    && other.this_update > self.this_update
-                    && partition.is_none_or(|new| new.continues(self.partition.as_ref()))
-            })
+        self.next_update <= now && ListSet::stored(state).has_successor(self, now)
     }
 
-    /// Returns the stored list with the same issuer and partition, if any.
+    /// Returns the stored list that this one must be newer than: the one with the same key and
+    /// partition. For a delta list, that is the stored delta list, or else the full list.
     #[must_use]
     pub fn counterpart<'a>(&self, state: &'a State) -> Option<&'a Self> {
-        state
-            .revocations
-            .get(&self.key())
-            .map(|stored| &stored.list)
+        let same_kind = self.stored(state, self.delta.is_some());
+        same_kind.or_else(|| self.stored(state, false))
+    }
+
+    /// Whether this is a delta list whose base the line lacks, or has only in an older version.
+    #[must_use]
+    pub fn lacks_base(&self, state: &State) -> bool {
+        self.delta.as_ref().is_some_and(|delta| {
+            let base = self.stored(state, false);
+            base.is_none_or(|base| !delta.base.is_at_most(&base.full_number()))
+        })
+    }
+
+    /// Whether the line lacks the full list of this key and partition, or that list or its delta
+    /// list is overdue.
+    #[must_use]
+    pub fn is_due(&self, state: &State, now: UnixMs) -> bool {
+        let is_overdue = |list: &Self| list.next_update <= now;
+        self.stored(state, false).is_none_or(is_overdue)
+            || self.stored(state, true).is_some_and(is_overdue)
+    }
+
+    /// Removes the fields that a line below rules version 5 cannot store. A list that would have no
+    /// effect without them is left as it is, so the line refuses it.
+    #[must_use]
+    pub fn for_line(mut self, state: &State) -> Self {
+        let signer = self.signer.as_ref();
+        let needs_fields = self.delta.is_some() || signer.is_some_and(Signer::is_for_lists_only);
+        if !state.has_rules(rules::V5) && !needs_fields {
+            self.signer = None;
+            self.holds.clear();
+            self.announces_deltas = false;
+        }
+        self
+    }
+
+    /// Whether the list has fields that only rules version 5 can store.
+    #[must_use]
+    pub fn needs_rules_v5(&self) -> bool {
+        self.signer.is_some()
+            || self.delta.is_some()
+            || !self.holds.is_empty()
+            || self.announces_deltas
     }
 
     pub(crate) fn is_newer_than(&self, other: &Self) -> bool {
@@ -240,7 +333,55 @@ impl List {
     }
 
     fn key(&self) -> ListKey {
-        (self.issuer.id, self.partition.as_ref().map(Partition::id))
+        let partition = self.partition.as_ref().map(Partition::id);
+        (self.issuer.id, partition, self.delta.is_some())
+    }
+
+    /// Returns the stored delta list or full list with the same key and partition.
+    fn stored<'a>(&self, state: &'a State, is_delta: bool) -> Option<&'a Self> {
+        let (issuer, partition, _) = self.key();
+        let stored = state.revocations.get(&(issuer, partition, is_delta));
+        stored.map(|stored| &stored.list)
+    }
+
+    fn full_number(&self) -> Serial {
+        self.long_number.clone().unwrap_or_else(|| {
+            let bytes = self.number.to_be_bytes().into_iter();
+            Serial(bytes.skip_while(|byte| *byte == 0).collect())
+        })
+    }
+
+    fn applies_to(&self, certificate: &Certificate) -> bool {
+        self.is_for(certificate.issuer, certificate.authority.as_ref())
+    }
+
+    /// Whether this list also applies to the certificates that the key of `other` issued.
+    fn has_authority_of(&self, other: &Self) -> bool {
+        self.signer.as_ref().is_some_and(|signer| {
+            // A list that an earlier release stored has only its issuer's display name.
+            let has_name = match &other.signer {
+                Some(other) => other.name == signer.name,
+                None => other.issuer.name == self.issuer.name,
+            };
+            has_name && signer.anchors.contains(&other.anchor)
+        })
+    }
+
+    fn has_partition_of(&self, other: &Self) -> bool {
+        let (own, other) = (self.partition.as_ref(), other.partition.as_ref());
+        own.map(Partition::identity) == other.map(Partition::identity)
+    }
+
+    /// Whether this is a delta list that can be combined with the full list `base`. Authorities
+    /// give both the same number if they issue them together.
+    fn updates(&self, base: &Self) -> bool {
+        self.delta.as_ref().is_some_and(|delta| {
+            base.delta.is_none()
+                && base.issuer.id == self.issuer.id
+                && base.has_partition_of(self)
+                && delta.base.is_at_most(&base.full_number())
+                && !base.is_newer_than(self)
+        })
     }
 
     fn reasons_for(&self, certificate: &Certificate) -> ReasonSet {
@@ -255,12 +396,15 @@ impl List {
     fn encoded_size(&self) -> usize {
         const FIXED_FIELDS: usize = 384;
         const BYTES_HEADER: usize = 2;
-        let serials = self.serials.iter();
+        const DELTA_FIELDS: usize = 64;
+        let serials = self.serials.iter().chain(&self.holds).chain(self.removed());
         let serials: usize = serials.map(|serial| BYTES_HEADER + serial.0.len()).sum();
         let partition = self.partition.as_ref().map_or(0, |partition| {
             partition.label.len() + partition.names.len() * (BYTES_HEADER + size_of::<Digest>())
         });
-        FIXED_FIELDS + self.issuer.name.len() + partition + serials
+        let signer = self.signer.as_ref().map_or(0, Signer::encoded_size);
+        let delta = usize::from(self.delta.is_some()) * DELTA_FIELDS;
+        FIXED_FIELDS + self.issuer.name.len() + partition + serials + signer + delta
     }
 }
 
@@ -274,7 +418,7 @@ pub struct StoredList {
 }
 
 impl Record for StoredList {
-    type Key = (IssuerId, Option<Digest>);
+    type Key = (IssuerId, Option<Digest>, bool);
     const TABLE: &'static str = "revocations";
     fn key(&self) -> ListKey {
         self.list.key()
@@ -297,12 +441,18 @@ pub fn bytes_in(command: &Command) -> usize {
     bytes.min(BRANCH_BYTES_MAX)
 }
 
-/// Returns one issuer's revocation lists. The list that covers all its certificates, if any, comes
-/// first.
+/// Returns the revocation lists that one key signed. The list that covers all its certificates, if
+/// any, comes first. For a trust anchor, the lists signed with its authority's other keys follow.
 pub fn issuer_lists(state: &State, issuer: IssuerId) -> impl Iterator<Item = &List> {
-    let from = state.revocations.iter_from(&(issuer, None));
-    from.map(|stored| &stored.list)
-        .take_while(move |list| list.issuer.id == issuer)
+    let from = state.revocations.iter_from(&(issuer, None, false));
+    let own = from
+        .map(|stored| &stored.list)
+        .take_while(move |list| list.issuer.id == issuer);
+    let others = state.revocations().filter(move |list| {
+        let signer = list.signer.as_ref();
+        list.issuer.id != issuer && signer.is_some_and(|one| one.own_anchors.contains(&issuer))
+    });
+    own.chain(others)
 }
 
 /// Checks that missing or overdue revocation lists do not block all of the issuer's certificates at
@@ -330,10 +480,10 @@ pub fn admit(state: &State, issuer: &IssuerId, now: UnixMs) -> Result<(), Reject
 /// # Errors
 /// `Revoked` or `AuthorityRevoked`.
 pub fn check_chain(state: &State, chain: &[Certificate]) -> Result<(), CardRejection> {
-    let revoked = chain.iter().position(|certificate| {
-        let mut lists = issuer_lists(state, certificate.issuer).chain(lists_on_hold(state));
-        lists.any(|list| list.revokes(certificate))
-    });
+    let sets = [ListSet::stored(state), ListSet::new(lists_on_hold(state))];
+    let revoked = chain
+        .iter()
+        .position(|certificate| sets.iter().any(|lists| lists.revokes(certificate)));
     match revoked {
         None => Ok(()),
         Some(0) => Err(CardRejection::Revoked),
@@ -344,12 +494,8 @@ pub fn check_chain(state: &State, chain: &[Certificate]) -> Result<(), CardRejec
 /// Returns a rejection if a certificate in the card's chain lacks current revocation lists.
 pub(crate) fn overdue(state: &State, card: Option<&CardProof>, now: UnixMs) -> Option<Rejection> {
     let mut chain = card.into_iter().flat_map(|card| &card.chain);
-    chain.find_map(|certificate| {
-        let lists = issuer_lists(state, certificate.issuer);
-        certificate
-            .check_lists_current(lists, state.policy(), now)
-            .err()
-    })
+    let lists = ListSet::stored(state);
+    chain.find_map(|certificate| lists.check_current(certificate, state.policy(), now).err())
 }
 
 /// Returns the lists that were set on discarded branches and that no operator has repeated or

@@ -73,8 +73,13 @@ pub struct Coverage {
 impl Partition {
     /// Returns a digest that distinguishes this partition from the issuer's other partitions.
     pub(super) fn id(&self) -> Digest {
-        let identity = encoding::encode(&(&self.names, self.scope, self.reasons));
+        let identity = encoding::encode(&self.identity());
         Digest::of("tidemark revocation partition", &[&identity])
+    }
+
+    /// Returns the fields that distinguish this partition from the issuer's other partitions.
+    pub(super) fn identity(&self) -> (&[Digest], CertificateScope, ReasonSet) {
+        (self.names.as_slice(), self.scope, self.reasons)
     }
 
     /// Returns the revocation reasons for which this partition covers the certificate.

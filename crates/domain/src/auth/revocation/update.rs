@@ -1,9 +1,9 @@
-//! Applies `SetRevocationList`: a newer list replaces the one of the same issuer and partition.
+//! Applies `SetRevocationList`: a newer list replaces the one of the same key and partition.
 
 use super::{
-    BRANCH_BYTES_MAX, LINE_REVOKED_MAX, LISTS_MAX, LISTS_MAX_V1, List, NAME_LETTERS_MAX,
-    POINT_NAMES_MAX, REVOKED_MAX, REVOKED_MAX_V1, SERIAL_BYTES_MAX, Serial, StoredList,
-    branch_lists,
+    BRANCH_BYTES_MAX, LINE_REVOKED_MAX, LISTS_MAX, LISTS_MAX_V1, List, ListSet, NAME_LETTERS_MAX,
+    POINT_NAMES_MAX, REVOKED_MAX, REVOKED_MAX_V1, SERIAL_BYTES_MAX, SIGNER_ITEMS_MAX, Serial,
+    StoredList, branch_lists,
 };
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
@@ -27,6 +27,13 @@ pub(crate) fn set(state: &mut State, context: &Context<'_>, list: &List) -> Effe
     let event = Event::new(Kind::RevocationListSet).detail(detail);
     if let Err(rejection) = may_set(state, context, list) {
         return Effect::rejected(rejection, event);
+    }
+    // A newer full list includes the entries of the delta list.
+    let delta = list
+        .stored(state, true)
+        .filter(|old| list.is_newer_than(old));
+    if let Some(key) = delta.map(List::key) {
+        state.revocations.remove(&key);
     }
     let carry = state.header.line.carry();
     state.revocations.set(StoredList {
@@ -54,10 +61,17 @@ fn may_set(state: &State, context: &Context<'_>, list: &List) -> Result<(), Reje
 ///
 /// # Errors
 /// `AlreadySo` if the same list is stored, `RevocationListOlder` if it is not newer than the stored
-/// one, or `BadValues` for invalid dates or sizes.
+/// one, or `BadValues` for invalid dates or sizes, a revoked signer, or a missing base.
 pub fn check_update(state: &State, now: UnixMs, list: &List) -> Result<(), Rejection> {
     match list.counterpart(state) {
         Some(stored) if stored == list => return Err(Rejection::AlreadySo),
+        Some(stored) if list.signer.is_some() && has_same_content(list, stored) => {
+            if !has_better_signer(state, now, list, stored) {
+                return Err(Rejection::AlreadySo);
+            }
+        }
+        Some(stored) if list.updates(stored) => {}
+        Some(stored) if is_included_in(list, stored) => return Err(Rejection::AlreadySo),
         Some(stored) if !list.is_newer_than(stored) => {
             return Err(Rejection::RevocationListOlder {
                 number: stored.number,
@@ -70,6 +84,34 @@ pub fn check_update(state: &State, now: UnixMs, list: &List) -> Result<(), Rejec
         return Ok(());
     }
     Err(Rejection::BadValues(problems))
+}
+
+/// Whether both are the same signed list, perhaps verified through different certificates.
+fn has_same_content(list: &List, stored: &List) -> bool {
+    list.full_number() == stored.full_number()
+        && (list.this_update, list.next_update) == (stored.this_update, stored.next_update)
+        && list.delta == stored.delta
+        && list.serials == stored.serials
+}
+
+/// Whether setting a stored list again makes it apply to more certificates. Nothing else counts, or
+/// two nodes with different certificates would replace each other's copy for ever.
+fn has_better_signer(state: &State, now: UnixMs, list: &List, stored: &List) -> bool {
+    let (Some(new), Some(old)) = (&list.signer, &stored.signer) else {
+        return true;
+    };
+    let lists = ListSet::stored(state);
+    new.has_more_anchors_than(old)
+        || (!lists.is_signer_valid(stored, now) && lists.is_signer_valid(list, now))
+}
+
+/// Whether `list` is a delta list that a newer full list has made redundant.
+fn is_included_in(list: &List, full: &List) -> bool {
+    let is_listed = |serial: &Serial| full.serials.binary_search(serial).is_ok();
+    list.delta.is_some()
+        && full.delta.is_none()
+        && full.is_newer_than(list)
+        && list.serials.iter().all(is_listed)
 }
 
 /// Describes each problem with the list. The messages are stored in the state for request
@@ -85,7 +127,7 @@ fn problems(state: &State, now: UnixMs, list: &List) -> Vec<String> {
         problems.push(format!("it is of a time to come: {}", list.this_update));
     }
     let lists_max = if v2 { LISTS_MAX } else { LISTS_MAX_V1 };
-    if list.counterpart(state).is_none() && state.revocations.len() >= lists_max {
+    if state.revocations.get(&list.key()).is_none() && state.revocations.len() >= lists_max {
         problems.push(match v2 {
             true => format!("the line already holds {LISTS_MAX} lists, which is the limit"),
             false => format!(
@@ -93,7 +135,8 @@ fn problems(state: &State, now: UnixMs, list: &List) -> Vec<String> {
             ),
         });
     }
-    let sorted = list.serials.is_sorted_by(|one, next| one < next);
+    let is_sorted = |serials: &[Serial]| serials.is_sorted_by(|one, next| one < next);
+    let sorted = is_sorted(&list.serials) && is_sorted(&list.holds) && is_sorted(list.removed());
     let canonical =
         |serial: &Serial| serial.0.len() <= SERIAL_BYTES_MAX && serial.0.first() != Some(&0);
     if !sorted || !list.serials.iter().chain(&list.long_number).all(canonical) {
@@ -118,7 +161,28 @@ fn problems(state: &State, now: UnixMs, list: &List) -> Vec<String> {
             "its distribution point has more than {POINT_NAMES_MAX} names, or too long a label"
         ));
     }
+    problems.extend(signer_problem(state, now, list));
+    if let Some(base) = list.base_number_text().filter(|_| list.lacks_base(state)) {
+        problems.push(format!(
+            "it is a delta list, and needs the full list number {base} or later, signed with the \
+             same key; set that list first"
+        ));
+    }
     problems
+}
+
+fn signer_problem(state: &State, now: UnixMs, list: &List) -> Option<String> {
+    let signer = list.signer.as_ref()?;
+    if signer.anchors.len().max(signer.chain.len()) > SIGNER_ITEMS_MAX {
+        return Some(format!(
+            "its signer has more than {SIGNER_ITEMS_MAX} trust anchors or certificates"
+        ));
+    }
+    (!ListSet::stored(state).is_signer_valid(list, now)).then(|| {
+        "its signer's certificate, or one above it, is revoked or has expired; supply the \
+         certificate that replaces it, or get a list signed with a valid key"
+            .to_owned()
+    })
 }
 
 fn size_problem_v1(state: &State, list: &List) -> Option<String> {

@@ -28,6 +28,10 @@ pub fn revocation_list(issuer: u8, number: u64, now: UnixMs, serials: &[u8]) -> 
         serials: serials.iter().map(|serial| Serial(vec![*serial])).collect(),
         long_number: None,
         partition: None,
+        signer: None,
+        delta: None,
+        holds: Vec::new(),
+        announces_deltas: false,
     }
 }
 
@@ -38,6 +42,7 @@ pub fn card_proof(card: &str, chain: &[(u8, u8)]) -> CardProof {
         issuer: authority(*issuer).id,
         serial: Serial(vec![*serial]),
         coverage: None,
+        authority: None,
     });
     CardProof {
         number: CardNumber::parse(card).unwrap(),
