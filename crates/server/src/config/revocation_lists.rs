@@ -22,7 +22,8 @@ pub struct RevocationLists {
     pub timeout_seconds: u64,
     /// A PEM file of CAs to trust for `https` downloads. If set, it replaces the public CAs.
     pub anchors: Option<PathBuf>,
-    /// A PEM file of the intermediate CAs that link the lists' signers to the trusted card CAs.
+    /// A PEM file of the certificates that link cards and the lists' signers to the trusted card
+    /// CAs. It is used even without any URL.
     pub intermediates: Option<PathBuf>,
 }
 
@@ -76,8 +77,12 @@ pub struct ListUrl {
 
 impl ListUrl {
     fn parse(text: String) -> Option<Self> {
+        Self::parse_within(text, URL_BYTES_MAX)
+    }
+
+    pub(crate) fn parse_within(text: String, bytes_max: usize) -> Option<Self> {
         let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"\"\\#".contains(&byte);
-        if text.len() > URL_BYTES_MAX || !text.bytes().all(is_plain) {
+        if text.len() > bytes_max || !text.bytes().all(is_plain) {
             return None;
         }
         let uri: Uri = text.parse().ok()?;

@@ -141,11 +141,15 @@ async fn crl_download_stores_only_newer_crls_and_counts_an_older_one_as_a_failur
     server.publish(&list(&cluster.card_authority(), 6));
     metric(&cluster, "failing", &server.url, |failing| failing == 1).await;
     assert_eq!(numbers(&main), [7]);
+    let failures = cluster.status(1).await.revocation_fetch_failures;
+    assert_eq!(failures[0].url, server.url);
+    assert!(failures[0].cause.contains("number 6"), "{failures:?}");
     assert_eq!(main.state().header().audit.sequence, records);
 
     server.publish(&list(&cluster.card_authority(), 8));
     stored(&main, 8).await;
     metric(&cluster, "failing", &server.url, |failing| failing == 0).await;
+    assert!(cluster.status(1).await.revocation_fetch_failures.is_empty());
     metric(&cluster, "failures_total", &server.url, |count| count > 0).await;
     cluster.end().await;
 }
@@ -173,10 +177,9 @@ async fn invalid_crl_downloads_are_counted_as_failures_and_store_nothing() {
     }
     // The list is valid, but the server's certificate is not from a public CA.
     servers.push(ListServer::start(Some(server_certificate(&cluster)), &list(cards, 9)).await);
-    let target = ListServer::start(None, &list(cards, 9)).await;
     for head in [
-        format!("302 Found\r\nLocation: {}", target.url),
-        "200 OK\r\nContent-Length: 99999999".to_owned(),
+        "302 Found\r\nLocation: /endless",
+        "200 OK\r\nContent-Length: 99999999",
     ] {
         let server = ListServer::start(None, b"").await;
         let response = format!("HTTP/1.1 {head}\r\n\r\n");
@@ -194,12 +197,11 @@ async fn invalid_crl_downloads_are_counted_as_failures_and_store_nothing() {
         metric(&cluster, "failures_total", url, |count| count > 0).await;
     }
     assert!(numbers(&cluster.node(1).lines().main()).is_empty());
-    assert_eq!(target.requests.load(Ordering::SeqCst), 0);
     cluster.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn der_encoded_crl_of_an_intermediate_ca_is_fetched_over_https() {
+async fn der_encoded_crl_of_an_intermediate_ca_is_fetched_after_a_redirect_to_https() {
     let mut cluster = Cluster::prepared(Shape::OneNode);
     let root = Authority::create_root("root", VALID).unwrap();
     let issuing = root.create_intermediate("issuing", VALID).unwrap();
@@ -207,8 +209,11 @@ async fn der_encoded_crl_of_an_intermediate_ca_is_fetched_over_https() {
     cluster.write_node_files("issuing.pem", issuing.chain_pem());
     let der = CertificateRevocationListDer::from_pem_slice(&list(&issuing, 3)).unwrap();
     let server = ListServer::start(Some(server_certificate(&cluster)), &der).await;
+    let moved = ListServer::start(None, b"").await;
+    let response = format!("HTTP/1.1 301 Moved\r\nLocation: {}\r\n\r\n", server.url);
+    moved.response.send_replace(response.into_bytes());
     let files = "anchors = 'anchors/peer.pem'\nintermediates = 'issuing.pem'";
-    start(&mut cluster, &[&server.url], files).await;
+    start(&mut cluster, &[&moved.url], files).await;
     stored(&cluster.node(1).lines().main(), 3).await;
     cluster.end().await;
 }

@@ -6,30 +6,33 @@
 
 mod download;
 
-use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::replication::line;
 use consensus::{Line, Proposal};
+use credential::pki::card::Anchors;
 use credential::pki::revocation;
 use domain::apply::{outcome, rules};
 use domain::auth::revocation::{List, check_update};
 use domain::{Actor, Command, LineId, Rejection};
 use futures::future::join_all;
 use rustls::RootCertStore;
-use rustls_pki_types::CertificateDer;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
-use self::download::{DownloadError, Downloader};
+use self::download::{Download, DownloadError, Downloader, Version};
 use crate::config::revocation_lists::{ListUrl, RevocationLists};
 use crate::edge::Edge;
 use crate::transport::listener::{self, read_certificates, unusable};
 
 /// The maximum number of concurrent downloads. It bounds their memory use.
 const CONCURRENT_MAX: usize = 4;
-/// The maximum number of configured intermediate CAs. It bounds the search for a chain to a trust
-/// anchor.
-const INTERMEDIATES_MAX: usize = 32;
+/// The time after which a list is downloaded in full, in case the server or a cache wrongly reports
+/// it as unchanged.
+const UNCHANGED_MAX: Duration = Duration::from_secs(6 * 3_600);
+/// How long a delta list waits for its full list, which is usually downloaded at the same time.
+const BASE_WAIT: Duration = Duration::from_secs(5);
 /// The delay before the first retry. It doubles with each further failure, up to the configured
 /// download interval.
 const FIRST_RETRY: Duration = Duration::from_secs(30);
@@ -41,8 +44,8 @@ enum FetchError {
     #[error(transparent)]
     Download(#[from] DownloadError),
     #[error(
-        "the list is not signed by a card anchor; check the URL, and add an intermediate \
-         authority to revocation_lists.intermediates"
+        "the list is not signed by a card anchor; check the URL, and add the certificate of an \
+         intermediate authority or a new key to revocation_lists.intermediates"
     )]
     UnknownSigner,
     #[error("{0}")]
@@ -51,7 +54,7 @@ enum FetchError {
     Older { fetched: String },
     #[error("the server's list is overdue: the authority has not published the next one")]
     Overdue,
-    #[error("nodes cannot store lists until every node has been upgraded")]
+    #[error("nodes cannot store this list until every node has been upgraded")]
     UpgradeIncomplete,
     #[error("cannot store the list: {0}")]
     Line(#[from] line::Error),
@@ -70,12 +73,39 @@ impl FetchError {
     }
 }
 
+/// The last successful download from one URL.
+struct LastFetch {
+    version: Version,
+    at: Instant,
+    /// The list, without its entries.
+    summary: List,
+    /// The certificates that the list was verified with.
+    anchors: Arc<Anchors>,
+}
+
+impl LastFetch {
+    /// Whether the same file would change nothing and raise no error now. Only then may the request
+    /// be conditional.
+    fn is_settled(&self, edge: &Edge) -> bool {
+        let main = edge.node().main().state();
+        let serving = edge.router().serving_line().state();
+        let is_stored = self.summary.counterpart(&main).is_some_and(|stored| {
+            stored.number_text() == self.summary.number_text()
+                && (stored.signer.is_some() || !main.has_rules(rules::V5))
+        });
+        is_stored
+            && self.at.elapsed() < UNCHANGED_MAX
+            && Arc::ptr_eq(&self.anchors, &edge.parts().anchors.get())
+            && edge.now(&main) < self.summary.next_update
+            && !self.summary.is_due(&serving, edge.now(&serving))
+    }
+}
+
 /// Downloads the configured revocation lists on a schedule.
 pub(crate) struct ListFetcher {
     urls: Vec<ListUrl>,
     interval: Duration,
     downloader: Downloader,
-    intermediates: Vec<CertificateDer<'static>>,
     permits: Semaphore,
 }
 
@@ -88,22 +118,18 @@ impl ListFetcher {
         let mut roots = RootCertStore::empty();
         match &config.anchors {
             Some(path) => {
-                let (_, damaged) = roots.add_parsable_certificates(read_pem(path, usize::MAX)?);
+                let (_, certificates) = read_certificates(path)?;
+                let (_, damaged) = roots.add_parsable_certificates(certificates);
                 if damaged > 0 {
                     return Err(unusable(path, "one of its certificates is damaged"));
                 }
             }
             None => roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned()),
         }
-        let intermediates = match &config.intermediates {
-            Some(path) => read_pem(path, INTERMEDIATES_MAX)?,
-            None => Vec::new(),
-        };
         Ok(Some(Self {
             urls: config.urls.clone(),
             interval: Duration::from_secs(config.interval_seconds),
             downloader: Downloader::new(roots, Duration::from_secs(config.timeout_seconds)),
-            intermediates,
             permits: Semaphore::new(CONCURRENT_MAX),
         }))
     }
@@ -117,18 +143,23 @@ impl ListFetcher {
     }
 
     async fn fetch_periodically(&self, edge: &Edge, url: &ListUrl) {
-        edge.revocation_fetches().record(&url.text, false);
+        let record = |error: Option<String>| {
+            let now = edge.now(&edge.node().main().state());
+            edge.revocation_fetches().record(&url.text, error, now);
+        };
+        record(None);
         // Give each node a slightly different interval. Usually one node then finds and stores a
         // new list before the others try.
         let percent = u32::try_from(edge.node().id().0 % 10).unwrap_or(0);
         let interval = self.interval - self.interval * percent / 100;
         let mut retry = FIRST_RETRY;
+        let mut last = None;
         loop {
             while !can_store(edge) {
                 tokio::time::sleep(LEADER_POLL).await;
             }
-            let result = self.fetch(edge, url).await;
-            edge.revocation_fetches().record(&url.text, result.is_err());
+            let result = Box::pin(self.fetch(edge, url, &mut last)).await;
+            record(result.as_ref().err().map(ToString::to_string));
             let wait = match result {
                 Ok(()) => {
                     retry = FIRST_RETRY;
@@ -145,24 +176,55 @@ impl ListFetcher {
         }
     }
 
-    async fn fetch(&self, edge: &Edge, url: &ListUrl) -> Result<(), FetchError> {
+    async fn fetch(
+        &self,
+        edge: &Edge,
+        url: &ListUrl,
+        last: &mut Option<LastFetch>,
+    ) -> Result<(), FetchError> {
         // The semaphore is never closed.
-        let _permit = self.permits.acquire().await;
-        let file = self.downloader.get(url).await?;
-        let (anchors, intermediates) = (edge.parts().anchors_pem.get(), self.intermediates.clone());
-        let verify = move || revocation::read_with_intermediates(&file, &anchors, &intermediates);
-        let list = match tokio::task::spawn_blocking(verify).await {
+        let permit = self.permits.acquire().await;
+        *last = last.take().filter(|last| last.is_settled(edge));
+        let known = last.as_ref().map(|last| &last.version);
+        let Download::File(file, version) = self.downloader.get(url, known).await? else {
+            return Ok(());
+        };
+        *last = None;
+        let anchors = edge.parts().anchors.get();
+        let (trusted, now) = (Arc::clone(&anchors), edge.now(&edge.node().main().state()));
+        let verify = move || revocation::read_at(&file, &trusted, now);
+        let mut list = match tokio::task::spawn_blocking(verify).await {
             Ok(Ok(list)) => list,
             Ok(Err(revocation::Error::Signature)) => return Err(FetchError::UnknownSigner),
             Ok(Err(error)) => return Err(FetchError::Invalid(error.to_string())),
             Err(error) => return Err(FetchError::Invalid(error.to_string())),
         };
+        if lacks_base(edge, &list) {
+            // The full list's download may be waiting for this permit.
+            drop(permit);
+        }
+        let deadline = Instant::now() + BASE_WAIT;
+        while lacks_base(edge, &list) && Instant::now() < deadline {
+            tokio::time::sleep(LEADER_POLL).await;
+        }
         store(edge, &list).await?;
         if list.next_update <= edge.now(&edge.node().main().state()) {
             return Err(FetchError::Overdue);
         }
+        list.serials = Vec::new();
+        list.holds = Vec::new();
+        *last = Some(LastFetch {
+            version,
+            at: Instant::now(),
+            summary: list,
+            anchors,
+        });
         Ok(())
     }
+}
+
+fn lacks_base(edge: &Edge, list: &List) -> bool {
+    list.lacks_base(&edge.node().main().state())
 }
 
 fn can_store(edge: &Edge) -> bool {
@@ -182,10 +244,11 @@ async fn store(edge: &Edge, list: &List) -> Result<(), FetchError> {
         return on_main;
     }
     let state = serving.state();
-    let held = list.counterpart(&state);
-    let is_due = held.is_none_or(|held| held.next_update <= edge.now(&state));
+    let is_due = list.is_due(&state, edge.now(&state));
     match on_main {
         Err(FetchError::Line(_)) => store_on(edge, &serving, list).await,
+        // A delta list follows its full list, if only the branch could store that.
+        Err(_) if lacks_base(edge, list) => store_on(edge, &serving, list).await,
         Ok(()) if is_due => store_on(edge, &serving, list).await,
         Ok(()) | Err(_) => on_main,
     }
@@ -194,6 +257,10 @@ async fn store(edge: &Edge, list: &List) -> Result<(), FetchError> {
 async fn store_on(edge: &Edge, line: &Line, list: &List) -> Result<(), FetchError> {
     // Check before proposing, so that an unchanged or invalid list adds nothing to the log.
     let state = line.state();
+    let list = &list.clone().for_line(&state);
+    if list.needs_rules_v5() && !state.has_rules(rules::V5) {
+        return Err(FetchError::UpgradeIncomplete);
+    }
     let rejection = match check_update(&state, edge.now(&state), list) {
         Err(rejection) => rejection,
         Ok(()) if !state.has_rules(rules::V3) => return Err(FetchError::UpgradeIncomplete),
@@ -214,13 +281,4 @@ async fn store_on(edge: &Edge, line: &Line, list: &List) -> Result<(), FetchErro
         return Ok(());
     }
     Err(FetchError::from_rejection(&rejection, list))
-}
-
-fn read_pem(path: &Path, max: usize) -> Result<Vec<CertificateDer<'static>>, listener::Error> {
-    let (_, certificates) = read_certificates(path)?;
-    if certificates.len() > max {
-        let problem = format!("it holds more than {max} certificates");
-        return Err(unusable(path, problem));
-    }
-    Ok(certificates)
 }
