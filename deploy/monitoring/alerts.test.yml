@@ -162,6 +162,22 @@ tests:
               summary: a cannot fetch http://crl.example/a.
               runbook: docs/runbooks/alerts.md#revocation-lists
 
+  - name: one node sees a card without a revocation list at minute 5, and the list is loaded at minute 26
+    interval: 1m
+    input_series:
+      - {series: 'tidemark_revocation_uncovered_issuers{job="tidemark",instance="a"}', values: '0x4 1x20 0x10'}
+      - {series: 'tidemark_revocation_uncovered_issuers{job="tidemark",instance="b"}', values: '0x36'}
+    alert_rule_test:
+      - {alertname: TidemarkCardsWithoutRevocationList, eval_time: 19m}
+      - alertname: TidemarkCardsWithoutRevocationList
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: {job: tidemark, severity: warning}
+            exp_annotations:
+              summary: Smartcards are in use that no revocation list covers.
+              runbook: docs/runbooks/alerts.md#cards-without-a-revocation-list
+      - {alertname: TidemarkCardsWithoutRevocationList, eval_time: 28m}
+
   - name: a large disk fills by share, and a small one by size
     interval: 1m
     input_series:

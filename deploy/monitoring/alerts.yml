@@ -117,6 +117,14 @@ groups:
           summary: "{{ $labels.instance }} cannot fetch {{ $labels.url }}."
           runbook: docs/runbooks/alerts.md#revocation-lists
 
+      - alert: TidemarkCardsWithoutRevocationList
+        expr: max by (job) (tidemark_revocation_uncovered_issuers) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Smartcards are in use that no revocation list covers.
+          runbook: docs/runbooks/alerts.md#cards-without-a-revocation-list
+
       - alert: TidemarkDiskLow
         expr: tidemark_disk_free_bytes < 0.1 * tidemark_disk_total_bytes or tidemark_disk_free_bytes < 2 * 2^30
         for: 5m

@@ -45,6 +45,9 @@ impl CardVerdict {
         if let Err(reason) = &result {
             tracing::info!("card verification failed: {reason}");
         }
+        if !state.has_rules(rules::V5) {
+            result = result.map(for_rules_v4);
+        }
         if !audited {
             result = result.and_then(for_rules_v1);
             if let Some(account) = account {
@@ -93,8 +96,20 @@ pub(crate) fn check_presented(
     now: UnixMs,
 ) -> Result<CardProof, CardRejection> {
     let (identity, anchors) = (edge.parts().card_identity, edge.parts().anchors.get());
-    let proof = to_proof(card::verify_chain(identity, &anchors, chain, now))?;
-    unless_revoked(edge, state, proof)
+    let verified = card::verify_chain(identity, &anchors, chain, now);
+    unless_revoked(edge, state, to_proof(edge, verified, now)?)
+}
+
+/// Returns the issuers of presented cards that no revocation list covers.
+pub(crate) fn uncovered_issuers(edge: &Edge) -> Vec<String> {
+    let (anchors, state) = (edge.parts().anchors.get(), edge.node().main().state());
+    let uncovered = edge.uncovered_cards();
+    let mut issuers = uncovered.issuers(&anchors, &state, edge.now(&state));
+    // While the main line is unreachable, a list can be set on the branch only.
+    let serving = edge.router().serving_line().state();
+    let on_serving = uncovered.issuers(&anchors, &serving, edge.now(&serving));
+    issuers.retain(|issuer| on_serving.contains(issuer));
+    issuers
 }
 
 fn prove(
@@ -105,21 +120,32 @@ fn prove(
     now: UnixMs,
 ) -> Result<CardProof, CardRejection> {
     let proof = match evidence {
-        CardEvidence::Signature(signed) => to_proof(card::verify_as(
-            edge.parts().card_identity,
-            &edge.parts().anchors.get(),
-            &signed.certificate_chain_der,
-            challenge,
-            &signed.signature,
-            now,
-        )),
+        CardEvidence::Signature(signed) => {
+            let verified = card::verify_as(
+                edge.parts().card_identity,
+                &edge.parts().anchors.get(),
+                &signed.certificate_chain_der,
+                challenge,
+                &signed.signature,
+                now,
+            );
+            to_proof(edge, verified, now)
+        }
         CardEvidence::Handshake(proof) => cipher(edge).verify_proof(proof, challenge, now),
     };
     unless_revoked(edge, state, proof?)
 }
 
-fn to_proof(result: Result<card::VerifiedCard, card::Error>) -> Result<CardProof, CardRejection> {
-    let card::VerifiedCard { number, chain, .. } = result.map_err(|error| error.reason())?;
+/// Converts the result of a card's verification, and records a card that no list covers.
+fn to_proof(
+    edge: &Edge,
+    result: Result<card::VerifiedCard, card::Error>,
+    now: UnixMs,
+) -> Result<CardProof, CardRejection> {
+    let verified = result.map_err(|error| error.reason())?;
+    let main = edge.node().main().state();
+    edge.uncovered_cards().observe(&verified, &main, now);
+    let card::VerifiedCard { number, chain, .. } = verified;
     Ok(CardProof { number, chain })
 }
 
@@ -132,6 +158,14 @@ fn unless_revoked(
     // A branch does not see revocations made after its boundary, so check the main line's too.
     revocation::check_chain(&edge.node().main().state(), &proof.chain)?;
     Ok(proof)
+}
+
+/// Removes the certificate field that nodes of release 0.2.0 would ignore.
+fn for_rules_v4(mut proof: CardProof) -> CardProof {
+    for certificate in &mut proof.chain {
+        certificate.authority = None;
+    }
+    proof
 }
 
 /// Makes a verified card readable by nodes of release 0.1.0: removes the newer certificate field,

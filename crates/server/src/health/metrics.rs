@@ -127,6 +127,13 @@ fn registry(edge: &Edge, rpc_metrics: &RpcMetrics) -> Registry {
     );
     rpc_metrics.register(&mut metrics);
     edge.revocation_fetches().register(&mut metrics);
+    let uncovered = crate::edge::card::uncovered_issuers(edge).len();
+    gauge(
+        &mut metrics,
+        "revocation_uncovered_issuers",
+        "Issuers of presented smartcards that no revocation list covers",
+        i64::try_from(uncovered).unwrap_or(i64::MAX),
+    );
     metrics
 }
 
@@ -210,16 +217,24 @@ fn drills(metrics: &mut Registry, edge: &Edge, state: &domain::State, now: UnixM
 fn revocation_lists(metrics: &mut Registry, edge: &Edge) {
     let state = edge.router().serving_line().state();
     let (anchors, now) = (edge.parts().anchors.get(), edge.now(&state));
-    let earliest = state
+    let mut lists: Vec<_> = state
         .revocations()
         .filter(|list| anchors.has(list.anchor) && !list.is_superseded(&state, now))
-        .min_by_key(|list| list.next_update);
-    let Some(list) = earliest else { return };
+        .collect();
+    lists.sort_by_key(|list| list.next_update);
+    let Some(list) = lists.first() else { return };
     let help = "When the next update of a revocation list is due, in Unix time";
     let due = signed(list.next_update.0 / 1_000);
     gauge(metrics, "revocation_list_due_seconds", help, due);
     let help = "When cards are refused for want of that update, in Unix time";
-    let expiry = signed(list.usable_until(state.policy()).0 / 1_000);
+    let all = domain::auth::revocation::ListSet::stored(&state);
+    let mut end = domain::UnixMs(u64::MAX);
+    for list in &lists {
+        if list.usable_until(state.policy()) < end {
+            end = end.min(all.covered_until(list, state.policy(), now));
+        }
+    }
+    let expiry = signed(end.0 / 1_000);
     gauge(metrics, "revocation_list_expiry_seconds", help, expiry);
 }
 

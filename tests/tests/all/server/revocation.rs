@@ -100,16 +100,22 @@ async fn crl_revokes_only_the_cards_and_intermediate_cas_that_its_own_ca_issued_
         not_after: BEGINS.plus(24 * 3_600_000),
     };
 
+    let uncovered = async || cluster.status(EAST).await.uncovered_card_issuers.len();
     assert_eq!(try_logins().await, [true, true]);
+    assert_eq!(uncovered().await, 3);
     set(cluster.card_authority().revoke(7, &[], day).unwrap()).await;
     // The newer root's first list revokes its intermediate, despite having a lower list number.
     set(root.revoke(1, &[intermediate], day).unwrap()).await;
     assert_eq!(try_logins().await, [true, false]);
     set(root.revoke(2, &[], day).unwrap()).await;
     assert_eq!(try_logins().await, [true, true]);
-    let list = issuing.revoke(1, &[own], day).unwrap();
-    set(format!("{list}{}", issuing.chain_pem())).await;
+    assert_eq!(uncovered().await, 1);
+    // The intermediate has changed its key since it issued the card.
+    let rekeyed = root.create_intermediate("later issuing CA", VALID).unwrap();
+    let list = rekeyed.revoke(1, &[own], day).unwrap();
+    set(format!("{list}{}", rekeyed.chain_pem())).await;
     assert_eq!(try_logins().await, [true, false]);
+    assert_eq!(uncovered().await, 0);
 
     let stored = lists
         .clone()
@@ -120,5 +126,32 @@ async fn crl_revokes_only_the_cards_and_intermediate_cas_that_its_own_ca_issued_
     assert_eq!(stored.revocation_lists.len(), 3);
     assert!(stored.revocation_lists.iter().all(|list| list.anchored));
     assert!(stored.issuers_without.is_empty(), "{stored:?}");
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn crl_warns_that_it_misses_an_unlinked_anchor_with_the_same_name() {
+    let mut cluster = Cluster::prepared(Shape::OneNode);
+    let [old, new] = ["card CA"; 2].map(|name| Authority::create(name, VALID).unwrap());
+    let both = format!("{}{}", old.certificate_pem(), new.certificate_pem());
+    cluster.write_node_files("anchors/cards.pem", &both);
+    cluster.start_prepared().await;
+    let mut lists = RevocationListServiceClient::new(cluster.dial_operator(1, EAST));
+    let list = new.revoke(1, &[Serial(vec![5])], VALID).unwrap();
+    let message = SetRevocationListRequest {
+        request_id: cluster.id(),
+        list: list.into_bytes(),
+        dry_run: false,
+    };
+    let set = lists.set_revocation_list(message).await.unwrap();
+    let warnings = set.into_inner().revocation_list.unwrap().warnings;
+    assert!(
+        warnings[0]
+            .problem
+            .contains("revokes no card of CN=card CA")
+    );
+    let stored = lists.get_revocation_list(GetRevocationListRequest {}).await;
+    let stored = stored.unwrap().into_inner();
+    assert_eq!(stored.revocation_lists[0].warnings, warnings);
     cluster.end().await;
 }

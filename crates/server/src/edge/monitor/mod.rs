@@ -4,4 +4,5 @@ pub(crate) mod progress;
 pub(crate) mod revocation_fetches;
 pub(crate) mod service;
 pub(crate) mod tally;
+pub(crate) mod uncovered_cards;
 pub(crate) mod views;

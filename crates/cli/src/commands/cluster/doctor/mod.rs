@@ -29,6 +29,7 @@ mod grants;
 mod mail;
 mod nodes;
 mod queries;
+mod revocations;
 
 /// The timeout for one node's response.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
@@ -169,6 +170,9 @@ pub async fn run(flags: &Doctor, output: Output) -> Result<(), Failure> {
         checks.extend(cluster::of_status(status));
         mail::add_delivery_checks(&mut checks, answers().map(|(_, status)| status));
         checks.extend(queries::of(connection, node, status).await);
+        let statuses: Vec<_> = answers().map(|(_, status)| status).collect();
+        let now = crate::render::wire::unix_ms(status.clock_time.as_ref());
+        checks.extend(revocations::check(node, &statuses, now).await);
         checks.push(queries::audit(&found).await);
         checks.push(audit_trails::check(&found).await);
     }

@@ -1,5 +1,5 @@
-//! Checks that need further requests: keys, revocation lists, the calendar, grants, change
-//! requests, reviews and the audit head. A failed request does not hide the other checks.
+//! Checks that need further requests: keys, the calendar, grants, change requests, reviews and the
+//! audit head. A failed request does not hide the other checks.
 
 use std::collections::BTreeMap;
 
@@ -9,14 +9,13 @@ use proto::admin::v1::{
 };
 use proto::audit::v1::GetCheckpointRequest;
 use proto::operator::v1::{
-    GetCalendarRequest, GetCalendarResponse, GetRevocationListRequest, GetStatusResponse, KeyStage,
-    LintCalendarRequest, ListKeysRequest,
+    GetCalendarRequest, GetCalendarResponse, GetStatusResponse, KeyStage, LintCalendarRequest,
+    ListKeysRequest,
 };
 
 use super::{Check, Level, NodeProbe, grants};
 use crate::args::Connection;
 use crate::commands::cluster::format::listed;
-use crate::commands::directory::revocation;
 use crate::exit::Failure;
 use crate::operator::{Operator, read_response};
 use crate::render::wire;
@@ -24,8 +23,6 @@ use crate::render::wire;
 const DAY_MS: u64 = 86_400_000;
 /// A change request that expires within this time is a warning.
 const REQUEST_SOON_MS: u64 = DAY_MS;
-/// A revocation list update that is due within this time is a warning.
-const REVOCATIONS_SOON_MS: u64 = DAY_MS;
 /// For how long ahead holidays should be known.
 const HOLIDAYS_AHEAD_MS: u64 = 30 * DAY_MS;
 /// How long an act that took access away may wait for its review.
@@ -43,7 +40,6 @@ pub(super) async fn of(
         asked.unwrap_or_else(|failure| vec![Check::not_run(name, &failure)])
     };
     let mut checks = or_not_run("keys", keys(node).await);
-    checks.extend(or_not_run("revocations", revocations(node, now).await));
     checks.extend(or_not_run("calendar", calendar(node, now).await));
     checks.extend(or_not_run("grants", grants::check(node, now).await));
     checks.extend(or_not_run(
@@ -89,51 +85,6 @@ async fn keys(node: &Operator) -> Result<Vec<Check>, Failure> {
     if checks.is_empty() {
         let found = format!("{} keys, present on every node", answer.keys.len());
         checks.push(Check::ok(NAME, found));
-    }
-    Ok(checks)
-}
-
-async fn revocations(node: &Operator, now: UnixMs) -> Result<Vec<Check>, Failure> {
-    const NAME: &str = "revocations";
-    let request = node.request(GetRevocationListRequest {}, None);
-    let answer = read_response(node.revocation_list().get_revocation_list(request).await)?;
-    let set = "load a newer list: tidemark revocation set";
-    let mut checks = Vec::new();
-    // Lists of issuers that are no longer trusted do not matter.
-    for list in answer
-        .revocation_lists
-        .iter()
-        .filter(|list| list.anchored && !list.superseded)
-    {
-        let next_update = wire::unix_ms(list.next_update_time.as_ref());
-        let usable = wire::unix_ms(list.usable_until_time.as_ref());
-        let (number, issuer) = (revocation::number(list), revocation::title(list));
-        let due = format!("list {number} of {issuer}: next update due at {next_update}");
-        let check = if usable <= now {
-            let found =
-                format!("{due}; the list has expired, so this issuer's smartcards are rejected");
-            Check::problem(Level::Error, NAME, found, set)
-        } else if next_update <= now.plus(REVOCATIONS_SOON_MS) {
-            let found = format!("{due}; this issuer's smartcards will be rejected from {usable}");
-            Check::problem(Level::Warning, NAME, found, set)
-        } else {
-            Check::ok(NAME, due)
-        };
-        checks.push(check);
-    }
-    for warning in answer.anchor_warnings {
-        let next = "correct the file that anchors.cards names in node.toml";
-        checks.push(Check::problem(Level::Warning, NAME, warning, next));
-    }
-    for issuer in &answer.issuers_without {
-        let found = format!("no revocation list is loaded for {issuer}");
-        let check = if answer.required {
-            let found = format!("{found}, so its smartcards are rejected");
-            Check::problem(Level::Error, NAME, found, set)
-        } else {
-            Check::ok(NAME, found)
-        };
-        checks.push(check);
     }
     Ok(checks)
 }

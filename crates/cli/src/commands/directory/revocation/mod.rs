@@ -36,15 +36,22 @@ pub(crate) fn number(list: &RevocationList) -> String {
     }
 }
 
-/// The issuer, and the partition if there is one.
+/// The issuer, the partition if there is one, and a mark for a delta list.
 pub(crate) fn title(list: &RevocationList) -> String {
+    let is_full = list.base_number_text.is_empty();
+    let kind = if is_full { "" } else { " (delta)" };
     match list.partition.as_str() {
-        "" => list.issuer.clone(),
-        partition => format!("{} [{partition}]", list.issuer),
+        "" => format!("{}{kind}", list.issuer),
+        partition => format!("{} [{partition}]{kind}", list.issuer),
     }
 }
 
 fn document(list: &RevocationList) -> serde_json::Value {
+    let warnings: Vec<_> = list
+        .warnings
+        .iter()
+        .map(|warning| serde_json::json!({ "problem": warning.problem, "next": warning.next }))
+        .collect();
     serde_json::json!({
         "issuer": list.issuer,
         "anchored": list.anchored,
@@ -56,6 +63,9 @@ fn document(list: &RevocationList) -> serde_json::Value {
         "next_update": wire::local(list.next_update_time.as_ref()),
         "usable_until": wire::local(list.usable_until_time.as_ref()),
         "revoked": list.revoked_count,
+        "base_number_text": list.base_number_text,
+        "removed": list.removed_count,
+        "warnings": warnings,
     })
 }
 
@@ -63,19 +73,28 @@ fn text(list: &RevocationList) -> String {
     let note = if !list.anchored {
         "\nits issuer is not a trust anchor of this node, so its cards are rejected"
     } else if list.superseded {
-        "\nsuperseded by a list with another scope; its entries stay revoked"
+        "\nsuperseded by a later list; its entries stay revoked"
     } else {
         ""
     };
-    format!(
-        "{}\nnumber {}: {} revoked\nmade         {}\nnext update  {}\nusable until {}{note}",
+    let delta = match list.base_number_text.as_str() {
+        "" => String::new(),
+        base => format!(" and {} released since number {base}", list.removed_count),
+    };
+    let mut text = format!(
+        "{}\nnumber {}: {} revoked{delta}\nmade         {}\nnext update  {}\nusable until {}{note}",
         title(list),
         number(list),
         list.revoked_count,
         wire::local(list.this_update_time.as_ref()),
         wire::local(list.next_update_time.as_ref()),
         wire::local(list.usable_until_time.as_ref()),
-    )
+    );
+    for warning in &list.warnings {
+        let (problem, next) = (&warning.problem, &warning.next);
+        text = format!("{text}\nwarning: {problem}\nnext: {next}");
+    }
+    text
 }
 
 fn table(lists: &[RevocationList], issuers_without: &[String]) -> Table {
