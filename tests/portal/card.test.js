@@ -1,10 +1,12 @@
 // Smartcards in Chromium's own TLS handshake with the node's card listener.
 
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
+import { appendFileSync, readFileSync } from "node:fs";
 import { test } from "node:test";
+import { makeCardHierarchy } from "./support/certificates.js";
 import { CARD_LISTENERS, PORTAL } from "./support/deployment.js";
 import { chan, cheung, lee, wong } from "./support/people.js";
+import { Server } from "./support/process.js";
 import { MONDAY, suite } from "./support/suite.js";
 
 suite("smartcards", MONDAY, ({ deployment, visit }) => {
@@ -90,6 +92,7 @@ suite("smartcards", MONDAY, ({ deployment, visit }) => {
     const early = await visit(wong, { card: { ...wong.card, validFrom: "20240101000000Z" } });
     await early.tryCard();
     await early.tab.shows("#notice", "has expired or is not valid yet");
+    await early.tab.shows("#notice", "close and reopen the browser");
     await early.isLoggedOut();
   });
 
@@ -97,5 +100,21 @@ suite("smartcards", MONDAY, ({ deployment, visit }) => {
     const { tab } = await visit(chan);
     await tab.goto(`${CARD_LISTENERS.east}/card?ticket=AAAA`);
     await tab.shows("main", "For help, contact");
+  });
+
+  test("a card from a configured intermediate logs in, although the browser holds no authority", async () => {
+    const { root, issuing } = await makeCardHierarchy(deployment.folder);
+    const node = `${deployment.cluster}/nodes/1`;
+    appendFileSync(`${node}/anchors/cards.pem`, readFileSync(`${root}.pem`));
+    appendFileSync(`${node}/node.toml`, `\n[revocation_lists]\nintermediates = "${issuing}.pem"\n`);
+    await deployment.servers.east.kill();
+    const args = ["serve", "--config", `${node}/node.toml`];
+    deployment.servers.east = await Server.start(process.env.TIDEMARK_BIN, args, `${deployment.folder}/east-2.log`, Boolean);
+    await deployment.retry(["status"]);
+    await deployment.servers.portal.kill();
+    await deployment.startPortal();
+
+    const visitor = await visit(wong, { card: { ...wong.card, issuer: issuing } });
+    await visitor.logInWithCard();
   });
 });

@@ -24,6 +24,9 @@ serialNumber = supplied
 [card]
 keyUsage = critical, digitalSignature
 extendedKeyUsage = clientAuth
+[authority]
+basicConstraints = critical, CA:true
+keyUsage = critical, keyCertSign, cRLSign
 `;
 
 /** Writes `web-ca.pem`, and `login.pem` with `login.key` for these host names. */
@@ -37,9 +40,27 @@ export async function issueWebCertificate(folder, names) {
   );
 }
 
+/** Makes a root and an intermediate authority for cards. Returns their paths, without `.pem` or `.key`. */
+export async function makeCardHierarchy(folder) {
+  const home = mkdtempSync(`${folder}/authorities-`);
+  const call = (...args) => run("openssl", args, { cwd: home });
+  writeFileSync(`${home}/ca.cnf`, CARD_AUTHORITY);
+  writeFileSync(`${home}/index`, "");
+  const signers = { root: ["-selfsign"], issuing: ["-cert", "root.pem"] };
+  for (const [name, signer] of Object.entries(signers)) {
+    const subject = `/CN=Test ${name} CA/serialNumber=1`;
+    await call("req", "-new", ...NEW_KEY.ec, "-subj", subject, "-keyout", `${name}.key`, "-out", `${name}.csr`);
+    await call(
+      ...["ca", "-batch", "-notext", "-config", "ca.cnf", "-extensions", "authority", "-in", `${name}.csr`],
+      ...["-out", `${name}.pem`, ...signer, "-keyfile", "root.key", "-startdate", "20230101000000Z", "-days", "2"],
+    );
+  }
+  return { root: `${home}/root`, issuing: `${home}/issuing` };
+}
+
 /**
  * Returns a home folder whose NSS database trusts the web CA and holds `card`, if there is one.
- * A card with `pem` and `pemKey` comes from these files; any other is issued here.
+ * A card with `pem` and `pemKey` comes from these files; any other is issued here, by `card.issuer` or the cluster's CA.
  * By default a card is valid both at the cluster's simulated time and at the browser's real time.
  */
 export async function makeHome(folder, card) {
@@ -60,13 +81,13 @@ export async function makeHome(folder, card) {
 
 async function issueCard(home, card) {
   const call = (program, ...args) => run(program, args, { cwd: home });
-  const { number, key = "ec", validFrom = "20230101000000Z" } = card;
+  const { number, key = "ec", validFrom = "20230101000000Z", issuer = "../cluster/ca/card" } = card;
   writeFileSync(`${home}/ca.cnf`, CARD_AUTHORITY);
   writeFileSync(`${home}/index`, "");
   const subject = `/CN=Card ${number}/serialNumber=${number}`;
   await call("openssl", "req", "-new", ...NEW_KEY[key], "-subj", subject, "-keyout", "card.key", "-out", "card.csr");
   await call(
     ...["openssl", "ca", "-batch", "-notext", "-config", "ca.cnf", "-in", "card.csr", "-out", "card.pem"],
-    ...["-cert", "../cluster/ca/card.pem", "-keyfile", "../cluster/ca/card.key", "-startdate", validFrom, "-days", "2"],
+    ...["-cert", `${issuer}.pem`, "-keyfile", `${issuer}.key`, "-startdate", validFrom, "-days", "2"],
   );
 }

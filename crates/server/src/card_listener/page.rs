@@ -82,8 +82,10 @@ impl CardProblem {
             Self::Rejected(reason) => (
                 StatusCode::FORBIDDEN,
                 Some(reason),
-                "This smartcard cannot be used. Contact your administrator.",
-                "此聰明卡無法使用。請聯絡你的管理員。",
+                "This smartcard cannot be used. If you chose the wrong certificate, close and \
+                 reopen the browser, because it remembers your choice. Otherwise, contact your \
+                 administrator.",
+                "此聰明卡無法使用。瀏覽器會記住你所選的證書；如選錯證書，請關閉並重新開啟瀏覽器。否則，請聯絡你的管理員。",
             ),
         };
         let institution = policy.institution();

@@ -6,27 +6,29 @@
 
 use std::sync::Arc;
 
+use credential::pki::card::Anchors;
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{
-    DigitallySignedStruct, DistinguishedName, RootCertStore, ServerConfig, SignatureScheme,
-};
+use rustls::{DigitallySignedStruct, DistinguishedName, ServerConfig, SignatureScheme};
 
-/// Builds the listener's TLS configuration from PEM texts.
-pub(crate) fn server_config(chain: &str, key: &str, anchors: &str) -> Result<ServerConfig, String> {
+/// Builds the listener's TLS configuration from its certificate chain and key, in PEM.
+pub(crate) fn server_config(
+    chain: &str,
+    key: &str,
+    anchors: &Anchors,
+) -> Result<ServerConfig, String> {
     let chain = CertificateDer::pem_slice_iter(chain.as_bytes()).collect::<Result<Vec<_>, _>>();
     let chain = chain.ok().filter(|chain| !chain.is_empty());
     let chain = chain.ok_or("card_login.certificate is not a list of PEM certificates")?;
     let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
         .map_err(|_| "card_login.private_key is not an unencrypted PEM private key")?;
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(CertificateDer::pem_slice_iter(anchors.as_bytes()).flatten());
+    let names = anchors.subject_names().into_iter();
     let verifier = PossessionVerifier {
-        issuers: roots.subjects(),
+        issuers: names.map(DistinguishedName::from).collect(),
         algorithms: rustls::crypto::ring::default_provider().signature_verification_algorithms,
     };
     let mut config = ServerConfig::builder()
@@ -42,8 +44,8 @@ pub(crate) fn server_config(chain: &str, key: &str, anchors: &str) -> Result<Ser
 /// Accepts any certificate, or none, as long as the client signs the handshake with its key.
 #[derive(Debug)]
 struct PossessionVerifier {
-    /// The names of the trusted card CAs. Browsers offer only certificates that chain to one of
-    /// them.
+    /// The names of the trusted card CAs and the configured intermediates. A browser offers a card
+    /// only if it can build a chain to one of them from the certificates that it holds.
     issuers: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
 }

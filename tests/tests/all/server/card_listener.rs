@@ -212,7 +212,7 @@ async fn failed_card_tls_authentication_returns_an_error_page_and_no_login_proof
         "did not present",
     )
     .await;
-    refuses(it.holder(&stranger), &path, "cannot be used").await;
+    refuses(it.holder(&stranger), &path, "reopen the browser").await;
     refuses(it.holder(&stranger), &path, "For help, contact").await;
     let returning = format!("{path}&problems=return");
     let returned = it.get(&it.holder(&stranger), &returning).await;
