@@ -87,7 +87,6 @@ pub fn edge(parts: SimulatedEdgeParts) -> Result<Edge, Error> {
         authenticator_issuer: crate::config::authenticator::AuthenticatorIssuer::default(),
         outbox: Outbox::with_sink(parts.mail_sink)?,
         anchors: Reloadable::new(no_cards),
-        anchors_pem: Reloadable::new(String::new()),
         table: table()?,
         fence_hook: None,
         deployment: None,

@@ -60,7 +60,7 @@ pub enum Command {
     /// Log in as a person, or set up their two-factor authentication (2FA).
     #[command(
         after_help = "Examples:\n  tidemark login C00001U1\n  tidemark login C00001A1 --portal \
-         dms --set-up"
+         administrators --set-up"
     )]
     Login(login::Login),
     /// Show the health of the cluster.

@@ -49,6 +49,7 @@ impl Command {
                 let needs_v3 = policy.institution.is_some() || policy.has_drill_settings();
                 needed_if(needs_v3, V3).max(needed_if(policy.totp_early_ms > 0, V2))
             }
+            Self::SetRevocationList(list) if list.needs_rules_v5() => V5,
             Self::SetRevocationList(list) => needed_if(list.needs_rules_v2(), V2),
             Self::Cluster(cluster::Command::RepairClock(_)) => V2,
             Self::Centre(centre::Command::ChangeNodes { change, .. }) => {
@@ -211,7 +212,8 @@ fn for_card(card: Option<&CardProof>) -> u32 {
     let needs_v2 = card.is_some_and(|card| {
         card.number.needs_rules_v2() || card.chain.iter().any(|one| one.coverage.is_some())
     });
-    needed_if(needs_v2, V2)
+    let needs_v5 = card.is_some_and(|card| card.chain.iter().any(|one| one.authority.is_some()));
+    needed_if(needs_v2, V2).max(needed_if(needs_v5, V5))
 }
 
 fn for_new_account(account: &Imported) -> u32 {

@@ -49,6 +49,7 @@ mod reschedule;
 mod resume;
 mod review;
 mod revocation;
+mod revocation_keys;
 mod revocation_partitions;
 mod rollover;
 mod rules_version;

@@ -2,7 +2,7 @@
 
 use askama::Template;
 use proto::admin::v1::{CreateEmailRequestsRequest, EmailRow, EmailRowCheck};
-use spreadsheet::{Column, Layout, ReadError, ReadErrorKind, Record};
+use spreadsheet::{Column, Layout, Note, NoteKind, ReadError, ReadErrorKind, Record};
 
 use super::accounts::Tag;
 use crate::batch::BATCH_MAX;
@@ -44,6 +44,8 @@ struct PreviewPage<'a> {
     v: &'a Visit,
     t: &'a ConsoleTexts,
     summary: String,
+    /// The parts of the file that were not read, and the values to check.
+    warnings: Vec<String>,
     /// The rows with a problem come first.
     rows: Vec<PreviewRow>,
     valid_count: usize,
@@ -76,7 +78,9 @@ enum RowOutcome {
 impl PreviewRow {
     fn new(t: &ConsoleTexts, record: &Record<2>, check: EmailRowCheck) -> Self {
         let problem = |text| (RowOutcome::Problem, Tag::new(text, Tone::Bad));
+        let fault = record.problem.as_deref().unwrap_or_default();
         let (outcome, result) = match check.refusal.as_str() {
+            _ if fault.ends_with(spreadsheet::UNCALCULATED) => problem(t.row_uncalculated),
             _ if record.problem.is_some() => problem(t.row_unreadable),
             "" if check.address_shared => {
                 (RowOutcome::Shared, Tag::new(t.row_shared, Tone::Warning))
@@ -144,11 +148,13 @@ pub(super) async fn submit(v: Visit) -> Reply {
     Ok(v.done(&url, t.batch_made))
 }
 
-/// The rows that have an address, and the number of those that have none.
-fn read_rows(file: Vec<u8>, encoding: &str) -> Result<(Vec<Record<2>>, usize), ReadError> {
+/// The rows that have an address, the number of those that have none, and the notes on the file.
+type UploadedRows = (Vec<Record<2>>, usize, Vec<Note>);
+
+fn read_rows(file: Vec<u8>, encoding: &str) -> Result<UploadedRows, ReadError> {
     let (mut records, mut blank) = (Vec::new(), 0);
     let encoding = spreadsheet::parse_encoding(encoding).ok();
-    spreadsheet::read_upload(file, encoding, &ADDRESSES, &mut |record| {
+    let notes = spreadsheet::read_upload(file, encoding, &ADDRESSES, &mut |record| {
         if record.problem.is_none() && email_row(&record).email.is_empty() {
             blank += 1;
         } else if records.len() <= BATCH_MAX {
@@ -156,7 +162,7 @@ fn read_rows(file: Vec<u8>, encoding: &str) -> Result<(Vec<Record<2>>, usize), R
         }
         Ok(())
     })?;
-    Ok((records, blank))
+    Ok((records, blank, notes))
 }
 
 async fn preview(v: &Visit, login: &Login, reason: String) -> Reply {
@@ -165,9 +171,10 @@ async fn preview(v: &Visit, login: &Login, reason: String) -> Reply {
     let file = uploaded_file(v).ok_or_else(|| refused(t.no_file))?;
     let encoding = v.field("encoding").to_owned();
     let read = tokio::task::spawn_blocking(move || read_rows(file, &encoding)).await;
-    let (records, blank) = match read.map_err(|_| Failure::Internal("reading a file failed"))? {
-        Ok((records, _)) if records.is_empty() => return Err(refused(t.no_rows)),
-        Ok((records, _)) if records.len() > BATCH_MAX => {
+    let read = read.map_err(|_| Failure::Internal("reading a file failed"))?;
+    let (records, blank, notes) = match read {
+        Ok((records, ..)) if records.is_empty() => return Err(refused(t.no_rows)),
+        Ok((records, ..)) if records.len() > BATCH_MAX => {
             return Err(refused(t.too_many_rows));
         }
         Ok(read) => read,
@@ -197,12 +204,41 @@ async fn preview(v: &Visit, login: &Login, reason: String) -> Reply {
             .replace("VALID", &valid.len().to_string())
             .replace("PROBLEMS", &with(RowOutcome::Problem).count().to_string())
             .replace("SKIPPED", &skipped.to_string()),
+        warnings: notes.iter().filter_map(|note| warning(t, note)).collect(),
         valid_count: valid.len(),
         shared: with(RowOutcome::Shared).count(),
         valid_json: serde_json::json!(valid).to_string(),
         rows,
     };
     v.page(t.preview, Width::Wide, &page).await
+}
+
+fn warning(t: &ConsoleTexts, note: &Note) -> Option<String> {
+    let text = match note.kind {
+        // The downloaded list of users has this column.
+        NoteKind::UnknownColumns if note.items == ["\"name\""] => return None,
+        NoteKind::EncodingOverridden
+        | NoteKind::SheetChosen
+        | NoteKind::EmptyRows
+        | NoteKind::RepeatedHeaders
+        | NoteKind::AbsentColumns
+        | NoteKind::EmptyFile
+        | NoteKind::NoRows => return None,
+        NoteKind::TitleRows => t.note_title_rows,
+        NoteKind::UnknownColumns | NoteKind::UnnamedColumns => t.note_columns,
+        NoteKind::SkippedSheets => t.note_sheets,
+        NoteKind::Filter => t.note_filter,
+        NoteKind::HiddenRows => t.note_hidden_rows,
+        NoteKind::HiddenColumns => t.note_hidden_columns,
+        NoteKind::StaleFormulas | NoteKind::ZeroFormulas => t.note_formulas,
+        NoteKind::Placeholders => t.note_placeholders,
+        NoteKind::ReformattedNumbers | NoteKind::LostDigits => t.note_rounded,
+        NoteKind::LostZeros => t.note_zeros,
+        NoteKind::Dates => t.note_dates,
+        NoteKind::LostCharacters => t.note_characters,
+    };
+    let more = if note.more > 0 { ", …" } else { "" };
+    Some(text.replace("LIST", &format!("{}{more}", note.items.join(", "))))
 }
 
 fn explain(t: &ConsoleTexts, error: &ReadError) -> String {

@@ -66,11 +66,11 @@ crate::texts! {
         card_3: "Enter the card's PIN if you are asked for it.", "如有提示，請輸入聰明卡的個人密碼。";
         card_continue: "Continue with smartcard", "使用聰明卡繼續";
         card_not_offered: "Smartcards cannot be used in a browser here. Use another method, or contact support.", "此處未能透過瀏覽器使用聰明卡。請使用其他方式，或聯絡支援人員。";
-        card_rejected: "The smartcard or the details you entered were not accepted.", "聰明卡或你輸入的資料未獲接納。";
+        card_rejected: "The smartcard or the details you entered were not accepted. To choose another certificate, close and reopen the browser.", "聰明卡或你輸入的資料未獲接納。如要選擇另一張證書，請關閉並重新開啟瀏覽器。";
         card_missing: "Your browser did not present a smartcard. Insert the card and try again. If the browser does not ask for it, close and reopen the browser.", "瀏覽器沒有出示聰明卡。請插入聰明卡後重試。如瀏覽器沒有要求選擇聰明卡，請關閉並重新開啟瀏覽器。";
-        card_dates: "This smartcard cannot be used, because it has expired or is not valid yet. Contact your administrator or support.", "此聰明卡已過期或尚未生效，無法使用。請聯絡你的管理員或支援人員。";
-        card_revoked: "This smartcard cannot be used, because it was revoked. Contact your administrator or support.", "此聰明卡已被撤銷，無法使用。請聯絡你的管理員或支援人員。";
-        card_unusable: "This smartcard cannot be used. Check that you chose the right certificate, or contact your administrator or support.", "此聰明卡無法使用。請確認已選擇正確的證書，或聯絡你的管理員或支援人員。";
+        card_dates: "This smartcard cannot be used, because it has expired or is not valid yet. Contact your administrator or support. To choose another certificate, close and reopen the browser.", "此聰明卡已過期或尚未生效，無法使用。請聯絡你的管理員或支援人員。如要選擇另一張證書，請關閉並重新開啟瀏覽器。";
+        card_revoked: "This smartcard cannot be used, because it was revoked. Contact your administrator or support. To choose another certificate, close and reopen the browser.", "此聰明卡已被撤銷，無法使用。請聯絡你的管理員或支援人員。如要選擇另一張證書，請關閉並重新開啟瀏覽器。";
+        card_unusable: "This smartcard cannot be used. If you chose the wrong certificate, close and reopen the browser, because it remembers your choice. Otherwise, contact your administrator or support.", "此聰明卡無法使用。瀏覽器會記住你所選的證書；如選錯證書，請關閉並重新開啟瀏覽器。否則，請聯絡你的管理員或支援人員。";
 
         setup: "Set up two-factor authentication", "設定雙重身份驗證";
         setup_lead: "Use this page the first time, and after a reset. We will send an activation code to your registered e-mail address.", "首次使用或帳戶重設後，請在此設定。系統會將啟動碼發送至你的登記電郵地址。";

@@ -5,6 +5,7 @@
 
 use std::fs::File;
 use std::io::{self, Read as _};
+use std::os::fd::AsFd as _;
 use std::path::Path;
 
 use zeroize::Zeroizing;
@@ -13,6 +14,28 @@ use crate::config::key_permissions;
 
 const KIB: u64 = 1024;
 const MIB: u64 = 1024 * KIB;
+
+/// The path that stands for `-` in an argument that is read.
+pub const STDIN: &str = "/dev/stdin";
+
+/// Whether the path is a name of this process's stdin.
+#[must_use]
+pub fn is_stdin(path: &Path) -> bool {
+    let names = [STDIN, "/dev/fd/0", "/proc/self/fd/0"];
+    names.iter().any(|name| path == Path::new(name))
+}
+
+/// Opens a file for reading. Stdin is duplicated instead: opening it by name fails for a socket,
+/// and for another user's pipe under `sudo`.
+///
+/// # Errors
+/// An I/O error.
+pub fn open(path: &Path) -> io::Result<File> {
+    if is_stdin(path) {
+        return io::stdin().as_fd().try_clone_to_owned().map(File::from);
+    }
+    File::open(path)
+}
 
 /// A kind of input file. `docs/process.md` lists the limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,7 +92,7 @@ impl InputFile {
     /// An I/O error, or `FileTooLarge` with the limit.
     pub fn read_bytes(self, path: &Path) -> io::Result<Vec<u8>> {
         let (limit, _) = self.limit();
-        let file = File::open(path)?;
+        let file = open(path)?;
         let metadata = file.metadata()?;
         let length = metadata.len();
         if length > limit {
@@ -105,6 +128,10 @@ impl InputFile {
     }
 
     fn decode_utf8(self, bytes: &[u8]) -> io::Result<String> {
+        // An iCalendar file may fold a line inside a character.
+        let joined = (self == Self::Calendar)
+            .then(|| domain::schedule::calendar::join_split_characters(bytes));
+        let bytes = joined.as_deref().unwrap_or(bytes);
         match str::from_utf8(bytes) {
             Ok(text) => Ok(text.to_owned()),
             // The comments between PEM blocks can be in any encoding.

@@ -214,6 +214,28 @@ pub struct Smtp {
     pub timeout_seconds: Option<u64>,
     /// The size of the connection pool.
     pub connections: Option<usize>,
+    /// The most messages that this node sends in a minute.
+    pub messages_per_minute: Option<u32>,
+    /// The part of that rate which notices leave unused.
+    pub code_reserve_percent: Option<u32>,
+    /// The source of the user's access tokens, in place of a password.
+    pub oauth: Option<Box<SmtpOauth>>,
+}
+
+/// An OAuth client that gets access tokens for a mail server.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SmtpOauth {
+    /// The token server's `https` URL.
+    pub token_url: String,
+    /// The client's id.
+    pub client_id: String,
+    /// The file that holds the client's secret.
+    pub client_secret_file: PathBuf,
+    /// The scope to request.
+    pub scope: String,
+    /// A PEM file of CAs for the token server's certificate. If set, it replaces the public CAs.
+    pub anchors: Option<PathBuf>,
 }
 
 /// How the connection to a mail server is secured. TLS is mandatory, because the mail contains
@@ -331,10 +353,16 @@ impl Config {
             (Some(folder), None) => MailTransport::Folder(base.join(folder)),
             (None, None) => MailTransport::Folder(data.join("outbox")),
             (None, Some(mut smtp)) => {
-                if smtp.user.is_some() != smtp.password_file.is_some() {
+                let secrets =
+                    usize::from(smtp.password_file.is_some()) + usize::from(smtp.oauth.is_some());
+                if secrets != usize::from(smtp.user.is_some()) {
                     return Err(wrong(
-                        &"set both mail.smtp.user and mail.smtp.password_file, or neither",
+                        &"set mail.smtp.user with either mail.smtp.password_file or [mail.smtp.oauth], or none of them",
                     ));
+                }
+                if let Some(oauth) = &mut smtp.oauth {
+                    oauth.client_secret_file = base.join(&oauth.client_secret_file);
+                    oauth.anchors = oauth.anchors.take().map(|file| base.join(file));
                 }
                 smtp.password_file = smtp.password_file.map(|file| base.join(file));
                 smtp.anchors = smtp.anchors.map(|file| base.join(file));
@@ -466,6 +494,22 @@ cards = "cards.pem"
         };
         assert_eq!(smtp.security, SmtpSecurity::Tls);
         assert_eq!(smtp.anchors.unwrap(), Path::new("/srv/n1/mail.pem"));
+    }
+
+    #[test]
+    fn smtp_oauth_replaces_the_password_and_needs_a_user() {
+        let with = |keys: &str| {
+            let oauth = "token_url = 'u', client_id = 'i', client_secret_file = 's', scope = 'c'";
+            parse(&format!(
+                "{NODE}[mail.smtp]\nhost = 'm'\nport = 25\n{keys}\noauth = {{ {oauth} }}"
+            ))
+        };
+        assert!(with("").is_err() && with("user = 'u'\npassword_file = 'p'").is_err());
+        let MailTransport::Smtp(smtp) = with("user = 'u'").unwrap().mail.transport else {
+            panic!("a mail server was named");
+        };
+        let file = smtp.oauth.unwrap().client_secret_file;
+        assert_eq!(file, Path::new("/srv/n1/s"));
     }
 
     #[test]

@@ -31,6 +31,7 @@ use crate::edge::account_index::AccountIndex;
 use crate::edge::monitor::progress::ProgressTracker;
 use crate::edge::monitor::revocation_fetches::RevocationFetches;
 use crate::edge::monitor::tally::Tally;
+use crate::edge::monitor::uncovered_cards::UncoveredCards;
 use crate::edge::read_log::ReadLog;
 use crate::edge::request::RpcCall;
 use crate::failover::PendingPromotion;
@@ -73,8 +74,6 @@ pub struct EdgeParts {
     pub outbox: Outbox,
     /// The trust anchors of smartcards.
     pub anchors: Reloadable<Anchors>,
-    /// The smartcard trust anchors as PEM, for verifying revocation lists.
-    pub anchors_pem: Reloadable<String>,
     /// The part of a card's certificate that identifies the card.
     pub card_identity: credential::pki::card::CardIdentity,
     /// The URLs for smartcard login in a browser. `None` if this node does not listen for such
@@ -100,6 +99,7 @@ struct Inner {
     account_index: AccountIndex,
     progress: ProgressTracker,
     revocation_fetches: RevocationFetches,
+    uncovered_cards: UncoveredCards,
     tally: Mutex<Option<Tally>>,
     pending_promotion: PendingPromotion,
 }
@@ -139,6 +139,7 @@ impl Edge {
                 account_index: AccountIndex::default(),
                 progress: ProgressTracker::default(),
                 revocation_fetches: RevocationFetches::default(),
+                uncovered_cards: UncoveredCards::default(),
                 tally: Mutex::default(),
                 pending_promotion: PendingPromotion::default(),
                 parts,
@@ -223,6 +224,11 @@ impl Edge {
     /// The results of the scheduled downloads of revocation lists.
     pub(crate) fn revocation_fetches(&self) -> &RevocationFetches {
         &self.inner.revocation_fetches
+    }
+
+    /// The presented smartcards that no revocation list covers.
+    pub(crate) fn uncovered_cards(&self) -> &UncoveredCards {
+        &self.inner.uncovered_cards
     }
 
     /// The running count of the open branch's changes.

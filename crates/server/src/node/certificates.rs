@@ -14,7 +14,6 @@ use crate::transport::listener::{self, Credentials};
 pub(super) struct CertificateFiles {
     pub(super) credentials: Credentials,
     pub(super) card_anchors: Anchors,
-    pub(super) card_anchors_pem: String,
     pub(super) card_tls: Option<rustls::ServerConfig>,
     pub(super) expiries: Vec<facts::CertificateExpiry>,
 }
@@ -28,6 +27,7 @@ impl CertificateFiles {
             path: path.clone(),
             source,
         })?;
+        let card_anchors = card_login::add_intermediates(card_anchors, &config.revocation_lists)?;
         for warning in card_anchors.warnings() {
             tracing::warn!(file = %path.display(), "{warning}");
         }
@@ -35,7 +35,7 @@ impl CertificateFiles {
         expiries.extend(listener::expiries("anchor/cards", &card_anchors_pem));
         let mut card_tls = None;
         if let Some(card_login) = &config.card_login {
-            let (tls, chain) = card_login::read_tls(card_login, &card_anchors_pem)?;
+            let (tls, chain) = card_login::read_tls(card_login, &card_anchors)?;
             expiries.extend(listener::expiries("card-listener", &chain));
             card_tls = Some(tls);
         }
@@ -43,7 +43,6 @@ impl CertificateFiles {
             card_tls,
             credentials,
             card_anchors,
-            card_anchors_pem,
             expiries,
         })
     }
@@ -77,7 +76,6 @@ impl CertificateReloader {
             current.set(new);
         }
         edge.parts().anchors.set(files.card_anchors);
-        edge.parts().anchors_pem.set(files.card_anchors_pem);
         self.expiries.set(files.expiries);
         // Reload mail files separately: a bad one must not block a new certificate.
         if let Err(error) = edge.parts().outbox.reload() {

@@ -197,7 +197,6 @@ impl Node {
             authenticator_issuer: config.authenticator_issuer.clone(),
             outbox,
             anchors: Reloadable::new(files.card_anchors),
-            anchors_pem: Reloadable::new(files.card_anchors_pem),
             table,
             reads,
             fence_hook: config.fence_hook.clone(),

@@ -4,6 +4,7 @@
 pub mod approval;
 pub mod mailbox;
 pub mod queries;
+pub mod tls;
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -46,6 +47,9 @@ pub fn dial(profile: &Profile, identity: &Identity, address: &str) -> Result<Cha
         &file.server_name,
     );
     tls.channel(address).map_err(|error| {
+        if let Err(failure) = self::tls::check_files(profile, identity) {
+            return failure;
+        }
         Failure::pre_check(error.to_string()).next("check the addresses and files in the profile")
     })
 }
@@ -177,14 +181,13 @@ impl Operator {
             return Ok(node);
         }
         failures.sort_unstable();
-        Err(Failure::new(
-            Exit::PreCheck,
-            format!("no node answers:\n  {}", failures.join("\n  ")),
-        )
-        .next(
-            "start the nodes with `tidemark serve`, or check the addresses and certificates in \
-             the profile; `tidemark doctor` finds expired ones",
-        ))
+        let what = format!("no node answers:\n  {}", failures.join("\n  "));
+        let next = tls::next_step(&what).unwrap_or(
+            "start the nodes with `tidemark serve`, or check the addresses in the profile. If a \
+             node rejects your certificate, its log gives the reason after \"a TLS handshake \
+             failed\"",
+        );
+        Err(Failure::new(Exit::PreCheck, what).next(next))
     }
 
     fn check_id(&self, status: &GetStatusResponse) -> Result<(), Failure> {

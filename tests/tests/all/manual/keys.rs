@@ -7,7 +7,7 @@ use super::{prose, read};
 const CONFIGURATION: &str = "docs/configuration.md";
 
 /// Structs whose keys must be documented with their table, because several tables share key names.
-const TABLES: [(&str, &str); 9] = [
+const TABLES: [(&str, &str); 10] = [
     ("RevocationLists", "revocation_lists."),
     ("Listen", "listen."),
     ("Anchors", "anchors."),
@@ -15,6 +15,7 @@ const TABLES: [(&str, &str); 9] = [
     ("Hashing", "hashing."),
     ("MailTable", "mail."),
     ("Smtp", "mail.smtp."),
+    ("SmtpOauth", "mail.smtp.oauth."),
     ("CardLoginConfig", "card_login."),
     ("Node", "node."),
 ];

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use domain::schedule::calendar::{Calendar, Day, Problem, Timetable, Zone, parse_holidays_in};
+use domain::schedule::calendar::{Calendar, Day, Problem, Timetable, Zone};
 use domain::{CentreName, NodeId, UnixMs};
 use server::config::address::Host;
 use server::config::input_file::InputFile;
@@ -15,6 +15,7 @@ use crate::bootstrap::{self, Plan, PlannedNode};
 use crate::commands::access::institution;
 use crate::exit::Failure;
 use crate::render::Output;
+use crate::render::local_time::LocalTime;
 
 /// The distance between the ports of two nodes that share an address.
 const PORTS_A_NODE: u16 = 10;
@@ -93,7 +94,7 @@ pub struct Init {
     /// Create a test cluster whose clock drills can advance, starting at this local time, such
     /// as 2023-06-10T17:55. It can never be used in production.
     #[arg(long, value_name = "TIME")]
-    pub simulated_clock: Option<jiff::civil::DateTime>,
+    pub simulated_clock: Option<LocalTime>,
 }
 
 /// Writes the folder of a new cluster.
@@ -294,7 +295,7 @@ fn timetable(flags: &Init) -> Result<Timetable, Failure> {
 /// Reads the holidays file, if there is one.
 pub(crate) fn holidays(path: Option<&Path>, zone: &Zone) -> Result<BTreeSet<Day>, Failure> {
     path.map_or(Ok(BTreeSet::new()), |path| {
-        read_calendar_file(path, |text| parse_holidays_in(text, zone))
+        crate::commands::sessions::calendar::holidays::read_days(path, zone)
     })
 }
 
@@ -317,12 +318,10 @@ pub(crate) fn now() -> Result<UnixMs, Failure> {
         .map_err(|_| Failure::internal("this machine's clock is before 1970"))
 }
 
-/// The moment of a local time, to the minute.
-pub(crate) fn moment(local: jiff::civil::DateTime, zone: &Zone) -> Result<UnixMs, Failure> {
-    let date = local.date();
-    let time = format!("{:02}:{:02}", local.hour(), local.minute());
-    Day::new(date.year(), date.month(), date.day())
-        .and_then(|day| zone.at(day, time.parse().ok()?))
+/// The start of a simulated clock.
+pub(crate) fn moment(local: LocalTime, zone: &Zone) -> Result<UnixMs, Failure> {
+    local
+        .in_zone(zone)
         .ok_or_else(|| Failure::usage("the simulated clock must begin after 1970"))
 }
 

@@ -91,6 +91,10 @@ fn check_cli_logins(cluster: &Cluster) {
     assert_has(&text, "statements-otp (application statements)");
     let (_, text) = login(cluster, "OLIVIA --application member-admin", &[PASSWORD]);
     assert_has(&text, "WRONG_PORTAL");
+    let (_, text) = login(cluster, "MEG", &[PASSWORD]);
+    assert_has(&text, "pass --portal administrators");
+    let (_, text) = login(cluster, "MEG --portal administrators", &[PASSWORD]);
+    assert_has(&text, "scopes   manage-users\n");
     let (_, text) = login(cluster, "RAVI --set-up", &[&second_half(cluster, "RAVI")]);
     assert_has(&text, "otpauth://totp/Thames%20Clearing:RAVI");
 }

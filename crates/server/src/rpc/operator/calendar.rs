@@ -2,7 +2,8 @@
 
 use domain::apply::rules;
 use domain::schedule::calendar::{
-    self, Calendar, Purpose, SessionChange, SessionsToMove, Severity, Timetable, Zone,
+    self, Calendar, Day, Holidays, Purpose, SessionChange, SessionsToMove, Severity, Timetable,
+    Zone,
 };
 use domain::schedule::session::{Phase, resume};
 use domain::{State, UnixMs};
@@ -117,10 +118,13 @@ fn read(state: &State, text: &str) -> Result<Calendar, Vec<calendar::Problem>> {
 }
 
 /// Builds the calendar that the request describes. Parts that it omits keep their current values.
+/// Also returns the notes on the holidays file.
 fn requested_calendar(
     state: &State,
     request: &operator::SetTimetableRequest,
-) -> Result<Calendar, Vec<calendar::Problem>> {
+    now: UnixMs,
+) -> Result<(Calendar, Vec<String>), Vec<calendar::Problem>> {
+    let mut notes = Vec::new();
     let keeps_timetable =
         request.holidays.is_some() || request.centre_move.is_some() || request.reopen;
     let mut calendar = match request.timetable_toml.as_str() {
@@ -129,12 +133,13 @@ fn requested_calendar(
     };
     if let Some(text) = &request.holidays {
         let zone = &calendar.as_ref().unwrap_or(state.calendar()).zone;
-        let holidays = calendar::parse_holidays_in(text, zone);
+        let holidays = Holidays::parse(text, zone, zone.day_of(now).map_or(0, Day::year));
         match holidays {
             Ok(holidays) => {
                 if let Ok(calendar) = &mut calendar {
-                    calendar.holidays = holidays;
+                    calendar.holidays = holidays.days();
                 }
+                notes = holidays.notes;
             }
             Err(problems) => {
                 // Report the timetable's and the holidays' problems together.
@@ -147,7 +152,7 @@ fn requested_calendar(
             }
         }
     }
-    calendar
+    Ok((calendar?, notes))
 }
 
 /// Applies the request's move of sessions to another centre, if there is one.
@@ -223,15 +228,15 @@ async fn set(
 ) -> Result<operator::SetTimetableResponse, Refusal> {
     let key = call.key(&call.body.request_id, edge.keyring())?;
     let (line, state) = edge.router().read_latest(&call).await?;
-    let calendar =
-        requested_calendar(&state, &call.body).map_err(|problems| Refusal::Problems {
+    let now = edge.now(&state);
+    let (calendar, holiday_notes) =
+        requested_calendar(&state, &call.body, now).map_err(|problems| Refusal::Problems {
             reason: "BAD_TIMETABLE",
             problems: problems
                 .into_iter()
                 .map(|problem| (problem.at, problem.what))
                 .collect(),
         })?;
-    let now = edge.now(&state);
     let calendar = moved(&state, calendar, call.body.centre_move.as_ref(), now)?;
     let command = domain::Command::SetCalendar(Box::new(Calendar {
         reopen: call.body.reopen,
@@ -246,6 +251,7 @@ async fn set(
         changes: changes(edge, &calendar, &state, now),
         sessions: sessions(edge, &calendar, &line.state(), now),
         holidays: calendar.holidays.iter().map(ToString::to_string).collect(),
+        holiday_notes,
     })
 }
 

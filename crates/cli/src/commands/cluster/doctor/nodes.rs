@@ -30,7 +30,10 @@ pub(super) fn reached(found: &[NodeProbe<'_>]) -> Vec<Check> {
                     "{who} is unreachable at {}: {}",
                     found.node.operator, failure.what
                 ),
-                "start the node, or check the network path to its operator port",
+                crate::operator::tls::next_step(&failure.what).unwrap_or(
+                    "start the node, or check the network path to its operator port; if it runs, \
+                     look for \"a TLS handshake failed\" in its log",
+                ),
             ),
         }
     };

@@ -56,8 +56,10 @@ pub enum Portal {
 pub enum Channel {
     /// An authenticator app.
     #[default]
+    #[value(alias = "authenticator")]
     App,
     /// The registered e-mail address.
+    #[value(alias = "e-mail")]
     Email,
 }
 

@@ -352,7 +352,7 @@ fn check_revocation_lists(edge: &Edge, state: &State, now: UnixMs, reasons: &mut
              set a newer one with tidemark revocation set",
             list.title(),
             list.next_update,
-            list.usable_until(policy)
+            domain::auth::revocation::ListSet::stored(state).covered_until(list, policy, now)
         );
         reasons.push((Verdict::Warning, text));
     }

@@ -101,6 +101,8 @@ pub(super) async fn status(
         rules_version: state.header().rules_version,
         rollover,
         digests_differ: !differing.is_empty(),
+        revocation_fetch_failures: edge.revocation_fetches().failing(),
+        uncovered_card_issuers: crate::edge::card::uncovered_issuers(edge),
         protection: protection(edge, &state, now),
         mail: Some(waiting::mail(edge)),
         mail_delivery: Some(edge.parts().outbox.stats().status()),
