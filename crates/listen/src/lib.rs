@@ -4,6 +4,8 @@
 //! therefore cannot lock out real clients, and established connections are never evicted. An
 //! acceptor from [`Acceptor::queueing`] evicts nothing, and leaves new connections in the backlog.
 
+pub mod probe;
+
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;

@@ -24,6 +24,7 @@ mod forward_auth;
 mod i18n;
 mod keys;
 mod listener;
+mod proxy_log;
 mod server;
 mod status;
 mod user;

@@ -1,14 +1,17 @@
 //! Accepts HTTP connections, with limits on their number, headers and lifetime.
 
+use std::future::ready;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use axum::http::{Method, StatusCode, Uri};
+use axum::routing::any;
 use data_encoding::HEXLOWER;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use listen::{Acceptor, ConnectionPermit};
+use listen::{Acceptor, ConnectionPermit, probe};
 use ring::digest::{SHA256, digest};
 use rustls::server::ParsedCertificate;
 use rustls_pki_types::CertificateDer;
@@ -20,6 +23,7 @@ use tokio_rustls::TlsAcceptor;
 use tower::Service as _;
 
 use crate::config::TrustedProxies;
+use crate::proxy_log::ProxyLog;
 use crate::web::PeerAddress;
 
 const CONNECTIONS_MAX: usize = 4096;
@@ -31,13 +35,15 @@ const HEADER_BYTES_MAX: usize = 64 * 1024;
 const CONNECTION_LIFETIME: Duration = Duration::from_secs(600);
 /// How long a request in progress may take to finish when its connection is being closed.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
+/// The lifetime of a connection that may only probe.
+const PROBE_LIFETIME: Duration = Duration::from_secs(2);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// How a listener's connections are protected.
 #[derive(Clone)]
 pub(crate) enum Transport {
     Tls(Arc<rustls::ServerConfig>),
-    /// Accepted only from loopback and from these proxies.
+    /// Only loopback and these proxies get more than the liveness probes.
     Plain(Arc<TrustedProxies>),
 }
 
@@ -57,6 +63,26 @@ impl ClientKey {
     }
 }
 
+/// The liveness probes, which every listener serves.
+pub(crate) fn probe_routes() -> Router {
+    let mut router = Router::new();
+    for path in probe::LIVENESS_PATHS {
+        let handler = |method: Method, uri: Uri| ready(probe::liveness(&method, uri.path()));
+        router = router.route(path, any(handler));
+    }
+    router
+}
+
+/// The routes for plain HTTP from a peer that is not a trusted proxy.
+fn untrusted_routes(peer: IpAddr, log: Arc<ProxyLog>) -> Router {
+    probe_routes().fallback(move || {
+        let problem = "refused plain HTTP and its X-Forwarded-For from this address; if it is your proxy, add it to trusted_proxies";
+        log.warn(peer, problem);
+        let text = "plain HTTP is served only to trusted_proxies\n";
+        ready((StatusCode::FORBIDDEN, text))
+    })
+}
+
 /// Serves until `shutdown` completes, then lets requests in progress finish.
 pub(crate) async fn serve(
     listener: TcpListener,
@@ -65,11 +91,13 @@ pub(crate) async fn serve(
     shutdown: impl Future<Output = ()>,
 ) {
     let (stop, stopping) = watch::channel(());
+    let log = Arc::new(ProxyLog::default());
     let set_up = move |stream, peer: SocketAddr, permit| {
         let connection = Connection {
             peer: peer.ip().to_canonical(),
             router: router.clone(),
             stopping: stopping.clone(),
+            log: Arc::clone(&log),
             _permit: permit,
         };
         connection.accept(stream, transport.clone())
@@ -85,11 +113,12 @@ struct Connection {
     router: Router,
     /// Its sender is dropped at shutdown.
     stopping: watch::Receiver<()>,
+    log: Arc<ProxyLog>,
     _permit: ConnectionPermit,
 }
 
 impl Connection {
-    async fn accept(self, stream: TcpStream, transport: Transport) {
+    async fn accept(mut self, stream: TcpStream, transport: Transport) {
         // Without it responses are only slower.
         let _ = stream.set_nodelay(true);
         match transport {
@@ -105,7 +134,8 @@ impl Connection {
                 Box::pin(self.serve(stream, None)).await;
             }
             Transport::Plain(_) => {
-                tracing::info!(peer = %self.peer, "refused plain HTTP: the peer is not in trusted_proxies");
+                self.router = untrusted_routes(self.peer, Arc::clone(&self.log));
+                let _too_slow = timeout(PROBE_LIFETIME, Box::pin(self.serve(stream, None))).await;
             }
         }
     }
@@ -122,6 +152,7 @@ impl Connection {
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
             .header_read_timeout(HEADER_TIMEOUT)
+            .half_close(true)
             .max_buf_size(HEADER_BYTES_MAX)
             .serve_connection(TokioIo::new(stream), service);
         tokio::pin!(connection);
@@ -133,5 +164,34 @@ impl Connection {
         connection.as_mut().graceful_shutdown();
         // The connection is dropped either way.
         let _ = timeout(DRAIN_TIMEOUT, connection).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::body::Body;
+    use axum::http::Request;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_untrusted_peer_gets_the_probes_and_nothing_else() {
+        let mut router = untrusted_routes(IpAddr::from([192, 0, 2, 1]), Arc::default());
+        for (method, path, status) in [
+            ("GET", "/healthz", 200),
+            ("HEAD", "/healthz", 200),
+            ("OPTIONS", "/livez", 200),
+            ("POST", "/healthz", 405),
+            ("GET", "/", 403),
+            ("GET", "/forward-auth/reports", 403),
+        ] {
+            let request = Request::builder().method(method).uri(path);
+            let response = router.call(request.body(Body::empty()).unwrap()).await;
+            assert_eq!(
+                response.unwrap().status().as_u16(),
+                status,
+                "{method} {path}"
+            );
+        }
     }
 }

@@ -1,13 +1,11 @@
 //! The portal's routes for users and delegated administrators.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::Router;
 use axum::http::HeaderValue;
 use axum::http::header::STRICT_TRANSPORT_SECURITY;
 use axum::response::Response;
-use axum::routing::get;
 use tokio::net::TcpListener;
 
 use crate::config::{Config, ConfigError};
@@ -54,12 +52,9 @@ impl Portal {
     fn into_router(self) -> Router {
         let Self { site, pages } = self;
         let https = site.config.public_url.scheme() == "https";
-        let origins = site.config.applications.iter();
-        let origins = origins.map(|application| application.url.origin().ascii_serialization());
-        let form_targets = Vec::from_iter(origins.collect::<BTreeSet<_>>()).join(" ");
         let add_headers = move |mut response: Response| {
             let headers = response.headers_mut();
-            secure_headers(headers, &form_targets);
+            secure_headers(headers);
             if https {
                 let one_year = HeaderValue::from_static("max-age=31536000");
                 headers.insert(STRICT_TRANSPORT_SECURITY, one_year);
@@ -75,7 +70,7 @@ impl Portal {
             ))
             .merge(site.assets.routes())
             .merge(forward_auth::routes(site))
-            .route("/healthz", get(async || "ok\n"))
+            .merge(listener::probe_routes())
             .layer(axum::middleware::map_response(add_headers))
     }
 }

@@ -9,7 +9,7 @@ use client::{Error, Pool, RequestIds, Timeouts};
 use proto::account::v1::Portal;
 use proto::auth::v1::{ListLandingOptionsRequest, ListLandingOptionsResponse};
 use proto::token::v1::{IntrospectTokenRequest, Introspection};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 pub(crate) use rpc::Rpc;
 
@@ -24,16 +24,42 @@ const SINGLE_ATTEMPT_TIMEOUTS: Timeouts = Timeouts {
     attempt: CALL_TIMEOUTS.call,
     ..CALL_TIMEOUTS
 };
+/// Outlasts an election, and still reports an outage within 3 s. The proxies' limits in
+/// `deploy/portal` are just above it.
+const PAGE_TIMEOUT: Duration = Duration::from_millis(2700);
 /// For the banner and the footer, which a page can do without.
-const INFO_TIMEOUTS: Timeouts = Timeouts {
-    call: Duration::from_secs(2),
-    attempt: Duration::from_secs(1),
-    pause: Duration::from_millis(200),
-};
+const INFO_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a read waits for one node before it also tries the next.
+const HEDGE_DELAY: Duration = Duration::from_millis(500);
+const READ_PAUSE: Duration = Duration::from_millis(100);
 const INFO_TTL: Duration = Duration::from_secs(1);
 
 /// Options, session hours, password rules, the support contact and the institution's settings.
 pub(crate) type ServiceInfo = Arc<ListLandingOptionsResponse>;
+
+/// When the reads that precede a response must end. They share it, so their waits do not add up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Deadline(Instant);
+
+impl Deadline {
+    pub(crate) fn after(limit: Duration) -> Self {
+        Self(Instant::now() + limit)
+    }
+
+    /// For a request that the person can simply repeat.
+    pub(crate) fn for_page() -> Self {
+        Self::after(PAGE_TIMEOUT)
+    }
+
+    /// For a request that carries the person's input.
+    pub(crate) fn for_write() -> Self {
+        Self::after(CALL_TIMEOUTS.call)
+    }
+
+    fn remaining(self) -> Duration {
+        self.0.saturating_duration_since(Instant::now())
+    }
+}
 
 /// Connections to the front-end and back-end listeners of all nodes.
 #[derive(Debug)]
@@ -56,7 +82,7 @@ impl Cluster {
     pub fn new(front: &Pool, back: &Pool) -> Self {
         Self {
             front: front.with_timeouts(CALL_TIMEOUTS),
-            back: back.with_timeouts(CALL_TIMEOUTS),
+            back: back.clone(),
             ids: RequestIds::default(),
             info: Mutex::default(),
         }
@@ -92,6 +118,7 @@ impl Cluster {
         token: &str,
         portal: Portal,
         scope: &str,
+        deadline: Deadline,
     ) -> Result<Option<Introspection>, Error> {
         let message = IntrospectTokenRequest {
             access_token: token.to_owned(),
@@ -100,38 +127,47 @@ impl Cluster {
             activity: true,
             ..Default::default()
         };
-        match Box::pin(self.back.send(message, IntrospectTokenRequest::send)).await {
+        match read(&self.back, message, deadline).await {
             Ok(response) => Ok(response.introspection.filter(|token| token.active)),
             Err(error) if is_closed(&error) => Ok(None),
             Err(error) => Err(error),
         }
     }
 
+    /// Fetches the landing page's options, bypassing the cache.
+    pub(crate) async fn landing_options(
+        &self,
+        message: ListLandingOptionsRequest,
+        deadline: Deadline,
+    ) -> Result<ListLandingOptionsResponse, Error> {
+        read(&self.front, message, deadline).await
+    }
+
     /// Returns the last known service information, and fetches it only if there is none.
-    pub(crate) async fn cached_info(&self) -> Option<ServiceInfo> {
+    pub(crate) async fn cached_info(&self, deadline: Deadline) -> Option<ServiceInfo> {
         let cached = self.info.lock().ok().and_then(|info| info.value.clone());
         match cached {
             Some(info) => Some(info),
-            None => self.info().await,
+            None => self.info(deadline).await,
         }
     }
 
     /// Returns the service information, refreshed at most once a second. While the cluster is
     /// unreachable it returns the last known value.
-    pub(crate) async fn info(&self) -> Option<ServiceInfo> {
+    pub(crate) async fn info(&self, deadline: Deadline) -> Option<ServiceInfo> {
         let cache = || self.info.lock().unwrap_or_else(PoisonError::into_inner);
         {
             let mut cached = cache();
             let fresh = cached.refresh_at.is_some_and(|at| Instant::now() < at);
-            if fresh && cached.value.is_some() {
+            if (fresh && cached.value.is_some()) || deadline.remaining().is_zero() {
                 return cached.value.clone();
             }
             // Other requests use the old value while this one refreshes it.
             cached.refresh_at = Some(Instant::now() + INFO_TTL);
         }
-        let pool = self.front.with_timeouts(INFO_TIMEOUTS);
+        let deadline = deadline.min(Deadline::after(INFO_TIMEOUT));
         let message = ListLandingOptionsRequest::default();
-        let fetched = Box::pin(pool.send(message, ListLandingOptionsRequest::send)).await;
+        let fetched = self.landing_options(message, deadline).await;
         let mut cached = cache();
         cached.refresh_at = Some(Instant::now() + INFO_TTL);
         if let Ok(info) = fetched {
@@ -141,7 +177,95 @@ impl Cluster {
     }
 }
 
+async fn read<M: Rpc>(pool: &Pool, message: M, deadline: Deadline) -> Result<M::Response, Error> {
+    hedged(pool, deadline, move |pool: Pool| {
+        let message = message.clone();
+        async move { pool.send(message, M::send).await }
+    })
+    .await
+}
+
+/// Runs a call that is safe to repeat. The deadline is too short to distinguish a slow node from a
+/// hung one, so one call waits for its node, while a second starts later and moves on quickly.
+async fn hedged<T, Fut>(
+    pool: &Pool,
+    deadline: Deadline,
+    call: impl Fn(Pool) -> Fut,
+) -> Result<T, Error>
+where
+    Fut: Future<Output = Result<T, Error>>,
+{
+    let limited = |attempt| {
+        pool.with_timeouts(Timeouts {
+            call: deadline.remaining(),
+            attempt,
+            pause: READ_PAUSE,
+        })
+    };
+    let first = Box::pin(call(limited(deadline.remaining())));
+    let second = Box::pin(async {
+        sleep(HEDGE_DELAY).await;
+        call(limited(HEDGE_DELAY)).await
+    });
+    tokio::select! {
+        result = first => result,
+        Ok(response) = second => Ok(response),
+    }
+}
+
 /// Whether the error means that no session is open.
 pub(crate) fn is_closed(error: &Error) -> bool {
     matches!(error.reason(), Some("SESSION_CLOSED" | "BRANCH_OPEN"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use client::Endpoint;
+    use tonic::transport::Channel;
+
+    use super::*;
+
+    /// Runs a hedged read whose `n`th attempt takes `delay(n)`. The channels are never used.
+    async fn read_with(deadline: Deadline, delay: fn(usize) -> Duration) -> Result<usize, Error> {
+        let pool = Pool::new((1..=3).map(|node| Endpoint {
+            node,
+            centre: "east".to_owned(),
+            channel: Channel::from_static("http://127.0.0.1:0").connect_lazy(),
+        }));
+        let attempts = &AtomicUsize::new(0);
+        let call = move |pool: Pool| async move {
+            let attempt = move |_: Channel| async move {
+                let number = attempts.fetch_add(1, Ordering::Relaxed);
+                sleep(delay(number)).await;
+                Ok::<_, tonic::Status>(tonic::Response::new(number))
+            };
+            pool.call(attempt).await
+        };
+        hedged(&pool, deadline, call).await
+    }
+
+    const HUNG: Duration = Duration::from_secs(3600);
+
+    #[tokio::test]
+    async fn a_read_waits_for_a_slow_node() {
+        let slow = |number: usize| if number == 0 { 2 * HEDGE_DELAY } else { HUNG };
+        assert_eq!(read_with(Deadline::for_write(), slow).await.unwrap(), 0);
+    }
+
+    #[tokio::test]
+    async fn a_read_moves_past_a_hung_node() {
+        let first_hangs = |number: usize| if number < 2 { HUNG } else { Duration::ZERO };
+        let answered = read_with(Deadline::for_write(), first_hangs).await;
+        assert!(answered.unwrap() >= 2);
+    }
+
+    #[tokio::test]
+    async fn a_read_of_a_hung_cluster_ends_at_its_deadline() {
+        let began = Instant::now();
+        let error = read_with(Deadline::after(2 * HEDGE_DELAY), |_| HUNG).await;
+        assert!(error.unwrap_err().is_transient());
+        assert!(began.elapsed() < CALL_TIMEOUTS.attempt);
+    }
 }

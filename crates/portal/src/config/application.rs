@@ -6,8 +6,8 @@ use url::{Position, Url};
 use super::input::ConfigError;
 use crate::i18n::Translated;
 
-/// Keeps a redirect target small enough for a cookie.
-const DESTINATION_MAX: usize = 1024;
+/// Percent-encoding can triple it, and the proxies in `deploy/portal` accept lines of 32 KiB.
+const DESTINATION_MAX: usize = 8192;
 
 /// An application that a proxy protects with `/forward-auth/{id}`.
 #[derive(Debug, Clone, Deserialize)]
@@ -36,12 +36,15 @@ impl Application {
 pub(super) struct AbsoluteUrl(pub(super) Url);
 
 impl TryFrom<String> for AbsoluteUrl {
-    type Error = &'static str;
+    type Error = String;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        let url = Url::parse(&text).ok().filter(Url::has_host);
-        url.map(Self)
-            .ok_or("expected a URL such as \"https://login.example.com\"")
+        const EXPECTED: &str = "expected a URL such as \"https://login.example.com\"";
+        match Url::parse(&text) {
+            Ok(url) if url.has_host() => Ok(Self(url)),
+            Ok(_) => Err(format!("{EXPECTED}: it has no host")),
+            Err(error) => Err(format!("{EXPECTED}: {error}")),
+        }
     }
 }
 

@@ -106,13 +106,17 @@ impl Colour {
 }
 
 impl TryFrom<String> for Colour {
-    type Error = &'static str;
+    type Error = String;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        let digits = text.strip_prefix('#').unwrap_or_default();
+        const EXPECTED: &str = "expected a colour such as \"#12355b\"";
+        let Some(digits) = text.strip_prefix('#') else {
+            return Err(format!("{EXPECTED}: it does not start with #"));
+        };
         let bytes = data_encoding::HEXLOWER_PERMISSIVE.decode(digits.as_bytes());
         let rgb = bytes.ok().and_then(|bytes| bytes.try_into().ok());
-        rgb.map(Self).ok_or("expected a colour such as \"#12355b\"")
+        rgb.map(Self)
+            .ok_or_else(|| format!("{EXPECTED}: \"{digits}\" is not six hexadecimal digits"))
     }
 }
 

@@ -8,7 +8,7 @@ use client::Endpoint;
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{RootCertStore, ServerConfig};
-use rustls_pki_types::pem::PemObject as _;
+use rustls_pki_types::pem::{self, PemObject as _};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use serde::Deserialize;
 
@@ -81,11 +81,20 @@ impl StatusSection {
     pub(super) fn load(self, folder: &Path) -> Result<StatusConfig, ConfigError> {
         let (setting, path) = ("status.operator_ca", folder.join(self.operator_ca));
         let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(certificates(setting, &path)?);
+        for (index, certificate) in certificates(setting, &path)?.into_iter().enumerate() {
+            roots.add(certificate).map_err(|error| {
+                let why = format!(
+                    "certificate {} cannot be used: {}",
+                    index + 1,
+                    tls_problem(&error)
+                );
+                ConfigError::in_file(setting, &path, why)
+            })?;
+        }
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let operators = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
             .build()
-            .map_err(|_| ConfigError::in_file(setting, &path, "no usable CA certificate"))?;
+            .map_err(|error| ConfigError::in_file(setting, &path, error))?;
         Ok(StatusConfig {
             listen: self.listen,
             tls: server_config(
@@ -102,11 +111,40 @@ fn certificates(
     setting: &'static str,
     path: &Path,
 ) -> Result<Vec<CertificateDer<'static>>, ConfigError> {
-    CertificateDer::pem_slice_iter(&input::read(setting, path)?)
-        .collect::<Result<Vec<_>, _>>()
-        .ok()
-        .filter(|chain| !chain.is_empty())
-        .ok_or_else(|| ConfigError::in_file(setting, path, "no PEM certificate"))
+    let text = input::read(setting, path)?;
+    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
+    let problem = match chain {
+        Ok(chain) if !chain.is_empty() => return Ok(chain),
+        Ok(_) => pem_problem("certificate", &pem::Error::NoItemsFound),
+        Err(error) => pem_problem("certificate", &error),
+    };
+    Err(ConfigError::in_file(setting, path, problem))
+}
+
+/// The parser's own messages are not used, because they can quote a line of a key.
+fn pem_problem(kind: &str, error: &pem::Error) -> String {
+    let cause = if matches!(error, pem::Error::NoItemsFound) {
+        return format!("no PEM {kind}");
+    } else if matches!(error, pem::Error::MissingSectionEnd { .. }) {
+        "an END line is missing"
+    } else if matches!(error, pem::Error::IllegalSectionStart { .. }) {
+        "a BEGIN line is malformed"
+    } else {
+        "its text is not base64"
+    };
+    format!("the PEM {kind} is damaged: {cause}")
+}
+
+fn tls_problem(error: &rustls::Error) -> String {
+    if matches!(error, rustls::Error::InconsistentKeys(_)) {
+        "the key does not match the first certificate".to_owned()
+    } else if let rustls::Error::InvalidCertificate(cause) = error {
+        format!("not a valid X.509 version 3 certificate ({cause})")
+    } else if let rustls::Error::General(cause) = error {
+        cause.clone()
+    } else {
+        error.to_string()
+    }
 }
 
 fn server_config(
@@ -115,8 +153,14 @@ fn server_config(
     clients: Arc<dyn ClientCertVerifier>,
 ) -> Result<Arc<ServerConfig>, ConfigError> {
     let chain = certificates(cert_setting, cert_path)?;
-    let key = PrivateKeyDer::from_pem_slice(input::read_text(key_setting, key_path)?.as_bytes())
-        .map_err(|_| ConfigError::in_file(key_setting, key_path, "no PEM private key"))?;
+    let text = input::read_text(key_setting, key_path)?;
+    let key = PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|error| {
+        let why = match text.contains("ENCRYPTED") {
+            true => "the key is encrypted; decrypt it with `openssl pkey`".to_owned(),
+            false => pem_problem("private key", &error),
+        };
+        ConfigError::in_file(key_setting, key_path, why)
+    })?;
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
@@ -125,9 +169,12 @@ fn server_config(
                 .with_client_cert_verifier(clients)
                 .with_single_cert(chain, key)
         })
-        .map_err(|_| {
-            let why = "the key does not match the certificate, or its type is not supported";
-            ConfigError::in_file(key_setting, key_path, why)
+        .map_err(|error| {
+            let (setting, path) = match matches!(error, rustls::Error::InvalidCertificate(_)) {
+                true => (cert_setting, cert_path),
+                false => (key_setting, key_path),
+            };
+            ConfigError::in_file(setting, path, tls_problem(&error))
         })?;
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(Arc::new(config))

@@ -51,7 +51,8 @@ pub(super) fn read_text(
     path: &Path,
 ) -> Result<Zeroizing<String>, ConfigError> {
     let text = String::from_utf8(read(setting, path)?);
-    let text = text.map_err(|_| ConfigError::in_file(setting, path, "not UTF-8 text"))?;
+    let text = text
+        .map_err(|error| ConfigError::in_file(setting, path, format!("not UTF-8 text: {error}")))?;
     Ok(Zeroizing::new(text))
 }
 

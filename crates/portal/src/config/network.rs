@@ -25,18 +25,22 @@ impl Network {
 }
 
 impl TryFrom<String> for Network {
-    type Error = &'static str;
+    type Error = String;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        const EXPECTED: &str = "expected an IP address or a range such as \"10.0.0.0/24\"";
+        let invalid = |why: String| {
+            format!(
+                "expected an IP address or a range such as \"10.0.0.0/24\", not \"{text}\": {why}"
+            )
+        };
         let mut parts = text.splitn(2, '/');
-        let address = parts.next().unwrap_or_default();
-        let address: IpAddr = address.parse().map_err(|_| EXPECTED)?;
-        let bits = if address.is_ipv4() { 32 } else { 128 };
+        let address = parts.next().unwrap_or_default().parse::<IpAddr>();
+        let address = address.map_err(|error| invalid(error.to_string()))?;
+        let bits: u32 = if address.is_ipv4() { 32 } else { 128 };
         match parts.next().map_or(Ok(bits), str::parse) {
-            Ok(0) => Err("a /0 range would let anybody choose their own address"),
+            Ok(0) => Err("a /0 range would let anybody choose their own address".to_owned()),
             Ok(prefix) if prefix <= bits => Ok(Self { address, prefix }),
-            _ => Err(EXPECTED),
+            Ok(_) | Err(_) => Err(invalid(format!("the prefix must be from 1 to {bits}"))),
         }
     }
 }
@@ -53,6 +57,39 @@ impl TrustedProxies {
     /// Returns the nearest hop that is not a trusted proxy. Entries of `X-Forwarded-For` further
     /// left were written by the client.
     pub(crate) fn client_address(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
+        self.follow_hops(peer, headers).0
+    }
+
+    /// Returns a proxy whose clients all appear under its own address, and a warning about it.
+    pub(crate) fn problem(
+        &self,
+        peer: IpAddr,
+        headers: &HeaderMap,
+    ) -> Option<(IpAddr, &'static str)> {
+        let (client, has_more_hops) = self.follow_hops(peer, headers);
+        let has_hops = headers.contains_key("x-forwarded-for");
+        let has_other_header =
+            headers.contains_key("forwarded") || headers.contains_key("x-real-ip");
+        let problem = match (self.contains(client), has_more_hops) {
+            (false, true) => {
+                "ignored X-Forwarded-For from an address that is not in trusted_proxies; if it is your proxy, add it, or everybody behind it shares one rate limit"
+            }
+            (true, true) => {
+                "a trusted proxy sent an X-Forwarded-For entry that is not an IP address, so everybody behind it shares one rate limit"
+            }
+            (true, false) if !has_hops => {
+                "a trusted proxy sent no X-Forwarded-For; set it there, or everybody behind it shares one rate limit"
+            }
+            (false, false) if !has_hops && has_other_header => {
+                "ignored Forwarded or X-Real-IP; if this address is your proxy, add it to trusted_proxies and have it set X-Forwarded-For, or everybody behind it shares one rate limit"
+            }
+            (_, false) => return None,
+        };
+        Some((client, problem))
+    }
+
+    /// Returns the client's address, and whether entries to its left were ignored.
+    fn follow_hops(&self, peer: IpAddr, headers: &HeaderMap) -> (IpAddr, bool) {
         let lines = headers.get_all("x-forwarded-for").iter().rev();
         let hops = lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','));
         let mut client = peer;
@@ -61,9 +98,9 @@ impl TrustedProxies {
             let with_port = |_| hop.parse::<SocketAddr>().map(|socket| socket.ip());
             match hop.parse::<IpAddr>().or_else(with_port) {
                 Ok(address) if self.contains(client) => client = address,
-                _ => break,
+                _ => return (client.to_canonical(), true),
             }
         }
-        client.to_canonical()
+        (client.to_canonical(), false)
     }
 }

@@ -97,7 +97,15 @@ fn an_application_must_be_a_directory_on_the_portals_host() {
 #[test]
 fn only_allow_listed_destinations_pass() {
     let config = with_application("https://login.example:8443/reports/");
-    for next in ["https://login.example:8443/reports/a?b=c", "/dms/users?q=1"] {
+    let long = format!(
+        "https://login.example:8443/reports/?{}",
+        "a=/&".repeat(2000)
+    );
+    for next in [
+        "https://login.example:8443/reports/a?b=c",
+        "/dms/users?q=1",
+        long.as_str(),
+    ] {
         assert_eq!(config.allowed_destination(next).as_deref(), Some(next));
     }
     for next in [
@@ -111,7 +119,7 @@ fn only_allow_listed_destinations_pass() {
         "https://login.example:8443/reports/%2e%2e/admin",
         "https://login.example:8443/reports-old/",
         "javascript:alert(1)",
-        &format!("/account?{}", "a".repeat(2000)),
+        &format!("/account?{}", "a".repeat(9000)),
     ] {
         assert_eq!(config.allowed_destination(next), None, "{next}");
     }
@@ -146,4 +154,59 @@ fn a_misspelt_key_is_reported_with_its_line() {
         error.contains("line 2: unknown field `publik_url`"),
         "{error}"
     );
+}
+
+#[test]
+fn a_proxy_whose_clients_share_its_address_is_reported() {
+    let proxies = proxies(&["10.0.0.1"]);
+    let list = "x-forwarded-for";
+    for (peer, name, value, reported) in [
+        ("10.0.0.1", list, "192.0.2.1", None),
+        ("192.0.2.1", "accept", "*/*", None),
+        ("10.0.0.2", list, "192.0.2.1", Some("10.0.0.2")),
+        ("10.0.0.1", list, "192.0.2.1, 10.0.0.2", Some("10.0.0.2")),
+        ("10.0.0.1", list, "unknown", Some("10.0.0.1")),
+        ("10.0.0.1", "accept", "*/*", Some("10.0.0.1")),
+        ("10.0.0.2", "x-real-ip", "192.0.2.1", Some("10.0.0.2")),
+    ] {
+        let mut headers = HeaderMap::new();
+        headers.insert(name, value.parse().unwrap());
+        let found = proxies.problem(peer.parse().unwrap(), &headers);
+        let found = found.map(|(proxy, _)| proxy.to_string());
+        assert_eq!(found.as_deref(), reported, "{peer} {name} {value}");
+    }
+}
+
+#[test]
+fn an_unusable_tls_file_is_reported_with_its_cause() {
+    let folder = tempfile::tempdir().unwrap();
+    let pem =
+        |kind: &str, text: &str| format!("-----BEGIN {kind}-----\n{text}\n-----END {kind}-----\n");
+    let cert = pem("CERTIFICATE", "AAAA");
+    for (cert, key, cause) in [
+        (String::new(), String::new(), "no PEM certificate"),
+        (pem("CERTIFICATE", "!!!!"), String::new(), "not base64"),
+        (
+            cert.replace("-----END CERTIFICATE-----", ""),
+            String::new(),
+            "END line is missing",
+        ),
+        (cert.clone(), String::new(), "no PEM private key"),
+        (
+            cert.clone(),
+            pem("ENCRYPTED PRIVATE KEY", "AAAA"),
+            "the key is encrypted",
+        ),
+        (
+            cert.clone(),
+            pem("PRIVATE KEY", "AAAA"),
+            "failed to parse private key",
+        ),
+    ] {
+        std::fs::write(folder.path().join("cert"), cert).unwrap();
+        std::fs::write(folder.path().join("key"), key).unwrap();
+        let tls: file::TlsSection = toml::from_str("cert = 'cert'\nkey = 'key'").unwrap();
+        let error = tls.load(folder.path()).unwrap_err().to_string();
+        assert!(error.contains(cause), "{error}");
+    }
 }

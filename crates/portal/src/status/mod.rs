@@ -50,13 +50,14 @@ impl StatusPage {
     pub async fn serve(self, listener: TcpListener, shutdown: impl Future<Output = ()>) {
         let (transport, assets) = (Transport::Tls(Arc::clone(&self.tls)), self.assets.routes());
         let add_headers = |mut response: Response| {
-            secure_headers(response.headers_mut(), "");
+            secure_headers(response.headers_mut());
             std::future::ready(response)
         };
         let router = Router::new()
             .route("/", get(show))
             .with_state(Arc::new(self))
             .merge(assets)
+            .merge(listener::probe_routes())
             .layer(axum::middleware::map_response(add_headers));
         listener::serve(listener, transport, router, shutdown).await;
     }

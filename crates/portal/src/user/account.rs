@@ -42,6 +42,15 @@ struct LoginsPage<'a> {
     rows: Vec<LoginRow<'a>>,
 }
 
+#[derive(Template)]
+#[template(path = "user/logout.html")]
+struct LogoutPage<'a> {
+    v: &'a Visit,
+    t: &'a UserTexts,
+    user_id: &'a str,
+    back: &'a str,
+}
+
 struct LoginRow<'a> {
     id: &'a str,
     started: String,
@@ -146,6 +155,26 @@ pub(super) async fn end_login(v: Visit) -> Reply {
     })
 }
 
+/// The target of an application's logout link. It needs a confirmation, because any site can make a
+/// browser follow a link. It works while the cluster is unreachable.
+pub(super) async fn show_logout(v: Visit) -> Reply {
+    let t = UserTexts::get(v.language());
+    let Some(cookie) = v.login_cookie() else {
+        return Ok(v.done(&v.landing_url(), t.logged_out));
+    };
+    let destination = v.destination();
+    let page = LogoutPage {
+        v: &v,
+        t,
+        user_id: format::last_segment(&cookie.account),
+        back: match destination.as_str() {
+            "" => v.area().start(),
+            destination => destination,
+        },
+    };
+    v.page(v.common().log_out, Width::Narrow, &page).await
+}
+
 /// Removes the cookie even if the cluster cannot be reached.
 pub(super) async fn log_out(v: Visit) -> Response {
     let t = UserTexts::get(v.language());
@@ -163,7 +192,7 @@ pub(super) async fn log_out(v: Visit) -> Response {
 fn leave(v: &Visit, notice: Notice) -> Response {
     v.remove_login_cookie();
     Flow::finish_all(v);
-    v.redirect_with(v.home(), notice)
+    v.redirect_with(&v.landing_url(), notice)
 }
 
 fn scope_names(v: &Visit, scopes: &[String]) -> String {
@@ -178,7 +207,7 @@ fn scope_names(v: &Visit, scopes: &[String]) -> String {
 }
 
 pub(super) async fn password_rules(v: &Visit) -> String {
-    let info = v.config().cluster.info().await;
+    let info = v.info().await;
     let text = info
         .as_ref()
         .and_then(|info| info.password_rules.as_ref()?.text.as_ref());

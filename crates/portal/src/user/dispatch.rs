@@ -71,7 +71,7 @@ pub(super) async fn submit(v: Visit, Path(id): Path<String>) -> Reply {
 /// Receives the browser from the card listener, and passes it to the flow's own area. A forwarded
 /// link ends here, because only the browser that began the flow has its cookie.
 pub(super) async fn card_return(v: Visit) -> Response {
-    let Some(flow) = Flow::load(&v, v.query("state")) else {
+    let Some(flow) = Flow::load_after_card(&v, v.query("state")) else {
         return flow_is_gone(&v);
     };
     let t = UserTexts::get(v.language());
@@ -114,6 +114,6 @@ fn flow_is_gone(v: &Visit) -> Response {
     match v.login_cookie() {
         Some(_) if matches!(v.field("step"), "" | "login") => v.redirect(v.area().start()),
         Some(_) => v.redirect_with(v.area().start(), notice),
-        None => v.redirect_with(v.home(), notice),
+        None => v.redirect_with(&v.landing_url(), notice),
     }
 }

@@ -93,7 +93,7 @@ pub(super) async fn show(v: &Visit, flow: &Flow, pending: &PendingEnrolment) -> 
             true => t.code_from_mail,
             false => t.code_from_app,
         },
-        restart: &flow.restart,
+        restart: &flow.restart_url(),
     };
     v.page(page.title, Width::Narrow, &page).await
 }
@@ -151,5 +151,5 @@ pub(super) async fn confirm(v: &Visit, flow: &Flow, pending: &PendingEnrolment) 
         true => t.setup_done_mail,
         false => t.setup_done_app,
     };
-    Ok(v.done(&url_after_setup(v, &flow.restart).await, text))
+    Ok(v.done(&url_after_setup(v, &flow.restart_url()).await, text))
 }

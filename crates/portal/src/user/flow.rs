@@ -1,16 +1,18 @@
 //! The state of a multi-step flow, kept in an encrypted cookie.
 //!
 //! Each flow has its own cookie and URL, so tabs do not disturb each other. All steps of a flow
-//! share the URL, so the back button shows the current step instead of a stale form.
+//! share the URL, so the back button shows the current step instead of a stale form. The
+//! destination after a login can exceed a cookie, so it stays in the URL.
 
 use askama::Template;
 use axum::response::Response;
 use proto::auth::v1::{AuthenticatorEnrolment, CardChallenge};
 use serde::{Deserialize, Serialize};
 
+use super::card_detour;
 use crate::i18n::UserTexts;
 use crate::keys::random_id;
-use crate::web::{Area, Failure, Reply, Visit, Width, unix_seconds};
+use crate::web::{Area, Failure, Reply, Visit, Width, format, unix_seconds};
 
 const COOKIE_PREFIX: &str = "flow-";
 /// As long as an activation code is valid by default. The cluster ends most steps sooner.
@@ -23,8 +25,11 @@ const OTHER_FLOWS_BYTES_MAX: usize = 3000;
 pub(super) struct Flow {
     pub(super) id: String,
     pub(super) area: Area,
-    /// Where the person starts again.
-    pub(super) restart: String,
+    /// Where the person starts again, without the destination.
+    restart: String,
+    /// Where a login ends; empty if that is the area's start page.
+    #[serde(skip)]
+    pub(super) destination: String,
     pub(super) step: FlowStage,
     saved: i64,
 }
@@ -47,7 +52,6 @@ pub(super) struct PendingLogin {
     pub(super) user_id: String,
     /// Set for a smartcard login.
     pub(super) card_url: Option<String>,
-    pub(super) next: Option<String>,
 }
 
 /// Waits for the activation code, the choice of a channel and the second proof, in that order.
@@ -174,6 +178,7 @@ impl Flow {
             id: random_id().ok_or(Failure::Internal("the random source failed"))?,
             area: v.area(),
             restart,
+            destination: v.destination(),
             step,
             saved: unix_seconds(),
         };
@@ -181,8 +186,16 @@ impl Flow {
     }
 
     pub(super) fn load(v: &Visit, id: &str) -> Option<Self> {
-        let flow: Self = v.load(&format!("{COOKIE_PREFIX}{id}"))?;
+        let mut flow: Self = v.load(&format!("{COOKIE_PREFIX}{id}"))?;
+        flow.destination = v.destination();
         (unix_seconds().saturating_sub(flow.saved) <= LIFETIME_SECONDS).then_some(flow)
+    }
+
+    /// Loads a flow for a browser that returns from the card listener.
+    pub(super) fn load_after_card(v: &Visit, id: &str) -> Option<Self> {
+        let mut flow = Self::load(v, id)?;
+        flow.destination = card_detour::load(v, id);
+        Some(flow)
     }
 
     /// Moves to another step and redirects to it.
@@ -191,6 +204,7 @@ impl Flow {
             id: self.id.clone(),
             area: self.area,
             restart: self.restart.clone(),
+            destination: self.destination.clone(),
             step,
             saved: unix_seconds(),
         };
@@ -204,21 +218,28 @@ impl Flow {
 
     pub(super) fn finish(&self, v: &Visit) {
         v.jar().remove(&self.cookie());
+        card_detour::remove(v, &self.id);
     }
 
     /// Ends the flow, and explains why on the page where it began.
     pub(super) fn abort(&self, v: &Visit, failure: &Failure, text: Option<&str>) -> Response {
         self.finish(v);
-        v.failed(&self.restart, failure, text)
+        v.failed(&self.restart_url(), failure, text)
     }
 
     /// Forgets all flows, so that the next person at this browser sees no authenticator key.
     pub(super) fn finish_all(v: &Visit) {
         cookie_names(v).for_each(|name| v.jar().remove(name));
+        card_detour::remove_all(v);
     }
 
     pub(super) fn url(&self) -> String {
-        format!("{}/continue/{}", self.area.base(), self.id)
+        let path = format!("{}/continue/{}", self.area.base(), self.id);
+        format::url(&path, &[("next", &self.destination)])
+    }
+
+    pub(super) fn restart_url(&self) -> String {
+        format::url(&self.restart, &[("next", &self.destination)])
     }
 
     fn cookie(&self) -> String {
@@ -228,11 +249,12 @@ impl Flow {
     /// Shows the link to the node's card listener.
     pub(super) async fn show_card(&self, v: &Visit, card_url: &str, purpose: &str) -> Reply {
         let t = UserTexts::get(v.language());
+        card_detour::save(v, &self.id, &self.destination, LIFETIME_SECONDS)?;
         let page = CardPage {
             t,
             purpose,
             url: format!("{card_url}&problems=return&state={}", self.id),
-            restart: &self.restart,
+            restart: &self.restart_url(),
         };
         v.page(t.card_title, Width::Narrow, &page).await
     }

@@ -39,13 +39,13 @@ pub(super) async fn show(v: Visit) -> Reply {
     let (language, config) = (v.language(), v.config());
     let t = UserTexts::get(language);
     let portal = v.area().portal().into();
-    let mut info = v.call(ListLandingOptionsRequest { portal }).await?;
+    let mut info = v
+        .landing_options(ListLandingOptionsRequest { portal })
+        .await?;
     let login = v.login().await.ok();
 
     // A person on the way to an application is offered only the options that reach it.
-    let next = config
-        .allowed_destination(v.query("next"))
-        .unwrap_or_default();
+    let next = v.destination();
     let applications = config.applications.iter();
     let target = applications
         .filter(|known| next.starts_with(known.url.as_str()))

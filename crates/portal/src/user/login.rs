@@ -14,7 +14,10 @@ use proto::auth::v1::{
 use super::flow::{Flow, FlowStage, PendingLogin, required_card_url};
 use super::landing::method_title;
 use crate::i18n::UserTexts;
-use crate::web::{Failure, FormCheck, LoginCookie, Notice, Reply, Tone, Visit, Width, format};
+use crate::web::{
+    Failure, FormCheck, LoginCookie, Notice, Reply, Tone, Visit, Width, allow_any_form_target,
+    format,
+};
 
 #[derive(Template)]
 #[template(path = "user/login.html")]
@@ -44,6 +47,7 @@ pub(super) async fn show(v: Visit) -> Reply {
         return Ok(choose_again(&v));
     };
     let by_card = option.method() == Method::Smartcard;
+    let setup = entry_url(&v, "setup", &option.option, v.query("user"));
     let page = LoginPage {
         v: &v,
         t,
@@ -52,7 +56,7 @@ pub(super) async fn show(v: Visit) -> Reply {
         password_label: if by_card { t.card_password } else { t.password },
         by_card,
         user_id: v.query("user"),
-        setup: entry_url(&v, "setup", &option.option, v.query("user")),
+        setup: format::url(&setup, &[("next", &v.destination())]),
     };
     v.page(page.title, Width::Narrow, &page).await
 }
@@ -79,7 +83,6 @@ pub(super) async fn begin(v: Visit) -> Reply {
     let expires_ms = challenge.map_or(u64::MAX, |challenge| challenge.expire_unix_ms);
     let by_card = option.method() == Method::Smartcard;
     let card_url = by_card.then(|| required_card_url(&v, begun.card_challenge));
-    let next = v.config().allowed_destination(v.query("next"));
     let user_id = normalised.unwrap_or(user_id);
     let restart = entry_url(&v, "login", &option.option, &user_id);
     let pending = PendingLogin {
@@ -87,7 +90,6 @@ pub(super) async fn begin(v: Visit) -> Reply {
         expires_ms,
         user_id: user_id.chars().take(64).collect(),
         card_url: card_url.transpose()?,
-        next,
     };
     Flow::start(&v, restart, FlowStage::Login(pending))
 }
@@ -101,9 +103,14 @@ pub(super) async fn show_factor(v: &Visit, flow: &Flow, pending: &PendingLogin) 
         v,
         t,
         user_id: &pending.user_id,
-        restart: &flow.restart,
+        restart: &flow.restart_url(),
     };
-    v.page(t.code_title, Width::Narrow, &page).await
+    let mut response = v.page(t.code_title, Width::Narrow, &page).await?;
+    // The portal's own pages are paths, and applications are absolute URLs.
+    if flow.destination.starts_with("http") {
+        allow_any_form_target(&mut response);
+    }
+    Ok(response)
 }
 
 pub(super) async fn resend(v: &Visit, flow: &Flow, pending: &PendingLogin) -> Reply {
@@ -154,11 +161,11 @@ pub(super) async fn verify(
         firm: verified.participant_title,
     })?;
     let account = format!("{}/account", v.base());
-    Ok(v.redirect(match &pending.next {
+    Ok(v.redirect(match flow.destination.as_str() {
         _ if !verified.function_status.is_empty() => &account,
-        Some(next) => next,
-        None if verified.initiation_required => &account,
-        None => v.area().start(),
+        "" if verified.initiation_required => &account,
+        "" => v.area().start(),
+        destination => destination,
     }))
 }
 
@@ -174,15 +181,10 @@ fn is_final(failure: &Failure) -> bool {
     .any(|reason| failure.is(reason))
 }
 
-/// Returns the URL of the `login` or `setup` page, with the current request's destination. Long
-/// values are left out, or a flow that holds the URL would not fit in its cookie.
+/// Returns the URL of the `login` or `setup` page, without a destination. Long values are left out,
+/// or a flow that holds the URL would not fit in its cookie.
 pub(super) fn entry_url(v: &Visit, page: &str, option: &str, user_id: &str) -> String {
-    let next = v.config().allowed_destination(v.query("next"));
-    let parameters = [
-        ("option", option, 64),
-        ("user", user_id, 48),
-        ("next", next.as_deref().unwrap_or_default(), 256),
-    ];
+    let parameters = [("option", option, 64), ("user", user_id, 48)];
     let parameters = parameters
         .map(|(name, value, bytes_max)| (name, if value.len() <= bytes_max { value } else { "" }));
     format::url(&format!("{}/{page}", v.base()), &parameters)
@@ -197,13 +199,13 @@ pub(super) async fn url_after_setup(v: &Visit, setup_url: &str) -> String {
         let found = pairs.iter().find(|(key, _)| key == name);
         found.map_or("", |(_, value)| &**value)
     };
-    let info = v.config().cluster.info().await;
+    let info = v.info().await;
     let options = info.iter().flat_map(|info| &info.options);
     let option = options
         .filter(|option| option.method() == Method::Otp && option.portal() == v.area().portal())
         .min_by_key(|option| option.option != value("option"));
     let Some(option) = option else {
-        return v.home().to_owned();
+        return v.landing_url();
     };
     let parameters = [
         ("option", option.option.as_str()),
@@ -215,10 +217,14 @@ pub(super) async fn url_after_setup(v: &Visit, setup_url: &str) -> String {
 
 /// Returns the option in the URL, if this area offers it.
 async fn chosen_option(v: &Visit) -> Result<Option<LandingOption>, Failure> {
-    let options = match v.config().cluster.info().await {
+    let options = match v.info().await {
         // The cache has no options for a moment after a shadow drill opens.
         Some(info) if !info.options.is_empty() => info.options.clone(),
-        Some(_) | None => v.call(ListLandingOptionsRequest::default()).await?.options,
+        Some(_) | None => {
+            v.landing_options(ListLandingOptionsRequest::default())
+                .await?
+                .options
+        }
     };
     Ok(options
         .into_iter()
@@ -226,8 +232,7 @@ async fn chosen_option(v: &Visit) -> Result<Option<LandingOption>, Failure> {
 }
 
 fn choose_again(v: &Visit) -> Response {
-    let next = v.config().allowed_destination(v.query("next"));
-    let landing = format::url(v.home(), &[("next", &next.unwrap_or_default())]);
+    let landing = v.landing_url();
     if v.query("option").is_empty() {
         return v.redirect(&landing);
     }

@@ -3,6 +3,7 @@
 //! They exist twice, at `/` for users and at `/dms` for delegated administrators.
 
 mod account;
+mod card_detour;
 mod channel;
 mod dispatch;
 mod enrol;
@@ -13,7 +14,7 @@ mod setup;
 mod step_up;
 
 use axum::Router;
-use axum::routing::{get, post};
+use axum::routing::get;
 
 pub(crate) use account::change_reason;
 pub(crate) use flow::Operation;
@@ -32,7 +33,7 @@ pub(crate) fn routes() -> Router {
         router = router.route(area.home(), get(landing::show));
         for (path, handlers) in [
             ("/login", get(login::show).post(login::begin)),
-            ("/logout", post(account::log_out)),
+            ("/logout", get(account::show_logout).post(account::log_out)),
             ("/setup", get(setup::show).post(setup::request_code)),
             ("/continue/{id}", get(dispatch::show).post(dispatch::submit)),
             ("/account", get(account::show)),

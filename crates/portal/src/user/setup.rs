@@ -113,8 +113,8 @@ pub(super) async fn show_activation(v: &Visit, flow: &Flow, pending: &PendingAct
         },
         user_id: &pending.user_id,
         question,
-        card_page: card_url.map(|_| format!("{}?with=card", flow.url())),
-        restart: &flow.restart,
+        card_page: card_url.map(|_| format::url(&flow.url(), &[("with", "card")])),
+        restart: &flow.restart_url(),
     };
     v.page(page.title, Width::Narrow, &page).await
 }

@@ -69,7 +69,7 @@ pub(super) async fn show(v: &Visit, flow: &Flow, pending: &PendingStepUp) -> Rep
         v,
         t,
         purpose: &purpose,
-        restart: &flow.restart,
+        restart: &flow.restart_url(),
     };
     v.page(t.step_up_title, Width::Narrow, &page).await
 }
@@ -98,7 +98,7 @@ pub(super) async fn verify(
     };
     flow.finish(v);
     Ok(match outcome {
-        Ok(notice) => v.redirect_with(&flow.restart, notice),
+        Ok(notice) => v.redirect_with(&flow.restart_url(), notice),
         Err(failure) => flow.abort(v, &failure, None),
     })
 }

@@ -15,7 +15,7 @@ const SCRIPT: &[u8] = include_bytes!("../../assets/portal.js");
 #[derive(Debug, Clone)]
 pub struct Assets {
     pub(super) brand: Brand,
-    stylesheet: Bytes,
+    stylesheet: String,
     /// Part of every asset URL, so that browsers may cache the files.
     pub(super) version: String,
 }
@@ -28,9 +28,13 @@ impl Assets {
         let css = format!(":root {{ --brand: {colour}; --accent: {accent}; }}\n{STYLESHEET}");
         Self {
             version: fingerprint(&[css.as_bytes(), SCRIPT, &brand.logo.bytes]),
-            stylesheet: css.into(),
+            stylesheet: css,
             brand,
         }
+    }
+
+    pub(crate) fn stylesheet(&self) -> &str {
+        &self.stylesheet
     }
 
     /// Returns the routes under `/assets` that the layout refers to.
@@ -43,7 +47,7 @@ impl Assets {
         Router::new()
             .route(
                 "/assets/portal.css",
-                file("text/css; charset=utf-8", self.stylesheet.clone()),
+                file("text/css; charset=utf-8", self.stylesheet.clone().into()),
             )
             .route(
                 "/assets/portal.js",

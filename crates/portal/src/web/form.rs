@@ -54,7 +54,8 @@ pub(super) struct FormToken {
     pub(super) browser: String,
     /// Identifies the login that the page was shown to; empty if there was none.
     pub(super) login: String,
-    /// The page that holds the form. An error leads back to it.
+    /// The page that holds the form. An error leads back to it. Its `next` parameter can be long,
+    /// so it is left out here, and restored from the URL that the form is sent to.
     pub(super) page: String,
     pub(super) issued: i64,
 }

@@ -19,8 +19,12 @@ use super::layout::{Notice, Tone, Width};
 use super::site::Site;
 use super::upload::UPLOAD_PATH;
 use super::visit::Visit;
+use crate::cluster::Deadline;
 use crate::i18n::{CommonTexts, ConsoleTexts};
 use crate::keys::fingerprint;
+
+const BASE_POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; \
+                           base-uri 'none'; frame-ancestors 'none'";
 
 /// The address at the other end of the connection, as a request extension.
 #[derive(Debug, Clone, Copy)]
@@ -47,13 +51,15 @@ pub(crate) async fn handle_page(
     let body = super::upload::read_form(&parts, body).await;
     let is_form = !parts.method.is_safe();
     let form = body.clone().filter(|_| is_form).unwrap_or_default();
-    let info = site.config.cluster.cached_info().await;
+    let deadline = Deadline::for_page();
+    let info = site.config.cluster.cached_info(deadline).await;
     let visit = parts.extensions.get::<PeerAddress>().and_then(|peer| {
-        let address = site
-            .config
-            .trusted_proxies
-            .client_address(peer.0, &parts.headers);
-        Visit::new(Arc::clone(&site), info, &parts, address, &form)
+        let proxies = &site.config.trusted_proxies;
+        if let Some((proxy, problem)) = proxies.problem(peer.0, &parts.headers) {
+            site.proxy_log.warn(proxy, problem);
+        }
+        let address = proxies.client_address(peer.0, &parts.headers);
+        Visit::new(Arc::clone(&site), info, &parts, address, &form, deadline)
     });
     let Some(visit) = visit else {
         return StatusCode::INTERNAL_SERVER_ERROR.into_response();
@@ -101,7 +107,7 @@ async fn check_form(visit: &Visit, headers: &HeaderMap, complete: bool) -> Optio
         _ if !complete => (StatusCode::PAYLOAD_TOO_LARGE, texts.form_too_large),
         Some(token) if !foreign => {
             // Logging out must work from a page of any age.
-            let is_logout = visit.url_without_language().ends_with("/logout");
+            let is_logout = visit.url_without(&["lang", "next"]).ends_with("/logout");
             let expired = token.is_expired(unix_seconds()) && !is_logout;
             let notice = || Notice::new(Tone::Bad, texts.form_expired);
             return expired.then(|| visit.redirect_with(&token.page, notice()));
@@ -154,7 +160,7 @@ async fn error_page(visit: &Visit, status: StatusCode, title: &str, notice: &Not
         text: &notice.text,
         reference: &notice.reference,
         retry: temporary.then(|| visit.url_without_language()),
-        home: visit.home(),
+        home: &visit.landing_url(),
     };
     let mut response = (status, visit.page(title, Width::Narrow, &body).await).into_response();
     if temporary {
@@ -170,16 +176,20 @@ fn with_cookies(visit: &Visit, mut response: Response) -> Response {
     response
 }
 
-/// Adds the security headers. `form_targets` lists other origins, separated by spaces, that a form
-/// may be redirected to.
-pub fn secure_headers(headers: &mut HeaderMap, form_targets: &str) {
-    let policy = format!(
-        "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; \
-         base-uri 'none'; frame-ancestors 'none'; form-action 'self' {form_targets}"
-    );
-    let policy = HeaderValue::from_str(policy.trim_end());
+/// Lets the page's form end at any origin. Chromium applies `form-action` to every redirect after a
+/// form, and an application may redirect anywhere once the person has logged in.
+pub(crate) fn allow_any_form_target(response: &mut Response) {
+    let policy = HeaderValue::from_static(BASE_POLICY);
+    response
+        .headers_mut()
+        .insert(CONTENT_SECURITY_POLICY, policy);
+}
+
+/// Adds the security headers.
+pub fn secure_headers(headers: &mut HeaderMap) {
+    let policy = HeaderValue::try_from(format!("{BASE_POLICY}; form-action 'self'"));
     let policy = policy.unwrap_or(HeaderValue::from_static("default-src 'none'"));
-    // A page from `Portal::merge` may bring its own policy.
+    // A page may bring its own policy.
     headers.entry(CONTENT_SECURITY_POLICY).or_insert(policy);
     headers
         .entry(CACHE_CONTROL)

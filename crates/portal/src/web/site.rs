@@ -3,6 +3,7 @@
 use super::assets::Assets;
 use super::duplicates::DuplicateFilter;
 use crate::config::Config;
+use crate::proxy_log::ProxyLog;
 
 /// A running portal's configuration and short-lived caches.
 #[derive(Debug)]
@@ -10,6 +11,7 @@ pub(crate) struct Site {
     pub(crate) config: Config,
     pub(crate) assets: Assets,
     pub(super) duplicates: DuplicateFilter,
+    pub(super) proxy_log: ProxyLog,
 }
 
 impl Site {
@@ -17,6 +19,7 @@ impl Site {
         Self {
             assets: Assets::new(config.brand.clone()),
             duplicates: DuplicateFilter::default(),
+            proxy_log: ProxyLog::default(),
             config,
         }
     }

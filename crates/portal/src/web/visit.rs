@@ -9,7 +9,7 @@ use axum::http::header::ACCEPT_LANGUAGE;
 use axum::http::request::Parts;
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use jiff::tz::TimeZone;
-use proto::auth::v1::Institution;
+use proto::auth::v1::{Institution, ListLandingOptionsRequest, ListLandingOptionsResponse};
 use proto::line::v1::CarryForward;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -22,7 +22,7 @@ use super::format;
 use super::layout::{HeaderUser, Layout, Notice, Section, Tone, Width};
 use super::session::{Area, Login, LoginCookie};
 use super::site::Site;
-use crate::cluster::{Rpc, ServiceInfo, is_closed};
+use crate::cluster::{Deadline, Rpc, ServiceInfo, is_closed};
 use crate::config::Config;
 use crate::i18n::{CommonTexts, Language};
 use crate::keys::random_id;
@@ -52,6 +52,8 @@ struct Context {
     language: Language,
     zone: TimeZone,
     address: IpAddr,
+    /// `None` if the request carries a form or a card's proof.
+    page_deadline: Option<Deadline>,
     /// The path and query, safe to redirect to.
     page: String,
     query: Fields,
@@ -75,6 +77,7 @@ impl Visit {
         request: &Parts,
         address: IpAddr,
         body: &[u8],
+        page_deadline: Deadline,
     ) -> Option<Self> {
         let keys = &site.config.cookie_keys;
         let jar = CookieJar::from_headers(&request.headers, site.config.cookie_security);
@@ -87,6 +90,14 @@ impl Visit {
         };
         let submitted = form.get("form");
         let submitted = submitted.and_then(|text| keys.decrypt(FormToken::PURPOSE, text));
+        let submitted = submitted.map(|token: FormToken| FormToken {
+            page: format::url(
+                &token.page,
+                &[("next", query.get("next").unwrap_or_default())],
+            ),
+            ..token
+        });
+        let is_page = request.method.is_safe() && query.get("proof").is_none();
         let flash = jar.get(FLASH_COOKIE);
         // Browsers read `//host` and `/\host` as another site.
         let page = request.uri.path_and_query().map(|page| page.as_str());
@@ -105,6 +116,7 @@ impl Visit {
             language,
             zone,
             address,
+            page_deadline: is_page.then_some(page_deadline),
             page: page.unwrap_or("/").to_owned(),
             cookie: LoginCookie::read(&jar, keys, area),
             flash: flash.and_then(|text| keys.decrypt(FLASH_COOKIE, text)),
@@ -157,7 +169,7 @@ impl Visit {
             let token = FormToken {
                 browser: context.browser.clone(),
                 login: login.unwrap_or_default(),
-                page: self.url_without_language(),
+                page: self.url_without(&["lang", "next"]),
                 issued: unix_seconds(),
             };
             let keys = &self.config().cookie_keys;
@@ -200,7 +212,7 @@ impl Visit {
 
     async fn frame(&self, title: &str, width: Width, body: &str) -> askama::Result<String> {
         let (context, texts) = (&self.0, self.common());
-        let info = self.config().cluster.info().await;
+        let (info, home) = (self.info().await, self.landing_url());
         let info = info.as_deref();
         let session = info.and_then(|info| info.session.as_ref());
         let support = info.and_then(|info| info.support.as_ref()?.text.as_ref());
@@ -208,7 +220,7 @@ impl Visit {
 
         let mut layout = Layout::new(&context.site.assets, context.language, title, body);
         layout.subtitle = context.area.pick(texts.area_users, texts.area_admins);
-        layout.home = self.home();
+        layout.home = &home;
         layout.narrow = width == Width::Narrow;
         layout.support = context.language.text(support);
         layout.notice = context.flash.as_ref().map(|flash| &flash.notice);
@@ -262,13 +274,48 @@ impl Visit {
 
     /// The page's URL without `lang`, which would override a later choice.
     pub(super) fn url_without_language(&self) -> String {
+        self.url_without(&["lang"])
+    }
+
+    pub(super) fn url_without(&self, parameters: &[&str]) -> String {
         let (path, query) = self.0.page.split_once('?').unwrap_or((&self.0.page, ""));
         let pairs = query.split('&');
-        let pairs = pairs.filter(|pair| !pair.is_empty() && !pair.starts_with("lang="));
+        let pairs = pairs.filter(|pair| {
+            let name = pair.split('=').next().unwrap_or_default();
+            !pair.is_empty() && !parameters.contains(&name)
+        });
         match pairs.collect::<Vec<_>>().join("&") {
             query if query.is_empty() => path.to_owned(),
             query => format!("{path}?{query}"),
         }
+    }
+
+    /// Where the person goes after logging in: the `next` parameter if it is allowed, or else empty.
+    pub(crate) fn destination(&self) -> String {
+        let allowed = self.config().allowed_destination(self.query("next"));
+        allowed.unwrap_or_default()
+    }
+
+    /// The landing page, with the destination.
+    pub(crate) fn landing_url(&self) -> String {
+        format::url(self.home(), &[("next", &self.destination())])
+    }
+
+    fn deadline(&self) -> Deadline {
+        self.0.page_deadline.unwrap_or_else(Deadline::for_write)
+    }
+
+    /// Returns the service information, which may be stale while the cluster is unreachable.
+    pub(crate) async fn info(&self) -> Option<ServiceInfo> {
+        self.config().cluster.info(self.deadline()).await
+    }
+
+    pub(crate) async fn landing_options(
+        &self,
+        request: ListLandingOptionsRequest,
+    ) -> Result<ListLandingOptionsResponse, Failure> {
+        let cluster = &self.config().cluster;
+        Ok(cluster.landing_options(request, self.deadline()).await?)
     }
 
     pub(crate) fn config(&self) -> &Config {
@@ -418,7 +465,7 @@ impl Visit {
         }
         let scope = cookie.scopes.first().ok_or(Failure::LoginRequired)?;
         let cluster = &self.config().cluster;
-        let token = cluster.introspect(&cookie.token, self.0.area.portal(), scope);
+        let token = cluster.introspect(&cookie.token, self.0.area.portal(), scope, self.deadline());
         let token = token.await?.ok_or(Failure::LoginRequired)?;
         let login = Login::new(cookie, token);
         self.0.on_branch.get_or_init(|| login.on_branch);
@@ -459,7 +506,7 @@ impl<S: Sync> FromRequestParts<S> for Visit {
     }
 }
 
-fn offers_chinese(institution: Option<&Institution>) -> bool {
+pub(crate) fn offers_chinese(institution: Option<&Institution>) -> bool {
     institution.is_none_or(|known| {
         let mut tags = known.languages.iter();
         tags.any(|tag| tag == Language::Chinese.tag())

@@ -8,21 +8,18 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use axum::Router;
-use axum::middleware::map_response;
-use axum::response::Response;
-use axum::routing::get;
-use http::{StatusCode, header};
+use http::{Method, StatusCode, Uri};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
-use listen::Acceptor;
+use listen::{Acceptor, probe};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
 use crate::transport::listener::{self, DescriptorBudget, Port};
 
 /// The content type of probes and errors.
-pub(crate) const TEXT: &str = "text/plain; charset=utf-8";
+pub(crate) const TEXT: &str = probe::TEXT;
 /// The maximum lifetime of a connection.
 const CONNECTION_LIMIT: Duration = Duration::from_secs(2);
 /// The maximum size of a request's head. This is the smallest value that hyper accepts.
@@ -54,33 +51,24 @@ impl BoundHttpListener {
     }
 }
 
-/// Routes `paths` to `render`, which returns the current status and body of a path.
+/// Routes `paths` to `render`, which returns the current status and body of a path. The liveness
+/// probes are always served.
 pub fn router(
     paths: &'static [&'static str],
     content_type: &'static str,
     render: impl Fn(&str) -> (StatusCode, String) + Clone + Send + Sync + 'static,
 ) -> Router {
-    let usage = format!("only GET {}\n", paths.join(", "));
-    let allow = [(header::ALLOW, "GET, HEAD, OPTIONS")];
-    let mut router = Router::new();
-    for &path in paths {
-        let render = render.clone();
-        let page = move || {
-            let (status, body) = render(path);
-            (status, [(header::CONTENT_TYPE, content_type)], body)
-        };
-        // Load balancers probe with GET, HEAD or OPTIONS. `get` also serves HEAD.
-        let (options, allow) = (page.clone(), allow.clone());
-        let not_allowed = (StatusCode::METHOD_NOT_ALLOWED, allow.clone(), usage.clone());
-        let methods = get(move || ready(page()))
-            .options(move || ready((allow.clone(), options())))
-            .fallback(not_allowed);
-        router = router.route(path, methods);
-    }
-    let no_store = |response: Response| ready(([(header::CACHE_CONTROL, "no-store")], response));
-    router
-        .fallback((StatusCode::NOT_FOUND, usage))
-        .layer(map_response(no_store))
+    Router::new().fallback(move |method: Method, uri: Uri| {
+        let path = uri.path();
+        ready(if paths.contains(&path) {
+            probe::respond(&method, path, content_type, || render(path))
+        } else if probe::LIVENESS_PATHS.contains(&path) {
+            probe::liveness(&method, path)
+        } else {
+            let usage = format!("only GET {}\n", paths.join(", "));
+            probe::respond(&Method::GET, path, TEXT, || (StatusCode::NOT_FOUND, usage))
+        })
+    })
 }
 
 /// Serves `router` until the node stops, then drops the open connections.
@@ -105,6 +93,7 @@ async fn serve_one(stream: TcpStream, router: Router) {
         .timer(TokioTimer::new())
         .header_read_timeout(CONNECTION_LIMIT)
         .keep_alive(false)
+        .half_close(true)
         .max_buf_size(HEAD_BYTES_MAX)
         .max_headers(HEADERS_MAX)
         .serve_connection(TokioIo::new(stream), TowerToHyperService::new(router))
@@ -190,6 +179,20 @@ mod tests {
             assert!(head.starts_with(&format!("HTTP/1.0 {status}")), "{head}");
             assert!(head.contains("content-length: 9"), "{head}");
             assert!(head.ends_with("\r\n\r\n"), "{head}");
+        }
+    }
+
+    #[tokio::test]
+    async fn liveness_is_served_even_to_a_checker_that_closes_its_side_first() {
+        let health = listening().await;
+        for (path, text) in [("/livez", "alive"), ("/healthz", "ok")] {
+            let mut stream = TcpStream::connect(health.address).await.unwrap();
+            let request = format!("OPTIONS {path} HTTP/1.0\r\n\r\n");
+            stream.write_all(request.as_bytes()).await.unwrap();
+            stream.shutdown().await.unwrap();
+            let mut response = String::new();
+            stream.read_to_string(&mut response).await.unwrap();
+            assert_response(&response, "200", text);
         }
     }
 
