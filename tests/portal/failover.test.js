@@ -59,7 +59,7 @@ suite("failover", MONDAY, ({ deployment, visit }) => {
     await deployment.servers.east.kill();
     assert.equal((await user.tab.goto("/account")).status(), 503);
     await user.tab.shows("h1", "Service temporarily unavailable");
-    assert.ok((await user.tab.page.goto(APPLICATION)).status() >= 500);
+    assert.equal((await user.tab.page.goto(APPLICATION)).status(), 503);
   });
 
   test("after a promotion, everybody logs in again, and nothing is lost", async () => {

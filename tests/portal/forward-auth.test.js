@@ -42,6 +42,7 @@ suite("forward-auth", MONDAY, ({ visit }) => {
       "x-tidemark-scopes": "overnight-report-download",
       "x-tidemark-method": "otp",
       "x-tidemark-carry-forward": "true",
+      "x-tidemark-logout": `${PORTAL}/logout?next=${encodeURIComponent(`${APPLICATION}/`)}`,
       cookie: "theme=dark",
     });
   });

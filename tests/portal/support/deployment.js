@@ -1,22 +1,22 @@
-// Starts everything that a browser talks to: a node in each centre, the portal, and nginx with
+// Starts everything that a browser talks to: a node in each centre, the portal, and a proxy with
 // deploy/portal's configuration in front of a small application.
 
 import { randomBytes } from "node:crypto";
-import { once } from "node:events";
-import { appendFileSync, existsSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
-import { createServer } from "node:http";
+import { appendFileSync, mkdtempSync, writeFileSync } from "node:fs";
 import { setTimeout as pause } from "node:timers/promises";
+import { startApplication } from "./application.js";
 import { issueWebCertificate } from "./certificates.js";
 import { SimulatedClock } from "./clock.js";
 import { Mailbox } from "./codes.js";
 import { accountsCsv } from "./people.js";
 import { run, Server, until } from "./process.js";
+import { adapt, PROXIES } from "./proxies.js";
 
 const { TIDEMARK_BIN, PORTAL_REPOSITORY, PORTAL_FOLDER } = process.env;
 
 /** A loopback address for this process alone, so that the ports below are free. */
 export const HOST = `127.79.${Math.floor(process.pid / 250) % 250}.${(process.pid % 250) + 1}`;
-const PORTS = { portal: 12600, login: 12601, application: 12602, status: 12603, east: 12610, west: 12620 };
+const PORTS = { portal: 12600, login: 12601, application: 12602, status: 12603, check: 12604, east: 12610, west: 12620 };
 const OPERATOR_PORT_OFFSET = 2;
 const CARD_PORT_OFFSET = 8;
 const NODES = { east: 1, west: 2 };
@@ -25,22 +25,15 @@ const NODES = { east: 1, west: 2 };
 export const HOST_NAMES = ["login.example.com", "card.example.net"];
 export const PORTAL = `https://${HOST_NAMES[0]}:${PORTS.login}`;
 export const APPLICATION = `https://${HOST_NAMES[0]}:${PORTS.application}`;
+export const PORTAL_DIRECT = `http://${HOST}:${PORTS.portal}`;
 export const STATUS = `https://${HOST_NAMES[0]}:${PORTS.status}`;
 const cardListener = (centre) => `https://${HOST_NAMES[1]}:${PORTS[centre] + CARD_PORT_OFFSET}`;
 export const CARD_LISTENERS = { east: cardListener("east"), west: cardListener("west") };
+/** A page on an origin that the portal's configuration does not name. */
+export const ELSEWHERE = `${CARD_LISTENERS.east}/card.css`;
 
 /** The portal caches the service hours for a second, and reads the clock four times a second. */
 const PORTAL_LAG_MS = 1500;
-
-/** Returns a file of deploy/portal with this deployment's addresses and paths. */
-function adapt(name, replacements) {
-  let text = readFileSync(`${PORTAL_REPOSITORY}/deploy/portal/${name}`, "utf8");
-  for (const [from, to] of replacements) {
-    if (!text.includes(from)) throw new Error(`deploy/portal/${name} no longer contains ${from}`);
-    text = text.replaceAll(from, to);
-  }
-  return text;
-}
 
 export class Deployment {
   folder = mkdtempSync(`${PORTAL_FOLDER}/deployment-`);
@@ -69,7 +62,8 @@ export class Deployment {
     await this.bothOperators(["account", "import", ...files]);
 
     writeFileSync(`${this.folder}/portal.key`, `${randomBytes(32).toString("hex")}\n`, { mode: 0o600 });
-    await Promise.all([this.startPortal(), this.#startProxy()]);
+    this.application = await startApplication(HOST, ELSEWHERE);
+    await Promise.all([this.startPortal(), this.useProxy("nginx")]);
   }
 
   async stop() {
@@ -147,28 +141,10 @@ return_urls = { web-1 = "${PORTAL}/card/return" }
     this.servers[centre] = await Server.start(TIDEMARK_BIN, ["serve", "--config", config], log, isReady);
   }
 
-  async #startProxy() {
-    // The application shows what nginx passed on.
-    this.application = createServer(({ url, headers }, response) => {
-      response.writeHead(200, { "content-type": "text/plain", "cache-control": "no-store", "set-cookie": "theme=dark; Path=/" });
-      response.end(JSON.stringify({ url, headers }));
-    });
-    await once(this.application.listen(0, HOST), "listening");
-
-    const site = adapt("nginx.conf", [
-      ["127.0.0.1:8400", `${HOST}:${PORTS.portal}`],
-      ["127.0.0.1:3000", `${HOST}:${this.application.address().port}`],
-      ["listen 443", `listen ${HOST}:${PORTS.login}`],
-      ["listen 8443", `listen ${HOST}:${PORTS.application}`],
-      ["/etc/tidemark", this.folder],
-      ["/var/log/nginx/portal.log", `${this.folder}/access.log`],
-    ]);
-    const paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((use) => `${use}_temp_path ${this.folder}/${use};`);
-    const [config, pid] = [`${this.folder}/nginx.conf`, `${this.folder}/nginx.pid`];
-    const main = `daemon off; master_process off; pid ${pid}; events {}`;
-    writeFileSync(config, `${main}\nhttp {\naccess_log off;\n${paths.join("\n")}\n${site}}\n`);
-    // nginx writes its pid file after it has bound its ports.
-    const isReady = () => existsSync(pid);
-    this.servers.nginx = await Server.start("nginx", ["-e", "stderr", "-c", config], `${this.folder}/nginx.log`, isReady);
+  /** Replaces the running proxy. `outagePage` is the origin of a web server for Traefik's outage page. */
+  async useProxy(name, outagePage) {
+    await this.servers.proxy?.kill();
+    const ports = { ...PORTS, backEnd: this.application.address().port };
+    this.servers.proxy = await PROXIES[name]({ folder: this.folder, host: HOST, ports, outagePage });
   }
 }

@@ -85,9 +85,9 @@ export class Visitor {
     await this.tab.shows("#notice", "You have logged out");
   }
 
-  /** Returns the mailed activation code. */
-  async requestActivation() {
-    await this.tab.goto(`${this.base}/setup`);
+  /** Returns the mailed activation code. With `here`, the set-up page is already open. */
+  async requestActivation(here = false) {
+    if (!here) await this.tab.goto(`${this.base}/setup`);
     return this.deployment.mailbox.codeAfter(this.person.email, () => this.tab.submit({ user_id: this.person.id }));
   }
 
@@ -95,8 +95,8 @@ export class Visitor {
    * Sets up 2FA or completes a reset. `proof` is "card" or holds the field of the second proof, and
    * defaults to the card's password. `channel` is "app" or "email", or is left out to keep the channel.
    */
-  async setUp({ goal = "both", channel, password = this.person.password, proof = { card_password: this.person.cardPassword } }) {
-    await this.tab.submit({ activation_code: await this.requestActivation() });
+  async setUp({ goal = "both", here, channel, password = this.person.password, proof = { card_password: this.person.cardPassword } }) {
+    await this.tab.submit({ activation_code: await this.requestActivation(here) });
     if (channel) await this.tab.submit({ channel });
     const prove = async () => {
       if (proof === "card") {
