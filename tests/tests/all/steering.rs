@@ -191,3 +191,25 @@ async fn clients_with_fresh_or_stale_dns_follow_switchovers_r19() {
     }
     cluster.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs haproxy: scripts/steering test"]
+async fn while_no_node_serves_every_client_reaches_a_running_node() {
+    let mut cluster = Box::pin(Cluster::start()).await;
+    cluster.stop_together(&[1, 2, 3]).await;
+    let west = Balancer::start(&cluster, WEST);
+    let client = Client::configured(&cluster, "www.ccass.com", west.address.port());
+    until("twelve clients connect in a row", async || {
+        // The connections stay open, so that the dead nodes have the fewest.
+        let mut connected = Vec::new();
+        for _ in 0..12 {
+            let mut auth = AuthServiceClient::new(client.dial(west.address.ip()));
+            let message = request(ListLandingOptionsRequest::default());
+            auth.list_landing_options(message).await.ok()?;
+            connected.push(auth);
+        }
+        Some(connected)
+    })
+    .await;
+    cluster.end().await;
+}

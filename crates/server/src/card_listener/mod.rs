@@ -19,7 +19,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use listen::Acceptor;
+use listen::{Acceptor, probe};
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
 use serde::Deserialize;
@@ -80,6 +80,7 @@ async fn connection(
     });
     let served = http1::Builder::new()
         .keep_alive(false)
+        .half_close(true)
         .max_buf_size(HEAD_BYTES_MAX)
         .serve_connection(TokioIo::new(stream), service);
     Ok(timeout(REQUEST_LIMIT, served).await??)
@@ -90,6 +91,9 @@ fn respond(
     request: &Request<Incoming>,
     chain: &[CertificateDer<'_>],
 ) -> Response<String> {
+    if probe::LIVENESS_PATHS.contains(&request.uri().path()) {
+        return probe::liveness(request.method(), request.uri().path());
+    }
     let path = Some(request.uri().path()).filter(|_| request.method() == Method::GET);
     if path == Some("/card.css") {
         return response(StatusCode::OK, "text/css", page::STYLESHEET.to_owned());
