@@ -1,5 +1,6 @@
 //! Flags that many commands share. A command's own flags are in its module.
 
+use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ pub struct Connection {
     #[arg(long, env = "TIDEMARK_PROFILE", value_name = "FILE")]
     pub profile: PathBuf,
     /// The operator or script to act as. Default: the first one in the profile.
-    #[arg(long = "as", value_name = "NAME")]
+    #[arg(long = "as", value_name = "NAME", value_parser = value::caller)]
     pub operator: Option<String>,
     /// Use only this node: its id from `tidemark status`, or its number in the profile.
     #[arg(long, value_name = "NUMBER", value_parser = value::node)]
@@ -34,7 +35,7 @@ pub struct MaybeConnection {
     #[arg(long, env = "TIDEMARK_PROFILE", value_name = "FILE")]
     pub profile: Option<PathBuf>,
     /// The operator or script to act as. Default: the first one in the profile.
-    #[arg(long = "as", value_name = "NAME")]
+    #[arg(long = "as", value_name = "NAME", value_parser = value::caller)]
     pub operator: Option<String>,
     /// Use only this node: its id from `tidemark status`, or its number in the profile.
     #[arg(long, value_name = "NUMBER", value_parser = value::node)]
@@ -117,8 +118,15 @@ pub fn accept_if_done(
 
 /// Reads a text file that the user named, within the size limit for its kind.
 pub fn read_input(kind: InputFile, path: &Path) -> Result<String, Failure> {
-    kind.read_text(path)
-        .map_err(|error| file_failure("read", path, &error))
+    let text = kind.read_text(path);
+    let text = text.map_err(|error| file_failure("read", path, &error))?;
+    // An empty file can mean "remove everything". An empty pipe means that its writer failed.
+    let is_pipe = path.metadata().is_ok_and(|it| it.file_type().is_fifo());
+    if text.is_empty() && is_pipe {
+        let what = format!("nothing arrived on {}", path.display());
+        return Err(Failure::pre_check(what).next("check the command that writes to the pipe"));
+    }
+    Ok(text)
 }
 
 /// Reads a duration that is greater than zero, such as `30s` or `2h 30m`.

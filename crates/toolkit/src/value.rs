@@ -57,9 +57,29 @@ pub fn script(text: &str) -> Result<String, Infallible> {
     Ok(without("script/", text))
 }
 
-/// Reads `ID` or `operator/ID`.
+/// Reads `ID`, `operator/ID` or `operator ID`.
 pub fn operator(text: &str) -> Result<String, Infallible> {
-    Ok(without("operator/", text))
+    Ok(without("operator/", &caller(text)?))
+}
+
+/// Reads `ID` or `front-end/ID`.
+pub fn front_end(text: &str) -> Result<String, Infallible> {
+    Ok(without("front-end/", text))
+}
+
+/// Reads `ID` or `back-end/ID`.
+pub fn back_end(text: &str) -> Result<String, Infallible> {
+    Ok(without("back-end/", text))
+}
+
+/// Reads `ROLE/ID`, or `ROLE ID` as in the audit trail.
+pub fn caller(text: &str) -> Result<String, Infallible> {
+    Ok(text.trim().replacen(' ', "/", 1))
+}
+
+/// Reads a kind of audit event, without the outcome that `audit list` adds in brackets.
+pub fn event_kind(text: &str) -> Result<String, Infallible> {
+    Ok(text.split(" (").next().unwrap_or(text).to_owned())
 }
 
 /// Reads a user id, or takes it from an account's resource name.

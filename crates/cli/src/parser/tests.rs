@@ -44,7 +44,12 @@ fn every_id_argument_accepts_the_printed_name() {
             "participant" | "participants" => ("participants/C00001", "C00001"),
             "script" => ("script/nightly", "nightly"),
             "line" => ("branch saturday (9f3c00a1)", "saturday"),
-            "by" => ("operator/alice", "alice"),
+            "by" | "operators" => ("operator/alice", "alice"),
+            "front_ends" => ("front-end/web-1", "web-1"),
+            "back_ends" => ("back-end/core-1", "core-1"),
+            "operator" => ("operator alice", "operator/alice"),
+            "kinds" => ("ChangeRequested (LookedAfterByAdmins)", "ChangeRequested"),
+            "user" if command == "login" => ("participants/C1/users/C1U1", "C1U1"),
             "account" if command.starts_with("audit") => ("participants/C1/users/C1U1", "C1U1"),
             _ => continue,
         };

@@ -173,10 +173,10 @@ fn a_restore_keeps_the_server_name_the_listeners_and_the_size() {
         &["--by", "alice", "--reason", "test"],
     )));
     assert_eq!(code, 0, "{text}");
-    assert!(
-        text.contains("2 nodes") && !text.contains("warning"),
-        "{text}"
-    );
+    assert!(text.contains("2 nodes"), "{text}");
+    // The settings come from the backup, so the only warning is about the operators' keys.
+    assert_eq!(text.matches("warning").count(), 1, "{text}");
+    assert!(text.contains("warning: every operator's private key"));
     let read = |name: &str| fs::read_to_string(format!("{restored}/{name}")).unwrap();
     assert!(read("profile.toml").contains(r#"server_name = "login.example""#));
 

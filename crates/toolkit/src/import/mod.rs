@@ -335,6 +335,8 @@ fn parse_id<T: FromStr<Err: fmt::Display>>(text: &str) -> Result<T, String> {
              and enter it again"
         ));
     }
+    // `participant list --output csv` writes resource names.
+    let text = text.strip_prefix("participants/").unwrap_or(text);
     let parsed = text.parse().or_else(|_| typed::identifier(text).parse());
     parsed.map_err(|error: T::Err| error.to_string())
 }

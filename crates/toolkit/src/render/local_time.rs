@@ -90,7 +90,9 @@ impl FromStr for LocalTime {
         if text == "never" {
             return Ok(Self(FAR_FUTURE, Some(Offset::UTC)));
         }
-        let pieces = Pieces::parse(text.trim())
+        // `calendar show` adds the time in UTC: `(10:00Z)`.
+        let with_utc = text.split_once(" (").filter(|it| it.1.ends_with("Z)"));
+        let pieces = Pieces::parse(with_utc.map_or(text, |it| it.0).trim())
             .map_err(|_| wrong("it has another form, or no such day or hour exists"))?;
         let offset = pieces.to_numeric_offset();
         if offset.is_none() && pieces.time_zone_annotation().is_some() {
@@ -134,6 +136,7 @@ mod tests {
             ("2023-06-10", 1_686_326_400_000),
             ("2023-06-10 18:00", 1_686_391_200_000),
             ("2023-06-10T18:00:07.250", 1_686_391_207_250),
+            ("2023-06-10 18:00:00+08:00 (10:00Z)", 1_686_391_200_000),
             ("2023-06-10T10:00:00Z", 1_686_391_200_000),
         ] {
             assert_eq!(read(text, &Zone::HongKong), Some(UnixMs(ms)), "{text}");

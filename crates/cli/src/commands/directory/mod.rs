@@ -19,7 +19,7 @@ fn parent(participant: Option<&str>) -> String {
 fn with_next_step(failure: Failure) -> Failure {
     let next = match failure.reason.as_deref() {
         Some("LOOKED_AFTER_BY_ADMINS") => {
-            "one of the firm's delegated administrators must do this, in the DMS portal\n    \
+            "one of the firm's delegated administrators must do this, in the console\n    \
              list them:      tidemark account list --class da --participant ID\n    \
              create one:     tidemark account create participants/ID/delegatedAdmins/USER\n    \
              or load users:  tidemark account import FILE"

@@ -68,16 +68,16 @@ pub struct Init {
     pub server_name: String,
     /// The initial operators, at least two. Onboarding a person without a smartcard takes a third,
     /// who can also be registered later.
-    #[arg(long, value_delimiter = ',', default_value = "alice,bob")]
+    #[arg(long, value_delimiter = ',', default_value = "alice,bob", value_parser = crate::value::operator)]
     pub operators: Vec<String>,
     /// Operators' keys and CAs that already exist.
     #[command(flatten)]
     pub sources: KeySources,
     /// The initial front ends: web servers that log people in.
-    #[arg(long, value_delimiter = ',', default_value = "web-1")]
+    #[arg(long, value_delimiter = ',', default_value = "web-1", value_parser = crate::value::front_end)]
     pub front_ends: Vec<String>,
     /// The initial back ends: systems that validate tokens.
-    #[arg(long, value_delimiter = ',', default_value = DEFAULT_BACK_END)]
+    #[arg(long, value_delimiter = ',', default_value = DEFAULT_BACK_END, value_parser = crate::value::back_end)]
     pub back_ends: Vec<String>,
     /// The initial timetable. People can log in only during its sessions.
     #[arg(long, value_name = "FILE")]

@@ -388,12 +388,21 @@ impl Calendar {
     }
 
     /// Lists the sessions that `new` adds, moves and removes, by opening time. Sessions that are
-    /// over in both calendars are left out, and weekly rules are compared for 400 days.
+    /// over in both calendars are left out. Weekly rules are compared for 400 days, and on up to as
+    /// many later days that only one calendar has as a holiday.
     #[must_use]
     pub fn changes_to(&self, new: &Self, now: UnixMs, primary: &CentreName) -> Vec<SessionChange> {
-        let mut old = self.sessions_from(now, primary);
+        let yesterday = self.zone.day_of(now).and_then(Day::yesterday);
+        let mut days: Vec<Day> = std::iter::successors(yesterday, |day| day.tomorrow())
+            .take(1 + SEARCH_DAYS_MAX)
+            .collect();
+        let last = days.last().copied();
+        let holidays = self.holidays.symmetric_difference(&new.holidays).copied();
+        let later = holidays.filter(|day| Some(*day) > last);
+        days.extend(later.take(SEARCH_DAYS_MAX));
+        let mut old = self.sessions_by_id(&days, primary);
         let mut changes = Vec::new();
-        for (id, to) in new.sessions_from(now, primary) {
+        for (id, to) in new.sessions_by_id(&days, primary) {
             let slot = |session: &Session| (session.opens, session.closes, session.centre.clone());
             match old.remove(&id) {
                 None if to.closes > now => changes.push(SessionChange::Added(to)),
@@ -410,14 +419,12 @@ impl Calendar {
         changes
     }
 
-    fn sessions_from(&self, now: UnixMs, primary: &CentreName) -> BTreeMap<SessionId, Session> {
-        let yesterday = self.zone.day_of(now).and_then(Day::yesterday);
+    fn sessions_by_id(&self, days: &[Day], primary: &CentreName) -> BTreeMap<SessionId, Session> {
         let continuous = self
             .always_open
             .then(|| always_open::sessions(self, primary));
-        std::iter::successors(yesterday, |day| day.tomorrow())
-            .take(1 + SEARCH_DAYS_MAX)
-            .flat_map(|day| self.sessions_on(day, primary))
+        days.iter()
+            .flat_map(|day| self.sessions_on(*day, primary))
             .chain(continuous.unwrap_or_default())
             .chain(self.timetable.iter().cloned())
             .map(|session| (session.id.clone(), session))

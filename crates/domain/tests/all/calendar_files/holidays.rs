@@ -272,3 +272,26 @@ fn unsupported_or_broken_icalendar_is_refused_by_name() {
     assert_refused(&format!("{whole}SUMMARY:x"), "after END:VCALENDAR");
     assert_refused(&format!("{whole}BEGIN:VCALENDAR"), "ends before");
 }
+
+#[test]
+fn likely_typing_errors_get_a_warning() {
+    for (line, words) in [
+        ("2027-12-25 every year", "adds no days"),
+        ("2027-12-27 onwards", "adds no days"),
+        ("2027-12-27 Tuesday Christmas", "is a Monday, not a Tuesday"),
+    ] {
+        assert_noted(&read(line), words);
+    }
+    let yearly = "UID:a\nDTSTART:20271225\nRRULE:FREQ=YEARLY;COUNT=2";
+    let excepted = format!("{yearly}\nEXDATE:20281226");
+    let moved = "UID:a\nRECURRENCE-ID:20281224\nDTSTART:20281227";
+    for (events, words) in [
+        (&["DTSTART:20271225\nDTEDN:20271228"][..], "property DTEDN"),
+        (&[excepted.as_str()], "for 2028-12-26, which is not"),
+        (&[yearly, moved], "for 2028-12-24, which is not"),
+    ] {
+        assert_noted(&read(&icalendar(events)), words);
+    }
+    let right = format!("{yearly}\nEXDATE:20281225\nX-COLOUR:red");
+    assert_eq!(read(&icalendar(&[&right])).notes, [""; 0]);
+}

@@ -196,7 +196,7 @@ pub(super) fn from_rejection(rejection: Rejection, clock: UnixMs) -> ErrorSpec {
             Code::PermissionDenied,
             "LOOKED_AFTER_BY_ADMINS",
             "this user is managed by the participant's delegated administrators; ask one of them \
-             to do this in the DMS portal. If there is none, create one with `tidemark account \
+             to do this in the administrators' console. If there is none, create one with `tidemark account \
              create`",
         ),
         R::NoSuchChangeRequest => ErrorSpec::new(

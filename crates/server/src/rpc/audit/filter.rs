@@ -141,11 +141,15 @@ fn optional<T, E: std::fmt::Display>(
         "" => Ok(None),
         text => parse(text)
             .map(Some)
-            .map_err(|error| Refusal::malformed(Field::Other(field), &error.to_string())),
+            .map_err(|error| Refusal::malformed(Field::Other(field), &format!("valid: {error}"))),
     }
 }
 
 fn read_kind(name: &str) -> Result<Kind, Refusal> {
-    serde_json::from_value(serde_json::Value::String(name.to_owned()))
-        .map_err(|_| Refusal::malformed(Field::Other("filter.kinds"), "names of event kinds"))
+    serde_json::from_value(serde_json::Value::String(name.to_owned())).map_err(|_| {
+        let name: String = name.chars().take(64).collect();
+        let should_be =
+            format!("event kinds such as PasswordChanged (docs/audit-events.md), not {name:?}");
+        Refusal::malformed(Field::Other("filter.kinds"), &should_be)
+    })
 }

@@ -73,7 +73,7 @@ pub struct Filter {
     #[arg(long, value_name = "ID", value_parser = crate::value::participant)]
     pub participant: Option<String>,
     /// Only these kinds of event, such as `PasswordChanged`.
-    #[arg(long = "kind", value_name = "KIND", value_delimiter = ',')]
+    #[arg(long = "kind", value_name = "KIND", value_delimiter = ',', value_parser = crate::value::event_kind)]
     pub kinds: Vec<String>,
     /// Only events in this online session.
     #[arg(long, value_name = "ID")]

@@ -53,6 +53,7 @@ pub struct List {
 #[derive(Debug, Clone, Args)]
 pub struct Show {
     /// Role and id, as `caller list` shows them: `operator/alice`.
+    #[arg(value_parser = crate::value::caller)]
     pub caller: String,
     #[command(flatten)]
     pub connection: Connection,
@@ -93,8 +94,10 @@ pub struct Register {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub enum Portal {
     /// For users.
+    #[value(alias = "users")]
     Ccms,
     /// For delegated administrators.
+    #[value(alias = "administrators")]
     Dms,
 }
 
@@ -102,6 +105,7 @@ pub enum Portal {
 #[derive(Debug, Clone, Args)]
 pub struct Retire {
     /// Role and id, as `caller list` shows them: `front-end/web-1`.
+    #[arg(value_parser = crate::value::caller)]
     pub caller: String,
     #[command(flatten)]
     pub connection: Connection,

@@ -106,16 +106,16 @@ pub struct Restore {
     #[arg(long)]
     pub server_name: Option<String>,
     /// The operators, each of whom gets a new certificate.
-    #[arg(long, value_delimiter = ',')]
+    #[arg(long, value_delimiter = ',', value_parser = crate::value::operator)]
     pub operators: Vec<String>,
     /// Operators' keys and CAs that already exist.
     #[command(flatten)]
     pub sources: crate::bootstrap::certificates::KeySources,
     /// The front ends, each of which gets a new certificate.
-    #[arg(long, value_delimiter = ',')]
+    #[arg(long, value_delimiter = ',', value_parser = crate::value::front_end)]
     pub front_ends: Vec<String>,
     /// The back ends, each of which gets a new certificate.
-    #[arg(long, value_delimiter = ',')]
+    #[arg(long, value_delimiter = ',', value_parser = crate::value::back_end)]
     pub back_ends: Vec<String>,
     /// CA certificates (PEM) for smartcards. Without them, existing cards are rejected.
     #[arg(long, value_name = "FILE")]

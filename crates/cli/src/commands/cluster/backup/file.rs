@@ -35,10 +35,11 @@ pub(super) fn checked<T>(path: &Path, result: Result<T, Error>) -> Result<T, Fai
         Error::File(error) => file_failure("read", path, &error),
         Error::Key { .. } => Failure::pre_check(format!("{}: {error}", path.display()))
             .next("pass --keys with the key file of the cluster that made this backup"),
-        Error::NotABackup | Error::Damaged { .. } => {
-            Failure::mismatch(format!("{}: {error}", path.display()))
-                .next("use another backup, and find out how this one was damaged")
-        }
+        Error::NotABackup => Failure::mismatch(format!("{}: {error}", path.display())).next(
+            "if it is compressed or encrypted, unpack it: zcat FILE | tidemark backup verify -",
+        ),
+        Error::Damaged { .. } => Failure::mismatch(format!("{}: {error}", path.display()))
+            .next("use another backup, and find out how this one was damaged"),
     })
 }
 

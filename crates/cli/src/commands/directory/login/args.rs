@@ -9,6 +9,7 @@ use clap::{Args, ValueEnum};
 pub struct Login {
     /// The person's user id. Passwords and codes are read from a hidden prompt, or one per line
     /// from stdin.
+    #[arg(value_parser = crate::value::user)]
     pub user: String,
     /// Log in to the institution's first application for users (or `ccms`), or for delegated
     /// administrators (or `dms`). Default: users, if the institution has an application for them.

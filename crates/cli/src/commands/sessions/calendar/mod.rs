@@ -62,6 +62,10 @@ async fn lint(flags: &Lint, output: Output) -> Result<(), Failure> {
     };
     let zone = holidays_zone(timetable.as_deref());
     let holidays = holidays_text.and_then(|text| check_holidays(&text, &zone, &mut found));
+    let names_zone = |row: &LintFinding| row.text.contains(zone.name());
+    if flags.offline && timetable.is_none() && found.iter().any(names_zone) {
+        output.note("times are read in the default zone; for another, add --timetable FILE");
+    }
     let errors = found.iter().filter(|row| row.verdict == "ERROR").count();
     let names = holidays.as_ref().map(holidays::named).unwrap_or_default();
     let document =

@@ -5,6 +5,11 @@ use super::{problem_at, shortened};
 
 /// Most components inside each other. An alarm in an event has a depth of three.
 const DEPTH_MAX: usize = 8;
+/// The properties of an event in RFC 5545 and RFC 7986.
+const EVENT_PROPERTIES: &str = "ATTACH ATTENDEE CATEGORIES CLASS COLOR COMMENT CONFERENCE CONTACT \
+    CREATED DESCRIPTION DTEND DTSTAMP DTSTART DURATION EXDATE GEO IMAGE LAST-MODIFIED LOCATION \
+    ORGANIZER PRIORITY RDATE RECURRENCE-ID RELATED-TO REQUEST-STATUS RESOURCES RRULE SEQUENCE \
+    STATUS SUMMARY TRANSP UID URL";
 
 /// One content line.
 pub(super) struct Property {
@@ -170,6 +175,14 @@ impl Component {
     pub(super) fn all(&self, name: &'static str) -> impl Iterator<Item = &Property> {
         let properties = self.properties.iter();
         properties.filter(move |property| property.name == name)
+    }
+
+    /// The names of the properties that no standard gives an event. They may be misspelt.
+    pub(super) fn unknown_names(&self) -> impl Iterator<Item = &str> {
+        let names = self.properties.iter().map(|it| it.name.as_str());
+        names.filter(|name| {
+            !name.starts_with("X-") && !EVENT_PROPERTIES.split(' ').any(|known| known == *name)
+        })
     }
 
     /// A property that may occur once. A second one would otherwise be dropped.

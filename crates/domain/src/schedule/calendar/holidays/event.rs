@@ -9,7 +9,7 @@ use jiff::tz::TimeZone;
 use super::super::{Day, Zone};
 use super::content::{Component, Property};
 use super::recurrence::{Expansion, Rule};
-use super::{DAYS_MAX, days_between, days_from, shortened};
+use super::{DAYS_MAX, REPEATED_YEARS, days_between, days_from, shortened};
 use crate::UnixMs;
 
 const DAY_SECONDS: u64 = 86_400;
@@ -123,6 +123,8 @@ pub(super) struct EventDays {
     pub(super) has_skipped_past: bool,
     /// Whether the first day does not follow the event's own rule.
     pub(super) starts_off_rule: bool,
+    /// The days of `EXDATE` and `RECURRENCE-ID` on which no repetition starts.
+    pub(super) unmatched: Vec<Day>,
 }
 
 /// The original first day of the repetition that this event replaces, if it replaces one.
@@ -164,6 +166,7 @@ pub(super) fn days(
         cut_after: None,
         has_skipped_past: false,
         starts_off_rule: false,
+        unmatched: Vec::new(),
     };
     // The first day and the length of each occurrence.
     let mut occurrences = BTreeMap::from([(first, length)]);
@@ -197,17 +200,22 @@ pub(super) fn days(
         };
         occurrences.insert(day, length);
     }
+    let mut exceptions = replaced.cloned().unwrap_or_default();
     for (text, zone_id) in values(event, "EXDATE") {
-        occurrences.remove(&Moment::parse(text, zone_id)?.day(zone)?);
+        exceptions.insert(Moment::parse(text, zone_id)?.day(zone)?);
+    }
+    let loaded = *REPEATED_YEARS.start()..=found.cut_after.unwrap_or(i16::MAX);
+    for day in exceptions {
+        if occurrences.remove(&day).is_none() && loaded.contains(&day.year()) {
+            found.unmatched.push(day);
+        }
     }
     for (day, length) in occurrences {
         if length > DAYS_MAX {
             return Err(format!("the event is longer than {DAYS_MAX} days"));
         }
         expansion.spend(length)?;
-        if replaced.is_none_or(|replaced| !replaced.contains(&day)) {
-            found.days.extend(days_from(day).take(length));
-        }
+        found.days.extend(days_from(day).take(length));
     }
     Ok(found)
 }

@@ -164,6 +164,18 @@ impl EventReader<'_> {
                 "starts on a day that its RRULE does not give; that day is a holiday too",
             );
         }
+        if let Some(day) = found.unmatched.first() {
+            let doubt =
+                format!("has an EXDATE or RECURRENCE-ID for {day}, which is not one of its days");
+            self.warn(event, &doubt);
+        }
+        if let Some(name) = event.unknown_names().next() {
+            let name = shortened(name);
+            self.warn(
+                event,
+                &format!("has the unknown property {name}, which is ignored"),
+            );
+        }
         self.has_skipped_past |= found.has_skipped_past;
         match found.cut_after {
             Some(year) => self.cut_after = Some(self.cut_after.unwrap_or(year).min(year)),

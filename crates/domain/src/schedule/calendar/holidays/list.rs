@@ -13,7 +13,11 @@ const RANGE_WORDS: [&str; 7] = ["to", "through", "thru", "until", "till", "bis",
 const LIST_SIGNS: [char; 10] = [',', ';', '&', '+', '|', ':', '"', '，', '；', '、'];
 const LIST_WORDS: [&str; 2] = ["and", "及"];
 /// Words in a name that suggest a period.
-const PERIOD_WORDS: [&str; 6] = [
+const PERIOD_WORDS: [&str; 10] = [
+    " every ",
+    " yearly ",
+    " annually ",
+    " onward",
     " until ",
     " till ",
     " through ",
@@ -109,6 +113,12 @@ impl<'a> Entry<'a> {
         let name = shortened(self.name);
         if let Some(doubt) = observance::doubt_in_name(&name) {
             return Some(format!("\"{name}\" closes the whole day, but {doubt}"));
+        }
+        let stated = name.split([' ', ',']).next().map(str::parse::<Weekday>);
+        if let ([(day, _)], Some(Ok(stated))) = (self.ranges.as_slice(), stated)
+            && stated != day.weekday()
+        {
+            return Some(format!("{day} is a {}, not a {stated}", day.weekday()));
         }
         let is_explained = |number: &str| {
             let mut days = self.ranges.iter().flat_map(|(first, last)| [first, last]);
