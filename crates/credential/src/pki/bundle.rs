@@ -122,6 +122,20 @@ impl Bundle {
         Some(ChainEnd::MissingIssuer(last.issuer_text.clone()))
     }
 
+    /// Returns the name of the issuer that this chain lacks, if `anchors` has a root but not that
+    /// issuer. Only an intermediate among the anchors can then accept the chain.
+    #[must_use]
+    pub fn gap_below_a_root_in(&self, anchors: &Self) -> Option<String> {
+        let mut all = self.clone();
+        all.0.extend(anchors.0.iter().cloned());
+        match all.chain_end()? {
+            ChainEnd::MissingIssuer(name) if anchors.links().iter().any(Link::is_root) => {
+                Some(name)
+            }
+            ChainEnd::MissingIssuer(_) | ChainEnd::Root(_) => None,
+        }
+    }
+
     /// Whether these are all end-entity certificates that a CA issued. As trust anchors they accept
     /// nobody, not even their own holders.
     #[must_use]

@@ -275,7 +275,10 @@ fn crl_entry_for_a_card_has_the_same_issuer_id_and_serial_as_the_verified_card_s
         issuer: list.issuer.id,
         serial: list.serials[0].clone(),
         coverage: verified_card.chain[0].coverage.clone(),
-        authority: Some(ours.anchors.authorities()[0].1),
+        authority: Some(domain::auth::revocation::AuthorityId {
+            also_under: vec![list.anchor],
+            ..ours.anchors.authorities()[0].1.clone()
+        }),
     };
     assert_eq!(verified_card.chain, [from_list]);
     assert!(ours.anchors.has(list.issuer.id));

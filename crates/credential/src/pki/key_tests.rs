@@ -179,6 +179,16 @@ fn a_chain_is_completed_with_its_own_intermediates_only() {
     let missing = ChainEnd::MissingIssuer("CN=lower".to_owned());
     assert_eq!(leaf.chain_end(), Some(missing));
 
+    let gap = |anchors: &[&Authority]| {
+        let anchors = bundle(anchors);
+        leaf.completed_from(&anchors).gap_below_a_root_in(&anchors)
+    };
+    assert_eq!(gap(&[&root, &lower]).as_deref(), Some("CN=upper"));
+    assert_eq!(
+        (gap(&[&lower]), gap(&[&root, &upper, &lower])),
+        (None, None)
+    );
+
     let chain = leaf.completed_from(&bundle(&[&root, &other, &upper, &lower]));
     assert_eq!(chain, leaf.followed_by(&bundle(&[&lower, &upper])));
     assert!(trusted.accepts(chain.certificates(), NOW));

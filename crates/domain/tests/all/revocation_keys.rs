@@ -17,6 +17,7 @@ const ROOT: u8 = 9;
 const CARDS: AuthorityId = AuthorityId {
     name: Digest([7; 32]),
     anchor: IssuerId(Digest([ROOT; 32])),
+    also_under: Vec::new(),
 };
 
 fn serials(bytes: &[u8]) -> Vec<Serial> {
@@ -106,6 +107,27 @@ fn list_signed_with_a_new_key_revokes_and_covers_the_old_keys_cards_s36() {
     assert!(old.is_superseded(&world.state, due));
     set(&mut world, &list(NEW, 2, due, &[4]));
     assert_eq!(revoked(&world), [3, 4], "only the hold is released");
+}
+
+#[test]
+fn card_stays_revoked_after_a_new_root_has_certified_both_keys() {
+    let mut world = strict();
+    let (now, new_root) = (world.now, IssuerId(Digest([10; 32])));
+    set(&mut world, &list(OLD, 1, now, &[]));
+    set(&mut world, &list(NEW, 2, now, &[4]));
+    let mut moved = card(4);
+    moved.chain[0].authority.as_mut().unwrap().anchor = new_root;
+    assert!(revocation::check_chain(&world.state, &moved.chain).is_err());
+
+    // The same list is accepted once under the new root, and keeps the old one.
+    let mut again = list(NEW, 2, now, &[4]);
+    again.anchor = new_root;
+    again.signer.as_mut().unwrap().anchors = vec![new_root];
+    set(&mut world, &again);
+    for same in [again, list(NEW, 2, now, &[4])] {
+        assert_eq!(refusal(&mut world, &same), Rejection::AlreadySo);
+    }
+    assert_eq!(revoked(&world), [4]);
 }
 
 #[test]

@@ -219,7 +219,7 @@ fn revocation_lists(metrics: &mut Registry, edge: &Edge) {
     let (anchors, now) = (edge.parts().anchors.get(), edge.now(&state));
     let mut lists: Vec<_> = state
         .revocations()
-        .filter(|list| anchors.has(list.anchor) && !list.is_superseded(&state, now))
+        .filter(|list| anchors.trusts(list) && !list.is_superseded(&state, now))
         .collect();
     lists.sort_by_key(|list| list.next_update);
     let Some(list) = lists.first() else { return };

@@ -83,6 +83,14 @@ impl Anchors {
         &self.authorities
     }
 
+    /// Whether the list can apply to an accepted card. Its anchor may have been replaced since it
+    /// was set, while that key or the list's own is still certified by an intermediate certificate.
+    #[must_use]
+    pub fn trusts(&self, list: &List) -> bool {
+        let mut keys = self.authorities.iter().map(|(issuer, _)| issuer.id);
+        keys.any(|key| key == list.anchor || key == list.issuer.id)
+    }
+
     /// Returns the distinct subject names of the anchors and the intermediates, in DER.
     #[must_use]
     pub fn subject_names(&self) -> BTreeSet<Vec<u8>> {
@@ -148,6 +156,7 @@ fn identify(authority: &ParsedCertificate, anchor: &ParsedCertificate) -> (Issue
     let id = AuthorityId {
         name: authority_name(&authority.subject),
         anchor: anchor.as_issuer.id,
+        also_under: Vec::new(),
     };
     (authority.as_issuer.clone(), id)
 }

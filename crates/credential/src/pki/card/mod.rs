@@ -9,6 +9,8 @@ mod identity;
 #[cfg(test)]
 mod issued_tests;
 
+use std::cmp::Reverse;
+
 use x509_cert::der::asn1::ObjectIdentifier;
 
 use domain::auth::card::CardRejection;
@@ -217,20 +219,41 @@ fn validate(
     let others = others.iter().map(AsRef::as_ref);
     let mut intermediates: Vec<_> = others.filter_map(ParsedCertificate::parse).collect();
     intermediates.extend_from_slice(anchors.intermediates());
-    let builder = PathBuilder {
-        anchors: anchors.certificates(),
-        intermediates: &intermediates,
-    };
-    let path = builder
-        .find(&card, |path| {
+    // If a CA was certified twice with one key, the older certificate may be revoked.
+    intermediates.sort_by_key(|one| Reverse(one.validity.0));
+    let find = |anchors| {
+        let intermediates = &intermediates;
+        let builder = PathBuilder {
+            anchors,
+            intermediates,
+        };
+        builder.find(&card, |path| {
             path.validate(now).and_then(|()| check_issuer_usage(path))
         })
-        .map_err(Error::Chain)?;
+    };
+    let path = find(anchors.certificates()).map_err(Error::Chain)?;
+    let mut chain = path.for_revocation().map_err(Error::Chain)?;
+    // A cross-certified CA is under several anchors, and the lists of each one count.
+    let others = anchors.certificates().chunks(1);
+    let others = others.filter(|one| {
+        one.iter()
+            .all(|one| one.as_issuer.id != path.anchor.as_issuer.id)
+    });
+    for other in others.filter_map(|anchor| find(anchor).ok()) {
+        for certificate in &mut chain {
+            if let Some(authority) = &mut certificate.authority {
+                let keys = &mut authority.also_under;
+                keys.extend(other.keys_from(certificate.issuer));
+                keys.sort_unstable();
+                keys.dedup();
+            }
+        }
+    }
     check_usage(&card)?;
     let number = identity.number(&card).ok_or(Error::Number)?;
     let verified = VerifiedCard {
         number,
-        chain: path.for_revocation().map_err(Error::Chain)?,
+        chain,
         issuers: path.issuers().map(|one| one.as_issuer.clone()).collect(),
         certificate: sha256(der.as_ref()),
     };

@@ -183,6 +183,27 @@ fn authority_with_the_same_name_under_another_anchor_revokes_nothing() {
 }
 
 #[test]
+fn cross_certified_key_is_revoked_whatever_the_order_of_the_anchors() {
+    let [one, other] = ["root A", "root B"].map(|name| Holder::new(name, None));
+    let [old, new] = [&one, &other].map(|root| Holder::new("cards", Some(root)));
+    let configured = [&old.certificate, &other.certify(&old), &new.certificate];
+    for anchors in [[&one, &other], [&other, &one]] {
+        assert!(reaches(&new, &old, &trust(&anchors, &configured)));
+    }
+}
+
+#[test]
+fn list_still_revokes_after_its_anchor_became_an_intermediate() {
+    let [root, next] = ["root"; 2].map(|name| Holder::new(name, None));
+    let [old, new] = ["cards"; 2].map(|name| Holder::new(name, Some(&root)));
+    let configured = [&old.certificate, &new.certificate, &next.certify(&root)];
+    let list = new.revoke_card(&trust(&[&root], &configured[..2])).unwrap();
+    let replaced = trust(&[&next], &configured);
+    assert!(ListSet::new([&list].into_iter()).revokes(&old.card(&replaced)));
+    assert!(replaced.trusts(&list) && !trust(&[&next], &[]).trusts(&list));
+}
+
+#[test]
 fn separate_signing_key_needs_crl_sign_and_a_valid_path() {
     let root = Holder::new("root", None);
     let issuer = Holder::new("cards", Some(&root));

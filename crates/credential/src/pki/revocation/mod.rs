@@ -46,9 +46,8 @@ pub enum Error {
     Certificate(#[from] card::Error),
     /// The list is not signed by a trusted authority.
     #[error(
-        "the list is not signed by a configured card anchor; if an intermediate authority or a new \
-         key signed it, append the certificates from the signer up to the anchor to the list, in \
-         PEM, or add them to revocation_lists.intermediates"
+        "the list is not signed by a configured card anchor; append its signer's certificates to \
+         it, in PEM"
     )]
     Signature,
     /// The signature algorithm or the issuer's key is unsupported.
@@ -63,10 +62,7 @@ pub enum Error {
     )]
     NumberOrTime,
     /// The signer's certificate chains to a trust anchor, but the path is not valid.
-    #[error(
-        "the certificate of the list's signer is not valid: {0}; supply its current certificate, \
-         or get a list signed with a valid key"
-    )]
+    #[error("the signer's certificate is not valid: {0}; append its current one")]
     InvalidSigner(CardRejection),
     /// The list is indirect, or covers attribute certificates.
     #[error(

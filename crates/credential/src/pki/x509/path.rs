@@ -22,7 +22,7 @@ use x509_cert::{Certificate, TbsCertificate, Version};
 
 use domain::UnixMs;
 use domain::auth::card::CardRejection;
-use domain::auth::revocation::{self, AuthorityId, Serial};
+use domain::auth::revocation::{self, AuthorityId, IssuerId, Serial};
 
 use super::certificate::{
     BASIC_CONSTRAINTS, DISTRIBUTION_POINTS, EXTENDED_KEY_USAGE, KEY_USAGE, KeyUsage,
@@ -204,6 +204,12 @@ impl CertificatePath<'_> {
         }
     }
 
+    /// The issuers' keys, from `first` up to the anchor. Empty if `first` is not among them.
+    pub(crate) fn keys_from(&self, first: IssuerId) -> impl Iterator<Item = IssuerId> {
+        let keys = self.issuers().map(|one| one.as_issuer.id);
+        keys.skip_while(move |key| *key != first)
+    }
+
     /// Returns the data for the revocation check: each certificate's issuer, serial number and
     /// distribution points.
     pub(crate) fn for_revocation(&self) -> Result<Vec<revocation::Certificate>, CardRejection> {
@@ -218,6 +224,7 @@ impl CertificatePath<'_> {
                     authority: Some(AuthorityId {
                         name: distribution_point::authority_name(&issuer.subject),
                         anchor: self.anchor.as_issuer.id,
+                        also_under: self.keys_from(issuer.as_issuer.id).collect(),
                     }),
                 })
             })

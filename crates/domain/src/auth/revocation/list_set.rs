@@ -101,6 +101,20 @@ impl<'a> ListSet<'a> {
         })
     }
 
+    /// Adds the trust anchors under which the certificate's issuer has signed a list. They still
+    /// link it to the authority's other keys after a new root has certified them all again.
+    fn with_former_anchors(&self, certificate: &Certificate) -> Certificate {
+        let mut certificate = certificate.clone();
+        if let Some(authority) = &mut certificate.authority {
+            let lists = self.lists.iter();
+            for own in lists.filter(|list| list.issuer.id == certificate.issuer) {
+                let anchors = own.signer.iter().flat_map(|signer| &signer.anchors);
+                authority.also_under.extend(anchors.chain([&own.anchor]));
+            }
+        }
+        certificate
+    }
+
     /// Whether `other` applies to the certificates that the key of `list` issued.
     fn stands_in_for(&self, other: &List, list: &List, now: UnixMs) -> bool {
         other.issuer.id == list.issuer.id
@@ -115,6 +129,7 @@ impl<'a> ListSet<'a> {
         policy: &Policy,
         now: UnixMs,
     ) -> std::vec::IntoIter<&'a List> {
+        let certificate = &self.with_former_anchors(certificate);
         let lists = self.lists.iter().copied().filter(|list| {
             list.applies_to(certificate)
                 && (list.delta.is_none() || self.lists.iter().any(|base| list.updates(base)))
@@ -127,6 +142,7 @@ impl<'a> ListSet<'a> {
     }
 
     fn revokes_within(&self, certificate: &Certificate, depth: u8) -> bool {
+        let certificate = &self.with_former_anchors(certificate);
         self.lists.iter().any(|list| {
             list.revokes(certificate)
                 && !self.is_removed_by_delta(list, certificate)

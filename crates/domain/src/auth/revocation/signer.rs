@@ -1,5 +1,7 @@
 //! Links a revocation list to the other keys of its authority (RFC 5280 §6.3.3 f).
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::{Certificate, IssuerId};
@@ -10,12 +12,15 @@ use crate::primitives::time::UnixMs;
 pub const SIGNER_ITEMS_MAX: usize = 32;
 
 /// Identifies a certificate authority across changes of its key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuthorityId {
     /// The digest of the authority's normalised name.
     pub name: Digest,
     /// The trust anchor. The same name under another anchor is another authority.
     pub anchor: IssuerId,
+    /// The other keys under which the authority is valid: further trust anchors, and the keys on its
+    /// paths. One of those may have been the anchor when a list was set.
+    pub also_under: Vec<IssuerId>,
 }
 
 /// The validated key that signed a list. With it, the list applies to the certificates that the
@@ -37,7 +42,8 @@ pub struct Signer {
 
 impl Signer {
     pub(super) fn signs_for(&self, authority: &AuthorityId) -> bool {
-        self.name == authority.name && self.anchors.contains(&authority.anchor)
+        let mut anchors = authority.also_under.iter().chain([&authority.anchor]);
+        self.name == authority.name && anchors.any(|anchor| self.anchors.contains(anchor))
     }
 
     /// Whether the key signs lists only, and has issued no certificate.
@@ -46,10 +52,24 @@ impl Signer {
         own.is_some_and(|coverage| !coverage.is_authority)
     }
 
-    /// Whether this applies under all of `other`'s trust anchors, and under at least one more.
-    pub(super) fn has_more_anchors_than(&self, other: &Self) -> bool {
-        self.anchors.len() > other.anchors.len()
-            && other.anchors.iter().all(|one| self.anchors.contains(one))
+    /// Adds the trust anchors of the same key's previous list, if they fit. A change of anchors then
+    /// never separates a list from cards that it revoked.
+    pub(super) fn inherit_anchors(&mut self, previous: &Self) {
+        let union = |one: &[IssuerId], other: &[IssuerId]| {
+            Vec::from_iter(one.iter().chain(other).copied().collect::<BTreeSet<_>>())
+        };
+        let anchors = union(&self.anchors, &previous.anchors);
+        if anchors.len() <= SIGNER_ITEMS_MAX {
+            self.anchors = anchors;
+            self.own_anchors = union(&self.own_anchors, &previous.own_anchors);
+        }
+    }
+
+    /// Whether storing this would add a trust anchor to those of `previous`.
+    pub(super) fn adds_anchor_to(&self, previous: &Self) -> bool {
+        let mut merged = previous.clone();
+        merged.inherit_anchors(self);
+        merged.anchors.len() > previous.anchors.len()
     }
 
     /// Returns an upper bound on the encoded size.
@@ -60,8 +80,10 @@ impl Signer {
         const POINT: usize = 96;
         let coverages = self.chain.iter().filter_map(|one| one.coverage.as_ref());
         let points: usize = coverages.map(|coverage| coverage.points.len()).sum();
+        let authorities = self.chain.iter().filter_map(|one| one.authority.as_ref());
+        let keys: usize = authorities.map(|one| one.also_under.len()).sum();
         FIXED_FIELDS
-            + (self.anchors.len() + self.own_anchors.len()) * ANCHOR
+            + (self.anchors.len() + self.own_anchors.len() + keys) * ANCHOR
             + self.chain.len() * CERTIFICATE
             + points * POINT
     }

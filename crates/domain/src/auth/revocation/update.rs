@@ -28,6 +28,11 @@ pub(crate) fn set(state: &mut State, context: &Context<'_>, list: &List) -> Effe
     if let Err(rejection) = may_set(state, context, list) {
         return Effect::rejected(rejection, event);
     }
+    let mut list = list.clone();
+    let previous = list.counterpart(state).and_then(|old| old.signer.as_ref());
+    if let (Some(signer), Some(previous)) = (&mut list.signer, previous) {
+        signer.inherit_anchors(previous);
+    }
     // A newer full list includes the entries of the delta list.
     let delta = list
         .stored(state, true)
@@ -36,10 +41,7 @@ pub(crate) fn set(state: &mut State, context: &Context<'_>, list: &List) -> Effe
         state.revocations.remove(&key);
     }
     let carry = state.header.line.carry();
-    state.revocations.set(StoredList {
-        list: list.clone(),
-        carry,
-    });
+    state.revocations.set(StoredList { list, carry });
     let repeat = (carry == Carry::DiscardedAtRollover).then_some(RepeatReason::RevocationList);
     Effect::done(Answer::Nothing, event.repeat(repeat))
 }
@@ -101,7 +103,7 @@ fn has_better_signer(state: &State, now: UnixMs, list: &List, stored: &List) -> 
         return true;
     };
     let lists = ListSet::stored(state);
-    new.has_more_anchors_than(old)
+    new.adds_anchor_to(old)
         || (!lists.is_signer_valid(stored, now) && lists.is_signer_valid(list, now))
 }
 
@@ -179,8 +181,8 @@ fn signer_problem(state: &State, now: UnixMs, list: &List) -> Option<String> {
         ));
     }
     (!ListSet::stored(state).is_signer_valid(list, now)).then(|| {
-        "its signer's certificate, or one above it, is revoked or has expired; supply the \
-         certificate that replaces it, or get a list signed with a valid key"
+        "its signer, or a CA above it, is revoked or expired; append the new certificate, or get \
+         another list"
             .to_owned()
     })
 }

@@ -29,10 +29,10 @@ impl UncoveredCards {
             }
             let mut examples = self.examples.lock().unwrap_or_else(PoisonError::into_inner);
             let is_known = examples.iter().any(|(_, known)| {
-                (known.issuer, known.authority, &known.coverage)
+                (known.issuer, &known.authority, &known.coverage)
                     == (
                         certificate.issuer,
-                        certificate.authority,
+                        &certificate.authority,
                         &certificate.coverage,
                     )
             });
@@ -51,7 +51,7 @@ impl UncoveredCards {
         let lists = ListSet::stored(state);
         let examples = self.examples.lock().unwrap_or_else(PoisonError::into_inner);
         let open = examples.iter().filter(|(_, certificate)| {
-            let authority = certificate.authority;
+            let authority = certificate.authority.as_ref();
             authority.is_some_and(|authority| anchors.has(authority.anchor))
                 && !lists.covers(certificate, state.policy(), now)
         });

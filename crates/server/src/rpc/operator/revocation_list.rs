@@ -81,7 +81,7 @@ impl<'a> ListReport<'a> {
             usable_until_time: Some(convert::time(usable_until)),
             revoked_count: u32::try_from(list.serials.len()).unwrap_or(u32::MAX),
             issuer: list.issuer.to_string(),
-            anchored: self.anchors.has(list.anchor),
+            anchored: self.anchors.trusts(list),
             number_text: list.number_text(),
             partition: partition.map(|one| one.label.clone()).unwrap_or_default(),
             superseded: list.is_superseded(self.state, self.now),

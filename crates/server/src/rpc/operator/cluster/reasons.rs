@@ -345,7 +345,7 @@ fn check_migration(state: &State, now: UnixMs, reasons: &mut Vec<Reason>) {
 /// trusts. Cards from other issuers are refused anyway.
 fn check_revocation_lists(edge: &Edge, state: &State, now: UnixMs, reasons: &mut Vec<Reason>) {
     let (anchors, policy) = (edge.parts().anchors.get(), state.policy());
-    let trusted = state.revocations().filter(|list| anchors.has(list.anchor));
+    let trusted = state.revocations().filter(|list| anchors.trusts(list));
     for list in trusted.filter(|list| list.next_update <= now && !list.is_superseded(state, now)) {
         let text = format!(
             "the next revocation list of {} was due at {}: its smartcards are refused from {} on; \

@@ -76,7 +76,7 @@ fn check_cards(edge: &Edge, state: &State, expiries: &[CertificateExpiry]) -> Ta
             format!("a card anchor expired at {}", zone.format(anchor.not_after))
         }));
     }
-    let trusted = state.revocations().filter(|list| anchors.has(list.anchor));
+    let trusted = state.revocations().filter(|list| anchors.trusts(list));
     for list in trusted.filter(|list| !list.is_superseded(state, now)) {
         tally.add(require(now < list.next_update, || {
             let due = zone.format(list.next_update);
