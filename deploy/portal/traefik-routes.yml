@@ -41,6 +41,7 @@ http:
       headers:
         customRequestHeaders:
           X-Tidemark-Cookie: ""
+          X-Original-URL: ""
           Forwarded: ""
     portal-down:
       errors:

@@ -183,6 +183,7 @@ suite("proxies", MONDAY, ({ deployment, visit }) => {
     test("the application gets the identity, host, scheme and address, whatever the client claims", async () => {
       const names = ["X-Tidemark-User", "X_Tidemark_User", "X.Tidemark.User", "X-Tidemark_Scopes", "X~Tidemark~Method", "X-Tidemark-Cookie"];
       names.push("X-Tidemark-Logout", "X-Forwarded-For", "X_Forwarded_For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-IP", "Forwarded");
+      names.push("X-Forwarded-Port", "X-Original-URL");
       const claims = Object.fromEntries(names.map((name) => [name, "claimed"]));
       const { headers } = await received({ ...claims, cookie: await loginCookie(), connection: "close, X-Tidemark-Carry-Forward" });
       assert.doesNotMatch(JSON.stringify(headers), /claimed/);
@@ -203,8 +204,8 @@ suite("proxies", MONDAY, ({ deployment, visit }) => {
 
     test("a request's body and the application's own errors pass through", async () => {
       const cookie = await loginCookie();
-      const { method, bytes } = await received({ cookie }, { method: "PUT", body: "x".repeat(100_000) });
-      assert.deepEqual([method, bytes], ["PUT", 100_000]);
+      const { method, bytes } = await received({ cookie }, { method: "PUT", body: "x".repeat(3_000_000) });
+      assert.deepEqual([method, bytes], ["PUT", 3_000_000]);
       const broken = await send(`${APPLICATION}/broken`, { cookie });
       assert.deepEqual([broken.status, JSON.parse(broken.body).url], [500, "/broken"]);
     });
