@@ -171,10 +171,10 @@ impl DeliveryError {
     /// nothing depends on the message, and for later replies about this node or the server.
     #[must_use]
     pub fn affects_all_mail(&self) -> bool {
-        use ReplySubject::{Recipient, Relaying, Unknown};
+        use ReplySubject::{Access, Recipient, Relaying, Unknown};
         let may_be_specific = matches!(
             self.reply_subject(),
-            None | Some(Recipient | Relaying | Unknown)
+            None | Some(Access | Recipient | Relaying | Unknown)
         );
         !(self.step.involves_message() && may_be_specific)
     }
@@ -183,7 +183,10 @@ impl DeliveryError {
     pub(super) fn may_affect_other_mail(&self) -> bool {
         self.affects_all_mail()
             || self.is_throttling()
-            || self.reply_subject() == Some(ReplySubject::Relaying)
+            || matches!(
+                self.reply_subject(),
+                Some(ReplySubject::Relaying | ReplySubject::Access)
+            )
     }
 
     /// Whether another attempt within seconds may succeed.
@@ -270,7 +273,16 @@ impl DeliveryError {
                 "allow this node to relay to the recipient's domain at the mail server (in Postfix: \
                  mynetworks and smtpd_relay_restrictions), or log in with mail.smtp.user"
             }
-            Subject::Server => "correct the mail server's configuration; its log names the fault",
+            Subject::Access => {
+                "check the mail server's log. If all mail fails, allow this node to relay, or log in \
+                 with mail.smtp.user. Otherwise check its rules for this recipient"
+            }
+            Subject::Server => {
+                "check the mail server's configuration and free space; its log names the fault"
+            }
+            Subject::Recipient if self.is_transient() => {
+                "the mail server defers this recipient; if it greylists, exempt this node"
+            }
             Subject::Recipient if self.step.involves_message() => CHECK_ADDRESS,
             Subject::Recipient | Subject::Unknown => match self.step {
                 Step::Folder => "check the mail folder's permissions and free space",

@@ -23,6 +23,8 @@ pub enum ReplySubject {
     Sender,
     /// Relaying from this node to the recipient's domain. Other domains may still be allowed.
     Relaying,
+    /// Either relaying or this recipient. Postfix refuses both in the same words.
+    Access,
     /// A fault of the mail server itself.
     Server,
     /// The recipient's address or mailbox.
@@ -100,12 +102,12 @@ impl ReplySubject {
         match (named, detail) {
             // A mailbox can have a rate limit of its own.
             (Some(Self::Rate), "2.1") => Self::Recipient,
-            // This is how Postfix words the `reject` that ends a list of relay restrictions.
             (Some(Self::Recipient), "7.1") if text.ends_with("rejected: access denied") => {
-                Self::Relaying
+                Self::Access
             }
             (Some(subject), _) => subject,
             (None, _) if code == 530 => Self::Login,
+            (None, "3.1") => Self::Server,
             (None, "1.7" | "1.8") => Self::Sender,
             (None, "1.1" | "1.2" | "1.3" | "1.6" | "1.10" | "2.1" | "2.2") => Self::Recipient,
             (None, _) => Self::Unknown,
@@ -122,7 +124,8 @@ impl ReplySubject {
             Self::EhloName => Some("it refuses this node's EHLO name"),
             Self::Sender => Some("it refuses the sender"),
             Self::Relaying => Some("it does not relay for this node"),
-            Self::Server => Some("its configuration is faulty"),
+            Self::Server => Some("it has a fault of its own"),
+            Self::Access => Some("it refuses to relay for this node, or blocks this recipient"),
             Self::Recipient | Self::Unknown => None,
         }
     }
@@ -174,7 +177,7 @@ mod tests {
         ),
         (
             "554 5.7.1 <ida@firm.example>: Recipient address rejected: Access denied",
-            Subject::Relaying,
+            Subject::Access,
         ),
         (
             "550 5.1.1 <nobody@closed.example>: Recipient address rejected: User unknown in relay recipient table",
@@ -187,7 +190,8 @@ mod tests {
         ),
     ];
 
-    const OTHERS: [(&str, Subject); 10] = [
+    const OTHERS: [(&str, Subject); 11] = [
+        ("452 4.3.1 Insufficient system storage", Subject::Server),
         ("454 Throttling failure", Subject::Rate),
         ("451 4.7.500 Server busy", Subject::Rate),
         (
@@ -216,7 +220,8 @@ mod tests {
             let error = DeliveryStep::RcptTo.failed(failure_cause(code.parse().unwrap(), text));
             assert_eq!(error.reply_subject(), Some(expected), "{reply}");
             let blames_address = error.advice().contains("set-email");
-            assert_eq!(blames_address, expected == Subject::Recipient, "{reply}");
+            let is_final = expected == Subject::Recipient && code.starts_with('5');
+            assert_eq!(blames_address, is_final, "{reply}");
             let one_message = matches!(expected, Subject::Recipient | Subject::Unknown);
             assert_eq!(error.is_refusal(), one_message, "{reply}");
             assert_eq!(error.is_throttling(), expected == Subject::Rate, "{reply}");

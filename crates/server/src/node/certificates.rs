@@ -67,7 +67,11 @@ impl CertificateReloader {
             Error::read(&self.config.certificate, std::io::Error::other(error))
         })??;
         let (node, credentials) = (edge.node(), files.credentials);
-        credentials.check_replacement(&self.config, node.cluster())?;
+        credentials.check_replacement(
+            Some(&self.credentials.get()),
+            &self.config,
+            node.cluster(),
+        )?;
         // This is the last step that can fail, and a failure here changes nothing.
         let redialled = node.peers().replace_tls(credentials.client());
         redialled.map_err(consensus::cluster::node::Error::from)?;

@@ -33,7 +33,7 @@ pub async fn check(config: &Config) -> Result<(), Error> {
     check_data(config)?;
     check_keys(config, &founding, &read_keys(&config.keys)?)?;
     let credentials = CertificateFiles::read(config)?.credentials;
-    credentials.check_replacement(config, founding.cluster)?;
+    credentials.check_replacement(None, config, founding.cluster)?;
     if let Some(path) = &config.breached_passwords {
         BreachedPasswords::open(path)?;
     }

@@ -36,6 +36,12 @@ pub fn next_step(message: &str) -> Option<&'static str> {
             "the node rejected your certificate; its log gives the reason after \"a TLS handshake \
              failed\"",
         )
+    } else if has("connection closed") || has("roken pipe") {
+        // With TLS 1.3, the client's first request can overtake the node's alert.
+        Some(
+            "check that the node runs. If it rejected your certificate, its log gives the reason \
+             after \"a TLS handshake failed\"",
+        )
     } else {
         None
     }

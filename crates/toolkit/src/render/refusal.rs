@@ -102,6 +102,12 @@ pub fn failure(status: &Status, kind: RequestKind) -> Failure {
         .map(|violation| (violation.field, violation.description))
         .chain(states.map(|violation| (violation.subject, violation.description)));
     let what = with_violations(what, violations);
+    let next = match reason.as_deref() {
+        Some("BAD_VALUES") if what.contains("a reason has") => {
+            Some("correct the values above; give the reason with --reason TEXT".to_owned())
+        }
+        Some(_) | None => next,
+    };
     Failure {
         exit,
         what,
@@ -223,8 +229,8 @@ fn known(reason: &str) -> Option<(Exit, &'static str)> {
         }
         "KEY_RETIRED" => refused("create a new key: tidemark key add FILE"),
         "BAD_REVOCATION_LIST" => pre_check(
-            "download the complete, signed CRL from the card issuer, then run tidemark \
-                 revocation set",
+            "get the complete, signed CRL from the card issuer. Append its signer's certificates \
+             to it, or add them to revocation_lists.intermediates. Then run tidemark revocation set",
         ),
         "SESSION_CLOSED" | "OUTSIDE_SESSION" => {
             refused("see when a session opens: tidemark calendar show")

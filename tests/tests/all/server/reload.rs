@@ -139,6 +139,16 @@ async fn failed_certificate_reload_names_the_bad_file_and_changes_nothing() {
     refused("it has expired").await;
     install(&cluster, 1, &issue_node(&cluster, &other, 2, VALID));
     refused("node/2").await;
+    let (id, names) = (
+        cluster.node(1).lines().cluster(),
+        [&server::peer_name(NodeId(1)), "other.example"],
+    );
+    install(
+        &cluster,
+        1,
+        &other.issue_node(id, NodeId(1), &names, &[], VALID).unwrap(),
+    );
+    refused("it lacks the server name").await;
     let client_only = Identity {
         cluster: cluster.node(1).lines().cluster(),
         holder: Holder::Node(NodeId(1)),

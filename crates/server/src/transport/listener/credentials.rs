@@ -5,15 +5,16 @@ use std::path::Path;
 use std::sync::Arc;
 
 use consensus::cluster::monitor::facts;
+use credential::backup::Deployment;
 use credential::pki::bundle::{Bundle, ChainEnd};
 use credential::pki::certificate::{self, Holder};
 use credential::pki::key;
 use domain::{ClusterId, NodeId};
-use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
+use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{CertificateError, RootCertStore, ServerConfig};
 use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 use zeroize::Zeroizing;
@@ -107,6 +108,12 @@ impl Credentials {
         };
         let checked = credentials.check_chain(NodeId(config.node));
         checked.map_err(|problem| unusable(&config.certificate, problem))?;
+        if let Some(name) = credentials.chain.gap_below_a_root_in(&peer_anchors) {
+            tracing::warn!(
+                file = %config.certificate.display(),
+                "clients that trust only a root in anchors.peer will reject this node; append the intermediate certificate {name:?} to this file"
+            );
+        }
         Ok(credentials)
     }
 
@@ -129,6 +136,7 @@ impl Credentials {
     /// accept it now.
     pub(crate) fn check_replacement(
         &self,
+        current: Option<&Self>,
         config: &Config,
         cluster: ClusterId,
     ) -> Result<(), Error> {
@@ -139,8 +147,27 @@ impl Credentials {
                 return Err(unusable(path, "one of its certificates is damaged"));
             }
         }
-        self.check_certificate(cluster, NodeId(config.node))
+        let node = NodeId(config.node);
+        self.check_certificate(cluster, node)
+            .and_then(|()| current.map_or(Ok(()), |current| self.check_server_name(current, node)))
             .map_err(|problem| unusable(&config.certificate, problem))
+    }
+
+    /// Refuses a certificate that lacks the name by which clients know the current one.
+    fn check_server_name(&self, current: &Self, node: NodeId) -> Result<(), String> {
+        let name = Deployment::server_name_in(&current.chain.to_pem(), &peer_name(node));
+        let name = name.and_then(|name| ServerName::try_from(name).ok());
+        let (Some(name), Some(leaf)) = (name, self.chain.certificates().first()) else {
+            return Ok(());
+        };
+        let named = ParsedCertificate::try_from(leaf).and_then(|it| verify_server_name(&it, &name));
+        named.map_err(|_| {
+            format!(
+                "clients would reject it: it lacks the server name {}. Have it issued with that \
+                 name. To drop the name on purpose, restart the node",
+                name.to_str()
+            )
+        })
     }
 
     fn check_certificate(&self, cluster: ClusterId, node: NodeId) -> Result<(), String> {
@@ -319,6 +346,10 @@ fn describe(error: &rustls::Error, chain: &Bundle, node: NodeId) -> String {
     } else if matches!(problem, NotValidForNameContext { .. }) {
         let name = peer_name(node);
         format!("peers would reject it: it lacks the DNS name {name}; {REISSUE}")
+    } else if problem.to_string().contains("PathLenConstraintViolated") {
+        "its chain has more intermediates than a CA's path length allows; get a certificate from \
+         a CA nearer to the root"
+            .to_owned()
     } else {
         format!("peers would reject it: {problem}; {REISSUE}")
     }

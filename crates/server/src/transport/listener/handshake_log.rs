@@ -92,7 +92,7 @@ fn reason(listener: Listener, error: &rustls::Error) -> String {
     } else if matches!(error, AlertReceived(BadCertificate)) {
         let name = match listener {
             Listener::Peer => "node-N.tidemark.internal, where N is this node's number",
-            Listener::Front | Listener::Back | Listener::Operator => "the client's server name",
+            Listener::Front | Listener::Back | Listener::Operator => "that the client expects",
         };
         format!("the client rejected this node's certificate; check that it has the name {name}")
     } else if matches!(error, InvalidMessage(_)) {

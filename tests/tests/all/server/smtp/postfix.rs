@@ -53,14 +53,15 @@ async fn postfix_refusals_at_rcpt_to_name_the_setting_to_change_and_not_the_addr
         ("sender", Subject::Sender, "mail.from"),
         ("relay", Subject::Relaying, "mynetworks"),
         ("relay-deferred", Subject::Relaying, "mynetworks"),
-        ("submission", Subject::Relaying, "mail.smtp.user"),
+        ("submission", Subject::Access, "mail.smtp.user"),
         ("broken", Subject::Server, "configuration"),
     ] {
         let outbox = open(listener(name)).unwrap();
         let error = send(&outbox, IDA).await.unwrap_err();
         let found = (error.step, error.reply_subject());
         assert_eq!(found, (Step::RcptTo, Some(subject)), "{name}: {error}");
-        assert_eq!(error.affects_all_mail(), subject != Subject::Relaying);
+        let may_be_specific = matches!(subject, Subject::Relaying | Subject::Access);
+        assert_eq!(error.affects_all_mail(), !may_be_specific);
         let report = format!("{:?}", outbox.stats().status().failure.unwrap());
         assert!(report.contains(advice), "{report}");
         assert!(
