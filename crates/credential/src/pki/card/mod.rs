@@ -217,10 +217,11 @@ fn validate(
     };
     let card = ParsedCertificate::parse(der.as_ref()).ok_or(certificate::Error::Unreadable)?;
     let others = others.iter().map(AsRef::as_ref);
-    let mut intermediates: Vec<_> = others.filter_map(ParsedCertificate::parse).collect();
-    intermediates.extend_from_slice(anchors.intermediates());
-    // If a CA was certified twice with one key, the older certificate may be revoked.
-    intermediates.sort_by_key(|one| Reverse(one.validity.0));
+    let mut intermediates = anchors.intermediates().to_vec();
+    intermediates.extend(others.filter_map(ParsedCertificate::parse));
+    // If a CA was certified twice with one key, the earlier certificate may be revoked. So prefer
+    // the later one, and then the configured one.
+    intermediates.sort_by_key(|one| Reverse(one.validity));
     let find = |anchors| {
         let intermediates = &intermediates;
         let builder = PathBuilder {

@@ -69,8 +69,12 @@ impl Holder {
         link.unwrap().der().clone()
     }
 
-    /// Issues a card that is presented without any intermediate.
     fn card(&self, anchors: &Anchors) -> Certificate {
+        self.card_chain(anchors).remove(0)
+    }
+
+    /// Issues a card that is presented without any intermediate.
+    fn card_chain(&self, anchors: &Anchors) -> Vec<Certificate> {
         let card = Self::with("Ida", Some(self), |params| {
             let number = rcgen::DnType::CustomDnType(SERIAL_NUMBER_OID.to_vec());
             params.distinguished_name.push(number, "K1");
@@ -80,7 +84,7 @@ impl Holder {
             params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         });
         let verified = verify_chain(CardIdentity::default(), anchors, &[card.certificate], NOW);
-        verified.unwrap().chain.remove(0)
+        verified.unwrap().chain
     }
 
     fn list(&self, entries: &[(u8, RevocationReason)]) -> Vec<u8> {
@@ -201,6 +205,18 @@ fn list_still_revokes_after_its_anchor_became_an_intermediate() {
     let replaced = trust(&[&next], &configured);
     assert!(ListSet::new([&list].into_iter()).revokes(&old.card(&replaced)));
     assert!(replaced.trusts(&list) && !trust(&[&next], &[]).trusts(&list));
+}
+
+#[test]
+fn later_certificate_of_a_key_is_preferred_because_the_earlier_may_be_revoked() {
+    let root = Holder::new("root", None);
+    let mut issuer = Holder::with("cards", Some(&root), |params| {
+        params.serial_number = Some(SerialNumber::from_slice(&[1]));
+    });
+    issuer.params.serial_number = Some(SerialNumber::from_slice(&[2]));
+    issuer.params.not_after = rcgen::date_time_ymd(2041, 1, 1);
+    let anchors = trust(&[&root], &[&issuer.certificate, &root.certify(&issuer)]);
+    assert_eq!(issuer.card_chain(&anchors)[1].serial, Serial(vec![2]));
 }
 
 #[test]
