@@ -319,6 +319,15 @@ impl Cluster {
 
     /// The audit trail of a line: `main`, or a branch's name.
     pub async fn audit(&self, endpoints: &[Endpoint], line: &str) -> Vec<AuditEvent> {
+        self.try_audit(endpoints, line).await.unwrap()
+    }
+
+    /// Like [`Self::audit`], for a trail that the node may not have yet.
+    pub async fn try_audit(
+        &self,
+        endpoints: &[Endpoint],
+        line: &str,
+    ) -> Result<Vec<AuditEvent>, tonic::Status> {
         let mut events = Vec::new();
         let mut page_token = String::new();
         loop {
@@ -333,11 +342,10 @@ impl Cluster {
                 &message,
                 rpc!(AuditServiceClient::list_audit_events),
             )
-            .await
-            .unwrap();
+            .await?;
             events.extend(response.events);
             if response.next_page_token.is_empty() {
-                return events;
+                return Ok(events);
             }
             page_token = response.next_page_token;
         }

@@ -8,7 +8,7 @@ use domain::{NodeId, UnixMs};
 use proto::operator::v1::cluster_service_client::ClusterServiceClient;
 use proto::operator::v1::revocation_list_service_client::RevocationListServiceClient;
 use proto::operator::v1::{GetRevocationListRequest, GetStatusRequest};
-use tests::cluster::{Cluster, Shape, until};
+use tests::cluster::{Cluster, SERVER_NAME, Shape, until};
 use tonic::transport::Channel;
 
 use super::support::VALID;
@@ -25,7 +25,7 @@ fn issue_node(
     validity: Validity,
 ) -> IssuedCertificate {
     let (cluster, node) = (cluster.node(1).lines().cluster(), NodeId(node));
-    let names = [&server::peer_name(node), "localhost"];
+    let names = [&server::peer_name(node), SERVER_NAME, "localhost"];
     by.issue_node(cluster, node, &names, &[], validity).unwrap()
 }
 

@@ -48,13 +48,25 @@ async fn production_is_served_throughout_a_shadow_drill_and_only_its_audit_trail
 
     cluster.wait_until_branch_is_deleted(DRILL).await;
     assert_between_drills(&drill_front).await;
-    for centre in [EAST, WEST] {
-        let events = cluster.audit(&cluster.operators_at(centre), DRILL).await;
-        let mut by_drill = events
-            .iter()
-            .filter(|it| it.actor.ends_with(DRILL_FRONT_END));
-        let has_login = by_drill.any(|it| it.account.ends_with(NG.id));
-        assert!(has_login, "{centre}: {events:?}");
+    for centre in [WEST, EAST] {
+        // The primary copies the trail in the background.
+        until_ok(
+            "the centre has the drill's login in its audit trail",
+            async || {
+                let events = cluster
+                    .try_audit(&cluster.operators_at(centre), DRILL)
+                    .await;
+                let events = events.map_err(|status| format!("{centre}: {status:?}"))?;
+                let mut by_drill = events
+                    .iter()
+                    .filter(|it| it.actor.ends_with(DRILL_FRONT_END));
+                let has_login = by_drill.any(|it| it.account.ends_with(NG.id));
+                has_login
+                    .then_some(())
+                    .ok_or_else(|| format!("{centre}: {events:?}"))
+            },
+        )
+        .await;
     }
     cluster.agreed_digests().await;
     cluster.end().await;

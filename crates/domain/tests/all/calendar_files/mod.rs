@@ -158,8 +158,8 @@ fn timetable_diff_lists_the_added_moved_and_removed_sessions() {
     let closed = with_drill("business = false", "21:00", "22:00");
     assert_eq!(changes(&closed), ["-day-2023-06-13", "+drill"]);
     let mut years_ahead = read(WEEKLY);
-    years_ahead.holidays.insert(day("2028-04-14"));
-    assert_eq!(changes(&years_ahead), ["-day-2028-04-14"]);
+    years_ahead.holidays.insert(day("2028-04-17"));
+    assert_eq!(changes(&years_ahead), ["-day-2028-04-17"]);
 }
 
 fn icalendar(events: &[&str]) -> String {
