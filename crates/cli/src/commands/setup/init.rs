@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use domain::auth::institution::Institution;
 use domain::schedule::calendar::{Calendar, Day, Problem, Timetable, Zone};
 use domain::{CentreName, NodeId, UnixMs};
 use server::config::address::Host;
@@ -20,8 +21,10 @@ use crate::render::local_time::LocalTime;
 /// The distance between the ports of two nodes that share an address.
 const PORTS_A_NODE: u16 = 10;
 
-/// The default of `--server-name`.
+/// The preset's default of `--server-name`.
 pub const DEFAULT_SERVER_NAME: &str = "www.ccass.com";
+/// The default for any other institution. No public DNS name ends in `.internal`.
+const NEUTRAL_SERVER_NAME: &str = "login.tidemark.internal";
 /// The default of `--back-ends`. Released scripts and portal configurations name it.
 const DEFAULT_BACK_END: &str = "ccms-1";
 
@@ -63,9 +66,10 @@ pub struct Init {
     /// Serve metrics on a sixth port, in plain HTTP without authentication.
     #[arg(long)]
     pub metrics: bool,
-    /// The DNS name that clients use for both centres.
-    #[arg(long, default_value = DEFAULT_SERVER_NAME)]
-    pub server_name: String,
+    /// The DNS name that clients use for both centres. Default: `www.ccass.com`, or
+    /// `login.tidemark.internal` for another institution.
+    #[arg(long)]
+    pub server_name: Option<String>,
     /// The initial operators, at least two. Onboarding a person without a smartcard takes a third,
     /// who can also be registered later.
     #[arg(long, value_delimiter = ',', default_value = "alice,bob", value_parser = crate::value::operator)]
@@ -117,15 +121,23 @@ pub fn run(flags: &Init, output: Output) -> Result<(), Failure> {
     output.data(&document, || next_steps(&plan, cluster, flags))
 }
 
+/// Whether the institution is not the preset's.
+fn is_other(institution: &Institution) -> bool {
+    let mut applications = institution.applications.iter();
+    !applications.any(|application| application.id == "ccms")
+}
+
 /// Lists the defaults that do not suit this cluster. A simulated clock marks a trial.
 fn warnings(plan: &Plan, flags: &Init) -> Vec<String> {
     let is_trial = plan.simulated.is_some();
-    let is_other_institution = plan.institution.as_ref().is_some_and(|institution| {
-        let mut applications = institution.applications.iter();
-        !applications.any(|application| application.id == "ccms")
-    });
+    let is_other_institution = plan.institution.as_deref().is_some_and(is_other);
     let mut warnings = Vec::new();
-    if plan.server_name == DEFAULT_SERVER_NAME && (is_other_institution || !is_trial) {
+    if is_other_institution && flags.server_name.is_none() {
+        warnings.push(format!(
+            "the nodes' certificates name {NEUTRAL_SERVER_NAME}. For anything but a trial, run \
+             init again with a new --dir, and --server-name with a name that you own"
+        ));
+    } else if plan.server_name == DEFAULT_SERVER_NAME && (is_other_institution || !is_trial) {
         warnings.push(format!(
             "the nodes' certificates name {DEFAULT_SERVER_NAME}, the domain of the Hong Kong \
              clearing house. For anything but a trial, run init again with a new --dir, and \
@@ -192,17 +204,23 @@ pub(crate) fn plan(flags: &Init) -> Result<Plan, Failure> {
     }
     let timetable = timetable(flags)?;
     let zone = timetable.zone.clone().unwrap_or_default();
+    let institution = flags.institution.as_deref().map(institution::read);
+    let institution = institution.transpose()?;
+    let default_name = match institution.as_deref().is_some_and(is_other) {
+        true => NEUTRAL_SERVER_NAME,
+        false => DEFAULT_SERVER_NAME,
+    };
     Ok(Plan {
         title: flags.title.clone(),
-        institution: flags
-            .institution
-            .as_deref()
-            .map(institution::read)
-            .transpose()?,
+        institution,
         primary,
         secondary,
         nodes,
-        server_name: flags.server_name.clone(),
+        server_name: flags
+            .server_name
+            .as_deref()
+            .unwrap_or(default_name)
+            .to_owned(),
         sources: flags.sources.clone(),
         operators: parsed(&flags.operators)?,
         front_ends: parsed(&flags.front_ends)?,
@@ -393,6 +411,10 @@ mod tests {
         for flag in ["--server-name", "--back-ends", "--time-zone"] {
             assert!(defaults.iter().any(|text| text.contains(flag)), "{flag}");
         }
+        assert!(
+            defaults[0].contains("login.tidemark.internal"),
+            "{defaults:?}"
+        );
         let chosen =
             warned("--server-name a.example --back-ends margin-1 --time-zone Europe/London");
         assert!(chosen.is_empty(), "{chosen:?}");

@@ -190,7 +190,7 @@ fn plan(
         port: flags.port,
         health: settings.health,
         metrics: settings.metrics,
-        server_name: settings.server_name.clone(),
+        server_name: Some(settings.server_name.clone()),
         sources: flags.sources.clone(),
         operators: or(&flags.operators, |known| match &known.holder {
             CallerId::Operator(id) => Some(id.to_string()),
