@@ -4,7 +4,6 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::body::Bytes;
@@ -15,9 +14,9 @@ use hyper::header::{
 use hyper::http::response::Parts;
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
+use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
 use server::config::input_file::InputFile;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -65,11 +64,12 @@ impl DrillPortal {
 
     /// Trusts the certificates in `anchors`, or else the public authorities.
     pub(crate) fn new(url: &Url, anchors: Option<&Path>) -> Result<Self, Failure> {
-        let mut roots = RootCertStore::empty();
+        let (mut roots, mut pinned) = (RootCertStore::empty(), Vec::new());
         if let Some(path) = anchors {
             let pem = InputFile::Pem.read_bytes(path);
             let pem = pem.map_err(|error| file_failure("read", path, &error))?;
-            roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&pem).flatten());
+            pinned.extend(CertificateDer::pem_slice_iter(&pem).flatten());
+            roots.add_parsable_certificates(pinned.iter().cloned());
             if roots.is_empty() {
                 let what = format!("{} holds no PEM certificate", path.display());
                 return Err(Failure::pre_check(what).next("give --via-ca the portal's CA"));
@@ -77,15 +77,11 @@ impl DrillPortal {
         } else {
             roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
         }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let config = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(|error| Failure::internal(format!("cannot set up TLS: {error}")))?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+        let tls = server::config::outbound_tls::tls_connector(roots, pinned)
+            .map_err(|error| Failure::internal(format!("cannot set up TLS: {error}")))?;
         Ok(Self {
             url: url.clone(),
-            tls: TlsConnector::from(Arc::new(config)),
+            tls,
         })
     }
 

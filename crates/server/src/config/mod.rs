@@ -9,6 +9,7 @@ pub mod card_login;
 pub mod deployment;
 pub mod input_file;
 mod key_permissions;
+pub mod outbound_tls;
 pub mod reloadable;
 pub mod revocation_lists;
 pub mod web;

@@ -10,10 +10,10 @@ use rustls_pki_types::{CertificateDer, ServerName};
 use tokio_rustls::TlsConnector;
 use zeroize::Zeroizing;
 
-use super::connect::tls_connector;
 use super::oauth::TokenSource;
 use super::pace::RateLimit;
 use crate::config::input_file::InputFile;
+use crate::config::outbound_tls::tls_connector;
 use crate::config::{Smtp, SmtpSecurity};
 use crate::mail::Error;
 use crate::mail::address::{ascii_domain, is_qualified};

@@ -6,6 +6,7 @@
 
 mod download;
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,6 +23,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use self::download::{Download, DownloadError, Downloader, Version};
+use crate::config::outbound_tls::tls_connector;
 use crate::config::revocation_lists::{ListUrl, RevocationLists};
 use crate::edge::Edge;
 use crate::transport::listener::{self, read_certificates, unusable};
@@ -115,21 +117,23 @@ impl ListFetcher {
         if config.urls.is_empty() {
             return Ok(None);
         }
-        let mut roots = RootCertStore::empty();
+        let (mut roots, mut pinned) = (RootCertStore::empty(), Vec::new());
         match &config.anchors {
             Some(path) => {
-                let (_, certificates) = read_certificates(path)?;
-                let (_, damaged) = roots.add_parsable_certificates(certificates);
+                (_, pinned) = read_certificates(path)?;
+                let (_, damaged) = roots.add_parsable_certificates(pinned.iter().cloned());
                 if damaged > 0 {
                     return Err(unusable(path, "one of its certificates is damaged"));
                 }
             }
             None => roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned()),
         }
+        let tls = tls_connector(roots, pinned)
+            .map_err(|error| unusable(Path::new("revocation_lists.anchors"), error))?;
         Ok(Some(Self {
             urls: config.urls.clone(),
             interval: Duration::from_secs(config.interval_seconds),
-            downloader: Downloader::new(roots, Duration::from_secs(config.timeout_seconds)),
+            downloader: Downloader::new(tls, Duration::from_secs(config.timeout_seconds)),
             permits: Semaphore::new(CONCURRENT_MAX),
         }))
     }

@@ -4,7 +4,6 @@ mod redirect;
 
 use std::io::{self, Read as _};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
 use std::time::Duration;
 
 use credential::pki::revocation::LIST_BYTES_MAX;
@@ -17,7 +16,6 @@ use http::header::{
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode};
 use hyper::body::{Body as _, Incoming};
 use hyper_util::rt::TokioIo;
-use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
@@ -108,11 +106,7 @@ pub(super) struct Downloader {
 }
 
 impl Downloader {
-    pub(super) fn new(roots: RootCertStore, timeout: Duration) -> Self {
-        let config = ClientConfig::builder()
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        let tls = TlsConnector::from(Arc::new(config));
+    pub(super) fn new(tls: TlsConnector, timeout: Duration) -> Self {
         Self { tls, timeout }
     }
 

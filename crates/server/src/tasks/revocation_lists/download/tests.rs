@@ -31,7 +31,7 @@ async fn download(start: String, repeated: Vec<u8>, pause: Duration) -> Result<V
     });
     let url = ListUrl::try_from(format!("http://{address}/a.crl?b=c")).unwrap();
     let timeout = Duration::from_secs(if pause.is_zero() { 30 } else { 1 });
-    let downloader = Downloader::new(RootCertStore::empty(), timeout);
+    let downloader = Downloader::new(public_roots(), timeout);
     let result = downloader.get(&url, None).await;
     let request = server.await.unwrap();
     let expected = format!("GET /a.crl?b=c HTTP/1.1\r\nhost: {address}\r\n");
@@ -64,7 +64,7 @@ async fn serve(respond: impl Fn(&str) -> Vec<u8> + Send + 'static) -> ListUrl {
 }
 
 async fn get(url: &ListUrl, known: Option<&Version>) -> Result<Download, String> {
-    let downloader = Downloader::new(RootCertStore::empty(), Duration::from_secs(60));
+    let downloader = Downloader::new(public_roots(), Duration::from_secs(60));
     let result = downloader.get(url, known).await;
     result.map_err(|error| error.to_string())
 }
@@ -186,4 +186,9 @@ async fn crl_download_is_conditional_on_a_tag_or_on_a_date_in_the_past() {
         let again = get(&url, Some(&version)).await.unwrap();
         assert_eq!(matches!(again, Download::Unchanged), condition.is_some());
     }
+}
+
+fn public_roots() -> TlsConnector {
+    let roots = webpki_roots::TLS_SERVER_ROOTS.iter().cloned().collect();
+    crate::config::outbound_tls::tls_connector(roots, Vec::new()).unwrap()
 }
