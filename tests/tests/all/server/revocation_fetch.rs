@@ -219,6 +219,21 @@ async fn der_encoded_crl_of_an_intermediate_ca_is_fetched_after_a_redirect_to_ht
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn crl_is_fetched_from_a_server_whose_own_certificate_is_the_anchor() {
+    let mut cluster = Cluster::prepared(Shape::OneNode);
+    // As from `openssl req -x509`: marked as an authority, and with only a common name.
+    let own = Authority::create("localhost", VALID).unwrap();
+    let mut certificate = server_certificate(&cluster);
+    certificate.certificate_pem = own.certificate_pem().to_owned();
+    certificate.key_pem = own.key_pem().to_owned().into();
+    cluster.write_node_files("own.pem", own.certificate_pem());
+    let server = ListServer::start(Some(certificate), &list(&cluster.card_authority(), 3)).await;
+    start(&mut cluster, &[&server.url], "anchors = 'own.pem'").await;
+    stored(&cluster.node(1).lines().main(), 3).await;
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn downloaded_crl_is_stored_on_the_branch_only_if_the_main_line_is_unreachable() {
     let mut cluster = Cluster::prepared(Shape::TwoCentres);
     let server = ListServer::start(None, &list(&cluster.card_authority(), 1)).await;
