@@ -155,3 +155,46 @@ async fn crl_warns_that_it_misses_an_unlinked_anchor_with_the_same_name() {
     assert_eq!(stored.revocation_lists[0].warnings, warnings);
     cluster.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn intermediates_crl_from_an_earlier_release_has_a_warning_until_it_is_set_again() {
+    let mut cluster = Cluster::prepared(Shape::OneNode);
+    let root = Authority::create_root("root", VALID).unwrap();
+    let issuing = root.create_intermediate("issuing", VALID).unwrap();
+    cluster.write_node_files("anchors/cards.pem", root.certificate_pem());
+    cluster.start_prepared().await;
+    let file = issuing.revoke(1, &[Serial(vec![5])], VALID).unwrap() + issuing.chain_pem();
+    let mut list =
+        credential::pki::revocation::read(file.as_bytes(), root.certificate_pem()).unwrap();
+    list.signer = None;
+    let proposal = consensus::Proposal {
+        actor: domain::Actor::Node(domain::NodeId(1)),
+        request: None,
+        command: domain::Command::SetRevocationList(Box::new(list)),
+        address: None,
+    };
+    cluster
+        .node(1)
+        .lines()
+        .main()
+        .propose(proposal)
+        .await
+        .unwrap();
+    let mut lists = RevocationListServiceClient::new(cluster.dial_operator(1, EAST));
+    let stored = lists.get_revocation_list(GetRevocationListRequest {}).await;
+    let warning = &stored.unwrap().into_inner().revocation_lists[0].warnings[0];
+    assert!(warning.problem.contains("an earlier release stored it"));
+
+    let message = SetRevocationListRequest {
+        request_id: cluster.id(),
+        list: file.into_bytes(),
+        dry_run: false,
+    };
+    lists.set_revocation_list(message).await.unwrap();
+    let stored = lists.get_revocation_list(GetRevocationListRequest {}).await;
+    assert_eq!(
+        stored.unwrap().into_inner().revocation_lists[0].warnings,
+        []
+    );
+    cluster.end().await;
+}

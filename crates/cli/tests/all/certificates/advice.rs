@@ -334,3 +334,16 @@ fn advice_for_an_institutions_own_ca_needs_no_ca_key() {
     expect(&cluster, finish, 0, "old peer CA: removed");
     expect(&cluster, CHECK, 0, "is valid");
 }
+
+#[test]
+fn renewal_gives_a_node_the_server_name_of_the_profile() {
+    let cluster = with_generated_cas();
+    let profile = fs::read_to_string(cluster.path("profile.toml")).unwrap();
+    let profile = profile.replace("www.ccass.com", "login.example");
+    fs::write(cluster.path("profile.toml"), profile).unwrap();
+    let renew = "certificate renew node/1 --dir cluster";
+    expect(&cluster, renew, 0, "added the profile's server name");
+    let pem = fs::read_to_string(cluster.path("nodes/1/node.pem")).unwrap();
+    let name = credential::backup::Deployment::server_name_in(&pem, "");
+    assert_eq!(name.as_deref(), Some("login.example"));
+}

@@ -31,6 +31,8 @@ service! {
         -> operator::SetRevocationListOnBranchResponse = set_on_branch;
 }
 
+const SET_AGAIN: &str = "set the list again with tidemark revocation set";
+
 /// Why a list is described.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Occasion {
@@ -120,7 +122,12 @@ impl<'a> ListReport<'a> {
         } else if !missed.is_empty() {
             warn(
                 format!("{own_key_only}, and none of {missed}: an earlier release stored it"),
-                "set the list again with tidemark revocation set",
+                SET_AGAIN,
+            );
+        } else if self.may_miss_unknown_keys(list) {
+            warn(
+                format!("{own_key_only}, because an earlier release stored it"),
+                SET_AGAIN,
             );
         }
         for anchor in self.anchors.listed_in(list) {
@@ -138,6 +145,15 @@ impl<'a> ListReport<'a> {
             );
         }
         warnings
+    }
+
+    /// Whether an intermediate's list predates rules version 5. Its authority's other keys may be
+    /// known only from the chains that cards present.
+    fn may_miss_unknown_keys(&self, list: &List) -> bool {
+        list.signer.is_none()
+            && list.issuer.id != list.anchor
+            && !list.serials.is_empty()
+            && !self.has_later_namesake(list)
     }
 
     fn lacks_delta(&self, list: &List) -> bool {

@@ -163,7 +163,7 @@ impl Credentials {
         let named = ParsedCertificate::try_from(leaf).and_then(|it| verify_server_name(&it, &name));
         named.map_err(|_| {
             format!(
-                "clients would reject it: it lacks the server name {}. Have it issued with that \
+                "it lacks the server name {}, which clients may use. Have it issued with that \
                  name. To drop the name on purpose, restart the node",
                 name.to_str()
             )

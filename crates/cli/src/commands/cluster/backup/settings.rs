@@ -69,7 +69,8 @@ impl NodeSettings {
         let state = |on: bool| if on { "on" } else { "off" };
         format!(
             "server name {}, health listener {}, metrics listener {}\n\
-             not in a backup, so set them again in each node.toml: [mail], [hashing], fence_hook, \
+             not in a backup, so set them again in each node.toml: [mail], [hashing], \
+             [revocation_lists], [card_login], fence_hook, \
              breached_passwords, web_origins, card_identity, authenticator_issuer",
             self.server_name,
             state(self.health),

@@ -109,7 +109,10 @@ fn table(lists: &[RevocationList], issuers_without: &[String]) -> Table {
     ]);
     for list in lists {
         table.row([
-            list.issuer.clone(),
+            match list.base_number_text.is_empty() {
+                true => list.issuer.clone(),
+                false => format!("{} (delta)", list.issuer),
+            },
             if list.anchored { "yes" } else { "no" }.to_owned(),
             list.number.to_string(),
             list.revoked_count.to_string(),

@@ -20,7 +20,7 @@ use crate::exit::Failure;
 use crate::render::{Output, Table};
 
 pub(super) fn run(flags: &Renew, output: Output) -> Result<(), Failure> {
-    let certificates = match flags.all {
+    let mut certificates = match flags.all {
         true => CertificateFile::read_all(&flags.dir)?,
         false => {
             let named = flags.holders.iter().map(|name| find(&flags.dir, name));
@@ -30,6 +30,21 @@ pub(super) fn run(flags: &Renew, output: Output) -> Result<(), Failure> {
     if certificates.is_empty() {
         let what = format!("{} has no certificates", flags.dir.display());
         return Err(Failure::pre_check(what).next("pass the cluster's folder with --dir"));
+    }
+    // A holder who only writes a request may have no profile.
+    if let Ok(profile) = read_folder_profile(&flags.dir) {
+        let name = &profile.file().server_name;
+        for CertificateFile { subject, .. } in &mut certificates {
+            let is_node = matches!(subject.holder, Holder::Node(_));
+            let is_address = name.parse::<std::net::IpAddr>().is_ok();
+            if is_node && !is_address && !subject.names.contains(name) {
+                output.note(&format!(
+                    "{}: added the profile's server name, {name}",
+                    subject.holder
+                ));
+                subject.names.insert(0, name.clone());
+            }
+        }
     }
     match flags.csr {
         true => write_requests(flags, &certificates, output),

@@ -231,8 +231,9 @@ fn require_renewed(dir: &Path, rotations: &[CaRotation], now: UnixMs) -> Result<
     let next = match needs_request {
         true => format!(
             "if your new CA has already signed them, append its intermediate certificates to each \
-             file. Otherwise have it sign the requests from `{renew} --csr`. If tidemark generated \
-             the new CA, restore ca/*.key and omit --csr"
+             file. Otherwise have it sign the requests from `tidemark certificate renew --all \
+             --dir {dir} --csr`, and those of holders who keep their own keys. If tidemark \
+             generated the new CA, restore ca/*.key and omit --csr"
         ),
         false => format!("run `{renew}`"),
     };

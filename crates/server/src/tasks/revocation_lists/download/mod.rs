@@ -32,7 +32,9 @@ const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 pub(super) enum DownloadError {
     #[error("cannot connect: {0}")]
     Connect(io::Error),
-    #[error("the TLS handshake failed: {0}; check revocation_lists.anchors")]
+    #[error(
+        "the TLS handshake failed: {0}; check revocation_lists.anchors, and restart after a change"
+    )]
     Tls(io::Error),
     #[error("the response is incomplete or is not HTTP: {0}")]
     Protocol(String),
