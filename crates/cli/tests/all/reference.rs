@@ -30,7 +30,7 @@ The examples assume that `TIDEMARK_PROFILE` is set.
 
 ## Files and values
 
-`-` means stdin or stdout where an argument's description says so. Every other path argument refuses it. Only one argument can read stdin; use `<(COMMAND)` for a second. When a file goes to stdout, the command's report goes to stderr, also as JSON. Binary data is never written to a terminal.
+`-` means stdin or stdout for the arguments whose description mentions it. Every other path argument refuses it. Only one argument can read stdin; use `<(COMMAND)` for a second. When a file goes to stdout, the command's report goes to stderr, also as JSON. Binary data is never written to a terminal.
 
 Arguments accept values as the commands print them:
 
