@@ -40,20 +40,28 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 /// Fields that hold what only the person and the service know, or what draws it.
-const SECRETS: [&str; 14] = [
+const SECRETS: [&str; 22] = [
     "access_token",
     "activation_code",
+    "administrator_token",
+    "authorization",
     "browser_card_proof",
     "card_password",
     "card_verifier",
+    "client_secret",
     "code",
     "current_password",
+    "json_body",
     "new_password",
     "otpauth_uri",
+    "parameters",
     "password",
+    "previous_token",
     "qr_code_svg",
+    "redirect_url",
     "second_half",
     "secret_base32",
+    "user_token",
     "verifier",
 ];
 

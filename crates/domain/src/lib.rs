@@ -12,6 +12,7 @@ pub mod drill;
 pub mod line;
 pub mod primitives;
 pub mod schedule;
+pub mod sso;
 pub mod state;
 pub mod topology;
 
@@ -22,8 +23,9 @@ pub use auth::factor::Sealed;
 pub use line::{Carry, LineId, LineRef, LogId};
 pub use primitives::digest::Digest;
 pub use primitives::id::{
-    AccountId, BackEndId, CardNumber, CentreName, ChangeRequestId, ClusterId, FrontEndId, LoginId,
-    NodeId, OperatorId, ParticipantId, ProcedureId, RequestId, ScriptId, SessionId,
+    AccountId, ApplicationId, BackEndId, CardNumber, CentreName, ChangeRequestId, ClusterId,
+    FrontEndId, LoginId, NodeId, OperatorId, ParticipantId, ProcedureId, RequestId, RoleName,
+    ScriptId, SessionId,
 };
 pub use primitives::time::UnixMs;
 pub use state::{Digests, Row, State};

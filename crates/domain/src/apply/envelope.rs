@@ -98,6 +98,8 @@ pub enum Command {
     Centre(centre::Command),
     /// Promotes a centre: starts a new main line, as two operators approved.
     Promote(Box<promotion::Begin>),
+    /// Applications and OpenID Connect.
+    Sso(crate::sso::Command),
 }
 
 impl Command {
@@ -145,6 +147,7 @@ impl Command {
             Self::Protection(command) => command.method(),
             Self::Centre(command) => command.method(),
             Self::Promote(_) => "Promote",
+            Self::Sso(command) => command.method(),
             Self::Token(command) => match command {
                 token::Command::End { .. } => "EndToken",
                 token::Command::Touch { .. } => "TouchToken",

@@ -26,6 +26,7 @@ use crate::primitives::digest::Digest;
 use crate::primitives::time::UnixMs;
 use crate::schedule::calendar;
 use crate::schedule::session;
+use crate::sso::{self, client_login::EndingsCursor};
 use crate::state::State;
 use crate::topology::{centre, cluster};
 use crate::topology::{promotion, protection};
@@ -157,6 +158,7 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
         // gone. Never lower it, even if `request_life_ms` grows, or a retry could run twice.
         let expired_before = now.minus(state.policy.request_life_ms);
         state.header.requests_from = state.header.requests_from.max(expired_before);
+        let endings = EndingsCursor::new(state);
         remove_ended(state, now);
         let before = ServiceBefore::capture(state, command);
         let mut effect = execute(state, line, &context, envelope, command);
@@ -165,6 +167,7 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
         }
         session::shadow::cancel_for_real_work(state, &context, &mut effect);
         state.erase_some();
+        endings.end_client_logins(state);
         effect
     };
     // In a shadow drill the main line keeps serving and sends the mail, so the branch must send
@@ -266,6 +269,7 @@ fn may_jump(state: &State, envelope: &Envelope) -> bool {
             | Command::Promote(_)
             | Command::Registration(_)
             | Command::Script(_)
+            | Command::Sso(_)
             | Command::Signed(_) => false,
         }
 }
@@ -347,6 +351,7 @@ fn execute(
         Command::Keys(command) => keys::apply(state, context, command),
         Command::Protection(command) => protection::apply(state, context, *command),
         Command::Centre(command) => centre::apply(state, context, command),
+        Command::Sso(command) => sso::apply(state, context, command),
         Command::Promote(begin) => promotion::begin(state, context, begin),
     }
 }
@@ -364,6 +369,7 @@ fn remove_ended(state: &mut State, now: UnixMs) {
     state.pending.remove_ended(now, REMOVALS_PER_ENTRY);
     state.grants.remove_ended(now, REMOVALS_PER_ENTRY);
     state.outbox.remove_ended(now, REMOVALS_PER_ENTRY);
+    state.sso.remove_ended(now, REMOVALS_PER_ENTRY);
     state.unknown.remove_ended(now, REMOVALS_PER_ENTRY);
     state.used_steps.remove_ended(now, REMOVALS_PER_ENTRY);
     state
@@ -504,6 +510,7 @@ fn kind_of(command: &Command) -> Kind {
         Command::Protection(command) => command.kind(),
         Command::Centre(command) => command.kind(),
         Command::Promote(_) => Kind::Promoted,
+        Command::Sso(command) => command.kind(),
     }
 }
 

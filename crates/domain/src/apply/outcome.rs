@@ -485,6 +485,12 @@ pub enum Rejection {
         /// When authenticator apps start to show a code that can be accepted.
         until: UnixMs,
     },
+    /// No such application is registered, or its client is retired.
+    NoSuchApplication,
+    /// The login is valid, but the application does not admit it.
+    ApplicationDenied,
+    /// An OpenID Connect code, token or client assertion is unknown, used or expired.
+    InvalidGrant,
 }
 
 impl Rejection {

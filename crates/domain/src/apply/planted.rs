@@ -91,6 +91,8 @@ pub enum Fault {
     /// In a shadow drill, where both lines run at once, the branch serves an account that the main
     /// line has suspended or changed.
     ShadowIgnoresMainLine = 36,
+    /// An OpenID Connect code can be redeemed more than once.
+    CodeWorksTwice = 37,
 }
 
 /// Turns on a fault by name, for tests that run a node as a separate process. Without the

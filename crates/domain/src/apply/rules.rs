@@ -12,6 +12,7 @@ use crate::auth::change::{self, StepUpProof};
 use crate::auth::factor::CardProof;
 use crate::auth::initiation::{self, SecondProof};
 use crate::auth::login::{self, Proof};
+use crate::auth::portal::LandingOption;
 use crate::auth::{migration, token};
 use crate::directory::account::{self, Imported};
 use crate::directory::change_request::{self, Act};
@@ -31,7 +32,8 @@ pub const V3: u32 = 3;
 pub const V4: u32 = 4;
 /// Adds structured data in audit records, drills that leave the primary serving, and script grants
 /// that name no session. The primary can resume before a secondary session ends. When logins move
-/// between lines, only TOTP codes that may have been used are refused.
+/// between lines, only TOTP codes that may have been used are refused. Adds applications, roles
+/// and OpenID Connect.
 pub const V5: u32 = 5;
 
 impl Command {
@@ -42,6 +44,11 @@ impl Command {
     pub fn rules_needed(&self) -> u32 {
         match self {
             Self::Signed(signed) => signed.command.rules_needed(),
+            Self::Sso(_)
+            | Self::Login(login::Command::Begin {
+                option: LandingOption::SingleSignOn { .. },
+                ..
+            }) => V5,
             Self::SetCalendar(calendar) if calendar.roles_undecided => V5,
             Self::SetCalendar(calendar) if calendar.needs_rules_v3() => V3,
             Self::SetCalendar(calendar) => needed_if(calendar.needs_rules_v2(), V2),

@@ -110,7 +110,24 @@ pub enum LandingOption {
         /// The option's login method.
         method: Method,
     },
+    /// A user's login for an OpenID Connect client. It has no scope of the institution's, except
+    /// through single sign-on. It needs rules version 5.
+    SingleSignOn {
+        /// The login method.
+        method: Method,
+    },
 }
+
+/// The options with which users log in for an OpenID Connect client. Administrators use their
+/// console's options.
+pub const SINGLE_SIGN_ON_OPTIONS: [LandingOption; 2] = [
+    LandingOption::SingleSignOn {
+        method: Method::Otp,
+    },
+    LandingOption::SingleSignOn {
+        method: Method::Smartcard,
+    },
+];
 
 /// The built-in login options.
 pub const LANDING_OPTIONS: [LandingOption; 5] = [
@@ -141,6 +158,11 @@ impl LandingOption {
             Self::OtpReports => "ccms-otp-reports",
             Self::OtpSecurity => "dms-otp-security",
             Self::Configured { id, .. } => id.as_str(),
+            // A configured id cannot contain a colon.
+            Self::SingleSignOn { method } => match method {
+                Method::Otp => "openid:otp",
+                Method::Smartcard => "openid:smartcard",
+            },
         }
     }
 
@@ -151,6 +173,7 @@ impl LandingOption {
             Self::SmartcardOnlineAndReports | Self::OtpOnline | Self::OtpReports => Portal::Ccms,
             Self::SmartcardSecurity | Self::OtpSecurity => Portal::Dms,
             Self::Configured { portal, .. } => portal,
+            Self::SingleSignOn { .. } => Portal::Ccms,
         }
     }
 
@@ -160,7 +183,7 @@ impl LandingOption {
         match self {
             Self::SmartcardOnlineAndReports | Self::SmartcardSecurity => Method::Smartcard,
             Self::OtpOnline | Self::OtpReports | Self::OtpSecurity => Method::Otp,
-            Self::Configured { method, .. } => method,
+            Self::Configured { method, .. } | Self::SingleSignOn { method } => method,
         }
     }
 }

@@ -98,7 +98,8 @@ impl Token {
         let plan = state.plan(current.unwrap_or(&self.session));
         plan.map_or(self.ends_at, |plan| self.ends_at.min(plan.session.closes))
     }
-    /// Returns the token's scope ids. `state` must be the state that holds the token.
+    /// Returns the scopes of the token's option. `state` must be the state that holds the token.
+    /// To decide on access, use `sso::access`, which also applies the applications' rules.
     #[must_use]
     pub fn scopes<'a>(&self, state: &'a State) -> &'a [String] {
         if self.account.is_canary() {

@@ -241,6 +241,8 @@ fn stable_fields(account: &Account) -> impl PartialEq + '_ {
         passwords_set: _, // Reflected in the passwords' versions.
         last_login: _,    // A login changes it.
         taken_at: _,      // Only the time of another change.
+        subject,
+        roles,
         methods,
     } = account;
     let email = email.as_ref().map(|email| {
@@ -268,7 +270,18 @@ fn stable_fields(account: &Account) -> impl PartialEq + '_ {
         } = otp;
         (password_version(password), changed_at, reset)
     });
-    (participant, class, title, status, methods, email, card, otp)
+    let sso = (subject, roles);
+    (
+        participant,
+        class,
+        title,
+        status,
+        methods,
+        email,
+        card,
+        otp,
+        sso,
+    )
 }
 
 fn password_version(password: &Password) -> u64 {

@@ -181,6 +181,21 @@ name!(
     /// The name of a data centre.
     CentreName, "a centre name", lower
 );
+name!(
+    /// The id of an application, and the `client_id` of its OpenID Connect client. Case matters.
+    ApplicationId, "an application id", as_is
+);
+name!(
+    /// The name of a role within its application. Case matters.
+    RoleName, "a role name", as_is
+);
+
+impl ApplicationId {
+    /// Returns a value that sorts before every application id, for range queries.
+    pub(crate) fn first() -> Self {
+        Self(Arc::from(""))
+    }
+}
 
 impl ParticipantId {
     /// The participant that canary accounts belong to.

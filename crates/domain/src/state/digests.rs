@@ -22,7 +22,7 @@ pub struct Digests {
 #[derive(Debug, Clone)]
 pub struct DigestInputs {
     account: [SetHash; 4],
-    rest: [SetHash; 21],
+    rest: [SetHash; 22],
     header: Header,
     founding: Digest,
     centres: Digest,
@@ -78,6 +78,7 @@ impl DigestInputs {
             used_steps,
             requests,
             outbox,
+            sso,
             short_lived,
         } = state;
         let ShortLived {
@@ -89,6 +90,7 @@ impl DigestInputs {
         } = short_lived;
         let [notices, notified] = outbox.hashes();
         let [requests, request_floors] = requests.hashes();
+        let sso = sso.hash();
         let account = [
             participants.hash(),
             accounts.hash(),
@@ -117,6 +119,7 @@ impl DigestInputs {
             activations.hash(),
             procedures.hash(),
             mailed.hash(),
+            &sso,
         ];
         let founding = founding.as_ref().map(|held| held.digest);
         let centres = centres.as_ref().map(|held| held.digest);

@@ -45,6 +45,7 @@ use crate::primitives::table::{Expiring, Table};
 use crate::primitives::time::UnixMs;
 use crate::schedule::calendar::{Calendar, Day};
 use crate::schedule::session::{Approvals, Hold, Plan};
+use crate::sso::SingleSignOn;
 use crate::topology::centre::Centres;
 use crate::topology::cluster::Founding;
 use crate::topology::promotion::PromotionOrder;
@@ -106,6 +107,9 @@ pub struct Header {
     /// Set if tokens stayed valid across the last promotion.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept_tokens: Option<KeptTokens>,
+    /// The id of the cluster before any restore, from which older accounts' subject ids derive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_cluster: Option<ClusterId>,
 }
 
 /// Tokens, unfinished logins and other records that are used once or expire soon. All of them end
@@ -194,6 +198,7 @@ pub struct State {
     pub(crate) used_steps: Expiring<UsedStep>,
     pub(crate) requests: Requests,
     pub(crate) outbox: Outbox,
+    pub(crate) sso: SingleSignOn,
     pub(crate) short_lived: ShortLived,
 }
 
@@ -229,6 +234,7 @@ impl State {
                 shadow: None,
                 resume_deferred: None,
                 kept_tokens: None,
+                first_cluster: None,
             },
             founding: None,
             centres: None,
@@ -259,6 +265,7 @@ impl State {
             used_steps: Expiring::default(),
             requests: Requests::default(),
             outbox: Outbox::default(),
+            sso: SingleSignOn::default(),
             short_lived: ShortLived::default(),
         }
     }
@@ -466,6 +473,12 @@ impl State {
         now: UnixMs,
     ) -> Option<&Procedure> {
         self.short_lived.procedures.get(id, now)
+    }
+
+    /// Returns the registered applications and the state of the OpenID Connect provider.
+    #[must_use]
+    pub fn sso(&self) -> &SingleSignOn {
+        &self.sso
     }
 
     /// Returns the notices that are waiting to be mailed.

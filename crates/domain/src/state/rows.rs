@@ -102,6 +102,8 @@ pub enum Row {
     RequestFloor(RequestFloor),
     /// The time step of the latest authenticator (TOTP) code that an account used on a branch.
     UsedStep(UsedStep),
+    /// A record of single sign-on.
+    Sso(Box<crate::sso::Row>),
 }
 
 /// The reason why rows do not form a usable state.
@@ -156,6 +158,7 @@ impl State {
             used_steps,
             requests,
             outbox,
+            sso,
             short_lived,
         } = self;
         let ShortLived {
@@ -205,6 +208,7 @@ impl State {
             .chain(boxed(grants.iter(), Row::Grant))
             .chain(boxed(drills.iter(), Row::Drill))
             .chain(boxed(reviews.iter(), Row::Review))
+            .chain(sso.rows().map(Box::new).map(Row::Sso))
     }
 
     /// Rebuilds a state from its rows, in any order. The caller must verify the state's digests.
@@ -252,6 +256,7 @@ impl State {
                 Row::Registration(known) => drop(state.registrations.set(*known)),
                 Row::Drill(drill) => drop(state.drills.set(*drill)),
                 Row::Grant(grant) => state.grants.set(*grant),
+                Row::Sso(row) => state.sso.restore(*row),
                 Row::Review(review) => state.reviews.set(*review),
             }
         }

@@ -78,6 +78,7 @@ fn after_promotion_must_repeat_items_of_the_abandoned_branch_put_accounts_on_hol
     let sealed = plan(&main).sealed.unwrap();
     let recorded = Evidence {
         used_steps: None,
+        logouts: None,
         ..evidence.clone()
     };
     assert_eq!(sealed.evidence, Some(recorded));

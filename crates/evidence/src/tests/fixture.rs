@@ -232,6 +232,7 @@ impl Drill {
             must_repeat: Vec::new(),
             revocations: Vec::new(),
             used_steps: None,
+            logouts: None,
         };
         evidence.count(branch.iter());
         let waived = evidence.must_repeat.iter().map(|item| {

@@ -60,6 +60,7 @@ pub fn account_id(number: u32) -> AccountId {
 pub fn as_recorded(evidence: &Evidence) -> Evidence {
     Evidence {
         used_steps: None,
+        logouts: None,
         ..evidence.clone()
     }
 }

@@ -28,6 +28,7 @@ use crate::primitives::id::{ChangeRequestId, ClusterId, OperatorId};
 use crate::primitives::table::{Expires, Record};
 use crate::primitives::time::UnixMs;
 use crate::schedule::session;
+use crate::sso;
 use crate::state::State;
 use crate::topology::centre::{self, nodes};
 use crate::topology::cluster::KeyPin;
@@ -112,6 +113,8 @@ pub enum Act {
     Promotion(Box<promotion::Terms>),
     /// Changes a centre's set of nodes.
     Nodes(Box<nodes::Change>),
+    /// Registers an application's settings. The flag replaces its client's secret.
+    Application(Box<sso::application::Settings>, bool),
 }
 
 impl Act {
@@ -138,6 +141,7 @@ impl Act {
             Self::Grant(_) => "script.grant",
             Self::Promotion(_) => "centre.promote",
             Self::Nodes(_) => "centre.nodes",
+            Self::Application(..) => "application.register",
         }
     }
 
@@ -176,6 +180,11 @@ impl Act {
             Self::Grant(terms) => terms.arguments(),
             Self::Promotion(terms) => terms.arguments(),
             Self::Nodes(change) => change.arguments(),
+            Self::Application(settings, new_secret) => {
+                let mut arguments = settings.arguments();
+                arguments.push(("new secret", new_secret.to_string()));
+                arguments
+            }
         }
     }
 
@@ -244,6 +253,11 @@ impl Act {
             Command::Centre(centre::Command::ChangeNodes { change, .. }) => {
                 Some(Self::Nodes(change.clone()))
             }
+            Command::Sso(sso::Command::Register {
+                settings,
+                new_secret,
+                ..
+            }) => Some(Self::Application(settings.clone(), *new_secret)),
             Command::Signed(signed) => Self::from_command(state, &signed.command),
             Command::Cluster(_)
             | Command::Session(_)
@@ -263,6 +277,7 @@ impl Act {
             | Command::Centre(_)
             | Command::Promote(_)
             | Command::Registration(_)
+            | Command::Sso(_)
             | Command::Script(_) => None,
         }
     }
@@ -303,7 +318,8 @@ pub fn is_recorded_as(kind: Kind, act: &str) -> Option<bool> {
 
 /// For each kind of audit record that reports an executed operation, the names of the approvals
 /// that can authorise it (S34).
-const EXECUTED_AS: [(Kind, &[&str]); 15] = [
+const EXECUTED_AS: [(Kind, &[&str]); 16] = [
+    (Kind::ApplicationRegistered, &["application.register"]),
     (Kind::PolicySet, &["policy.set"]),
     (Kind::AccountsImported, &["account.import"]),
     (Kind::CallerRegistered, &["registration.register"]),

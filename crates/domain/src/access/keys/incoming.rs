@@ -63,6 +63,7 @@ pub(crate) fn encrypted_values_in(command: &Command) -> Vec<&Sealed> {
             | centre::Command::SwitchGivenUp { .. },
         )
         | Command::Promote(_)
+        | Command::Sso(_)
         | Command::Keys(
             super::Command::Announce { .. }
             | super::Command::Prove { .. }

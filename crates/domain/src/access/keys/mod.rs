@@ -436,6 +436,7 @@ fn retire(state: &mut State, context: &Context<'_>, id: u32) -> Result<(), Rejec
     require_operator_on_main(state, context)?;
     may_retire_key(state, id, context.now)?;
     state.keys.change(&id, |key| key.stage = Stage::Retired);
+    crate::sso::signing_key::remove(state, id);
     Ok(())
 }
 

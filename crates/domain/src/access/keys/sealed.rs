@@ -128,6 +128,7 @@ pub(crate) fn encrypted_values<'a>(
         used_steps: _,    // Times.
         requests: _,      // Outcomes, which hold no secrets.
         outbox: _,        // Notices, which hold no codes.
+        sso: _,           // Hashes, and signing keys that go with their digest key.
         short_lived,
     } = state;
     let ShortLived {
@@ -172,6 +173,8 @@ fn account_secrets(
         class: _,       // Directory data.
         title: _,       // Directory data.
         email: _,       // Directory data.
+        subject: _,     // Directory data.
+        roles: _,       // Directory data.
         status: _,      // Switches.
         card,
         otp,

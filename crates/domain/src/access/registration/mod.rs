@@ -389,6 +389,7 @@ fn is_grantable(command: &AnyCommand) -> bool {
         | AnyCommand::Protection(_)
         | AnyCommand::Promote(_)
         | AnyCommand::Registration(_)
+        | AnyCommand::Sso(_)
         | AnyCommand::Signed(_) => false,
     }
 }

@@ -17,6 +17,7 @@ use crate::audit::Event;
 use crate::auth::factor::Method;
 use crate::auth::portal::{LandingOption, OptionId, Portal};
 use crate::primitives::id::LoginId;
+use crate::sso::access::LOGIN_SCOPE;
 use crate::state::State;
 
 /// The settings that adapt a cluster to one institution (docs/applications.md).
@@ -197,6 +198,13 @@ impl Institution {
     /// Returns the scopes that the login option grants. Empty if the institution does not offer it.
     #[must_use]
     pub fn scopes(&self, option: LandingOption) -> &[String] {
+        static LOGIN_ONLY: LazyLock<[String; 1]> = LazyLock::new(|| [LOGIN_SCOPE.to_owned()]);
+        if let LandingOption::SingleSignOn { method } = option {
+            let mut options = self.offers().map(Offer::option);
+            let is_offered =
+                options.any(|one| (one.portal(), one.method()) == (Portal::Ccms, method));
+            return if is_offered { &*LOGIN_ONLY } else { &[] };
+        }
         match self.offer(option.id()) {
             Some(offer) if offer.option() == option => &offer.definition.scopes,
             Some(_) | None => &[],
@@ -234,7 +242,10 @@ pub(crate) fn check_offered(state: &State, option: LandingOption) -> Result<(), 
 /// Adds the chosen login option to an audit event. Built-in options are omitted, so that their
 /// audit records stay the same as in earlier releases.
 pub(crate) fn with_option(event: Event, option: LandingOption) -> Event {
-    if matches!(option, LandingOption::Configured { .. }) {
+    if matches!(
+        option,
+        LandingOption::Configured { .. } | LandingOption::SingleSignOn { .. }
+    ) {
         return event.detail(format!("option {}", option.id()));
     }
     event

@@ -115,6 +115,7 @@ pub(super) fn verify(
         participant::refusal(state, account)
             .or_else(|| migration::refusal(state, account, method, &session, context.now))
             .or_else(|| overdue(state, proof, context.now))
+            .or_else(|| crate::sso::access::login_refusal(state, account, login.option))
     };
     let last_login = account.last_login;
     let mut account = record_success(account.clone(), &login, proof, context.now);

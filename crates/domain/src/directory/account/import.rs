@@ -268,7 +268,8 @@ pub(super) fn import_part(
         }
     }
     for account in accounts {
-        state.put_account(account.clone().into_account(context.now, by.clone()));
+        let account = account.clone().into_account(context.now, by.clone());
+        crate::sso::subject::put_new_account(state, account);
     }
     let people = u32::try_from(accounts.len()).unwrap_or(u32::MAX);
     let detail = format!("{firms} participants, {people} accounts");

@@ -1,6 +1,6 @@
 //! Accounts and their administration commands.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 
@@ -23,6 +23,8 @@ use crate::primitives::encoding;
 use crate::primitives::id::{AccountId, CardNumber, OperatorId, ParticipantId};
 use crate::primitives::table::Record;
 use crate::primitives::time::UnixMs;
+use crate::sso::role::Role;
+use crate::sso::subject::SubjectId;
 
 /// Maximum length of an e-mail address, in bytes (RFC 5321 §4.5.3.1).
 pub const EMAIL_BYTES_MAX: usize = 254;
@@ -187,6 +189,13 @@ pub struct Account {
     /// service and the participant allow it too.
     #[serde(default, skip_serializing_if = "Methods::untouched")]
     pub methods: Methods,
+    /// The id by which applications know the person. An account from before rules version 5 has
+    /// none stored, so use `SubjectId::from_account`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subject: Option<SubjectId>,
+    /// The person's roles in applications.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub roles: BTreeSet<Role>,
 }
 
 impl Record for Account {
@@ -290,6 +299,7 @@ impl Account {
         self.last_login = None;
         self.taken_at = None;
         self.methods = Methods::default();
+        self.roles = BTreeSet::new();
         self.revoke_otp();
         self.attempts = BTreeMap::new();
     }
@@ -374,6 +384,8 @@ impl Imported {
             last_login: None,
             taken_at: None,
             methods: Methods::default(),
+            subject: None,
+            roles: BTreeSet::new(),
         };
         if let Some((number, verifier)) = self.card {
             account.card = Some(Box::new(Card {

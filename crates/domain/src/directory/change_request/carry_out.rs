@@ -175,7 +175,10 @@ pub(super) fn carry_out(
         state.short_lived.tokens.end_for_account(&account.id);
         state.short_lived.activations.remove(&account.id);
     }
-    state.put_account(account);
+    match request.act.new_account() {
+        Some(_) => crate::sso::subject::put_new_account(state, account),
+        None => state.put_account(account),
+    }
     event.detail(request.reason.clone())
 }
 

@@ -402,6 +402,10 @@ pub struct Evidence {
     /// the close. The main line does not store this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub used_steps: Option<Vec<UsedStep>>,
+    /// The back-channel logouts of the branch's logins, which the main line takes over. It does not
+    /// store this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub logouts: Option<crate::sso::logout::BranchLogouts>,
 }
 
 impl Evidence {

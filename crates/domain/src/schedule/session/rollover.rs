@@ -63,12 +63,14 @@ pub(super) fn roll_over(
     for item in items.iter().filter(|item| held.contains(&item.sequence)) {
         hold(state, id, &item.of, item.sequence);
     }
+    crate::sso::logout::carry(state, id, evidence.logouts.as_ref());
     // Keep the reason for the abandonment.
     let before = plan.sealed.as_ref();
     let before = before.and_then(|record| record.gap_accepted.clone());
     let record = BranchRecord {
         evidence: Some(Evidence {
             used_steps: None,
+            logouts: None,
             ..evidence.clone()
         }),
         replies: replies.clone(),

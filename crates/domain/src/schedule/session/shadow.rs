@@ -142,7 +142,7 @@ pub(crate) fn check_caller(
             matches!(actor, Actor::Operator(_))
                 && matches!(command, Command::Session(_) | Command::Cluster(_))
         }
-        (true, true) => is_login || matches!(command, Command::Token(_)),
+        (true, true) => is_login || matches!(command, Command::Token(_) | Command::Sso(_)),
         (true, false) => is_login && state.header.line == LineId::Main,
     };
     is_allowed.then_some(()).ok_or(Rejection::NotAllowed)
@@ -248,6 +248,7 @@ pub(super) fn clear_copied_service(state: &mut State) {
     state.pending = Expiring::default();
     state.proposals = Expiring::default();
     state.approvals = Table::default();
+    state.sso.drop_copied_logins();
     line::end_short_lived(state);
 }
 

@@ -484,6 +484,7 @@ impl World {
             must_repeat: Vec::new(),
             revocations: revocation::branch_lists(&self.state).cloned().collect(),
             used_steps: used_steps::to_carry(&self.state),
+            logouts: domain::sso::logout::BranchLogouts::from_branch(&self.state),
         };
         evidence.count(self.rows.iter());
         evidence

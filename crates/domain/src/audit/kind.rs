@@ -1,0 +1,366 @@
+//! The types of audit events.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::apply::planted::{self, Fault};
+
+/// The type of event that an audit record describes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Kind {
+    /// The cluster was bootstrapped.
+    Founded,
+    /// The clock was moved.
+    ClockAdvanced,
+    /// The line's rules version, which selects how commands are applied, was raised.
+    RulesRaised,
+    /// The calendar was set.
+    CalendarSet,
+    /// The policy was set.
+    PolicySet,
+    /// Replication degraded to asynchronous: responses no longer wait for the secondary.
+    ProtectionDegraded,
+    /// Replication is synchronous again.
+    ProtectionRecovered,
+    /// A switchover began. Neither centre serves logins until it ends.
+    SwitchStarted,
+    /// A switchover completed: the other centre is the primary.
+    SwitchDone,
+    /// A switchover was aborted, and the primary is unchanged.
+    SwitchGivenUp,
+    /// A promotion started a new main line.
+    Promoted,
+    /// A centre's set of nodes was changed.
+    NodesChanged,
+    /// A change of nodes completed: only the secondary's new nodes now count towards protection.
+    NodesSettled,
+    /// An operator approved an operation.
+    ActApproved,
+    /// A session at the secondary was opened. This entry is the boundary.
+    SessionOpened,
+    /// The main line recorded that a session's branch has started.
+    SessionConfirmed,
+    /// A branch began.
+    BranchStarted,
+    /// A session began to serve logins.
+    SessionStarted,
+    /// A session closed.
+    SessionClosed,
+    /// A branch was discarded.
+    RolledOver,
+    /// A session was abandoned.
+    SessionAbandoned,
+    /// The main line recorded a session that the secondary had opened without the primary.
+    SessionAdopted,
+    /// Must-repeat items that were still unanswered after a rollover were repeated or waived.
+    HoldsAnswered,
+    /// Participants and accounts were imported.
+    AccountsImported,
+    /// An account was suspended.
+    AccountSuspended,
+    /// An account's password and OTP channel were revoked.
+    OtpRevoked,
+    /// An account was created.
+    AccountCreated,
+    /// A suspended account was resumed.
+    AccountResumed,
+    /// An account's failure counters were cleared.
+    AccountUnlocked,
+    /// An account's display name was changed.
+    AccountRenamed,
+    /// An account was deleted.
+    AccountDeleted,
+    /// An e-mail address was registered or changed.
+    EmailSet,
+    /// A card was registered.
+    CardRegistered,
+    /// A card was revoked.
+    CardRevoked,
+    /// A password was reset, and must be set again.
+    PasswordReset,
+    /// An OTP channel was reset, and must be set up again.
+    ChannelReset,
+    /// A participant was created or renamed.
+    ParticipantSet,
+    /// A participant was suspended, which blocks all its accounts.
+    ParticipantSuspended,
+    /// A suspended participant was resumed.
+    ParticipantResumed,
+    /// A participant was deleted, with all its accounts.
+    ParticipantDeleted,
+    /// A change request was made.
+    ChangeRequested,
+    /// A change request was approved and applied.
+    ChangeApproved,
+    /// A change request was rejected.
+    ChangeRejected,
+    /// A change request was withdrawn.
+    ChangeWithdrawn,
+    /// An operator approved a change to a login method, or to the date on which smartcard logins
+    /// end.
+    MigrationProposed,
+    /// Go-live (the end of smartcard logins) was scheduled, approved, postponed or cancelled.
+    GoLiveSet,
+    /// A login method was enabled or disabled.
+    MethodsSet,
+    /// A participant was signed up for a session, or its sign-up was withdrawn.
+    EnrolmentSet,
+    /// A newer revocation list was set.
+    RevocationListSet,
+    /// An administrator issued one half of an activation code. The other half goes by e-mail.
+    ActivationIssued,
+    /// An administrator ended tokens.
+    TokensEnded,
+    /// A second person reviewed an operation that removed access.
+    ActReviewed,
+    /// An operation that removed access was dropped from the review queue before a second person
+    /// reviewed it.
+    ActUnreviewed,
+    /// A login was started.
+    LoginBegun,
+    /// A code was sent again.
+    CodeResent,
+    /// A login's second factor was checked.
+    LoginVerified,
+    /// A count of login attempts that were rejected without being checked. Outside a session, no
+    /// line accepts this record, so it goes to the node's local audit trail of reads.
+    AttemptsUnheard,
+    /// A person logged in during a test session, which completes their connectivity test (R27, R28,
+    /// R51).
+    ConnectivityCompleted,
+    /// A person logged out, or ended their own tokens.
+    LoggedOut,
+    /// A token's idle timeout was extended.
+    TokenTouched,
+    /// An activation code was requested.
+    ActivationRequested,
+    /// An initiation was started.
+    InitiationBegun,
+    /// 2FA was initiated (R30, R31).
+    Initiated,
+    /// A password was changed.
+    PasswordChanged,
+    /// An unchanged password was rehashed with the current cost parameters.
+    PasswordRehashed,
+    /// A step-up was requested.
+    StepUpBegun,
+    /// A step-up was verified.
+    StepUpVerified,
+    /// An OTP channel replacement was started.
+    ReplacementBegun,
+    /// An OTP channel was replaced.
+    ChannelReplaced,
+    /// A retried request was deduplicated.
+    Repeated,
+    /// An operator sent reminders to set up 2FA.
+    RemindersSent,
+    /// People were notified of changes that a rollover discarded.
+    ForgottenTold,
+    /// A notice was mailed.
+    NoticeSent,
+    /// A notice could not be mailed, and will not be retried.
+    NoticeGivenUp,
+    /// A new key was announced.
+    KeyAnnounced,
+    /// A node proved that it holds an announced key.
+    KeyProved,
+    /// A key was activated.
+    KeyUsed,
+    /// Values encrypted under older keys were re-encrypted.
+    ValuesResealed,
+    /// A key was retired.
+    KeyRetired,
+    /// An operator approved a caller's registration or deletion.
+    RegistrationApproved,
+    /// A caller was registered, or its key was replaced.
+    CallerRegistered,
+    /// A caller was retired, which removes its access.
+    CallerRetired,
+    /// A retired caller was permanently deleted.
+    CallerDeleted,
+    /// An operator approved a script's grant: its authorisation to run certain operations.
+    ScriptGrantApproved,
+    /// A script's authorisation took effect, because enough operators approved it.
+    ScriptGranted,
+    /// A script's authorisation was withdrawn.
+    ScriptGrantWithdrawn,
+    /// A script's operation on a branch was counted against the number that it is allowed.
+    ScriptRun,
+    /// A backup of the main line was taken.
+    BackupTaken,
+    /// The cluster was bootstrapped from another cluster's backup.
+    Restored,
+    /// Audit records or accounts were read. Recorded only in the serving node's local audit trail
+    /// of reads.
+    Read,
+    /// A caller opened a stream of events. Recorded only in the node's local audit trail of reads.
+    WatchBegun,
+    /// A caller's stream of events ended. Recorded only in the node's local audit trail of reads.
+    WatchEnded,
+    /// The line's clock was ahead, and an operator set it back to the nodes' time.
+    ClockRepaired,
+    /// A drill's result was recorded.
+    DrillRecorded,
+    /// A shadow drill (a drill that leaves the primary serving) was cancelled.
+    ShadowCancelled,
+    /// Nobody opened a scheduled session at the secondary, so the primary resumed.
+    SessionMissed,
+    /// A drill script stopped the primary from resuming, while it waited for that centre to be
+    /// switched off.
+    ResumeDeferred,
+    /// An application's settings took effect, because enough operators approved them.
+    ApplicationRegistered,
+    /// An application's OpenID Connect client was retired.
+    ClientRetired,
+    /// Keys for signing ID tokens were published.
+    SigningKeyAdded,
+    /// A client was given a code for a person's login.
+    ClientAuthorized,
+    /// A client redeemed a code or a refresh token.
+    ClientTokenIssued,
+    /// A client revoked a token, or used a code or a refresh token twice.
+    ClientTokenRevoked,
+    /// A client authenticated with a signed assertion.
+    ClientAuthenticated,
+    /// A person logged in again, and the new login replaced the old one.
+    LoginContinued,
+    /// Expired logins were removed, so that their clients are notified.
+    LoginsExpired,
+    /// Back-channel logouts were confirmed or given up.
+    LogoutsReported,
+    /// An account was given a role.
+    RoleGranted,
+    /// A role was removed from an account.
+    RoleRemoved,
+    /// A person entered a code that was mailed to their address, to confirm that address.
+    EmailConfirmed,
+}
+
+impl fmt::Display for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{self:?}")
+    }
+}
+
+impl Kind {
+    /// Whether this kind of event changes an account. On a branch, rollover discards the change.
+    #[must_use]
+    pub fn changes_account(self) -> bool {
+        if self == Self::PasswordChanged && planted::is(Fault::UnlistedPasswordChange) {
+            return false;
+        }
+        match self {
+            Self::AccountsImported
+            | Self::AccountSuspended
+            | Self::OtpRevoked
+            | Self::AccountCreated
+            | Self::AccountResumed
+            | Self::AccountUnlocked
+            | Self::AccountRenamed
+            | Self::AccountDeleted
+            | Self::EmailSet
+            | Self::CardRegistered
+            | Self::CardRevoked
+            | Self::PasswordReset
+            | Self::ChannelReset
+            | Self::ParticipantSet
+            | Self::ParticipantSuspended
+            | Self::ParticipantResumed
+            | Self::ParticipantDeleted
+            | Self::ChangeRequested
+            | Self::ChangeRejected
+            | Self::ChangeWithdrawn
+            | Self::MethodsSet
+            | Self::EnrolmentSet
+            | Self::Initiated
+            | Self::PasswordChanged
+            | Self::RoleGranted
+            | Self::RoleRemoved
+            | Self::EmailConfirmed
+            | Self::ChannelReplaced => true,
+            Self::Founded
+            | Self::ClockAdvanced
+            | Self::ClockRepaired
+            | Self::RulesRaised
+            | Self::CalendarSet
+            | Self::PolicySet
+            | Self::ProtectionDegraded
+            | Self::ProtectionRecovered
+            | Self::Promoted
+            | Self::NodesChanged
+            | Self::NodesSettled
+            | Self::SwitchStarted
+            | Self::SwitchDone
+            | Self::SwitchGivenUp
+            | Self::ActApproved
+            | Self::SessionOpened
+            | Self::SessionConfirmed
+            | Self::BranchStarted
+            | Self::SessionStarted
+            | Self::SessionClosed
+            | Self::RolledOver
+            | Self::SessionAbandoned
+            | Self::SessionAdopted
+            | Self::HoldsAnswered
+            | Self::ChangeApproved
+            | Self::MigrationProposed
+            | Self::GoLiveSet
+            | Self::RevocationListSet
+            | Self::ActivationIssued
+            | Self::TokensEnded
+            | Self::ActReviewed
+            | Self::ActUnreviewed
+            | Self::LoginBegun
+            | Self::CodeResent
+            | Self::LoginVerified
+            | Self::AttemptsUnheard
+            | Self::ConnectivityCompleted
+            | Self::LoggedOut
+            | Self::TokenTouched
+            | Self::ActivationRequested
+            | Self::InitiationBegun
+            | Self::PasswordRehashed
+            | Self::StepUpBegun
+            | Self::StepUpVerified
+            | Self::ReplacementBegun
+            | Self::Repeated
+            | Self::RemindersSent
+            | Self::ForgottenTold
+            | Self::NoticeSent
+            | Self::NoticeGivenUp
+            | Self::RegistrationApproved
+            | Self::CallerRegistered
+            | Self::CallerRetired
+            | Self::CallerDeleted
+            | Self::ScriptGrantApproved
+            | Self::ScriptGranted
+            | Self::ScriptGrantWithdrawn
+            | Self::ScriptRun
+            | Self::DrillRecorded
+            | Self::ShadowCancelled
+            | Self::SessionMissed
+            | Self::ResumeDeferred
+            | Self::KeyAnnounced
+            | Self::KeyProved
+            | Self::KeyUsed
+            | Self::ValuesResealed
+            | Self::KeyRetired
+            | Self::BackupTaken
+            | Self::Restored
+            | Self::ApplicationRegistered
+            | Self::ClientRetired
+            | Self::SigningKeyAdded
+            | Self::ClientAuthorized
+            | Self::ClientTokenIssued
+            | Self::ClientTokenRevoked
+            | Self::ClientAuthenticated
+            | Self::LoginContinued
+            | Self::LoginsExpired
+            | Self::LogoutsReported
+            | Self::Read
+            | Self::WatchBegun
+            | Self::WatchEnded => false,
+        }
+    }
+}

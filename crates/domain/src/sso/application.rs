@@ -1,0 +1,335 @@
+//! Registered applications. Two operators register or change one, and one can retire its client.
+//!
+//! If the id is that of an institution's application, the rules apply to its scopes. Any other
+//! application must have a client.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::client::{Authentication, Client};
+use super::role::DECLARED_MAX;
+use super::{access, client_login, subject};
+use crate::access::approval::{self, Act};
+use crate::access::registration::{Retired, validate_reason};
+use crate::apply::outcome::{Answer, Rejection};
+use crate::apply::{Context, Effect};
+use crate::audit::{Event, Kind};
+use crate::auth::factor::Method;
+use crate::auth::portal::Portal;
+use crate::directory::account::{Account, By, TITLE_BYTES_MAX, review};
+use crate::line::LineId;
+use crate::primitives::digest::Digest;
+use crate::primitives::id::{ApplicationId, OperatorId, ParticipantId, RoleName};
+use crate::primitives::table::Record;
+use crate::primitives::time::UnixMs;
+use crate::schedule::session;
+use crate::state::State;
+use crate::topology::cluster::may_set;
+
+/// Maximum number of registered applications.
+pub const APPLICATIONS_MAX: usize = 256;
+/// Maximum number of participants that one application names.
+pub const PARTICIPANTS_MAX: usize = 2_000;
+/// The lowest limit on a login's age, in seconds. A person could not work with less.
+pub const LOGIN_AGE_S_MIN: u32 = 60;
+
+/// The settings that operators approve.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Settings {
+    /// The application's id, which is also its client's `client_id`.
+    pub id: ApplicationId,
+    /// The name that people see.
+    pub label: String,
+    /// Whether the application is for users or for delegated administrators. It never changes.
+    pub portal: Portal,
+    /// The roles that the application declares.
+    pub roles: BTreeSet<RoleName>,
+    /// Whether it admits only people who hold one of its roles.
+    pub require_role: bool,
+    /// The participants that may use it. If empty, all may.
+    pub participants: BTreeSet<ParticipantId>,
+    /// Whether every login at the portal gets the scopes of this institution's application.
+    pub single_sign_on: bool,
+    /// The only login method that it accepts, if any.
+    pub method: Option<Method>,
+    /// The greatest age of a login that it accepts, in seconds.
+    pub max_login_age_s: Option<u32>,
+    /// Its OpenID Connect client, if any.
+    pub client: Option<Client>,
+}
+
+/// A registered application.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Application {
+    /// The approved settings.
+    pub settings: Settings,
+    /// The hash of the client's secret, if it has one.
+    pub secret: Option<Digest>,
+    /// When the settings took effect.
+    pub since: UnixMs,
+    /// The operators who approved them.
+    pub approvers: Vec<OperatorId>,
+    /// Set if the client is retired.
+    pub retired: Option<Retired>,
+}
+
+impl Record for Application {
+    type Key = ApplicationId;
+    const TABLE: &'static str = "application";
+    fn key(&self) -> ApplicationId {
+        self.settings.id.clone()
+    }
+}
+
+impl Application {
+    /// Returns the client, unless there is none or it is retired.
+    #[must_use]
+    pub fn client(&self) -> Option<&Client> {
+        let client = self.settings.client.as_ref();
+        client.filter(|_| self.retired.is_none())
+    }
+}
+
+fn joined(items: &BTreeSet<impl ToString>) -> String {
+    let items: Vec<String> = items.iter().map(ToString::to_string).collect();
+    items.join(" ")
+}
+
+impl Settings {
+    /// Returns the arguments that operators sign, without `new_secret`.
+    #[must_use]
+    pub fn arguments(&self) -> Vec<(&'static str, String)> {
+        let audience = match self.portal {
+            Portal::Ccms => "users",
+            Portal::Dms => "administrators",
+        };
+        let method = self.method.map_or("any", |method| match method {
+            Method::Otp => "otp",
+            Method::Smartcard => "smartcard",
+        });
+        let age = self.max_login_age_s.map(|age| format!("{age} s"));
+        let mut arguments = vec![
+            ("application", self.id.to_string()),
+            ("label", self.label.clone()),
+            ("for", audience.to_owned()),
+            ("roles", joined(&self.roles)),
+            ("require role", self.require_role.to_string()),
+            ("only participants", joined(&self.participants)),
+            ("single sign-on", self.single_sign_on.to_string()),
+            ("method", method.to_owned()),
+            ("max login age", age.unwrap_or_default()),
+        ];
+        arguments.extend(self.client.iter().flat_map(Client::arguments));
+        arguments
+    }
+
+    /// Whether registering these settings stores a new secret, which the caller must then be given.
+    #[must_use]
+    pub fn takes_secret(&self, state: &State, new_secret: bool) -> bool {
+        let known = state.sso.application(&self.id);
+        self.has_secret() && (new_secret || known.is_none_or(|known| known.secret.is_none()))
+    }
+
+    fn has_secret(&self) -> bool {
+        let client = self.client.as_ref();
+        client.is_some_and(|client| client.authentication == Authentication::Secret)
+    }
+
+    /// Describes each invalid setting. Empty if the settings may be registered.
+    #[must_use]
+    pub fn problems(&self, state: &State) -> Vec<String> {
+        let id = &self.id;
+        let mut problems: Vec<_> = self.client.iter().flat_map(Client::problems).collect();
+        let mut refuse = |is_wrong: bool, problem: String| {
+            problems.extend(is_wrong.then_some(problem));
+        };
+        refuse(
+            !(1..=TITLE_BYTES_MAX).contains(&self.label.len())
+                || self.label.chars().any(char::is_control),
+            format!("a label has 1 to {TITLE_BYTES_MAX} bytes, on one line"),
+        );
+        refuse(
+            self.roles.len() > DECLARED_MAX,
+            format!("an application has at most {DECLARED_MAX} roles"),
+        );
+        refuse(
+            self.require_role && self.roles.is_empty(),
+            "an application that requires a role must declare one".to_owned(),
+        );
+        refuse(
+            self.max_login_age_s
+                .is_some_and(|age| age < LOGIN_AGE_S_MIN),
+            format!("the maximum age of a login is at least {LOGIN_AGE_S_MIN} seconds"),
+        );
+        refuse(
+            self.participants.len() > PARTICIPANTS_MAX,
+            format!("an application names at most {PARTICIPANTS_MAX} participants"),
+        );
+        let is_unknown = |firm: &&ParticipantId| state.participant(firm).is_none();
+        for firm in self.participants.iter().filter(is_unknown).take(10) {
+            refuse(true, format!("there is no participant {firm}"));
+        }
+        let mut listed = state.policy.institution().applications.iter();
+        match listed.find(|listed| listed.id == id.as_str()) {
+            // The administrators' RPCs accept every login at their portal.
+            Some(listed) if listed.portal() == Portal::Dms => refuse(
+                true,
+                format!("{id} is the administrators' console, which takes no settings"),
+            ),
+            Some(_) => refuse(self.portal != Portal::Ccms, format!("{id} is for users")),
+            None => {
+                refuse(
+                    self.client.is_none(),
+                    format!("the institution has no application {id}, so it needs a redirect URI"),
+                );
+                refuse(
+                    self.single_sign_on && self.client.is_some(),
+                    format!("{id} has no scopes to share: a client always has single sign-on"),
+                );
+            }
+        }
+        if let Some(known) = state.sso.application(id) {
+            refuse(
+                known.settings.portal != self.portal,
+                format!("{id} cannot move between users and administrators; use another id"),
+            );
+            refuse(
+                known.settings.client.is_some() && self.client.is_none(),
+                format!("{id} has a client, which can be retired but not removed"),
+            );
+        }
+        problems
+    }
+}
+
+/// The key under which the approvals of an application's settings wait.
+#[must_use]
+pub fn pending_key(id: &ApplicationId) -> String {
+    format!("register application {id}")
+}
+
+pub(super) fn register(
+    state: &mut State,
+    context: &Context<'_>,
+    (settings, new_secret): (&Settings, bool),
+    secret: Digest,
+    reason: &str,
+) -> Result<Effect, Rejection> {
+    may_set(state, context)?;
+    validate_reason(reason)?;
+    let mut problems = settings.problems(state);
+    if new_secret && !settings.has_secret() {
+        problems.push(format!("{} has no secret to replace", settings.id));
+    }
+    if !problems.is_empty() {
+        return Err(Rejection::BadValues(problems));
+    }
+    let known = state.sso.application(&settings.id).cloned();
+    match &known {
+        Some(known) if known.settings == *settings && known.retired.is_none() && !new_secret => {
+            return Err(Rejection::AlreadySo);
+        }
+        None if state.sso.applications.len() >= APPLICATIONS_MAX => return Err(Rejection::TooMany),
+        Some(_) | None => {}
+    }
+    let act = Act::Application(Box::new(settings.clone()), new_secret);
+    let counted = approval::Target::Named(pending_key(&settings.id), act).record(state, context)?;
+    let detail = format!("application {}: {reason}", settings.id);
+    let approved = Answer::Approved {
+        have: counted.have,
+        need: counted.need,
+    };
+    let mut effect = Effect::done(approved, Event::new(Kind::ActApproved).detail(detail));
+    if counted.have < counted.need {
+        return Ok(effect);
+    }
+    let secret = match settings.takes_secret(state, new_secret) {
+        true => {
+            effect = effect.with_secret();
+            Some(secret)
+        }
+        false => known.and_then(|known| known.secret),
+    };
+    state.sso.applications.set(Application {
+        settings: settings.clone(),
+        secret: secret.filter(|_| settings.has_secret()),
+        since: context.now,
+        approvers: counted.by.keys().cloned().collect(),
+        retired: None,
+    });
+    subject::pin_first_cluster(state);
+    let changed = remove_undeclared_roles(state, settings);
+    client_login::end_where(state, |state, login| {
+        let is_lost = changed.contains(&login.account) || !access::still_admits(state, login);
+        login.client == settings.id && is_lost
+    });
+    let arguments = settings.arguments().into_iter();
+    let arguments = arguments.filter(|(_, value)| !value.is_empty() && value != "false");
+    let mut detail: Vec<_> = arguments
+        .map(|(name, value)| format!("{name} {value:.200}"))
+        .collect();
+    detail.extend(effect.holds_secret.then(|| "new secret".to_owned()));
+    let event = Event::new(Kind::ApplicationRegistered).detail(detail.join("; "));
+    effect.events.push(event.approved(counted.act));
+    Ok(effect)
+}
+
+/// Removes the roles that the application no longer declares, so that declaring one again gives
+/// nobody access. Returns the accounts that held one.
+fn remove_undeclared_roles(
+    state: &mut State,
+    settings: &Settings,
+) -> BTreeSet<crate::primitives::id::AccountId> {
+    let is_kept = |role: &super::role::Role| {
+        role.application != settings.id || settings.roles.contains(&role.name)
+    };
+    let holders = state
+        .accounts()
+        .filter(|one| !one.roles.iter().all(is_kept));
+    let holders: Vec<Account> = holders.cloned().collect();
+    let ids = holders.iter().map(|account| account.id.clone()).collect();
+    for mut account in holders {
+        account.roles.retain(is_kept);
+        state.put_account(account);
+    }
+    ids
+}
+
+/// Retires a client, and destroys its secret. A paused main line accepts this command too.
+pub(super) fn retire(
+    state: &mut State,
+    context: &Context<'_>,
+    id: &ApplicationId,
+    reason: &str,
+) -> Result<Effect, Rejection> {
+    let by = session::operator(context)?.clone();
+    if state.header.line != LineId::Main {
+        return Err(Rejection::MainLineOnly);
+    }
+    validate_reason(reason)?;
+    let known = state.sso.application(id);
+    let known = known.filter(|known| known.settings.client.is_some());
+    if known.ok_or(Rejection::NoSuchApplication)?.retired.is_some() {
+        return Err(Rejection::AlreadySo);
+    }
+    let count = client_login::end_where(state, |_, login| login.client == *id);
+    state.sso.applications.change(id, |known| {
+        known.secret = None;
+        known.retired = Some(Retired {
+            at: context.now,
+            by: by.clone(),
+            reason: reason.to_owned(),
+        });
+    });
+    // An approval from before the retirement must not help to undo it.
+    state.pending.remove(&pending_key(id));
+    let event = Event::new(Kind::ClientRetired).detail(format!("{id}: {reason}"));
+    let effect = Effect::done(Answer::TokensEnded { count }, event);
+    Ok(review::add_for_review(
+        state,
+        context,
+        &By::Operator(by),
+        effect,
+    ))
+}

@@ -1,0 +1,299 @@
+//! Single sign-on: registered applications, their roles, and the state of the OpenID Connect
+//! provider (docs/openid-connect.md).
+//!
+//! A login (`Token`) has one `ClientLogin` for each client that it has reached, and that has one
+//! `Authorization` for each code. All of them are valid only while the login is. When it ends, each
+//! `ClientLogin` becomes a `Logout`, which the leader delivers.
+
+pub mod access;
+pub mod application;
+pub mod authorization;
+pub mod client;
+pub mod client_login;
+pub mod logout;
+pub mod role;
+pub mod signing_key;
+pub mod subject;
+
+use serde::{Deserialize, Serialize};
+
+use self::application::{Application, Settings};
+use self::authorization::{Authorization, AuthorizationId, NewAuthorization, Redemption};
+use self::client::UsedAssertion;
+use self::client_login::{ClientLogin, Sid};
+use self::logout::{Logout, LogoutTally};
+use self::signing_key::SigningKey;
+use crate::apply::{Context, Effect};
+use crate::audit::Kind;
+use crate::auth::token::TokenId;
+use crate::primitives::digest::{Digest, SetHash};
+use crate::primitives::id::ApplicationId;
+use crate::primitives::table::{Expiring, Table};
+use crate::primitives::time::UnixMs;
+use crate::state::State;
+
+/// The tables of single sign-on.
+#[derive(Debug, Clone, Default)]
+pub struct SingleSignOn {
+    applications: Table<Application>,
+    keys: Table<SigningKey>,
+    logins: Table<ClientLogin>,
+    authorizations: Table<Authorization>,
+    assertions: Expiring<UsedAssertion>,
+    logouts: Table<Logout>,
+    tallies: Table<LogoutTally>,
+}
+
+/// One record of `SingleSignOn`, as stored in snapshots and genesis files.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Row {
+    /// A registered application.
+    Application(Box<Application>),
+    /// The key pairs that sign ID tokens.
+    Key(SigningKey),
+    /// A login's use of one client.
+    Login(ClientLogin),
+    /// A code and its tokens.
+    Authorization(Box<Authorization>),
+    /// A client assertion that has been used.
+    Assertion(UsedAssertion),
+    /// A back-channel logout that awaits delivery.
+    Logout(Logout),
+    /// The results of a branch's logouts at one client.
+    Tally(LogoutTally),
+}
+
+impl SingleSignOn {
+    /// Returns the registered application with this id.
+    #[must_use]
+    pub fn application(&self, id: &ApplicationId) -> Option<&Application> {
+        self.applications.get(id)
+    }
+
+    /// Iterates over the registered applications, by id.
+    pub fn applications(&self) -> impl Iterator<Item = &Application> {
+        self.applications.iter()
+    }
+
+    /// The sum of the tables' hashes. It is zero for empty tables, so a state without single
+    /// sign-on keeps the digests of earlier releases.
+    pub(crate) fn hash(&self) -> SetHash {
+        // No `..` in this pattern or the next: a new table must be hashed and stored.
+        let Self {
+            applications,
+            keys,
+            logins,
+            authorizations,
+            assertions,
+            logouts,
+            tallies,
+        } = self;
+        let mut sum = applications.hash().clone();
+        if applications.is_empty() && keys.is_empty() {
+            // Every other record needs an application, and applications are never deleted.
+            return sum;
+        }
+        for hash in [
+            keys.hash(),
+            logins.hash(),
+            authorizations.hash(),
+            assertions.hash(),
+            logouts.hash(),
+            tallies.hash(),
+        ] {
+            sum.add_all(hash);
+        }
+        sum
+    }
+
+    pub(crate) fn rows(&self) -> impl Iterator<Item = Row> + '_ {
+        let Self {
+            applications,
+            keys,
+            logins,
+            authorizations,
+            assertions,
+            logouts,
+            tallies,
+        } = self;
+        let applications = applications.iter().cloned().map(Box::new);
+        let authorizations = authorizations.iter().cloned().map(Box::new);
+        applications
+            .map(Row::Application)
+            .chain(keys.iter().cloned().map(Row::Key))
+            .chain(logins.iter().cloned().map(Row::Login))
+            .chain(authorizations.map(Row::Authorization))
+            .chain(assertions.iter().cloned().map(Row::Assertion))
+            .chain(logouts.iter().cloned().map(Row::Logout))
+            .chain(tallies.iter().cloned().map(Row::Tally))
+    }
+
+    pub(crate) fn restore(&mut self, row: Row) {
+        match row {
+            Row::Application(application) => drop(self.applications.set(*application)),
+            Row::Key(key) => drop(self.keys.set(key)),
+            Row::Login(login) => drop(self.logins.set(login)),
+            Row::Authorization(authorization) => drop(self.authorizations.set(*authorization)),
+            Row::Assertion(assertion) => self.assertions.set(assertion),
+            Row::Logout(logout) => drop(self.logouts.set(logout)),
+            Row::Tally(tally) => drop(self.tallies.set(tally)),
+        }
+    }
+
+    pub(crate) fn remove_ended(&mut self, now: UnixMs, limit: usize) {
+        self.assertions.remove_ended(now, limit);
+    }
+
+    /// Drops the logins of a copied state without notifying their clients, because the original
+    /// may still serve them. A shadow drill and a restore start from such a copy.
+    pub(crate) fn drop_copied_logins(&mut self) {
+        self.logins = Table::default();
+        self.authorizations = Table::default();
+        self.logouts = Table::default();
+    }
+}
+
+/// The commands of single sign-on. All need rules version 5.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Command {
+    /// Approves an application's settings. Takes effect once enough operators have approved them.
+    Register {
+        /// The settings, which replace any earlier ones.
+        settings: Box<Settings>,
+        /// Whether to replace the client's secret.
+        new_secret: bool,
+        /// The hash of a fresh secret. The last approval stores it if `Settings::takes_secret`.
+        secret: Digest,
+        /// The reason, for the audit trail.
+        reason: String,
+    },
+    /// Disables an application's client at once. Its access rules and roles stay.
+    Retire {
+        /// The application.
+        application: ApplicationId,
+        /// The reason, for the audit trail.
+        reason: String,
+    },
+    /// Publishes the signing keys that belong to a digest key.
+    AddKey(SigningKey),
+    /// Issues a code for a login.
+    Authorize(Box<NewAuthorization>),
+    /// Exchanges a code for tokens.
+    Redeem(Box<Redemption>),
+    /// Exchanges a refresh token for an access token.
+    Refresh {
+        /// The authorization that the refresh token names.
+        id: AuthorizationId,
+        /// The authenticated client.
+        client: ApplicationId,
+        /// The hash of the presented refresh token.
+        presented: Digest,
+        /// The hash of the new access token.
+        access: Digest,
+        /// The hash of the next refresh token. Only a public client's is rotated.
+        next: Digest,
+    },
+    /// Revokes an access token, or a refresh token with its access tokens.
+    Revoke {
+        /// The authorization that the token names.
+        id: AuthorizationId,
+        /// The authenticated client.
+        client: ApplicationId,
+        /// The hash of the presented token.
+        presented: Digest,
+    },
+    /// Records a `private_key_jwt` assertion, so that it works only once.
+    UseAssertion(UsedAssertion),
+    /// Moves a login's clients to the same person's new login, and ends the old one.
+    Continue {
+        /// The old login.
+        from: TokenId,
+        /// The new login.
+        to: TokenId,
+    },
+    /// The leader records the results of back-channel logouts.
+    Report {
+        /// The client.
+        client: ApplicationId,
+        /// The logouts that the client confirmed.
+        confirmed: Vec<Sid>,
+        /// The logouts that will not be tried again.
+        failed: Vec<Sid>,
+    },
+    /// The leader removes expired logins on an idle line, so that their clients are notified.
+    Sweep,
+}
+
+impl Command {
+    pub(crate) fn kind(&self) -> Kind {
+        match self {
+            Self::Register { .. } => Kind::ActApproved,
+            Self::Retire { .. } => Kind::ClientRetired,
+            Self::AddKey(_) => Kind::SigningKeyAdded,
+            Self::Authorize(_) => Kind::ClientAuthorized,
+            Self::Redeem(_) | Self::Refresh { .. } => Kind::ClientTokenIssued,
+            Self::Revoke { .. } => Kind::ClientTokenRevoked,
+            Self::UseAssertion(_) => Kind::ClientAuthenticated,
+            Self::Continue { .. } => Kind::LoginContinued,
+            Self::Report { .. } => Kind::LogoutsReported,
+            Self::Sweep => Kind::LoginsExpired,
+        }
+    }
+
+    pub(crate) fn method(&self) -> &'static str {
+        match self {
+            Self::Register { .. } => "RegisterApplication",
+            Self::Retire { .. } => "RetireClient",
+            Self::AddKey(_) => "AddSigningKey",
+            Self::Authorize(_) => "Authorize",
+            Self::Redeem(_) => "RedeemCode",
+            Self::Refresh { .. } => "RefreshToken",
+            Self::Revoke { .. } => "RevokeClientToken",
+            Self::UseAssertion(_) => "UseAssertion",
+            Self::Continue { .. } => "ContinueLogin",
+            Self::Report { .. } => "ReportLogouts",
+            Self::Sweep => "SweepLogins",
+        }
+    }
+}
+
+pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command) -> Effect {
+    let result = match command {
+        Command::Register {
+            settings,
+            new_secret,
+            secret,
+            reason,
+        } => application::register(state, context, (settings, *new_secret), *secret, reason),
+        Command::Retire {
+            application,
+            reason,
+        } => application::retire(state, context, application, reason),
+        Command::AddKey(key) => signing_key::add(state, context, key),
+        Command::Authorize(new) => authorization::authorize(state, context, new),
+        Command::Redeem(redemption) => authorization::redeem(state, context, redemption),
+        Command::Refresh {
+            id,
+            client,
+            presented,
+            access,
+            next,
+        } => authorization::refresh(state, context, (id, client), *presented, (*access, *next)),
+        Command::Revoke {
+            id,
+            client,
+            presented,
+        } => authorization::revoke(state, context, (id, client), *presented),
+        Command::UseAssertion(used) => client::use_assertion(state, context, used),
+        Command::Continue { from, to } => client_login::continue_login(state, context, from, to),
+        Command::Report {
+            client,
+            confirmed,
+            failed,
+        } => logout::report(state, context, client, (confirmed, failed)),
+        Command::Sweep => client_login::sweep(state, context),
+    };
+    result.unwrap_or_else(|rejection| {
+        Effect::rejected(rejection, crate::audit::Event::new(command.kind()))
+    })
+}

@@ -1,0 +1,65 @@
+//! The opaque id by which applications know a person: the `sub` claim.
+//!
+//! A user id will not do, because one that was created on a branch, or after a backup, can later
+//! belong to somebody else. A new account therefore stores an id that depends on where and when it
+//! was created. An account from an earlier release has the same user id on every line, so its id is
+//! derived from that and from the first cluster's id.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::apply::rules;
+use crate::directory::account::Account;
+use crate::primitives::digest::Digest;
+use crate::primitives::encoding::encode;
+use crate::primitives::id::ClusterId;
+use crate::state::State;
+
+/// A person's permanent, opaque id. It is written like a UUID.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct SubjectId(#[serde(with = "serde_bytes")] pub [u8; 16]);
+
+impl fmt::Display for SubjectId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&ClusterId(self.0), f)
+    }
+}
+
+impl SubjectId {
+    /// Returns the account's id.
+    #[must_use]
+    pub fn from_account(state: &State, account: &Account) -> Self {
+        let derived = || Self::derive(&(first_cluster(state), &account.id));
+        account.subject.unwrap_or_else(derived)
+    }
+
+    fn derive(input: &impl Serialize) -> Self {
+        let digest = Digest::of("tidemark subject", &[&encode(input)]);
+        Self(digest.0.first_chunk().copied().unwrap_or_default())
+    }
+}
+
+/// Stores a new account, with a new subject id from rules version 5 on.
+pub(crate) fn put_new_account(state: &mut State, mut account: Account) {
+    let origin = (state.reference(), state.header.clock, &account.id);
+    let subject = state
+        .has_rules(rules::V5)
+        .then(|| SubjectId::derive(&origin));
+    account.subject = subject;
+    state.put_account(account);
+}
+
+/// Records the first cluster's id in the header, which survives any number of restores.
+pub(crate) fn pin_first_cluster(state: &mut State) {
+    if state.has_rules(rules::V5) {
+        state.header.first_cluster = first_cluster(state);
+    }
+}
+
+fn first_cluster(state: &State) -> Option<ClusterId> {
+    let founding = state.founding()?;
+    let restored = founding.restored.as_ref();
+    let own = restored.map_or(founding.cluster, |restored| restored.backup.cluster);
+    state.header.first_cluster.or(Some(own))
+}
