@@ -7,6 +7,7 @@
 pub mod approval;
 pub mod backup;
 pub mod entropy;
+pub mod jose;
 pub mod keys;
 pub mod otp;
 pub mod password;

@@ -21,6 +21,7 @@ use crate::digest::digest_of;
 use crate::keys::checkpoint::{Checkpoint, CheckpointBody, PublicKey, Signer};
 use crate::keys::key_file;
 use crate::keys::key_file::{Malformed, Purpose, Row};
+use crate::keys::key_pairs::KeyPairCache;
 use crate::statement::Statement;
 
 const PROOF_PURPOSE: &str = "tidemark key proof v1";
@@ -65,6 +66,7 @@ pub(crate) struct Key {
     signer: Signer,
     /// The HKDF key from which each backup file's own key is derived.
     backup: hkdf::Prk,
+    pub(crate) key_pairs: KeyPairCache,
 }
 
 /// The keys that this node has loaded, and which of them are active.
@@ -366,6 +368,7 @@ impl Key {
             proof: mac(b"proof")?,
             signer,
             backup,
+            key_pairs: KeyPairCache::default(),
         })
     }
 

@@ -5,4 +5,5 @@ pub mod attestation;
 pub mod checkpoint;
 pub mod encryption;
 pub mod key_file;
+pub(crate) mod key_pairs;
 pub mod keyring;

@@ -108,7 +108,7 @@ impl Command {
                 | change_request::Command::DecideMany { .. },
             )
             | Self::Change(change::Command::BeginStepUp {
-                act: change::Act::ApproveChanges(_),
+                act: change::Act::ApproveChanges(_) | change::Act::ConfirmEmail(_),
                 ..
             }) => V5,
             Self::Login(login::Command::Verify { proof, .. }) => match proof {

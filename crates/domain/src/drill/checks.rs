@@ -252,6 +252,7 @@ fn stable_fields(account: &Account) -> impl PartialEq + '_ {
             codes_from: _, // Changes with the address.
             changed_by: _, // Changes with the address.
             unproved: _,   // Changes with an initiation.
+            confirmed: _,  // A login with a mailed code changes it.
         } = email;
         address
     });

@@ -256,6 +256,10 @@ fn open_procedure(
                 ..
             } => person.account.card.is_some(),
             Kind::StepUp {
+                act: Act::ConfirmEmail(_),
+                ..
+            } => true,
+            Kind::StepUp {
                 act: Act::ReplaceChannel,
                 ..
             }
@@ -294,6 +298,7 @@ fn verify_step_up(
     };
     let Kind::StepUp {
         token,
+        act,
         code,
         verified,
         ..
@@ -303,6 +308,14 @@ fn verify_step_up(
     };
     if !person.may_use(token) || *verified {
         return Effect::rejected(Rejection::ProcedureEnded, person.event);
+    }
+    if matches!(act, Act::ConfirmEmail(_)) {
+        return super::confirm_email::verify(
+            state,
+            (person.account, person.event),
+            procedure,
+            proof,
+        );
     }
     if matches!(proof, StepUpProof::Code(_))
         && let Err(rejection) = used_steps::check_not_paused(state, context.now)

@@ -3,8 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 mod carry_out;
+mod confirm_email;
 
 pub(crate) use carry_out::{apply, count_failure, own_procedure, use_step_up};
+pub(crate) use confirm_email::mark_confirmed;
 
 use crate::audit::{self};
 use crate::auth::card::CardRejection;
@@ -51,6 +53,9 @@ pub enum Act {
     IssueActivation(AccountId),
     /// A delegated administrator approves the set of change requests that has this digest.
     ApproveChanges(Digest),
+    /// Confirming the e-mail address that was set at this time. Its code is always mailed, whatever
+    /// the channel. It needs rules version 5.
+    ConfirmEmail(UnixMs),
 }
 
 /// An operation that one call has started and another must complete: a 2FA set-up, a step-up or a

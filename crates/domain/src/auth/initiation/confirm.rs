@@ -117,6 +117,7 @@ pub(super) fn confirm(
     if let Some(email) = &mut account.email {
         email.unproved = false;
     }
+    change::mark_confirmed(state, &mut account);
     state.put_account(account);
     let carry = state.header.line.carry();
     Effect::done(Answer::Changed { carry }, event)

@@ -122,6 +122,14 @@ pub(super) fn verify(
     if refusal.is_some() && state.has_rules(rules::V5) {
         account.last_login = last_login;
     }
+    let mailed_at = login.code_ends.minus(state.policy.code_life_ms);
+    let is_current = account
+        .email
+        .as_ref()
+        .is_some_and(|email| email.since < mailed_at);
+    if is_current && matches!(proof, Proof::Code(CodeProof::Mailed { .. })) {
+        crate::auth::change::mark_confirmed(state, &mut account);
+    }
     state.put_account(account.clone());
     match refusal {
         Some(refusal) => {

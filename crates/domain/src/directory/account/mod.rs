@@ -108,6 +108,10 @@ pub struct Email {
     /// the people in `changed_by` cannot issue the activation code or reset the account.
     #[serde(default)]
     pub unproved: bool,
+    /// Whether the person has entered a code that was mailed to this address. Recorded from rules
+    /// version 5 on, so use `Account::confirmed_email`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub confirmed: bool,
 }
 
 impl Email {
@@ -119,6 +123,7 @@ impl Email {
             codes_from: now,
             changed_by: chosen_by,
             unproved: true,
+            confirmed: false,
         }
     }
 
@@ -249,6 +254,16 @@ impl Account {
             Status::Active => true,
             Status::Suspended { .. } | Status::Deleted { .. } => false,
         }
+    }
+
+    /// Returns the e-mail address, if the person has entered a code that was mailed there. That
+    /// includes a first address that is older than the account's initiation, which needed one.
+    #[must_use]
+    pub fn confirmed_email(&self) -> Option<&str> {
+        let email = self.email.as_ref()?;
+        let initiated_at = self.otp.as_ref().map(|otp| otp.initiated_at);
+        let was_used = email.codes_from == email.since && initiated_at > Some(email.since);
+        (email.confirmed || was_used).then_some(&email.address)
     }
 
     /// Whether the account is permanently deleted.

@@ -344,6 +344,20 @@ pub(super) fn from_rejection(rejection: Rejection, clock: UnixMs) -> ErrorSpec {
         R::ApprovalDiffers => caller::approval_differs(),
         R::CallerRetired => caller::retired(),
         R::NoSuchCaller => caller::absent(),
+        R::NoSuchApplication => ErrorSpec::new(
+            Code::NotFound,
+            "NO_SUCH_APPLICATION",
+            "no such application or client is registered; see `tidemark application list`",
+        ),
+        R::ApplicationDenied => ErrorSpec::precondition(
+            "APPLICATION_DENIED",
+            "this application does not admit your account, or not with this login method; ask your firm's administrator",
+        )
+        .about("account"),
+        R::InvalidGrant => ErrorSpec::precondition(
+            "INVALID_GRANT",
+            "the code or token is unknown, used or expired; log in again",
+        ),
         R::CallerIdUsed => caller::id_used(),
         R::RetiredWithAnotherKey => caller::retired_with_another_key(),
         R::CallerNotRetired => caller::not_retired(),

@@ -9,7 +9,7 @@ use domain::auth::factor::{ChannelKind, Method};
 use domain::auth::token::Token;
 use domain::directory::account::Account;
 use domain::primitives::id::ProcedureId;
-use domain::{State, UnixMs};
+use domain::{Rejection, State, UnixMs};
 use proto::auth::v1 as auth;
 use proto::auth::v1::verify_step_up_request::Factor;
 
@@ -88,6 +88,8 @@ fn read_act(body: &auth::BeginStepUpRequest) -> Result<Act, Refusal> {
         auth::StepUpAct::IssueActivationCode => {
             convert::read_account_name(resource).map(|name| Act::IssueActivation(name.id))
         }
+        // The caller fills in the time, once it has read the account.
+        auth::StepUpAct::ConfirmEmail => Ok(Act::ConfirmEmail(UnixMs(0))),
         auth::StepUpAct::Unspecified => {
             Err(Refusal::malformed(Field::Required("act"), "a STEP_UP_ACT"))
         }
@@ -104,6 +106,7 @@ fn challenge(
 ) -> Challenge {
     let act = match act {
         Act::ReplaceChannel => "step-up:replace-channel".to_owned(),
+        Act::ConfirmEmail(_) => "step-up:confirm-email".to_owned(),
         Act::ApproveChange(request) => format!("step-up:approve-change-request:{request}"),
         Act::ApproveChanges(digest) => format!("step-up:approve-change-requests:{digest}"),
         Act::IssueActivation(account) => format!("step-up:issue-activation-code:{account}"),
@@ -126,11 +129,18 @@ pub(super) async fn begin_step_up(
     let (key, _) = edge.begin_write(&call, &call.body.request_id, &call.body.client_address)?;
     let act = read_act(&call.body)?;
     let (line, state) = edge.router().read_latest(&call).await?;
-    let person = person(&call, &state, edge.now(&state))?;
+    let now = edge.now(&state);
+    let person = person(&call, &state, now)?;
+    let act = match (act, &person.account.email) {
+        (Act::ConfirmEmail(_), Some(email)) => Act::ConfirmEmail(email.since),
+        (Act::ConfirmEmail(_), None) => return Err(Refusal::rejected(Rejection::NoEmail, now)),
+        (act, _) => act,
+    };
     let procedure = ProcedureId(edge.derive_bytes("procedure id", &key));
     let nonce = edge.derive_bytes("step-up nonce", &key);
     let mails = person.token.method() == Method::Otp
         && person.account.otp.as_ref().map(|otp| otp.channel.kind()) == Some(ChannelKind::Email);
+    let mails = mails || matches!(act, Act::ConfirmEmail(_));
     let code = mails.then(|| Code::random(edge.entropy()));
     let associated = AssociatedData::procedure_code(&person.account.id, procedure);
     let encrypted = match &code {
@@ -202,8 +212,13 @@ pub(super) async fn verify_step_up(
             let mailed = procedure
                 .and_then(encrypted_code)
                 .map(|encrypted| (encrypted, &associated));
-            let proof = factor::own_code_proof(edge, person.account, mailed, typed, now)?;
-            StepUpProof::Code(proof)
+            StepUpProof::Code(match procedure.map(|procedure| &procedure.kind) {
+                Some(Kind::StepUp {
+                    act: Act::ConfirmEmail(_),
+                    ..
+                }) => factor::code_proof(edge, &person.account.id, None, mailed, typed, now)?,
+                Some(_) | None => factor::own_code_proof(edge, person.account, mailed, typed, now)?,
+            })
         }
         Some(Factor::Card(signed)) => by_card(CardEvidence::Signature(signed)),
         Some(Factor::BrowserCardProof(proof)) => by_card(CardEvidence::Handshake(proof)),

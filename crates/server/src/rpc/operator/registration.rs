@@ -265,6 +265,7 @@ fn waiting(edge: &Edge, state: &State, wanted: &RegistrationFilter) -> Vec<opera
                 })
             }
             Act::Register(_)
+            | Act::Application(..)
             | Act::Session(..)
             | Act::Migration(_)
             | Act::ChangeRequest(..)

@@ -182,6 +182,7 @@ async fn list(
             ..operator::Grant::default()
         }),
         Act::Session(..)
+        | Act::Application(..)
         | Act::Migration(_)
         | Act::ChangeRequest(..)
         | Act::Participant(_)
