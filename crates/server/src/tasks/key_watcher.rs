@@ -1,5 +1,5 @@
 //! Carries out key rotation on this node: reloads the key file, reports to the cluster that the
-//! node holds each new key, and re-encrypts secrets.
+//! node holds each new key, re-encrypts secrets, and publishes the keys that sign ID tokens.
 //!
 //! Only the main line's leader re-encrypts. It need not record its progress, because any value
 //! still under an older key is work left to do. Branches are skipped, because rollover discards
@@ -14,14 +14,17 @@ use std::time::{Duration, Instant};
 use consensus::replication::line;
 use consensus::storage::layout;
 use consensus::{Line, Proposal};
+use credential::jose;
 use credential::keys::associated::AssociatedData;
 use credential::keys::keyring::{Error, Keyring, Proof};
 use domain::access::keys::{self, Key, Purpose, Resealed, SecretLocation, Stage};
 use domain::apply::outcome::Result as Outcome;
-use domain::{Actor, Answer, Command, Digest, State, UnixMs};
+use domain::sso::{self, signing_key};
+use domain::{Actor, Answer, Command, Digest, Rejection, State, UnixMs};
 use zeroize::Zeroizing;
 
 use crate::config::input_file::InputFile;
+use crate::convert::status::Refusal;
 use crate::edge::Edge;
 
 /// How often the key file and the state are polled.
@@ -32,6 +35,8 @@ const BATCH_PAUSE: Duration = Duration::from_millis(200);
 /// How often the state is scanned again once nothing is left to re-encrypt. Another node may have
 /// encrypted a value with the old key just before it learnt of the new one.
 const RESCAN_INTERVAL: Duration = Duration::from_secs(5);
+/// The pause after a failure to publish signing keys, because generating them is slow.
+const PUBLISH_RETRY_PAUSE: Duration = Duration::from_secs(10);
 /// The file in the data folder that lists the fingerprints of the required keys. At start, the node
 /// checks its key file against them.
 const KEY_PROOFS: &str = "keys.json";
@@ -127,6 +132,8 @@ struct WatcherState {
     stuck: BTreeSet<Digest>,
     /// The last scan that found nothing to re-encrypt: the id of the active key, and the time.
     clean: Option<(u32, Instant)>,
+    /// When publishing signing keys last failed.
+    publish_failed_at: Option<Instant>,
 }
 
 /// Watches the keys until the node stops.
@@ -178,6 +185,7 @@ async fn poll(edge: &Edge, file: &Path, watcher: &mut WatcherState) -> Duration 
             }
         }
     }
+    Box::pin(publish_missing_signing_key(edge, &main, watcher)).await;
     let reencrypted = match reencrypt_batch(edge, &main, watcher).await {
         Ok(count) => count,
         Err(error) => {
@@ -246,7 +254,7 @@ async fn prove(edge: &Edge, main: &Line, key: &Key) -> Result<Option<String>, li
         return Ok(None);
     };
     let command = keys::Command::Prove { key: key.id, code };
-    let outcome = main.propose(proposal(edge, command)).await?;
+    let outcome = main.propose(proposal(edge, Command::Keys(command))).await?;
     tracing::info!(
         key = key.id,
         accepted = matches!(outcome.result, Outcome::Done(_)),
@@ -255,12 +263,62 @@ async fn prove(edge: &Edge, main: &Line, key: &Key) -> Result<Option<String>, li
     Ok(None)
 }
 
-fn proposal(edge: &Edge, command: keys::Command) -> Proposal {
+fn proposal(edge: &Edge, command: Command) -> Proposal {
     Proposal {
         actor: Actor::Node(edge.node().id()),
         request: None,
-        command: Command::Keys(command),
+        command,
         address: None,
+    }
+}
+
+/// On the leader, publishes the signing keys of one digest key that lacks them, once a client
+/// exists. That includes the key in use, in case it was activated before it had them.
+async fn publish_missing_signing_key(edge: &Edge, main: &Line, watcher: &mut WatcherState) {
+    let state = main.state();
+    let has_client = state
+        .sso()
+        .applications()
+        .any(|it| it.settings.client.is_some());
+    let must_wait = watcher
+        .publish_failed_at
+        .is_some_and(|at| at.elapsed() < PUBLISH_RETRY_PAUSE);
+    if !has_client || must_wait || !main.is_leader() {
+        return;
+    }
+    // This node's file may lack an announced key, or have another key under its id.
+    let is_held = |id: &u32| {
+        let held = edge.keyring().proof(edge.node().cluster(), *id);
+        held == state.key(*id).map(Key::reference)
+    };
+    let Some(key) = signing_key::missing(&state).find(is_held) else {
+        return;
+    };
+    if let Err(refusal) = publish_signing_key(edge, main, key).await {
+        tracing::warn!(
+            key,
+            ?refusal,
+            "cannot publish signing keys for ID tokens; will retry"
+        );
+        watcher.publish_failed_at = Some(Instant::now());
+    }
+}
+
+/// Generates and publishes the signing keys of a digest key. Succeeds if another node was first.
+pub(crate) async fn publish_signing_key(edge: &Edge, main: &Line, id: u32) -> Result<(), Refusal> {
+    let task_edge = edge.clone();
+    let task = tokio::task::spawn_blocking(move || jose::generate(task_edge.keyring(), id));
+    let key = task
+        .await
+        .map_err(Refusal::internal)?
+        .map_err(Refusal::internal)?;
+    let command = Command::Sso(sso::Command::AddKey(key));
+    let outcome = main.propose(proposal(edge, command)).await?;
+    match outcome.result {
+        Outcome::Done(_) | Outcome::FailedAttempt(_) | Outcome::Rejected(Rejection::AlreadySo) => {
+            Ok(())
+        }
+        Outcome::Rejected(rejection) => Err(Refusal::rejected(rejection, outcome.clock)),
     }
 }
 
@@ -302,7 +360,7 @@ async fn reencrypt_batch(
     watcher.clean = None;
     let proposed = values.len();
     let command = keys::Command::Reseal { key, values };
-    let outcome = main.propose(proposal(edge, command)).await?;
+    let outcome = main.propose(proposal(edge, Command::Keys(command))).await?;
     match outcome.result {
         Outcome::Done(Answer::Resealed { count }) => {
             tracing::info!(count, proposed, key, "re-encrypted stored values");

@@ -1,5 +1,6 @@
 //! Handlers of the `operator` package.
 
+pub(crate) mod application;
 pub(crate) mod backup;
 pub(crate) mod calendar;
 pub(crate) mod centre;
