@@ -43,7 +43,14 @@ pub const GROUPS: [(&str, &[&str]); 6] = [
     ),
     (
         "Control access",
-        &["caller", "certificate", "script", "policy", "institution"],
+        &[
+            "application",
+            "caller",
+            "certificate",
+            "script",
+            "policy",
+            "institution",
+        ],
     ),
 ];
 

@@ -2,7 +2,9 @@
 
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
-use crate::commands::access::{audit, caller, canary, institution, log, policy, script};
+use crate::commands::access::{
+    application, audit, caller, canary, institution, log, policy, script,
+};
 use crate::commands::cluster::{backup, bench, centre, clock, doctor, key, node, status};
 use crate::commands::directory::{account, login, method, participant, request, revocation, token};
 use crate::commands::sessions::{calendar, drill, session};
@@ -132,6 +134,9 @@ pub enum Command {
     /// Register or retire operators, front ends, back ends and scripts.
     #[command(subcommand)]
     Caller(caller::args::Caller),
+    /// Register applications: OpenID Connect clients, roles and access rules.
+    #[command(subcommand)]
+    Application(application::args::Application),
     /// Grant scripts permission to run session operations.
     #[command(subcommand)]
     Script(script::args::Script),
@@ -190,6 +195,7 @@ impl Command {
             Self::Manual(flags) => manual::run(&flags, Tidemark::command(), output),
             Self::Audit(flags) => audit::run(&flags, output).await,
             Self::Caller(flags) => Box::pin(caller::run(&flags, output)).await,
+            Self::Application(flags) => Box::pin(application::run(&flags, output)).await,
             Self::Canary(flags) => Box::pin(canary::run(&flags, output)).await,
             Self::Script(flags) => Box::pin(script::run(&flags, output)).await,
             Self::Certificate(flags) => certificate::run(&flags, output),
@@ -209,7 +215,8 @@ impl Command {
                 account::args::Account::Readiness(_)
                     | account::args::Account::Reviews(_)
                     | account::args::Account::Person(account::person_args::AccountCommand::List(_))
-            ) | Self::Audit(audit::args::Audit::List(_))
+            ) | Self::Application(application::args::Application::List(_))
+                | Self::Audit(audit::args::Audit::List(_))
                 | Self::Calendar(calendar::args::Calendar::Lint(_))
                 | Self::Caller(caller::args::Caller::List(_))
                 | Self::Doctor(_)

@@ -18,6 +18,8 @@ const INPUTS: &[(&str, &str)] = &[
     ("account import", "accounts"),
     ("account import", "participants"),
     ("account register-card", "card_verifier_file"),
+    ("application register", "public_key"),
+    ("application update", "public_key"),
     ("audit verify", "file"),
     ("backup restore", "card_anchors"),
     ("backup restore", "file"),

@@ -1,5 +1,6 @@
-//! Commands for callers, the policy and the audit.
+//! Commands for callers, applications, the policy and the audit.
 
+pub mod application;
 pub mod audit;
 pub mod caller;
 pub mod canary;

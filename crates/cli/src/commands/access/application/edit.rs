@@ -1,0 +1,201 @@
+//! Applies the flags of `register` and `update` to an application's settings.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use domain::sso::application::Settings;
+use proto::account::v1 as account;
+use proto::operator::v1::{ApplicationSettings, ClientSettings};
+use server::config::input_file::InputFile;
+use server::convert::application::read_settings;
+
+use super::args::{Audience, Client, Method, Optional, Register, Rules};
+use crate::args::read_input;
+use crate::exit::Failure;
+
+/// The settings of an application for which no flag is given.
+pub(super) fn defaults(id: &str) -> ApplicationSettings {
+    ApplicationSettings {
+        application: id.to_owned(),
+        label: id.to_owned(),
+        portal: account::Portal::Ccms.into(),
+        ..ApplicationSettings::default()
+    }
+}
+
+pub(super) fn clear(settings: &mut ApplicationSettings, setting: Optional) {
+    let mut absent = ClientSettings::default();
+    let client = settings.client.as_mut().unwrap_or(&mut absent);
+    match setting {
+        Optional::Roles => settings.roles.clear(),
+        Optional::Participants => settings.participants.clear(),
+        Optional::Method => settings.method = account::Method::Unspecified.into(),
+        Optional::MaxLoginAge => settings.max_login_age_seconds = 0,
+        Optional::PostLogoutUris => client.post_logout_uris.clear(),
+        Optional::BackchannelLogoutUri => client.backchannel_logout_uri.clear(),
+        Optional::Url => client.url.clear(),
+        Optional::PublicKeys => client.public_keys.clear(),
+    }
+}
+
+/// Changes the settings that the flags name. `issuers` are those of the registered clients.
+pub(super) fn apply(
+    mut settings: ApplicationSettings,
+    flags: &Register,
+    issuers: &BTreeSet<&str>,
+) -> Result<Settings, Failure> {
+    apply_rules(&mut settings, &flags.rules);
+    let mut client = settings.client.take().unwrap_or_default();
+    apply_client(&mut client, &flags.client)?;
+    if client != ClientSettings::default() {
+        if client.redirect_uris.is_empty() {
+            return Err(Failure::usage("a client needs a redirect URI")
+                .next("add --redirect-uri URL, with the application's callback address"));
+        }
+        if client.issuer.is_empty() {
+            client.issuer = default_issuer(issuers)?;
+        }
+        settings.client = Some(client);
+    }
+    read_settings(&settings).map_err(|problem| {
+        Failure::pre_check(problem).next("correct the value, then run the command again")
+    })
+}
+
+fn default_issuer(issuers: &BTreeSet<&str>) -> Result<String, Failure> {
+    let problem = match Vec::from_iter(issuers.iter().copied()).as_slice() {
+        [only] => return Ok((*only).to_owned()),
+        [] => "the first client needs an issuer".to_owned(),
+        several => format!(
+            "the registered clients have several issuers: {}",
+            several.join(", ")
+        ),
+    };
+    Err(Failure::usage(problem).next("add --issuer URL, with the public_url from portal.toml"))
+}
+
+fn set<T>(setting: &mut T, flag: Option<T>) {
+    if let Some(value) = flag {
+        *setting = value;
+    }
+}
+
+/// Sorts the values, so that two operators may give them in any order.
+fn set_list<T: Clone + Ord>(setting: &mut Vec<T>, values: &[T]) {
+    if !values.is_empty() {
+        *setting = values.to_vec();
+        setting.sort_unstable();
+        setting.dedup();
+    }
+}
+
+fn apply_rules(settings: &mut ApplicationSettings, flags: &Rules) {
+    let portal = flags.audience.map(|audience| match audience {
+        Audience::Users => account::Portal::Ccms,
+        Audience::Administrators => account::Portal::Dms,
+    });
+    let method = flags.method.map(|method| match method {
+        Method::Otp => account::Method::Otp,
+        Method::Smartcard => account::Method::Smartcard,
+    });
+    // Never rounded down to 0, which means no limit.
+    let age = flags.max_login_age.map(|age| age.as_secs().max(1));
+    let age = age.map(|age| u32::try_from(age).unwrap_or(u32::MAX));
+    set(&mut settings.label, flags.label.clone());
+    set(&mut settings.portal, portal.map(i32::from));
+    set_list(&mut settings.roles, &flags.role);
+    set(&mut settings.require_role, flags.require_role);
+    set_list(&mut settings.participants, &flags.participant);
+    set(&mut settings.single_sign_on, flags.single_sign_on);
+    set(&mut settings.method, method.map(i32::from));
+    set(&mut settings.max_login_age_seconds, age);
+}
+
+fn apply_client(client: &mut ClientSettings, flags: &Client) -> Result<(), Failure> {
+    let issuer = flags.issuer.as_deref();
+    set(
+        &mut client.issuer,
+        issuer.map(|url| url.trim_end_matches('/').to_owned()),
+    );
+    set_list(&mut client.redirect_uris, &flags.redirect_uri);
+    set_list(&mut client.post_logout_uris, &flags.post_logout_uri);
+    set(
+        &mut client.backchannel_logout_uri,
+        flags.backchannel_logout_uri.clone(),
+    );
+    set(&mut client.url, flags.url.clone());
+    set(&mut client.waive_pkce, flags.waive_pkce);
+    set(
+        &mut client.algorithm,
+        flags.algorithm.as_deref().map(str::to_uppercase),
+    );
+    set(&mut client.allow_drills, flags.allow_drills);
+    let mut keys = Vec::new();
+    for path in &flags.public_key {
+        keys.extend(read_keys(path)?);
+    }
+    set_list(&mut client.public_keys, &keys);
+    client.public_client = flags
+        .public
+        .unwrap_or(client.public_client && keys.is_empty());
+    if client.public_client {
+        client.public_keys.clear();
+    }
+    Ok(())
+}
+
+fn read_keys(path: &Path) -> Result<Vec<Vec<u8>>, Failure> {
+    let text = read_input(InputFile::Pem, path)?;
+    let keys = credential::jose::read_public_keys(text.as_bytes()).map_err(|error| {
+        Failure::pre_check(format!("{}: {error}", path.display()))
+            .next("give the client's public key as PEM, JWK or JWKS")
+    })?;
+    Ok(keys.into_iter().map(|key| key.0).collect())
+}
+
+/// Describes the consequences of the new settings that an operator may not expect.
+pub(super) fn warnings(old: Option<&Settings>, new: &Settings, new_secret: bool) -> Vec<String> {
+    let id = &new.id;
+    let mut warnings = Vec::new();
+    for role in old.iter().flat_map(|old| old.roles.difference(&new.roles)) {
+        warnings.push(format!(
+            "the role {id}/{role} will be removed from every account"
+        ));
+    }
+    if new.require_role && !old.is_some_and(|old| old.require_role) {
+        warnings.push(format!(
+            "everyone without a role will be locked out of {id}. To avoid that, declare the roles \
+             and have them assigned before you add --require-role"
+        ));
+    }
+    let is_narrowed = |old: &Settings| {
+        old.participants.is_empty() || !old.participants.is_subset(&new.participants)
+    };
+    if !new.participants.is_empty() && old.is_some_and(is_narrowed) {
+        warnings.push(format!(
+            "participants that are not listed will lose access to {id}"
+        ));
+    }
+    let Some(client) = &new.client else {
+        return warnings;
+    };
+    let old_client = old.and_then(|old| old.client.as_ref());
+    if new_secret || old_client.is_some_and(|old| old.authentication != client.authentication) {
+        warnings.push(format!(
+            "a credential of {id} that this replaces stops working at once"
+        ));
+    }
+    if client.backchannel_logout_uri.is_none() {
+        warnings.push(format!(
+            "without --backchannel-logout-uri, people may stay logged in to {id} after a logout, \
+             a suspension or a drill"
+        ));
+    }
+    if !client.allow_drills {
+        warnings.push(format!(
+            "without --allow-drills, nobody can use {id} in a connectivity test or in a session at \
+             the secondary, including a real unplanned one"
+        ));
+    }
+    warnings
+}

@@ -1,0 +1,108 @@
+//! `application`: manages applications, their roles and their OpenID Connect clients. Registering
+//! and updating need two operators; retiring needs one.
+
+pub mod args;
+mod edit;
+pub(crate) mod paste;
+mod register;
+mod registry;
+
+use proto::operator::v1::RetireClientRequest;
+use serde_json::json;
+
+use self::args::{Application, Retire, Show};
+use self::paste::ClientConfig;
+use self::registry::{Entry, Registry};
+use crate::args::Connection;
+use crate::commands::{already, would};
+use crate::exit::Failure;
+use crate::operator::{Operator, send};
+use crate::render::{Output, Table, or_dash};
+
+/// Lists, shows, registers, updates or retires.
+///
+/// # Errors
+/// The failure, with its exit code.
+pub async fn run(flags: &Application, output: Output) -> Result<(), Failure> {
+    let (named, update) = match flags {
+        Application::List(flags) => return list(flags, output).await,
+        Application::Show(flags) => return show(flags, output).await,
+        Application::Retire(flags) => {
+            return already(&flags.change, retire(flags, output).await, output);
+        }
+        Application::Register(flags) => (&**flags, None),
+        Application::Update(flags) => (&flags.named, Some(&**flags)),
+    };
+    let result = Box::pin(register::run(named, update, output)).await;
+    already(&named.change, result, output)
+}
+
+fn not_registered(id: &str) -> Failure {
+    Failure::pre_check(format!("no application {id} is registered"))
+        .next("see the ids, whose case matters: tidemark application list")
+}
+
+async fn list(connection: &Connection, output: Output) -> Result<(), Failure> {
+    let node = Operator::connect(connection).await?;
+    let Registry(entries) = Registry::read(&node).await?;
+    let document: Vec<_> = entries.iter().map(Entry::document).collect();
+    output.list(&document, || {
+        let mut table = Table::new(&["APPLICATION", "LABEL", "FOR", "ROLES", "ISSUER", "STATE"]);
+        for entry in &entries {
+            let names = ["application", "label", "for", "roles", "issuer"];
+            let cells = names.map(|name| or_dash(&entry.argument(name)).to_owned());
+            table.row(cells.into_iter().chain([entry.state()]));
+        }
+        table
+    })
+}
+
+async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
+    let node = Operator::connect(&flags.connection).await?;
+    let registry = Registry::read(&node).await?;
+    let (known, waiting) = (registry.registered(&flags.id), registry.waiting(&flags.id));
+    let entry = known.or(waiting).ok_or_else(|| not_registered(&flags.id))?;
+    if let Some(program) = flags.print {
+        let lines = ClientConfig::printable(&entry.settings, "")?.lines(program);
+        output.note(&format!("{}: {}", flags.id, entry.state()));
+        return output.data(&json!({ "configuration": lines }), || lines);
+    }
+    let change = known.and(waiting);
+    let mut document = entry.document();
+    if let Some(fields) = document.as_object_mut() {
+        fields.insert(
+            "waiting_change".to_owned(),
+            json!(change.map(Entry::document)),
+        );
+    }
+    output.data(&document, || match change {
+        Some(change) => {
+            let differences = entry.differences(&change.act());
+            format!("{}\n\nchange {}{differences}", entry.text(), change.state())
+        }
+        None => entry.text(),
+    })
+}
+
+async fn retire(flags: &Retire, output: Output) -> Result<(), Failure> {
+    let (id, change) = (&flags.id, &flags.change);
+    let reason = change.required_reason()?;
+    let node = Operator::connect(&flags.connection).await?;
+    let message = RetireClientRequest {
+        application: id.clone(),
+        reason,
+        validate_only: change.dry_run,
+        ..Default::default()
+    };
+    let count = send!(node.application().retire_client(message), change)?.ended_login_count;
+    if change.dry_run {
+        return would(
+            output,
+            &format!("retire the client of {id}, and end {count} logins"),
+        );
+    }
+    let document = json!({ "application": id, "retired": true, "ended_logins": count });
+    output.data(&document, || {
+        format!("the client of {id} is retired; {count} logins ended")
+    })
+}

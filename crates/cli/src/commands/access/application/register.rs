@@ -1,0 +1,214 @@
+//! `application register` and `application update`: one operator's approval of new settings.
+
+use domain::access::approval::Act;
+use domain::sso::application::Settings;
+use proto::operator::v1::{RegisterApplicationRequest, RegisterApplicationResponse};
+use serde_json::json;
+use server::convert::application::to_message;
+
+use super::args::{Register, Update};
+use super::paste::ClientConfig;
+use super::registry::{Entry, Registry};
+use super::{edit, not_registered};
+use crate::commands::would;
+use crate::exit::{Exit, Failure};
+use crate::operator::{Operator, send};
+use crate::profile::Profile;
+use crate::render::Output;
+
+/// Approves the settings. With `update`, the flags change the registered ones.
+pub(super) async fn run(
+    flags: &Register,
+    update: Option<&Update>,
+    output: Output,
+) -> Result<(), Failure> {
+    let (id, change) = (flags.id.as_str(), &flags.change);
+    let reason = change.required_reason()?;
+    let node = Operator::connect(&flags.connection).await?;
+    let seen = node.seen().await?;
+    let registry = Registry::read(&node).await?;
+    let known = registry.registered(id);
+    let settings = new_settings(&registry, flags, update)?;
+    if flags.print.is_some() {
+        ClientConfig::printable(&settings, "")?;
+    }
+    let new_secret = update.is_some_and(|update| update.new_secret);
+    let act = Act::Application(Box::new(settings.clone()), new_secret);
+    if let Some(waiting) = registry.waiting(id).filter(|waiting| waiting.act() != act) {
+        check_start_over(waiting, &act, flags, output)?;
+    }
+    if let Some(known) = known.filter(|known| known.act() != act) {
+        output.note(&format!("changes to {id}:{}", known.differences(&act)));
+    }
+    for warning in edit::warnings(known.map(|known| &known.settings), &settings, new_secret) {
+        output.note(&format!("warning: {warning}"));
+    }
+    let message = RegisterApplicationRequest {
+        settings: Some(to_message(&settings)),
+        new_secret,
+        reason,
+        approval: node.sign_unless_dry(change, &act, &seen, output)?,
+        validate_only: change.dry_run,
+        ..Default::default()
+    };
+    let response = send!(node.application().register_application(message), change);
+    let response = response.map_err(|failure| {
+        let has_secret = ClientConfig::printable(&settings, "").is_ok();
+        match has_secret && failure.exit == Exit::Already && failure.next.is_none() {
+            true => failure.next(format!(
+                "if the secret is lost: tidemark application update {id} --new-secret --reason TEXT"
+            )),
+            false => failure,
+        }
+    })?;
+    let verb = if update.is_some() {
+        "update"
+    } else {
+        "register"
+    };
+    if change.dry_run {
+        return would(output, &format!("approve: {verb} {id}"));
+    }
+    report(&format!("{verb} {id}"), &settings, &response, flags, output)
+}
+
+fn new_settings(
+    registry: &Registry,
+    flags: &Register,
+    update: Option<&Update>,
+) -> Result<Settings, Failure> {
+    let id = flags.id.as_str();
+    let known = registry.registered(id);
+    let Some(update) = update else {
+        let settings = edit::apply(edit::defaults(id), flags, &registry.issuers())?;
+        // Registering replaces every setting, so a forgotten flag would drop a rule.
+        if let Some(known) = known.filter(|known| !known.is_retired() && known.settings != settings)
+        {
+            let differences = known.differences(&Act::Application(Box::new(settings), false));
+            let problem = format!("{id} is already registered with other settings:{differences}");
+            return Err(Failure::pre_check(problem).next(format!(
+                "name only the changes: tidemark application update {id} FLAGS"
+            )));
+        }
+        return Ok(settings);
+    };
+    let known = known.ok_or_else(|| not_registered(id))?;
+    if known.is_retired() {
+        let problem = format!("the client of {id} is retired, and an update would enable it again");
+        return Err(Failure::pre_check(problem).next(format!(
+            "to enable it, give all its settings: tidemark application register {id} FLAGS"
+        )));
+    }
+    let mut settings = to_message(&known.settings);
+    for setting in &update.clear {
+        edit::clear(&mut settings, *setting);
+    }
+    edit::apply(settings, flags, &registry.issuers())
+}
+
+/// Approving other settings discards the waiting approvals. An operator may correct their own
+/// without a flag.
+fn check_start_over(
+    waiting: &Entry,
+    act: &Act,
+    flags: &Register,
+    output: Output,
+) -> Result<(), Failure> {
+    let profile = Profile::read(&flags.connection.profile)?;
+    let own = profile.operator(flags.connection.operator.as_deref())?.0;
+    let approvers = &waiting.record.approvers;
+    let problem = format!(
+        "your settings (+) differ from those that {} approved (-):{}",
+        approvers.join(", "),
+        waiting.differences(act)
+    );
+    if !flags.start_over && approvers.iter().any(|by| by != own.as_str()) {
+        return Err(Failure::pre_check(problem)
+            .next("use the same settings, or add --start-over to discard that approval"));
+    }
+    output.note(&format!("{problem}\nthe count of approvals starts again"));
+    Ok(())
+}
+
+fn report(
+    operation: &str,
+    settings: &Settings,
+    response: &RegisterApplicationResponse,
+    flags: &Register,
+    output: Output,
+) -> Result<(), Failure> {
+    let (have, need) = (response.approval_count, response.needed_count);
+    let is_done = have >= need;
+    let config = ClientConfig::new(settings, &response.client_secret).filter(|_| is_done);
+    let count = format!("{have} of {need} operators have approved");
+    let verdict = match (is_done, response.client_secret.is_empty()) {
+        (true, true) => format!("{operation}: done, {count}"),
+        (true, false) => format!("{operation}: done, {count}. The secret is shown only this once."),
+        (false, _) => format!(
+            "{operation}: {count}; nothing is changed until another operator runs this within 25 \
+             minutes:\n  {} --as OPERATOR",
+            shared_command(
+                std::env::args_os()
+                    .skip(1)
+                    .map(|word| word.to_string_lossy().into_owned())
+            )
+        ),
+    };
+    let lines = config
+        .as_ref()
+        .zip(flags.print)
+        .map(|(config, program)| config.lines(program));
+    let mut document = config
+        .as_ref()
+        .map_or_else(|| json!({}), |config| json!(config));
+    if let Some(fields) = document.as_object_mut() {
+        let own = [
+            ("application", json!(settings.id)),
+            ("approval_count", json!(have)),
+            ("needed_count", json!(need)),
+            ("done", json!(is_done)),
+            ("configuration", json!(lines)),
+        ];
+        fields.extend(own.map(|(key, value)| (key.to_owned(), value)));
+    }
+    if flags.print.is_some() && !output.json() {
+        // Stdout may be a configuration file.
+        output.note(&verdict);
+        return lines.map_or(Ok(()), |lines| output.data(&document, || lines));
+    }
+    output.data(&document, || match &config {
+        Some(config) => format!("{verdict}\n{}", config.text()),
+        None => verdict,
+    })
+}
+
+/// Quotes a command line for a shell, without the flags that belong to one operator's call.
+fn shared_command(mut words: impl Iterator<Item = String>) -> String {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:=,@%+".contains(letter);
+    let mut command = "tidemark".to_owned();
+    while let Some(word) = words.next() {
+        match word.split('=').next() {
+            Some(flag @ ("--as" | "--request-id")) if flag == word => drop(words.next()),
+            Some("--as" | "--request-id" | "--start-over") => {}
+            _ if !word.is_empty() && word.chars().all(is_plain) => {
+                command.extend([" ", word.as_str()])
+            }
+            _ => command.push_str(&format!(" '{}'", word.replace('\'', r"'\''"))),
+        }
+    }
+    command
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_second_operators_command_is_quoted_and_omits_the_first_ones_flags() {
+        let words = "application|update|a|--as|alice|--label|Kay's $HOME|--url||--request-id=1|--start-over|--public=false";
+        assert_eq!(
+            shared_command(words.split('|').map(str::to_owned)),
+            r"tidemark application update a --label 'Kay'\''s $HOME' --url '' --public=false"
+        );
+    }
+}
