@@ -14,8 +14,9 @@ use tokio::sync::mpsc;
 use super::page::{self, DemoSite};
 use super::recorder::Recorder;
 use super::stages::DemoOperators;
-use super::{cluster, people};
+use super::{application, cluster, people};
 use crate::bootstrap::{self, Plan};
+use crate::commands::access::application::paste::ClientConfig;
 use crate::commands::setup::{serve, stop};
 use crate::exit::{Failure, file_failure};
 use crate::logging;
@@ -31,6 +32,7 @@ pub(super) async fn run(
     file: &Path,
     folder: &Path,
     port: u16,
+    redirect_uris: &[String],
     output: Output,
 ) -> Result<(), Failure> {
     let cannot_listen = |error| {
@@ -41,6 +43,7 @@ pub(super) async fn run(
         .await
         .map_err(cannot_listen)?;
     let address = listener.local_addr().map_err(cannot_listen)?;
+    let application = application::settings(origin(address), redirect_uris)?;
     let drill = Drill::read(file)?;
     let plan = Plan {
         simulated: None,
@@ -57,7 +60,7 @@ pub(super) async fn run(
         let rows = people::accounts(&drill, file)?;
         let people = people::issue_cards(&drill, &rows, &profile)?;
         let operators = Arc::new(DemoOperators::connect(&profile)?);
-        Box::pin(operators.begin(rows)).await?;
+        let secret = Box::pin(operators.begin(rows, &application)).await?;
 
         let recorder = Recorder::new(&profile, folder.join("evidence"));
         let (requests, queue) = mpsc::channel(QUEUED_STEPS_MAX);
@@ -71,7 +74,8 @@ pub(super) async fn run(
             cards: folder.join(people::CARDS_FOLDER),
         };
         let portal = portal(folder, address)?;
-        announce(&site, folder, address, output)?;
+        let client = ClientConfig::new(&application, &secret);
+        announce(&site, client.as_ref(), folder, address, output)?;
         logging::enter_daemon_mode();
         let portal = portal.merge(page::routes(site));
         tokio::join!(
@@ -131,13 +135,16 @@ fn portal(folder: &Path, address: SocketAddr) -> Result<Portal, Failure> {
 
 fn announce(
     site: &DemoSite,
+    client: Option<&ClientConfig<'_>>,
     folder: &Path,
     address: SocketAddr,
     output: Output,
 ) -> Result<(), Failure> {
     let url = format!("{}{}", origin(address), page::PATH);
     let profile = folder.join("profile.toml");
-    let document = serde_json::json!({ "url": url, "profile": profile, "people": site.people });
+    let document = serde_json::json!({
+        "url": url, "profile": profile, "people": site.people, "client": client,
+    });
     output.data(&document, || {
         let mut text = format!("Open {url}\n\nUSER ID   ROLE           SMARTCARD PASSWORD\n");
         for person in &site.people {
@@ -149,6 +156,12 @@ fn announce(
             text.push_str(&format!(
                 "{:<9} {role:<14} {}\n",
                 person.user_id, person.card_password
+            ));
+        }
+        if let Some(client) = client {
+            text.push_str(&format!(
+                "\nTo connect an application with OpenID Connect:\n{}\n",
+                client.text()
             ));
         }
         format!(

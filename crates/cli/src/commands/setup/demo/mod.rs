@@ -1,5 +1,6 @@
 //! `demo`: runs six nodes in this process, and plays a drill or serves the portal.
 
+mod application;
 mod browser;
 mod checklist;
 mod cluster;
@@ -50,6 +51,9 @@ pub struct Demo {
     /// The portal's port on localhost; 0 selects a free one. Default: 8400.
     #[arg(long, value_name = "PORT", requires = "serve")]
     pub port: Option<u16>,
+    /// Another redirect URI for the OpenID Connect client `demo-app`. Repeat for each.
+    #[arg(long, value_name = "URL", requires = "serve")]
+    pub redirect_uri: Vec<String>,
 }
 
 /// Starts six nodes, runs the drill, and writes the report.
@@ -76,7 +80,14 @@ pub async fn run(flags: &Demo, output: Output) -> Result<(), Failure> {
     };
     if flags.serve {
         let port = flags.port.unwrap_or(DEFAULT_PORT);
-        return Box::pin(browser::run(&file, &folder, port, output)).await;
+        return Box::pin(browser::run(
+            &file,
+            &folder,
+            port,
+            &flags.redirect_uri,
+            output,
+        ))
+        .await;
     }
     let drill = Drill::read(&file)?;
     let plan = plan(&drill, &file)?;

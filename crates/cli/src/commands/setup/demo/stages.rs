@@ -5,16 +5,20 @@
 
 use std::time::Duration;
 
-use client::{Pool, rpc};
+use client::{Pool, Timeouts, rpc};
 use domain::access::approval::Act;
 use domain::schedule::session;
+use domain::sso::application::Settings;
 use jiff::tz::{Offset, TimeZone};
+use proto::operator::v1::application_service_client::ApplicationServiceClient;
 use proto::operator::v1::calendar_service_client::CalendarServiceClient;
 use proto::operator::v1::session_service_client::SessionServiceClient;
 use proto::operator::v1::{
     Answer, ApprovePlanRequest, CloseSessionRequest, MustRepeatAnswer, OpenSessionRequest, PlanAct,
-    PlanStage, PreviewRolloverRequest, RollOverRequest, Session, SessionEntry, SetTimetableRequest,
+    PlanStage, PreviewRolloverRequest, RegisterApplicationRequest, RollOverRequest, Session,
+    SessionEntry, SetTimetableRequest,
 };
+use server::convert::application::to_message;
 use tokio::sync::{mpsc, oneshot};
 
 use super::cluster::{PRIMARY, SECONDARY};
@@ -105,18 +109,58 @@ impl DemoOperators {
         })
     }
 
-    /// Imports the sample people, and opens the first session.
-    pub(super) async fn begin(&self, people: Rows) -> Result<(), Failure> {
+    /// Imports the sample people, registers the application, and opens the first session. Returns
+    /// the client's secret.
+    pub(super) async fn begin(
+        &self,
+        people: Rows,
+        application: &Settings,
+    ) -> Result<String, Failure> {
         self.schedule("primary-1", PRIMARY, "connectivity-test")
             .await?;
-        Box::pin(scenario::import_rows(
-            &self.connections,
-            &self.clock,
-            None,
-            people,
-        ))
-        .await?;
-        self.wait_until_serving("primary-1", PRIMARY).await
+        let open = async {
+            Box::pin(scenario::import_rows(
+                &self.connections,
+                &self.clock,
+                None,
+                people,
+            ))
+            .await?;
+            self.wait_until_serving("primary-1", PRIMARY).await
+        };
+        // Concurrently, because the first client waits for a new RSA key.
+        let ((), secret) = tokio::try_join!(open, Box::pin(self.register(application)))?;
+        Ok(secret)
+    }
+
+    async fn register(&self, settings: &Settings) -> Result<String, Failure> {
+        let act = Act::Application(Box::new(settings.clone()), false);
+        // A retry would generate the key again, or lose the secret.
+        let timeouts = Timeouts {
+            call: 2 * SETTLE_TIMEOUT,
+            attempt: 2 * SETTLE_TIMEOUT,
+            pause: POLL_INTERVAL,
+        };
+        let mut secret = String::new();
+        for number in 1..=2 {
+            let message = RegisterApplicationRequest {
+                approval: Some(self.connections.sign(number, &act).await?),
+                request_id: self.clock.request_id(),
+                settings: Some(to_message(settings)),
+                reason: "demo".to_owned(),
+                ..RegisterApplicationRequest::default()
+            };
+            let nodes =
+                scenario::pool(self.connections.operator_number(number)?).with_timeouts(timeouts);
+            let response = settled(|| {
+                nodes.send(
+                    message.clone(),
+                    rpc!(ApplicationServiceClient::register_application),
+                )
+            });
+            secret = response.await?.client_secret;
+        }
+        Ok(secret)
     }
 
     pub(super) async fn progress(&self) -> Result<Progress, Failure> {
