@@ -9,6 +9,7 @@
 
 mod administration;
 mod api;
+mod application_registry;
 mod approvals;
 mod audit;
 mod backup;

@@ -11,6 +11,7 @@ mod access_commands;
 mod account_commands;
 mod addresses;
 mod annex;
+mod application_commands;
 mod audit;
 mod backup;
 mod centres;

@@ -1,5 +1,6 @@
 //! Conversions between domain values and protobuf messages.
 
+pub mod application;
 pub mod import;
 pub(crate) mod plan;
 pub mod status;

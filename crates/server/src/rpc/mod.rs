@@ -14,6 +14,7 @@ use proto::admin::v1::participant_service_server::ParticipantServiceServer;
 use proto::admin::v1::readiness_service_server::ReadinessServiceServer;
 use proto::audit::v1::audit_service_server::AuditServiceServer;
 use proto::auth::v1::auth_service_server::AuthServiceServer;
+use proto::operator::v1::application_service_server::ApplicationServiceServer;
 use proto::operator::v1::backup_service_server::BackupServiceServer;
 use proto::operator::v1::calendar_service_server::CalendarServiceServer;
 use proto::operator::v1::canary_service_server::CanaryServiceServer;
@@ -124,6 +125,7 @@ pub fn routes(edge: &Edge, listener: Listener) -> Result<Routes, tonic_reflectio
             served.add(limited!(KeyServiceServer, edge));
             served.add(limited!(BackupServiceServer, edge));
             served.add(limited!(RegistrationServiceServer, edge));
+            served.add(limited!(ApplicationServiceServer, edge));
             served.add(limited!(ScriptServiceServer, edge));
             served.add(limited!(CanaryServiceServer, edge));
             let lists = limited!(RevocationListServiceServer, edge);

@@ -432,6 +432,7 @@ macro_rules! services {
 
 services! {
     account: admin::account_service_client::AccountServiceClient<Channel>,
+    application: operator::application_service_client::ApplicationServiceClient<Channel>,
     audit: audit::audit_service_client::AuditServiceClient<Channel>,
     backup: operator::backup_service_client::BackupServiceClient<Channel>,
     calendar: operator::calendar_service_client::CalendarServiceClient<Channel>,

@@ -104,6 +104,9 @@ fn a_password_changed_at_the_secondary_is_gone_on_the_next_business_day() {
             .ok_or_else(|| server.output())
     });
     let output = server.output();
+    assert!(output.contains("client id      demo-app\n"), "{output}");
+    let secret = between(&output, "client secret  ", "\n").unwrap();
+    assert!(secret.chars().all(char::is_alphanumeric), "{output}");
     let card_password = between(&output, &format!("{USER}  user"), "\n")
         .unwrap()
         .trim();
