@@ -1,5 +1,5 @@
-//! The web portal: login pages, the administrators' console, forward authentication and the
-//! operators' status page.
+//! The web portal: login pages, the administrators' console, forward authentication, the OpenID
+//! Connect endpoints and the operators' status page.
 //!
 //! The portal is an ordinary front end that uses only the public gRPC API. All state is in the
 //! cluster or in encrypted cookies.
@@ -24,6 +24,7 @@ mod forward_auth;
 mod i18n;
 mod keys;
 mod listener;
+mod oidc;
 mod proxy_log;
 mod server;
 mod status;

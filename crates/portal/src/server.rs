@@ -11,7 +11,7 @@ use tokio::net::TcpListener;
 use crate::config::{Config, ConfigError};
 use crate::listener::{self, Transport};
 use crate::web::{Failure, Site, handle_page, secure_headers};
-use crate::{console, forward_auth, user};
+use crate::{console, forward_auth, oidc, user};
 
 /// A configured portal, ready to serve.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ impl Portal {
         config.validate()?;
         Ok(Self {
             site: Arc::new(Site::new(config)),
-            pages: user::routes().merge(console::routes()),
+            pages: user::routes().merge(console::routes()).merge(oidc::pages()),
         })
     }
 
@@ -69,6 +69,7 @@ impl Portal {
                 handle_page,
             ))
             .merge(site.assets.routes())
+            .merge(oidc::endpoints(&site))
             .merge(forward_auth::routes(site))
             .merge(listener::probe_routes())
             .layer(axum::middleware::map_response(add_headers))
@@ -85,6 +86,89 @@ mod tests {
     use super::*;
     use crate::web::PeerAddress;
     use crate::{Cluster, CookieKeys};
+
+    /// Sends a request from another site to a portal that has no cluster.
+    async fn cross_site(method: &str, uri: &str, body: &str) -> Response {
+        let config = Config::new(
+            "127.0.0.1:0".parse().unwrap(),
+            "http://localhost".parse().unwrap(),
+            Cluster::new(&Pool::new([]), &Pool::new([])),
+            CookieKeys::parse(&"ab".repeat(32)).unwrap(),
+        );
+        let request = Request::builder()
+            .method(method)
+            .uri(uri)
+            .header("sec-fetch-site", "cross-site")
+            .extension(PeerAddress(config.listen.ip()));
+        let mut router = Portal::new(config).unwrap().into_router();
+        let request = request.body(Body::from(body.to_owned())).unwrap();
+        router.call(request).await.unwrap()
+    }
+
+    async fn text(response: Response) -> String {
+        let body = to_bytes(response.into_body(), usize::MAX).await.unwrap();
+        String::from_utf8_lossy(&body).into_owned()
+    }
+
+    #[tokio::test]
+    async fn clients_endpoints_serve_any_origin_without_cookies() {
+        let long = "a".repeat(20_000);
+        for (method, path, body, status) in [
+            ("OPTIONS", "/oauth2/userinfo", "", 204),
+            ("OPTIONS", "/oauth2/keys", "", 204),
+            ("GET", "/oauth2/token", "", 405),
+            ("POST", "/oauth2/revoke", long.as_str(), 413),
+            ("POST", "/oauth2/token", "grant_type=refresh_token", 503),
+            ("GET", "/.well-known/openid-configuration", "", 503),
+        ] {
+            let response = cross_site(method, path, body).await;
+            assert_eq!(response.status().as_u16(), status, "{method} {path}");
+            let headers = response.headers();
+            assert_eq!(headers["access-control-allow-origin"], "*");
+            assert_eq!(headers["cross-origin-resource-policy"], "cross-origin");
+            assert_eq!(headers["cache-control"], "no-store");
+            assert_eq!(headers.contains_key("retry-after"), status == 503);
+            assert!(!headers.contains_key("set-cookie"));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_clients_post_becomes_a_get_and_a_forged_confirmation_is_refused() {
+        for path in ["/oauth2/authorize", "/oauth2/logout"] {
+            let response = cross_site("POST", path, "client_id=a&state=b c#").await;
+            let expected = format!("{path}?client_id=a&state=b+c%23");
+            assert_eq!(response.headers()["location"], expected);
+        }
+        let forged = cross_site("POST", "/oauth2/logout", "form=x").await;
+        assert_eq!(forged.status().as_u16(), 403);
+    }
+
+    #[tokio::test]
+    async fn an_oversized_request_gets_a_page_in_the_clients_language() {
+        let uri = format!(
+            "/oauth2/authorize?ui_locales=fr+zh-HK&state={}",
+            "a".repeat(9000)
+        );
+        let response = cross_site("GET", &uri, "").await;
+        assert_eq!(response.status().as_u16(), 400);
+        assert_eq!(
+            response.headers()["cross-origin-opener-policy"],
+            "unsafe-none"
+        );
+        let page = text(response).await;
+        assert!(
+            page.contains("此登入要求無效") && page.contains("8192 bytes"),
+            "{page}"
+        );
+    }
+
+    #[tokio::test]
+    async fn a_logout_without_the_cluster_claims_no_success() {
+        let response = cross_site("GET", "/oauth2/logout", "").await;
+        assert_eq!(response.status().as_u16(), 503);
+        let page = text(response).await;
+        assert!(page.contains("applications may stay logged in"), "{page}");
+    }
 
     #[tokio::test]
     async fn an_expired_form_is_shown_again_with_its_values() {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use client::{Error, Pool, RequestIds, Timeouts};
 use proto::account::v1::Portal;
 use proto::auth::v1::{ListLandingOptionsRequest, ListLandingOptionsResponse};
-use proto::token::v1::{IntrospectTokenRequest, Introspection};
+use proto::token::v1::{Denial, IntrospectTokenRequest, Introspection};
 use tokio::time::{Instant, sleep};
 
 pub(crate) use rpc::Rpc;
@@ -112,14 +112,15 @@ impl Cluster {
         Box::pin(pool.send(message, M::send)).await
     }
 
-    /// Checks a token and restarts its idle timeout. Returns `None` if it is not active.
+    /// Checks a token and restarts its idle timeout. An inactive token yields the denial of the
+    /// scope's application, which is unspecified if the login has ended or lacks the scope.
     pub(crate) async fn introspect(
         &self,
         token: &str,
         portal: Portal,
         scope: &str,
         deadline: Deadline,
-    ) -> Result<Option<Introspection>, Error> {
+    ) -> Result<Result<Introspection, Denial>, Error> {
         let message = IntrospectTokenRequest {
             access_token: token.to_owned(),
             portal: portal.into(),
@@ -128,19 +129,40 @@ impl Cluster {
             ..Default::default()
         };
         match read(&self.back, message, deadline).await {
-            Ok(response) => Ok(response.introspection.filter(|token| token.active)),
-            Err(error) if is_closed(&error) => Ok(None),
+            Ok(response) => {
+                let denial = response.denial();
+                Ok(response
+                    .introspection
+                    .filter(|token| token.active)
+                    .ok_or(denial))
+            }
+            Err(error) if is_closed(&error) => Ok(Err(Denial::Unspecified)),
             Err(error) => Err(error),
         }
     }
 
-    /// Fetches the landing page's options, bypassing the cache.
-    pub(crate) async fn landing_options(
+    /// Calls the front-end listener with a message that two nodes may serve at the same time.
+    pub(crate) async fn read<M: Rpc>(
         &self,
-        message: ListLandingOptionsRequest,
+        message: M,
         deadline: Deadline,
-    ) -> Result<ListLandingOptionsResponse, Error> {
+    ) -> Result<M::Response, Error> {
         read(&self.front, message, deadline).await
+    }
+
+    /// Like `read`, but tries the next node only after an attempt has failed. A second attempt
+    /// beside a slow one would count as the reuse of a code or a client assertion.
+    pub(crate) async fn call_without_hedging<M: Rpc>(
+        &self,
+        message: M,
+        deadline: Deadline,
+    ) -> Result<M::Response, Error> {
+        let pool = self.front.with_timeouts(Timeouts {
+            call: deadline.remaining(),
+            attempt: deadline.remaining(),
+            pause: READ_PAUSE,
+        });
+        Box::pin(pool.send(message, M::send)).await
     }
 
     /// Returns the last known service information, and fetches it only if there is none.
@@ -167,7 +189,7 @@ impl Cluster {
         }
         let deadline = deadline.min(Deadline::after(INFO_TIMEOUT));
         let message = ListLandingOptionsRequest::default();
-        let fetched = self.landing_options(message, deadline).await;
+        let fetched = self.read(message, deadline).await;
         let mut cached = cache();
         cached.refresh_at = Some(Instant::now() + INFO_TTL);
         if let Ok(info) = fetched {

@@ -9,6 +9,8 @@ use proto::audit::v1 as audit;
 use proto::audit::v1::audit_service_client::AuditServiceClient as Audit;
 use proto::auth::v1 as auth;
 use proto::auth::v1::auth_service_client::AuthServiceClient as Auth;
+use proto::oidc::v1 as oidc;
+use proto::oidc::v1::provider_service_client::ProviderServiceClient as Provider;
 use proto::token::v1 as token;
 use proto::token::v1::token_service_client::TokenServiceClient as Tokens;
 use tonic::transport::Channel;
@@ -103,4 +105,12 @@ rpcs! {
     read Audit.list_secondary_sessions(audit::ListSecondarySessionsRequest) -> audit::ListSecondarySessionsResponse;
     read Audit.get_completion_matrix(audit::GetCompletionMatrixRequest) -> audit::GetCompletionMatrixResponse;
     read Tokens.introspect_token(token::IntrospectTokenRequest) -> token::IntrospectTokenResponse;
+
+    // None of these has a request id, although some of them write.
+    read Provider.get_key_set(oidc::GetKeySetRequest) -> oidc::GetKeySetResponse;
+    read Provider.authorize(oidc::AuthorizeRequest) -> oidc::AuthorizeResponse;
+    read Provider.call_endpoint(oidc::CallEndpointRequest) -> oidc::CallEndpointResponse;
+    read Provider.check_logout(oidc::CheckLogoutRequest) -> oidc::CheckLogoutResponse;
+    read Provider.continue_login(oidc::ContinueLoginRequest) -> oidc::ContinueLoginResponse;
+    read Provider.list_own_applications(oidc::ListOwnApplicationsRequest) -> oidc::ListOwnApplicationsResponse;
 }

@@ -8,6 +8,8 @@ use crate::i18n::Translated;
 
 /// Percent-encoding can triple it, and the proxies in `deploy/portal` accept lines of 32 KiB.
 const DESTINATION_MAX: usize = 8192;
+/// Where a login for an OpenID Connect client ends, below an area's base.
+pub(crate) const RESUME_PATH: &str = "/oauth2/resume";
 
 /// An application that a proxy protects with `/forward-auth/{id}`.
 #[derive(Debug, Clone, Deserialize)]
@@ -82,13 +84,19 @@ pub(super) fn allowed_destination(
     next: &str,
 ) -> Option<String> {
     let url = portal.join(next).ok()?;
-    if url.as_str().len() > DESTINATION_MAX {
+    // An encrypted authorization request is longer than its parameters, but needs no escaping.
+    let factor = if url.path().ends_with(RESUME_PATH) {
+        3
+    } else {
+        1
+    };
+    if url.as_str().len() > factor * DESTINATION_MAX {
         return None;
     }
     if applications.iter().any(|known| known.covers(&url)) {
         return Some(url.into());
     }
     let page = url.as_str().strip_prefix(portal.as_str())?;
-    (page.starts_with("account") || page.starts_with("dms/"))
+    (url.path() == RESUME_PATH || page.starts_with("account") || page.starts_with("dms/"))
         .then(|| url[Position::BeforePath..].to_owned())
 }

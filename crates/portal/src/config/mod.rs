@@ -16,6 +16,7 @@ use std::sync::Arc;
 use url::{Host, Url};
 
 pub use application::Application;
+pub(crate) use application::RESUME_PATH;
 pub use brand::{Brand, Colour, Logo};
 pub use file::StatusConfig;
 pub use input::ConfigError;
@@ -144,6 +145,11 @@ impl Config {
         }
         self.brand.validate()?;
         application::validate(&self.applications, url)
+    }
+
+    /// The public origin, without a final slash.
+    pub(crate) fn origin(&self) -> String {
+        self.public_url.origin().ascii_serialization()
     }
 
     /// Returns where a person may be sent after login: an application or a page of the portal.

@@ -104,6 +104,7 @@ fn only_allow_listed_destinations_pass() {
     for next in [
         "https://login.example:8443/reports/a?b=c",
         "/dms/users?q=1",
+        &format!("/oauth2/resume?request={}", "a".repeat(12_000)),
         long.as_str(),
     ] {
         assert_eq!(config.allowed_destination(next).as_deref(), Some(next));
@@ -119,6 +120,8 @@ fn only_allow_listed_destinations_pass() {
         "https://login.example:8443/reports/%2e%2e/admin",
         "https://login.example:8443/reports-old/",
         "javascript:alert(1)",
+        "/oauth2/logout",
+        "https://other.example/oauth2/resume",
         &format!("/account?{}", "a".repeat(9000)),
     ] {
         assert_eq!(config.allowed_destination(next), None, "{next}");

@@ -11,6 +11,7 @@ use axum::http::header::{COOKIE, LOCATION};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
+use proto::token::v1::Denial;
 
 use crate::cluster::{Deadline, ServiceInfo};
 use crate::config::{Application, Config};
@@ -47,6 +48,12 @@ async fn check(
         tracing::warn!("the portal has not reached the cluster yet; run `tidemark status`");
         return unavailable();
     };
+    let with_next = |page: &str| {
+        let next = request::original_url(&headers).filter(|url| application.covers(url));
+        let next = next.and_then(|url| config.allowed_destination(url.as_str()));
+        let next = next.unwrap_or_else(|| application.url.to_string());
+        format::url(page, &[("next", &next)])
+    };
     let (status, page) = match verify(config, application, cached, &headers, deadline).await {
         Ok(Access::LoggedIn(area, login)) if login.functions_open => {
             let logout = format!("{}/logout", area.base());
@@ -56,12 +63,10 @@ async fn check(
         Ok(Access::LoggedIn(area, _)) => {
             (StatusCode::FORBIDDEN, format!("{}/account", area.base()))
         }
-        Ok(Access::Anonymous(area)) => {
-            let next = request::original_url(&headers).filter(|url| application.covers(url));
-            let next = next.and_then(|url| config.allowed_destination(url.as_str()));
-            let next = next.unwrap_or_else(|| application.url.to_string());
-            let page = format::url(area.home(), &[("next", &next)]);
-            (StatusCode::UNAUTHORIZED, page)
+        Ok(Access::Anonymous(area)) => (StatusCode::UNAUTHORIZED, with_next(area.home())),
+        Ok(Access::Refused(area)) => {
+            let page = format!("{}/refused/{id}", area.base());
+            (StatusCode::FORBIDDEN, with_next(&page))
         }
         Ok(Access::UnknownScope) => {
             let scope = &application.scope;
@@ -88,12 +93,15 @@ async fn check(
 }
 
 fn absolute(config: &Config, page: &str) -> String {
-    config.public_url.origin().ascii_serialization() + page
+    config.origin() + page
 }
 
 enum Access {
     LoggedIn(Area, Box<Login>),
+    /// There is no login, or the application needs another one.
     Anonymous(Area),
+    /// The application does not admit this person, however they log in.
+    Refused(Area),
     UnknownScope,
 }
 
@@ -120,8 +128,10 @@ async fn verify(
         return Ok(Access::Anonymous(area));
     };
     let token = cluster.introspect(&cookie.token, area.portal(), scope, deadline);
-    if let Some(token) = token.await? {
-        return Ok(Access::LoggedIn(area, Box::new(Login::new(cookie, token))));
+    match token.await? {
+        Ok(token) => return Ok(Access::LoggedIn(area, Box::new(Login::new(cookie, token)))),
+        Err(Denial::Participant | Denial::NoRole) => return Ok(Access::Refused(area)),
+        Err(Denial::Method | Denial::LoginTooOld | Denial::Unspecified) => {}
     }
     // The token is also inactive if the scope has been removed.
     let area = cluster.info(deadline).await.as_ref().and_then(area_in);
@@ -137,6 +147,7 @@ fn identity(login: &Login, logout_url: &str, request: &HeaderMap) -> Response {
         ("x-tidemark-user", login.user_id()),
         ("x-tidemark-participant", login.participant_id()),
         ("x-tidemark-scopes", &login.scopes.join(" ")),
+        ("x-tidemark-roles", &login.roles.join(" ")),
         ("x-tidemark-method", method),
         ("x-tidemark-carry-forward", carry_forward),
         ("x-tidemark-logout", logout_url),

@@ -77,6 +77,7 @@ mod tests {
         for (name, is_alias) in [
             ("x_tidemark_user", true),
             ("x.tidemark.user", true),
+            ("x-tidemark_roles", true),
             ("x-tidemark-carry_forward", true),
             ("x-tidemark-user", false),
             ("api_key", false),

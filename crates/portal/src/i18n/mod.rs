@@ -48,6 +48,7 @@ mod common;
 mod console;
 mod events;
 mod lists;
+mod sso;
 mod status;
 mod user;
 
@@ -55,6 +56,7 @@ pub use common::CommonTexts;
 pub(crate) use console::ConsoleTexts;
 pub(crate) use events::{EVENT_PHRASES, EventPhrase, EventTexts, REFUSALS, Topic};
 pub(crate) use lists::ListTexts;
+pub(crate) use sso::SsoTexts;
 pub(crate) use status::StatusTexts;
 pub(crate) use user::UserTexts;
 

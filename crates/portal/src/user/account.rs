@@ -8,10 +8,12 @@ use proto::auth::v1::{
 };
 
 use super::REJECTED;
+use super::applications::{self, ApplicationRow};
 use super::flow::Flow;
-use super::landing::Link;
-use crate::i18n::UserTexts;
-use crate::web::{Failure, FormCheck, Login, Notice, Reply, Tone, Visit, Width, format};
+use crate::i18n::{SsoTexts, UserTexts};
+use crate::web::{
+    Failure, FormCheck, LOGIN_SCOPE, Login, Notice, Reply, Tone, Visit, Width, format,
+};
 
 #[derive(Template)]
 #[template(path = "user/account.html")]
@@ -22,7 +24,8 @@ struct AccountPage<'a> {
     method: &'a str,
     access: String,
     ends: String,
-    applications: Vec<Link<'a>>,
+    s: &'a SsoTexts,
+    applications: Vec<ApplicationRow>,
 }
 
 #[derive(Template)]
@@ -64,14 +67,7 @@ struct LoginRow<'a> {
 pub(super) async fn show(v: Visit) -> Reply {
     let login = v.login().await?;
     let (t, common) = (UserTexts::get(v.language()), v.common());
-    let applications = v.config().applications.iter();
-    let applications = applications
-        .filter(|known| login.functions_open && login.scopes.contains(&known.scope))
-        .map(|known| Link {
-            url: known.url.to_string(),
-            label: known.name.get(v.language()).to_owned(),
-            hint: "",
-        });
+    let applications = applications::list(&v, &login).await;
     let page = AccountPage {
         v: &v,
         t,
@@ -83,7 +79,8 @@ pub(super) async fn show(v: Visit) -> Reply {
         },
         access: scope_names(&v, &login.scopes),
         ends: v.time(login.ends),
-        applications: applications.collect(),
+        s: SsoTexts::get(v.language()),
+        applications,
     };
     v.page(t.account, Width::Wide, &page).await
 }
@@ -149,7 +146,8 @@ pub(super) async fn end_login(v: Visit) -> Reply {
     };
     v.call_as(&login.token, request).await?;
     Ok(if all {
-        leave(&v, Notice::new(Tone::Good, t.logged_out))
+        forget_login(&v);
+        v.done(&v.landing_url(), t.logged_out)
     } else {
         v.done(&format!("{}/account/logins", v.base()), t.login_was_ended)
     })
@@ -175,31 +173,42 @@ pub(super) async fn show_logout(v: Visit) -> Reply {
     v.page(v.common().log_out, Width::Narrow, &page).await
 }
 
-/// Removes the cookie even if the cluster cannot be reached.
 pub(super) async fn log_out(v: Visit) -> Response {
     let t = UserTexts::get(v.language());
-    let mut notice = Notice::new(Tone::Good, t.logged_out);
+    let notice = match end_browser_login(&v).await {
+        true => Notice::new(Tone::Good, t.logged_out),
+        false => Notice::new(Tone::Warning, t.logged_out_here),
+    };
+    v.redirect_with(&v.landing_url(), notice)
+}
+
+/// Logs out of this area. Returns false if the cluster did not confirm it, and only the cookie is gone.
+pub(crate) async fn end_browser_login(v: &Visit) -> bool {
+    forget_login(v);
     if let Some(cookie) = v.login_cookie()
         && let Err(failure) = v.call_as(&cookie.token, LogoutRequest::default()).await
         && !matches!(failure, Failure::LoginRequired)
     {
         failure.log();
-        notice = Notice::new(Tone::Warning, t.logged_out_here);
+        return false;
     }
-    leave(&v, notice)
+    true
 }
 
-fn leave(v: &Visit, notice: Notice) -> Response {
+fn forget_login(v: &Visit) {
     v.remove_login_cookie();
     Flow::finish_all(v);
-    v.redirect_with(&v.landing_url(), notice)
 }
 
 fn scope_names(v: &Visit, scopes: &[String]) -> String {
     let names = scopes.iter().map(|id| {
         let mut known = v.institution().into_iter().flat_map(|all| &all.scopes);
         let scope = known.find(|scope| scope.scope == *id);
-        scope.map_or(id.as_str(), |scope| v.language().text(scope.label.as_ref()))
+        match scope {
+            Some(scope) => v.language().text(scope.label.as_ref()),
+            None if id == LOGIN_SCOPE => SsoTexts::get(v.language()).single_sign_on,
+            None => id.as_str(),
+        }
     });
     names
         .collect::<Vec<_>>()

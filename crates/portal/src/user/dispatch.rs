@@ -4,6 +4,7 @@ use axum::extract::Path;
 use axum::response::Response;
 use proto::auth::v1::{verify_factor_request, verify_step_up_request};
 
+use super::client_request::ClientRequest;
 use super::flow::{Flow, FlowStage};
 use super::{REJECTED, channel, enrol, login, setup, step_up};
 use crate::i18n::UserTexts;
@@ -111,7 +112,11 @@ async fn accept_card(v: &Visit, flow: &Flow, proof: String) -> Reply {
 /// After a login this is the back button or a second tab, which is no error.
 fn flow_is_gone(v: &Visit) -> Response {
     let notice = Notice::new(Tone::Neutral, v.common().start_again);
-    match v.login_cookie() {
+    // A client may have demanded a new login, so an existing one does not finish its request.
+    match v
+        .login_cookie()
+        .filter(|_| ClientRequest::from_destination(v).is_none())
+    {
         Some(_) if matches!(v.field("step"), "" | "login") => v.redirect(v.area().start()),
         Some(_) => v.redirect_with(v.area().start(), notice),
         None => v.redirect_with(&v.landing_url(), notice),

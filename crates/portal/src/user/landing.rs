@@ -3,14 +3,16 @@
 use askama::Template;
 use proto::account::v1::Method;
 use proto::auth::v1::ListLandingOptionsRequest;
+use proto::token::v1::Denial;
 
-use crate::i18n::UserTexts;
+use super::client_request::ClientRequest;
+use crate::i18n::{SsoTexts, UserTexts};
 use crate::web::{Reply, Visit, Width, format};
 
-pub(super) struct Link<'a> {
-    pub(super) url: String,
-    pub(super) label: String,
-    pub(super) hint: &'a str,
+struct Link<'a> {
+    url: String,
+    label: String,
+    hint: &'a str,
 }
 
 struct Hours<'a> {
@@ -24,7 +26,14 @@ struct Hours<'a> {
 struct LandingPage<'a> {
     v: &'a Visit,
     t: &'a UserTexts,
+    s: &'a SsoTexts,
     title: &'a str,
+    /// The name of the client that the login is for; empty if there is none.
+    application: &'a str,
+    /// Why the application does not accept the present login; empty if that is not known.
+    demand: &'a str,
+    /// Leads to the client after a login in another tab; empty if there is no client.
+    resume: &'a str,
     setup: String,
     open: bool,
     /// A session is due and nobody serves it, so its hours would mislead.
@@ -37,11 +46,18 @@ struct LandingPage<'a> {
 
 pub(super) async fn show(v: Visit) -> Reply {
     let (language, config) = (v.language(), v.config());
-    let t = UserTexts::get(language);
-    let portal = v.area().portal().into();
-    let mut info = v
-        .landing_options(ListLandingOptionsRequest { portal })
-        .await?;
+    let (t, s) = (UserTexts::get(language), SsoTexts::get(language));
+    let client = ClientRequest::from_destination(&v);
+    let mut info = match &client {
+        Some(client) => client.landing_options(&v).await?,
+        None => {
+            let request = ListLandingOptionsRequest {
+                portal: v.area().portal().into(),
+                for_client: false,
+            };
+            v.read(request).await?
+        }
+    };
     let login = v.login().await.ok();
 
     // A person on the way to an application is offered only the options that reach it.
@@ -54,17 +70,43 @@ pub(super) async fn show(v: Visit) -> Reply {
         info.options
             .retain(|option| option.scopes.contains(&target.scope));
     }
+    let mut demand = match &client {
+        Some(client) if client.has_refused_login(&v) => s.log_in_again,
+        Some(_) | None => "",
+    };
+    if let (Some(target), Some(login)) = (target, &login) {
+        match v.check_scope(&target.scope).await {
+            Ok(Err(Denial::Method)) => {
+                info.options
+                    .retain(|option| (option.method() == Method::Smartcard) != login.by_card);
+                demand = s.other_method;
+            }
+            Ok(Err(Denial::LoginTooOld)) => demand = s.log_in_again,
+            Ok(_) | Err(_) => {}
+        }
+    }
+    let application = client.as_ref().map_or("", |client| client.label.as_str());
+    let user = client
+        .as_ref()
+        .map_or("", |client| client.login_hint.as_str());
+    let is_for_client = client.is_some();
     info.options
         .sort_by_key(|option| option.method() == Method::Smartcard);
 
     let login_path = format!("{}/login", v.base());
     let options = info.options.iter().map(|option| Link {
-        url: format::url(&login_path, &[("option", &option.option), ("next", &next)]),
-        label: format!(
-            "{} – {}",
-            method_title(t, option.method()),
-            language.text(option.label.as_ref())
+        url: format::url(
+            &login_path,
+            &[("option", &option.option), ("user", user), ("next", &next)],
         ),
+        label: match is_for_client && !v.is_dms() {
+            true => method_title(t, option.method()).to_owned(),
+            false => format!(
+                "{} – {}",
+                method_title(t, option.method()),
+                language.text(option.label.as_ref())
+            ),
+        },
         hint: match option.method() == Method::Smartcard {
             true => t.with_card_hint,
             false => t.with_otp_hint,
@@ -83,10 +125,14 @@ pub(super) async fn show(v: Visit) -> Reply {
     let page = LandingPage {
         v: &v,
         t,
+        s,
+        application,
+        demand,
+        resume: if is_for_client { &next } else { "" },
         title: if v.is_dms() { t.log_in_admin } else { t.log_in },
         setup: format::url(
             &format!("{}/setup", v.base()),
-            &[("option", otp_option), ("next", &next)],
+            &[("option", otp_option), ("user", user), ("next", &next)],
         ),
         open: session.is_some_and(|session| session.open),
         interrupted: session.is_some_and(|session| session.interrupted),
@@ -100,6 +146,20 @@ pub(super) async fn show(v: Visit) -> Reply {
         links: links.collect(),
     };
     v.page(page.title, Width::Wide, &page).await
+}
+
+/// Redirects to the first page of a login for a client. A single option needs no landing page.
+pub(crate) async fn begin_for_client(v: &Visit, client: &ClientRequest) -> Reply {
+    let (info, next) = (client.landing_options(v).await?, client.url(v)?);
+    let is_open = info.session.is_some_and(|session| session.open);
+    let page = match info.options.as_slice() {
+        [only] if is_open => format::url(
+            &format!("{}/login", client.area().base()),
+            &[("option", &only.option), ("user", &client.login_hint)],
+        ),
+        _ => client.area().home().to_owned(),
+    };
+    Ok(v.redirect(&format::url(&page, &[("next", &next)])))
 }
 
 pub(super) fn method_title(t: &UserTexts, method: Method) -> &'static str {

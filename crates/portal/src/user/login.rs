@@ -10,10 +10,12 @@ use proto::auth::v1::{
     BeginLoginRequest, LandingOption, ListLandingOptionsRequest, LogoutRequest, ResendCodeRequest,
     VerifyFactorRequest,
 };
+use proto::oidc::v1::ContinueLoginRequest;
 
+use super::client_request::ClientRequest;
 use super::flow::{Flow, FlowStage, PendingLogin, required_card_url};
 use super::landing::method_title;
-use crate::i18n::UserTexts;
+use crate::i18n::{SsoTexts, UserTexts};
 use crate::web::{
     Failure, FormCheck, LoginCookie, Notice, Reply, Tone, Visit, Width, allow_any_form_target,
     format,
@@ -25,6 +27,9 @@ struct LoginPage<'a> {
     v: &'a Visit,
     t: &'a UserTexts,
     title: &'a str,
+    s: &'a SsoTexts,
+    /// The name of the client that the login is for; empty if there is none.
+    application: &'a str,
     access: &'a str,
     password_label: &'a str,
     by_card: bool,
@@ -48,10 +53,13 @@ pub(super) async fn show(v: Visit) -> Reply {
     };
     let by_card = option.method() == Method::Smartcard;
     let setup = entry_url(&v, "setup", &option.option, v.query("user"));
+    let client = ClientRequest::from_destination(&v).unwrap_or_default();
     let page = LoginPage {
         v: &v,
         t,
         title: method_title(t, option.method()),
+        s: SsoTexts::get(v.language()),
+        application: &client.label,
         access: v.language().text(option.label.as_ref()),
         password_label: if by_card { t.card_password } else { t.password },
         by_card,
@@ -107,7 +115,7 @@ pub(super) async fn show_factor(v: &Visit, flow: &Flow, pending: &PendingLogin) 
     };
     let mut response = v.page(t.code_title, Width::Narrow, &page).await?;
     // The portal's own pages are paths, and applications are absolute URLs.
-    if flow.destination.starts_with("http") {
+    if flow.destination.starts_with("http") || ClientRequest::from_destination(v).is_some() {
         allow_any_form_target(&mut response);
     }
     Ok(response)
@@ -139,6 +147,11 @@ pub(super) async fn verify(
         Ok(verified) => verified,
         // The factor was right, but the account may not log in here. Another code would not help.
         Err(failure) if is_final(&failure) => return Ok(flow.abort(v, &failure, None)),
+        // The landing page has the other methods.
+        Err(failure) if failure.is("APPLICATION_DENIED") => {
+            flow.finish(v);
+            return Ok(v.failed(&v.landing_url(), &failure, None));
+        }
         // The cluster rejects an expired login like a wrong code, but another code would not help.
         Err(failure) if failure.is("CREDENTIALS_REJECTED") && has_expired() => {
             return Ok(flow.abort(v, &failure, Some(v.common().start_again)));
@@ -148,7 +161,7 @@ pub(super) async fn verify(
     flow.finish(v);
     // The cookie of an earlier login is about to be overwritten, so nobody could end that login.
     if let Some(earlier) = v.login_cookie()
-        && let Err(failure) = v.call_as(&earlier.token, LogoutRequest::default()).await
+        && let Err(failure) = replace(v, &earlier.token, &verified.access_token).await
     {
         failure.log();
     }
@@ -162,11 +175,28 @@ pub(super) async fn verify(
     })?;
     let account = format!("{}/account", v.base());
     Ok(v.redirect(match flow.destination.as_str() {
+        // The cluster decides whether a client takes part in a connectivity test.
+        destination if ClientRequest::from_destination(v).is_some() => destination,
         _ if !verified.function_status.is_empty() => &account,
         "" if verified.initiation_required => &account,
         "" => v.area().start(),
         destination => destination,
     }))
+}
+
+/// Ends the browser's earlier login. If it was the same person's, their clients stay logged in.
+async fn replace(v: &Visit, earlier: &str, new: &str) -> Result<(), Failure> {
+    let request = ContinueLoginRequest {
+        access_token: new.to_owned(),
+        previous_token: earlier.to_owned(),
+    };
+    match v.call(request).await {
+        // An older node, or a cluster in the middle of an upgrade, refuses the call.
+        Err(Failure::Cluster(error)) if !error.is_transient() => {
+            v.call_as(earlier, LogoutRequest::default()).await.map(drop)
+        }
+        result => result.map(drop),
+    }
 }
 
 fn is_final(failure: &Failure) -> bool {
@@ -199,10 +229,10 @@ pub(super) async fn url_after_setup(v: &Visit, setup_url: &str) -> String {
         let found = pairs.iter().find(|(key, _)| key == name);
         found.map_or("", |(_, value)| &**value)
     };
-    let info = v.info().await;
-    let options = info.iter().flat_map(|info| &info.options);
+    let options = offered_options(v).await.unwrap_or_default();
     let option = options
-        .filter(|option| option.method() == Method::Otp && option.portal() == v.area().portal())
+        .iter()
+        .filter(|option| option.method() == Method::Otp)
         .min_by_key(|option| option.option != value("option"));
     let Some(option) = option else {
         return v.landing_url();
@@ -217,18 +247,22 @@ pub(super) async fn url_after_setup(v: &Visit, setup_url: &str) -> String {
 
 /// Returns the option in the URL, if this area offers it.
 async fn chosen_option(v: &Visit) -> Result<Option<LandingOption>, Failure> {
-    let options = match v.info().await {
+    let mut options = offered_options(v).await?.into_iter();
+    Ok(options.find(|option| option.option == v.query("option")))
+}
+
+/// Returns this area's options, or those for the client that the person is on the way to.
+async fn offered_options(v: &Visit) -> Result<Vec<LandingOption>, Failure> {
+    if let Some(client) = ClientRequest::from_destination(v) {
+        return Ok(client.landing_options(v).await?.options);
+    }
+    let mut options = match v.info().await {
         // The cache has no options for a moment after a shadow drill opens.
         Some(info) if !info.options.is_empty() => info.options.clone(),
-        Some(_) | None => {
-            v.landing_options(ListLandingOptionsRequest::default())
-                .await?
-                .options
-        }
+        Some(_) | None => v.read(ListLandingOptionsRequest::default()).await?.options,
     };
-    Ok(options
-        .into_iter()
-        .find(|option| option.option == v.query("option") && option.portal() == v.area().portal()))
+    options.retain(|option| option.portal() == v.area().portal());
+    Ok(options)
 }
 
 fn choose_again(v: &Visit) -> Response {

@@ -3,21 +3,27 @@
 //! They exist twice, at `/` for users and at `/dms` for delegated administrators.
 
 mod account;
+mod applications;
 mod card_detour;
 mod channel;
+mod client_request;
 mod dispatch;
 mod enrol;
 mod flow;
 mod landing;
 mod login;
+mod refusal;
 mod setup;
 mod step_up;
 
 use axum::Router;
 use axum::routing::get;
 
-pub(crate) use account::change_reason;
+pub(crate) use account::{change_reason, end_browser_login};
+pub(crate) use client_request::ClientRequest;
 pub(crate) use flow::Operation;
+pub(crate) use landing::begin_for_client;
+pub(crate) use refusal::Refusal;
 pub(crate) use step_up::begin as begin_step_up;
 
 use crate::web::{Area, Visit};
@@ -36,6 +42,7 @@ pub(crate) fn routes() -> Router {
             ("/logout", get(account::show_logout).post(account::log_out)),
             ("/setup", get(setup::show).post(setup::request_code)),
             ("/continue/{id}", get(dispatch::show).post(dispatch::submit)),
+            ("/refused/{id}", get(refusal::show_for_proxy)),
             ("/account", get(account::show)),
             (
                 "/account/password",

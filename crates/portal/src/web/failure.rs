@@ -196,6 +196,7 @@ fn explain(error: &client::Error, language: Language, submitted: bool) -> &str {
         "RATE_LIMITED" => texts.rate_limited,
         "TOO_MANY" => texts.too_many,
         "WRONG_PORTAL" => texts.wrong_portal,
+        "APPLICATION_DENIED" => texts.application_denied,
         "MALFORMED_USER_ID" => texts.bad_user_id,
         "MAKER_IS_CHECKER" => texts.maker_is_checker,
         "ISSUER_CHOSE_EMAIL" => texts.issuer_chose_email,

@@ -88,6 +88,24 @@ pub(super) struct Section {
     pub(super) waiting: u32,
 }
 
+pub(super) fn console_sections(texts: &CommonTexts, page: &str, requests: u32) -> Vec<Section> {
+    let sections = [
+        ("/dms/users", texts.nav_users),
+        ("/dms/requests", texts.nav_requests),
+        ("/dms/reviews", texts.nav_reviews),
+        ("/dms/readiness", texts.nav_readiness),
+        ("/dms/audit", texts.nav_audit),
+        ("/dms/account", texts.nav_account),
+    ];
+    let section = |(url, label)| Section {
+        url,
+        label,
+        current: page.starts_with(url),
+        waiting: if url == "/dms/requests" { requests } else { 0 },
+    };
+    sections.map(section).into()
+}
+
 /// A whole HTML page. Render it with [`askama::Template::render`].
 #[derive(Template)]
 #[template(path = "layout.html")]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use askama::Template;
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, RETRY_AFTER};
+use axum::http::header::{CONTENT_SECURITY_POLICY, RETRY_AFTER};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
@@ -20,11 +20,17 @@ use super::site::Site;
 use super::upload::UPLOAD_PATH;
 use super::visit::Visit;
 use crate::cluster::Deadline;
+use crate::config::RESUME_PATH;
 use crate::i18n::{CommonTexts, ConsoleTexts};
 use crate::keys::fingerprint;
 
 const BASE_POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; \
                            base-uri 'none'; frame-ancestors 'none'";
+
+const OPENER_POLICY: &str = "cross-origin-opener-policy";
+/// The OpenID Connect pages, to which any site may post a request.
+pub(crate) const AUTHORIZE_PATH: &str = "/oauth2/authorize";
+pub(crate) const END_SESSION_PATH: &str = "/oauth2/logout";
 
 /// The address at the other end of the connection, as a request extension.
 #[derive(Debug, Clone, Copy)]
@@ -64,8 +70,14 @@ pub(crate) async fn handle_page(
     let Some(visit) = visit else {
         return StatusCode::INTERNAL_SERVER_ERROR.into_response();
     };
+    if is_form
+        && body.is_some()
+        && let Some(url) = client_post_as_get(&visit, &form)
+    {
+        return visit.redirect(&url);
+    }
     if is_form && let Some(refusal) = check_form(&visit, &parts.headers, body.is_some()).await {
-        return with_cookies(&visit, refusal);
+        return finish(&visit, refusal);
     }
 
     // The form token in the body is unique to one browser and one rendering of the page. The card
@@ -87,12 +99,26 @@ pub(crate) async fn handle_page(
         if let Some(failure) = response.extensions_mut().remove::<Failure>() {
             response = report(&visit, &failure).await;
         }
-        with_cookies(&visit, response)
+        finish(&visit, response)
     });
     match key {
         Some(key) => site.duplicates.run_once(key, handler).await,
         None => handler.await,
     }
+}
+
+/// Returns the URL that repeats an application's POST as a GET. Browsers send no `Lax` cookie with a
+/// POST from another site.
+fn client_post_as_get(visit: &Visit, form: &[u8]) -> Option<String> {
+    let (path, query) = visit.path_and_query();
+    let is_confirmation = !visit.field("form").is_empty();
+    (path == AUTHORIZE_PATH || (path == END_SESSION_PATH && !is_confirmation)).then(|| {
+        let pairs = [query.as_bytes(), form]
+            .into_iter()
+            .flat_map(url::form_urlencoded::parse);
+        let mut encoded = url::form_urlencoded::Serializer::new(String::new());
+        format!("{path}?{}", encoded.extend_pairs(pairs).finish())
+    })
 }
 
 /// Returns the response for a form that must not reach its handler.
@@ -171,9 +197,26 @@ async fn error_page(visit: &Visit, status: StatusCode, title: &str, notice: &Not
     response
 }
 
-fn with_cookies(visit: &Visit, mut response: Response) -> Response {
-    visit.jar().write_to(response.headers_mut());
+fn finish(visit: &Visit, mut response: Response) -> Response {
+    let headers = response.headers_mut();
+    visit.jar().write_to(headers);
+    let path = visit.path_and_query().0;
+    if may_be_in_popup(
+        path.strip_prefix(visit.base()).unwrap_or(path),
+        visit.query("next"),
+    ) {
+        headers.insert(OPENER_POLICY, HeaderValue::from_static("unsafe-none"));
+    }
     response
+}
+
+/// Whether a page of an area is on the way from an OpenID Connect client and back. A popup loses its
+/// opener if any response on that way, even a redirect, has an opener policy.
+fn may_be_in_popup(path: &str, next: &str) -> bool {
+    let is_login = matches!(path, "" | "/" | "/login" | "/setup") || path.starts_with("/continue/");
+    path.starts_with("/oauth2/")
+        || path == "/card/return"
+        || (is_login && next.contains(RESUME_PATH))
 }
 
 /// Lets the page's form end at any origin. Chromium applies `form-action` to every redirect after a
@@ -191,17 +234,38 @@ pub fn secure_headers(headers: &mut HeaderMap) {
     let policy = policy.unwrap_or(HeaderValue::from_static("default-src 'none'"));
     // A page may bring its own policy.
     headers.entry(CONTENT_SECURITY_POLICY).or_insert(policy);
-    headers
-        .entry(CACHE_CONTROL)
-        .or_insert(HeaderValue::from_static("no-store"));
+    for (name, value) in [
+        ("cache-control", "no-store"),
+        (OPENER_POLICY, "same-origin"),
+        ("cross-origin-resource-policy", "same-origin"),
+    ] {
+        headers
+            .entry(name)
+            .or_insert(HeaderValue::from_static(value));
+    }
     for (name, value) in [
         ("x-content-type-options", "nosniff"),
         ("x-frame-options", "DENY"),
         // `no-referrer` would make browsers send `Origin: null` with the portal's own forms.
         ("referrer-policy", "same-origin"),
-        ("cross-origin-opener-policy", "same-origin"),
-        ("cross-origin-resource-policy", "same-origin"),
     ] {
         headers.insert(name, HeaderValue::from_static(value));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_pages_of_a_clients_login_keep_their_opener() {
+        let resume = "/dms/oauth2/resume?request=x";
+        for path in ["", "/", "/login", "/setup", "/continue/1"] {
+            assert!(may_be_in_popup(path, resume), "{path}");
+            assert!(!may_be_in_popup(path, "/account"), "{path}");
+        }
+        assert!(may_be_in_popup(AUTHORIZE_PATH, ""));
+        assert!(may_be_in_popup("/card/return", ""));
+        assert!(!may_be_in_popup("/account", resume));
     }
 }

@@ -25,9 +25,11 @@ pub use failure::{Failure, Reply};
 pub use fields::FieldErrors;
 pub use layout::{Layout, Notice, Tone, Width};
 pub use middleware::secure_headers;
-pub(crate) use middleware::{PeerAddress, allow_any_form_target, handle_page};
-pub(crate) use session::{Area, Login, LoginCookie};
+pub(crate) use middleware::{
+    AUTHORIZE_PATH, END_SESSION_PATH, PeerAddress, allow_any_form_target, handle_page,
+};
+pub(crate) use session::{Area, LOGIN_SCOPE, Login, LoginCookie};
 pub(crate) use site::Site;
-pub(crate) use upload::{UPLOAD_PATH, uploaded_file};
+pub(crate) use upload::{UPLOAD_PATH, read_form, uploaded_file};
 pub use visit::Visit;
 pub(crate) use visit::offers_chinese;

@@ -10,6 +10,9 @@ use super::cookies::CookieJar;
 use super::format;
 use crate::keys::{CookieKeys, fingerprint};
 
+/// The scope that every live login has. It is the only one of a login for an OpenID Connect client.
+pub(crate) const LOGIN_SCOPE: &str = "openid";
+
 /// The users' pages at `/`, or the delegated administrators' at `/dms`. Each has its own login.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Area {
@@ -24,6 +27,12 @@ impl Area {
         } else {
             Self::Ccms
         }
+    }
+
+    pub(crate) fn from_portal(portal: Portal) -> Option<Self> {
+        [Self::Ccms, Self::Dms]
+            .into_iter()
+            .find(|area| area.portal() == portal)
     }
 
     /// Returns the area whose logins can have the scope, or `None` if the cluster has no such scope.
@@ -90,7 +99,7 @@ impl LoginCookie {
         keys.decrypt(area.cookie(), jar.get(area.cookie())?)
     }
 
-    pub(super) fn fingerprint(&self) -> String {
+    pub(crate) fn fingerprint(&self) -> String {
         fingerprint(&[self.token.as_bytes()])
     }
 }
@@ -104,6 +113,8 @@ pub(crate) struct Login {
     pub(crate) needs_setup: bool,
     pub(crate) name: String,
     pub(crate) firm: String,
+    /// The roles in the application whose scope was checked.
+    pub(crate) roles: Vec<String>,
     pub(crate) by_card: bool,
     /// False after a connectivity-test login.
     pub(crate) functions_open: bool,
@@ -125,6 +136,7 @@ impl Login {
             ends: token.expire_time,
             account: token.account,
             scopes: token.scopes,
+            roles: token.roles,
         }
     }
 

@@ -19,7 +19,7 @@ const FORM_TIMEOUT: Duration = Duration::from_secs(10);
 const FILE_FIELD: &str = "file";
 
 /// Returns the URL-encoded fields; `None` if the body is too large, too slow or damaged.
-pub(super) async fn read_form(request: &Parts, body: Body) -> Option<Bytes> {
+pub(crate) async fn read_form(request: &Parts, body: Body) -> Option<Bytes> {
     let is_upload = request.uri.path() == UPLOAD_PATH;
     let (bytes_max, limit) = match is_upload {
         true => (UPLOAD_BYTES_MAX, UPLOAD_TIMEOUT),

@@ -9,8 +9,9 @@ use axum::http::header::ACCEPT_LANGUAGE;
 use axum::http::request::Parts;
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use jiff::tz::TimeZone;
-use proto::auth::v1::{Institution, ListLandingOptionsRequest, ListLandingOptionsResponse};
+use proto::auth::v1::Institution;
 use proto::line::v1::CarryForward;
+use proto::token::v1::{Denial, Introspection};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -19,8 +20,8 @@ use super::failure::{Failure, Reply};
 use super::fields;
 use super::form::{Fields, FormToken};
 use super::format;
-use super::layout::{HeaderUser, Layout, Notice, Section, Tone, Width};
-use super::session::{Area, Login, LoginCookie};
+use super::layout::{HeaderUser, Layout, Notice, Tone, Width, console_sections};
+use super::session::{Area, LOGIN_SCOPE, Login, LoginCookie};
 use super::site::Site;
 use crate::cluster::{Deadline, Rpc, ServiceInfo, is_closed};
 use crate::config::Config;
@@ -30,6 +31,9 @@ use crate::keys::random_id;
 const BROWSER_COOKIE: &str = "browser";
 const LANGUAGE_COOKIE: &str = "language";
 const LANGUAGE_SECONDS: i64 = 365 * 86_400;
+/// Holds an application's `ui_locales` for the length of a login.
+const LOCALE_COOKIE: &str = "locale";
+const LOCALE_SECONDS: i64 = 30 * 60;
 const FLASH_COOKIE: &str = "flash";
 const FLASH_SECONDS: i64 = 60;
 
@@ -277,8 +281,13 @@ impl Visit {
         self.url_without(&["lang"])
     }
 
+    /// The page's path, and its query as it was sent.
+    pub(crate) fn path_and_query(&self) -> (&str, &str) {
+        self.0.page.split_once('?').unwrap_or((&self.0.page, ""))
+    }
+
     pub(super) fn url_without(&self, parameters: &[&str]) -> String {
-        let (path, query) = self.0.page.split_once('?').unwrap_or((&self.0.page, ""));
+        let (path, query) = self.path_and_query();
         let pairs = query.split('&');
         let pairs = pairs.filter(|pair| {
             let name = pair.split('=').next().unwrap_or_default();
@@ -310,12 +319,9 @@ impl Visit {
         self.config().cluster.info(self.deadline()).await
     }
 
-    pub(crate) async fn landing_options(
-        &self,
-        request: ListLandingOptionsRequest,
-    ) -> Result<ListLandingOptionsResponse, Failure> {
-        let cluster = &self.config().cluster;
-        Ok(cluster.landing_options(request, self.deadline()).await?)
+    /// Makes a call that is safe to repeat, within the page's deadline.
+    pub(crate) async fn read<M: Rpc>(&self, message: M) -> Result<M::Response, Failure> {
+        Ok(self.config().cluster.read(message, self.deadline()).await?)
     }
 
     pub(crate) fn config(&self) -> &Config {
@@ -464,12 +470,25 @@ impl Visit {
             return Err(Failure::Invalid(self.common().login_changed));
         }
         let scope = cookie.scopes.first().ok_or(Failure::LoginRequired)?;
-        let cluster = &self.config().cluster;
-        let token = cluster.introspect(&cookie.token, self.0.area.portal(), scope, self.deadline());
-        let token = token.await?.ok_or(Failure::LoginRequired)?;
-        let login = Login::new(cookie, token);
+        let mut checked = self.check_scope(scope).await?;
+        // An application that refuses the login does not end it.
+        if matches!(checked, Err(denial) if denial != Denial::Unspecified) {
+            checked = self.check_scope(LOGIN_SCOPE).await?;
+        }
+        let login = Login::new(cookie, checked.map_err(|_| Failure::LoginRequired)?);
         self.0.on_branch.get_or_init(|| login.on_branch);
         Ok(login)
+    }
+
+    /// Checks this area's login for a scope, as `Cluster::introspect` does.
+    pub(crate) async fn check_scope(
+        &self,
+        scope: &str,
+    ) -> Result<Result<Introspection, Denial>, Failure> {
+        let cookie = self.login_cookie().ok_or(Failure::LoginRequired)?;
+        let (cluster, portal) = (&self.config().cluster, self.0.area.portal());
+        let checked = cluster.introspect(&cookie.token, portal, scope, self.deadline());
+        Ok(checked.await?)
     }
 
     /// Calls the cluster for somebody who is not logged in.
@@ -513,7 +532,8 @@ pub(crate) fn offers_chinese(institution: Option<&Institution>) -> bool {
     })
 }
 
-/// The `lang` parameter wins and is remembered. Then come the cookie and `Accept-Language`.
+/// The `lang` parameter wins and is remembered. Then come an application's `ui_locales`, the
+/// remembered choice and `Accept-Language`.
 fn select_language(request: &Parts, query: &Fields, jar: &CookieJar) -> Language {
     if let Some(language) = query.get("lang").and_then(Language::from_tag) {
         jar.set(
@@ -521,9 +541,20 @@ fn select_language(request: &Parts, query: &Fields, jar: &CookieJar) -> Language
             language.tag().to_owned(),
             Some(LANGUAGE_SECONDS),
         );
+        jar.remove(LOCALE_COOKIE);
         return language;
     }
-    let remembered = jar.get(LANGUAGE_COOKIE).and_then(Language::from_tag);
+    let locales = query.get("ui_locales").unwrap_or_default();
+    if let Some(language) = locales.split(' ').find_map(Language::from_tag) {
+        jar.set(
+            LOCALE_COOKIE,
+            language.tag().to_owned(),
+            Some(LOCALE_SECONDS),
+        );
+        return language;
+    }
+    let remembered = jar.get(LOCALE_COOKIE).or(jar.get(LANGUAGE_COOKIE));
+    let remembered = remembered.and_then(Language::from_tag);
     remembered.unwrap_or_else(|| {
         let header = request.headers.get(ACCEPT_LANGUAGE);
         Language::negotiate(
@@ -532,22 +563,4 @@ fn select_language(request: &Parts, query: &Fields, jar: &CookieJar) -> Language
                 .unwrap_or_default(),
         )
     })
-}
-
-fn console_sections(texts: &CommonTexts, page: &str, requests: u32) -> Vec<Section> {
-    let sections = [
-        ("/dms/users", texts.nav_users),
-        ("/dms/requests", texts.nav_requests),
-        ("/dms/reviews", texts.nav_reviews),
-        ("/dms/readiness", texts.nav_readiness),
-        ("/dms/audit", texts.nav_audit),
-        ("/dms/account", texts.nav_account),
-    ];
-    let section = |(url, label)| Section {
-        url,
-        label,
-        current: page.starts_with(url),
-        waiting: if url == "/dms/requests" { requests } else { 0 },
-    };
-    sections.map(section).into()
 }

@@ -1,0 +1,112 @@
+//! The authorization endpoint: a code for the client, a login, or a refusal.
+//!
+//! No login page redirects here by itself, so a request that keeps failing cannot loop.
+
+use prost_types::Timestamp;
+use proto::oidc::v1::authorize_response::Next;
+use proto::oidc::v1::refusal::Cause;
+use proto::oidc::v1::{AuthorizeRequest, BrowserLogins};
+
+use super::{PARAMETERS_BYTES_MAX, browser_logins, login_cookie};
+use crate::cluster::is_closed;
+use crate::user::{ClientRequest, Refusal, begin_for_client};
+use crate::web::{Area, Failure, Reply, Visit, format, unix_seconds};
+
+/// A login has this long, including a 2FA set-up. Later, a URL from the browser's history counts as
+/// a new request, which an old login does not satisfy if the client demands a new one.
+const START_TIME_SECONDS: i64 = 3600;
+
+pub(super) async fn begin(v: Visit) -> Reply {
+    let request = ClientRequest {
+        parameters: v.path_and_query().1.to_owned(),
+        ..ClientRequest::default()
+    };
+    if request.parameters.len() > PARAMETERS_BYTES_MAX {
+        let detail = format!("the parameters have more than {PARAMETERS_BYTES_MAX} bytes");
+        return bad_request(&v, &detail).await;
+    }
+    authorize(&v, request, browser_logins(&v)).await
+}
+
+/// Repeats a request after a login. With `switch`, the person wants to log in as somebody else.
+pub(super) async fn resume(v: Visit) -> Reply {
+    let Some(mut request) = ClientRequest::decrypt(&v, v.query("request")) else {
+        let detail =
+            "the link back from the login is damaged, or the portal's cookie key has changed";
+        return bad_request(&v, detail).await;
+    };
+    let is_switch = !v.query("switch").is_empty();
+    if is_switch || unix_seconds().saturating_sub(request.issued) > START_TIME_SECONDS {
+        request.start_time = None;
+    }
+    let logins = match is_switch {
+        true => BrowserLogins::default(),
+        false => browser_logins(&v),
+    };
+    authorize(&v, request, logins).await
+}
+
+async fn authorize(v: &Visit, mut request: ClientRequest, logins: BrowserLogins) -> Reply {
+    let message = AuthorizeRequest {
+        origin: v.config().origin(),
+        parameters: request.parameters.clone(),
+        logins: Some(logins),
+        start_time: request
+            .start_time
+            .map(|(seconds, nanos)| Timestamp { seconds, nanos }),
+    };
+    let next = match v.read(message).await {
+        Ok(response) => response.next,
+        // The landing page shows the hours, and leads on to the client once a session is open.
+        Err(Failure::Cluster(error)) if is_closed(&error) => {
+            let landing = format::url(request.area().home(), &[("next", &request.url(v)?)]);
+            return Ok(v.redirect(&landing));
+        }
+        Err(failure) => return Err(failure),
+    };
+    match next.ok_or(Failure::Internal("Authorize returned no next step"))? {
+        Next::RedirectUrl(url) => Ok(v.redirect(&url)),
+        Next::Login(login) => {
+            let area = Area::from_portal(login.portal()).unwrap_or(Area::Ccms);
+            let request = ClientRequest {
+                parameters: request.parameters,
+                area: Some(area),
+                label: login.label,
+                method: login.method,
+                login_hint: login.login_hint,
+                start_time: login.start_time.map(|at| (at.seconds, at.nanos)),
+                issued: unix_seconds(),
+                refused_login: login_cookie(v, area).map(|cookie| cookie.fingerprint()),
+            };
+            begin_for_client(v, &request).await
+        }
+        Next::Refusal(refusal) => {
+            request.area = Area::from_portal(refusal.portal()).or(request.area);
+            let url = request.url(v)?;
+            // The page names the person, so it belongs to the area of their login.
+            if request.area() != v.area()
+                && matches!(refusal.cause(), Cause::Participant | Cause::NoRole)
+            {
+                return Ok(v.redirect(&url));
+            }
+            let switch_url = format!("{url}&switch=1");
+            let page = Refusal {
+                cause: refusal.cause(),
+                application: &refusal.label,
+                detail: &refusal.detail,
+                return_url: &refusal.return_url,
+                switch_url: &switch_url,
+            };
+            page.show(v).await
+        }
+    }
+}
+
+async fn bad_request(v: &Visit, detail: &str) -> Reply {
+    let page = Refusal {
+        cause: Cause::BadRequest,
+        detail,
+        ..Refusal::default()
+    };
+    page.show(v).await
+}
