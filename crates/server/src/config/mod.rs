@@ -9,6 +9,7 @@ pub mod card_login;
 pub mod deployment;
 pub mod input_file;
 mod key_permissions;
+pub(crate) mod outbound_http;
 pub mod outbound_tls;
 pub mod reloadable;
 pub mod revocation_lists;

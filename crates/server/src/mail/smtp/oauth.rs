@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes, to_bytes};
-use http::header::{ACCEPT, CONNECTION, CONTENT_TYPE, HOST, USER_AGENT};
-use http::{Request, StatusCode};
-use hyper_util::rt::TokioIo;
+use http::header::{ACCEPT, CONTENT_TYPE};
+use http::{Method, Response, StatusCode, Uri};
+use hyper::body::Incoming;
 use rustls_pki_types::ServerName;
 use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -17,10 +17,10 @@ use url::{Url, form_urlencoded};
 use zeroize::Zeroizing;
 
 use super::connect::{connect, run_step};
-use crate::config::SmtpOauth;
+use crate::config::{SmtpOauth, outbound_http};
 use crate::mail::{DeliveryError, DeliveryStep, Error, FailureCause};
 
-/// The size limit of a response's head, and of its body.
+/// The size limit of a response's body.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 /// The lifetime of a token whose response states none.
 const LIFETIME_SECONDS_DEFAULT: u64 = 300;
@@ -151,35 +151,21 @@ impl TokenSource {
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin,
     ) -> Option<(StatusCode, Bytes)> {
-        let query = self.url.query().map(|query| format!("?{query}"));
-        let request = Request::post(format!("{}{}", self.url.path(), query.unwrap_or_default()))
-            .header(HOST, self.url.authority())
-            .header(USER_AGENT, "tidemark")
+        let url: Uri = self.url.as_str().parse().ok()?;
+        let request = outbound_http::request(Method::POST, &url)
             .header(ACCEPT, "application/json")
             .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
-            .header(CONNECTION, "close")
             .body(self.form.as_str().to_owned())
             .ok()?;
-        let (mut sender, connection) = hyper::client::conn::http1::Builder::new()
-            .max_buf_size(RESPONSE_BYTES_MAX)
-            .handshake(TokioIo::new(stream))
-            .await
-            .ok()?;
-        let response = async {
-            let (head, body) = sender.send_request(request).await.ok()?.into_parts();
-            let body = to_bytes(Body::new(body), RESPONSE_BYTES_MAX).await.ok()?;
-            Some((head.status, body))
-        };
-        let drive = async {
-            // When the connection ends, `response` may still have buffered data to read.
-            let _ended = connection.await;
-            std::future::pending().await
-        };
-        tokio::select! {
-            result = response => result,
-            never = drive => never,
-        }
+        let response = outbound_http::exchange(stream, request, read_response);
+        response.await.ok()?
     }
+}
+
+async fn read_response(response: Response<Incoming>) -> Option<(StatusCode, Bytes)> {
+    let (head, body) = response.into_parts();
+    let body = to_bytes(Body::new(body), RESPONSE_BYTES_MAX).await.ok()?;
+    Some((head.status, body))
 }
 
 fn parse_response(

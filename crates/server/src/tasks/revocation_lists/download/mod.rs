@@ -10,20 +10,18 @@ use credential::pki::revocation::LIST_BYTES_MAX;
 use flate2::read::MultiGzDecoder;
 use futures::StreamExt as _;
 use http::header::{
-    ACCEPT_ENCODING, CACHE_CONTROL, CONNECTION, DATE, ETAG, HOST, IF_MODIFIED_SINCE, IF_NONE_MATCH,
-    LAST_MODIFIED, LOCATION, USER_AGENT,
+    ACCEPT_ENCODING, CACHE_CONTROL, DATE, ETAG, IF_MODIFIED_SINCE, IF_NONE_MATCH, LAST_MODIFIED,
+    LOCATION,
 };
-use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode};
 use hyper::body::{Body as _, Incoming};
-use hyper_util::rt::TokioIo;
-use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
 use tokio_rustls::TlsConnector;
 
+use crate::config::outbound_http;
 use crate::config::revocation_lists::ListUrl;
 
-const HEAD_BYTES_MAX: usize = 64 * 1024;
 const REDIRECTS_MAX: usize = 5;
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
@@ -167,13 +165,8 @@ impl Downloader {
         let socket = TcpStream::connect(addresses.as_slice()).await;
         let socket = socket.map_err(DownloadError::Connect)?;
         let server = socket.peer_addr().map_err(DownloadError::Connect)?.ip();
-        if !url.is_https {
-            return Ok((server, exchange(socket, url, known).await?));
-        }
-        let name = ServerName::try_from(url.server.host().to_string());
-        let name = name.map_err(|error| DownloadError::Tls(io::Error::other(error)))?;
-        let socket = self.tls.connect(name, socket).await;
-        let socket = Box::new(socket.map_err(DownloadError::Tls)?);
+        let socket = outbound_http::secure(socket, &url.uri, &self.tls).await;
+        let socket = socket.map_err(DownloadError::Tls)?;
         Ok((server, exchange(socket, url, known).await?))
     }
 }
@@ -183,38 +176,18 @@ async fn exchange(
     url: &ListUrl,
     known: Option<&Version>,
 ) -> Result<Hop, DownloadError> {
-    let query = url.uri.query().map(|query| format!("?{query}"));
-    let mut request = Request::get(format!("{}{}", url.uri.path(), query.unwrap_or_default()))
-        .header(HOST, url.uri.authority().map_or("", |host| host.as_str()))
-        .header(USER_AGENT, "tidemark")
+    let mut request = outbound_http::request(Method::GET, &url.uri)
         .header(ACCEPT_ENCODING, "gzip")
         .header(CACHE_CONTROL, "no-cache")
-        .header(CONNECTION, "close")
         .body(String::new())
         .map_err(protocol_error)?;
     let known = known.filter(|known| known.url == url.text);
     let conditions = known.map_or_else(Vec::new, |known| known.conditions.clone());
     let is_conditional = !conditions.is_empty();
     request.headers_mut().extend(conditions);
-    let (mut sender, connection) = hyper::client::conn::http1::Builder::new()
-        .max_buf_size(HEAD_BYTES_MAX)
-        .handshake(TokioIo::new(socket))
-        .await
-        .map_err(protocol_error)?;
-    let response = async {
-        let response = sender.send_request(request).await;
-        read_response(response.map_err(protocol_error)?, url, is_conditional).await
-    };
-    let drive = async {
-        // When the connection ends, let `response` finish. It may still have buffered data to read,
-        // and it reports any failure itself.
-        let _ended = connection.await;
-        std::future::pending().await
-    };
-    tokio::select! {
-        hop = response => hop,
-        never = drive => never,
-    }
+    let read = |response| read_response(response, url, is_conditional);
+    let hop = outbound_http::exchange(socket, request, read).await;
+    hop.map_err(protocol_error)?
 }
 
 async fn read_response(
