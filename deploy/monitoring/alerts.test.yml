@@ -263,6 +263,20 @@ tests:
               summary: More than half of all logins fail.
               runbook: docs/runbooks/alerts.md#logins-fail
 
+  - name: an application restarts, and later stays down
+    interval: 1m
+    input_series:
+      - {series: 'tidemark_backchannel_logout_wait_seconds{job="tidemark",instance="a"}', values: '0+60x3 0x4 60+60x10'}
+    alert_rule_test:
+      - {alertname: TidemarkLogoutsUnconfirmed, eval_time: 8m}
+      - alertname: TidemarkLogoutsUnconfirmed
+        eval_time: 17m
+        exp_alerts:
+          - exp_labels: {job: tidemark, severity: warning}
+            exp_annotations:
+              summary: An application does not confirm its back-channel logouts.
+              runbook: docs/runbooks/alerts.md#logouts-are-not-confirmed
+
   - name: a rollover runs on time, and the next one does not
     interval: 1m
     input_series:

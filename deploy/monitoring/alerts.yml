@@ -156,6 +156,14 @@ groups:
           summary: Mail of kind {{ $labels.kind }} was given up.
           runbook: docs/runbooks/alerts.md#mail-is-not-delivered
 
+      - alert: TidemarkLogoutsUnconfirmed
+        expr: max by (job) (tidemark_backchannel_logout_wait_seconds) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: An application does not confirm its back-channel logouts.
+          runbook: docs/runbooks/alerts.md#logouts-are-not-confirmed
+
       - alert: TidemarkLoginFailures
         expr: |
           sum by (job) (increase(tidemark_answers_total{call="auth.v1.AuthService/VerifyFactor",code!="Ok"}[10m])) > 20

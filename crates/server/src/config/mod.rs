@@ -87,6 +87,8 @@ pub struct Config {
     pub peer_addresses: BTreeMap<NodeId, String>,
     /// The sources of revocation lists.
     pub revocation_lists: RevocationLists,
+    /// The settings for back-channel logouts.
+    pub backchannel_logout: BackchannelLogout,
     /// The data folder. Only one process can use it at a time.
     pub data: PathBuf,
     /// A program that stops the other centre for good, and exits with 0 on success. A promotion
@@ -153,6 +155,14 @@ pub struct Anchors {
     pub peer: PathBuf,
     /// The file of CAs that are trusted to issue smartcards.
     pub cards: PathBuf,
+}
+
+/// The settings for back-channel logouts to OpenID Connect clients.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BackchannelLogout {
+    /// A PEM file of CAs for the clients' certificates. If set, it replaces the public CAs.
+    pub anchors: Option<PathBuf>,
 }
 
 /// The pool of hashing threads.
@@ -277,6 +287,8 @@ struct File {
     peer_addresses: BTreeMap<String, HostPort>,
     #[serde(default)]
     revocation_lists: RevocationLists,
+    #[serde(default)]
+    backchannel_logout: BackchannelLogout,
     listen: Listen,
     anchors: Anchors,
     #[serde(default)]
@@ -398,6 +410,9 @@ impl Config {
             fence_hook: file.fence_hook.map(|path| base.join(path)),
             peer_addresses: by_slot(&file.peer_addresses).map_err(|what| wrong(&what))?,
             revocation_lists: (file.revocation_lists.resolve(base)).map_err(|what| wrong(&what))?,
+            backchannel_logout: BackchannelLogout {
+                anchors: file.backchannel_logout.anchors.map(|path| base.join(path)),
+            },
             added_peers: file
                 .peer
                 .into_iter()

@@ -18,6 +18,7 @@ use prometheus_client::registry::Registry;
 
 use super::{certificates, probes, rules};
 use crate::edge::Edge;
+use crate::edge::monitor::logouts::backlogs;
 use crate::edge::monitor::service::Service;
 use crate::edge::monitor::views::current_branch_plan;
 use crate::transport::plain_http;
@@ -110,6 +111,7 @@ fn registry(edge: &Edge, rpc_metrics: &RpcMetrics) -> Registry {
     );
     drills(&mut metrics, edge, &state, now);
     revocation_lists(&mut metrics, edge);
+    logouts(&mut metrics, edge);
     lines(&mut metrics, edge);
     peers(&mut metrics, edge);
     machine(&mut metrics, edge);
@@ -236,6 +238,22 @@ fn revocation_lists(metrics: &mut Registry, edge: &Edge) {
     }
     let expiry = signed(end.0 / 1_000);
     gauge(metrics, "revocation_list_expiry_seconds", help, expiry);
+}
+
+fn logouts(metrics: &mut Registry, edge: &Edge) {
+    let queued: Family<[(&'static str, String); 1], Gauge> = Family::default();
+    let mut wait_ms = 0;
+    for (client, backlog) in backlogs(edge) {
+        let label = [("client", client.to_string())];
+        queued.get_or_create(&label).set(signed(backlog.count));
+        wait_ms = backlog.wait_ms.max(wait_ms);
+    }
+    let help = "Back-channel logouts that await delivery";
+    metrics.register("backchannel_logouts_queued", help, queued);
+    let help = "How long the oldest undelivered back-channel logout has waited";
+    let wait = signed(wait_ms / 1_000);
+    gauge(metrics, "backchannel_logout_wait_seconds", help, wait);
+    edge.logout_stats().register(metrics);
 }
 
 /// A per-line metric: its name, its help text, and a function that computes its value.

@@ -39,6 +39,11 @@ pub(crate) fn disk_share(percent: u64) -> Verdict {
     grade(percent < 2, percent < 10)
 }
 
+/// Rates how long a client's oldest back-channel logout has waited.
+pub(crate) fn logout_wait(wait_ms: u64) -> Verdict {
+    grade(false, wait_ms > 60_000)
+}
+
 /// Whether a closed branch is past the time of its automatic rollover.
 pub(crate) fn is_rollover_overdue(plan: &Plan, state: &State, now: UnixMs) -> bool {
     plan.phase == Phase::Closed && rollover_due(plan, state).is_some_and(|due| due <= now)
@@ -64,6 +69,11 @@ mod tests {
         let error = [Verdict::Warning, Verdict::Error];
         for (condition, found, expected) in [
             ("milliseconds) > 500", [500, 501].map(clock_offset), warning),
+            (
+                "wait_seconds) > 60",
+                [60_000, 60_001].map(logout_wait),
+                warning,
+            ),
             ("time() < 30 * 86400", expiry(30), warning),
             ("time() < 2 * 86400", expiry(2), error),
             ("free_bytes < 0.1 * ", share(10), warning),

@@ -14,6 +14,7 @@ use super::certificates::CertificateFiles;
 use super::{Error, check_keys, listen, read_base, read_founding, read_keys};
 use crate::config::{Config, MailTransport};
 use crate::mail::Outbox;
+use crate::tasks::logouts::LogoutSender;
 use crate::tasks::node_facts;
 use crate::tasks::revocation_lists::ListFetcher;
 
@@ -38,6 +39,7 @@ pub async fn check(config: &Config) -> Result<(), Error> {
         BreachedPasswords::open(path)?;
     }
     ListFetcher::from_config(&config.revocation_lists)?;
+    LogoutSender::from_config(&config.backchannel_logout)?;
     let mut mail = config.mail.clone();
     if let MailTransport::Folder(folder) = &mut mail.transport {
         // `Outbox::open` would create a missing mail folder, and this check must not write. So give

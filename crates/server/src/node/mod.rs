@@ -35,6 +35,7 @@ use crate::rpc;
 use crate::rpc::operator::export;
 use crate::tasks::checkpoints;
 use crate::tasks::key_watcher;
+use crate::tasks::logouts::LogoutSender;
 use crate::tasks::node_facts;
 use crate::tasks::refused_attempts;
 use crate::tasks::revocation_lists::ListFetcher;
@@ -134,6 +135,7 @@ impl Node {
         };
         let table = MethodTable::read()?;
         let fetcher = ListFetcher::from_config(&config.revocation_lists)?;
+        let logouts = LogoutSender::from_config(&config.backchannel_logout)?;
         let bound = listen::bind(&config.listen).await?;
         let card = match config.card_login.as_ref().zip(files.card_tls) {
             Some((settings, tls)) => Some(BoundCardListener::bind(settings, tls)?),
@@ -225,6 +227,7 @@ impl Node {
             "mail",
             post::run(lines, outbox, environment.mail_pace, serving.stopping()),
         );
+        tasks.spawn("logouts", logouts.run(edge.clone()));
         tasks.spawn("keys", key_watcher::run(edge.clone(), config.keys.clone()));
         tasks.spawn(
             "progress",

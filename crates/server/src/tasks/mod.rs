@@ -2,6 +2,8 @@
 
 pub mod checkpoints;
 pub(crate) mod key_watcher;
+pub(crate) mod logouts;
 pub(crate) mod node_facts;
 pub(crate) mod refused_attempts;
 pub(crate) mod revocation_lists;
+mod trust;

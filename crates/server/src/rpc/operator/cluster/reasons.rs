@@ -13,6 +13,7 @@ use proto::operator::v1::Verdict;
 use super::super::session;
 use super::{current, node_faults, waiting};
 use crate::edge::Edge;
+use crate::edge::monitor::logouts::backlogs;
 use crate::edge::monitor::views::{NodeView, current_branch_plan, listed};
 use crate::health::{probes, rules};
 
@@ -61,6 +62,7 @@ pub(super) fn all(
     check_revocation_lists(edge, state, now, &mut reasons);
     let mail = health::mail_queue(&waiting::mail(edge), crate::convert::time(now).seconds);
     reasons.extend(mail.map(node_faults::reason));
+    check_logouts(edge, &mut reasons);
     reasons.extend(session::unplanned::reasons(edge, state));
     check_protection(state, &mut reasons);
     for hold in state.holds() {
@@ -309,6 +311,23 @@ fn check_plan(state: &State, now: UnixMs, reasons: &mut Vec<Reason>) {
              blocks it"
         );
         reasons.push((Verdict::Error, text));
+    }
+}
+
+/// Reports the clients that do not confirm their back-channel logouts.
+fn check_logouts(edge: &Edge, reasons: &mut Vec<Reason>) {
+    for (client, backlog) in backlogs(edge) {
+        let verdict = rules::logout_wait(backlog.wait_ms);
+        if verdict != Verdict::Ok {
+            let text = format!(
+                "application {client} has not confirmed {} for up to {} s, so people may still be \
+                 logged in there: the leader's log has the cause; check the URI in tidemark \
+                 application show {client}",
+                evidence::counted(backlog.count, "back-channel logout"),
+                backlog.wait_ms / 1_000
+            );
+            reasons.push((verdict, text));
+        }
     }
 }
 

@@ -1,0 +1,144 @@
+//! Delivers back-channel logouts (OpenID Connect Back-Channel Logout 1.0).
+//!
+//! Each line queues its logouts in its state. Its leader sends them, with one task for each client,
+//! and then commits the results. Only that commit removes a logout, so delivery is at least once.
+//! A closed branch cannot commit: its results stay in memory, and the main line delivers its queue
+//! again after the rollover.
+
+mod request;
+mod schedule;
+mod worker;
+
+use std::collections::BTreeSet;
+use std::panic::resume_unwind;
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::{Line, Proposal};
+use domain::apply::outcome;
+use domain::sso::{self, client_login, logout};
+use domain::{Actor, ApplicationId, Command, Rejection};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+use self::request::LogoutClient;
+use self::worker::ClientWorker;
+use crate::config::BackchannelLogout;
+use crate::edge::Edge;
+use crate::transport::listener;
+
+/// How often a line is checked if it applies no entry.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+/// The shortest time between two checks of a line, or of a client's queue.
+const BUSY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Delivers the logouts of the lines that this node runs.
+pub(crate) struct LogoutSender {
+    http: Arc<LogoutClient>,
+}
+
+impl LogoutSender {
+    /// Reads the file that the settings name.
+    pub(crate) fn from_config(config: &BackchannelLogout) -> Result<Self, listener::Error> {
+        let tls = super::trust::connector("backchannel_logout.anchors", config.anchors.as_deref())?;
+        let http = Arc::new(LogoutClient::new(tls));
+        Ok(Self { http })
+    }
+
+    /// Runs until the node stops. Requests in flight are then aborted, and the next leader repeats
+    /// them.
+    pub(crate) async fn run(self, edge: Edge) {
+        tokio::select! {
+            () = self.follow(&edge, |node| Some(node.main())) => {}
+            () = self.follow(&edge, |node| node.branch()) => {}
+            () = edge.stopped() => {}
+        }
+    }
+
+    /// Keeps a worker running for each client that has a queue on the line that `select` returns.
+    async fn follow(&self, edge: &Edge, select: fn(&consensus::Node) -> Option<Line>) {
+        let mut workers = JoinSet::<ApplicationId>::new();
+        let mut busy = BTreeSet::<ApplicationId>::new();
+        let mut next_sweep = Instant::now();
+        loop {
+            while let Some(joined) = workers.try_join_next() {
+                match joined {
+                    Ok(client) => drop(busy.take(&client)),
+                    Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
+                    // The runtime is shutting down.
+                    Err(_) => return,
+                }
+            }
+            let Some(line) = select(edge.node()) else {
+                sleep(IDLE_INTERVAL).await;
+                continue;
+            };
+            let mut applied = line.applied();
+            applied.mark_unchanged();
+            for client in clients_to_notify(edge, &line) {
+                if busy.insert(client.clone()) {
+                    let http = Arc::clone(&self.http);
+                    workers.spawn(ClientWorker::new(edge, &line, client, http).run());
+                }
+            }
+            if next_sweep <= Instant::now() && needs_sweep(edge, &line) {
+                commit(edge, &line, sso::Command::Sweep).await;
+                next_sweep = Instant::now() + IDLE_INTERVAL;
+            }
+            // Do not keep a dropped branch's files open while waiting.
+            drop(line);
+            sleep(BUSY_INTERVAL).await;
+            let _idle = timeout(IDLE_INTERVAL, applied.changed()).await;
+        }
+    }
+}
+
+/// Whether this node delivers the line's logouts now. Without a leader, every node of a closed
+/// branch does: its queue is final, and a repeated logout is harmless.
+fn is_sender(edge: &Edge, line: &Line) -> bool {
+    let state = line.state();
+    // Until a branch applies its first entry, its state is a copy of the main line's.
+    let has_started = state.header().line == line.reference().line;
+    has_started
+        && line.running().is_ok()
+        && (line.is_leader() || (state.header().ended && !edge.router().has_leader(line)))
+}
+
+fn clients_to_notify(edge: &Edge, line: &Line) -> Vec<ApplicationId> {
+    let state = line.state();
+    if logout::queued_count(&state) == 0 || !is_sender(edge, line) {
+        return Vec::new();
+    }
+    let clients = state.sso().applications().map(|one| &one.settings.id);
+    let waiting = clients.filter(|client| logout::queued_for(&state, client).next().is_some());
+    waiting.cloned().collect()
+}
+
+fn needs_sweep(edge: &Edge, line: &Line) -> bool {
+    let state = line.state();
+    !state.header().ended
+        && client_login::needs_sweep(&state, edge.now(&state))
+        && is_sender(edge, line)
+}
+
+/// Proposes a command as this node. Returns false if it must be proposed again.
+async fn commit(edge: &Edge, line: &Line, command: sso::Command) -> bool {
+    let proposal = Proposal {
+        actor: Actor::Node(edge.node().id()),
+        request: None,
+        command: Command::Sso(command),
+        address: None,
+    };
+    let cause = match line.propose(proposal).await.map(|outcome| outcome.result) {
+        Ok(
+            outcome::Result::Done(_)
+            | outcome::Result::FailedAttempt(_)
+            | outcome::Result::Rejected(Rejection::AlreadySo),
+        ) => return true,
+        Ok(outcome::Result::Rejected(rejection)) => rejection.code(),
+        Err(error) => error.to_string(),
+    };
+    let line = line.reference().line;
+    tracing::debug!(%line, %cause, "an entry for back-channel logouts was not committed");
+    false
+}

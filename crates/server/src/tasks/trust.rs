@@ -1,0 +1,28 @@
+//! Builds the TLS client of a background task from its `anchors` setting.
+
+use std::path::Path;
+
+use rustls::RootCertStore;
+use tokio_rustls::TlsConnector;
+
+use crate::config::outbound_tls::tls_connector;
+use crate::transport::listener::{self, read_certificates, unusable};
+
+/// Trusts the certificates in `anchors`, or else the public authorities. `key` names the setting.
+pub(super) fn connector(
+    key: &str,
+    anchors: Option<&Path>,
+) -> Result<TlsConnector, listener::Error> {
+    let (mut roots, mut pinned) = (RootCertStore::empty(), Vec::new());
+    match anchors {
+        Some(path) => {
+            (_, pinned) = read_certificates(path)?;
+            let (_, damaged) = roots.add_parsable_certificates(pinned.iter().cloned());
+            if damaged > 0 {
+                return Err(unusable(path, "one of its certificates is damaged"));
+            }
+        }
+        None => roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned()),
+    }
+    tls_connector(roots, pinned).map_err(|error| unusable(Path::new(key), error))
+}
