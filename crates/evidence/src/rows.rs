@@ -1,5 +1,6 @@
 //! The rows that all reports of sessions and drills share.
 
+use domain::sso::logout::LogoutTally;
 use serde::{Deserialize, Serialize};
 
 /// A session of the timetable.
@@ -70,4 +71,81 @@ pub struct Cell {
     pub passed: u32,
     /// Whether the connectivity test is complete for it (R27, R28).
     pub completed: bool,
+}
+
+/// The back-channel logouts of a branch's logins at one OpenID Connect client.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ClientLogouts {
+    /// The client's id.
+    pub client: String,
+    /// Its logins that ended. This is the sum of the other counts.
+    pub ended: u64,
+    /// Logouts that it confirmed.
+    pub confirmed: u64,
+    /// Logouts that were still being tried.
+    pub pending: u64,
+    /// Logouts that were given up.
+    pub failed: u64,
+    /// Logouts that were not sent, because it has no back-channel logout URI.
+    pub no_uri: u64,
+}
+
+impl ClientLogouts {
+    /// The headings of `cells`.
+    pub const HEADINGS: [&str; 6] = [
+        "Client",
+        "Logins ended",
+        "Confirmed",
+        "Pending",
+        "Failed",
+        "No back-channel URI",
+    ];
+    /// The sentence that goes with every table of logouts.
+    pub const CAVEAT: &str =
+        "tidemark cannot discard whatever an application stored during the drill.";
+
+    pub(crate) fn from_tally(tally: &LogoutTally) -> Self {
+        Self {
+            client: tally.client.to_string(),
+            ended: tally.ended,
+            confirmed: tally.confirmed,
+            pending: tally.pending(),
+            failed: tally.failed,
+            no_uri: tally.unsent,
+        }
+    }
+
+    /// Returns the cells of a table's row.
+    #[must_use]
+    pub fn cells(&self) -> [String; 6] {
+        [
+            self.client.clone(),
+            self.ended.to_string(),
+            self.confirmed.to_string(),
+            self.pending.to_string(),
+            self.failed.to_string(),
+            self.no_uri.to_string(),
+        ]
+    }
+
+    /// Whether the client confirmed every logout.
+    #[must_use]
+    pub fn is_confirmed(&self) -> bool {
+        self.confirmed >= self.ended
+    }
+
+    /// Names the clients that did not confirm every logout, if there are any.
+    #[must_use]
+    pub fn warning(rows: &[Self]) -> Option<String> {
+        let unconfirmed = rows.iter().filter(|row| !row.is_confirmed());
+        let clients: Vec<&str> = unconfirmed.map(|row| row.client.as_str()).collect();
+        (!clients.is_empty()).then(|| {
+            format!(
+                "Not every logout was confirmed by: {}. People from the drill may still be logged \
+                 in there.",
+                clients.join(", ")
+            )
+        })
+    }
 }

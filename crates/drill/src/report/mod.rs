@@ -10,6 +10,7 @@ use evidence::Assessment;
 use evidence::summary::{Report, SCHEMA};
 use server::config::input_file::InputFile;
 use toolkit::exit::{Failure, file_failure};
+use toolkit::render::sessions::logouts_text;
 use toolkit::render::{Output, Table};
 
 pub use publish::{BUNDLE_FILE, Subject, publish};
@@ -48,6 +49,7 @@ fn text(assessment: &Assessment) -> String {
     let effects: String = effects
         .map(|(label, value)| label.to_lowercase() + ": " + &value + "\n")
         .collect();
+    let logouts = logouts_text(&assessment.contents.logouts);
     let owner = match assessment.institution.as_str() {
         "" => String::new(),
         name => format!(" of {name}"),
@@ -57,7 +59,7 @@ fn text(assessment: &Assessment) -> String {
         assessment.cluster, assessment.cluster_title
     );
     format!(
-        "{}  {}: {}\ncluster: {cluster}\n{failures}\n{}\n\nRTO: {rto}\nRPO: {rpo}\n{effects}\
+        "{}  {}: {}\ncluster: {cluster}\n{failures}\n{}{logouts}\n\nRTO: {rto}\nRPO: {rpo}\n{effects}\
          signature: valid, key {}\nsubmitted by {}, signed {}",
         assessment.result.word(),
         assessment.title,

@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io::{BufReader, BufWriter, Write};
 use std::path::Path;
+use std::time::Duration;
 
 use credential::keys::checkpoint::PublicKey;
 use evidence::bundle::{self, BundleError};
@@ -13,6 +14,7 @@ use evidence::run::RunRecord;
 use evidence::{Assessment, view};
 use toolkit::args::Connection;
 use toolkit::exit::{Failure, file_failure};
+use toolkit::operator::queries::settled_logouts;
 use toolkit::operator::{Operator, read_response, slot};
 use toolkit::profile::Profile;
 use toolkit::render::output_file::{persist, temporary};
@@ -21,6 +23,8 @@ use toolkit::render::wire;
 
 /// The bundle's file name.
 pub const BUNDLE_FILE: &str = "evidence.tmk";
+/// How long a session's bundle waits for clients to confirm their back-channel logouts.
+const LOGOUTS_WAIT: Duration = Duration::from_secs(15);
 
 /// The event or period that a bundle documents.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,6 +63,9 @@ pub async fn publish(
     };
     let first = Operator::connect(connection).await?;
     fs::create_dir_all(folder).map_err(|error| file_failure("create", folder, &error))?;
+    if let Subject::Session(session) = subject {
+        Box::pin(settled_logouts(&first, session, LOGOUTS_WAIT)).await;
+    }
     let mut fetched = fetch(&first, &message, folder).await;
     if fetched.is_err() {
         for node in other_nodes(connection, &first).await {

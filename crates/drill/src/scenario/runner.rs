@@ -15,11 +15,13 @@ use super::step::{self, StepError, StepResult};
 use crate::millis;
 use crate::report::{BUNDLE_FILE, Subject, make_room, publish};
 use domain::drill::DrillKind;
+use evidence::rows::ClientLogouts;
 use evidence::run::{RunRecord, RunStep};
 use evidence::summary::{Report, SCHEMA, StepRow};
 use evidence::{Assessment, Proof, Severity, Verdict, counted};
 use toolkit::exit::{Exit, Failure};
 use toolkit::render::Output;
+use toolkit::render::sessions::logouts_text;
 
 /// How long a step is retried while the cluster catches up with its clock and timetable.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -189,6 +191,7 @@ impl<'a> DrillRunner<'a> {
             ClusterRecords::default()
         });
         let (mut proofs, record) = prover.finish(&journal).await;
+        let mut logouts = Vec::new();
         if let Some(record) = record {
             let record = record.map(|record| RunRecord {
                 kind: DrillKind::Planned.name().to_owned(),
@@ -199,7 +202,11 @@ impl<'a> DrillRunner<'a> {
                 ..record
             });
             match Box::pin(write_evidence(context, record, output)).await {
-                Ok(assessment) => add_failed_claim(&assessment, &mut proofs),
+                Ok(assessment) => {
+                    add_failed_claim(&assessment, &mut proofs);
+                    logouts = assessment.contents.logouts;
+                    journal.anomalies.extend(ClientLogouts::warning(&logouts));
+                }
                 Err(failure) => {
                     complete = false;
                     let text = format!("there is no signed bundle: {failure}");
@@ -232,6 +239,7 @@ impl<'a> DrillRunner<'a> {
             must_repeat: records.must_repeat,
             proofs,
             matrix: records.matrix,
+            logouts,
             anomalies: journal.anomalies,
         }
     }
@@ -304,7 +312,8 @@ pub async fn play(file: &Path, setting: Setting, output: Output) -> Result<Repor
         output.note(&format!("note: {note}"));
     }
     output.progress(&format!(
-        "\n{}  {}, {}",
+        "{}\n{}  {}, {}",
+        logouts_text(&report.logouts),
         report.result.word(),
         counted(report.steps.len(), "step"),
         counted(report.proofs.len(), "proof")

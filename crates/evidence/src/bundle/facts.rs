@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use domain::access::script::Grant;
 use domain::schedule::session::Plan;
+use domain::sso::logout::LogoutTally;
 use domain::topology::promotion::Terms;
 use domain::{CentreName, ClusterId, Digest, NodeId, ParticipantId, SessionId, UnixMs};
 use serde::{Deserialize, Serialize};
@@ -56,6 +57,9 @@ pub struct ClusterFacts {
     /// Absent in bundles of release 0.2.0, which keep the results that they had.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<ServiceFacts>,
+    /// The back-channel logouts of the branch's logins at the time of signing, by client.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub logouts: Vec<LogoutTally>,
 }
 
 impl ClusterFacts {

@@ -1,4 +1,4 @@
-//! Renders a drill report as Markdown, in nine numbered sections.
+//! Renders a drill report as Markdown, in numbered sections.
 
 use std::collections::BTreeMap;
 
@@ -7,6 +7,7 @@ use domain::primitives::text::is_misleading;
 use super::Report;
 use crate::counted;
 use crate::markdown::markdown_text as escape;
+use crate::rows::ClientLogouts;
 
 pub(super) fn render(report: &Report) -> String {
     let measured = report.measured_ms.iter();
@@ -31,7 +32,8 @@ pub(super) fn render(report: &Report) -> String {
         escape(&report.source),
         escape(&report.cluster)
     );
-    for ((title, body), number) in sections.into_iter().zip(1_usize..) {
+    let sections = sections.into_iter().chain(logouts(report));
+    for ((title, body), number) in sections.zip(1_usize..) {
         text.push_str(&format!("\n## {number} {title}\n\n{body}"));
     }
     text
@@ -209,6 +211,13 @@ fn matrix(report: &Report) -> String {
     )
 }
 
+fn logouts(report: &Report) -> Option<(&'static str, String)> {
+    let rows = report.logouts.iter().map(ClientLogouts::cells);
+    let rows = table(ClientLogouts::HEADINGS, rows);
+    let body = format!("{}\n\n{rows}", ClientLogouts::CAVEAT);
+    (!report.logouts.is_empty()).then_some(("Logouts from applications", body))
+}
+
 fn anomalies(report: &Report) -> String {
     let mut text = match report.failed_steps().count() {
         0 if report.anomalies.is_empty() => "None.\n".to_owned(),
@@ -245,6 +254,23 @@ mod tests {
         ] {
             assert!(text.contains(part), "{part} is not in\n{text}");
         }
+    }
+
+    #[test]
+    fn markdown_report_lists_logouts_only_if_a_client_had_a_login() {
+        let mut report = report();
+        assert!(!render(&report).contains("Logouts"));
+        report.logouts.push(ClientLogouts {
+            client: "wiki".to_owned(),
+            ended: 10,
+            confirmed: 4,
+            pending: 3,
+            failed: 2,
+            no_uri: 1,
+        });
+        let text = render(&report);
+        assert!(text.contains("| wiki | 10 | 4 | 3 | 2 | 1 |"), "{text}");
+        assert!(text.contains(ClientLogouts::CAVEAT), "{text}");
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::proof::{Proof, Severity, Verdict, all_equal};
-use crate::rows::{Answered, Cell, Change, SessionRow};
+use crate::rows::{Answered, Cell, Change, ClientLogouts, SessionRow};
 
 /// The schema that this binary writes and reads.
 pub const SCHEMA: &str = "tidemark.drill-report/1";
@@ -52,6 +52,9 @@ pub struct Report {
     pub proofs: Vec<Proof>,
     /// The completion matrix, built from audit records only (R51, R56).
     pub matrix: Vec<Cell>,
+    /// The back-channel logouts of the branch's logins, by client.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub logouts: Vec<ClientLogouts>,
     /// Unusual events.
     pub anomalies: Vec<String>,
 }

@@ -75,6 +75,7 @@ pub(super) fn report() -> Report {
             passed: 2,
             completed: true,
         }],
+        logouts: Vec::new(),
         anomalies: Vec::new(),
     }
 }

@@ -21,6 +21,7 @@ use domain::directory::account::Class;
 use domain::drill::statement::{Discards, Finding, Initiations, Statement};
 use domain::schedule::calendar::Session;
 use domain::schedule::session::{self, Boundary, BranchRecord, Evidence, Phase, Plan, Reply};
+use domain::sso::logout::LogoutTally;
 use domain::{ClusterId, Digest, LogId, NodeId, UnixMs};
 
 use crate::Assessment;
@@ -176,6 +177,7 @@ pub(super) struct Drill {
     pub(super) subject: Option<BundleSubject>,
     /// Absent as in release 0.2.0.
     pub(super) service: Option<ServiceFacts>,
+    pub(super) logouts: Vec<LogoutTally>,
 }
 
 impl Drill {
@@ -289,6 +291,7 @@ impl Drill {
             grants: Vec::new(),
             subject: None,
             service: None,
+            logouts: Vec::new(),
         }
     }
 
@@ -323,6 +326,7 @@ impl Drill {
             institution: "Thames Clearing".to_owned(),
             drill_callers: ["front-end/drills".to_owned()].into(),
             service: self.service.clone(),
+            logouts: self.logouts.clone(),
         });
         for (extract, rows) in [(Extract::Main, &self.main), (Extract::Branch, &self.branch)] {
             for row in rows {

@@ -1,6 +1,7 @@
 //! Tests of verifying evidence bundles and of rendering their reports.
 
 mod fixture;
+mod logouts;
 mod outage;
 mod shadow;
 

@@ -16,7 +16,7 @@ use super::claims::signer;
 use super::extracts::AuditSummary;
 use crate::counted;
 use crate::detail::new_primary;
-use crate::rows::{Answered, Cell, Change};
+use crate::rows::{Answered, Cell, Change, ClientLogouts};
 use crate::run::RunRecord;
 
 /// Formats times in the zone of the cluster that signed, wherever the bundle is verified.
@@ -114,6 +114,9 @@ pub struct Contents {
     pub participants: Vec<ParticipantRow>,
     /// The completion matrix by account and method.
     pub matrix: Vec<Cell>,
+    /// The back-channel logouts of the branch's logins, by client.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub logouts: Vec<ClientLogouts>,
     /// Anything unusual.
     pub notes: Vec<String>,
 }
@@ -130,8 +133,11 @@ impl Contents {
             discarded: time.changes(&audit.discarded),
             main_line_changes: time.changes(&audit.changed_during_branch),
             lost: time.changes(&audit.lost),
+            logouts: Vec::from_iter(facts.logouts.iter().map(ClientLogouts::from_tally)),
             ..Self::default()
         };
+        let unconfirmed = ClientLogouts::warning(&contents.logouts);
+        contents.notes.extend(unconfirmed);
         if facts.simulated_clock {
             let note = "This is a test cluster with a simulated clock.";
             contents.notes.push(note.to_owned());

@@ -26,6 +26,7 @@ use self::impact::Impact;
 use self::recovery::Objective;
 use self::timeline::Timeline;
 use crate::proof::{Severity, Verdict};
+use crate::rows::ClientLogouts;
 use crate::run::RunRecord;
 use crate::{counted, statements};
 
@@ -204,9 +205,17 @@ impl Assessment {
     pub fn verdict(&self) -> (&'static str, &'static str) {
         let is_drill = !matches!(self.facts.subject, BundleSubject::RoleChange { .. });
         let severity = self.severity();
+        let is_logged_out = self
+            .contents
+            .logouts
+            .iter()
+            .all(ClientLogouts::is_confirmed);
         match (is_drill, self.loss_list) {
             (true, _) if self.result == Verdict::NotTested => {
                 ("warn", "Completed without any login")
+            }
+            (true, _) if severity.is_none() && !is_logged_out => {
+                ("warn", "Passed, with unconfirmed logouts")
             }
             (true, _) if severity.is_none() => ("pass", "Passed"),
             (true, _) if severity == Some(Severity::Incomplete) => {

@@ -14,7 +14,7 @@ use domain::primitives::text::is_misleading;
 use self::chart::Chart;
 use crate::counted;
 use crate::proof::Verdict;
-use crate::rows::Change;
+use crate::rows::{Change, ClientLogouts};
 use crate::run::Probe;
 use crate::verify::Assessment;
 use crate::verify::claims::{Basis, Claim, LossList};
@@ -186,6 +186,14 @@ impl HtmlReport<'_> {
         let all = self.a.contents.participants.iter();
         all.filter(|row| row.result >= Participation::LoggedIn)
             .count()
+    }
+
+    fn logout_headings(&self) -> Vec<&'static str> {
+        ClientLogouts::HEADINGS.to_vec()
+    }
+
+    fn logout_caveat(&self) -> &'static str {
+        ClientLogouts::CAVEAT
     }
 
     fn is_session(&self) -> bool {

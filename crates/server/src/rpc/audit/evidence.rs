@@ -12,6 +12,7 @@ use consensus::cluster::audit::TrailCatalog;
 use domain::access::script::{Grant, ScriptOperation};
 use domain::audit::{Kind, Row, Verdict};
 use domain::schedule::session::Plan;
+use domain::sso::logout::{self, LogoutTally};
 use domain::{ParticipantId, Rejection, SessionId, State, UnixMs};
 use evidence::bundle::{BundleSubject, BundleWriter, ClusterFacts, Extract};
 use futures::{StreamExt, stream};
@@ -292,6 +293,13 @@ fn participants(state: &State, subject: &BundleSubject) -> BTreeMap<ParticipantI
         .collect()
 }
 
+fn logouts(state: &State, subject: &BundleSubject) -> Vec<LogoutTally> {
+    match subject {
+        BundleSubject::Session(plan) => logout::tallies(state, &plan.session.id).cloned().collect(),
+        BundleSubject::Period | BundleSubject::RoleChange { .. } => Vec::new(),
+    }
+}
+
 pub(super) async fn export(
     edge: &Edge,
     call: RpcCall<wire::ExportEvidenceRequest>,
@@ -356,6 +364,7 @@ pub(super) async fn export(
         drill_rpo_ms: state.policy().drill_rpo_ms,
         grants: grants(&state, &subject, &call.caller, since..until),
         participants: participants(&state, &subject),
+        logouts: logouts(&state, &subject),
         subject,
         gaps,
         institution: state.policy().institution().name.clone(),

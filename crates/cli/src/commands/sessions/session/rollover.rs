@@ -1,5 +1,7 @@
 //! `session rollover`: previews the discarded and must-repeat changes, then rolls the session over.
 
+use std::time::Duration;
+
 use proto::operator::v1::{
     PlanStage, PreviewRolloverRequest, PreviewRolloverResponse, RollOverRequest,
 };
@@ -9,10 +11,14 @@ use super::answers::{DecisionFlags, answers};
 use super::args::Rollover;
 use super::confirmed;
 use crate::exit::{Exit, Failure};
+use crate::operator::queries::settled_logouts;
 use crate::operator::{Operator, read_response, send};
 use crate::render::Output;
-use crate::render::sessions::must_repeat_table;
+use crate::render::sessions::{logouts, logouts_text, must_repeat_table};
 use crate::render::unplanned;
+
+/// How long the command waits for clients to confirm their back-channel logouts.
+const LOGOUTS_WAIT: Duration = Duration::from_secs(3);
 
 pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
@@ -60,22 +66,38 @@ pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure>
         });
         return output.data(&document, || format!("would roll {} over", flags.session));
     }
+    let evidence = answer.evidence.unwrap_or_default();
+    let mut clients = evidence.logouts;
+    if !clients.is_empty() {
+        let settled = Box::pin(settled_logouts(&node, &flags.session, LOGOUTS_WAIT)).await;
+        clients = settled.unwrap_or(clients);
+    }
+    let clients = logouts(&clients);
+    if clients.iter().any(|client| client.pending > 0) {
+        let session = &flags.session;
+        output.note(&format!(
+            "pending logouts are retried for an hour; follow them with tidemark session show {session}"
+        ));
+    }
     let document = json!({
         "session": flags.session,
+        "logouts": clients,
         "business_day": answer.business_day,
         "already_done": answer.already_done,
     });
     output.data(&document, || {
         format!(
-            "{} is rolled over; business day {}",
-            flags.session, answer.business_day
+            "{} is rolled over; business day {}{}",
+            flags.session,
+            answer.business_day,
+            logouts_text(&clients)
         )
     })?;
     if answer.already_done {
         let what = "the session was already rolled over; nothing was changed";
         return Err(Failure::new(Exit::Already, what));
     }
-    let session = answer.evidence.and_then(|evidence| evidence.session);
+    let session = evidence.session;
     if unplanned::is_lossy(session.and_then(|session| session.unplanned).as_ref()) {
         let what = format!(
             "{} is rolled over, but it used changes that are not on the main line",

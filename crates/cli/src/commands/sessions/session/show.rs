@@ -9,7 +9,7 @@ use super::{entry, holder};
 use crate::exit::Failure;
 use crate::operator::Operator;
 use crate::render::Output;
-use crate::render::sessions::{approvers_text, session_row, stage_text};
+use crate::render::sessions::{approvers_text, logouts, logouts_text, session_row, stage_text};
 use crate::render::unplanned;
 use crate::render::wire;
 
@@ -48,6 +48,7 @@ fn document(entry: &SessionEntry) -> serde_json::Value {
         "boundary": boundary.and_then(|boundary| boundary.log_id.as_ref()).map(wire::log_id),
         "unplanned": session.unplanned.as_ref().map(unplanned::document),
         "source": session.source,
+        "logouts": logouts(&entry.logouts),
     })
 }
 
@@ -70,5 +71,6 @@ fn text(entry: &SessionEntry) -> String {
     if let Some(how) = &session.unplanned {
         text.push_str(&format!("\n{}", unplanned::text(how)));
     }
+    text.push_str(&logouts_text(&logouts(&entry.logouts)));
     text
 }

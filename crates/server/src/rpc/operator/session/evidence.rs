@@ -2,10 +2,11 @@
 
 use consensus::cluster::node;
 use consensus::cluster::session::reconcile::EvidenceGoal;
-use domain::Rejection;
 use domain::audit::{RepeatReason, Row};
 use domain::primitives::id::SessionId;
 use domain::schedule::session::{AccessTarget, Ending, Evidence, MustRepeat, Phase, Reply};
+use domain::sso::logout::{LogoutTally, tallies};
+use domain::{Rejection, State};
 use proto::operator::v1 as operator;
 use tokio::time::{Duration, Instant};
 
@@ -58,6 +59,7 @@ pub(super) async fn evidence_of(
             .and_then(|sealed| sealed.gap_accepted.clone())
             .unwrap_or_default(),
         lost: unplanned::lost(plan.unplanned.as_deref()),
+        logouts: logouts(&state, session),
         ..Default::default()
     };
     let sealed = finalised.and_then(|sealed| sealed.evidence.clone());
@@ -122,6 +124,20 @@ pub(super) async fn evidence_of(
         .map(|one| answered_item(one, replies.and_then(|replies| replies.get(&one.sequence))))
         .collect();
     Ok(message)
+}
+
+/// Returns the results of logging the branch's people out of each client. The main line has them
+/// from the rollover on.
+pub(super) fn logouts(main: &State, session: &SessionId) -> Vec<operator::ClientLogouts> {
+    let message = |tally: &LogoutTally| operator::ClientLogouts {
+        application: tally.client.to_string(),
+        ended_count: tally.ended,
+        confirmed_count: tally.confirmed,
+        pending_count: tally.pending(),
+        failed_count: tally.failed,
+        no_uri_count: tally.unsent,
+    };
+    tallies(main, session).map(message).collect()
 }
 
 /// Explains why the main line has recorded no evidence for an abandoned session.

@@ -346,6 +346,11 @@ async fn list(
                     plan_digest: Plan::digest_of(&session).to_string(),
                     approvers: approvers.valid,
                     lapsed_approvers: approvers.lapsed,
+                    // With every session's clients, a page could exceed the size limit.
+                    logouts: match now.since(session.closes) <= LISTED_MS {
+                        true => evidence::logouts(&state, &session.id),
+                        false => Vec::new(),
+                    },
                     session: Some(unplanned::with_opening(
                         edge,
                         &state,
