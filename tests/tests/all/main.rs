@@ -12,6 +12,7 @@ mod api;
 mod application_registry;
 mod approvals;
 mod audit;
+mod backchannel;
 mod backup;
 mod canaries;
 mod centres;

@@ -12,6 +12,7 @@ use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::line::LineId;
+use crate::primitives::encoding::encode;
 use crate::primitives::id::{ApplicationId, SessionId};
 use crate::primitives::table::Record;
 use crate::primitives::time::UnixMs;
@@ -23,6 +24,8 @@ pub const QUEUED_MAX: usize = 2 * CLIENT_LOGINS_MAX;
 pub const REPORTED_MAX: usize = 1_000;
 /// Maximum number of logouts that a rollover carries. The rest count as failed.
 pub const CARRIED_MAX: usize = 5_000;
+/// Maximum encoded size of those logouts. With long issuers, they would not fit into one log entry.
+const CARRIED_BYTES_MAX: usize = 1 << 20;
 
 /// A back-channel logout that awaits delivery.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,13 +104,21 @@ impl BranchLogouts {
             return None;
         };
         let mut carried = Self::default();
+        let mut bytes_left = CARRIED_BYTES_MAX;
         let own = tallies(state, session).count();
         for (done, tally) in tallies(state, session).enumerate() {
             // Share the room, so that a large client does not displace the small ones.
             let room = (CARRIED_MAX - carried.queued.len()) / (own - done);
             let queued = queued_for(state, &tally.client);
             let queued = queued.filter(|logout| logout.branch.as_ref() == Some(session));
-            let queued: Vec<Logout> = queued.take(room).cloned().collect();
+            let reserved = bytes_left - bytes_left / (own - done);
+            let queued = queued.take(room).take_while(|logout| {
+                let left = bytes_left.checked_sub(encode(*logout).len());
+                let left = left.filter(|left| *left >= reserved);
+                bytes_left = left.unwrap_or(bytes_left);
+                left.is_some()
+            });
+            let queued: Vec<Logout> = queued.cloned().collect();
             let dropped = tally.pending().saturating_sub(queued.len() as u64);
             carried.tallies.push(LogoutTally {
                 failed: tally.failed.saturating_add(dropped),

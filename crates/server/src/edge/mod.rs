@@ -28,6 +28,7 @@ use crate::config::authenticator::AuthenticatorIssuer;
 use crate::config::reloadable::Reloadable;
 use crate::convert::status::{self, Refusal};
 use crate::edge::account_index::AccountIndex;
+use crate::edge::monitor::logouts::LogoutStats;
 use crate::edge::monitor::progress::ProgressTracker;
 use crate::edge::monitor::revocation_fetches::RevocationFetches;
 use crate::edge::monitor::tally::Tally;
@@ -99,6 +100,7 @@ struct Inner {
     account_index: AccountIndex,
     progress: ProgressTracker,
     revocation_fetches: RevocationFetches,
+    logout_stats: LogoutStats,
     uncovered_cards: UncoveredCards,
     tally: Mutex<Option<Tally>>,
     pending_promotion: PendingPromotion,
@@ -139,6 +141,7 @@ impl Edge {
                 account_index: AccountIndex::default(),
                 progress: ProgressTracker::default(),
                 revocation_fetches: RevocationFetches::default(),
+                logout_stats: LogoutStats::default(),
                 uncovered_cards: UncoveredCards::default(),
                 tally: Mutex::default(),
                 pending_promotion: PendingPromotion::default(),
@@ -224,6 +227,11 @@ impl Edge {
     /// The results of the scheduled downloads of revocation lists.
     pub(crate) fn revocation_fetches(&self) -> &RevocationFetches {
         &self.inner.revocation_fetches
+    }
+
+    /// The results of this node's back-channel logouts.
+    pub(crate) fn logout_stats(&self) -> &LogoutStats {
+        &self.inner.logout_stats
     }
 
     /// The presented smartcards that no revocation list covers.

@@ -1,12 +1,15 @@
 //! Reads that both commands and drills need, with all their pages.
 
+use std::time::Duration;
+
 use proto::operator::v1::{
-    Evidence, GetEvidenceRequest, Grant, ListDrillsRequest, ListDrillsResponse, ListGrantsRequest,
-    ListSessionsRequest, SessionEntry,
+    ClientLogouts, Evidence, GetEvidenceRequest, Grant, ListDrillsRequest, ListDrillsResponse,
+    ListGrantsRequest, ListSessionsRequest, SessionEntry,
 };
 
 use super::{Operator, read_response};
 use crate::exit::Failure;
+use crate::poll::Poller;
 
 /// Reads a session's evidence, with all pages of its discarded changes.
 pub async fn fetch_evidence(node: &Operator, session: &str) -> Result<Evidence, Failure> {
@@ -58,6 +61,24 @@ pub async fn entry(node: &Operator, session: &str) -> Result<SessionEntry, Failu
         Failure::pre_check(format!("the calendar has no session {session}"))
             .next("tidemark session list")
     })
+}
+
+/// Reads a rolled-over session's back-channel logouts, and waits up to `limit` while any is pending.
+/// Returns `None` if they cannot be read.
+pub async fn settled_logouts(
+    node: &Operator,
+    session: &str,
+    limit: Duration,
+) -> Option<Vec<ClientLogouts>> {
+    let mut poller = Poller::new(limit, Duration::from_millis(200));
+    poller.tick().await;
+    loop {
+        let logouts = entry(node, session).await.ok()?.logouts;
+        let is_settled = logouts.iter().all(|client| client.pending_count == 0);
+        if is_settled || !poller.tick().await {
+            return Some(logouts);
+        }
+    }
 }
 
 /// Lists the grants of one script, or of all.

@@ -6,7 +6,7 @@ use evidence::markdown::markdown_document;
 use proto::operator::v1::{Change, Evidence, PlanStage, Session};
 use serde_json::json;
 
-use super::sessions::{answered, change, stage_text};
+use super::sessions::{answered, change, logouts, logouts_text, stage_text};
 use super::wire::{self, log_position};
 use super::{Table, unplanned};
 use crate::exit::{Exit, Failure, file_failure};
@@ -74,6 +74,7 @@ pub fn document(session: &str, evidence: &Evidence) -> serde_json::Value {
         "forgotten_count": evidence.forgotten_count,
         "partial": is_partial(evidence),
         "must_repeat": answered(evidence),
+        "logouts": logouts(&evidence.logouts),
         "unplanned": evidence
             .session
             .as_ref()
@@ -125,6 +126,10 @@ pub fn text(session: &str, evidence: &Evidence) -> String {
     } else {
         let why = &evidence.not_available;
         text.push_str(&format!("The session's changes are not available: {why}"));
+    }
+    if !evidence.logouts.is_empty() {
+        text.push_str("\n\n## Logouts from applications");
+        text.push_str(&logouts_text(&logouts(&evidence.logouts)));
     }
     let opened = evidence.session.as_ref();
     if let Some(how) = opened.and_then(|session| session.unplanned.as_ref()) {

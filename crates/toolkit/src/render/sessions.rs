@@ -1,6 +1,6 @@
 //! Converts sessions and discarded changes from API messages to report rows.
 
-use evidence::rows::{Answered, Change, SessionRow};
+use evidence::rows::{Answered, Change, ClientLogouts, SessionRow};
 use proto::operator::v1::{Answer, Evidence, MustRepeat, Session, SessionEntry};
 
 use crate::render::{Table, wire};
@@ -76,6 +76,34 @@ pub fn answered(evidence: &Evidence) -> Vec<Answered> {
             })
         })
         .collect()
+}
+
+/// A branch's back-channel logouts as the reports show them.
+pub fn logouts(clients: &[proto::operator::v1::ClientLogouts]) -> Vec<ClientLogouts> {
+    let rows = clients.iter().map(|client| ClientLogouts {
+        client: client.application.clone(),
+        ended: client.ended_count,
+        confirmed: client.confirmed_count,
+        pending: client.pending_count,
+        failed: client.failed_count,
+        no_uri: client.no_uri_count,
+    });
+    rows.collect()
+}
+
+/// Formats logouts as a table with its warning, to append to other text. Empty without any.
+pub fn logouts_text(rows: &[ClientLogouts]) -> String {
+    if rows.is_empty() {
+        return String::new();
+    }
+    let headings = ClientLogouts::HEADINGS.map(str::to_uppercase);
+    let mut table = Table::new(&headings.each_ref().map(String::as_str));
+    for row in rows {
+        table.row(row.cells());
+    }
+    let warning = ClientLogouts::warning(rows).map(|text| format!("WARNING  {text}\n"));
+    let (table, warning) = (table.text(), warning.unwrap_or_default());
+    format!("\n\n{table}\n\n{warning}{}", ClientLogouts::CAVEAT)
 }
 
 /// Formats must-repeat items as a table.

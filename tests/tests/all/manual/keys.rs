@@ -7,11 +7,12 @@ use super::{prose, read};
 const CONFIGURATION: &str = "docs/configuration.md";
 
 /// Structs whose keys must be documented with their table, because several tables share key names.
-const TABLES: [(&str, &str); 10] = [
+const TABLES: [(&str, &str); 11] = [
     ("RevocationLists", "revocation_lists."),
     ("Listen", "listen."),
     ("Anchors", "anchors."),
     ("OtherNode", "peer."),
+    ("BackchannelLogout", "backchannel_logout."),
     ("Hashing", "hashing."),
     ("MailTable", "mail."),
     ("Smtp", "mail.smtp."),

@@ -1,5 +1,6 @@
 //! This node's view of the cluster: peers' reports, replication lag, and a branch's changes.
 
+pub(crate) mod logouts;
 pub(crate) mod progress;
 pub(crate) mod revocation_fetches;
 pub(crate) mod service;

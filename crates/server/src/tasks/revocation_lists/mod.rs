@@ -6,7 +6,6 @@
 
 mod download;
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,15 +17,13 @@ use domain::apply::{outcome, rules};
 use domain::auth::revocation::{List, check_update};
 use domain::{Actor, Command, LineId, Rejection};
 use futures::future::join_all;
-use rustls::RootCertStore;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use self::download::{Download, DownloadError, Downloader, Version};
-use crate::config::outbound_tls::tls_connector;
 use crate::config::revocation_lists::{ListUrl, RevocationLists};
 use crate::edge::Edge;
-use crate::transport::listener::{self, read_certificates, unusable};
+use crate::transport::listener;
 
 /// The maximum number of concurrent downloads. It bounds their memory use.
 const CONCURRENT_MAX: usize = 4;
@@ -117,19 +114,7 @@ impl ListFetcher {
         if config.urls.is_empty() {
             return Ok(None);
         }
-        let (mut roots, mut pinned) = (RootCertStore::empty(), Vec::new());
-        match &config.anchors {
-            Some(path) => {
-                (_, pinned) = read_certificates(path)?;
-                let (_, damaged) = roots.add_parsable_certificates(pinned.iter().cloned());
-                if damaged > 0 {
-                    return Err(unusable(path, "one of its certificates is damaged"));
-                }
-            }
-            None => roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned()),
-        }
-        let tls = tls_connector(roots, pinned)
-            .map_err(|error| unusable(Path::new("revocation_lists.anchors"), error))?;
+        let tls = super::trust::connector("revocation_lists.anchors", config.anchors.as_deref())?;
         Ok(Some(Self {
             urls: config.urls.clone(),
             interval: Duration::from_secs(config.interval_seconds),
