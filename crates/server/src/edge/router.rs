@@ -28,7 +28,7 @@ const CONFIRM_WAIT_MAX: Duration = Duration::from_secs(1);
 /// two, and two more if it must be repeated because new entries arrived.
 const CONFIRM_ROUND_TRIPS: u32 = 4;
 
-/// The main line's state for an operator's read.
+/// A line's state, for a read that must succeed without a leader too.
 #[derive(Debug)]
 pub(crate) struct StateView {
     pub(crate) state: Arc<State>,
@@ -86,11 +86,15 @@ impl LineRouter {
 
     /// As `view_main`, for a response that has its own `unconfirmed` field.
     pub(crate) async fn view_main_unflagged(&self) -> StateView {
-        let main = self.node.main();
+        self.view(&self.node.main()).await
+    }
+
+    /// Returns the line's latest state, or its local state if the leader does not confirm the read.
+    pub(crate) async fn view(&self, line: &Line) -> StateView {
         let round_trip = self.node.monitor().longest_round_trip();
         let limit = CONFIRM_WAIT_MAX + round_trip * CONFIRM_ROUND_TRIPS;
-        if self.has_leader(&main)
-            && let Ok(Ok(state)) = tokio::time::timeout(limit, main.read_state()).await
+        if self.has_leader(line)
+            && let Ok(Ok(state)) = tokio::time::timeout(limit, line.read_state()).await
         {
             return StateView {
                 state,
@@ -98,7 +102,7 @@ impl LineRouter {
             };
         }
         StateView {
-            state: main.state(),
+            state: line.state(),
             consistency: ReadConsistency::Local,
         }
     }

@@ -12,6 +12,7 @@ use crate::edge::Edge;
 use crate::edge::request::RpcCall;
 
 /// The main line's latest state, if the call is for a shadow drill. Other calls need no such check.
+#[derive(Default)]
 pub(crate) struct MainLineVeto(Option<Arc<State>>);
 
 impl MainLineVeto {
@@ -22,6 +23,11 @@ impl MainLineVeto {
         }
         let (_, main) = edge.router().read_main().await?;
         Ok(Self(Some(main)))
+    }
+
+    /// The main line's latest state, if the call is for a shadow drill.
+    pub(crate) fn main_state(&self) -> Option<&Arc<State>> {
+        self.0.as_ref()
     }
 
     /// Whether the main line lets the account log in with this method. `served` is the state of the

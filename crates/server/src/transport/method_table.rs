@@ -67,7 +67,7 @@ impl Rpc {
     }
 
     /// Whether callers that are registered for drills may call this method. They may only log
-    /// people in and out, and check tokens.
+    /// people in and out, also at OpenID Connect clients, and check tokens.
     pub(crate) fn allows_drill_callers(&self) -> bool {
         matches!(
             self.label.as_str(),
@@ -78,6 +78,12 @@ impl Rpc {
                 | "auth.v1.AuthService/Logout"
                 | "auth.v1.AuthService/ListOwnTokens"
                 | "auth.v1.AuthService/EndOwnTokens"
+                | "oidc.v1.ProviderService/GetKeySet"
+                | "oidc.v1.ProviderService/Authorize"
+                | "oidc.v1.ProviderService/CallEndpoint"
+                | "oidc.v1.ProviderService/CheckLogout"
+                | "oidc.v1.ProviderService/ContinueLogin"
+                | "oidc.v1.ProviderService/ListOwnApplications"
                 | "token.v1.TokenService/IntrospectToken"
                 | "token.v1.TokenService/BatchIntrospectTokens"
         )
@@ -199,6 +205,11 @@ mod tests {
                 // Token calls need no request id. They only record that a token was used, at most
                 // once a minute, so a repeat is harmless.
                 if rpc.service == "tidemark.token.v1.TokenService" {
+                    continue;
+                }
+                // The provider's calls relay HTTP requests, which have no id. A repeated code must
+                // count as reuse.
+                if rpc.service == "tidemark.oidc.v1.ProviderService" {
                     continue;
                 }
                 let has_id = method.input().get_field_by_name("request_id").is_some();

@@ -17,11 +17,13 @@ use credential::secret::Token;
 use domain::apply::outcome::IssuedToken;
 use domain::apply::request::Key;
 use domain::auth::factor::{Channel, CodeProof, Method, Verdict};
+use domain::auth::institution::Offer;
 use domain::auth::login::{Command, Login, Proof, wait_until};
 use domain::auth::migration;
-use domain::auth::portal::{LandingOption, OptionId};
+use domain::auth::portal::{LandingOption, OptionId, SINGLE_SIGN_ON_OPTIONS};
 use domain::primitives::id::{FrontEndId, LoginId};
 use domain::schedule::session::shadow;
+use domain::sso::access;
 use domain::{AccountId, Answer, LogId, Rejection, Sealed, State, UnixMs};
 use proto::auth::v1 as auth;
 use proto::auth::v1::verify_factor_request::Factor;
@@ -147,7 +149,12 @@ pub(super) async fn begin(edge: &Edge, call: Begin) -> Result<auth::BeginLoginRe
     let key = call.key(&body.request_id, edge.keyring())?;
     let should_be = "an option returned by ListLandingOptions";
     let unknown = || Refusal::malformed(Field::Other("option"), should_be);
-    let option = OptionId::try_from(body.option.clone()).map_err(|_| unknown())?;
+    let for_client = SINGLE_SIGN_ON_OPTIONS
+        .into_iter()
+        .find(|option| option.id() == body.option);
+    if for_client.is_none() && OptionId::try_from(body.option.clone()).is_err() {
+        return Err(unknown());
+    }
     let address = call.client_address(&body.client_address)?;
     let password = factor::parse_password(&body.password, Field::Other("password"))?;
     let own_line = edge.router().read_latest(&call).await?;
@@ -158,10 +165,14 @@ pub(super) async fn begin(edge: &Edge, call: Begin) -> Result<auth::BeginLoginRe
     let lines = LoginLines::read(edge, own_line, is_person).await?;
     let (line, state) = (lines.deciding.clone(), Arc::clone(&lines.state));
     let now = edge.now(&state);
-    let offer = state.policy().institution().offer(option.as_str());
+    let institution = state.policy().institution();
+    let offered = match for_client {
+        Some(option) => (!institution.scopes(option).is_empty()).then_some(option),
+        None => institution.offer(&body.option).map(Offer::option),
+    };
     let option = match is_script {
         true => LandingOption::OtpOnline,
-        false => offer.ok_or_else(unknown)?.option(),
+        false => offered.ok_or_else(unknown)?,
     };
     let claimed = canary::claimed_user(edge, &call, &state, &body.user_id)?;
     let method = option.method();
@@ -339,11 +350,16 @@ pub(super) async fn verify(
         return Err(edge::rejected_or_unexpected(&applied.answer));
     };
     edge.throttle().refund(&call, address, &issued.account);
-    // Take the scopes from the login, because the token may already have ended with the session.
-    let scopes = login.map_or_else(Vec::new, |login| {
-        state.policy().institution().scopes(login.option).to_vec()
-    });
-    Ok(issued_token(edge, &line.state(), &token, &issued, scopes))
+    let after = line.state();
+    let stored = after.tokens().get(&token.digest(), applied.clock);
+    let scopes = match stored.filter(|stored| !stored.account.is_canary()) {
+        Some(stored) => access::scopes(&after, stored, applied.clock),
+        // The token may already have ended with the session, and a canary's has no scopes.
+        None => login.map_or_else(Vec::new, |login| {
+            state.policy().institution().scopes(login.option).to_vec()
+        }),
+    };
+    Ok(issued_token(edge, &after, &token, &issued, scopes))
 }
 
 /// Verifies the second factor of a shadow drill's login on the main line, which marks the code as

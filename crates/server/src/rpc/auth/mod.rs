@@ -11,9 +11,11 @@ use credential::secret::PASSWORD_LENGTH_MAX;
 use domain::auth::factor::Method;
 use domain::auth::institution::Offer;
 use domain::auth::migration;
+use domain::auth::portal::{LandingOption, Portal, SINGLE_SIGN_ON_OPTIONS};
 use domain::auth::revocation;
 use domain::auth::token::{Command, LogoutScope, Token};
-use domain::{Answer, LineId, State};
+use domain::sso::access;
+use domain::{Answer, LineId, State, UnixMs};
 use proto::auth::v1 as auth;
 use proto::auth::v1::auth_service_server::AuthService;
 
@@ -73,6 +75,23 @@ fn landing_option(offer: Offer<'_>) -> auth::LandingOption {
         label: Some(label(&definition.label, &definition.label_zh_hant)),
         application: application.id.clone(),
     }
+}
+
+/// Builds an option for a user's login to an OpenID Connect client, if its method is offered.
+fn client_option(state: &State, option: LandingOption) -> Option<auth::LandingOption> {
+    let settings = state.policy().institution();
+    let scopes = settings.scopes(option);
+    (!scopes.is_empty()).then(|| auth::LandingOption {
+        option: option.id().to_owned(),
+        portal: convert::portal(option.portal()).into(),
+        method: convert::method(option.method()).into(),
+        scopes: scopes.to_vec(),
+        label: Some(match settings.name.as_str() {
+            "" => text("Applications", "應用程式"),
+            name => label(name, &settings.name_zh_hant),
+        }),
+        application: String::new(),
+    })
 }
 
 fn institution(state: &State) -> auth::Institution {
@@ -137,15 +156,24 @@ async fn landing_options(
     let anchors = edge.parts().anchors.get();
     let mut anchors = anchors.issuers().iter();
     let cards = anchors.any(|anchor| revocation::admit(&state, &anchor.id, now).is_ok());
-    let on = |offer: &Offer<'_>| {
-        let method = offer.definition.method;
-        (cards || method != Method::Smartcard) && migration::admit(&state, method, now).is_ok()
+    let is_shown = |option: LandingOption| {
+        let method = option.method();
+        !is_between_drills
+            && portal.is_none_or(|portal| option.portal() == portal)
+            && (cards || method != Method::Smartcard)
+            && migration::admit(&state, method, now).is_ok()
     };
+    let for_client = call.body.for_client;
     let offers = state.policy().institution().offers();
-    let options = offers
-        .filter(|offer| portal.is_none_or(|portal| offer.application.portal() == portal))
-        .filter(|offer| !is_between_drills && on(offer))
-        .map(landing_option)
+    let offers = offers
+        .filter(|offer| !for_client || offer.application.portal() != Portal::Ccms)
+        .filter(|offer| is_shown(offer.option()))
+        .map(landing_option);
+    let options = SINGLE_SIGN_ON_OPTIONS
+        .into_iter()
+        .filter(|option| for_client && is_shown(*option))
+        .filter_map(|option| client_option(&state, option))
+        .chain(offers)
         .collect();
     let links = state.calendar().links_released(now, portal);
     let links = links.map(|link| auth::Link {
@@ -221,14 +249,14 @@ async fn logout(
     Ok(auth::LogoutResponse {})
 }
 
-fn own_token(state: &State, token: &Token, current: bool) -> auth::OwnToken {
+fn own_token(state: &State, token: &Token, current: bool, now: UnixMs) -> auth::OwnToken {
     let expiry = token.expiry(state);
     auth::OwnToken {
         token_id: token.id.to_string(),
         portal: convert::portal(token.option.portal()).into(),
         method: convert::method(token.method()).into(),
         channel: convert::channel(token.channel).into(),
-        scopes: token.scopes(state).to_vec(),
+        scopes: access::scopes(state, token, now),
         create_time: Some(convert::time(token.issued_at)),
         expire_time: Some(convert::time(expiry)),
         idle_expire_time: Some(convert::time(expiry.min(token.idle_until))),
@@ -258,7 +286,7 @@ async fn own_tokens(
     let matching = tokens
         .into_iter()
         .filter(|token| after.is_none_or(|after| token.id > after))
-        .map(|token| own_token(&state, token, token.id == current_id));
+        .map(|token| own_token(&state, token, token.id == current_id, now));
     let (page, next_page_token) = paging::take(matching, size, |token| token.token_id.clone());
     let account = Some(current.account.clone());
     edge.reads()

@@ -7,6 +7,7 @@ use domain::apply::outcome::BusinessFunctions;
 use domain::auth::portal::Portal;
 use domain::auth::token::{ACTIVITY_MS_MIN, Command, Token};
 use domain::primitives::id::FrontEndId;
+use domain::sso::access::{self, Denial, LOGIN_SCOPE};
 use domain::{Rejection, State, UnixMs};
 use futures::StreamExt;
 use proto::token::v1::token_service_server::TokenService;
@@ -26,6 +27,9 @@ pub(super) mod endings;
 /// Maximum number of tokens in one call.
 const BATCH_MAX: usize = 500;
 
+/// A token's state, and the application's reason if only that makes the token inactive.
+type TokenCheck = (wire::Introspection, Option<Denial>);
+
 service! {
     impl TokenService;
     type WatchRevocationsStream = ResponseStream<wire::WatchRevocationsResponse>;
@@ -41,9 +45,18 @@ async fn introspect(
     call: RpcCall<wire::IntrospectTokenRequest>,
 ) -> Result<wire::IntrospectTokenResponse, Refusal> {
     let requests = std::slice::from_ref(&call.body);
-    let introspections = introspections(edge, &call, requests, call.body.freshness).await?;
+    let found = introspections(edge, &call, requests, call.body.freshness).await?;
+    let (introspection, denial) = found.into_iter().next().unwrap_or_default();
+    let denial = match denial {
+        None => wire::Denial::Unspecified,
+        Some(Denial::Participant) => wire::Denial::Participant,
+        Some(Denial::NoRole) => wire::Denial::NoRole,
+        Some(Denial::Method) => wire::Denial::Method,
+        Some(Denial::LoginTooOld) => wire::Denial::LoginTooOld,
+    };
     Ok(wire::IntrospectTokenResponse {
-        introspection: introspections.into_iter().next(),
+        introspection: Some(introspection),
+        denial: denial.into(),
     })
 }
 
@@ -55,9 +68,9 @@ async fn introspect_batch(
         let should_be = format!("at most {BATCH_MAX}");
         return Err(Refusal::malformed(Field::Other("requests"), &should_be));
     }
-    let introspections = introspections(edge, &call, &call.body.requests, call.body.freshness);
+    let found = introspections(edge, &call, &call.body.requests, call.body.freshness).await?;
     Ok(wire::BatchIntrospectTokensResponse {
-        introspections: introspections.await?,
+        introspections: found.into_iter().map(|(one, _)| one).collect(),
     })
 }
 
@@ -67,7 +80,7 @@ async fn introspections<B>(
     call: &RpcCall<B>,
     requests: &[wire::IntrospectTokenRequest],
     freshness: i32,
-) -> Result<Vec<wire::Introspection>, Refusal> {
+) -> Result<Vec<TokenCheck>, Refusal> {
     // A shadow drill (a drill beside production) never uses local state: each check reads the
     // latest state of both the branch and the main line.
     let local = is_local(freshness)? && !call.is_shadow;
@@ -80,12 +93,12 @@ async fn introspections<B>(
     for request in requests {
         found.push(introspection(edge, call, &line, &state, &veto, request).await?);
     }
-    if local && found.iter().any(|one| !one.active) {
+    if local && found.iter().any(|(one, _)| !one.active) {
         // The local state may lack a token that was issued just now, so check the inactive tokens
         // again in the latest state.
         let (line, state) = edge.router().read_latest(call).await?;
         for (one, request) in found.iter_mut().zip(requests) {
-            if !one.active {
+            if !one.0.active {
                 *one = introspection(edge, call, &line, &state, &veto, request).await?;
             }
         }
@@ -112,13 +125,13 @@ async fn introspection<B>(
     state: &State,
     veto: &MainLineVeto,
     request: &wire::IntrospectTokenRequest,
-) -> Result<wire::Introspection, Refusal> {
+) -> Result<TokenCheck, Refusal> {
     let portal = convert::required_portal(request.portal)?;
     let (scope, policy) = (&request.scope, state.policy());
     // An unknown scope is an error only with the preset applications. With custom ones, operators
     // may have removed the scope, and that must not fail the rest of the batch.
-    if scope.is_empty() || (policy.institution.is_none() && !policy.institution().has_scope(scope))
-    {
+    let is_known = || scope == LOGIN_SCOPE || policy.institution().has_scope(scope);
+    if scope.is_empty() || (policy.institution.is_none() && !is_known()) {
         return Err(Refusal::malformed(
             Field::Required("scope"),
             "the id of a scope",
@@ -136,21 +149,15 @@ async fn introspection<B>(
         .filter(|token| registered(edge, &token.front_end))
         .filter(|token| veto.allows(state, (&token.account, token.method()), now))
         .filter(|token| token.option.portal() == portal)
-        .filter(|token| match call.is_shadow {
-            // A canary's token has no scopes, but the drill's portal must be able to confirm its
-            // login. So use the scopes of the login option instead.
-            true => policy.institution().scopes(token.option).contains(scope),
-            false => token.scopes(state).contains(scope),
-        });
-    let Some(token) = token else {
-        return Ok(wire::Introspection::default());
+        .map(|token| (token, token.expiry(state)));
+    let Some((token, ends_at)) = token.filter(|(_, ends_at)| now < *ends_at) else {
+        return Ok(TokenCheck::default());
     };
-    if request.activity && !touch(edge, call, line, state, token, now).await? {
-        return Ok(wire::Introspection::default());
+    if let Err(denial) = check_scope(state, veto, token, scope, now) {
+        return Ok((wire::Introspection::default(), denial));
     }
-    let ends_at = token.expiry(state);
-    if ends_at <= now {
-        return Ok(wire::Introspection::default());
+    if request.activity && !touch(edge, call, line, state, token, now).await? {
+        return Ok(TokenCheck::default());
     }
     let current = state.header().current.as_ref();
     let plan = state.plan(current.unwrap_or(&token.session));
@@ -163,29 +170,64 @@ async fn introspection<B>(
         (Some(true) | None, Portal::Ccms | Portal::Dms) => BusinessFunctions::Open,
     };
     let reference = line.reference();
-    Ok(wire::Introspection {
+    let introspection = wire::Introspection {
         active: true,
         account: convert::account_name(&token.participant, token.class, &token.account),
         user_id: token.account.to_string(),
         portal: convert::portal(portal).into(),
-        scopes: token.scopes(state).to_vec(),
+        scopes: access::scopes(state, token, now),
         method: convert::method(token.method()).into(),
         channel: convert::channel(token.channel).into(),
         expire_time: Some(convert::time(ends_at)),
         function_status: convert::function_status(functions),
         carry_forward: convert::carry(reference.line.carry()).into(),
         line: Some(convert::line_reference(&reference)),
-    })
+        roles: roles(state, token, scope).unwrap_or_default(),
+    };
+    Ok((introspection, None))
+}
+
+/// Like `access::check_scope`, with the rules of a shadow drill.
+fn check_scope(
+    state: &State,
+    veto: &MainLineVeto,
+    token: &Token,
+    scope: &str,
+    now: UnixMs,
+) -> Result<(), Option<Denial>> {
+    let Some(main) = veto.main_state() else {
+        return access::check_scope(state, token, scope, now);
+    };
+    // A canary's token has no scopes, but the drill's portal must be able to confirm its login. So
+    // use the scopes of the login option instead.
+    if token.account.is_canary() {
+        let chosen = state.policy().institution().scopes(token.option);
+        let has_scope = scope == LOGIN_SCOPE || chosen.iter().any(|own| own == scope);
+        return has_scope.then_some(()).ok_or(None);
+    }
+    access::check_scope(state, token, scope, now)?;
+    // Operators may have restricted the application since the boundary.
+    match access::settings_for_scope(main, scope) {
+        Some(_) => access::check_scope(main, token, scope, now),
+        None => Ok(()),
+    }
+}
+
+/// Returns the person's roles in the scope's application, if that is registered.
+fn roles(state: &State, token: &Token, scope: &str) -> Option<Vec<String>> {
+    let settings = access::settings_for_scope(state, scope)?;
+    let roles = access::roles(state.account(&token.account)?, &settings.id);
+    Some(roles.map(ToString::to_string).collect())
 }
 
 /// Whether the front end that obtained a token is still registered.
-fn registered(edge: &Edge, front_end: &FrontEndId) -> bool {
+pub(super) fn registered(edge: &Edge, front_end: &FrontEndId) -> bool {
     let holder = CallerId::FrontEnd(front_end.clone());
     edge.node().main().state().registered(&holder).is_some()
 }
 
 /// Records activity on the token, at most once a minute. Returns false if the token has ended.
-async fn touch<B>(
+pub(super) async fn touch<B>(
     edge: &Edge,
     call: &RpcCall<B>,
     line: &Line,

@@ -1,6 +1,7 @@
 //! Lets administrators list and watch other people's tokens. A token appears only as its hash.
 
 use domain::auth::token::Token;
+use domain::sso::access;
 use domain::{Rejection, State, UnixMs};
 use futures::StreamExt;
 use proto::admin::v1 as admin;
@@ -18,7 +19,7 @@ use crate::rpc::token::endings::{EndedTokens, endings};
 
 pub(in crate::rpc) type TokenEventStream = ResponseStream<admin::WatchAccountTokensResponse>;
 
-fn to_message(state: &State, token: &Token) -> admin::AccountToken {
+fn to_message(state: &State, token: &Token, now: UnixMs) -> admin::AccountToken {
     let address = token.address.map(|address| address.to_string());
     admin::AccountToken {
         token_id: token.id.to_string(),
@@ -26,7 +27,7 @@ fn to_message(state: &State, token: &Token) -> admin::AccountToken {
         portal: convert::portal(token.portal()).into(),
         method: convert::method(token.method()).into(),
         channel: convert::channel(token.channel).into(),
-        scopes: token.scopes(state).to_vec(),
+        scopes: access::scopes(state, token, now),
         front_end: token.front_end.to_string(),
         client_address: address.unwrap_or_default(),
         create_time: Some(convert::time(token.issued_at)),
@@ -46,7 +47,7 @@ pub(super) async fn list(
         .tokens()
         .for_account(&account.id, now)
         .filter(|token| now < token.idle_until)
-        .map(|token| to_message(&state, token))
+        .map(|token| to_message(&state, token, now))
         .collect();
     let account = Some(account.id);
     edge.reads()
@@ -76,7 +77,7 @@ pub(super) async fn get(
     edge.reads()
         .record_for_account(&call, &state, &id.to_string(), 1, account)?;
     Ok(admin::GetAccountTokenResponse {
-        token: Some(to_message(&state, token)),
+        token: Some(to_message(&state, token, now)),
     })
 }
 

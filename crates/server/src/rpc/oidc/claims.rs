@@ -1,0 +1,129 @@
+//! Builds the claims of ID tokens, userinfo and introspection, and verifies an `id_token_hint`.
+
+use credential::jose::Jwt;
+use domain::auth::factor::Method;
+use domain::sso::authorization::{Active, Scopes};
+use domain::sso::{access, signing_key};
+use domain::{Carry, State, UnixMs};
+use serde_json::{Map, Value};
+
+use super::error::ProtocolError;
+use super::parameters::Parameters;
+use super::provider::Provider;
+
+/// Returns the `acr` value of a login method.
+pub(super) fn acr(method: Method) -> &'static str {
+    match method {
+        Method::Otp => "urn:tidemark:acr:otp",
+        Method::Smartcard => "urn:tidemark:acr:smartcard",
+    }
+}
+
+/// Returns the known scopes among `names`.
+pub(super) fn read_scopes(names: &[&str]) -> Scopes {
+    Scopes {
+        profile: names.contains(&"profile"),
+        email: names.contains(&"email"),
+    }
+}
+
+pub(super) fn scope_text(scopes: Scopes) -> &'static str {
+    match (scopes.profile, scopes.email) {
+        (false, false) => "openid",
+        (true, false) => "openid profile",
+        (false, true) => "openid email",
+        (true, true) => "openid profile email",
+    }
+}
+
+/// A JSON object of claims.
+pub(super) struct Claims(Map<String, Value>);
+
+impl Claims {
+    /// The current claims about the person, as far as the granted scopes allow.
+    pub(super) fn for_person(state: &State, active: &Active<'_>) -> Self {
+        let (account, settings) = (active.account, &active.application.settings);
+        let scopes = active.authorization.request.scopes;
+        let is_kept = state.header().line.carry() == Carry::CarriedForward;
+        let mut claims = Self(Map::new());
+        claims.set("sub", active.client_login.subject.to_string());
+        claims.set("participant", account.participant.as_str());
+        claims.set("carry_forward", is_kept);
+        claims.set("business_functions_open", access::functions_open(state));
+        if !settings.roles.is_empty() {
+            let roles = access::roles(account, &settings.id);
+            claims.set("roles", Value::from_iter(roles.map(|role| role.as_str())));
+        }
+        if scopes.profile {
+            let firm = state.participant(&account.participant);
+            claims.set_text("name", Some(account.title.as_str()));
+            claims.set("preferred_username", account.id.as_str());
+            claims.set_text("participant_name", firm.map(|firm| firm.title.as_str()));
+        }
+        // Administrators can set any address, and some clients identify people by it.
+        let email = account.email.as_ref();
+        if let Some(email) = email.filter(|email| scopes.email && email.is_confirmed()) {
+            claims.set("email", email.address.as_str());
+            claims.set("email_verified", true);
+        }
+        claims
+    }
+
+    /// The claims about the person and the login.
+    pub(super) fn for_login(state: &State, active: &Active<'_>) -> Self {
+        let (login, method) = (active.client_login, active.authorization.method);
+        let second_factor = match method {
+            Method::Otp => "otp",
+            Method::Smartcard => "sc",
+        };
+        let mut claims = Self::for_person(state, active);
+        claims.set("iss", login.issuer.as_str());
+        claims.set("aud", login.client.as_str());
+        claims.set("sid", login.sid.to_string());
+        claims.set_time("auth_time", active.authorization.auth_time);
+        claims.set("acr", acr(method));
+        claims.set("amr", vec!["pwd", second_factor, "mfa"]);
+        claims
+    }
+
+    pub(super) fn set(&mut self, name: &str, value: impl Into<Value>) {
+        self.0.insert(name.to_owned(), value.into());
+    }
+
+    /// Omits a claim that has no value (OpenID Connect Core, section 5.3.2).
+    pub(super) fn set_text(&mut self, name: &str, text: Option<&str>) {
+        if let Some(text) = text.filter(|text| !text.is_empty()) {
+            self.set(name, text);
+        }
+    }
+
+    pub(super) fn set_time(&mut self, name: &str, time: UnixMs) {
+        self.set(name, time.0 / 1_000);
+    }
+
+    pub(super) fn into_json(self) -> Value {
+        Value::Object(self.0)
+    }
+}
+
+/// Returns the request's `id_token_hint`, which must be an ID token of this issuer. It may have
+/// expired.
+pub(super) fn id_token_hint(
+    provider: &Provider<'_>,
+    parameters: &Parameters<'_>,
+) -> Result<Option<Jwt>, ProtocolError> {
+    let Some(text) = parameters.get("id_token_hint")? else {
+        return Ok(None);
+    };
+    let is_ours = |hint: &Jwt| {
+        let mut keys = signing_key::published(&provider.state);
+        hint.text("iss") == Some(provider.issuer.as_str())
+            // The same keys sign logout tokens, which have this claim.
+            && !hint.claims().contains_key("events")
+            && keys.any(|key| hint.is_signed_by(&key.rsa_public) || hint.is_signed_by(&key.ec_public))
+    };
+    let problem = "the id_token_hint is not an ID token that this issuer signed with a current key";
+    let hint = Jwt::parse(text).ok().filter(is_ours);
+    hint.map(Some)
+        .ok_or_else(|| ProtocolError::invalid_request(problem))
+}

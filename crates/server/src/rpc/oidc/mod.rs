@@ -1,0 +1,100 @@
+//! `ProviderService`: the nodes' half of the OpenID Connect provider (docs/openid-connect.md).
+//!
+//! A handler reads the line once, and rejects from that state whatever it can, so unauthenticated
+//! requests write nothing. It builds its response from the same state. An outage is always a gRPC
+//! error: a protocol error would make a client discard tokens that are still valid.
+
+mod applications;
+mod authorize;
+mod claims;
+mod client_authentication;
+mod error;
+mod grant;
+mod logout;
+pub mod parameters;
+mod provider;
+mod token_use;
+
+use consensus::replication::line::Error as LineError;
+use domain::sso::application::Application;
+use domain::sso::client::Algorithm;
+use domain::sso::signing_key;
+use proto::oidc::v1::provider_service_server::ProviderService;
+use proto::oidc::v1::{self as wire, Endpoint};
+
+use self::error::Failure;
+pub use self::error::ProtocolError;
+use self::parameters::{BODY_BYTES_MAX, Parameters};
+use self::provider::{FrontEnd, Provider};
+use super::service;
+use crate::convert::status::{Field, Refusal};
+use crate::edge::Edge;
+use crate::edge::request::RpcCall;
+
+service! {
+    impl ProviderService;
+    fn get_key_set(wire::GetKeySetRequest) -> wire::GetKeySetResponse = key_set;
+    fn authorize(wire::AuthorizeRequest) -> wire::AuthorizeResponse = authorize::authorize;
+    fn call_endpoint(wire::CallEndpointRequest) -> wire::CallEndpointResponse = call_endpoint;
+    fn check_logout(wire::CheckLogoutRequest) -> wire::CheckLogoutResponse = logout::check;
+    fn continue_login(wire::ContinueLoginRequest)
+        -> wire::ContinueLoginResponse = logout::continue_login;
+    fn list_own_applications(wire::ListOwnApplicationsRequest)
+        -> wire::ListOwnApplicationsResponse = applications::list_own;
+}
+
+/// Returns the main line's keys. A branch has the same ones, and cannot add any.
+async fn key_set(
+    edge: &Edge,
+    call: RpcCall<wire::GetKeySetRequest>,
+) -> Result<wire::GetKeySetResponse, Refusal> {
+    let (front_end, body) = FrontEnd::from_call(call)?;
+    let main = edge.node().main();
+    // After a promotion elsewhere, this node would never learn of a new key.
+    if edge.router().superseded().is_some() {
+        return Err(edge.router().line_error(&main, LineError::Stopped));
+    }
+    let state = main.state();
+    let mut clients = state.sso().applications().filter_map(Application::client);
+    let with_ec = clients.any(|client| client.algorithm == Algorithm::Es256);
+    Ok(wire::GetKeySetResponse {
+        issuer: front_end.issuer(&body.origin),
+        key_set: credential::jose::key_set(signing_key::published(&state), with_ec),
+    })
+}
+
+async fn call_endpoint(
+    edge: &Edge,
+    call: RpcCall<wire::CallEndpointRequest>,
+) -> Result<wire::CallEndpointResponse, Refusal> {
+    let (front_end, body) = FrontEnd::from_call(call)?;
+    let provider = Provider::read(edge, front_end, &body.origin).await?;
+    match serve_endpoint(&provider, &body).await {
+        Ok(json_body) => Ok(wire::CallEndpointResponse {
+            status: 200,
+            json_body,
+            challenge: String::new(),
+        }),
+        Err(Failure::Protocol(error)) => Ok(error.response(body.endpoint())),
+        Err(Failure::Unserved(refusal)) => Err(*refusal),
+    }
+}
+
+/// Returns the body of a successful response.
+async fn serve_endpoint(
+    provider: &Provider<'_>,
+    body: &wire::CallEndpointRequest,
+) -> Result<String, Failure> {
+    let parameters = Parameters::parse(&body.parameters, BODY_BYTES_MAX)?;
+    let header = body.authorization.as_str();
+    match body.endpoint() {
+        Endpoint::Token => grant::exchange(provider, header, &parameters).await,
+        Endpoint::Userinfo => token_use::userinfo(provider, header, &parameters).await,
+        Endpoint::Introspection => token_use::introspect(provider, header, &parameters).await,
+        Endpoint::Revocation => token_use::revoke(provider, header, &parameters).await,
+        Endpoint::Unspecified => {
+            let should_be = "token, userinfo, introspection or revocation";
+            Err(Refusal::malformed(Field::Required("endpoint"), should_be).into())
+        }
+    }
+}

@@ -1,0 +1,257 @@
+//! One call's view of the provider: its issuer, and the clients, logins and tokens that are valid.
+
+use std::sync::Arc;
+
+use consensus::Line;
+use credential::jose::opaque::OpaqueToken;
+use credential::secret;
+use domain::auth::portal::Portal;
+use domain::auth::token::Token;
+use domain::sso::access;
+use domain::sso::application::{Application, Settings};
+use domain::sso::authorization::{self, Active};
+use domain::sso::client::{Client, SHADOW_ISSUER_PATH};
+use domain::{Answer, ApplicationId, Command, FrontEndId, LineId, Rejection, State, UnixMs, sso};
+use proto::oidc::v1::BrowserLogins;
+
+use super::error::quoted;
+use crate::convert::status::Refusal;
+use crate::edge::Edge;
+use crate::edge::request::RpcCall;
+use crate::edge::veto::MainLineVeto;
+use crate::identity::Caller;
+use crate::rpc::token;
+
+/// The calling front end.
+pub(super) struct FrontEnd {
+    id: FrontEndId,
+    portals: Vec<Portal>,
+    pub(super) call: RpcCall<()>,
+}
+
+impl FrontEnd {
+    /// Splits a call into its caller and message. Refuses gRPC-Web, in which a browser could choose
+    /// the origin and the start time.
+    pub(super) fn from_call<B: Default>(mut call: RpcCall<B>) -> Result<(Self, B), Refusal> {
+        let (Caller::FrontEnd(id, portals), None) = (call.caller.clone(), call.proxied_address)
+        else {
+            let why = "only a front end's own server may call the OpenID Connect provider".into();
+            return Err(Refusal::NotAllowed { why });
+        };
+        let body = std::mem::take(&mut call.body);
+        let call = call.map(());
+        Ok((Self { id, portals, call }, body))
+    }
+
+    pub(super) fn issuer(&self, origin: &str) -> String {
+        match self.call.is_shadow {
+            true => format!("{origin}{SHADOW_ISSUER_PATH}"),
+            false => origin.to_owned(),
+        }
+    }
+}
+
+/// A client that this front end may serve. A branch has its settings as they were at the boundary,
+/// so a request must satisfy the main line's too.
+#[derive(Clone, Copy)]
+pub(super) struct KnownClient<'a> {
+    /// The application's settings on the serving line.
+    pub(super) settings: &'a Settings,
+    /// The client on the serving line.
+    pub(super) client: &'a Client,
+    /// The application on the main line, which has the valid secret.
+    pub(super) latest: &'a Application,
+    /// The client on the main line.
+    pub(super) latest_client: &'a Client,
+}
+
+impl KnownClient<'_> {
+    /// Whether the condition holds on both lines.
+    pub(super) fn satisfies(&self, condition: impl Fn(&Client) -> bool) -> bool {
+        condition(self.client) && condition(self.latest_client)
+    }
+
+    /// Checks that the parameter `name` is exactly one of the URIs that `list` selects.
+    pub(super) fn check_uri(
+        &self,
+        (name, uri): (&str, &str),
+        list: fn(&Client) -> &[String],
+    ) -> Result<(), String> {
+        for registered in [list(self.client), list(self.latest_client)] {
+            if !registered.iter().any(|one| one == uri) {
+                return Err(format!(
+                    "the {name} {} is not registered for the client {}. It must match one of \
+                     [{}] exactly; operators can add it with tidemark application update",
+                    quoted(uri),
+                    self.settings.id,
+                    registered.join(", "),
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The state from which one call is served.
+pub(super) struct Provider<'a> {
+    pub(super) edge: &'a Edge,
+    pub(super) origin: &'a str,
+    pub(super) issuer: String,
+    pub(super) state: Arc<State>,
+    pub(super) now: UnixMs,
+    front_end: FrontEnd,
+    line: Line,
+    main: Arc<State>,
+    veto: MainLineVeto,
+}
+
+impl<'a> Provider<'a> {
+    /// Makes a linearizable read of the line that serves the call.
+    pub(super) async fn read(
+        edge: &'a Edge,
+        front_end: FrontEnd,
+        origin: &'a str,
+    ) -> Result<Self, Refusal> {
+        let served = edge.router().read_latest(&front_end.call).await?;
+        let veto = MainLineVeto::read(edge, &front_end.call).await?;
+        Ok(Self::new(edge, front_end, origin, served, veto))
+    }
+
+    pub(super) fn new(
+        edge: &'a Edge,
+        front_end: FrontEnd,
+        origin: &'a str,
+        (line, state): (Line, Arc<State>),
+        veto: MainLineVeto,
+    ) -> Self {
+        let main = match (veto.main_state(), &state.header().line) {
+            (Some(main), _) => Arc::clone(main),
+            (None, LineId::Main) => Arc::clone(&state),
+            (None, LineId::Branch { .. }) => edge.node().main().state(),
+        };
+        Self {
+            edge,
+            origin,
+            issuer: front_end.issuer(origin),
+            now: edge.now(&state),
+            state,
+            front_end,
+            line,
+            main,
+            veto,
+        }
+    }
+
+    /// Returns the main line's version of an application, unless this node's copy of that line lags.
+    pub(super) fn latest<'s>(&'s self, own: &'s Application) -> &'s Application {
+        let on_main = self.main.sso().application(&own.settings.id);
+        on_main.filter(|one| one.since >= own.since).unwrap_or(own)
+    }
+
+    /// Returns the client with this `client_id`, or an explanation for its developer.
+    pub(super) fn client(&self, id: &str) -> Result<KnownClient<'_>, String> {
+        let parsed = ApplicationId::parse(id).ok();
+        match parsed.and_then(|id| self.state.sso().application(&id)) {
+            Some(application) => self.check_client(application),
+            None => Err(format!(
+                "no client is registered with the client_id {}; see tidemark application list",
+                quoted(id)
+            )),
+        }
+    }
+
+    fn check_client<'s>(&'s self, own: &'s Application) -> Result<KnownClient<'s>, String> {
+        let (settings, latest) = (&own.settings, self.latest(own));
+        let id = &settings.id;
+        let (Some(client), Some(latest_client)) = (own.client(), latest.client()) else {
+            return Err(format!("{id} has no client, or its client is retired"));
+        };
+        if !self.front_end.portals.contains(&settings.portal) {
+            let front_end = &self.front_end.id;
+            return Err(format!(
+                "the front end {front_end} is not registered for the portal of the client {id}"
+            ));
+        }
+        if !self.front_end.call.is_shadow && client.issuer != self.issuer {
+            return Err(format!(
+                "the client {id} is registered with the issuer {}, but the request came to {}",
+                quoted(&client.issuer),
+                quoted(&self.issuer),
+            ));
+        }
+        Ok(KnownClient {
+            settings,
+            client,
+            latest,
+            latest_client,
+        })
+    }
+
+    /// Whether the client accepts logins in this session.
+    pub(super) fn serves(&self, known: &KnownClient<'_>) -> bool {
+        known.satisfies(|client| access::serves_client(&self.state, client))
+    }
+
+    /// Returns the live login with this token, if it came through the calling front end.
+    pub(super) fn own_login(&self, text: &str) -> Option<&Token> {
+        let id = secret::Token::parse(text).ok()?.digest();
+        let login = self.state.tokens().get(&id, self.now)?;
+        let is_live = self.now < login.expiry(&self.state);
+        (is_live && login.front_end == self.front_end.id).then_some(login)
+    }
+
+    /// Like `own_login`, but the main line must allow the login too.
+    pub(super) fn usable_login(&self, text: &str) -> Option<&Token> {
+        self.own_login(text).filter(|login| self.allows(login))
+    }
+
+    fn allows(&self, login: &Token) -> bool {
+        let person = (&login.account, login.method());
+        token::registered(self.edge, &login.front_end)
+            && self.veto.allows(&self.state, person, self.now)
+    }
+
+    /// Returns the authorization that a code or token names, if it is valid at this issuer. The
+    /// caller must still compare the secret's hash.
+    pub(super) fn active(&self, presented: &OpaqueToken) -> Option<Active<'_>> {
+        let found = authorization::active(&self.state, &presented.id(), self.now)?;
+        let known = self.check_client(found.application).ok()?;
+        let latest = &known.latest.settings;
+        // The veto also refuses an account whose roles differ on the main line.
+        let is_valid = found.client_login.issuer == self.issuer
+            && self.serves(&known)
+            && self.allows(found.token)
+            && latest.admit(found.account, found.token.method()).is_ok();
+        is_valid.then_some(found)
+    }
+
+    /// Records activity on the login, at most once a minute. Returns false if it has ended.
+    pub(super) async fn touch(&self, login: &Token) -> Result<bool, Refusal> {
+        let call = &self.front_end.call;
+        token::touch(self.edge, call, &self.line, &self.state, login, self.now).await
+    }
+
+    /// Proposes a command without a request id.
+    pub(super) async fn propose(&self, command: Command) -> Result<Answer, Refusal> {
+        let call = &self.front_end.call;
+        let applied = self.edge.propose(call, &self.line, None, command).await?;
+        Ok(applied.answer)
+    }
+
+    /// Proposes a command that presents a code, token or assertion. Returns whether that was valid.
+    pub(super) async fn present(&self, command: sso::Command) -> Result<bool, Refusal> {
+        match self.propose(Command::Sso(command)).await {
+            Ok(answer) => Ok(answer == Answer::Nothing),
+            Err(refusal) if refusal.is(&Rejection::InvalidGrant) => Ok(false),
+            Err(refusal) => Err(refusal),
+        }
+    }
+}
+
+/// Returns the browser's token for the portal; empty if it has none.
+pub(super) fn browser_token(logins: Option<&BrowserLogins>, portal: Portal) -> &str {
+    logins.map_or("", |logins| match portal {
+        Portal::Ccms => logins.user_token.as_str(),
+        Portal::Dms => logins.administrator_token.as_str(),
+    })
+}

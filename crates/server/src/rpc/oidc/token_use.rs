@@ -1,0 +1,118 @@
+//! The endpoints that take an issued token: userinfo, introspection (RFC 7662) and revocation
+//! (RFC 7009). The first two write only to record activity, at most once a minute.
+
+use credential::jose::opaque::OpaqueToken;
+use domain::sso::Command;
+use domain::sso::authorization::{self, ACCESS_LIFE_MS};
+
+use super::claims::{self, Claims};
+use super::client_authentication::authenticate;
+use super::error::{Failure, ProtocolError};
+use super::parameters::{Parameters, bearer_token};
+use super::provider::Provider;
+
+const INACTIVE: &str = r#"{"active":false}"#;
+
+pub(super) async fn userinfo(
+    provider: &Provider<'_>,
+    header: &str,
+    parameters: &Parameters<'_>,
+) -> Result<String, Failure> {
+    let text = match (bearer_token(header), parameters.get("access_token")?) {
+        (Some(text), None) | (None, Some(text)) => text,
+        (None, None) => return Err(ProtocolError::missing_token().into()),
+        (Some(_), Some(_)) => {
+            let problem = "send the access token in the header or in the body, not in both";
+            return Err(ProtocolError::invalid_request(problem).into());
+        }
+    };
+    let active = OpaqueToken::parse(text).and_then(|presented| {
+        let active = provider.active(&presented)?;
+        let expiry = active.authorization.access_expiry(presented.digest())?;
+        (provider.now < expiry).then_some(active)
+    });
+    if let Some(active) = active
+        && provider.touch(active.token).await?
+    {
+        let person = Claims::for_person(&provider.state, &active);
+        return Ok(person.into_json().to_string());
+    }
+    let problem = "the access token is unknown, expired or revoked, or its login has ended";
+    Err(ProtocolError::new("invalid_token", problem).into())
+}
+
+/// Returns the request's `token`, if it has our form. The hint is not needed to find it.
+fn read_token(parameters: &Parameters<'_>) -> Result<Option<OpaqueToken>, ProtocolError> {
+    parameters.get("token_type_hint")?;
+    Ok(OpaqueToken::parse(parameters.required("token")?))
+}
+
+/// Reports on one of the client's own tokens. Any other token is inactive.
+pub(super) async fn introspect(
+    provider: &Provider<'_>,
+    header: &str,
+    parameters: &Parameters<'_>,
+) -> Result<String, Failure> {
+    let known = authenticate(provider, header, parameters).await?;
+    if known.latest_client.is_public() {
+        return Err(ProtocolError::invalid_client("a public client cannot introspect").into());
+    }
+    let found = read_token(parameters)?.and_then(|presented| {
+        let (active, hash) = (provider.active(&presented)?, presented.digest());
+        let access_expiry = active.authorization.access_expiry(hash);
+        let expiry = access_expiry.or(active.authorization.refresh_expiry(hash))?;
+        let is_valid = active.client_login.client == known.settings.id && provider.now < expiry;
+        is_valid.then_some((active, expiry, access_expiry.is_some()))
+    });
+    let Some((active, expiry, is_access)) = found else {
+        return Ok(INACTIVE.to_owned());
+    };
+    if !provider.touch(active.token).await? {
+        return Ok(INACTIVE.to_owned());
+    }
+    let mut report = Claims::for_login(&provider.state, &active);
+    report.set("active", true);
+    report.set("client_id", known.settings.id.as_str());
+    report.set(
+        "scope",
+        claims::scope_text(active.authorization.request.scopes),
+    );
+    report.set_time("exp", expiry.min(active.token.expiry(&provider.state)));
+    if is_access {
+        report.set("token_type", "Bearer");
+        report.set_time("iat", expiry.minus(ACCESS_LIFE_MS));
+    } else {
+        report.set("token_type", "refresh_token");
+    }
+    Ok(report.into_json().to_string())
+}
+
+/// Revokes one of the client's own tokens. An invalid token is no error.
+pub(super) async fn revoke(
+    provider: &Provider<'_>,
+    header: &str,
+    parameters: &Parameters<'_>,
+) -> Result<String, Failure> {
+    let known = authenticate(provider, header, parameters).await?;
+    // The main line's veto does not apply: it may be lifted, and the token must stay revoked.
+    let found = read_token(parameters)?.and_then(|presented| {
+        let active = authorization::active(&provider.state, &presented.id(), provider.now)?;
+        let (found, hash) = (active.authorization, presented.digest());
+        let expiry = found.access_expiry(hash).or(found.refresh_expiry(hash));
+        expiry.map(|_| (found, hash))
+    });
+    let Some((found, presented)) = found else {
+        return Ok(String::new());
+    };
+    let (id, client) = (found.id, known.settings.id.clone());
+    if found.request.client != client {
+        return Err(ProtocolError::invalid_grant("the token is another client's").into());
+    }
+    let command = Command::Revoke {
+        id,
+        client,
+        presented,
+    };
+    provider.present(command).await?;
+    Ok(String::new())
+}
