@@ -284,7 +284,7 @@ impl<'a> VerifiedRequest<'a> {
             request,
         }));
         self.provider.propose(Command::Sso(command)).await?;
-        let url = self.response_url(("code", &code.reveal()), None);
+        let url = self.response_url(("code", code.reveal().as_str()), None);
         Ok(Next::RedirectUrl(url))
     }
 

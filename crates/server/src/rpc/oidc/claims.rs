@@ -61,9 +61,8 @@ impl Claims {
             claims.set_text("participant_name", firm.map(|firm| firm.title.as_str()));
         }
         // Administrators can set any address, and some clients identify people by it.
-        let email = account.email.as_ref();
-        if let Some(email) = email.filter(|email| scopes.email && email.is_confirmed()) {
-            claims.set("email", email.address.as_str());
+        if let Some(address) = account.confirmed_email().filter(|_| scopes.email) {
+            claims.set("email", address);
             claims.set("email_verified", true);
         }
         claims
@@ -116,11 +115,12 @@ pub(super) fn id_token_hint(
         return Ok(None);
     };
     let is_ours = |hint: &Jwt| {
-        let mut keys = signing_key::published(&provider.state);
+        let pairs = signing_key::published(&provider.state);
+        let mut keys = pairs.flat_map(|pair| [&pair.rsa_public, &pair.ec_public]);
+        // The same keys sign logout tokens, which have the claim `events`.
         hint.text("iss") == Some(provider.issuer.as_str())
-            // The same keys sign logout tokens, which have this claim.
             && !hint.claims().contains_key("events")
-            && keys.any(|key| hint.is_signed_by(&key.rsa_public) || hint.is_signed_by(&key.ec_public))
+            && keys.any(|key| hint.is_signed_by(key))
     };
     let problem = "the id_token_hint is not an ID token that this issuer signed with a current key";
     let hint = Jwt::parse(text).ok().filter(is_ours);

@@ -85,7 +85,7 @@ async fn redeem<'a>(
         client: client.clone(),
         code: found.code,
         // Keep arbitrary text out of the log.
-        redirect_uri: if is_same_uri { redirect_uri } else { "" }.to_owned(),
+        redirect_uri: String::from(if is_same_uri { redirect_uri } else { "" }),
         verifier,
         access: access.digest(),
         refresh: refresh.digest(),

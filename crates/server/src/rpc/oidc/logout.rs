@@ -1,4 +1,4 @@
-//! The ends of a browser's login: OpenID Connect RP-Initiated Logout, and replacement by a new login.
+//! Ends a browser's login: at a client's request (RP-Initiated Logout), or after a new login.
 
 use credential::jose::Jwt;
 use domain::auth::portal::Portal;

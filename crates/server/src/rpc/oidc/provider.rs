@@ -142,7 +142,7 @@ impl<'a> Provider<'a> {
         }
     }
 
-    /// Returns the main line's version of an application, unless this node's copy of that line lags.
+    /// Returns the main line's version of an application, unless this node's copy is older.
     pub(super) fn latest<'s>(&'s self, own: &'s Application) -> &'s Application {
         let on_main = self.main.sso().application(&own.settings.id);
         on_main.filter(|one| one.since >= own.since).unwrap_or(own)
