@@ -1,6 +1,6 @@
-//! Fuzz targets for log entries, snapshot rows, timetables and certificates. Each target asserts
-//! invariants on any input, and has a mutator. `corpus/` holds the seed inputs, and `scripts/fuzz`
-//! runs the targets.
+//! Fuzz targets for log entries, snapshot rows, timetables, certificates and JSON Web Tokens. Each
+//! target asserts invariants on any input, and has a mutator. `corpus/` holds the seed inputs, and
+//! `scripts/fuzz` runs the targets.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
@@ -11,6 +11,7 @@
 mod certificates;
 mod dice;
 mod history;
+mod jose;
 mod snapshot;
 mod timetable;
 mod tree;
@@ -33,7 +34,7 @@ pub struct Target {
 }
 
 /// All fuzz targets.
-pub const TARGETS: [Target; 4] = [
+pub const TARGETS: [Target; 5] = [
     Target {
         name: "histories",
         read: history::read,
@@ -52,6 +53,11 @@ pub const TARGETS: [Target; 4] = [
     Target {
         name: "certificates",
         read: certificates::read,
+        mutate: FuzzRng::mutate,
+    },
+    Target {
+        name: "jose",
+        read: jose::read,
         mutate: FuzzRng::mutate,
     },
 ];

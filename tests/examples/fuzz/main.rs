@@ -13,6 +13,7 @@
 mod cards;
 mod csv;
 mod messages;
+mod oidc;
 mod peers;
 mod records;
 
@@ -67,7 +68,7 @@ async fn main() {
     let seed: u64 = seed.map_or_else(fuzz::random_seed, |text| text.parse().unwrap());
     let only = arguments.next();
     let read = TARGETS.each_ref().map(|target| target.name);
-    let all = ["messages", "peers", "csv", "cards", "records"];
+    let all = ["messages", "peers", "csv", "cards", "oidc", "records"];
     for target in all.into_iter().chain(read) {
         if only.as_deref().is_some_and(|only| only != target) {
             continue;
@@ -89,6 +90,7 @@ async fn main() {
             ("records", Some(cluster)) => records::fuzz_records(cluster, &mut run).await,
             ("csv", _) => csv::fuzz_csv(&mut run),
             ("cards", _) => cards::fuzz_cards(&mut run),
+            ("oidc", _) => oidc::fuzz_oidc(&mut run),
             _ => fuzz_corpus(target, &mut run),
         }
         let Run {
