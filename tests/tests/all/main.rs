@@ -45,6 +45,7 @@ mod portal;
 mod power;
 mod promotion;
 mod protection;
+mod provider_writes;
 mod reads;
 mod reminders;
 mod requirements;

@@ -20,7 +20,7 @@ const TOO_LARGE: usize = 2 * server::config::MESSAGE_BYTES_MAX;
 
 fn endpoint_for(cluster: &Cluster, rpc: &Rpc) -> Endpoint {
     let endpoints = match rpc.service.as_str() {
-        "tidemark.auth.v1.AuthService" => cluster.front(),
+        "tidemark.auth.v1.AuthService" | "tidemark.oidc.v1.ProviderService" => cluster.front(),
         "tidemark.token.v1.TokenService" => cluster.back().to_vec(),
         _ => cluster.operators(1).to_vec(),
     };

@@ -10,6 +10,7 @@ use proto::admin::v1::change_act::Act;
 use proto::audit::v1 as audit;
 use proto::auth::v1 as auth;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
+use proto::oidc::v1 as oidc;
 use proto::operator::v1 as operator;
 use server::transport::method_table::{MethodTable, Rpc};
 use tests::administration::Admin;
@@ -31,6 +32,7 @@ struct ReadFixture<'a> {
     cluster: &'a Cluster,
     request: String,
     token_id: String,
+    access_token: String,
 }
 
 fn message(rpc: &Rpc, fixture: &ReadFixture<'_>) -> ReadCase {
@@ -182,6 +184,13 @@ fn message(rpc: &Rpc, fixture: &ReadFixture<'_>) -> ReadCase {
         | "operator.v1.RevocationListService/GetRevocationList"
         | "operator.v1.SessionService/ListDrills"
         | "operator.v1.SessionService/ListSessions" => NotRecorded(Vec::new()),
+        "oidc.v1.ProviderService/CheckLogout" | "oidc.v1.ProviderService/GetKeySet" => {
+            NotRecorded(Vec::new())
+        }
+        "oidc.v1.ProviderService/ListOwnApplications" => {
+            let access_token = fixture.access_token.clone();
+            NotRecorded(oidc::ListOwnApplicationsRequest { access_token }.encode_to_vec())
+        }
         "operator.v1.CentreService/CheckSwitchover" => {
             let centre = "west".to_owned();
             NotRecorded(operator::CheckSwitchoverRequest { centre }.encode_to_vec())
@@ -203,7 +212,7 @@ fn message(rpc: &Rpc, fixture: &ReadFixture<'_>) -> ReadCase {
 /// The endpoint of `node` that serves this RPC.
 fn endpoint_for(cluster: &Cluster, rpc: &Rpc, node: u64) -> Endpoint {
     let endpoints = match rpc.service.as_str() {
-        "tidemark.auth.v1.AuthService" => cluster.front(),
+        "tidemark.auth.v1.AuthService" | "tidemark.oidc.v1.ProviderService" => cluster.front(),
         "tidemark.token.v1.TokenService" => cluster.back().to_vec(),
         _ => cluster.operators(1).to_vec(),
     };
@@ -257,6 +266,7 @@ async fn read_rpc_is_audited_exactly_once_if_it_can_return_personal_data_and_oth
         cluster: &cluster,
         request: made.unwrap(),
         token_id: live.unwrap()[0].token_id.clone(),
+        access_token: token.text.clone(),
     };
     let node = cluster.front()[0].node;
     let table = MethodTable::read().unwrap();

@@ -44,6 +44,8 @@ struct BranchLeftovers {
     half: Option<String>,
     step_up: Option<String>,
     replacement: Option<(String, String)>,
+    /// An OpenID Connect client's refresh token.
+    refresh_token: Option<String>,
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -56,6 +58,7 @@ async fn every_kind_of_write_works_on_a_branch_and_none_survives_rollover_r46_i6
     cluster.sets_up_mail(&LEE).await;
     cluster.create_firm(LONE_FIRM).await.unwrap();
     Box::pin(super::canaries::prepare(&cluster)).await;
+    Box::pin(super::provider_writes::prepare(&cluster)).await;
     let boundary = cluster.session_2().await;
 
     let mut leftovers = BranchLeftovers::default();
@@ -383,6 +386,12 @@ async fn call_in_session_2(cluster: &Cluster, path: &str, leftovers: &mut Branch
             assert!(cluster.end_tokens_of(&admin, &CHAN).await.unwrap() > 0);
             leftovers.tokens.extend([token, admin]);
         }
+        "oidc.v1.ProviderService/Authorize" => {
+            let token = Box::pin(super::provider_writes::write_on_branch(cluster)).await;
+            leftovers.refresh_token = Some(token);
+        }
+        // Called with the authorization above.
+        "oidc.v1.ProviderService/CallEndpoint" | "oidc.v1.ProviderService/ContinueLogin" => {}
         "token.v1.TokenService/IntrospectToken" => {
             let token = cluster.with_card(&CHAN).await;
             let message = token.introspection_request(token.scope(), true);
@@ -479,6 +488,9 @@ async fn assert_leftovers_rejected(cluster: &Cluster, leftovers: &BranchLeftover
         );
         assert_eq!(refused(cluster.log_out(token).await), "TOKEN_EXPIRED");
     }
+    let token = leftovers.refresh_token.as_deref().unwrap();
+    let refreshed = Box::pin(super::provider_writes::refresh(cluster, token)).await;
+    assert_eq!(refreshed["error"], "invalid_grant");
     assert_eq!(leftovers.logins.len(), 2);
     for (login, code) in &leftovers.logins {
         let done = cluster

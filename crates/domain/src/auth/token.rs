@@ -464,12 +464,16 @@ fn end(state: &mut State, context: &Context<'_>, id: &TokenId, which: &LogoutSco
 
 fn touch(state: &mut State, context: &Context<'_>, id: &TokenId) -> Effect {
     let event = Event::new(Kind::TokenTouched);
+    let live = state.tokens().get(id, context.now);
+    let has_clients = || {
+        crate::sso::client_login::of_login(state, id)
+            .next()
+            .is_some()
+    };
     let found = match context.actor {
-        Actor::BackEnd(_) => state
-            .short_lived
-            .tokens
-            .get(id, context.now)
-            .ok_or(Rejection::TokenEnded),
+        Actor::BackEnd(_) => live.ok_or(Rejection::TokenEnded),
+        // A client's request may reach any front end of its issuer.
+        Actor::FrontEnd(_) if has_clients() => live.ok_or(Rejection::TokenEnded),
         Actor::FrontEnd(_) => presented(state, context, id),
         Actor::Operator(_) | Actor::Node(_) | Actor::Script(_) => Err(Rejection::NotAllowed),
     };

@@ -229,6 +229,12 @@ impl Expires for UsedAssertion {
     }
 }
 
+/// Whether the client has already used an assertion with this id.
+#[must_use]
+pub fn is_assertion_used(state: &State, used: &UsedAssertion, now: UnixMs) -> bool {
+    state.sso.assertions.get(&used.key(), now).is_some()
+}
+
 pub(super) fn use_assertion(
     state: &mut State,
     context: &Context<'_>,

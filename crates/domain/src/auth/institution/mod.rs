@@ -15,7 +15,7 @@ use crate::access::policy::Policy;
 use crate::apply::outcome::Rejection;
 use crate::audit::Event;
 use crate::auth::factor::Method;
-use crate::auth::portal::{LandingOption, OptionId, Portal};
+use crate::auth::portal::{LandingOption, OptionId, Portal, SINGLE_SIGN_ON_OPTIONS};
 use crate::primitives::id::LoginId;
 use crate::sso::access::LOGIN_SCOPE;
 use crate::state::State;
@@ -265,7 +265,10 @@ pub(crate) fn check_not_dropped(state: &State, next: &Policy) -> Result<(), Reje
 /// Ends the tokens and the unfinished logins of every option that `next` removes or changes.
 pub(crate) fn end_changed_logins(state: &mut State, next: &Policy) {
     let current = state.policy.institution();
-    let changed = current.options_changed_by(next.institution());
+    let mut changed = current.options_changed_by(next.institution());
+    // A login for a client ends with the last users' option that has its method.
+    let is_gone = |option: &LandingOption| next.institution().scopes(*option).is_empty();
+    changed.extend(SINGLE_SIGN_ON_OPTIONS.into_iter().filter(is_gone));
     if changed.is_empty() {
         return;
     }

@@ -177,7 +177,7 @@ pub(super) async fn try_all(
         .count();
     let claim = format!(
         "no RPC accepts a token of the branch: {}, {} nodes, all {} RPCs except the \
-         {pre_login} that come before a login; {calls} calls",
+         {pre_login} that need no login; {calls} calls",
         counted(
             tokens.len(),
             live.map_or("possibly expired token", |_| "unexpired token")
@@ -276,6 +276,7 @@ async fn try_in_header(
         account: token.held.person.resource_name(),
         participant: format!("participants/{}", token.held.person.participant),
         client_address: token.client_address.clone(),
+        access_token: token.held.text.clone(),
     };
     let message = values.request(rpc);
     let send = |channel| send(channel, rpc, message.clone(), &token.held.text);

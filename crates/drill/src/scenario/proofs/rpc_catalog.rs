@@ -9,8 +9,9 @@ use prost_reflect::{
 
 use toolkit::exit::Failure;
 
-/// The RPCs that people call before they have a token. They ignore one.
-const PRE_LOGIN: [&str; 7] = [
+/// The RPCs that need no login. They ignore a token, or their success does not show that one was
+/// accepted.
+const PRE_LOGIN: [&str; 11] = [
     "tidemark.auth.v1.AuthService.ListLandingOptions",
     "tidemark.auth.v1.AuthService.BeginLogin",
     "tidemark.auth.v1.AuthService.VerifyFactor",
@@ -18,6 +19,10 @@ const PRE_LOGIN: [&str; 7] = [
     "tidemark.auth.v1.AuthService.RequestActivation",
     "tidemark.auth.v1.AuthService.BeginInitiation",
     "tidemark.auth.v1.AuthService.ConfirmInitiation",
+    "tidemark.oidc.v1.ProviderService.GetKeySet",
+    "tidemark.oidc.v1.ProviderService.Authorize",
+    "tidemark.oidc.v1.ProviderService.CallEndpoint",
+    "tidemark.oidc.v1.ProviderService.CheckLogout",
 ];
 
 /// Where a caller presents a token to an RPC.
@@ -27,7 +32,8 @@ pub(super) enum TokenPlacement {
     PreLogin,
     /// In an `access_token` field, as a back end.
     Body,
-    /// In the `authorization` header, as a front end. Assumed of every other RPC.
+    /// In the `authorization` header and any `access_token` field, as a front end. Assumed of every
+    /// other RPC.
     Header,
 }
 
@@ -41,7 +47,8 @@ impl TokenPlacement {
             .any(|field| field.kind().as_message().is_some_and(has_token));
         if PRE_LOGIN.contains(&rpc.full_name()) {
             Self::PreLogin
-        } else if has_token(&input) || nested {
+        } else if rpc.parent_service().name() != "ProviderService" && (has_token(&input) || nested)
+        {
             Self::Body
         } else {
             Self::Header
@@ -70,6 +77,8 @@ pub(super) struct SampleValues {
     pub(super) participant: String,
     /// The person's address, as the front end reports it.
     pub(super) client_address: String,
+    /// The token to try.
+    pub(super) access_token: String,
 }
 
 impl SampleValues {
@@ -106,6 +115,7 @@ impl SampleValues {
             "name" | "account" => self.account.clone(),
             "parent" => self.participant.clone(),
             "client_address" => self.client_address.clone(),
+            "access_token" => self.access_token.clone(),
             "token_id" => "0".repeat(64),
             "code" => "000000".to_owned(),
             "line" => "main".to_owned(),
