@@ -119,7 +119,7 @@ impl Client {
         let mut problems = Vec::new();
         let mut check = |name: &str, url: &str, rule: UrlRule| {
             let problem = url_problem(url, rule);
-            problems.extend(problem.map(|problem| format!("the {name} {url:.100?} {problem}")));
+            problems.extend(problem.map(|problem| format!("the {name} {problem}: {url:.100}")));
         };
         check("issuer", &self.issuer, UrlRule::Origin);
         let redirect = match self.is_public() {

@@ -41,6 +41,11 @@ async fn check(
         let text = "the request has another spelling of an X-Tidemark- header\n";
         return (StatusCode::FORBIDDEN, text).into_response();
     }
+    // A proxy that was set up for an earlier release does not overwrite this header.
+    if headers.contains_key("x-tidemark-roles") {
+        let text = "the request must not bring its own X-Tidemark-Roles header\n";
+        return (StatusCode::FORBIDDEN, text).into_response();
+    }
     let deadline = Deadline::for_page();
     let info = config.cluster.cached_info(deadline).await;
     let unavailable = || outage::page(&site, info.as_deref(), &headers);

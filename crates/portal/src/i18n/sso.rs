@@ -10,6 +10,10 @@ crate::texts! {
         single_sign_on: "Single sign-on", "單一登入";
         roles: "Roles:", "角色：";
         unavailable: "Not available in this session", "此時段未能使用";
+        email_unconfirmed: "Applications get your e-mail address only once you have confirmed it:", "確認電郵地址後，應用系統才會取得該地址：";
+        email_send_code: "Mail me a code", "寄出驗證碼";
+        email_code_sent: "Enter the code that we have mailed to you, to confirm your address.", "請輸入已寄給你的驗證碼，以確認電郵地址。";
+        email_confirmed: "Your e-mail address is confirmed.", "你的電郵地址已確認。";
 
         bad_request_title: "This login request is not valid", "此登入要求無效";
         bad_request: "Go back to the application and try again. If this happens again, give the details below to the application's support team.", "請返回應用系統重試。如問題持續，請將以下資料交給該應用系統的支援人員。";

@@ -9,7 +9,7 @@ use proto::auth::v1::{
 
 use super::REJECTED;
 use super::applications::{self, ApplicationRow};
-use super::flow::Flow;
+use super::flow::{Flow, Operation};
 use crate::i18n::{SsoTexts, UserTexts};
 use crate::web::{
     Failure, FormCheck, LOGIN_SCOPE, Login, Notice, Reply, Tone, Visit, Width, format,
@@ -26,6 +26,7 @@ struct AccountPage<'a> {
     ends: String,
     s: &'a SsoTexts,
     applications: Vec<ApplicationRow>,
+    unconfirmed_email: String,
 }
 
 #[derive(Template)]
@@ -67,7 +68,7 @@ struct LoginRow<'a> {
 pub(super) async fn show(v: Visit) -> Reply {
     let login = v.login().await?;
     let (t, common) = (UserTexts::get(v.language()), v.common());
-    let applications = applications::list(&v, &login).await;
+    let (applications, unconfirmed_email) = applications::list(&v, &login).await;
     let page = AccountPage {
         v: &v,
         t,
@@ -81,8 +82,15 @@ pub(super) async fn show(v: Visit) -> Reply {
         ends: v.time(login.ends),
         s: SsoTexts::get(v.language()),
         applications,
+        unconfirmed_email,
     };
     v.page(t.account, Width::Wide, &page).await
+}
+
+/// Mails a code to the person's address.
+pub(super) async fn confirm_email(v: Visit) -> Reply {
+    let (login, origin) = (v.login().await?, format!("{}/account", v.base()));
+    super::step_up::begin(&v, &login, Operation::ConfirmEmail, origin).await
 }
 
 pub(super) async fn show_password(v: Visit) -> Reply {

@@ -21,14 +21,21 @@ impl ApplicationRow {
     }
 }
 
-pub(super) async fn list(v: &Visit, login: &Login) -> Vec<ApplicationRow> {
+/// Returns the rows, and the e-mail address that clients do not get until it is confirmed, if any.
+pub(super) async fn list(v: &Visit, login: &Login) -> (Vec<ApplicationRow>, String) {
     let request = ListOwnApplicationsRequest {
         access_token: login.token.clone(),
     };
     // A node of an earlier release has no such list, and the page can do without it.
-    let own = v.read(request).await.unwrap_or_default().applications;
+    let own = v.read(request).await.unwrap_or_default();
     let reached = login.functions_open.then_some(login.scopes.as_slice());
-    merge(&v.config().applications, &own, reached, v.language())
+    let rows = merge(
+        &v.config().applications,
+        &own.applications,
+        reached,
+        v.language(),
+    );
+    (rows, own.unconfirmed_email)
 }
 
 /// `reached` holds the login's scopes, or is `None` while business functions are closed.

@@ -146,6 +146,7 @@ pub(super) struct PendingStepUp {
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum Operation {
     ReplaceChannel,
+    ConfirmEmail,
     Approve { request: String, account: String },
     ApproveBatch(crate::batch::Shown),
     IssueCode { account: String },

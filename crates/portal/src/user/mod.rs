@@ -17,7 +17,7 @@ mod setup;
 mod step_up;
 
 use axum::Router;
-use axum::routing::get;
+use axum::routing::{get, post};
 
 pub(crate) use account::{change_reason, end_browser_login};
 pub(crate) use client_request::ClientRequest;
@@ -44,6 +44,7 @@ pub(crate) fn routes() -> Router {
             ("/continue/{id}", get(dispatch::show).post(dispatch::submit)),
             ("/refused/{id}", get(refusal::show_for_proxy)),
             ("/account", get(account::show)),
+            ("/account/email", post(account::confirm_email)),
             (
                 "/account/password",
                 get(account::show_password).post(account::change_password),

@@ -10,7 +10,7 @@ use proto::auth::v1::{BeginStepUpRequest, StepUpAct, VerifyStepUpRequest};
 
 use super::flow::{Flow, FlowStage, Operation, PendingStepUp, required_card_url};
 use crate::batch::Shown;
-use crate::i18n::{ConsoleTexts, UserTexts};
+use crate::i18n::{ConsoleTexts, SsoTexts, UserTexts};
 use crate::web::{Failure, Login, Notice, Reply, Tone, Visit, Width, format};
 
 #[derive(Template)]
@@ -19,6 +19,8 @@ struct StepUpPage<'a> {
     v: &'a Visit,
     t: &'a UserTexts,
     purpose: &'a str,
+    /// Whether the code is mailed, whatever the person's channel.
+    is_mailed: bool,
     restart: &'a str,
 }
 
@@ -30,6 +32,7 @@ pub(crate) async fn begin(v: &Visit, login: &Login, operation: Operation, origin
             resources = shown.names(v, login).await?;
             (StepUpAct::ApproveChangeRequests, "")
         }
+        Operation::ConfirmEmail => (StepUpAct::ConfirmEmail, ""),
         Operation::ReplaceChannel => (StepUpAct::ReplaceChannel, ""),
         Operation::Approve { request, .. } => (StepUpAct::ApproveChangeRequest, request.as_str()),
         Operation::IssueCode { account } => (StepUpAct::IssueActivationCode, account.as_str()),
@@ -41,8 +44,7 @@ pub(crate) async fn begin(v: &Visit, login: &Login, operation: Operation, origin
         ..Default::default()
     };
     let begun = v.call_as(&login.token, request).await?;
-    let card_url = login
-        .by_card
+    let card_url = (login.by_card && act != StepUpAct::ConfirmEmail)
         .then(|| required_card_url(v, begun.card_challenge));
     let pending = PendingStepUp {
         step_up_id: begun.step_up_id,
@@ -55,8 +57,10 @@ pub(crate) async fn begin(v: &Visit, login: &Login, operation: Operation, origin
 pub(super) async fn show(v: &Visit, flow: &Flow, pending: &PendingStepUp) -> Reply {
     v.login().await?;
     let t = UserTexts::get(v.language());
+    let s = SsoTexts::get(v.language());
     let about = |text, account| format!("{text} {}", format::last_segment(account));
     let purpose = match &pending.operation {
+        Operation::ConfirmEmail => s.email_code_sent.to_owned(),
         Operation::ReplaceChannel => t.step_up_channel.to_owned(),
         Operation::Approve { account, .. } => about(t.step_up_approve, account),
         Operation::ApproveBatch(_) => ConsoleTexts::get(v.language()).step_up_batch.to_owned(),
@@ -69,6 +73,7 @@ pub(super) async fn show(v: &Visit, flow: &Flow, pending: &PendingStepUp) -> Rep
         v,
         t,
         purpose: &purpose,
+        is_mailed: matches!(pending.operation, Operation::ConfirmEmail),
         restart: &flow.restart_url(),
     };
     v.page(t.step_up_title, Width::Narrow, &page).await
@@ -91,6 +96,10 @@ pub(super) async fn verify(
     let outcome = match &pending.operation {
         Operation::ReplaceChannel => {
             return flow.advance(v, FlowStage::ChooseChannel { step_up_id });
+        }
+        Operation::ConfirmEmail => {
+            let text = SsoTexts::get(v.language()).email_confirmed;
+            Ok(Notice::new(Tone::Good, text))
         }
         Operation::Approve { request, .. } => approve(v, &login, request).await,
         Operation::ApproveBatch(shown) => approve_batch(v, &login, shown).await,

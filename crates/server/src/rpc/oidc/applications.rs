@@ -8,6 +8,7 @@ use domain::sso::application::Application;
 use proto::oidc::v1 as wire;
 
 use super::provider::{FrontEnd, Provider};
+use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
 use crate::edge::request::RpcCall;
@@ -44,7 +45,13 @@ pub(super) async fn list_own(
             applications.extend(describe(own));
         }
     }
-    Ok(wire::ListOwnApplicationsResponse { applications })
+    let has_client = state.sso().applications().any(|one| one.client().is_some());
+    let email = account.email.as_ref();
+    let email = email.filter(|_| has_client && account.confirmed_email().is_none());
+    Ok(wire::ListOwnApplicationsResponse {
+        applications,
+        unconfirmed_email: convert::text_or_empty(email.map(|email| &email.address)),
+    })
 }
 
 /// Describes a registered application, unless no login would get the person in.
