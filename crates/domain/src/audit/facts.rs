@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Disruption;
 use crate::primitives::digest::Digest;
+use crate::sso::role::Role;
 use crate::topology::cluster::KeyPin;
 use crate::topology::promotion::Loss;
 
@@ -45,6 +46,8 @@ pub enum Facts {
         /// The request's id.
         id: String,
     },
+    /// This role was granted or removed.
+    Role(Role),
     /// A caller was registered.
     Registration {
         /// The caller, such as `operator/alice`.
@@ -65,6 +68,7 @@ impl Facts {
             Self::Switchover { .. }
             | Self::Reinstatement { .. }
             | Self::ChangeRequest { .. }
+            | Self::Role(_)
             | Self::Registration { .. } => None,
         }
     }

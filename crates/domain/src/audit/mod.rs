@@ -22,6 +22,7 @@ use crate::primitives::digest::Digest;
 use crate::primitives::encoding;
 use crate::primitives::id::{AccountId, ParticipantId, SessionId};
 use crate::primitives::time::UnixMs;
+use crate::sso::role::Role;
 
 /// The position and hash of the end of an audit chain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,6 +80,8 @@ pub enum RepeatReason {
     EmailCompromised,
     /// A revocation list was set, which blocks the cards on it.
     RevocationList,
+    /// A role was removed. The record's facts name it.
+    RoleRemoval,
 }
 
 /// An audit event that has not been appended to the hash chain yet.
@@ -243,6 +246,16 @@ impl Row {
     #[must_use]
     pub fn disruption(&self) -> Option<Disruption> {
         self.facts.as_ref()?.disruption()
+    }
+
+    /// Returns the role that was granted or removed, if the record is about one.
+    #[must_use]
+    pub fn role(&self) -> Option<&Role> {
+        if let Facts::Role(role) = self.facts.as_deref()? {
+            Some(role)
+        } else {
+            None
+        }
     }
 
     /// Returns the length and last hash of a chain that ends with this record.

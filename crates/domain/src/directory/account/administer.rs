@@ -3,7 +3,7 @@
 //! A delegated administrator manages the participant's users. An operator manages delegated
 //! administrators, and can remove anyone's access.
 
-use super::{Account, By, Class, Command, Status, import, review};
+use super::{Account, By, Class, Command, Status, import, review, roles};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
@@ -28,6 +28,23 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             accounts,
             part,
         } => import::import_part(state, context, participants, accounts, part.as_ref()),
+        Command::ImportRoles {
+            grants,
+            import: id,
+            index,
+        } => import::import_roles(state, context, grants, (id, *index)),
+        Command::RemoveRole {
+            account,
+            token,
+            role,
+            reason,
+        } => match authorise_target(state, context, account, token.as_ref()) {
+            Ok((account, by)) => {
+                let effect = roles::remove(state, context.now, (account, &by), role, reason);
+                review::add_for_review(state, context, &by, effect)
+            }
+            Err(rejection) => reject_for_account(rejection, Event::new(Kind::RoleRemoved), account),
+        },
         Command::Suspend {
             account,
             token,

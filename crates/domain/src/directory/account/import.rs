@@ -1,20 +1,22 @@
-//! Bulk import of participants and accounts.
+//! Bulk import of participants, accounts and roles.
 //!
 //! Two operators approve the whole import (S34). Its rows are then split into parts, one per log
 //! entry. Even an empty cluster needs both approvals: otherwise one operator alone could create the
 //! first administrator and control that account.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{By, Class, IMPORT_ROWS_MAX, Imported};
+use super::{Account, By, Class, IMPORT_ROWS_MAX, Imported, roles};
 use crate::access::approval::{self, Act};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::directory::participant::Participant;
 use crate::primitives::digest::Digest;
+use crate::primitives::id::AccountId;
+use crate::sso::role::Role;
 use crate::state::State;
 use crate::topology::cluster;
 
@@ -88,6 +90,8 @@ pub struct Row<'a> {
     pub email: &'a str,
     /// The card number, or empty.
     pub card: &'a str,
+    /// The person's roles.
+    pub roles: &'a BTreeSet<Role>,
 }
 
 impl<'a> Row<'a> {
@@ -105,6 +109,7 @@ impl<'a> Row<'a> {
                 .as_ref()
                 .map(|(card, _)| card.as_str())
                 .unwrap_or_default(),
+            roles: &account.roles,
         }
     }
 }
@@ -130,8 +135,9 @@ pub fn part_digest<'a>(
         .into_iter()
         .flat_map(|(id, title)| [id.as_bytes(), title.as_bytes()])
         .collect();
+    let accounts: Vec<Row<'a>> = accounts.into_iter().collect();
     let people: Vec<&[u8]> = accounts
-        .into_iter()
+        .iter()
         .flat_map(|row| {
             let class: &[u8] = match row.class {
                 Class::User => b"user",
@@ -149,7 +155,26 @@ pub fn part_digest<'a>(
         .collect();
     let firms = Digest::of("tidemark import participants", &firms);
     let people = Digest::of("tidemark import accounts", &people);
-    Digest::of("tidemark import part", &[&firms.0, &people.0, &verifiers.0])
+    let mut digests = vec![firms, people, *verifiers];
+    // A part without roles keeps the digest that earlier releases gave it.
+    if accounts.iter().any(|row| !row.roles.is_empty()) {
+        let rows = accounts.iter();
+        let grants = rows.flat_map(|row| row.roles.iter().map(move |role| (row.id, role)));
+        digests.push(roles_digest(grants));
+    }
+    let digests: Vec<&[u8]> = digests.iter().map(|digest| digest.0.as_slice()).collect();
+    Digest::of("tidemark import part", &digests)
+}
+
+/// Hashes user ids with their roles, in order. It is also the hash of a part that has only roles.
+#[must_use]
+pub fn roles_digest<'a>(grants: impl IntoIterator<Item = (&'a str, &'a Role)>) -> Digest {
+    let values: Vec<&[u8]> = grants
+        .into_iter()
+        .flat_map(|(id, role)| [id, role.application.as_str(), role.name.as_str()])
+        .map(str::as_bytes)
+        .collect();
+    Digest::of("tidemark import roles", &values)
 }
 
 fn pending_key(import: &Digest) -> String {
@@ -205,7 +230,27 @@ fn approved(
 ) -> Result<(Digest, Vec<By>), Rejection> {
     let need = state.policy.approvals;
     let part = part.ok_or(Rejection::NotApproved { have: 0, need })?;
-    let waiting = state.pending.get(&pending_key(&part.import), context.now);
+    let firms = participants
+        .iter()
+        .map(|firm| (firm.id.as_str(), firm.title.as_str()));
+    let rows = part_digest(
+        firms,
+        accounts.iter().map(Row::from_imported),
+        &part.verifiers,
+    );
+    let (terms, by) = approved_terms(state, context, (&part.import, part.index), &rows)?;
+    Ok((terms.act().digest(), by))
+}
+
+/// Checks that `rows` is the hash of this part of an approved import.
+fn approved_terms<'a>(
+    state: &'a State,
+    context: &Context<'_>,
+    (import, index): (&Digest, u32),
+    rows: &Digest,
+) -> Result<(&'a Terms, Vec<By>), Rejection> {
+    let need = state.policy.approvals;
+    let waiting = state.pending.get(&pending_key(import), context.now);
     let by = waiting.map(|waiting| approval::still_valid(state, context.now, &waiting.by));
     let by: Vec<By> = by
         .into_iter()
@@ -220,17 +265,9 @@ fn approved(
     if have < need {
         return Err(not_approved);
     }
-    let firms = participants
-        .iter()
-        .map(|firm| (firm.id.as_str(), firm.title.as_str()));
-    let rows = part_digest(
-        firms,
-        accounts.iter().map(Row::from_imported),
-        &part.verifiers,
-    );
-    let index = usize::try_from(part.index).unwrap_or(usize::MAX);
+    let index = usize::try_from(index).unwrap_or(usize::MAX);
     match terms.parts.get(index) {
-        Some(known) if *known == rows => Ok((terms.act().digest(), by)),
+        Some(known) if known == rows => Ok((terms.as_ref(), by)),
         Some(_) | None => Err(Rejection::ApprovalDiffers),
     }
 }
@@ -310,9 +347,80 @@ fn conflicts(state: &State, participants: &[Participant], accounts: &[Imported])
         {
             conflicts.push(format!("{id}: the card {card} belongs to another account"));
         }
+        conflicts.extend(roles::new_account_problem(state, account));
         if conflicts.len() >= CONFLICTS_LISTED_MAX {
             break;
         }
     }
     conflicts
+}
+
+/// For each grant, whether it would add a role after the earlier ones, or why it is impossible.
+#[must_use]
+pub fn check_roles(state: &State, grants: &[(AccountId, Role)]) -> Vec<Result<bool, String>> {
+    let mut changed: BTreeMap<&AccountId, Account> = BTreeMap::new();
+    let mut results = Vec::new();
+    for (id, role) in grants {
+        let Some(stored) = state.account(id).filter(|one| !state.is_deleted(one)) else {
+            results.push(Err(format!("there is no account {id}")));
+            continue;
+        };
+        let account = changed.entry(id).or_insert_with(|| stored.clone());
+        results.push(match roles::grant_problem(state, account, role) {
+            // The application may have been closed to the firm since the role was granted.
+            Some(problem) if !account.roles.contains(role) => Err(problem),
+            Some(_) | None => Ok(account.roles.insert(role.clone())),
+        });
+    }
+    results
+}
+
+/// Grants the roles of one log entry: either all of them or none.
+pub(super) fn import_roles(
+    state: &mut State,
+    context: &Context<'_>,
+    grants: &[(AccountId, Role)],
+    (import, index): (&Digest, u32),
+) -> Effect {
+    let event = Event::new(Kind::AccountsImported);
+    let rows = roles_digest(grants.iter().map(|(id, role)| (id.as_str(), role)));
+    let checked = cluster::may_set(state, context).and_then(|()| {
+        let (terms, _) = approved_terms(state, context, (import, index), &rows)?;
+        if grants.len() > IMPORT_ROWS_MAX {
+            return Err(Rejection::TooMany);
+        }
+        let problems = check_roles(state, grants).into_iter();
+        let problems = problems.filter_map(Result::err).take(CONFLICTS_LISTED_MAX);
+        let problems: Vec<String> = problems.collect();
+        match problems.is_empty() {
+            true => Ok((terms.act().digest(), terms.parts.len())),
+            false => Err(Rejection::ImportConflicts(problems)),
+        }
+    });
+    let (act, parts) = match checked {
+        Ok(checked) => checked,
+        Err(rejection) => return Effect::rejected(rejection, event),
+    };
+    // Otherwise one operator could send the rows again, and undo the removal of a role.
+    if usize::try_from(index).is_ok_and(|index| index + 1 == parts) {
+        state.pending.remove(&pending_key(import));
+    }
+    let mut events = Vec::new();
+    for (id, role) in grants {
+        if let Some(mut account) = state.account(id).cloned()
+            && account.roles.insert(role.clone())
+        {
+            events.push(roles::event(Kind::RoleGranted, &account, role, "import"));
+            state.put_account(account);
+        }
+    }
+    let count = u32::try_from(events.len()).unwrap_or(u32::MAX);
+    let answer = Answer::Imported {
+        participants: 0,
+        accounts: count,
+    };
+    let event = event.detail(format!("{count} roles")).approved(act);
+    let mut effect = Effect::done(answer, event);
+    effect.events.extend(events);
+    effect
 }

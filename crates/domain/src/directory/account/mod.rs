@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 mod administer;
 pub mod import;
 pub mod review;
+pub mod roles;
 
 pub(crate) use administer::apply;
 
@@ -365,6 +366,9 @@ pub struct Imported {
     pub email: Option<String>,
     /// The smartcard's number and its encrypted password hash, if the account has a card.
     pub card: Option<(CardNumber, Sealed)>,
+    /// The person's roles in applications. Needs rules version 5.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub roles: BTreeSet<Role>,
 }
 
 impl Imported {
@@ -385,7 +389,7 @@ impl Imported {
             taken_at: None,
             methods: Methods::default(),
             subject: None,
-            roles: BTreeSet::new(),
+            roles: self.roles,
         };
         if let Some((number, verifier)) = self.card {
             account.card = Some(Box::new(Card {
@@ -416,6 +420,26 @@ pub enum Command {
         /// older versions.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         part: Option<import::Part>,
+    },
+    /// Atomically grants roles to existing accounts, as one part of an approved import.
+    ImportRoles {
+        /// The accounts and their new roles. A role that is already held is skipped.
+        grants: Vec<(AccountId, Role)>,
+        /// The import's id, from `Terms::id`.
+        import: Digest,
+        /// The part's position, from 0. The last part uses up the approvals.
+        index: u32,
+    },
+    /// Removes a role at once, and logs the person out of the application's client.
+    RemoveRole {
+        /// The target account.
+        account: AccountId,
+        /// The administrator's token, or `None` for an operator.
+        token: Option<TokenId>,
+        /// The role to remove.
+        role: Role,
+        /// The reason, for the audit trail.
+        reason: String,
     },
     /// Suspends the account at once and ends its tokens.
     Suspend {
@@ -510,7 +534,8 @@ impl Command {
     pub(crate) fn kind(&self) -> Kind {
         match self {
             Self::ApproveImport { .. } => Kind::ActApproved,
-            Self::Import { .. } => Kind::AccountsImported,
+            Self::Import { .. } | Self::ImportRoles { .. } => Kind::AccountsImported,
+            Self::RemoveRole { .. } => Kind::RoleRemoved,
             Self::Suspend { .. } => Kind::AccountSuspended,
             Self::RevokeOtp { .. } => Kind::OtpRevoked,
             Self::RevokeCard { .. } => Kind::CardRevoked,

@@ -4,9 +4,12 @@
 //! keep changing the rest of the account.
 
 use super::{Act, ChangeRequest};
+use crate::directory::account::Account;
 use crate::primitives::digest::Digest;
 use crate::primitives::encoding::encode;
 use crate::primitives::id::AccountId;
+use crate::primitives::time::UnixMs;
+use crate::sso::role::Role;
 use crate::state::State;
 
 /// Hashes the current value of the fields that `act` changes. `None` for a new account.
@@ -30,6 +33,7 @@ pub(super) fn current_digest(state: &State, account: &AccountId, act: &Act) -> O
         }
         Act::Delete => encode(&account.title),
         Act::AllowMethod(method) => encode(&account.methods.get(*method)),
+        Act::GrantRole(role) => encode(&account.roles.contains(role)),
     };
     Some(Digest::of("tidemark change request basis", &[&part]))
 }
@@ -48,9 +52,26 @@ pub(super) fn outdated(state: &State, request: &ChangeRequest) -> bool {
         | Act::ResetPassword
         | Act::ResetChannel
         | Act::ResetBoth
-        | Act::AllowMethod(_) => taken_at.is_some_and(|at| request.made_at < at),
+        | Act::AllowMethod(_)
+        | Act::GrantRole(_) => taken_at.is_some_and(|at| request.made_at < at),
     };
     // Older versions stored no hash of the fields (`basis`), so their requests skip the comparison.
     let current = current_digest(state, &request.account, &request.act);
     taken || (request.basis.is_some() && request.basis != current)
+}
+
+/// Outdates the open requests for a role that is being removed. The account returns to the state
+/// that their makers saw, so their basis would match again.
+pub(crate) fn outdate_grants(state: &mut State, now: UnixMs, account: &Account, role: &Role) {
+    let act = Act::GrantRole(role.clone());
+    let ids: Vec<_> = state
+        .change_requests
+        .of_participant(&account.participant, now)
+        .filter(|it| it.account == account.id && it.act == act && it.open(now))
+        .map(|it| it.id)
+        .collect();
+    for id in &ids {
+        let requests = &mut state.change_requests;
+        requests.change(id, |request| request.basis = Some(Digest::ZERO));
+    }
 }

@@ -1,5 +1,5 @@
-//! Many change requests in one log entry, so that a firm can register its users' addresses with
-//! one step-up. Each request is checked and audited as a single one is.
+//! Many change requests in one log entry, so that a firm can register its users' addresses, or
+//! grant roles, with one step-up. Each request is checked and audited as a single one is.
 
 use std::collections::BTreeSet;
 
@@ -17,6 +17,7 @@ use crate::primitives::digest::Digest;
 use crate::primitives::encoding::encode;
 use crate::primitives::id::{AccountId, ChangeRequestId, ParticipantId};
 use crate::primitives::time::UnixMs;
+use crate::sso::role::Role;
 use crate::state::State;
 
 /// The most requests that one entry makes or decides.
@@ -33,6 +34,58 @@ pub struct NewAddress {
     pub address: String,
 }
 
+/// A user's new role, with the id for its request.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewGrant {
+    /// The new request's id.
+    pub id: ChangeRequestId,
+    /// The user.
+    pub account: AccountId,
+    /// The role.
+    pub role: Role,
+}
+
+/// One request of a batch, of either kind.
+#[derive(Debug)]
+pub struct NewChange<'a> {
+    id: ChangeRequestId,
+    account: &'a AccountId,
+    act: Act,
+}
+
+impl NewAddress {
+    /// Returns the address as a request of a batch.
+    #[must_use]
+    pub fn change(&self) -> NewChange<'_> {
+        NewChange {
+            id: self.id,
+            account: &self.account,
+            act: Act::SetEmail(self.address.clone()),
+        }
+    }
+}
+
+impl NewGrant {
+    /// Returns the grant as a request of a batch.
+    #[must_use]
+    pub fn change(&self) -> NewChange<'_> {
+        NewChange {
+            id: self.id,
+            account: &self.account,
+            act: Act::GrantRole(self.role.clone()),
+        }
+    }
+}
+
+/// Identifies the requests that exclude each other. Approving one of two addresses would outdate
+/// the other, so a user gets one at a time, but may wait for several roles.
+fn subject<'a>(account: &'a AccountId, act: &'a Act) -> Option<(&'a AccountId, Option<&'a Role>)> {
+    if let Act::GrantRole(role) = act {
+        return Some((account, Some(role)));
+    }
+    matches!(act, Act::SetEmail(_)).then_some((account, None))
+}
+
 /// The step-up that approves exactly these requests. A request never changes, so its id stands for
 /// its content.
 #[must_use]
@@ -40,19 +93,19 @@ pub fn batch_step_up(ids: &BTreeSet<ChangeRequestId>) -> change::Act {
     change::Act::ApproveChanges(Digest::of("tidemark change requests", &[&encode(ids)]))
 }
 
-/// For each address, the reason why this administrator of `firm` could not request it now.
+/// For each change, the reason why this administrator of `firm` could not request it now.
 #[must_use]
-pub fn address_refusals(
+pub fn batch_refusals(
     state: &State,
     now: UnixMs,
     (maker, firm): (&AccountId, &ParticipantId),
-    addresses: &[NewAddress],
+    changes: &[NewChange<'_>],
 ) -> Vec<Option<Rejection>> {
     let person = Person {
         by: By::Account(maker.clone()),
         firm: Some(firm.clone()),
     };
-    let drafts = drafts(state, now, &person, (addresses, ""));
+    let drafts = drafts(state, now, &person, (changes, ""));
     drafts.into_iter().map(Result::err).collect()
 }
 
@@ -60,7 +113,7 @@ fn drafts(
     state: &State,
     now: UnixMs,
     person: &Person,
-    (addresses, reason): (&[NewAddress], &str),
+    (changes, reason): (&[NewChange<'_>], &str),
 ) -> Vec<Result<ChangeRequest, Rejection>> {
     let firm = person.firm.as_ref();
     let of_firm = || {
@@ -68,17 +121,16 @@ fn drafts(
             .flat_map(|firm| state.change_requests.of_participant(firm, now))
     };
     let mut room = REQUESTS_PER_PARTICIPANT_MAX.saturating_sub(of_firm().count());
-    // Approving one of two addresses would outdate the other, so a user gets one at a time.
-    let mut requested: BTreeSet<&AccountId> = of_firm()
-        .filter(|it| matches!(it.act, Act::SetEmail(_)) && decide::is_waiting(state, now, it))
-        .map(|it| &it.account)
+    let mut requested: BTreeSet<_> = of_firm()
+        .filter(|it| decide::is_waiting(state, now, it))
+        .map(|it| subject(&it.account, &it.act))
         .collect();
     let mut ids = BTreeSet::new();
-    let drafts = addresses.iter().map(|new| {
+    let drafts = changes.iter().map(|new| {
         let new_request = NewRequest {
             id: new.id,
-            account: &new.account,
-            act: &Act::SetEmail(new.address.clone()),
+            account: new.account,
+            act: &new.act,
             verifier: None,
             reason,
             change_reason: change::Reason::Routine,
@@ -87,7 +139,7 @@ fn drafts(
         let request = decide::draft(state, now, person, &new_request)?;
         carry_out::validate(state, now, &request, &person.by)?;
         let is_new = ids.insert(new.id) && state.change_requests.get(&new.id, now).is_none();
-        if !is_new || !requested.insert(&new.account) {
+        if !is_new || !requested.insert(subject(new.account, &new.act)) {
             return Err(Rejection::DuplicateRequest);
         }
         room = room.checked_sub(1).ok_or(Rejection::TooMany)?;
@@ -108,12 +160,12 @@ pub(super) fn make(
     state: &mut State,
     now: UnixMs,
     person: &Person,
-    (addresses, reason): (&[NewAddress], &str),
+    (changes, reason): (&[NewChange<'_>], &str),
     event: Event,
 ) -> Effect {
-    let checked = check_size(addresses.len()).and_then(|()| decide::check_reason_length(reason));
+    let checked = check_size(changes.len()).and_then(|()| decide::check_reason_length(reason));
     let requests: Result<Vec<_>, _> = checked.and_then(|()| {
-        let drafts = drafts(state, now, person, (addresses, reason));
+        let drafts = drafts(state, now, person, (changes, reason));
         drafts.into_iter().collect()
     });
     let requests = match requests {

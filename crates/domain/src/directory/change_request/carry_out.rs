@@ -8,7 +8,7 @@ use crate::auth::attempts::Attempts;
 use crate::auth::change::Reason;
 use crate::auth::factor::{Card, Method, Reset};
 use crate::auth::migration::Switch;
-use crate::directory::account::{Account, By, Email, Status};
+use crate::directory::account::{Account, By, Email, Status, roles};
 use crate::directory::notice;
 use crate::line::Carry;
 use crate::primitives::id::CardNumber;
@@ -60,6 +60,12 @@ pub(super) fn validate(
             let current = account.methods.get(*method);
             reject_if_unchanged(current.already_equals(Switch::On, now))?;
         }
+        Act::GrantRole(role) => {
+            reject_if_unchanged(account.roles.contains(role))?;
+            if let Some(problem) = roles::grant_problem(state, account, role) {
+                return Err(Rejection::RoleRefused(problem));
+            }
+        }
         Act::ResetBoth => {
             account.otp.as_ref().ok_or(Rejection::InitiationRequired)?;
         }
@@ -85,6 +91,9 @@ fn validate_new_account(
     }
     if state.firm(&account.participant).is_none() {
         return Err(Rejection::OtherParticipant);
+    }
+    if let Some(problem) = roles::new_account_problem(state, account) {
+        return Err(Rejection::RoleRefused(problem));
     }
     match &account.card {
         Some((number, _)) => check_card_unused(state, number, None),
@@ -135,7 +144,9 @@ pub(super) fn carry_out(
         return event;
     };
     let repeat = repeat(state, request, &account);
-    let event = Event::for_account(request.act.kind(), &account).repeat(repeat);
+    let mut event = Event::for_account(request.act.kind(), &account)
+        .repeat(repeat)
+        .detail(request.reason.clone());
     match &request.act {
         Act::Create(_) if state.has_rules(rules::V5) => {
             state.outbox.note(&account, notice::Kind::Welcome);
@@ -169,6 +180,10 @@ pub(super) fn carry_out(
         Act::ResetBoth => account.revoke_otp(),
         Act::Delete => account.delete(now, checker.clone()),
         Act::AllowMethod(method) => account.methods.set(*method, Switch::On),
+        Act::GrantRole(role) => {
+            account.roles.insert(role.clone());
+            event = roles::event(event.kind, &account, role, &request.reason);
+        }
     }
     if request.act.resets() || account.deleted() || matches!(request.act, Act::RegisterCard { .. })
     {
@@ -179,7 +194,7 @@ pub(super) fn carry_out(
         Some(_) => crate::sso::subject::put_new_account(state, account),
         None => state.put_account(account),
     }
-    event.detail(request.reason.clone())
+    event
 }
 
 /// Returns why the change belongs on the must-repeat list, if it does. That is so on a branch, if
@@ -202,7 +217,8 @@ fn repeat(state: &State, request: &ChangeRequest, account: &Account) -> Option<R
         | Act::Resume
         | Act::Unlock(_)
         | Act::RegisterCard { .. }
-        | Act::AllowMethod(_) => None,
+        | Act::AllowMethod(_)
+        | Act::GrantRole(_) => None,
     }
 }
 

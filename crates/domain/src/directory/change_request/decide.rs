@@ -87,7 +87,14 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
         Command::Withdraw { id, .. } => withdraw(state, context.now, &person, id, event),
         Command::MakeAddresses {
             addresses, reason, ..
-        } => batch::make(state, context.now, &person, (addresses, reason), event),
+        } => {
+            let changes: Vec<_> = addresses.iter().map(batch::NewAddress::change).collect();
+            batch::make(state, context.now, &person, (&changes, reason), event)
+        }
+        Command::MakeGrants { grants, reason, .. } => {
+            let changes: Vec<_> = grants.iter().map(batch::NewGrant::change).collect();
+            batch::make(state, context.now, &person, (&changes, reason), event)
+        }
         Command::DecideMany {
             ids,
             decision,
@@ -503,5 +510,9 @@ pub(super) fn describe_request(mut event: Event, request: &ChangeRequest) -> Eve
 }
 
 fn request_detail(request: &ChangeRequest, reason: &str) -> String {
-    format!("{} ({}): {reason}", request.act.kind(), request.id)
+    let (kind, id) = (request.act.kind(), request.id);
+    if let Act::GrantRole(role) = &request.act {
+        return format!("{kind} ({id}) {role}: {reason}");
+    }
+    format!("{kind} ({id}): {reason}")
 }

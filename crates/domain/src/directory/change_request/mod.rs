@@ -15,7 +15,8 @@ mod batch;
 mod carry_out;
 mod decide;
 
-pub use batch::{BATCH_MAX, NewAddress, address_refusals, batch_step_up};
+pub(crate) use basis::outdate_grants;
+pub use batch::{BATCH_MAX, NewAddress, NewChange, NewGrant, batch_refusals, batch_step_up};
 pub(crate) use decide::apply;
 pub use decide::approval_refusal;
 
@@ -31,6 +32,7 @@ use crate::primitives::digest::{Digest, SetHash};
 use crate::primitives::id::{AccountId, CardNumber, ChangeRequestId, ParticipantId};
 use crate::primitives::table::{Expires, Expiring, Record};
 use crate::primitives::time::UnixMs;
+use crate::sso::role::Role;
 
 /// Maximum requests per participant, including decided ones.
 pub const REQUESTS_PER_PARTICIPANT_MAX: usize = 2_000;
@@ -69,6 +71,8 @@ pub enum Act {
     Delete,
     /// Enables a login method that was disabled for the account.
     AllowMethod(Method),
+    /// Grants a role in an application. Needs rules version 5.
+    GrantRole(Role),
 }
 
 impl Act {
@@ -86,6 +90,7 @@ impl Act {
             Self::ResetBoth => audit::Kind::OtpRevoked,
             Self::Delete => audit::Kind::AccountDeleted,
             Self::AllowMethod(_) => audit::Kind::MethodsSet,
+            Self::GrantRole(_) => audit::Kind::RoleGranted,
         }
     }
 
@@ -110,7 +115,8 @@ impl Act {
             | Self::ResetChannel
             | Self::ResetBoth
             | Self::Delete
-            | Self::AllowMethod(_) => false,
+            | Self::AllowMethod(_)
+            | Self::GrantRole(_) => false,
         }
     }
 
@@ -132,7 +138,8 @@ impl Act {
             | Self::RegisterCard { .. }
             | Self::ResetBoth
             | Self::Delete
-            | Self::AllowMethod(_) => false,
+            | Self::AllowMethod(_)
+            | Self::GrantRole(_) => false,
         }
     }
 
@@ -147,7 +154,8 @@ impl Act {
             | Self::SetEmail(_)
             | Self::RegisterCard { .. }
             | Self::Delete
-            | Self::AllowMethod(_) => false,
+            | Self::AllowMethod(_)
+            | Self::GrantRole(_) => false,
         }
     }
 }
@@ -258,7 +266,8 @@ impl ChangeRequest {
             | Act::ResetChannel
             | Act::ResetBoth
             | Act::Delete
-            | Act::AllowMethod(_) => {}
+            | Act::AllowMethod(_)
+            | Act::GrantRole(_) => {}
         }
         Digest::of(
             "tidemark change request",
@@ -401,6 +410,15 @@ pub enum Command {
         /// The administrator's token.
         token: TokenId,
     },
+    /// Creates a request to grant each role, or none if one is refused.
+    MakeGrants {
+        /// The users and their new roles.
+        grants: Vec<NewGrant>,
+        /// The maker's reason.
+        reason: String,
+        /// The administrator's token.
+        token: TokenId,
+    },
     /// Decides all of the requests alike, or none if one is refused.
     DecideMany {
         /// The requests' ids.
@@ -422,13 +440,16 @@ impl Command {
             Self::Reject { .. } => "RejectChangeRequest",
             Self::Withdraw { .. } => "WithdrawChangeRequest",
             Self::MakeAddresses { .. } => "CreateEmailRequests",
+            Self::MakeGrants { .. } => "CreateRoleRequests",
             Self::DecideMany { .. } => "DecideChangeRequests",
         }
     }
 
     pub(crate) fn kind(&self) -> audit::Kind {
         match self {
-            Self::Make { .. } | Self::MakeAddresses { .. } => audit::Kind::ChangeRequested,
+            Self::Make { .. } | Self::MakeAddresses { .. } | Self::MakeGrants { .. } => {
+                audit::Kind::ChangeRequested
+            }
             Self::DecideMany { decision, .. } => match decision {
                 Decision::Approved => audit::Kind::ChangeApproved,
                 Decision::Rejected { .. } => audit::Kind::ChangeRejected,
@@ -446,7 +467,9 @@ impl Command {
             | Self::Approve { token, .. }
             | Self::Reject { token, .. }
             | Self::Withdraw { token, .. } => token.as_ref(),
-            Self::MakeAddresses { token, .. } | Self::DecideMany { token, .. } => Some(token),
+            Self::MakeAddresses { token, .. }
+            | Self::MakeGrants { token, .. }
+            | Self::DecideMany { token, .. } => Some(token),
         }
     }
 }

@@ -21,6 +21,10 @@ pub(super) fn notices<'a>(former: &'a Account, now: &'a Account) -> Vec<(Kind, &
     kinds.extend(failure_notices(former, now));
     kinds.extend(unlock_notices(former, now));
     kinds.extend((former.methods != now.methods).then_some(Kind::MethodsChanged));
+    let granted = now.roles.difference(&former.roles).cloned();
+    kinds.extend(granted.map(Kind::RoleGranted));
+    let removed = former.roles.difference(&now.roles).cloned();
+    kinds.extend(removed.map(Kind::RoleRemoved));
     let mut notices = Vec::new();
     // Notify the old address first: the new one may be an intruder's.
     if old != new {

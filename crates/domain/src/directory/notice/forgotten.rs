@@ -81,6 +81,7 @@ fn change_of(reason: RepeatReason) -> Option<audit::Kind> {
         RepeatReason::PasswordReset => audit::Kind::PasswordReset,
         RepeatReason::ChannelReset => audit::Kind::ChannelReset,
         RepeatReason::EmailCompromised => audit::Kind::EmailSet,
+        RepeatReason::RoleRemoval => audit::Kind::RoleRemoved,
         RepeatReason::ParticipantSuspension | RepeatReason::RevocationList => return None,
     })
 }

@@ -22,6 +22,7 @@ use crate::primitives::id::{AccountId, SessionId};
 use crate::primitives::table::{Expires, Expiring, Record, Table};
 use crate::primitives::time::UnixMs;
 use crate::schedule::calendar::Zone;
+use crate::sso::role::Role;
 use crate::state::State;
 
 mod differences;
@@ -86,6 +87,10 @@ pub enum Kind {
     Unlocked(Method),
     /// A login method of the account was switched on or off.
     MethodsChanged,
+    /// The account was given this role.
+    RoleGranted(Role),
+    /// This role was removed from the account.
+    RoleRemoved(Role),
     /// Another administrator of the firm has made change requests that need a checker.
     RequestsWaiting,
     /// Logins failed repeatedly.
@@ -130,6 +135,8 @@ impl Kind {
             Self::Unlocked(Method::Otp) => "unlocked",
             Self::Unlocked(Method::Smartcard) => "card-unlocked",
             Self::MethodsChanged => "methods-changed",
+            Self::RoleGranted(_) => "role-granted",
+            Self::RoleRemoved(_) => "role-removed",
             Self::RequestsWaiting => "requests-waiting",
             Self::SuspiciousAttempts => "suspicious-attempts",
             Self::Locked => "locked",
@@ -160,6 +167,8 @@ impl Kind {
             | Self::CardRevoked
             | Self::Unlocked(_)
             | Self::MethodsChanged
+            | Self::RoleGranted(_)
+            | Self::RoleRemoved(_)
             | Self::RequestsWaiting
             | Self::NotCarriedForward { .. } => PER_HOUR_MAX,
         }
@@ -184,6 +193,8 @@ impl Kind {
             | Self::CardRevoked
             | Self::Unlocked(_)
             | Self::MethodsChanged
+            | Self::RoleGranted(_)
+            | Self::RoleRemoved(_)
             | Self::RequestsWaiting
             | Self::SuspiciousAttempts
             | Self::Locked

@@ -42,6 +42,7 @@ use crate::primitives::id::{AccountId, ParticipantId, SessionId};
 use crate::primitives::table::Record;
 use crate::primitives::time::UnixMs;
 use crate::schedule::calendar;
+use crate::sso::role::Role;
 use crate::state::State;
 
 /// Maximum plans (records of opened sessions) kept. The oldest finished one is evicted first.
@@ -343,6 +344,9 @@ pub struct MustRepeat {
     pub kind: audit::RepeatReason,
     /// The login method, if the change concerned one.
     pub method: Option<Method>,
+    /// The role, if the change removed one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<Role>,
     /// The time of the change.
     pub at: UnixMs,
     /// The person who made the change.
@@ -417,17 +421,20 @@ impl Evidence {
             *self.forgotten.entry(row.kind).or_insert(0) += 1;
             accounts.extend(&row.account);
             if let (Some(kind), Some(of)) = (row.repeat, AccessTarget::of(row)) {
-                // Several changes of one kind to the same account or participant give one item.
+                // Several changes of one kind to the same account or participant give one item,
+                // except that each role has its own.
                 let item = MustRepeat {
                     sequence: row.sequence,
                     of: of.clone(),
                     kind,
                     method: row.method,
+                    role: row.role().cloned(),
                     at: row.at,
                     by: row.by.clone(),
                     stands_for: None,
                 };
-                items.insert((of, kind, row.method), (row.participant.clone(), item));
+                let key = (of, kind, row.method, row.role());
+                items.insert(key, (row.participant.clone(), item));
             }
         }
         self.accounts = accounts.len() as u64;

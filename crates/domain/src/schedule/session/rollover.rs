@@ -290,6 +290,10 @@ pub fn is_repeated(
             });
         }
     };
+    // A suspension does not repeat the removal of a role: resuming the account would restore it.
+    if let Some(role) = &item.role {
+        return account.is_none_or(|one| state.is_deleted(one) || !one.roles.contains(role));
+    }
     let Some(account) = account.filter(|account| account.active() && !state.is_deleted(account))
     else {
         return true;
@@ -298,10 +302,11 @@ pub fn is_repeated(
     let set_since = |password: &Password| password.set_at > since;
     let initiated_since = |otp: &Otp| otp.initiated_at > since;
     match item.kind {
-        // The account is active here. Participant and revocation list items were handled above.
+        // The account is active here. Participant, role and revocation list items were handled above.
         RepeatReason::Suspension
         | RepeatReason::Deletion
         | RepeatReason::ParticipantSuspension
+        | RepeatReason::RoleRemoval
         | RepeatReason::RevocationList => false,
         RepeatReason::MethodDisabled => account.methods.get(method) != Switch::On,
         RepeatReason::CardRevocation => account

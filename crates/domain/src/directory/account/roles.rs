@@ -1,0 +1,85 @@
+//! Validates the grant of a role, and removes a role.
+
+use super::{Account, By, Imported};
+use crate::apply::Effect;
+use crate::apply::outcome::{Answer, Rejection};
+use crate::audit::{Event, Facts, Kind, RepeatReason};
+use crate::directory::change_request;
+use crate::line::Carry;
+use crate::primitives::time::UnixMs;
+use crate::sso::client_login;
+use crate::sso::role::{HELD_MAX, Role};
+use crate::state::State;
+
+/// Maximum number of declared roles that an error lists.
+const LISTED_MAX: usize = 16;
+
+/// Describes why the account cannot hold the role in addition to its others, if it cannot.
+#[must_use]
+pub fn grant_problem(state: &State, account: &Account, role: &Role) -> Option<String> {
+    let id = &role.application;
+    let cause = match state.sso.application(id).map(|known| &known.settings) {
+        None => format!("the application {id} is not registered"),
+        Some(settings) if settings.portal.class() != account.class => {
+            format!("{id} is for another class of account")
+        }
+        // Checked before the roles, so that a firm cannot list those of an application that it lacks.
+        Some(settings) if !settings.is_open_to(account) => {
+            format!("{id} is not open to participant {}", account.participant)
+        }
+        Some(settings) if settings.roles.is_empty() => format!("{id} declares no roles"),
+        Some(settings) if !settings.roles.contains(&role.name) => {
+            let listed = settings.roles.iter().take(LISTED_MAX);
+            let listed: Vec<_> = listed.map(|name| name.as_str()).collect();
+            let more = match settings.roles.len().saturating_sub(LISTED_MAX) {
+                0 => String::new(),
+                more => format!(" and {more} more"),
+            };
+            format!("{id} declares only {}{more}", listed.join(", "))
+        }
+        Some(_) if account.roles.len() + usize::from(!account.roles.contains(role)) > HELD_MAX => {
+            format!("an account holds at most {HELD_MAX} roles")
+        }
+        Some(_) => return None,
+    };
+    Some(format!("{} cannot have {role}: {cause}", account.id))
+}
+
+/// Describes the first role that the new account cannot hold, if any.
+#[must_use]
+pub fn new_account_problem(state: &State, new: &Imported) -> Option<String> {
+    if new.roles.is_empty() {
+        return None;
+    }
+    let account = new.clone().into_account(UnixMs(0), Vec::new());
+    let mut roles = new.roles.iter();
+    roles.find_map(|role| grant_problem(state, &account, role))
+}
+
+/// Builds the audit event of a grant or a removal.
+pub(crate) fn event(kind: Kind, account: &Account, role: &Role, reason: &str) -> Event {
+    Event::for_account(kind, account)
+        .facts(Facts::Role(role.clone()))
+        .detail(format!("{role}: {reason}"))
+}
+
+/// Removes the role at once, even on a paused main line. The person stays logged in to other
+/// applications, and requests for other changes stay valid.
+pub(super) fn remove(
+    state: &mut State,
+    now: UnixMs,
+    (mut account, by): (Account, &By),
+    role: &Role,
+    reason: &str,
+) -> Effect {
+    let event = event(Kind::RoleRemoved, &account, role, reason).by(by);
+    if !account.roles.remove(role) {
+        return Effect::rejected(Rejection::AlreadySo, event);
+    }
+    change_request::outdate_grants(state, now, &account, role);
+    client_login::end_for_account(state, &account.id, &role.application);
+    state.put_account(account);
+    let carry = state.header.line.carry();
+    let repeat = (carry == Carry::DiscardedAtRollover).then_some(RepeatReason::RoleRemoval);
+    Effect::done(Answer::Changed { carry }, event.repeat(repeat))
+}
