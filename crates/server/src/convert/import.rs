@@ -1,7 +1,10 @@
 //! Hashes the rows of an account import. Operators sign these hashes, and the server verifies them.
 
+use std::collections::BTreeSet;
+
 use domain::directory::account::Class;
 use domain::directory::account::import::{Row, Terms, part_digest, verifiers_digest};
+use domain::sso::role::Role;
 use domain::{AccountId, CardNumber, Digest, ParticipantId};
 use proto::account::v1::AccountClass;
 use proto::admin::v1::{AccountRow, ParticipantRow};
@@ -36,7 +39,14 @@ pub fn part(participants: &[ParticipantRow], accounts: &[AccountRow]) -> Digest 
             ]
         })
         .collect();
-    let rows = accounts.iter().zip(&people).map(|(row, normalised)| {
+    // A malformed role is left out; the import rejects it.
+    let roles_of = |row: &AccountRow| -> BTreeSet<Role> {
+        let texts = row.roles.iter();
+        texts.filter_map(|text| text.trim().parse().ok()).collect()
+    };
+    let roles: Vec<_> = accounts.iter().map(roles_of).collect();
+    let rows = accounts.iter().zip(&people).zip(&roles);
+    let rows = rows.map(|((row, normalised), roles)| {
         let [id, participant, card] = normalised;
         Row {
             id,
@@ -48,6 +58,7 @@ pub fn part(participants: &[ParticipantRow], accounts: &[AccountRow]) -> Digest 
             title: row.title.trim(),
             email: row.email.trim(),
             card,
+            roles,
         }
     });
     let firms = firms.iter().map(|(id, title)| (id.as_str(), *title));

@@ -13,6 +13,7 @@ use domain::auth::portal::Portal;
 use domain::directory::account::{Account, Class, SetUp, Stage, Status};
 use domain::primitives::digest::Digest;
 use domain::primitives::id::{AccountId, ParticipantId};
+use domain::sso::role::Role;
 use domain::{Carry, Digests, LineId, LineRef, LogId, State, UnixMs};
 use prost_types::{Duration, Timestamp};
 use proto::account::v1 as account;
@@ -409,6 +410,18 @@ pub fn read_parent(text: &str) -> Result<Option<ParticipantId>, Refusal> {
     }
 }
 
+/// Reads a role, written `application/role`.
+pub(crate) fn read_role(text: &str) -> Result<Role, Refusal> {
+    let should_be = "APPLICATION/ROLE, such as trading/dealer";
+    let role = text.trim().parse();
+    role.map_err(|_| Refusal::malformed(Field::Other("role"), should_be))
+}
+
+/// Reads the role of a filter. Returns `None` if it is unset.
+pub(crate) fn read_optional_role(text: &str) -> Result<Option<Role>, Refusal> {
+    (!text.is_empty()).then(|| read_role(text)).transpose()
+}
+
 /// Converts an account to a message, without its secrets.
 #[must_use]
 pub fn account(state: &State, stored: &Account) -> account::Account {
@@ -440,6 +453,7 @@ pub fn account(state: &State, stored: &Account) -> account::Account {
         }
         .into(),
         method_switches: method_switches(&stored.methods),
+        roles: stored.roles.iter().map(ToString::to_string).collect(),
     }
 }
 

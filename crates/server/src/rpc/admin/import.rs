@@ -1,14 +1,16 @@
-//! `ImportService`: imports participants and accounts atomically, and reports every invalid row.
+//! `ImportService`: imports participants, accounts and roles atomically, and reports invalid rows.
 
 use std::collections::BTreeSet;
 
 use credential::keys::associated::AssociatedData;
 use credential::password::Verifier;
 use domain::auth::factor::Method;
-use domain::directory::account::import::{Part, Terms};
+use domain::directory::account::import::{Part, Terms, check_roles};
+use domain::directory::account::roles::new_account_problem;
 use domain::directory::account::{Account, Class, IMPORT_ROWS_MAX, Imported, TITLE_BYTES_MAX};
 use domain::directory::participant::Participant;
 use domain::primitives::id::{AccountId, CardNumber, ParticipantId};
+use domain::sso::role::Role;
 use domain::{Answer, Digest, State};
 use proto::account::v1::AccountClass;
 use proto::admin::v1 as admin;
@@ -27,6 +29,7 @@ service! {
     impl ImportService;
     fn approve_import(admin::ApproveImportRequest) -> admin::ApproveImportResponse = approve;
     fn import_accounts(admin::ImportAccountsRequest) -> admin::ImportAccountsResponse = import;
+    fn import_roles(admin::ImportRolesRequest) -> admin::ImportRolesResponse = import_roles;
 }
 
 /// The parsed rows of an import, and the problems found in them.
@@ -53,6 +56,7 @@ struct ParsedAccount {
     title: String,
     email: Option<String>,
     card: Option<(CardNumber, Verifier)>,
+    roles: BTreeSet<Role>,
 }
 
 impl ParsedAccount {
@@ -66,6 +70,19 @@ impl ParsedAccount {
             && existing.title == self.title
             && existing.email.as_ref().map(|email| &email.address) == self.email.as_ref()
             && card == self.card.as_ref().map(|(number, _)| number)
+            && self.roles.is_subset(&existing.roles)
+    }
+
+    fn without_card(&self) -> Imported {
+        Imported {
+            id: self.id.clone(),
+            participant: self.participant.clone(),
+            class: self.class,
+            title: self.title.clone(),
+            email: self.email.clone(),
+            card: None,
+            roles: self.roles.clone(),
+        }
     }
 }
 
@@ -138,6 +155,9 @@ impl ParsedRows {
         }
         let email = self.email(row);
         let card = self.card(row);
+        let roles = row.roles.iter();
+        let roles = roles.filter_map(|text| self.role(row.line, "roles", text));
+        let roles: BTreeSet<Role> = roles.collect();
         if let Ok(id) = &id
             && !self.ids.insert(id.clone())
         {
@@ -154,8 +174,17 @@ impl ParsedRows {
                 title,
                 email,
                 card,
+                roles,
             });
         }
+    }
+
+    fn role(&mut self, line: u32, column: &str, text: &str) -> Option<Role> {
+        let role = text.trim().parse::<Role>();
+        if let Err(error) = &role {
+            self.add_problem(line, column, error);
+        }
+        role.ok()
     }
 
     fn email(&mut self, row: &admin::AccountRow) -> Option<String> {
@@ -244,6 +273,9 @@ impl ParsedRows {
             }
             if existing.is_some() {
                 conflicts.push((row.line, "user_id", format!("{} exists already", row.id)));
+            }
+            if let Some(problem) = new_account_problem(state, &row.without_card()) {
+                conflicts.push((row.line, "roles", problem));
             }
             if let Some((card, _)) = &row.card
                 && state.account_of_card(card).is_some()
@@ -363,6 +395,64 @@ async fn import(
     })
 }
 
+async fn import_roles(
+    edge: &Edge,
+    call: RpcCall<admin::ImportRolesRequest>,
+) -> Result<admin::ImportRolesResponse, Refusal> {
+    let body = &call.body;
+    let key = call.key(&body.request_id, edge.keyring())?;
+    if body.rows.len() > IMPORT_ROWS_MAX {
+        let should_be = format!("a list of at most {IMPORT_ROWS_MAX} items");
+        return Err(Refusal::malformed(Field::Other("rows"), &should_be));
+    }
+    let mut parsed = ParsedRows::default();
+    let (mut lines, mut grants) = (Vec::new(), Vec::new());
+    for row in &body.rows {
+        let role = parsed.role(row.line, "role", &row.role);
+        match (AccountId::parse(&row.user_id), role) {
+            (Ok(id), Some(role)) => {
+                lines.push(row.line);
+                grants.push((id, role));
+            }
+            (Ok(_), None) => {}
+            (Err(error), _) => parsed.add_problem(row.line, "user_id", error),
+        }
+    }
+    let (line, state) = edge.router().read_latest(&call).await?;
+    if body.validate_only {
+        let mut granted_count = 0;
+        for (at, result) in lines.into_iter().zip(check_roles(&state, &grants)) {
+            match result {
+                Ok(is_new) => granted_count += u32::from(is_new),
+                Err(problem) => parsed.add_problem(at, "", problem),
+            }
+        }
+        edge.reads()
+            .record(&call, &state, "dry run", grants.len())?;
+        return Ok(admin::ImportRolesResponse {
+            granted_count,
+            problems: parsed.problems,
+        });
+    }
+    if !parsed.problems.is_empty() {
+        return Err(refusal(parsed.problems));
+    }
+    let command = domain::directory::account::Command::ImportRoles {
+        grants,
+        import: convert::read_digest(&body.import_digest, "import_digest")?,
+        index: body.part,
+    };
+    let command = domain::Command::Account(command);
+    let applied = edge.propose(&call, &line, Some(key), command).await?;
+    let Answer::Imported { accounts, .. } = applied.answer else {
+        return Err(edge::unexpected(&applied.answer));
+    };
+    Ok(admin::ImportRolesResponse {
+        granted_count: accounts,
+        problems: Vec::new(),
+    })
+}
+
 fn refusal(problems: Vec<admin::RowProblem>) -> Refusal {
     Refusal::Problems {
         reason: "BAD_ROWS",
@@ -392,5 +482,6 @@ fn encrypt_row(edge: &Edge, row: ParsedAccount) -> Result<Imported, Refusal> {
         title: row.title,
         email: row.email,
         card,
+        roles: row.roles,
     })
 }

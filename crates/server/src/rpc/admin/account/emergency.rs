@@ -5,7 +5,7 @@ use domain::directory::account::Command;
 use proto::operator::v1 as operator;
 use proto::operator::v1::emergency_service_server::EmergencyService;
 
-use super::find_account;
+use super::{find_account, roles};
 use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
@@ -22,6 +22,8 @@ service! {
         -> operator::SuspendParticipantOnMainLineResponse = suspend_participant_on_main;
     fn revoke_factor_on_main_line(operator::RevokeFactorOnMainLineRequest)
         -> operator::RevokeFactorOnMainLineResponse = revoke_on_main;
+    fn remove_role_on_main_line(operator::RemoveRoleOnMainLineRequest)
+        -> operator::RemoveRoleOnMainLineResponse = remove_role_on_main;
 }
 
 /// Builds the notice that an operator sees after a change on the main line. If a branch is open,
@@ -90,5 +92,28 @@ async fn revoke_on_main(
     Ok(operator::RevokeFactorOnMainLineResponse {
         carry_forward: convert::carry(carry).into(),
         notice: main_line_notice(edge, "switch the account's OTP off and end its tokens"),
+    })
+}
+
+async fn remove_role_on_main(
+    edge: &Edge,
+    call: RpcCall<operator::RemoveRoleOnMainLineRequest>,
+) -> Result<operator::RemoveRoleOnMainLineResponse, Refusal> {
+    let body = &call.body;
+    let key = call.key(&body.request_id, edge.keyring())?;
+    let (line, state) = edge.router().read_latest(&call).await?;
+    let account = find_account(&call, &state, &body.name, edge.now(&state))?;
+    let command = Command::RemoveRole {
+        account: account.id.clone(),
+        token: None,
+        role: roles::read_removed((&state, edge.now(&state)), &account, &body.role)?,
+        reason: call.reason(&body.reason)?,
+    };
+    let request = (key, body.validate_only);
+    let command = domain::Command::Account(command);
+    let carry = carry_forward::propose(edge, &call, &line, request, command).await?;
+    Ok(operator::RemoveRoleOnMainLineResponse {
+        carry_forward: convert::carry(carry).into(),
+        notice: main_line_notice(edge, "do the same"),
     })
 }

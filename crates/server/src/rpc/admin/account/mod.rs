@@ -22,6 +22,7 @@ use crate::rpc::scope::{AdminScope, accounts};
 use crate::rpc::service;
 
 mod emergency;
+mod roles;
 mod search;
 mod tokens;
 
@@ -38,6 +39,8 @@ service! {
     fn issue_activation_code(admin::IssueActivationCodeRequest)
         -> admin::IssueActivationCodeResponse = issue_activation;
     fn disable_method(admin::DisableMethodRequest) -> admin::DisableMethodResponse = disable_method;
+    fn list_roles(admin::ListRolesRequest) -> admin::ListRolesResponse = roles::list;
+    fn remove_role(admin::RemoveRoleRequest) -> admin::RemoveRoleResponse = roles::remove;
     fn list_account_tokens(admin::ListAccountTokensRequest)
         -> admin::ListAccountTokensResponse = tokens::list;
     fn get_account_token(admin::GetAccountTokenRequest)
@@ -95,6 +98,7 @@ async fn get(
         email_chosen_by: chosen_by.map(super::change_request::actor_name).collect(),
         email_unproved: account.email.as_ref().is_some_and(|it| it.unproved),
         email_on_hold: account.email.as_ref().is_some_and(|it| !it.gets_codes(now)),
+        grantable_roles: roles::grantable(&state, account),
     })
 }
 
@@ -115,6 +119,7 @@ async fn list(
         filter.user_id = id.to_string();
     }
     let matcher = matcher(&filter)?;
+    let role = convert::read_optional_role(&filter.role)?;
     let found = match filter.status() {
         AccountStatus::Deleted => tombstones(&state, &scope, participant.as_ref(), after.as_ref()),
         AccountStatus::Unspecified
@@ -124,6 +129,10 @@ async fn list(
         | AccountStatus::Locked => accounts(&state, &scope, participant.as_ref(), after.as_ref()),
     };
     let matching = found
+        .filter(|account| {
+            role.as_ref()
+                .is_none_or(|role| account.roles.contains(role))
+        })
         .map(|account| convert::account(&state, account))
         .filter(|account| matcher.matches(account));
     let (page, next_page_token) = paging::take(matching, size, |account| account.user_id.clone());
@@ -154,6 +163,7 @@ fn matcher(filter: &admin::AccountFilter) -> Result<AccountMatcher<'_>, Refusal>
     description
         .extend((status != AccountStatus::Unspecified).then(|| status.as_str_name().to_owned()));
     description.extend((stage != Stage::Unspecified).then(|| stage.as_str_name().to_owned()));
+    description.extend((!filter.role.is_empty()).then(|| filter.role.trim().to_owned()));
     Ok(AccountMatcher {
         filter,
         description: description.join(" "),

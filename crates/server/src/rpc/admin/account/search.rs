@@ -29,10 +29,11 @@ pub(super) async fn search(
         return Err(Refusal::NotFound { what });
     }
     let search = read_search(body, &scope)?;
-    let about = format!(
+    let mut about = format!(
         "{} {:?} {:?} {:?}",
         body.parent, search.query, search.status, search.stages
     );
+    about.extend(search.role.as_ref().map(|role| format!(" {role}")));
     let index = edge.account_index();
     let found = index.read(&state, &firm, move |roster| roster.search(&search));
     let (ids, total) = found.await?;
@@ -63,6 +64,7 @@ fn read_search(body: &admin::SearchAccountsRequest, scope: &AdminScope) -> Resul
         users_only: matches!(scope, AdminScope::UsersOf(_)),
         status: AccountStatus::try_from(body.status).map_err(|_| unknown("status"))?,
         stages,
+        role: convert::read_optional_role(&body.role)?,
         order: admin::AccountOrder::try_from(body.order).map_err(|_| unknown("order"))?,
         descending: body.descending,
         page: skip..skip.saturating_add(paging::read_size(body.page_size)?),

@@ -7,10 +7,11 @@ use domain::apply::request::Key;
 use domain::auth::token::Token;
 use domain::directory::account::Class;
 use domain::directory::change_request::{
-    BATCH_MAX, Command, Decision, NewAddress, address_refusals,
+    BATCH_MAX, Command, Decision, NewAddress, NewChange, NewGrant, batch_refusals,
 };
 use domain::primitives::id::ChangeRequestId;
 use domain::{AccountId, Rejection, State, UnixMs};
+use proto::account::v1::Account;
 use proto::admin::v1 as admin;
 
 use super::shared_address::{self, WantedAddress};
@@ -52,8 +53,12 @@ fn administrator<'a, B>(
     }
 }
 
-fn read_user_id(row: &admin::EmailRow) -> Result<AccountId, Refusal> {
-    AccountId::parse(&typed::identifier(&row.user_id))
+fn request_id(edge: &Edge, key: &Key, index: usize) -> ChangeRequestId {
+    ChangeRequestId(edge.derive_bytes(&format!("change request id {index}"), key))
+}
+
+fn read_user_id(text: &str) -> Result<AccountId, Refusal> {
+    AccountId::parse(&typed::identifier(text))
         .map_err(|_| Refusal::malformed(Field::Other("user_id"), "the id of a user"))
 }
 
@@ -63,8 +68,8 @@ fn read_row(
     (index, row): (usize, &admin::EmailRow),
 ) -> Result<NewAddress, Refusal> {
     Ok(NewAddress {
-        id: ChangeRequestId(edge.derive_bytes(&format!("change request id {index}"), key)),
-        account: read_user_id(row)?,
+        id: request_id(edge, key, index),
+        account: read_user_id(&row.user_id)?,
         address: read_email(row.email.trim())?,
     })
 }
@@ -119,26 +124,100 @@ fn check_rows(
     (rows, parsed): (&[admin::EmailRow], Vec<Result<NewAddress, Refusal>>),
     shared: &BTreeSet<WantedAddress>,
 ) -> Vec<admin::EmailRowCheck> {
-    let valid: Vec<NewAddress> = parsed.iter().flatten().cloned().collect();
-    let by = (&maker.account, &maker.participant);
-    let mut refusals = address_refusals(state, now, by, &valid).into_iter();
-    let refused = |rejection: Rejection| Refusal::rejected(rejection, now);
-    let checks = rows.iter().zip(parsed).map(|(row, parsed)| {
-        let is_shared = |new| shared.contains(&wanted_address(new));
-        let address_shared = parsed.as_ref().is_ok_and(is_shared);
-        let refusal = match parsed {
-            Ok(_) => refusals.next().flatten().map(refused),
-            Err(refusal) => Some(refusal),
-        };
-        let user = read_user_id(row).ok().and_then(|id| state.account(&id));
-        let user = user.filter(|it| it.participant == maker.participant && it.class == Class::User);
-        admin::EmailRowCheck {
-            subject: user.map(|account| convert::account(state, account)),
-            refusal: refusal.map(Refusal::reason).unwrap_or_default(),
-            address_shared,
-        }
+    let is_shared = |new: &NewAddress| shared.contains(&wanted_address(new));
+    let marks = parsed.iter().map(|new| new.as_ref().is_ok_and(is_shared));
+    let marks: Vec<bool> = marks.collect();
+    let refusals = refusals(state, now, maker, parsed, NewAddress::change);
+    let checks = rows.iter().zip(refusals).zip(marks);
+    let checks = checks.map(|((row, refusal), address_shared)| admin::EmailRowCheck {
+        subject: subject(state, maker, &row.user_id),
+        refusal,
+        address_shared,
     });
     checks.collect()
+}
+
+/// The error reason that each row would get; empty if it is valid.
+fn refusals<T>(
+    state: &State,
+    now: UnixMs,
+    maker: &Token,
+    parsed: Vec<Result<T, Refusal>>,
+    change: fn(&T) -> NewChange<'_>,
+) -> Vec<String> {
+    let valid: Vec<_> = parsed.iter().flatten().map(change).collect();
+    let by = (&maker.account, &maker.participant);
+    let mut rejections = batch_refusals(state, now, by, &valid).into_iter();
+    drop(valid);
+    let refused = |rejection: Rejection| Refusal::rejected(rejection, now);
+    let refusals = parsed.into_iter().map(|parsed| match parsed {
+        Ok(_) => rejections.next().flatten().map(refused),
+        Err(refusal) => Some(refusal),
+    });
+    let reasons = refusals.map(|refusal| refusal.map(Refusal::reason).unwrap_or_default());
+    reasons.collect()
+}
+
+/// The user with this id, if the maker's firm has one.
+fn subject(state: &State, maker: &Token, user_id: &str) -> Option<Account> {
+    let user = state.account(&read_user_id(user_id).ok()?)?;
+    let is_own = user.participant == maker.participant && user.class == Class::User;
+    is_own.then(|| convert::account(state, user))
+}
+
+fn read_grant(
+    edge: &Edge,
+    key: &Key,
+    (index, row): (usize, &admin::RoleRow),
+) -> Result<NewGrant, Refusal> {
+    Ok(NewGrant {
+        id: request_id(edge, key, index),
+        account: read_user_id(&row.user_id)?,
+        role: convert::read_role(&row.role)?,
+    })
+}
+
+pub(super) async fn create_grants(
+    edge: &Edge,
+    call: RpcCall<admin::CreateRoleRequestsRequest>,
+) -> Result<admin::CreateRoleRequestsResponse, Refusal> {
+    let body = &call.body;
+    let (key, _) = edge.begin_write(&call, &body.request_id, &body.client_address)?;
+    let (line, state) = edge.router().read_latest(&call).await?;
+    let now = edge.now(&state);
+    let token = administrator(&call, &state, now)?;
+    check_size(body.rows.len(), "rows")?;
+    let reason = call.reason(&body.reason)?;
+    if reason.is_empty() {
+        return Err(Refusal::malformed(Field::Other("reason"), "set"));
+    }
+    let rows = body.rows.iter().enumerate();
+    let rows: Vec<_> = rows.map(|row| read_grant(edge, &key, row)).collect();
+    let mut response = admin::CreateRoleRequestsResponse::default();
+    let carry = if body.validate_only {
+        let count = rows.len();
+        edge.reads().record(&call, &state, "validate only", count)?;
+        let refusals = refusals(&state, now, token, rows, NewGrant::change);
+        let checks = body.rows.iter().zip(refusals);
+        let checks = checks.map(|(row, refusal)| admin::RoleRowCheck {
+            subject: subject(&state, token, &row.user_id),
+            refusal,
+        });
+        response.checks = checks.collect();
+        line.reference().line.carry()
+    } else {
+        let grants = rows.into_iter().collect::<Result<Vec<_>, _>>()?;
+        response.name = convert::text_or_empty(grants.first().map(|it| name_of(it.id)));
+        let command = domain::Command::ChangeRequest(Command::MakeGrants {
+            grants,
+            reason,
+            token: token.id,
+        });
+        carry_forward::propose(edge, &call, &line, (key, false), command).await?
+    };
+    response.carry_forward = convert::carry(carry).into();
+    response.notice = edge.notice_text(carry);
+    Ok(response)
 }
 
 pub(super) async fn decide(

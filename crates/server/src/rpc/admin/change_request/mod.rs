@@ -52,6 +52,8 @@ service! {
         -> admin::WithdrawChangeRequestResponse = withdraw;
     fn create_email_requests(admin::CreateEmailRequestsRequest)
         -> admin::CreateEmailRequestsResponse = batch::create;
+    fn create_role_requests(admin::CreateRoleRequestsRequest)
+        -> admin::CreateRoleRequestsResponse = batch::create_grants;
     fn decide_change_requests(admin::DecideChangeRequestsRequest)
         -> admin::DecideChangeRequestsResponse = batch::decide;
     fn list_act_reviews(admin::ListActReviewsRequest)
@@ -156,7 +158,8 @@ fn card(requested: &RequestedAct) -> Option<&admin::NewCard> {
         | RequestedAct::ResetChannel(_)
         | RequestedAct::ResetBoth(_)
         | RequestedAct::Delete(_)
-        | RequestedAct::AllowMethod(_) => None,
+        | RequestedAct::AllowMethod(_)
+        | RequestedAct::GrantRole(_) => None,
     }
 }
 
@@ -168,6 +171,7 @@ fn read_act(edge: &Edge, requested: &RequestedAct, name: &AccountName) -> Result
                 Some(card) => Some(read_card(edge, card, name)?),
                 None => None,
             };
+            let roles = new.roles.iter().map(|text| convert::read_role(text));
             Act::Create(Box::new(Imported {
                 id: name.id.clone(),
                 participant: name.participant.clone(),
@@ -178,6 +182,7 @@ fn read_act(edge: &Edge, requested: &RequestedAct, name: &AccountName) -> Result
                     address => Some(read_email(address)?),
                 },
                 card,
+                roles: roles.collect::<Result<_, _>>()?,
             }))
         }
         RequestedAct::Resume(_) => Act::Resume,
@@ -191,6 +196,7 @@ fn read_act(edge: &Edge, requested: &RequestedAct, name: &AccountName) -> Result
         RequestedAct::ResetChannel(_) => Act::ResetChannel,
         RequestedAct::ResetBoth(_) => Act::ResetBoth,
         RequestedAct::Delete(_) => Act::Delete,
+        RequestedAct::GrantRole(role) => Act::GrantRole(convert::read_role(role)?),
         RequestedAct::AllowMethod(method) => {
             Act::AllowMethod(convert::required_method(*method, "allow_method")?)
         }
@@ -287,6 +293,7 @@ fn act_to_message(act: &Act) -> RequestedAct {
             title: new.title.clone(),
             email: new.email.clone().unwrap_or_default(),
             card: new.card.as_ref().map(|(number, _)| card(number)),
+            roles: new.roles.iter().map(ToString::to_string).collect(),
         }),
         Act::Resume => RequestedAct::Resume(plain),
         Act::Unlock(method) => RequestedAct::Unlock(convert::method(*method).into()),
@@ -296,6 +303,7 @@ fn act_to_message(act: &Act) -> RequestedAct {
         Act::ResetChannel => RequestedAct::ResetChannel(plain),
         Act::ResetBoth => RequestedAct::ResetBoth(plain),
         Act::Delete => RequestedAct::Delete(plain),
+        Act::GrantRole(role) => RequestedAct::GrantRole(role.to_string()),
         Act::AllowMethod(method) => RequestedAct::AllowMethod(convert::method(*method).into()),
     }
 }
